@@ -12,7 +12,7 @@ use crate::lease::lease_duration;
 pub struct RaftTimers {
     /// Interval between a leader's heartbeats.
     pub heartbeat_ms: u32,
-    /// Minimum time that a follower waits after the end of the leader's lease before it starts an election.
+    /// Minimum time after which an election without a winner is repeated.
     pub election_ms_min: u32,
     /// Maximum of that time. Also the time during which followers reject other candidates after a message
     /// from the leader.

@@ -1,8 +1,13 @@
-//! Elections: a replica on a slow node leaves them to the other voters, as long as one of them can win.
+//! Election timer: a follower starts an election as soon as the lease of its leader has expired.
 //!
-//! A slow leader delays all writes and soon loses the leadership again, but it is better than none. So after
-//! a time without a leader, or once another candidate turns out to lack entries, the replica starts elections
-//! like any other. It always votes, and it always accepts a leadership transfer.
+//! openraft's own timer waits for another election timeout after that, although the old leader already rejects
+//! writes. It is still used to repeat elections without a winner. Safety does not depend on either timer: a
+//! voter rejects candidates until its own lease has expired.
+//!
+//! A replica on a slow node leaves elections to the other voters. A slow leader delays all writes and soon
+//! loses the leadership again, but it is better than none. So after a time without a leader, or once another
+//! candidate turns out to lack entries, the replica starts elections like any other. It always votes, and it
+//! always accepts a leadership transfer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,12 +23,15 @@ use super::RaftReplica;
 use crate::raft::Types;
 
 /// Time without a leader after which a replica on a slow node starts elections, in maximum election timeouts.
-/// Every other voter has started one by then: it waits for two (the lease and its own timeout), or for four
-/// if its log is behind.
-const DEFERRED_TIMEOUTS_COUNT: u32 = 4;
+/// The other voters have had several attempts by then.
+const DEFERRED_TIMEOUTS_COUNT: u32 = 2;
 
-/// Minimum interval between checks whether a leader is back.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Delay of the first candidate after the end of its lease. Other voters may have received the leader's last
+/// message slightly later.
+const FIRST_CANDIDATE_DELAY: Duration = Duration::from_millis(10);
+
+/// Delay between one candidate and the next. An election in a local network takes less.
+const CANDIDATE_SPACING: Duration = Duration::from_millis(40);
 
 impl RaftReplica {
     /// Records that this replica leads, or has received a message from its leader.
@@ -36,34 +44,48 @@ impl RaftReplica {
         self.outdated_candidate.notify_one();
     }
 
-    /// Enables and disables elections by this replica. Runs until the replica stops.
+    /// Starts and defers elections by this replica. Runs until the replica stops.
     pub(crate) async fn control_elections(self: Arc<Self>) {
         let (mut changes, mut slow_nodes) = (self.raft.server_metrics(), self.slow_nodes.clone());
+        let lease = Duration::from_millis(self.spec.timers.election_ms_max.into());
+        let retry_interval = Duration::from_millis(self.spec.timers.heartbeat_ms.into());
         let (mut was_leader, mut last_leader) = (false, None);
         // Time when a candidate without all entries was rejected.
         let mut rejected_at = None;
+        let mut retry_at = Instant::now();
         loop {
-            let defers = {
+            let (defers, delay) = {
                 let metrics = changes.borrow_watched();
                 let is_leader = metrics.state == ServerState::Leader;
                 if is_leader || was_leader {
                     self.record_leader_contact();
                 }
                 (was_leader, last_leader) = (is_leader, metrics.current_leader.or(last_leader));
-                self.defers_elections(&metrics, last_leader, &slow_nodes.borrow_and_update())
+                let slow_nodes = slow_nodes.borrow_and_update();
+                (self.defers_elections(&metrics, last_leader, &slow_nodes), candidate_delay(&metrics))
             };
-            let timeout = Duration::from_millis(self.spec.timers.election_ms_max.into());
             let (now, contact) = (Instant::now(), *self.leader_contact.lock());
-            let deferred_until = contact + DEFERRED_TIMEOUTS_COUNT * timeout;
             let is_needed = rejected_at.is_some_and(|at| at > contact);
-            self.raft.runtime_config().elect(!defers || is_needed || now >= deferred_until);
+            let deferred_until = Some(contact + DEFERRED_TIMEOUTS_COUNT * lease)
+                .filter(|&until| defers && !is_needed && now < until);
+            self.raft.runtime_config().elect(deferred_until.is_none());
+            let election_at = delay.map(|delay| retry_at.max(contact + lease + delay));
+            let wake_at = deferred_until.or(election_at);
+            if wake_at.is_some_and(|at| at <= now) {
+                // With a pre-vote, so that a leader that others still follow is not disturbed.
+                if self.raft.trigger().elect(true).await.is_err() {
+                    return;
+                }
+                retry_at = Instant::now() + retry_interval;
+                continue;
+            }
             tokio::select! {
                 biased;
                 () = self.stop_token.cancelled() => return,
                 changed = changes.changed() => if changed.is_err() { return },
                 changed = slow_nodes.changed() => if changed.is_err() { break },
                 () = self.outdated_candidate.notified() => rejected_at = Some(Instant::now()),
-                () = tokio::time::sleep_until(deferred_until.max(now + CHECK_INTERVAL)), if defers => {}
+                () = tokio::time::sleep_until(wake_at.unwrap_or(now)), if wake_at.is_some() => {}
             }
         }
         self.raft.runtime_config().elect(true);
@@ -85,4 +107,17 @@ impl RaftReplica {
         let can_win = |id| id != self.spec.replica && Some(id) != last_leader && is_healthy(id);
         slow_nodes.contains(&self.spec.node) && membership.voter_ids().any(can_win)
     }
+}
+
+/// Time that a follower waits after the end of its lease. It differs for each follower, so that they do not compete.
+///
+/// `None` if the replica is not a voter that follows a leader. In particular, an election in progress must not be
+/// interrupted by another one, however slow the network is.
+fn candidate_delay(metrics: &RaftServerMetrics<Types>) -> Option<Duration> {
+    let leader = metrics.current_leader?;
+    let followers = || metrics.membership_config.voter_ids().filter(|&id| id != leader);
+    let position = followers().position(|id| id == metrics.id)? as u64;
+    // Rotated, so that the leaderships of a failed node do not all go to the same node.
+    let rank = position.wrapping_add(leader.number()) % followers().count() as u64;
+    Some(FIRST_CANDIDATE_DELAY + CANDIDATE_SPACING * rank as u32)
 }

@@ -203,6 +203,32 @@ impl TestGroup {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failed_leader_is_replaced_right_after_its_lease_has_expired() {
+    let group = TestGroup::start(3).await;
+    let mut leader = 1;
+    for _ in 0..10 {
+        let (start, failed) = (Instant::now(), leader);
+        group.isolate(&[failed]);
+        leader = group.wait_for_leader().await;
+        assert!(group.replica(failed).lease(Instant::now()).is_none());
+        assert!(start.elapsed() < 550 * MS, "{:?}", start.elapsed());
+        group.isolate(&[]);
+        tokio::time::sleep(3030 * MS).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_was_isolated_does_not_disturb_the_leader() {
+    let group = TestGroup::start(3).await;
+    let before = *group.replica(1).leadership().borrow();
+    group.isolate(&[3]);
+    tokio::time::sleep(2000 * MS).await;
+    group.isolate(&[]);
+    tokio::time::sleep(3000 * MS).await;
+    assert_eq!(*group.replica(1).leadership().borrow(), before);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replica_on_a_slow_node_wins_no_election_while_another_voter_can() {
     let group = TestGroup::start(3).await;
     group.set_slow(&[3]);
@@ -225,7 +251,7 @@ async fn a_replica_on_a_slow_node_is_elected_if_no_other_voter_can_be() {
     group.isolate(&[1, 2]);
     assert!(group.wait_for_leader().await >= 3);
     let elapsed = start.elapsed();
-    assert!((1700 * MS..3000 * MS).contains(&elapsed), "replica 2 had its chance: {elapsed:?}");
+    assert!((800 * MS..1500 * MS).contains(&elapsed), "replica 2 had its chance: {elapsed:?}");
 }
 
 #[tokio::test(start_paused = true)]
