@@ -180,6 +180,7 @@ impl Outbound {
 
     /// Runs one connection after the other, from the first attempt until one is closed without a replacement.
     async fn run(self: Arc<Self>, shared: Arc<Registry>) {
+        let started_at = Instant::now();
         let connected = tokio::select! {
             biased;
             () = self.closed.cancelled() => Err(RpcError::NotSent("closed".to_owned())),
@@ -187,7 +188,7 @@ impl Outbound {
         };
         let mut next = match connected {
             Ok(connected) => Some(connected),
-            Err(error) => return self.handle_connect_error(error, &shared),
+            Err(error) => return self.handle_connect_error(error, started_at, &shared),
         };
         while let Some(connected) = next {
             next = self.run_one(connected, &shared).await;
@@ -273,15 +274,16 @@ impl Outbound {
         }
     }
 
-    /// Handles a failed attempt: waiting calls fail, and so do new ones for some time.
-    fn handle_connect_error(&self, error: RpcError, shared: &Registry) {
+    /// Handles a failed attempt: waiting calls fail, and so do new ones for some time. That time counts from the
+    /// start of the attempt: a pause after a timeout would only prolong a network partition.
+    fn handle_connect_error(&self, error: RpcError, started_at: Instant, shared: &Registry) {
         let mut state = self.state.lock();
         let failures = match state.phase {
             Phase::Running { failures } => failures,
             Phase::Idle | Phase::Failed { .. } => 0,
         };
         let pause = shared.limits.backoff_min * 2_u32.saturating_pow(failures);
-        let retry_at = Instant::now() + pause.min(shared.limits.backoff_max);
+        let retry_at = started_at + pause.min(shared.limits.backoff_max);
         state.clear(&error);
         state.phase =
             Phase::Failed { error, retry_at, failures: failures.saturating_add(1).min(16) };
