@@ -1,0 +1,209 @@
+// Tests of the web page with a real cluster: `scripts/test browser`. They share the cluster, and run in this order.
+
+import assert from "node:assert/strict";
+import { mkdir, rm } from "node:fs/promises";
+import { after, before, describe, it } from "node:test";
+
+import { LOCALE, OUT, TIME_ZONE, checkAppearance, launch, shows, withPage } from "./browser.js";
+import { Cluster, TOKEN } from "./cluster.js";
+
+const PARTITIONS_COUNT = 8;
+/** Without spaces, which client names cannot contain. Wider than a phone. */
+const HOSTILE = `"><img/src="x"/onerror="window.injected=1">&amp;${"x".repeat(40)}`;
+
+describe("the web page", () => {
+  let cluster, browser, traffic;
+
+  before(async () => {
+    await rm(OUT, { recursive: true, force: true });
+    await mkdir(OUT, { recursive: true });
+    cluster = await Cluster.start(OUT);
+    browser = await launch();
+    traffic = startTraffic(await cluster.client());
+  });
+
+  after(async () => {
+    clearInterval(traffic);
+    await browser?.close();
+  });
+
+  const onNode = (node, use) => () => withPage(browser, cluster.url(node), use);
+  const set = async (key, body) => assert.ok((await cluster.value(key, { method: "PUT", body })).ok);
+
+  it("shows a healthy cluster, with units", onNode(2, async (page) => {
+    await showsHealthy(page, 3);
+    await shows(page, "#grid", "zone rack-1");
+    await shows(page, "#members tr", /n3.*active.*\d MiB/);
+    const rate = /n1: [\d.]+( k)?\/s/;
+    const charts = [rate, /n1: ≤ [\d.]+ [µm]?s/, /\d %/, /n1: [\d.]+ (Ki)?B/, rate, rate];
+    for (const [index, value] of charts.entries()) await shows(page, `figure:nth-child(${index + 1})`, value);
+    await checkAppearance(page, "healthy");
+  }));
+
+  it("distinguishes the lines of members without colour", onNode(1, async (page) => {
+    await shows(page, "#names", "n3");
+    const dashes = await page.$$eval("#names path", (all) => all.map((path) => path.getAttribute("stroke-dasharray")));
+    assert.equal(new Set(dashes).size, 3);
+  }));
+
+  it("shows no data of clients and offers no changes without the token", onNode(1, async (page) => {
+    await set("private", "value");
+    await lookUp(page, "private");
+    await page.click("#examine");
+    for (const id of ["#key", "#top", "#slow", "#clients"]) await shows(page, id, "Needs the admin token");
+    await signIn(page, "wrong");
+    await shows(page, "#access", "Wrong token");
+    assert.equal(await page.getByRole("button", { name: "Delete" }).count(), 0);
+    const options = { method: "DELETE", headers: { "X-Hoard": "1" }, credentials: "omit" };
+    const remove = async (options) => (await fetch("/api/value?key=private", options)).status;
+    assert.equal(await page.evaluate(remove, options), 401);
+    assert.equal(await (await cluster.value("private")).text(), "value");
+  }));
+
+  it("looks up and deletes a key with the token, by keyboard", onNode(2, async (page) => {
+    await set("greeting", "hello");
+    await enter(page, "#sign-in input", TOKEN);
+    await shows(page, "#clients tr", /shop.*browser-test/);
+    await enter(page, "#lookup input", "greeting");
+    await shows(page, "#key", /string.*5 B.*never.*partition \d on n\d, n\d, n\d/);
+    await enter(page, "button:text('Show value')");
+    await shows(page, "#key pre", "hello");
+    page.once("dialog", (dialog) => dialog.accept());
+    await enter(page, "button:text('Delete')");
+    await shows(page, "#key", "This key does not exist. It was deleted");
+    assert.equal((await cluster.value("greeting")).status, 404);
+    await enter(page, "#sign-out");
+    await shows(page, "#clients", "Needs the admin token");
+  }));
+
+  it("selects a time in the charts by keyboard", onNode(1, async (page) => {
+    await shows(page, "figure", /n1: \d/);
+    await tabTo(page, "figure:first-child svg");
+    await page.keyboard.press("ArrowLeft");
+    await shows(page, "figcaption", /Operations\d\d:\d\d:\d\d/);
+    await page.keyboard.press("Escape");
+    await shows(page, "figcaption", /^Operations$/);
+  }));
+
+  it("shows HTML in keys, values and client names as text", onNode(3, async (page) => {
+    await set(HOSTILE, HOSTILE.repeat(100));
+    const send = await cluster.client();
+    send("CLIENT", "SETNAME", HOSTILE);
+    send("CLIENT", "SETINFO", "LIB-NAME", HOSTILE);
+    send("CONFIG", "SET", "slowlog-log-slower-than", "0");
+    await signIn(page, TOKEN);
+    await shows(page, "#clients", HOSTILE);
+    const reads = setInterval(() => send("GET", HOSTILE), 500);
+    await shows(page, "#slow", HOSTILE).finally(() => clearInterval(reads));
+    send("CONFIG", "SET", "slowlog-log-slower-than", "10000");
+    await page.click("#examine");
+    await page.locator("#top button", { hasText: HOSTILE }).first().click();
+    await page.getByRole("button", { name: "Show value" }).click();
+    await shows(page, "#key pre", HOSTILE);
+    assert.equal(await page.locator("img").count(), 0);
+    assert.equal(await page.evaluate(() => window.injected), undefined);
+    await checkAppearance(page, "signed-in");
+  }));
+
+  it("shows events in local time", onNode(2, async (page) => {
+    (await cluster.client())("CONFIG", "SET", "slowlog-max-len", "77");
+    await shows(page, "#events", "slowlog-max-len");
+    const members = await (await fetch(`${cluster.url(1)}/api/events`)).json();
+    const { events } = members.find(({ member }) => member === "n1").report;
+    const event = events.find(({ text }) => text.includes("slowlog-max-len"));
+    const time = new Date(event.time_ms).toLocaleTimeString(LOCALE, { timeZone: TIME_ZONE });
+    await shows(page, "#events tr", time + event.text);
+  }));
+
+  for (const [state, fault, repair, node] of [["killed", "kill", "start", 3], ["paused", "pause", "resume", 2]]) {
+    it(`marks a ${state} member until it returns`, onNode(1, async (page) => {
+      await showsHealthy(page, 3);
+      await cluster.run(fault, node);
+      try {
+        await shows(page, "#health[data-level=warning]", new RegExp(`n${node} does not respond.*since.*hoard status`));
+        await shows(page, "#grid tr", `n${node}${"X".repeat(PARTITIONS_COUNT)}`);
+        await shows(page, "#members tr", new RegExp(`n${node}.*does not respond`));
+        await shows(page, "#events", `n${node} does not respond`);
+        await shows(page, "figure:first-child", `n${node}: –`);
+        await checkAppearance(page, state);
+      } finally {
+        await cluster.run(repair, node);
+      }
+      await showsHealthy(page, 3);
+    }));
+
+    it(`warns that it is outdated while its own node is ${state}`, onNode(node, async (page) => {
+      await showsHealthy(page, 3);
+      await cluster.run(fault, node);
+      try {
+        await shows(page, "#health[data-level=unknown]", `No connection to n${node}`);
+        await shows(page, `#health a[href="${cluster.url(1)}/"]`, "n1");
+        await checkAppearance(page, `own-node-${state}`);
+      } finally {
+        await cluster.run(repair, node);
+      }
+      await showsHealthy(page, 3);
+    }));
+  }
+
+  it("shows an added member", onNode(1, async (page) => {
+    await showsHealthy(page, 3);
+    await cluster.run("add");
+    await showsHealthy(page, 4);
+    await shows(page, "#grid tr", /n4F*L/);
+    await shows(page, "#members tr", /n4.*active/);
+    await shows(page, "#events", "n4 joined");
+    await shows(page, "figure", /n4: \d/);
+    await checkAppearance(page, "added");
+  }));
+});
+
+/** Starts a light load with hits and misses, so that the charts have lines. Returns its timer. */
+function startTraffic(send) {
+  send("CLIENT", "SETNAME", "shop");
+  send("CLIENT", "SETINFO", "LIB-NAME", "browser-test");
+  let round = 0;
+  return setInterval(() => {
+    round += 1;
+    send("SET", `user:${round % 500}`, "v".repeat(round % 300));
+    send("GET", `user:${round % 20}`);
+    send("GET", `user:${(round * 7) % 1000}`);
+  }, 200);
+}
+
+/** Waits for the summary, and for one leader and two followers per partition. */
+async function showsHealthy(page, membersCount) {
+  await shows(page, "#health[data-level=ok]", `All ${membersCount} members are healthy`);
+  const isComplete = (count) =>
+    document.querySelectorAll("#grid .leader").length === count &&
+    document.querySelectorAll("#grid .follower").length === 2 * count;
+  await page.waitForFunction(isComplete, PARTITIONS_COUNT, { polling: 200 });
+}
+
+async function signIn(page, token) {
+  await page.fill("#sign-in input", token);
+  await page.click("#sign-in button");
+}
+
+async function lookUp(page, key) {
+  await page.fill("#lookup input", key);
+  await page.click("#lookup button");
+}
+
+/** Presses Tab until the element has the focus, which must be visible. */
+async function tabTo(page, selector) {
+  const target = page.locator(selector);
+  await target.waitFor();
+  for (let presses = 0; !(await target.evaluate((element) => element === document.activeElement)); presses++) {
+    assert.ok(presses < 100, `Tab does not reach ${selector}`);
+    await page.keyboard.press("Tab");
+  }
+  assert.notEqual(await target.evaluate((element) => getComputedStyle(element).outlineStyle), "none");
+}
+
+/** Submits a text or presses a button, with the keyboard only. */
+async function enter(page, selector, text = "") {
+  await tabTo(page, selector);
+  await page.keyboard.type(text);
+  await page.keyboard.press("Enter");
+}
