@@ -37,7 +37,7 @@ pub struct Bucket {
     producers: Producers,
     /// Operations that are not in the frozen batch.
     rows: BTreeMap<Box<[u8]>, PendingChanges>,
-    /// Number of rows that were ever added: orders them.
+    /// Number of rows that were ever added or moved to the end: orders them.
     rows_added: u64,
     frozen: Option<(BatchNumber, Arc<Vec<BatchRow>>)>,
     confirmed: BatchNumber,
@@ -145,6 +145,9 @@ impl Bucket {
             }
             new_row_bytes = 0;
         }
+        if operation.is_too_deep() {
+            return Outcome::Invalid;
+        }
         let change = Change::new(operation, context.now_ms);
         let change_bytes = change.memory_bytes();
         if change_bytes > OPERATION_BYTES_MAX {
@@ -164,6 +167,12 @@ impl Bucket {
                 changes: Changes::default(),
             }
         });
+        // The deletion replaces these changes. It must follow the deletions of the rows that refer to this one.
+        let is_replaced = |change: &Change| matches!(change, Change::Update(_) | Change::Put(_));
+        if change == Change::Delete && pending.changes.as_slice().iter().all(is_replaced) {
+            self.rows_added += 1;
+            pending.order = self.rows_added;
+        }
         let before = pending.changes.memory_bytes();
         let merged = pending.changes.push(change);
         self.bytes = self.bytes + new_row_bytes + pending.changes.memory_bytes() - before;

@@ -59,6 +59,9 @@ pub enum ApplyError {
     /// The column has a value of another type.
     #[error("a column has a value of another type")]
     OtherType,
+    /// The new value would exceed [`JSON_DEPTH_MAX`](crate::JSON_DEPTH_MAX).
+    #[error("a JSON document is nested too deeply")]
+    TooDeep,
     /// The effect of an SQL statement is unknown.
     #[error("the effect of an SQL statement is unknown")]
     Statement,
@@ -68,7 +71,7 @@ impl ColumnChange {
     /// The new value of the column.
     ///
     /// # Errors
-    /// The current value has another type, or the sum exceeds `i64`.
+    /// The current value has another type, the sum exceeds `i64`, or the document is nested too deeply.
     pub fn apply_to(&self, current: &Value) -> Result<Value, ApplyError> {
         match self {
             Self::Set(value) => Ok(value.clone()),
@@ -278,6 +281,9 @@ impl ListChange {
         if !self.removed.is_empty() {
             elements.retain(|element| !self.removed.contains(&Json::from_node(element)));
         }
+        if self.pushed.iter().any(Json::is_too_deep_to_nest) {
+            return Err(ApplyError::TooDeep);
+        }
         elements.extend(self.pushed.iter().map(Json::parsed));
         Ok(Json::from_node(&Node::List(elements)))
     }
@@ -322,6 +328,7 @@ impl MapChange {
         let Node::Map(mut members) = start else { return Err(ApplyError::OtherType) };
         for (key, value) in &self.members {
             match value {
+                Some(value) if value.is_too_deep_to_nest() => return Err(ApplyError::TooDeep),
                 Some(value) => drop(members.insert(key.into(), value.parsed())),
                 None => drop(members.remove(key.as_str())),
             }

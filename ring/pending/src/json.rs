@@ -66,6 +66,12 @@ impl Json {
         self.0.trim_start().starts_with('{')
     }
 
+    /// Returns true if an array or object that contains this document would exceed [`JSON_DEPTH_MAX`].
+    pub(crate) fn is_too_deep_to_nest(&self) -> bool {
+        let mut parser = Parser { text: &self.0, at: 0, keeps_items: false };
+        self.0.len() >= 2 * JSON_DEPTH_MAX && parser.value(1).is_none()
+    }
+
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, InvalidEncoding> {
         Self::new(reader.text()?).map_err(|_| InvalidEncoding("invalid JSON"))
     }

@@ -78,6 +78,19 @@ impl<'a> Operation<'a> {
         Self::Column { column, operation: ColumnOperation::Add(amount) }
     }
 
+    /// Returns true if the operation would nest the JSON document of its column too deeply.
+    pub(crate) fn is_too_deep(&self) -> bool {
+        match self {
+            Self::Column { operation: ColumnOperation::Push(element), .. } => {
+                element.is_too_deep_to_nest()
+            }
+            Self::Column { operation: ColumnOperation::SetMembers(members), .. } => {
+                members.iter().any(|(_, value)| value.is_too_deep_to_nest())
+            }
+            Self::Column { .. } | Self::Put(_) | Self::Delete | Self::Statement { .. } => false,
+        }
+    }
+
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Self::Column { column, operation } => {

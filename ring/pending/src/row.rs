@@ -134,6 +134,7 @@ impl<'a> Row<'a> {
 
     /// Puts the row into the bucket of a group, such as the post that a comment belongs to. Rows that are linked by
     /// foreign keys need the same group: only within a bucket, they are written in the order of their first operations.
+    /// A deletion replaces the earlier operations on its row, so it counts as the first one.
     ///
     /// The group is not part of the row's identity, and not encoded. Use the same one whenever you name the row:
     /// otherwise the order of its operations is undefined.

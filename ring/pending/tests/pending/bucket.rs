@@ -1,9 +1,9 @@
 //! Single cases of the state machine: producers, batches, leases and limits.
 
 use scatterhoard_pending::{
-    BatchNumber, Change, ColumnChange, ColumnOperation, OPERATION_BYTES_MAX, Operation, Outcome,
-    PRODUCER_IDLE_MS, PRODUCER_IDLE_MS_MIN, PRODUCERS_MAX, ProducerId, Refusal, Reply, Request,
-    Statement, WorkerId,
+    ApplyError, BatchNumber, Change, Changes, ColumnChange, ColumnOperation, JSON_DEPTH_MAX,
+    OPERATION_BYTES_MAX, Operation, Outcome, PRODUCER_IDLE_MS, PRODUCER_IDLE_MS_MIN, PRODUCERS_MAX,
+    ProducerId, Refusal, Reply, Request, Row, RowContent, Statement, WorkerId,
 };
 
 use crate::harness::{Harness, add, json, name, post};
@@ -244,4 +244,45 @@ fn operations_that_can_never_be_accepted_are_invalid() {
     let outcomes = harness.write(producer, 1, &operations.map(|operation| (post(1), operation)));
     use Outcome::{Accepted, Invalid};
     assert_eq!(outcomes, [Accepted, Invalid, Invalid, Accepted, Invalid]);
+}
+
+#[test]
+fn a_changed_row_is_deleted_after_the_rows_that_were_deleted_before() {
+    let mut harness = Harness::new();
+    let producer = harness.register();
+    let comment = Row::new("comments", [("id", 1)]).unwrap();
+    let operations = [
+        (post(17), add("likes", 1)),
+        (comment.clone(), Operation::Delete),
+        (post(17), Operation::Delete),
+        // A repetition does not move the row.
+        (comment.clone(), Operation::Delete),
+    ];
+    harness.write(producer, 1, &operations);
+    let rows: Vec<_> = harness.take_batch(1).rows.iter().map(|row| row.row.clone()).collect();
+    assert_eq!(rows, [comment, post(17)]);
+}
+
+#[test]
+fn an_element_that_would_nest_its_column_too_deeply_is_invalid() {
+    let cases = [
+        (JSON_DEPTH_MAX - 1, Outcome::Accepted, None),
+        (JSON_DEPTH_MAX, Outcome::Invalid, Some(ApplyError::TooDeep)),
+    ];
+    for (depth, outcome, error) in cases {
+        let element = json(&("[".repeat(depth) + &"]".repeat(depth)));
+        let members = vec![("key".to_owned(), element.clone())];
+        for operation in [ColumnOperation::Push(element), ColumnOperation::SetMembers(members)] {
+            let operation = Operation::Column { column: name("data"), operation };
+            let mut harness = Harness::new();
+            let producer = harness.register();
+            assert_eq!(harness.write(producer, 1, &[(post(1), operation.clone())]), [outcome]);
+
+            // Direct writes use no bucket.
+            let mut changes = Changes::default();
+            changes.merge(operation, 0).unwrap();
+            let once = changes.apply_to(Some(RowContent::new()));
+            assert_eq!(once.and_then(|content| changes.apply_to(content)).err(), error);
+        }
+    }
 }
