@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::buffer::{Batch, Buffer, Next};
 use crate::stats::{Exporter, Snapshot};
@@ -268,6 +268,24 @@ impl<T> Shared<T> {
             tokio::select! {
                 () = passed => return,
                 // It cannot fail, because the sender is in `self`.
+                _ = deadline.changed() => {}
+            }
+        }
+    }
+
+    /// Waits between two attempts. During a shutdown, it leaves half of the remaining time for the next one.
+    pub(crate) async fn pause(self: Arc<Self>, duration: Duration) {
+        /// A later attempt would probably be cancelled.
+        const TIME_LEFT_MIN: Duration = Duration::from_millis(20);
+        let mut deadline = self.deadline.subscribe();
+        let mut full_pause = std::pin::pin!(sleep(duration));
+        loop {
+            let until = *deadline.borrow_and_update();
+            let time_left =
+                until.map_or(Duration::ZERO, |until| until.duration_since(Instant::now()));
+            tokio::select! {
+                () = &mut full_pause => return,
+                () = sleep(time_left / 2), if time_left >= TIME_LEFT_MIN => return,
                 _ = deadline.changed() => {}
             }
         }

@@ -114,7 +114,8 @@ impl<T: Send + Sync + 'static> Flusher<T> {
             if !mem::replace(&mut self.shared.buffer.lock().counts.is_stalled, true) {
                 warn!(sink = &*self.shared.name, "rows stay in memory until they can be written");
             }
-            sleep(self.steps.retry.delay_max).await;
+            Arc::clone(&self.shared).pause(self.steps.retry.delay_max).await;
+            self.breaker.end_pause();
         }
     }
 
@@ -128,7 +129,9 @@ impl<T: Send + Sync + 'static> Flusher<T> {
             let written = self.steps.sink.write(rows).await;
             written.inspect_err(|_| self.count(|counts| counts.flush_failures += 1))
         };
-        let retried = attempt.retry(retry.policy(attempts)).notify(|error, pause| {
+        let shared = Arc::clone(&self.shared);
+        let pause = move |duration| Arc::clone(&shared).pause(duration);
+        let retried = attempt.retry(retry.policy(attempts)).sleep(pause).notify(|error, pause| {
             debug!(sink = name, %error, ?pause, "attempt to write a batch failed");
         });
         match retried.await {

@@ -11,6 +11,8 @@ use tokio::time::Instant;
 /// After a batch has failed, the next ones get a single attempt each until one succeeds. From the second
 /// failed batch on, there is at most one attempt per `delay_max`. All other batches go to the next step
 /// immediately, so that a long failure does not fill the buffer.
+///
+/// During a shutdown, a pause takes at most half of the time until the deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retry {
     /// Maximum number of attempts, including the first one. Default: 5.
@@ -66,6 +68,11 @@ impl Breaker {
         self.failed_count = self.failed_count.saturating_add(1);
         self.retry_at = now.checked_add(retry.delay_max);
         self.failed_count == 1
+    }
+
+    /// Allows the next attempt now.
+    pub(crate) fn end_pause(&mut self) {
+        self.retry_at = None;
     }
 
     /// Records a written batch. Returns true for the first one after a failure.

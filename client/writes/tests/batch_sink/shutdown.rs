@@ -55,6 +55,19 @@ async fn without_a_file_rows_are_lost_at_the_deadline_which_is_logged_and_counte
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_shutdown_during_a_pause_writes_to_a_sink_that_has_recovered() {
+    for outage_ms in (100..20_000).step_by(700) {
+        let table = Table::that(Behaviour::Fails);
+        let sink = sink_to(&table).build();
+        push_all(&sink, 0..10);
+        sleep(Duration::from_millis(outage_ms)).await;
+        table.set(Behaviour::Succeeds);
+        let report = sink.shutdown(Instant::now() + Duration::from_millis(200)).await;
+        assert_eq!((report.delivered, report.lost), (10, 0), "after {outage_ms} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_earliest_deadline_ends_the_shutdown() {
     let sink = sink_to(&Table::that(Behaviour::Hangs)).build();
     push_all(&sink, 0..3);
