@@ -91,14 +91,15 @@ pub enum WriteError {
     /// Unknown outcome: the operation will be written once, or never.
     #[error("in doubt: {0}")]
     InDoubt(String),
-    /// The queue has reached its memory limit. The operation was not accepted.
+    /// The queue has reached its limit of memory or of producers. The operation was not accepted.
     #[error("the queue is full")]
     Full,
     /// The sum of the pending additions would exceed 64 bits. The operation was not accepted.
     #[error("the counter exceeds 64 bits")]
     Overflow,
-    /// The operation is too long, or the column has pending operations of another kind. It was not accepted.
-    #[error("the operation is too long, or does not fit the pending operations of its column")]
+    /// The operation is too long or nested too deeply, or the column has pending operations of another kind. It was not
+    /// accepted.
+    #[error("the operation is too long, too deep, or does not fit the pending ones of its column")]
     Invalid,
     /// The row cannot be named like this. The operation was not accepted.
     #[error(transparent)]
@@ -304,7 +305,7 @@ impl Writes {
     /// ```
     ///
     /// # Errors
-    /// `load` failed, the cluster did not answer, or the effect of the operations is unknown.
+    /// `load` failed, the cluster did not answer, or a [`Statement`] on the row is pending: its effect is unknown.
     pub async fn load<E, F>(
         &self,
         row: &Row<'_>,

@@ -48,7 +48,27 @@ struct State {
     collected: Vec<Waiting>,
     /// A task sends requests until `collected` is empty.
     is_sending: bool,
+    /// `None` while a task sends. If the task dies, the number of its last request is unknown.
     registration: Option<Registration>,
+}
+
+/// Resets the state if the task that sends panics, or its runtime is shut down.
+struct SendGuard(Option<Arc<Producer>>);
+
+impl SendGuard {
+    fn disarm(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for SendGuard {
+    fn drop(&mut self) {
+        let Some(producer) = &self.0 else { return };
+        let state = mem::take(&mut *producer.state.lock());
+        for waiting in state.collected {
+            let _ = waiting.reply.send(Err(WriteError::NotDone(TASK_STOPPED.to_owned())));
+        }
+    }
 }
 
 struct Waiting {
@@ -91,20 +111,22 @@ impl Producer {
         };
         if !is_sending {
             // A task of its own, because the caller can drop this future.
-            tokio::spawn(Arc::clone(self).send_collected());
+            let guard = SendGuard(Some(Arc::clone(self)));
+            tokio::spawn(Arc::clone(self).send_collected(guard));
         }
-        let stopped = |_| Err(WriteError::InDoubt("the runtime was shut down".to_owned()));
+        let stopped = |_| Err(WriteError::InDoubt(TASK_STOPPED.to_owned()));
         outcome.await.unwrap_or_else(stopped)
     }
 
-    async fn send_collected(self: Arc<Self>) {
-        let mut registration = self.state.lock().registration;
+    async fn send_collected(self: Arc<Self>, guard: SendGuard) {
+        let mut registration = self.state.lock().registration.take();
         loop {
             let waiting: Vec<_> = {
                 let mut state = self.state.lock();
                 if state.collected.is_empty() {
                     state.is_sending = false;
                     state.registration = registration;
+                    guard.disarm();
                     return;
                 }
                 let count = next_count(&state.collected);
@@ -120,6 +142,11 @@ impl Producer {
                         operations.into_iter().zip(replies).zip(outcomes.iter())
                     {
                         let _ = reply.send(written(operation, outcome));
+                    }
+                }
+                Err(WriteError::Full) => {
+                    for (operation, reply) in operations.into_iter().zip(replies) {
+                        let _ = reply.send(Ok(Written::Full(operation)));
                     }
                 }
                 Err(error) => {
@@ -151,7 +178,8 @@ impl Producer {
                     is_in_doubt = true;
                     true
                 }
-                Failure::Refused(_) => false,
+                Failure::Full if !is_in_doubt => return (operations, Err(WriteError::Full)),
+                Failure::Full | Failure::Refused(_) => false,
                 Failure::Unregistered(_) => {
                     *registration = None;
                     // With another number, operations that were applied would be applied again.
@@ -200,6 +228,7 @@ impl Producer {
     async fn register(&self) -> Result<Registration, Failure> {
         match send(&*self.transport, &self.bucket, &Request::Register).await {
             Ok(Reply::Registered(id)) => Ok(Registration { id, sequence: 0 }),
+            Ok(Reply::Refused(Refusal::TooManyProducers)) => Err(Failure::Full),
             Ok(Reply::Refused(refusal)) => Err(Failure::NotDone(refusal.to_string())),
             Ok(_) => Err(Failure::Refused(UNEXPECTED_REPLY.to_owned())),
             Err(Failure::InDoubt(message)) => Err(Failure::NotDone(message)),
@@ -225,6 +254,7 @@ fn request_bytes((row, operation): &RowOperation) -> usize {
     encoded.len()
 }
 
+const TASK_STOPPED: &str = "the runtime was shut down, or the transport panicked";
 const UNEXPECTED_REPLY: &str = "unexpected reply";
 
 /// The failure of one attempt.
@@ -239,6 +269,9 @@ enum Failure {
     /// Not applied. Another attempt fails, too.
     #[error("{0}")]
     Refused(String),
+    /// Not sent: the bucket has no space for another producer.
+    #[error("the queue is full")]
+    Full,
     /// Not applied: the bucket does not know this producer or its last request.
     #[error("{0}")]
     Unregistered(Refusal),

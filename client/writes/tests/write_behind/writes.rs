@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use scatterhoard_pending::{PRODUCER_IDLE_MS, Row};
+use scatterhoard_pending::{PRODUCER_IDLE_MS, Request, Row};
 use scatterhoard_writes::{Counter, List, Value, Worker, WriteError, Writes};
-use tokio::time::{Instant, advance};
+use tokio::time::{Instant, advance, timeout};
 
 use crate::cluster::{Cluster, Delivery};
 use crate::database::Database;
@@ -143,4 +143,37 @@ async fn at_the_limit_a_write_goes_to_the_database_unless_its_row_has_pending_op
     assert_eq!(database.number(&post(other), "likes"), 5);
     let tags = List::new("posts", "tags").row("id", 17);
     assert_eq!(direct.push(tags, TAG).await, Err(WriteError::Full));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_that_cannot_register_acts_as_configured_for_a_full_queue() {
+    let (cluster, database) = (Cluster::new(), Database::default());
+    let builder = || Writes::builder(cluster.clone());
+    builder().build().put(post(17), [("likes", 1)]).await.expect("accepted");
+    cluster.set_fault(|_| Delivery::Refused);
+    let start = Instant::now();
+    assert_eq!(builder().build().delete(post(18)).await, Err(WriteError::Full));
+    let direct = builder().write_directly_when_full(Arc::new(database.clone())).build();
+    direct.put(post(18), [("likes", 5)]).await.expect("written directly");
+    assert_eq!((database.number(&post(18), "likes"), start.elapsed()), (5, Duration::ZERO));
+    // It must not overtake the pending operation.
+    assert_eq!(direct.put(post(17), [("likes", 2)]).await, Err(WriteError::Full));
+    assert_eq!(database.number(&post(17), "likes"), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_continues_after_its_task_died() {
+    let cluster = Cluster::new();
+    let writes = Writes::builder(cluster.clone()).build();
+    let like = || writes.add(Counter::new("posts", "likes").row("id", 17), 1);
+    like().await.expect("accepted");
+    let buckets = cluster.for_process();
+    cluster.set_fault(move |request: &Request<'_>| {
+        buckets.apply(&format!("default:{}", post(17).bucket().number()), request.clone());
+        panic!("a panic for the test");
+    });
+    assert!(matches!(like().await, Err(WriteError::InDoubt(_))));
+    cluster.set_fault(|_| Delivery::Done);
+    assert_eq!(timeout(Duration::from_secs(60), like()).await, Ok(Ok(())));
+    assert_eq!(cluster.statistics()[0].operations_count, 3, "no sequence number is used again");
 }
