@@ -6,6 +6,8 @@ use scatterhoard_pending::{Batch, BatchNumber, Changes, Row, WorkerToken};
 /// token of the worker's lease. `SqlSink` is the usual implementation; tests can use a model.
 ///
 /// The methods are called for many buckets concurrently, but for one bucket one after the other.
+/// A worker drops the future of a call that exceeds its [timeout](crate::WorkerBuilder::timeout), and treats the outcome
+/// as unknown.
 pub trait TransactionalSink: Send + Sync + 'static {
     /// Stores the token in the receipt of the bucket, and returns the number of the last written batch, or 0. Afterwards,
     /// workers with a lower token cannot write batches of the bucket. A transaction of such a worker that is being

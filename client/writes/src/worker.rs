@@ -75,6 +75,8 @@ pub struct WorkerReport {
     pub rejected_rows: u64,
     /// Errors after which a batch is repeated.
     pub failures: u64,
+    /// Written operations that may be written again, because their partition lost its majority before the confirmation.
+    pub possibly_repeated_operations: u64,
 }
 
 /// Builder for a [`Worker`]: allowed tables and statements, limits and times.
@@ -85,6 +87,7 @@ pub struct WorkerBuilder<S> {
     allow_list: AllowList,
     period: Duration,
     lease: Duration,
+    timeout: Duration,
     rows_max: u32,
     concurrency: usize,
 }
@@ -96,6 +99,7 @@ struct Shared<S> {
     allow_list: AllowList,
     period: Duration,
     lease_ms: u64,
+    timeout: Duration,
     rows_max: u32,
     /// Permits for work on a bucket. Without one, leases are not renewed, so other workers get them.
     permits: Semaphore,
@@ -113,6 +117,7 @@ impl Worker {
             allow_list: AllowList::default(),
             period: Duration::from_secs(1),
             lease: Duration::from_secs(5),
+            timeout: Duration::from_secs(30),
             rows_max: 1000,
             concurrency: 4,
         }
@@ -163,6 +168,12 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
         Self { lease, ..self }
     }
 
+    /// Sets the time after which a call of the sink is cancelled, and its batch is repeated. Default: 30 s. It doubles with
+    /// each repetition, up to 16 times its value, so that a slow batch is written eventually.
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
     /// Sets the maximum number of rows in a transaction. Default: 1000.
     pub fn rows_max(self, rows_max: u32) -> Self {
         Self { rows_max: rows_max.max(1), ..self }
@@ -187,6 +198,7 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
             allow_list: self.allow_list,
             period: self.period,
             lease_ms: u64::try_from(self.lease.as_millis()).unwrap_or(u64::MAX),
+            timeout: self.timeout,
             rows_max: self.rows_max,
             permits: Semaphore::new(self.concurrency),
             report: Arc::clone(&report),
@@ -256,6 +268,11 @@ impl<S> Shared<S> {
     fn count_rejected(&self) {
         self.count("scatterhoard_worker_rejected_rows_total", 1);
         self.report.lock().rejected_rows += 1;
+    }
+
+    fn count_possibly_repeated(&self, operations: u64) {
+        self.count("scatterhoard_worker_possibly_repeated_operations_total", operations);
+        self.report.lock().possibly_repeated_operations += operations;
     }
 
     fn count_failure(&self) {

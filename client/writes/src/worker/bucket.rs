@@ -3,6 +3,7 @@
 //! There is no special case for crashes: after any error, the worker takes the batch again, and the receipt in the database
 //! shows if it was written.
 
+use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -10,9 +11,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use scatterhoard_pending::{
-    Batch, BatchNumber, BatchRow, Refusal, Reply, Request, WorkerId, WorkerToken,
+    Batch, BatchNumber, BatchRow, LEASE_MS_MAX, Refusal, Reply, Request, WorkerId, WorkerToken,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use super::{Shared, worker_id};
@@ -20,6 +21,12 @@ use crate::{SinkError, TransactionalSink};
 
 /// After an error, a worker leaves the bucket to others for this time: they may reach the database.
 const STANDBY_DURATION: Duration = Duration::from_secs(60);
+
+/// Renewals within the duration of a lease: one of them can fail.
+const RENEWALS_PER_LEASE: u32 = 3;
+
+/// Limits the time for which a call that hangs occupies a permit.
+const TIMEOUT_FACTOR_MAX: u32 = 16;
 
 /// The worker of one bucket.
 pub(super) struct BucketWorker<S> {
@@ -36,6 +43,8 @@ pub(super) struct BucketWorker<S> {
     /// The last error; the next request reports it.
     error: Option<BucketError>,
     failed_count: u32,
+    /// Multiplies the timeout. Doubles after each timeout, until a batch is written.
+    timeout_factor: u32,
 }
 
 #[derive(Clone, Copy)]
@@ -66,6 +75,9 @@ enum BucketError {
     Reply,
     #[error("the sink panicked")]
     Panic,
+    /// The transaction may have been committed.
+    #[error("the database did not answer within {0:?}")]
+    Timeout(Duration),
 }
 
 impl<S: TransactionalSink> BucketWorker<S> {
@@ -79,6 +91,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
             lease: None,
             error: None,
             failed_count: 0,
+            timeout_factor: 1,
         }
     }
 
@@ -104,6 +117,15 @@ impl<S: TransactionalSink> BucketWorker<S> {
             warn!(bucket = self.bucket, %error, "a batch was not written; it will be repeated");
         }
         self.shared.count_failure();
+        if let BucketError::Timeout(_) = error {
+            self.timeout_factor = (self.timeout_factor * 2).min(TIMEOUT_FACTOR_MAX);
+            // Reports it now: the next step waits for a permit, behind other calls that hang.
+            if let Ok(Reply::Batch(Batch { token, .. }) | Reply::Empty { token, .. }) =
+                self.take(&error.to_string()).await
+            {
+                self.set_token(token);
+            }
+        }
         self.error = Some(error);
         self.release().await;
         self.shared.retry_pause(self.failed_count)
@@ -124,15 +146,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
 
     async fn take_and_write(&mut self) -> Result<Next, BucketError> {
         let error = self.error.as_ref().map_or_else(String::new, ToString::to_string);
-        let shared = Arc::clone(&self.shared);
-        let take = Request::Take {
-            worker: self.id,
-            lease_ms: shared.lease_ms,
-            rows_max: shared.rows_max,
-            bytes_max: u32::MAX,
-            error: &error,
-        };
-        let reply = self.request(&take).await?;
+        let reply = self.take(&error).await?;
         self.error = None;
         let batch = match reply {
             Reply::Batch(batch) => batch,
@@ -151,10 +165,39 @@ impl<S: TransactionalSink> BucketWorker<S> {
             }
             _ => return Err(BucketError::Reply),
         };
-        let is_full = batch.rows.len() >= shared.rows_max as usize;
+        let is_full = batch.rows.len() >= self.shared.rows_max as usize;
         self.set_token(batch.token);
         self.write(batch).await?;
         Ok(if is_full { Next::Continue } else { Next::Pause })
+    }
+
+    /// Gets or renews the lease, and reports an error unless it is empty.
+    async fn take(&self, error: &str) -> Result<Reply, BucketError> {
+        let take = Request::Take {
+            worker: self.id,
+            lease_ms: self.shared.lease_ms,
+            rows_max: self.shared.rows_max,
+            bytes_max: u32::MAX,
+            error,
+        };
+        self.request(&take).await
+    }
+
+    /// Renews the lease until it is lost. Never returns: the receipt decides if the running transaction can commit.
+    async fn keep_lease(&self, token: WorkerToken) -> Infallible {
+        loop {
+            sleep(
+                Duration::from_millis(self.shared.lease_ms.clamp(1, LEASE_MS_MAX))
+                    / RENEWALS_PER_LEASE,
+            )
+            .await;
+            match self.take("").await {
+                Ok(Reply::Batch(batch)) if batch.token == token => {}
+                Ok(_) => return std::future::pending().await,
+                // The lease may still be valid.
+                Err(_) => {}
+            }
+        }
     }
 
     fn set_token(&mut self, token: WorkerToken) {
@@ -163,39 +206,69 @@ impl<S: TransactionalSink> BucketWorker<S> {
         }
     }
 
-    async fn write(&mut self, batch: Batch) -> Result<(), BucketError> {
+    async fn write(&mut self, mut batch: Batch) -> Result<(), BucketError> {
         let (token, number) = (batch.token, batch.number);
-        let written = match self.lease.and_then(|lease| lease.written) {
-            Some(written) => written,
-            None => self.shared.sink.fence(&self.bucket, token).await?,
+        let written = tokio::select! {
+            biased;
+            written = self.write_once(&mut batch) => written?,
+            never = self.keep_lease(token) => match never {},
         };
-        if number > written {
-            self.write_rows(batch).await?;
-        }
-        self.lease = Some(Lease { token, written: Some(number.max(written)) });
+        self.lease = Some(Lease { token, written: Some(written) });
+        self.timeout_factor = 1;
         match self.request(&Request::Confirm { token, number }).await? {
             Reply::Confirmed => Ok(()),
+            Reply::Refused(Refusal::UnknownBatch) => {
+                let operations: u64 = batch.rows.iter().map(|row| row.operations_count).sum();
+                warn!(
+                    bucket = self.bucket,
+                    operations, "quorum lost: a batch may be written again"
+                );
+                self.shared.count_possibly_repeated(operations);
+                Err(BucketError::Refused(Refusal::UnknownBatch))
+            }
             Reply::Refused(refusal) => Err(BucketError::Refused(refusal)),
             _ => Err(BucketError::Reply),
         }
     }
 
+    /// Writes the batch unless the database has it. Returns the number of the last batch in the database.
+    async fn write_once(&self, batch: &mut Batch) -> Result<BatchNumber, BucketError> {
+        let (token, number) = (batch.token, batch.number);
+        let written = match self.lease.and_then(|lease| lease.written) {
+            Some(written) => written,
+            None => self.with_timeout(self.shared.sink.fence(&self.bucket, token)).await??,
+        };
+        if number > written {
+            self.write_rows(batch).await?;
+        }
+        Ok(number.max(written))
+    }
+
+    fn with_timeout<F: Future>(
+        &self,
+        call: F,
+    ) -> impl Future<Output = Result<F::Output, BucketError>> {
+        let duration = self.shared.timeout.saturating_mul(self.timeout_factor);
+        timeout(duration, call)
+            .map(move |result| result.map_err(|_| BucketError::Timeout(duration)))
+    }
+
     /// Writes the rows that are allowed and valid, and moves the others to the dead letters before.
-    async fn write_rows(&mut self, mut batch: Batch) -> Result<(), BucketError> {
+    async fn write_rows(&self, batch: &mut Batch) -> Result<(), BucketError> {
         let not_allowed = batch.rows.iter().enumerate().filter_map(|(position, row)| {
             self.shared.allow_list.check(row).err().map(|error| (position, error))
         });
         let not_allowed: Vec<_> = not_allowed.collect();
-        self.reject(&mut batch, not_allowed).await?;
+        self.reject(batch, not_allowed).await?;
         loop {
-            match self.shared.sink.write(&self.bucket, &batch).await {
+            match self.with_timeout(self.shared.sink.write(&self.bucket, batch)).await? {
                 Ok(counts) => {
-                    self.shared.count_written(&batch, counts);
+                    self.shared.count_written(batch, counts);
                     return Ok(());
                 }
                 Err(SinkError::Rejected(rows)) if !rows.is_empty() => {
                     let rows = rows.into_iter().map(|row| (row.position, row.error)).collect();
-                    self.reject(&mut batch, rows).await?;
+                    self.reject(batch, rows).await?;
                 }
                 Err(error) => return Err(error.into()),
             }

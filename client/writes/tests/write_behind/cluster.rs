@@ -73,6 +73,11 @@ impl Cluster {
         self.buckets.lock().bytes_max = bytes_max;
     }
 
+    /// Loses all replicas.
+    pub(crate) fn lose_buckets(&self) {
+        self.buckets.lock().buckets.clear();
+    }
+
     pub(crate) fn writes_count(&self) -> u64 {
         self.buckets.lock().writes_count
     }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_pending::{Batch, BatchNumber, Changes, Row, RowContent, Value, WorkerToken};
@@ -13,6 +14,8 @@ pub(crate) struct Database {
     tables: Arc<Mutex<Tables>>,
     /// If set, transactions wait for it before they start.
     pub(crate) gate: Option<Arc<Notify>>,
+    /// If set, a transaction takes this time.
+    pub(crate) latency: Option<Duration>,
 }
 
 #[derive(Default)]
@@ -92,6 +95,9 @@ impl TransactionalSink for Database {
     }
 
     async fn write(&self, bucket: &str, batch: &Batch) -> Result<BatchCounts, SinkError> {
+        if let Some(latency) = self.latency {
+            tokio::time::sleep(latency).await;
+        }
         if let Some(gate) = &self.gate {
             gate.notified().await;
         }

@@ -74,8 +74,11 @@ async fn a_worker_with_an_expired_lease_cannot_write() {
     let gate = Arc::new(Notify::new());
     database.gate = Some(Arc::clone(&gate));
     // Its transactions stop before they start.
-    let first = start(&cluster.for_process(), &database);
+    let network = cluster.for_process();
+    let first = start(&network, &database);
     sleep(Duration::from_secs(1)).await;
+    // It cannot renew its leases.
+    network.set_fault(|_| Delivery::Never);
     let second = start(&cluster.for_process(), &second);
     wait_until_written(&cluster).await;
     let failures = first.report().failures;
@@ -84,6 +87,52 @@ async fn a_worker_with_an_expired_lease_cannot_write() {
     assert!(first.report().failures > failures, "it was fenced");
     assert_two_likes_each(&database);
     drop((first, second));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_keeps_its_lease_during_a_long_transaction() {
+    let (cluster, mut database) = posts_with_likes().await;
+    database.latency = Some(Duration::from_secs(20));
+    let workers = [start(&cluster, &database), start(&cluster, &database)];
+    sleep(Duration::from_secs(21)).await;
+    assert_two_likes_each(&database);
+    assert_eq!(workers.map(|worker| worker.report().failures), [0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_hangs_is_reported_and_its_batch_is_left_to_others() {
+    let (cluster, database) = posts_with_likes().await;
+    let mut hanging = database.clone();
+    hanging.gate = Some(Arc::default());
+    let writes = Writes::builder(cluster.clone()).build();
+    let first = Worker::builder(&writes, hanging).table("posts").start();
+    sleep(Duration::from_secs(31)).await;
+    assert_eq!(first.report().failures, 4, "one for each permit");
+    let error = cluster.statistics().into_iter().find_map(|bucket| bucket.last_error);
+    assert_eq!(error.expect("reported").0, "the database did not answer within 30s");
+    let _second = start(&cluster, &database);
+    sleep(Duration::from_secs(35)).await;
+    assert_two_likes_each(&database);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_takes_longer_than_the_timeout_is_written_eventually() {
+    let (cluster, mut database) = posts_with_likes().await;
+    database.latency = Some(Duration::from_secs(40));
+    let _worker = start(&cluster, &database);
+    sleep(Duration::from_secs(75)).await;
+    assert_two_likes_each(&database);
+}
+
+#[tokio::test(start_paused = true)]
+async fn written_operations_that_the_cluster_does_not_know_are_counted() {
+    let (cluster, mut database) = posts_with_likes().await;
+    database.latency = Some(Duration::from_secs(3));
+    let worker = start(&cluster, &database);
+    sleep(Duration::from_secs(1)).await;
+    cluster.lose_buckets();
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(worker.report().possibly_repeated_operations, 2 * ROWS_COUNT.cast_unsigned());
 }
 
 #[tokio::test(start_paused = true)]
