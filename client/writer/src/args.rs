@@ -33,7 +33,9 @@ pub(crate) enum Command {
     ///
     /// The position in each file is stored in the same transaction as its rows. So the command can be repeated after an
     /// error, or when a file has grown, and inserts no row twice. Damaged lines are reported and skipped. Rows that the
-    /// database rejects are written to FILE.rejected.YYYYMMDD.log.
+    /// database rejects are written to FILE.rejected.YYYYMMDD.log; the others are inserted, and the exit status is 1.
+    ///
+    /// A file is identified by its name and its first line. A renamed file is replayed from its start.
     Replay(ReplayArgs),
 }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use clap::Parser as _;
 use scatterhoard_client::{Cluster, Config};
 use scatterhoard_writes::{Reason, Replay, ReplayEvent, SqlSink, SqlTable, Worker, Writes};
@@ -102,7 +102,11 @@ async fn replay(args: ReplayArgs) -> anyhow::Result<()> {
         }
     });
     let report = replay.await?;
-    println!("{} rows read, {} damaged lines skipped", report.rows, report.damaged_lines);
+    println!(
+        "{} rows inserted, {} rows rejected, {} damaged lines skipped",
+        report.rows, report.rejected_rows, report.damaged_lines
+    );
+    ensure!(report.rejected_rows == 0, "the rejected rows are in FILE.rejected.YYYYMMDD.log");
     Ok(())
 }
 

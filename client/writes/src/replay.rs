@@ -104,6 +104,8 @@ pub trait ReplaySink<T>: Send + Sync + 'static {
     /// bytes, and `range.start` is the stored position, so that a sink can detect a concurrent replay.
     /// There are no rows if all lines in the range are damaged.
     ///
+    /// Returns the number of rows that the sink rejected and stored elsewhere, usually 0.
+    ///
     /// # Errors
     /// The replay stops.
     fn write(
@@ -111,7 +113,7 @@ pub trait ReplaySink<T>: Send + Sync + 'static {
         rows: Arc<[T]>,
         file: &ReplayFile,
         range: Range<u64>,
-    ) -> impl Future<Output = Result<(), Reason>> + Send;
+    ) -> impl Future<Output = Result<u64, Reason>> + Send;
 }
 
 /// A file that is replayed.
@@ -131,7 +133,8 @@ impl ReplayFile {
     /// The key for the position of this file: its name, and a hash of its first line.
     ///
     /// It remains the same when the file grows or is moved to another directory or machine. A new file with
-    /// the same name has another id, because its first line has another time.
+    /// the same name has another id, because its first line has another time. A renamed file has another id, too,
+    /// so it is replayed from its start.
     #[must_use]
     pub fn id(&self) -> &str {
         &self.id
@@ -144,6 +147,8 @@ impl ReplayFile {
 pub struct ReplayReport {
     /// Written rows.
     pub rows: u64,
+    /// Rows that the sink rejected and stored elsewhere.
+    pub rejected_rows: u64,
     /// Damaged lines, which were skipped.
     pub damaged_lines: u64,
     /// Files that were skipped, because another process replays them.
@@ -273,8 +278,10 @@ where
             }
             if end > position {
                 let count = rows.len() as u64;
-                self.sink.write(rows.into(), &file, position..end).await.map_err(sink_error)?;
-                self.report.rows += count;
+                let written = self.sink.write(rows.into(), &file, position..end).await;
+                let rejected_count = written.map_err(sink_error)?;
+                self.report.rows += count.saturating_sub(rejected_count);
+                self.report.rejected_rows += rejected_count;
                 position = end;
                 (self.on_event)(ReplayEvent::Progress { file: &path, bytes: end, bytes_total });
             }

@@ -155,7 +155,7 @@ impl SqlSink {
         file: &str,
         range: Range<u64>,
         on_rejected: impl AsyncFnOnce(Vec<RejectedRow>) -> Result<(), SinkError>,
-    ) -> Result<(), SinkError> {
+    ) -> Result<u64, SinkError> {
         with_database!(self, database => {
             database.replay(table, rows, file, range, on_rejected).await
         })

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::AnyPool;
 use sqlx::any::AnyPoolOptions;
 use sqlx::migrate::Migrator;
+use tokio::time::{Instant, sleep};
 
 /// If the database is down, requests fail after this time.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -51,14 +52,31 @@ pub(crate) const INSERT_COMMENT: &str =
 pub(crate) async fn connect(url: &str) -> Result<AnyPool, sqlx::Error> {
     sqlx::any::install_default_drivers();
     let pool = AnyPoolOptions::new().acquire_timeout(ACQUIRE_TIMEOUT).connect(url).await?;
-    if url.starts_with("sqlite:") {
-        // Readers do not wait for a writer.
-        sqlx::query("PRAGMA journal_mode = wal").execute(&pool).await?;
-    }
     // An application can use `sqlx::migrate!()` instead, which includes the files in the program.
     let migrations = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/migrations"));
-    Migrator::new(migrations).await?.run(&pool).await?;
+    let migrator = Migrator::new(migrations).await?;
+    if url.starts_with("sqlite:") {
+        enable_wal(&pool).await?;
+        // Servers can start at the same time, and the migrator does not lock SQLite.
+        let mut transaction = pool.begin_with("BEGIN IMMEDIATE").await?;
+        migrator.run(&mut *transaction).await?;
+        transaction.commit().await?;
+    } else {
+        migrator.run(&pool).await?;
+    }
     Ok(pool)
+}
+
+/// Enables the write-ahead log of SQLite, so that readers do not wait for a writer.
+async fn enable_wal(pool: &AnyPool) -> Result<(), sqlx::Error> {
+    let deadline = Instant::now() + ACQUIRE_TIMEOUT;
+    loop {
+        match sqlx::query("PRAGMA journal_mode = wal").execute(pool).await {
+            // This statement does not wait for the lock of another server.
+            Err(_) if Instant::now() < deadline => sleep(Duration::from_millis(10)).await,
+            result => return result.map(drop),
+        }
+    }
 }
 
 /// The table `posts` behind a cache. Posts are written at once; their likes change only through `writes`.

@@ -2,22 +2,20 @@
 
 use std::process::Command;
 
-use scatterhoard_tests::process::{Cluster, Program};
+use scatterhoard_tests::process::Cluster;
 
 #[test]
 fn likes_and_comments_are_written_once_and_the_page_is_served() {
     let cluster = Cluster::new(3);
     let database = format!("sqlite://{}/feed.sqlite?mode=rwc", cluster.dir().display());
-    let start = |name| -> (Program, String) {
+    let start = |name| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_feed"));
         command.args(["127.0.0.1:0", &database]).args(cluster.addresses());
-        let server = cluster.start_program(name, &mut command);
-        let url = server.receive_line();
-        (server, url)
+        cluster.start_program(name, &mut command)
     };
-    // One after the other: SQLite cannot create the tables for both at the same time.
-    let (_one, url) = start("one");
-    let (_other, other_url) = start("other");
+    // Both create the tables at the same time.
+    let (one, other) = (start("one"), start("other"));
+    let (url, other_url) = (one.receive_line(), other.receive_line());
 
     // It checks the totals.
     let mut load = Command::new(env!("CARGO_BIN_EXE_feed-load"));

@@ -59,7 +59,7 @@ where
         rows: Arc<[T]>,
         file: &ReplayFile,
         range: Range<u64>,
-    ) -> Result<(), Reason> {
+    ) -> Result<u64, Reason> {
         if !rows.is_empty() {
             self.sink.write(rows).await?;
         }
@@ -72,7 +72,8 @@ where
             }
             None => Err(io::Error::other("the position of this file was not read")),
         });
-        Ok(stored.await?)
+        stored.await?;
+        Ok(0)
     }
 }
 

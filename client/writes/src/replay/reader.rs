@@ -24,6 +24,8 @@ pub(super) struct Reader {
     input: BufReader<File>,
     len: u64,
     position: u64,
+    /// Limit for reads. If the first line is incomplete, later bytes can change the id, so they are left to the next replay.
+    position_max: u64,
     /// Number of line breaks before the position.
     line_breaks_count: u64,
 }
@@ -50,7 +52,12 @@ impl Reader {
         let id = format!("{name}:{:032x}", xxh3_128(first.trim_ascii_end()));
         input.rewind()?;
         let len = input.get_ref().metadata()?.len();
-        Ok((ReplayFile { path, id }, Self { input, len, position: 0, line_breaks_count: 0 }))
+        let is_id_final = first.ends_with(b"\n") || first.len() as u64 == ID_BYTES_MAX;
+        let position_max = if is_id_final { u64::MAX } else { first.len() as u64 };
+        Ok((
+            ReplayFile { path, id },
+            Self { input, len, position: 0, position_max, line_breaks_count: 0 },
+        ))
     }
 
     /// Size of the file when it was opened.
@@ -101,7 +108,8 @@ impl Reader {
         let mut line = Vec::new();
         while chunk.rows.len() < rows_per_batch.max(1) && chunk.end - start < CHUNK_BYTES {
             line.clear();
-            let mut limited = self.input.by_ref().take(line_bytes_max);
+            let bytes_left = self.position_max.saturating_sub(self.position);
+            let mut limited = self.input.by_ref().take(line_bytes_max.min(bytes_left));
             let mut length = limited.read_until(b'\n', &mut line)? as u64;
             if length == 0 {
                 chunk.is_last = true;

@@ -8,11 +8,12 @@ use parking_lot::Mutex;
 use scatterhoard_pending::{
     Batch, BatchNumber, Changes, Identifier, Row, RowContent, Value, WorkerToken,
 };
-use sqlx::{Pool, Transaction};
+use sqlx::pool::PoolConnection;
+use sqlx::{Connection as _, Pool, SqlSafeStr as _, Transaction};
 
 use super::dialect::{ColumnTypes, Dialect};
-use super::render::{Template, render};
-use super::rows::{RowWriter, StatementError, has_text, quoted_table};
+use super::render::{Rendered, Template, render};
+use super::rows::{RowWriter, StatementError, needs_column_types, quoted_table};
 use crate::{BatchCounts, RejectedRow, SinkError};
 
 /// Before a row that may be rejected.
@@ -37,6 +38,35 @@ enum RejectedBy {
     Commit,
 }
 
+/// State of a transaction after a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TransactionState {
+    Open,
+    /// SQLite: the row was rejected by `ON CONFLICT ROLLBACK` or `RAISE(ROLLBACK)`.
+    RolledBack,
+}
+
+/// Closes the connection of a cancelled call. Otherwise the pool would wait for the pending reply, perhaps for ever.
+struct ConnectionGuard<D: Dialect> {
+    connection: PoolConnection<D>,
+    is_finished: bool,
+}
+
+impl<D: Dialect> ConnectionGuard<D> {
+    /// Returns the connection to the pool.
+    fn finish(mut self) {
+        self.is_finished = true;
+    }
+}
+
+impl<D: Dialect> Drop for ConnectionGuard<D> {
+    fn drop(&mut self) {
+        if D::IS_REMOTE && !self.is_finished {
+            self.connection.close_on_drop();
+        }
+    }
+}
+
 impl<D: Dialect> Database<D> {
     pub(super) fn new(pool: Pool<D>) -> Self {
         Self { pool, column_types: Mutex::default() }
@@ -47,6 +77,17 @@ impl<D: Dialect> Database<D> {
         bucket: &str,
         token: WorkerToken,
     ) -> Result<BatchNumber, SinkError> {
+        let mut guard = self.acquire().await?;
+        let result = Self::set_token(&mut guard.connection, bucket, token).await;
+        guard.finish();
+        result
+    }
+
+    async fn set_token(
+        connection: &mut D::Connection,
+        bucket: &str,
+        token: WorkerToken,
+    ) -> Result<BatchNumber, SinkError> {
         const INSERT: &str = "INSERT INTO scatterhoard_batches (bucket, number, token) \
                               VALUES (?, 0, 0) ON CONFLICT (bucket) DO NOTHING";
         // Also for an equal token: it waits for a transaction whose connection was lost.
@@ -54,7 +95,7 @@ impl<D: Dialect> Database<D> {
             "UPDATE scatterhoard_batches SET token = ? WHERE bucket = ? AND token <= ?";
         const SELECT: &str = "SELECT number, token FROM scatterhoard_batches WHERE bucket = ?";
         let (name, token) = (Value::from(bucket), number(token.0)?);
-        let mut transaction = self.begin().await?;
+        let mut transaction = begin_on::<D>(connection).await?;
         execute::<D>(&mut transaction, Template::new(INSERT, [name.clone()])).await?;
         let update = Template::new(UPDATE, [token.clone(), name.clone(), token.clone()]);
         execute::<D>(&mut transaction, update).await?;
@@ -73,7 +114,19 @@ impl<D: Dialect> Database<D> {
         bucket: &str,
         batch: &Batch,
     ) -> Result<BatchCounts, SinkError> {
-        let mut transaction = self.begin().await?;
+        let mut guard = self.acquire().await?;
+        let result = self.write_batch(&mut guard.connection, bucket, batch).await;
+        guard.finish();
+        result
+    }
+
+    async fn write_batch(
+        &self,
+        connection: &mut D::Connection,
+        bucket: &str,
+        batch: &Batch,
+    ) -> Result<BatchCounts, SinkError> {
+        let mut transaction = begin_on::<D>(connection).await?;
         set_receipt::<D>(&mut transaction, bucket, batch).await?;
         let mut counts = BatchCounts::default();
         for row in batch.rows.iter() {
@@ -84,14 +137,16 @@ impl<D: Dialect> Database<D> {
                 }
                 Err(StatementError::Rejected(error)) => {
                     transaction.rollback().await.map_err(unavailable)?;
-                    return Err(self.find_rejected(batch, RejectedBy::Statement, error).await);
+                    return Err(self
+                        .find_rejected(connection, batch, RejectedBy::Statement, error)
+                        .await);
                 }
             }
         }
         match self.commit(transaction).await {
             Ok(()) => Ok(counts),
             Err(StatementError::Rejected(error)) => {
-                Err(self.find_rejected(batch, RejectedBy::Commit, error).await)
+                Err(self.find_rejected(connection, batch, RejectedBy::Commit, error).await)
             }
             Err(StatementError::Unavailable(error)) => Err(SinkError::InDoubt(error)),
         }
@@ -119,12 +174,13 @@ impl<D: Dialect> Database<D> {
     /// Writes each row with a savepoint, to find all rejected ones at once. Then rolls back.
     async fn find_rejected(
         &self,
+        connection: &mut D::Connection,
         batch: &Batch,
         rejected_by: RejectedBy,
         error: String,
     ) -> SinkError {
         self.column_types.lock().clear();
-        match self.try_rows(batch, rejected_by).await {
+        match self.try_rows(connection, batch, rejected_by).await {
             // The rows are valid now, or only together.
             Ok(rows) if rows.is_empty() => SinkError::Unavailable(error),
             Ok(rows) => SinkError::Rejected(rows),
@@ -134,10 +190,11 @@ impl<D: Dialect> Database<D> {
 
     async fn try_rows(
         &self,
+        connection: &mut D::Connection,
         batch: &Batch,
         rejected_by: RejectedBy,
     ) -> Result<Vec<RejectedRow>, SinkError> {
-        let mut transaction = self.begin().await?;
+        let mut transaction = begin_on::<D>(connection).await?;
         let mut rejected = Vec::new();
         let mut violations = 0;
         if rejected_by == RejectedBy::Commit {
@@ -155,7 +212,11 @@ impl<D: Dialect> Database<D> {
                     Err(error) => Err(StatementError::new::<D>(error)),
                 };
             }
-            end_savepoint::<D>(&mut transaction, written, position, &mut rejected).await?;
+            match end_savepoint::<D>(&mut transaction, written, position, &mut rejected).await? {
+                TransactionState::Open => {}
+                // The next attempt checks the remaining rows.
+                TransactionState::RolledBack => break,
+            }
         }
         transaction.rollback().await.map_err(unavailable)?;
         Ok(rejected)
@@ -163,12 +224,12 @@ impl<D: Dialect> Database<D> {
 
     async fn write_changes(
         &self,
-        transaction: &mut Transaction<'static, D>,
+        transaction: &mut Transaction<'_, D>,
         row: &Row<'_>,
         changes: &Changes,
         counts: &mut BatchCounts,
     ) -> Result<(), StatementError> {
-        let column_types = match has_text(row, changes) {
+        let column_types = match needs_column_types(row, changes) {
             true => self.column_types(transaction, row.table()).await?,
             false => Arc::default(),
         };
@@ -183,7 +244,7 @@ impl<D: Dialect> Database<D> {
         bucket: &str,
     ) -> Result<(Option<RowContent>, BatchNumber), StatementError> {
         let mut connection = self.pool.acquire().await.map_err(StatementError::new::<D>)?;
-        let column_types = match has_text(row, &Changes::default()) {
+        let column_types = match needs_column_types(row, &Changes::default()) {
             true => self.column_types(&mut connection, row.table()).await?,
             false => Arc::default(),
         };
@@ -207,41 +268,68 @@ impl<D: Dialect> Database<D> {
     }
 
     /// Inserts the rows in this range of a file, and stores its end as the position. Rejected rows are left out;
-    /// `on_rejected` is called with them before the commit.
+    /// `on_rejected` is called with them before the commit. Returns their number.
     pub(super) async fn replay(
         &self,
         table: &str,
-        rows: Vec<Result<TableRow, String>>,
+        mut rows: Vec<Result<TableRow, String>>,
         file: &str,
         range: Range<u64>,
         on_rejected: impl AsyncFnOnce(Vec<RejectedRow>) -> Result<(), SinkError>,
-    ) -> Result<(), SinkError> {
+    ) -> Result<u64, SinkError> {
         const UPDATE: &str =
             "UPDATE scatterhoard_replays SET position = ? WHERE file = ? AND position = ?";
-        let mut transaction = self.begin().await?;
-        let update = [number(range.end)?, file.into(), number(range.start)?];
-        if execute::<D>(&mut transaction, Template::new(UPDATE, update)).await? == 0 {
-            return Err(SinkError::Fenced);
+        // Each repetition leaves out at least one more row.
+        let (transaction, rejected) = loop {
+            let mut transaction = self.begin().await?;
+            let update = [number(range.end)?, file.into(), number(range.start)?];
+            if execute::<D>(&mut transaction, Template::new(UPDATE, update)).await? == 0 {
+                return Err(SinkError::Fenced);
+            }
+            let mut rejected = Vec::new();
+            match self.insert_rows(&mut transaction, table, &rows, &mut rejected).await? {
+                TransactionState::Open => break (transaction, rejected),
+                TransactionState::RolledBack => {
+                    rejected.into_iter().for_each(|row| rows[row.position] = Err(row.error));
+                }
+            }
+        };
+        let rejected_count = rejected.len() as u64;
+        if rejected_count > 0 {
+            on_rejected(rejected).await?;
         }
-        let loaded = self.column_types(&mut transaction, table).await;
+        transaction.commit().await.map_err(unavailable)?;
+        Ok(rejected_count)
+    }
+
+    async fn insert_rows(
+        &self,
+        transaction: &mut Transaction<'_, D>,
+        table: &str,
+        rows: &[Result<TableRow, String>],
+        rejected: &mut Vec<RejectedRow>,
+    ) -> Result<TransactionState, SinkError> {
+        // Fails without the table or the right to insert. That is not an error of the rows.
+        let check = format!("EXPLAIN INSERT INTO {} DEFAULT VALUES", quoted_table(table));
+        execute::<D>(transaction, Template::new(check, [])).await?;
+        let loaded = self.column_types(transaction, table).await;
         let column_types = loaded.map_err(|error| SinkError::Unavailable(error.to_string()))?;
-        let mut rejected = Vec::new();
-        for (position, columns) in rows.into_iter().enumerate() {
-            execute::<D>(&mut transaction, Template::new(SAVEPOINT, [])).await?;
+        for (position, columns) in rows.iter().enumerate() {
+            execute::<D>(transaction, Template::new(SAVEPOINT, [])).await?;
             let mut counts = BatchCounts::default();
-            let connection = &mut *transaction;
+            let connection = &mut **transaction;
             let mut writer =
                 RowWriter::<D> { connection, column_types: &column_types, counts: &mut counts };
-            let inserted = match columns {
+            let inserted = match columns.clone() {
                 Ok(columns) => writer.insert_new(&quoted_table(table), columns).await,
                 Err(error) => Err(StatementError::Rejected(error)),
             };
-            end_savepoint::<D>(&mut transaction, inserted, position, &mut rejected).await?;
+            let state = end_savepoint::<D>(transaction, inserted, position, rejected).await?;
+            if state == TransactionState::RolledBack {
+                return Ok(state);
+            }
         }
-        if !rejected.is_empty() {
-            on_rejected(rejected).await?;
-        }
-        transaction.commit().await.map_err(unavailable)
+        Ok(TransactionState::Open)
     }
 
     async fn column_types(
@@ -259,19 +347,30 @@ impl<D: Dialect> Database<D> {
         Ok(loaded)
     }
 
+    async fn acquire(&self) -> Result<ConnectionGuard<D>, SinkError> {
+        let connection = self.pool.acquire().await.map_err(unavailable)?;
+        Ok(ConnectionGuard { connection, is_finished: false })
+    }
+
     async fn begin(&self) -> Result<Transaction<'static, D>, SinkError> {
         self.pool.begin_with(D::BEGIN).await.map_err(unavailable)
     }
 
     /// An error that is not a rejection is in doubt.
-    async fn commit(&self, transaction: Transaction<'static, D>) -> Result<(), StatementError> {
+    async fn commit(&self, transaction: Transaction<'_, D>) -> Result<(), StatementError> {
         transaction.commit().await.map_err(StatementError::new::<D>)
     }
 }
 
+async fn begin_on<D: Dialect>(
+    connection: &mut D::Connection,
+) -> Result<Transaction<'_, D>, SinkError> {
+    connection.begin_with(D::BEGIN.into_sql_str()).await.map_err(unavailable)
+}
+
 /// Stores the number of the batch. The first statement of its transaction: it locks the receipt.
 async fn set_receipt<D: Dialect>(
-    transaction: &mut Transaction<'static, D>,
+    transaction: &mut Transaction<'_, D>,
     bucket: &str,
     batch: &Batch,
 ) -> Result<(), SinkError> {
@@ -287,25 +386,33 @@ async fn set_receipt<D: Dialect>(
 
 /// Keeps the changes since the savepoint, or undoes them if the row was rejected.
 async fn end_savepoint<D: Dialect>(
-    transaction: &mut Transaction<'static, D>,
+    transaction: &mut Transaction<'_, D>,
     written: Result<(), StatementError>,
     position: usize,
     rejected: &mut Vec<RejectedRow>,
-) -> Result<(), SinkError> {
-    let end = match written {
-        Ok(()) => "RELEASE SAVEPOINT scatterhoard_row",
-        Err(StatementError::Unavailable(error)) => return Err(SinkError::Unavailable(error)),
-        Err(StatementError::Rejected(error)) => {
-            rejected.push(RejectedRow { position, error });
-            "ROLLBACK TO SAVEPOINT scatterhoard_row"
+) -> Result<TransactionState, SinkError> {
+    const RELEASE: &str = "RELEASE SAVEPOINT scatterhoard_row";
+    const ROLLBACK: &str = "ROLLBACK TO SAVEPOINT scatterhoard_row";
+    match written {
+        Ok(()) => {
+            execute::<D>(transaction, Template::new(RELEASE, [])).await?;
+            return Ok(TransactionState::Open);
         }
-    };
-    execute::<D>(transaction, Template::new(end, [])).await.map(drop)
+        Err(StatementError::Unavailable(error)) => return Err(SinkError::Unavailable(error)),
+        Err(StatementError::Rejected(error)) => rejected.push(RejectedRow { position, error }),
+    }
+    let rollback = Rendered { sql: ROLLBACK.to_owned(), values: Vec::new() };
+    match D::execute(&mut **transaction, rollback).await.map_err(StatementError::new::<D>) {
+        Ok(_) => Ok(TransactionState::Open),
+        // The savepoint does not exist any more.
+        Err(StatementError::Rejected(_)) => Ok(TransactionState::RolledBack),
+        Err(StatementError::Unavailable(error)) => Err(SinkError::Unavailable(error)),
+    }
 }
 
 /// Executes a statement of this module, whose errors are never those of a row.
 async fn execute<D: Dialect>(
-    transaction: &mut Transaction<'static, D>,
+    transaction: &mut Transaction<'_, D>,
     template: Template,
 ) -> Result<u64, SinkError> {
     let rendered = render(&template.sql, &template.values, D::placeholder);
@@ -314,7 +421,7 @@ async fn execute<D: Dialect>(
 }
 
 async fn fetch<D: Dialect>(
-    transaction: &mut Transaction<'static, D>,
+    transaction: &mut Transaction<'_, D>,
     template: Template,
 ) -> Result<Option<Vec<Value>>, SinkError> {
     let rendered = render(&template.sql, &template.values, D::placeholder);

@@ -20,6 +20,10 @@ pub(super) trait Dialect: Database {
     const BEGIN: &'static str;
     /// Added to a `SELECT` whose rows will be written.
     const FOR_UPDATE: &'static str;
+    /// True for a server, whose connections can hang. An embedded database may exist only in its connection.
+    const IS_REMOTE: bool;
+    /// True if sqlx's migrator excludes concurrent migrations.
+    const LOCKS_MIGRATIONS: bool;
 
     /// The placeholder with this number, for a value of this type; `None` if the value is written as `NULL`.
     fn placeholder(number: usize, value: &Value) -> Option<String>;
@@ -32,6 +36,11 @@ pub(super) trait Dialect: Database {
 
     /// Returns true if the same statement can succeed later.
     fn is_temporary(error: &dyn DatabaseError) -> bool;
+
+    /// Returns true if the statement of a row fails each time with this error.
+    fn is_caused_by_row(error: &dyn DatabaseError) -> bool {
+        !Self::is_temporary(error)
+    }
 
     /// Executes a statement, and returns the number of changed rows.
     fn execute(

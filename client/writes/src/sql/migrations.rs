@@ -45,7 +45,13 @@ where
             Ok(())
         }
         // No tables, or those of an older version.
-        _ => migrator().run(pool).await,
+        _ if D::LOCKS_MIGRATIONS => migrator().run(pool).await,
+        _ => {
+            let mut transaction = pool.begin_with(D::BEGIN).await?;
+            // With `run` and a connection, the compiler cannot prove that the future is `Send`.
+            migrator().run_direct(None, &mut *transaction, false).await?;
+            Ok(transaction.commit().await?)
+        }
     }
 }
 

@@ -13,9 +13,17 @@ use super::rows::timestamp;
 use super::table::{JsonRow, value};
 
 impl Dialect for Postgres {
-    // If this process stops during a transaction, its locks must not block other workers.
-    const BEGIN: &'static str = "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '10s'";
+    // If this process stops during a transaction, its locks must not block other workers. A locked row must not occupy a
+    // worker for long. The commit must be durable, because the cluster then removes the batch; all values of
+    // `synchronous_commit` except `off` ensure that.
+    const BEGIN: &'static str = "BEGIN; \
+        SET LOCAL idle_in_transaction_session_timeout = '10s'; \
+        SET LOCAL lock_timeout = '5s'; \
+        SELECT set_config('synchronous_commit', 'on', true) \
+        WHERE current_setting('synchronous_commit') = 'off'";
     const FOR_UPDATE: &'static str = " FOR UPDATE";
+    const IS_REMOTE: bool = true;
+    const LOCKS_MIGRATIONS: bool = true;
 
     /// With a type, because a prepared statement is used again for each equal text.
     fn placeholder(number: usize, value: &Value) -> Option<String> {
@@ -53,6 +61,12 @@ impl Dialect for Postgres {
         const CLASSES: [&str; 12] =
             ["08", "25", "28", "3D", "40", "53", "55", "57", "58", "72", "F0", "XX"];
         CLASSES.iter().any(|class| code.starts_with(class))
+    }
+
+    /// Includes the general codes of two temporary classes: 55000, for example for a view that cannot be updated, and
+    /// XX000, which extensions use for invalid values.
+    fn is_caused_by_row(error: &dyn DatabaseError) -> bool {
+        !Self::is_temporary(error) || matches!(error.code().as_deref(), Some("55000" | "XX000"))
     }
 
     async fn execute(

@@ -64,6 +64,18 @@ impl<'de> IntoDeserializer<'de, Error> for Column {
     }
 }
 
+/// Implements methods for numbers. Those that fit neither `i64` nor `f64` are texts.
+macro_rules! deserialize_numbers {
+    ($($method:ident => $visit:ident),*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+            match self.0.as_str().and_then(|text| text.parse().ok()) {
+                Some(number) => visitor.$visit(number),
+                None => self.0.deserialize_any(visitor),
+            }
+        }
+    )*};
+}
+
 impl<'de> Deserializer<'de> for Column {
     type Error = Error;
 
@@ -133,8 +145,12 @@ impl<'de> Deserializer<'de> for Column {
         self.deserialize_map(visitor)
     }
 
+    deserialize_numbers! {
+        deserialize_u64 => visit_u64, deserialize_i128 => visit_i128, deserialize_u128 => visit_u128,
+        deserialize_f32 => visit_f32, deserialize_f64 => visit_f64
+    }
+
     forward_to_deserialize_any! {
-        i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct
-        identifier ignored_any
+        i8 i16 i32 i64 u8 u16 u32 char str string bytes byte_buf unit unit_struct identifier ignored_any
     }
 }

@@ -11,6 +11,8 @@ use super::dialect::{ColumnTypes, Dialect};
 use super::render::{Template, render};
 use crate::BatchCounts;
 
+pub(super) const AMBIGUOUS_KEY: &str = "the key matches more than one row";
+
 /// Error of a statement.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StatementError {
@@ -32,6 +34,14 @@ impl StatementError {
             | sqlx::Error::Decode(_)
             | sqlx::Error::ColumnDecode { .. } => Self::Rejected(message),
             _ => Self::Unavailable(message),
+        }
+    }
+
+    /// Classifies the error of a statement that reads or changes a row of the application.
+    fn of_row<D: Dialect>(error: sqlx::Error) -> Self {
+        match error.as_database_error().is_some_and(|error| D::is_caused_by_row(error)) {
+            true => Self::Rejected(error.to_string()),
+            false => Self::new::<D>(error),
         }
     }
 }
@@ -64,12 +74,11 @@ impl<D: Dialect> RowWriter<'_, D> {
                 }
                 Change::Put(columns) => self.put(row, columns).await?,
                 Change::Delete => {
-                    let mut delete = Template::new(
+                    let delete = Template::new(
                         format!("DELETE FROM {}", quoted_table(row.table())),
                         Vec::new(),
                     );
-                    self.push_key(&mut delete, row);
-                    self.execute(delete).await?;
+                    self.execute_on_row(delete, row).await?;
                 }
                 Change::Statement { statement, .. } => {
                     let parameters = statement.parameters.clone();
@@ -173,8 +182,21 @@ impl<D: Dialect> RowWriter<'_, D> {
             assignments.push(format!("{0} = {0}", quoted(&name)));
         }
         update.sql = format!("UPDATE {} SET {}", quoted_table(row.table()), assignments.join(", "));
-        self.push_key(&mut update, row);
-        Ok(self.execute(update).await? > 0)
+        self.execute_on_row(update, row).await
+    }
+
+    /// Executes a statement with the condition for the row. Returns false if the row does not exist.
+    async fn execute_on_row(
+        &mut self,
+        mut template: Template,
+        row: &Row<'_>,
+    ) -> Result<bool, StatementError> {
+        self.push_key(&mut template, row);
+        match self.execute(template).await? {
+            0 => Ok(false),
+            1 => Ok(true),
+            2.. => Err(StatementError::Rejected(AMBIGUOUS_KEY.to_owned())),
+        }
     }
 
     /// Returns the current values of the columns that are computed here; `None` if the row does not exist.
@@ -184,7 +206,7 @@ impl<D: Dialect> RowWriter<'_, D> {
         columns: &Columns,
     ) -> Result<Option<std::vec::IntoIter<Value>>, StatementError> {
         let names = columns.iter().filter(|(_, change)| D::reads_column(change));
-        let names: Vec<_> = names.map(|(name, _)| D::readable(&quoted(name))).collect();
+        let names: Vec<_> = names.map(|(name, _)| D::readable(&qualified(row, name))).collect();
         if names.is_empty() {
             return Ok(Some(Vec::new().into_iter()));
         }
@@ -195,7 +217,8 @@ impl<D: Dialect> RowWriter<'_, D> {
         self.counts.statements += 1;
         let rendered = render(&select.sql, &select.values, D::placeholder);
         let rendered = rendered.map_err(StatementError::Rejected)?;
-        let values = D::fetch(self.connection, rendered).await.map_err(StatementError::new::<D>)?;
+        let values =
+            D::fetch(self.connection, rendered).await.map_err(StatementError::of_row::<D>)?;
         Ok(values.map(Vec::into_iter))
     }
 
@@ -203,7 +226,7 @@ impl<D: Dialect> RowWriter<'_, D> {
         self.counts.statements += 1;
         let rendered = render(&template.sql, &template.values, D::placeholder);
         let rendered = rendered.map_err(StatementError::Rejected)?;
-        D::execute(self.connection, rendered).await.map_err(StatementError::new::<D>)
+        D::execute(self.connection, rendered).await.map_err(StatementError::of_row::<D>)
     }
 
     /// Returns all columns of a row, and the number of the last batch of a bucket, from one snapshot.
@@ -228,16 +251,19 @@ impl<D: Dialect> RowWriter<'_, D> {
         for (position, (name, value)) in row.key().enumerate() {
             template.sql += if position == 0 { " WHERE " } else { " AND " };
             let placeholder = self.placeholder(template, &name, value);
-            template.sql += &format!("{} = {placeholder}", quoted(&name));
+            template.sql += &format!("{} = {placeholder}", qualified(row, &name));
         }
     }
 
     /// Adds a value, and returns its placeholder.
     fn placeholder(&self, template: &mut Template, name: &Identifier<'_>, value: Value) -> String {
-        let column_type = match &value {
-            Value::Text(_) => self.column_types.get(name.as_str()),
-            _ => None,
+        let column_type = self.column_types.get(name.as_str()).map(String::as_str);
+        let value = match (value, column_type) {
+            // PostgreSQL would round it to 15 digits.
+            (Value::Float(number), Some("numeric")) => Value::Text(number.to_string()),
+            (value, _) => value,
         };
+        let column_type = column_type.filter(|_| matches!(value, Value::Text(_)));
         template.values.push(value);
         match column_type {
             Some(column_type) => format!("CAST(? AS {column_type})"),
@@ -258,12 +284,14 @@ pub(super) fn timestamp_text(micros: i64) -> Result<String, BoxDynError> {
 }
 
 /// Returns true if the types of the table's columns are needed.
-pub(super) fn has_text(row: &Row<'_>, changes: &Changes) -> bool {
-    let is_text = |change: &ColumnChange| matches!(change, ColumnChange::Set(Value::Text(_)));
+pub(super) fn needs_column_types(row: &Row<'_>, changes: &Changes) -> bool {
+    let needs_type = |change: &ColumnChange| {
+        matches!(change, ColumnChange::Set(Value::Text(_) | Value::Float(_)))
+    };
     row.key().any(|(_, value)| matches!(value, Value::Text(_)))
         || changes.as_slice().iter().any(|change| match change {
             Change::Update(columns) | Change::Put(columns) => {
-                columns.iter().any(|(_, change)| is_text(change))
+                columns.iter().any(|(_, change)| needs_type(change))
             }
             Change::Delete | Change::Statement { .. } => false,
         })
@@ -272,6 +300,12 @@ pub(super) fn has_text(row: &Row<'_>, changes: &Changes) -> bool {
 /// A table with quotes. `name`: checked, see [`Row::table`].
 pub(super) fn quoted_table(name: &str) -> String {
     format!("\"{}\"", name.replace('.', "\".\""))
+}
+
+/// A column with its table. Without the table, SQLite reads the quoted name of an unknown column as a text:
+/// <https://www.sqlite.org/quirks.html#dblquote>.
+fn qualified(row: &Row<'_>, name: &Identifier<'_>) -> String {
+    format!("{}.{}", quoted_table(row.table()), quoted(name))
 }
 
 fn quoted(name: &Identifier<'_>) -> String {

@@ -10,12 +10,14 @@ use sqlx::{
 
 use super::dialect::{BATCH_NUMBER, ColumnTypes, Dialect};
 use super::render::Rendered;
-use super::rows::timestamp_text;
+use super::rows::{AMBIGUOUS_KEY, timestamp_text};
 
 impl Dialect for Sqlite {
     // Locks the database now: a lock that is requested after a read can fail.
     const BEGIN: &'static str = "BEGIN IMMEDIATE";
     const FOR_UPDATE: &'static str = "";
+    const IS_REMOTE: bool = false;
+    const LOCKS_MIGRATIONS: bool = false;
 
     fn placeholder(number: usize, _value: &Value) -> Option<String> {
         Some(format!("?{number}"))
@@ -58,7 +60,7 @@ impl Dialect for Sqlite {
     fn with_batch_number(select: &str) -> String {
         format!(
             "SELECT {BATCH_NUMBER}, found.* FROM (SELECT 1) \
-             LEFT JOIN (SELECT 1 AS \"row exists\", * FROM ({select})) AS found ON TRUE"
+             LEFT JOIN (SELECT 1 AS \"row exists\", * FROM ({select})) AS found ON TRUE LIMIT 2"
         )
     }
 
@@ -69,9 +71,10 @@ impl Dialect for Sqlite {
         let arguments = arguments(&statement.values).map_err(sqlx::Error::Encode)?;
         let query = sqlx::query_with(AssertSqlSafe(statement.sql), arguments);
         // A prepared statement would not have columns that are added to the table later.
-        let row = query.persistent(false).fetch_one(connection).await?;
+        let rows = query.persistent(false).fetch_all(connection).await?;
+        let [row] = &rows[..] else { return Err(sqlx::Error::Decode(AMBIGUOUS_KEY.into())) };
         let names = row.columns().iter().map(|column| column.name().to_owned());
-        let mut columns = names.zip(values(&row)?).skip(1);
+        let mut columns = names.zip(values(row)?).skip(1);
         let exists = columns.next().is_some_and(|(_, exists)| exists != Value::Null);
         Ok((exists.then(|| columns.collect()), row.try_get(0)?))
     }

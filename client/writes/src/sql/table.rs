@@ -20,7 +20,8 @@ pub type JsonRow = BTreeMap<String, Box<RawValue>>;
 /// A table to which fallback files are [replayed](crate::Replay::new). The position in each file is stored in the same
 /// transaction as the rows, so no row is written twice.
 ///
-/// Rows that the database rejects are written to `<file>.rejected.<YYYYMMDD>.log`, in the same format.
+/// Rows that the database rejects are written to `<file>.rejected.<YYYYMMDD>.log`, in the same format. If the table
+/// does not exist, or the right to insert is missing, the replay fails and keeps its position.
 ///
 /// ```no_run
 /// # #[cfg(feature = "sqlite")]
@@ -61,7 +62,7 @@ impl ReplaySink<JsonRow> for SqlTable {
         rows: Arc<[JsonRow]>,
         file: &ReplayFile,
         range: Range<u64>,
-    ) -> Result<(), Reason> {
+    ) -> Result<u64, Reason> {
         let new_rows = rows.iter().map(|row| columns(row).map_err(|error| error.to_string()));
         let write_rejected = async |rejected: Vec<RejectedRow>| {
             let mut prefix = file.path().as_os_str().to_owned();
@@ -89,9 +90,25 @@ pub(super) fn value(json: &str) -> Result<Value, Reason> {
         Some(b't') => Value::Bool(true),
         Some(b'f') => Value::Bool(false),
         Some(b'[' | b'{') => Value::Json(Json::new(json)?),
-        _ => match json.parse() {
-            Ok(number) => Value::Int(number),
-            Err(_) => Value::Float(json.parse()?),
-        },
+        _ => number(json),
     })
+}
+
+/// A number that fits neither `i64` nor `f64` remains a text, which the database converts to the type of its column.
+fn number(json: &str) -> Value {
+    let exact = match json.contains(['.', 'e', 'E']) {
+        true => {
+            let is_exact = |number: &f64| {
+                significant_digits(&format!("{number:e}")) == significant_digits(json)
+            };
+            json.parse().ok().filter(is_exact).map(Value::Float)
+        }
+        false => json.parse().ok().map(Value::Int),
+    };
+    exact.unwrap_or_else(|| json.into())
+}
+
+fn significant_digits(number: &str) -> String {
+    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
+    mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
 }

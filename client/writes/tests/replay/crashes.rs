@@ -103,7 +103,7 @@ impl ReplaySink<u32> for Database {
         rows: Arc<[u32]>,
         file: &ReplayFile,
         range: Range<u64>,
-    ) -> Result<(), Reason> {
+    ) -> Result<u64, Reason> {
         let mut tables = self.0.lock();
         let crash = tables.crash.filter(|crash| crash.call == tables.calls_count);
         tables.calls_count += 1;
@@ -112,7 +112,7 @@ impl ReplaySink<u32> for Database {
             tables.rows.extend(&*rows);
             tables.position = Some((file.id().to_owned(), range.end));
         }
-        if crash.is_some() { Err("killed".into()) } else { Ok(()) }
+        if crash.is_some() { Err("killed".into()) } else { Ok(0) }
     }
 }
 
@@ -131,5 +131,36 @@ async fn with_positions_in_the_transaction_no_row_is_written_twice() {
         fs::rename(path, &moved_path).unwrap();
         Replay::new([moved_path], database.clone()).rows_per_batch(ROWS_PER_BATCH).await.unwrap();
         assert!(database.0.lock().rows.iter().copied().eq(0..LINES_COUNT), "{crash:?}");
+    }
+}
+
+/// Completes the file after the replay has opened it.
+struct CompletesFile(Database, &'static str);
+
+impl ReplaySink<u32> for CompletesFile {
+    async fn position(&self, file: &ReplayFile) -> Result<Option<u64>, Reason> {
+        fs::write(file.path(), self.1)?;
+        self.0.position(file).await
+    }
+
+    async fn write(
+        &self,
+        rows: Arc<[u32]>,
+        file: &ReplayFile,
+        range: Range<u64>,
+    ) -> Result<u64, Reason> {
+        self.0.write(rows, file, range).await
+    }
+}
+
+#[tokio::test]
+async fn a_first_line_that_is_completed_during_a_replay_is_written_once() {
+    let content = "{\"data\":1}\n{\"data\":2}\n";
+    for len in 0..content.len() {
+        let (file, database) = (tempfile::NamedTempFile::new().unwrap(), Database::default());
+        fs::write(file.path(), &content[..len]).unwrap();
+        Replay::new([file.path()], CompletesFile(database.clone(), content)).await.unwrap();
+        Replay::new([file.path()], database.clone()).await.unwrap();
+        assert_eq!(database.0.lock().rows, [1, 2], "{len}");
     }
 }

@@ -149,6 +149,7 @@ struct User {
     name: String,
     is_active: bool,
     score: f64,
+    hash: u64,
     born: Option<String>,
     tags: Vec<String>,
 }
@@ -158,7 +159,8 @@ async fn columns_of_postgresql_are_read_by_their_types() {
     let server = scatterhoard_chaos::postgres::Postgres::start();
     let pool = sqlx::PgPool::connect(&server.url()).await.expect("started");
     let table = "CREATE TABLE users (id UUID PRIMARY KEY, name VARCHAR(20), is_active BOOLEAN, \
-                 score DOUBLE PRECISION, born DATE, tags JSONB, other NUMERIC DEFAULT 0.1)";
+                 score DOUBLE PRECISION, born DATE, tags JSONB, hash NUMERIC, \
+                 other NUMERIC DEFAULT 0.1)";
     sqlx::raw_sql(table).execute(&pool).await.expect("new");
     let sink = SqlSink::postgres(pool).await.expect("migrated");
     let writes = Writes::builder(Cluster::new()).build();
@@ -173,6 +175,7 @@ async fn columns_of_postgresql_are_read_by_their_types() {
         name: "Ada".to_owned(),
         is_active: true,
         score: 0.5,
+        hash: u64::MAX - 1,
         born: Some("1815-12-10".to_owned()),
         tags: vec!["a".to_owned()],
     };

@@ -1,14 +1,18 @@
 //! The same tests for SQLite and PostgreSQL.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use scatterhoard_pending::{
     Batch, BatchNumber, BatchRow, Changes, Identifier, Json, Operation, Row, Value, WorkerToken,
 };
 use scatterhoard_writes::{
-    FallbackFiles, Replay, SinkError, SqlSink, SqlTable, Statement, TransactionalSink as _,
+    FallbackFiles, Replay, ReplayError, ReplayReport, SinkError, SqlSink, SqlTable, Statement,
+    TransactionalSink as _,
 };
 use sqlx::AssertSqlSafe;
+use sqlx::postgres::PgPoolOptions;
+use tokio::time::timeout;
 
 const TABLES: &str = "\
     CREATE TABLE parents (id BIGINT PRIMARY KEY); \
@@ -39,6 +43,7 @@ async fn test_all(database: &impl TestDatabase) {
     rejected_rows_are_found(database, &sink).await;
     statements_are_executed(database, &sink).await;
     files_are_replayed_once(database, &sink).await;
+    unknown_and_ambiguous_keys_are_rejected(database, &sink).await;
 }
 
 fn item(id: i64) -> Row<'static> {
@@ -181,15 +186,53 @@ async fn files_are_replayed_once(database: &impl TestDatabase, sink: &SqlSink) {
         "\n",
     );
     std::fs::write(&file, lines).expect("writable");
-    for expected in [4, 0] {
+    let mistyped = SqlTable::new(sink.clone(), "itemz").expect("valid");
+    Replay::new([&file], mistyped).await.expect_err("there is no such table");
+    for expected in [(2, 2), (0, 0)] {
         let table = SqlTable::new(sink.clone(), "items").expect("valid");
         let report = Replay::new([&file], table).await.expect("valid");
-        assert_eq!(report.rows, expected);
+        assert_eq!((report.rows, report.rejected_rows), expected);
     }
     let select = "SELECT CAST(count(*) AS TEXT) FROM items WHERE kind = 'a'";
     assert_eq!(database.text(select).await.as_deref(), Some("2"));
     let rejected = FallbackFiles::new(directory.path().join("items.20261222.log.rejected"));
     assert_eq!(rejected.list().expect("readable").len(), 1);
+}
+
+async fn unknown_and_ambiguous_keys_are_rejected(database: &impl TestDatabase, sink: &SqlSink) {
+    sink.write_row(row("parents", 1), changes([put([])])).await.expect("valid");
+    for (table, key) in [("parents", ("x", "x")), ("items", ("kind", "a"))] {
+        let row = Row::new(table, [key]).expect("valid");
+        for operation in [Operation::Delete, Operation::add(name("likes"), 1), put([])] {
+            let written = sink.write_row(row.clone(), changes([operation])).await;
+            assert!(matches!(written, Err(SinkError::Rejected(_))), "{key:?}: {written:?}");
+        }
+        sink.load(&row, String::new()).await.expect_err("it is not one row");
+    }
+    let select = "SELECT CAST(sum(likes) AS TEXT) FROM items, parents WHERE kind = 'a'";
+    assert_eq!(database.text(select).await.as_deref(), Some("200"));
+}
+
+fn row(table: &str, id: i64) -> Row<'static> {
+    Row::new(table, [("id", id)]).expect("valid")
+}
+
+/// Writes a batch that creates these rows, and returns the positions of the rejected ones.
+async fn rejected_puts(sink: &SqlSink, table: &str, ids: &[i64]) -> Vec<usize> {
+    let written = sink.fence(table, WorkerToken(7)).await.expect("the only worker");
+    let rows = ids.iter().map(|&id| (row(table, id), changes([put([])]))).collect();
+    match sink.write(table, &batch(written.0 + 1, rows)).await {
+        Ok(_) => Vec::new(),
+        Err(SinkError::Rejected(rows)) => rows.iter().map(|row| row.position).collect(),
+        Err(error) => panic!("{error}"),
+    }
+}
+
+async fn replay_rows(sink: &SqlSink, table: &str, rows: &str) -> Result<ReplayReport, ReplayError> {
+    let directory = tempfile::tempdir().expect("writable");
+    let file = directory.path().join("rows.log");
+    std::fs::write(&file, format!("{{\"data\":[{rows}]}}\n")).expect("writable");
+    Replay::new([file], SqlTable::new(sink.clone(), table).expect("valid")).await
 }
 
 struct Sqlite(sqlx::SqlitePool);
@@ -237,9 +280,92 @@ async fn postgres() {
 
     // An application without the right to create tables.
     let role = "CREATE ROLE worker LOGIN; GRANT SELECT ON scatterhoard_migrations TO worker; \
-                GRANT SELECT, INSERT, UPDATE ON scatterhoard_batches TO worker";
+                GRANT SELECT, INSERT, UPDATE ON scatterhoard_batches, scatterhoard_replays \
+                TO worker";
     sqlx::raw_sql(role).execute(&pool).await.expect("new");
     let url = server.url().replace("app@", "worker@");
     let sink = SqlSink::connect(&url).await.expect("the tables exist");
     sink.fence("queue:9", WorkerToken(1)).await.expect("it has the rights for this table");
+    let error = replay_rows(&sink, "parents", r#"{"id":2}"#).await.expect_err("no right");
+    assert!(error.to_string().contains("permission denied for table parents"), "{error}");
+}
+
+#[tokio::test]
+async fn a_row_that_rolls_back_the_transaction_of_sqlite_is_rejected() {
+    const TABLE: &str = "CREATE TABLE posts (id BIGINT PRIMARY KEY ON CONFLICT ROLLBACK); \
+        CREATE TRIGGER positive BEFORE INSERT ON posts WHEN new.id < 0 \
+        BEGIN SELECT RAISE(ROLLBACK, 'negative'); END";
+    let directory = tempfile::tempdir().expect("writable");
+    let url = format!("sqlite://{}/app.db?mode=rwc", directory.path().display());
+    let database = Sqlite(sqlx::SqlitePool::connect(&url).await.expect("created"));
+    sqlx::raw_sql(TABLE).execute(&database.0).await.expect("new");
+    let sink = database.sink().await;
+    assert_eq!(rejected_puts(&sink, "main.posts", &[10, -1, 20]).await, [1]);
+    assert!(rejected_puts(&sink, "main.posts", &[1]).await.is_empty());
+    let rows = r#"{"id":2},{"id":1},{"id":-1},{"id":3}"#;
+    let report = replay_rows(&sink, "posts", rows).await.expect("valid");
+    assert_eq!((report.rows, report.rejected_rows), (2, 2));
+    let ids = database.text("SELECT group_concat(id) FROM posts").await;
+    assert_eq!(ids.as_deref(), Some("1,2,3"));
+}
+
+#[tokio::test]
+async fn concurrent_workers_create_the_tables_of_sqlite_once() {
+    for _ in 0..5 {
+        let directory = tempfile::tempdir().expect("writable");
+        let url = format!("sqlite://{}/app.db?mode=rwc", directory.path().display());
+        let connect = || SqlSink::connect(&url);
+        tokio::try_join!(connect(), connect(), connect()).expect("migrated");
+    }
+}
+
+#[tokio::test]
+async fn special_cases_of_postgres() {
+    const SETUP: &str = "SET synchronous_commit = off; \
+        CREATE TABLE posts (id BIGINT PRIMARY KEY, amount NUMERIC, \
+        mode TEXT DEFAULT current_setting('synchronous_commit')); \
+        CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
+        IF new.id = -1 THEN RAISE SQLSTATE '55000'; END IF; \
+        IF new.id = -2 THEN RAISE SQLSTATE 'XX000'; END IF; \
+        IF new.id = -3 THEN PERFORM pg_sleep(600); END IF; \
+        RETURN new; END $$; \
+        CREATE TRIGGER fail BEFORE INSERT ON posts FOR EACH ROW EXECUTE FUNCTION fail()";
+    let server = scatterhoard_chaos::postgres::Postgres::start();
+    let pool = PgPoolOptions::new().max_connections(1).connect(&server.url()).await;
+    let database = Postgres(pool.expect("started"));
+    sqlx::raw_sql(SETUP).execute(&database.0).await.expect("new");
+    let sink = database.sink().await;
+    commits_are_durable(&database, &sink).await;
+    assert_eq!(rejected_puts(&sink, "public.posts", &[-1, 2, -2]).await, [0, 2]);
+    replayed_numbers_keep_all_digits(&database, &sink).await;
+    a_cancelled_call_and_its_locks_block_no_other_call(&server.url(), &sink).await;
+}
+
+async fn commits_are_durable(database: &Postgres, sink: &SqlSink) {
+    assert!(rejected_puts(sink, "posts", &[1]).await.is_empty());
+    assert_eq!(database.text("SELECT mode FROM posts").await.as_deref(), Some("on"));
+    assert_eq!(database.text("SHOW synchronous_commit").await.as_deref(), Some("off"));
+}
+
+async fn replayed_numbers_keep_all_digits(database: &Postgres, sink: &SqlSink) {
+    let amounts = ["18446744073709551615", "-0.12345678901234567890123", "12345678901234.56"];
+    for (id, amount) in (10..).zip(amounts) {
+        let row = format!(r#"{{"id":{id},"amount":{amount}}}"#);
+        replay_rows(sink, "posts", &row).await.expect("valid");
+        let select = format!("SELECT amount::text FROM posts WHERE id = {id}");
+        assert_eq!(database.text(&select).await.as_deref(), Some(amount));
+    }
+}
+
+async fn a_cancelled_call_and_its_locks_block_no_other_call(url: &str, sink: &SqlSink) {
+    const SLEEPING: &str = "SELECT query FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    let monitor = Postgres(sqlx::PgPool::connect(url).await.expect("started"));
+    tokio::select! {
+        _ = rejected_puts(sink, "posts", &[-3]) => panic!("it hangs"),
+        () = async { while monitor.text(SLEEPING).await.is_none() {} } => {}
+    }
+    // The pool has only one connection, and the server still locks the receipt.
+    let fenced = timeout(Duration::from_secs(60), sink.fence("posts", WorkerToken(8))).await;
+    let error = fenced.expect("it returns").expect_err("locked");
+    assert!(error.to_string().contains("lock timeout"), "{error}");
 }
