@@ -6,8 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail};
 use scatterhoard_pending::{
-    Answer, DeadLetter, DeadLetterId, DeadLetterSelection, Query, Reply, Request, Row,
-    Value as Cell,
+    Answer, Change, ColumnChange, Columns, DeadLetter, DeadLetterId, DeadLetterSelection, Json,
+    Query, Reply, Request, Row, Value as Cell,
 };
 use scatterhoard_resp::Value;
 
@@ -114,7 +114,9 @@ fn list_dead_letters(connection: &mut RedisConnection, queue: &str) -> anyhow::R
     }
     print_text(&match rows.is_empty() {
         true => format!("no dead letters in {queue}\n"),
-        false => format_table(&["ID", "ROW", "OPERATIONS", "AGE", "ERROR"], rows.into_iter()),
+        false => {
+            format_table(&["ID", "ROW", "OPERATIONS", "AGE", "ERROR", "CHANGES"], rows.into_iter())
+        }
     });
     Ok(())
 }
@@ -136,12 +138,14 @@ fn dead_letters(connection: &mut RedisConnection, bucket: &str) -> anyhow::Resul
 }
 
 fn dead_letter_row(bucket: &str, letter: &DeadLetter, now_ms: u64) -> Vec<String> {
+    let changes: Vec<_> = letter.row.changes.as_slice().iter().map(format_change).collect();
     vec![
         format!("{bucket}-{}", letter.id.0),
         format_row(&letter.row.row),
         letter.row.operations_count.to_string(),
         format_age(now_ms.saturating_sub(letter.rejected_ms) / 1000),
         one_line(&letter.error),
+        changes.join("; "),
     ]
 }
 
@@ -194,13 +198,64 @@ fn change(
 fn format_row(row: &Row<'_>) -> String {
     let mut text = row.table().to_owned();
     for (column, value) in row.key() {
-        let _infallible = match value {
-            Cell::Int(number) => write!(text, " {column}={number}"),
-            Cell::Text(value) => write!(text, " {column}={value:?}"),
-            other => write!(text, " {column}={other:?}"),
-        };
+        let _infallible = write!(text, " {column}={}", format_cell(&value));
     }
     text
+}
+
+/// `update likes += 3, title = "Tea"`
+fn format_change(change: &Change) -> String {
+    match change {
+        Change::Update(columns) => format!("update {}", format_columns(columns)),
+        Change::Put(columns) => format!("put {}", format_columns(columns)),
+        Change::Delete => "delete".to_owned(),
+        Change::Statement { statement, .. } => {
+            let parameters: Vec<_> = statement.parameters.iter().map(format_cell).collect();
+            format!("{} with ({})", one_line(&statement.sql), parameters.join(", "))
+        }
+    }
+}
+
+fn format_columns(columns: &Columns) -> String {
+    let mut parts = Vec::new();
+    for (name, change) in columns {
+        match change {
+            ColumnChange::Set(value) => parts.push(format!("{name} = {}", format_cell(value))),
+            ColumnChange::Add(amount) => parts.push(format!("{name} += {amount}")),
+            ColumnChange::List(list) => {
+                parts.extend(list.start().map(|it| format!("{name} = {}", format_json(it))));
+                parts.extend(list.removed().map(|it| format!("{name} remove {}", format_json(it))));
+                parts.extend(
+                    list.pushed().iter().map(|it| format!("{name} push {}", format_json(it))),
+                );
+            }
+            ColumnChange::Map(map) => {
+                parts.extend(map.start().map(|it| format!("{name} = {}", format_json(it))));
+                parts.extend(map.members().map(|(key, value)| match value {
+                    Some(value) => format!("{name}[{key:?}] = {}", format_json(value)),
+                    None => format!("{name} remove {key:?}"),
+                }));
+            }
+        }
+    }
+    parts.join(", ")
+}
+
+fn format_cell(value: &Cell) -> String {
+    match value {
+        Cell::Null => "NULL".to_owned(),
+        Cell::Bool(value) => value.to_string(),
+        Cell::Int(number) => number.to_string(),
+        Cell::Float(number) => format!("{number:?}"),
+        Cell::Text(text) => format!("{text:?}"),
+        Cell::Json(json) => format_json(json),
+        Cell::Bytes(_) | Cell::Timestamp(_) => format!("{value:?}"),
+    }
+}
+
+/// The normal form has no line breaks.
+fn format_json(json: &Json) -> String {
+    json.clone().normalized().as_str().to_owned()
 }
 
 /// Formats an age with its unit: `90s`, `5m`.

@@ -18,11 +18,15 @@ pub(crate) struct QueuesArgs {
 
 #[derive(Subcommand)]
 pub(crate) enum QueuesCommand {
-    /// List the rows of a queue that the database rejected, with the errors
+    /// List the rows of a queue that the database rejected, with their changes and errors
+    ///
+    /// A dead letter has all operations that were merged for its row, also the valid ones.
     DeadLetters(QueueArgs),
     /// Write rejected rows again, for example after a correction in the database
+    ///
+    /// Their operations are written after those that were written meanwhile, and can overwrite newer values.
     Retry(SelectionArgs),
-    /// Delete rejected rows. Their operations are lost
+    /// Delete rejected rows. All their operations are lost, also the valid ones
     Drop(SelectionArgs),
 }
 
