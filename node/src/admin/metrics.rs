@@ -159,7 +159,7 @@ fn memory(page: &mut MetricsPage, core: &AdminContext) {
 /// Queues of pending writes to databases: their parts in partitions that this node leads.
 fn pending_writes(page: &mut MetricsPage, core: &AdminContext) {
     type Value = fn(&Statistics, u64) -> f64;
-    let families: [(&str, &str, Value); 5] = [
+    let families: [(&str, &str, Value); 6] = [
         ("hoard_queue_rows", "Rows with pending writes.", |it, _| it.rows_count as f64),
         ("hoard_queue_operations", "Pending operations.", |it, _| it.operations_count as f64),
         ("hoard_queue_bytes", "Bytes of pending writes and dead letters.", |it, _| it.bytes as f64),
@@ -169,6 +169,11 @@ fn pending_writes(page: &mut MetricsPage, core: &AdminContext) {
         ("hoard_queue_dead_letters", "Rows that the database rejected.", |it, _| {
             it.dead_letters_count as f64
         }),
+        (
+            "hoard_queue_last_error_timestamp_seconds",
+            "Unix time of the last error of a worker, or 0.",
+            |it, _| it.last_error.as_ref().map_or(0, |(_, time_ms)| *time_ms) as f64 / 1000.0,
+        ),
     ];
     let mut queues = QueueStatistics::new();
     for partition in core.routing.load().all_led() {
