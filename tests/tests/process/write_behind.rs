@@ -1,7 +1,7 @@
 //! Write-behind with real processes and PostgreSQL: nodes, workers and the database are killed while producers write.
 
 use std::collections::HashMap;
-use std::fs::File;
+use std::fs::{self, File};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -12,15 +12,19 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_client::Cluster as Client;
 use scatterhoard_tests::process::{
-    Cluster, Postgres, Program, hoard_writer_path, runtime, sleep_for, wait_until,
+    Cluster, Postgres, Program, hoard_path, hoard_writer_path, http_get, runtime, sleep_for, tool,
+    wait_until,
 };
-use scatterhoard_writes::{Counter, Row, WriteError, Writes};
+use scatterhoard_writes::{Counter, Row, Statement, WriteError, Writes};
 use sqlx::PgPool;
+use tokio::time::Instant;
 
 const POSTS_COUNT: i64 = 100;
 const PRODUCERS_COUNT: u64 = 50;
 /// Number of kills of nodes, of workers and of the database, unless `KILLS` is set.
 const KILLS_COUNT: u32 = 5;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Additions to the counter of a post.
 #[derive(Default)]
@@ -77,7 +81,7 @@ fn acknowledged_additions_are_counted_once_while_processes_are_killed() {
 
     let writes = Writes::builder(client).build();
     let is_written = || runtime.block_on(has_no_pending_likes(&writes));
-    wait_until("all additions are written", Duration::from_secs(60), is_written);
+    wait_until("all additions are written", TIMEOUT, is_written);
     let select = sqlx::query_scalar("SELECT likes FROM posts ORDER BY id");
     let likes: Vec<i64> = runtime.block_on(select.fetch_all(&pool)).expect("it runs");
     check_likes(&likes, &additions);
@@ -108,7 +112,7 @@ fn all_pending_rows_are_written_after_the_database_was_down() {
     let writes = runtime.block_on(Writes::connect(cluster.addresses())).expect("it is ready");
     let put = |id| writes.put(Row::new("posts", [("id", id)]).expect("valid"), [("likes", id)]);
     let wait_until_written = |count| {
-        wait_until("all rows are written", Duration::from_secs(60), || {
+        wait_until("all rows are written", TIMEOUT, || {
             let select = sqlx::query_scalar("SELECT count(*) FROM posts");
             let written: i64 = runtime.block_on(select.fetch_one(&pool)).expect("it runs");
             written == count
@@ -122,6 +126,112 @@ fn all_pending_rows_are_written_after_the_database_was_down() {
     sleep_for(Duration::from_secs(30));
     postgres.start_again();
     wait_until_written(ROWS_COUNT);
+}
+
+#[test]
+fn dead_letters_are_shown_retried_and_dropped() {
+    let (cluster, postgres, runtime) = (Cluster::new(1), Postgres::start(), runtime());
+    let pool = runtime.block_on(create_posts(&postgres));
+    runtime.block_on(insert_posts(&pool));
+    let writes = runtime.block_on(Writes::connect(cluster.addresses())).expect("it is ready");
+    // The column does not exist yet.
+    let views = Counter::new("posts", "views");
+    for id in [1, 1, 2] {
+        runtime.block_on(writes.add(views.row("id", id), 5)).expect("accepted");
+    }
+    let metric = |name| queue_metric(&cluster, name);
+    assert_eq!(["rows", "operations", "last_error_timestamp_seconds"].map(metric), [2.0, 3.0, 0.0]);
+    let table = hoard_queues(&cluster, &[]);
+    assert!(table.contains("\ndefault  2     3 "), "{table}");
+
+    let _writer = start_writer(&cluster, &postgres, 0);
+    wait_until("both rows are rejected", TIMEOUT, || metric("dead_letters") == 2.0);
+    assert!(metric("last_error_timestamp_seconds") > 1e9);
+    assert!(hoard_queues(&cluster, &[]).contains("does not exist"));
+    let letters = hoard_queues(&cluster, &["dead-letters", "default"]);
+    let letter = letters.lines().find(|line| line.contains("posts id=1")).expect("listed");
+    assert!(
+        letter.contains("does not exist") && letter.ends_with("update views += 10"),
+        "{letter}"
+    );
+
+    let id = letter.split(' ').next().expect("the first column");
+    assert_eq!(hoard_queues(&cluster, &["drop", "default", id]), "1 dropped\n");
+    let alter = sqlx::query("ALTER TABLE posts ADD views INTEGER NOT NULL DEFAULT 0");
+    runtime.block_on(alter.execute(&pool)).expect("it runs");
+    assert_eq!(hoard_queues(&cluster, &["retry", "default"]), "1 pending again\n");
+    wait_until("the row is written", TIMEOUT, || metric("bytes") == 0.0);
+    assert_eq!(runtime.block_on(select(&pool, "SELECT sum(views) FROM posts")), 5);
+}
+
+#[test]
+fn a_delayed_statement_is_executed_if_the_file_allows_it() {
+    const DELAY: Duration = Duration::from_secs(3);
+    let (cluster, postgres, runtime) = (Cluster::new(1), Postgres::start(), runtime());
+    let pool = runtime.block_on(create_posts(&postgres));
+    runtime.block_on(insert_posts(&pool));
+    let upsert = Statement::new("INSERT INTO posts (id, likes) VALUES (?, ?)");
+    let upsert = upsert.bind(1).bind(40).on_conflict(["id"]).do_update(["likes"]);
+    let allow = cluster.dir().join("allow.toml");
+    fs::write(&allow, format!("tables = ['posts']\nstatements = ['{}']", upsert.sql())).unwrap();
+    let mut command = Command::new(hoard_writer_path());
+    command.args(["--database", &postgres.url(), "--allow"]).arg(allow);
+    let _writer = cluster.start_program("writer", command.arg("--nodes").args(cluster.addresses()));
+
+    let start = Instant::now();
+    runtime.block_on(async {
+        let writes = Writes::connect(cluster.addresses()).await.expect("it is ready");
+        writes.execute(upsert.row("posts", 1).delay(DELAY)).await.expect("accepted");
+        writes.add(Counter::new("posts", "likes").row("id", 1), 2).await.expect("accepted");
+        writes.execute(Statement::new("DELETE FROM posts")).await.expect("accepted");
+    });
+    let likes = || runtime.block_on(select(&pool, "SELECT max(likes) FROM posts"));
+    wait_until("the row is written", TIMEOUT, || likes() > 0);
+    // The clock of a partition is not exact.
+    assert!(start.elapsed() > DELAY * 9 / 10);
+    assert_eq!(likes(), 42);
+    wait_until("the other statement is rejected", TIMEOUT, || {
+        hoard_queues(&cluster, &["dead-letters", "default"]).contains("does not allow: DELETE")
+    });
+}
+
+#[test]
+fn the_replay_command_inserts_each_row_once_and_reports_the_others() {
+    let (postgres, runtime) = (Postgres::start(), runtime());
+    let pool = runtime.block_on(create_posts(&postgres));
+    let directory = format!("{}/replay-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+    fs::create_dir_all(&directory).unwrap();
+    let (file, url) = (format!("{directory}/posts.log"), postgres.url());
+    let lines = [r#"{"data":[{"id":1},{"id":1}]}"#, "damaged", r#"{"data":{"id":2}}"#];
+    fs::write(&file, lines.join("\n")).unwrap();
+    let replay = |table| {
+        tool::run(hoard_writer_path(), ["replay", "--database", &url, "--table", table, &file])
+    };
+
+    let mistyped = replay("post");
+    assert!(mistyped.status == Some(1) && mistyped.stderr.contains("not exist"), "{mistyped:?}");
+    let first = replay("posts");
+    assert_eq!(first.stdout, "2 rows inserted, 1 rows rejected, 1 damaged lines skipped\n");
+    assert!(first.status == Some(1) && first.stderr.contains("posts.log:2: "), "{first:?}");
+    assert!(replay("posts").expect_success().starts_with("0 rows inserted, 0 rows rejected"));
+    assert_eq!(runtime.block_on(select(&pool, "SELECT count(*) FROM posts")), 2);
+    fs::remove_dir_all(directory).unwrap();
+}
+
+fn hoard_queues(cluster: &Cluster, args: &[&str]) -> String {
+    let http = cluster.ports(0).http().to_string();
+    tool::run(hoard_path(), [&["queues"], args, &["--http", &http]].concat()).expect_success()
+}
+
+fn queue_metric(cluster: &Cluster, name: &str) -> f64 {
+    let page = http_get(cluster.ports(0).http(), "/metrics").expect("it answers").body;
+    let prefix = format!("hoard_queue_{name}{{queue=\"default\"}} ");
+    let value = page.lines().find_map(|line| line.strip_prefix(&prefix));
+    value.expect("it is exported").parse().expect("a number")
+}
+
+async fn select(pool: &PgPool, query: &'static str) -> i64 {
+    sqlx::query_scalar(query).fetch_one(pool).await.expect("it runs")
 }
 
 async fn create_posts(postgres: &Postgres) -> PgPool {

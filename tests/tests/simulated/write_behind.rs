@@ -3,6 +3,7 @@
 //!
 //! `WRITE_SEEDS=100` sets the number of runs, `FROM=50` the first seed.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all, ready};
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -101,7 +103,8 @@ struct Producer {
 impl Producer {
     /// Main function.
     async fn run(self, context: AppContext) {
-        let builder = Writes::builder(connect(&context).await).timeout(CALL_MAX);
+        let transport = StaleRequests { client: connect(&context).await, last: Mutex::default() };
+        let builder = Writes::builder(transport).timeout(CALL_MAX);
         let builder = match self.process % 2 {
             0 => builder.wait_when_full(),
             _ => builder.write_directly_when_full(Arc::new(self.database.clone())),
@@ -126,6 +129,56 @@ impl Producer {
             let pause = MS * rand::rng().random_range(5..100);
             sleep(pause).await;
         }
+    }
+}
+
+/// A producer's access to the cluster, which also sends requests that are out of sequence. Buckets must refuse them. The
+/// simulated network delays a request for so long too rarely.
+struct StaleRequests {
+    client: Client,
+    /// The last applied write of each bucket.
+    last: Mutex<BTreeMap<String, Vec<u8>>>,
+}
+
+impl StaleRequests {
+    /// Sends an applied request again, with its old sequence number or after a gap. Ignores the reply.
+    fn resend(&self, bucket: &str, request: &[u8]) {
+        let mut request = Request::decode(request).expect("encoded by the library");
+        if let Request::Write { sequence, .. } = &mut request
+            && rand::rng().random()
+        {
+            *sequence += 1_000_000;
+        }
+        let (client, bucket, mut encoded) = (self.client.clone(), bucket.to_owned(), Vec::new());
+        request.encode(&mut encoded);
+        tokio::spawn(async move { client.request(&bucket, &encoded).await });
+    }
+}
+
+impl Transport for StaleRequests {
+    fn request<'a>(
+        &'a self,
+        bucket: &'a str,
+        request: &'a [u8],
+    ) -> BoxFuture<'a, Result<Bytes, Error>> {
+        Box::pin(async move {
+            let reply = self.client.request(bucket, request).await?;
+            if let Ok(Reply::Written(_)) = Reply::decode(&reply) {
+                let older = self.last.lock().insert(bucket.to_owned(), request.to_vec());
+                if let Some(older) = older.filter(|_| rand::rng().random_ratio(1, 20)) {
+                    self.resend(bucket, &older);
+                }
+            }
+            Ok(reply)
+        })
+    }
+
+    fn query<'a>(
+        &'a self,
+        bucket: &'a str,
+        query: &'a [u8],
+    ) -> BoxFuture<'a, Result<Bytes, Error>> {
+        self.client.query(bucket, query)
     }
 }
 
