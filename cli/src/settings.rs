@@ -256,7 +256,7 @@ pub(crate) fn config(settings: NodeSettings) -> Result<Config, SettingsError> {
             .preferred_endpoint_type
             .map_or(default.preferred_endpoint, |it| it.0),
         join: settings.join.into_iter().flatten().map(|addr| addr.into_string()).collect(),
-        call_patience: default.call_patience,
+        contact_timeout: default.contact_timeout,
         replicas: settings.replicas.map_or(default.replicas, BoundedInt::into_number),
         replicas_min: settings.min_replicas.map_or(default.replicas_min, BoundedInt::into_number),
         partitions: settings.partitions.map_or(default.partitions, BoundedInt::into_number),

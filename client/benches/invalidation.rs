@@ -78,7 +78,7 @@ struct Sample {
 }
 
 /// Message from the reader.
-enum Told {
+enum Notification {
     /// It has a cached value that may be served.
     Ready,
     /// The cached value was invalidated.
@@ -94,22 +94,24 @@ async fn fill(nodes: &Nodes) {
 
 fn sample(nodes: &Nodes) -> Vec<Sample> {
     let (ask, asked) = unbounded_channel();
-    let (tell, mut told) = unbounded_channel();
+    let (notify, mut notifications) = unbounded_channel();
     let addresses = nodes.addresses();
-    let reader = thread::spawn(move || runtime().block_on(read(addresses, asked, tell)));
+    let reader = thread::spawn(move || runtime().block_on(read(addresses, asked, notify)));
     let samples = runtime().block_on(async {
         let writer = articles(level(nodes.addresses()).await);
         let mut samples = Vec::new();
         for number in 0..SAMPLES_COUNT {
             let key = number % KEYS_COUNT;
             ask.send(key).expect("the reader goes on");
-            let ready = timeout(LOST_AFTER, told.recv()).await;
-            let Ok(Some(Told::Ready)) = ready else { panic!("no copy could be kept") };
+            let ready = timeout(LOST_AFTER, notifications.recv()).await;
+            let Ok(Some(Notification::Ready)) = ready else { panic!("no copy could be kept") };
             let sent = Instant::now();
             write(&writer, key).await;
             let written = sent.elapsed();
-            let ended = timeout(LOST_AFTER, told.recv()).await;
-            let Ok(Some(Told::Ended(ended))) = ended else { panic!("the copy was never ended") };
+            let ended = timeout(LOST_AFTER, notifications.recv()).await;
+            let Ok(Some(Notification::Ended(ended))) = ended else {
+                panic!("the copy was never ended")
+            };
             let (write_ms, ended_ms) = (millis(written), millis(ended - sent));
             samples.push(Sample { write_ms, copy_ms: ended_ms - write_ms });
             sleep(PAUSE).await;
@@ -125,7 +127,7 @@ fn sample(nodes: &Nodes) -> Vec<Sample> {
 async fn read(
     addresses: Vec<String>,
     mut asked: UnboundedReceiver<u64>,
-    tell: UnboundedSender<Told>,
+    notify: UnboundedSender<Notification>,
 ) {
     let level = level(addresses).await;
     let mut changes = level.changes();
@@ -136,9 +138,9 @@ async fn read(
             let _found = cache.get(&key).await.expect("an answer");
             while changes.try_recv().is_ok() {}
         }
-        tell.send(Told::Ready).expect("the writer waits");
+        notify.send(Notification::Ready).expect("the writer waits");
         changed(&mut changes, format!("article:{key}").as_bytes()).await;
-        tell.send(Told::Ended(Instant::now())).expect("the writer waits");
+        notify.send(Notification::Ended(Instant::now())).expect("the writer waits");
         assert!(!is_hit(&cache, key), "the copy is not served any more");
     }
 }

@@ -41,12 +41,12 @@ fn main() {
     // Needed by reads that are not hits.
     let _entered = runtime.enter();
     let contest = runtime.block_on(Contest::new());
-    let contestants = contest.contestants();
+    let candidates = contest.candidates();
     let is_test = std::env::args().any(|it| it == "--test");
     if !is_test {
-        print_ratios(&contestants);
+        print_ratios(&candidates);
     }
-    for (name, once) in contestants {
+    for (name, once) in candidates {
         measure(&mut criterion, name, &*once);
     }
     criterion.final_summary();
@@ -59,7 +59,7 @@ fn main() {
     }
 }
 
-type Contestant<'a> = (&'static str, Box<dyn Fn() + Sync + 'a>);
+type Candidate<'a> = (&'static str, Box<dyn Fn() + Sync + 'a>);
 
 struct Contest {
     key: String,
@@ -108,10 +108,10 @@ impl Contest {
     }
 
     /// The first is the baseline.
-    fn contestants(&self) -> Vec<Contestant<'_>> {
+    fn candidates(&self) -> Vec<Candidate<'_>> {
         let Self { key, moka, quick, near: [over_moka, over_quick, fronts, quick_fronts], .. } =
             self;
-        let mut contestants: Vec<Contestant<'_>> = vec![
+        let mut candidates: Vec<Candidate<'_>> = vec![
             ("a bare get of moka", Box::new(|| drop(black_box(moka.get(black_box(key)))))),
             ("a bare get of quick_cache", Box::new(|| drop(black_box(quick.get(black_box(key)))))),
             (
@@ -133,9 +133,9 @@ impl Contest {
                     self.unproven.fetch_add(1, Ordering::Relaxed);
                 }
             };
-            contestants.push(("Cache::get, near over three nodes", Box::new(once)));
+            candidates.push(("Cache::get, near over three nodes", Box::new(once)));
         }
-        contestants
+        candidates
     }
 }
 
@@ -175,14 +175,14 @@ const RUN_COUNT: u32 = 500;
 
 /// Measures all candidates in turn, in runs so short that most are not interrupted. So the medians are
 /// comparable even on a busy machine.
-fn print_ratios(contestants: &[Contestant<'_>]) {
-    let alone = medians(contestants, 3000, run_alone);
-    let together = medians(contestants, 1000, run_together);
+fn print_ratios(candidates: &[Candidate<'_>]) {
+    let alone = medians(candidates, 3000, run_alone);
+    let together = medians(candidates, 1000, run_together);
     println!(
         "medians of short runs on one thread, and on two at once for each operation of the two together;"
     );
     println!("in brackets their ratios to the first");
-    for (((name, _), alone_ns), together_ns) in contestants.iter().zip(&alone).zip(&together) {
+    for (((name, _), alone_ns), together_ns) in candidates.iter().zip(&alone).zip(&together) {
         println!(
             "  {alone_ns:6.1} ns ({:.2}), {together_ns:6.1} ns ({:.2}): {name}",
             alone_ns / alone[0],
@@ -193,13 +193,13 @@ fn print_ratios(contestants: &[Contestant<'_>]) {
 
 /// In nanoseconds per operation.
 fn medians(
-    contestants: &[Contestant<'_>],
+    candidates: &[Candidate<'_>],
     runs_count: usize,
     run: fn(&(dyn Fn() + Sync)) -> Duration,
 ) -> Vec<f64> {
-    let mut runs = vec![Vec::with_capacity(runs_count); contestants.len()];
+    let mut runs = vec![Vec::with_capacity(runs_count); candidates.len()];
     for _ in 0..runs_count {
-        for (runs, (_, once)) in runs.iter_mut().zip(contestants) {
+        for (runs, (_, once)) in runs.iter_mut().zip(candidates) {
             runs.push(run(&**once));
         }
     }

@@ -247,8 +247,8 @@ async fn leader(connections: &mut [MultiplexedConnection], key: &str) -> usize {
 
 /// CPU time of this thread.
 fn processor_time() -> Duration {
-    let told = fs::read_to_string("/proc/thread-self/schedstat").expect("Linux tells");
-    let nanos = told.split(' ').next().and_then(|nanos| nanos.parse().ok());
+    let text = fs::read_to_string("/proc/thread-self/schedstat").expect("Linux tells");
+    let nanos = text.split(' ').next().and_then(|nanos| nanos.parse().ok());
     Duration::from_nanos(nanos.expect("nanoseconds come first"))
 }
 

@@ -130,8 +130,8 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// let cache = Cache::<u64, String>::builder("name").near_bytes(1 << 20).build()?;
     /// let mut events = cache.events();
     /// cache.set(&7, "Ada".to_owned()).await?;
-    /// let told = Event::Local { kind: EventKind::Set, key: 7, source: cache.source_id() };
-    /// assert_eq!(events.next().await, Some(told));
+    /// let expected = Event::Local { kind: EventKind::Set, key: 7, source: cache.source_id() };
+    /// assert_eq!(events.next().await, Some(expected));
     /// # Ok(())
     /// # }
     /// ```

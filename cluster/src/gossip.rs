@@ -88,7 +88,7 @@ struct Published {
 }
 
 impl Gossip {
-    /// Starts gossip with `advert` as this node's metadata.
+    /// Starts gossip with the metadata of this node.
     ///
     /// # Errors
     /// If the address cannot be bound.

@@ -47,7 +47,7 @@ pub struct Config {
     pub join: Vec<String>,
     /// Time that a node without other nodes in `join` waits before it creates a cluster, so that members of
     /// an existing one can contact it. They try every 250 ms.
-    pub call_patience: Duration,
+    pub contact_timeout: Duration,
     /// For a new cluster: replicas of each partition, `1..=7`.
     pub replicas: u8,
     /// For a new cluster: minimum number of voters for writes to a partition.
@@ -194,7 +194,7 @@ impl Default for Config {
             hostname: String::new(),
             preferred_endpoint: PreferredEndpoint::Ip,
             join: Vec::new(),
-            call_patience: Duration::from_secs(1),
+            contact_timeout: Duration::from_secs(1),
             replicas: 3,
             replicas_min: 1,
             partitions: 8,

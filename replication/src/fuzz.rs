@@ -155,7 +155,7 @@ mod tests {
 
     fn map() -> ClusterMap {
         let at = std::net::SocketAddr::from(([10, 0, 0, 1], 1));
-        let founder = Member {
+        let first_member = Member {
             node: NodeId::new(1),
             name: "n1".to_owned(),
             zone: String::new(),
@@ -166,7 +166,7 @@ mod tests {
             hostname: String::new(),
         };
         let epoch = Epoch { generation: Generation::new(1), index: 1 };
-        ClusterMap::create(ClusterId::new(7), ClusterSettings::default(), founder, 4, epoch)
+        ClusterMap::create(ClusterId::new(7), ClusterSettings::default(), first_member, 4, epoch)
             .expect("the settings are valid")
     }
 

@@ -109,6 +109,7 @@ struct GroupPoint(GroupId);
 impl Hash for GroupPoint {
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self.0 {
+            // Any constant would do, but another one changes the placement.
             GroupId::Controller => state.write(b"council"),
             GroupId::Partition(id) => {
                 state.write(b"partition");

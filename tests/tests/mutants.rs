@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The guarantees to users that a mutant may break.
-const PROMISES: [&str; 5] = ["Kept", "Fresh", "Honest", "One mind", "Served"];
+const GUARANTEES: [&str; 5] =
+    ["durability", "consistency", "clear outcomes", "no split brain", "availability"];
 
 #[test]
 fn every_mutant_still_applies_to_the_source() {
@@ -25,7 +26,7 @@ fn every_mutant_still_applies_to_the_source() {
     }
     assert!(
         failed.is_empty(),
-        "these mutants do not fit the source any more; make each anew, with the bug that its text tells \
+        "these mutants do not fit the source any more; create each again, with the bug that it describes \
          of:\n{}",
         failed.join("\n")
     );
@@ -42,7 +43,7 @@ fn every_mutant_has_a_complete_header() {
             line.unwrap_or_else(|| panic!("{name} has no line {field}:"))
         };
         assert_eq!(field("Mutant"), name);
-        assert!(PROMISES.contains(&field("Breaks")), "{name} breaks no promise");
+        assert!(GUARANTEES.contains(&field("Breaks")), "{name} breaks no promise");
         assert!(field("Bug").ends_with('.'), "{name} says what its bug is");
     }
 }

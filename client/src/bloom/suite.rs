@@ -1,7 +1,7 @@
 //! Conformance tests for a [`FilterBackend`] that provides validators (feature `suite`).
 //!
 //! Each test uses its own items, so all of them can run in sequence on one filter. No test asserts speed; a
-//! test waits for an expected state for at most [`PATIENCE`].
+//! test waits for an expected state for at most [`TIMEOUT`].
 //!
 //! # Panics
 //! All functions panic if the level violates its contract; that is how tests fail.
@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{BloomGuard, FilterBackend};
 
 /// Maximum time to wait for an expected state.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 const ROUNDS_COUNT: u32 = 30;
 
@@ -105,7 +105,7 @@ pub async fn what_we_added_is_denied_by_none_of_our_guards<O: FilterBackend, T>(
 pub async fn known_absent<L: FilterBackend>(guard: &BloomGuard<L>, item: &str) {
     let started_at = Instant::now();
     while !guard.is_known_absent(item.as_bytes()) {
-        assert!(started_at.elapsed() < PATIENCE, "the absence of {item} is not cached");
+        assert!(started_at.elapsed() < TIMEOUT, "the absence of {item} is not cached");
         assert_eq!(guard.may_exist(item).await, Ok(false), "{item}");
         sleep(Duration::from_millis(1)).await;
     }

@@ -111,9 +111,9 @@ impl FilterBackend for Level {
 }
 
 /// As `Level`, but the invalidation of an addition arrives before the reply.
-struct Told(Arc<Level>);
+struct TestBackend(Arc<Level>);
 
-impl FilterBackend for Told {
+impl FilterBackend for TestBackend {
     fn ask<'a>(
         &'a self,
         filter: &'a [u8],
@@ -230,7 +230,7 @@ async fn a_correct_backend_passes_the_conformance_tests() {
             sleep(BOUND / 4).await;
         }
     });
-    let guard = || BloomGuard::new(Told(Arc::clone(&level)), FILTER);
+    let guard = || BloomGuard::new(TestBackend(Arc::clone(&level)), FILTER);
     suite::all(&suite::Pair { ours: guard(), theirs: guard(), bound: BOUND }).await;
 }
 

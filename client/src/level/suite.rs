@@ -2,7 +2,7 @@
 //!
 //! Each test needs a [`Pair`]: two handles of one store, as in two processes. Each test uses its own keys, so
 //! all can run one after the other on the same store, which should be empty. No test checks speed: an
-//! expected event is awaited, and the test fails after [`PATIENCE`].
+//! expected event is awaited, and the test fails after [`TIMEOUT`].
 //!
 //! ```no_run
 //! use std::sync::Arc;
@@ -46,7 +46,7 @@ mod near_cache;
 mod storage;
 
 /// Timeout for an expected event.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Longer than any test takes.
 const LONG: Duration = Duration::from_secs(60);
@@ -166,7 +166,7 @@ pub async fn load_validator(level: &dyn ClusterLevel, key: &str) -> Validator {
         if let Some(validator) = result.validator {
             return validator;
         }
-        assert!(started_at.elapsed() < PATIENCE, "{key}: no validator received");
+        assert!(started_at.elapsed() < TIMEOUT, "{key}: no validator received");
         sleep(Duration::from_millis(5)).await;
     }
 }
@@ -176,7 +176,7 @@ pub async fn served_validator(level: &dyn ClusterLevel, key: &str) -> Validator 
     let started_at = Instant::now();
     let mut validator = load_validator(level, key).await;
     while !level.may_serve(&validator, Clock::new().now()) {
-        assert!(started_at.elapsed() < PATIENCE, "{key}: the cached value is never served");
+        assert!(started_at.elapsed() < TIMEOUT, "{key}: the cached value is never served");
         if level.is_dead(&validator, Clock::new().now()) {
             validator = load_validator(level, key).await;
         }
@@ -198,7 +198,7 @@ pub async fn ends_within_the_bound(pair: &Pair, validator: &Validator) {
 async fn eventually<F: Future<Output = bool>>(description: &str, condition: impl Fn() -> F) {
     let started_at = Instant::now();
     while !condition().await {
-        assert!(started_at.elapsed() < PATIENCE, "timed out waiting until {description}");
+        assert!(started_at.elapsed() < TIMEOUT, "timed out waiting until {description}");
         sleep(Duration::from_millis(5)).await;
     }
 }

@@ -12,16 +12,16 @@ use scatterhoard_slots::Slot;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::io::{BufReader, DuplexStream, duplex};
 
-/// Two nodes, at `a:1` and `b:1`. Each answers with the key and its own name, except for the keys in `told`.
+/// Two nodes, at `a:1` and `b:1`. Each answers with the key and its own name, except for the keys in `scripted`.
 #[derive(Clone, Default)]
 struct Nodes {
-    told: Arc<Mutex<BTreeMap<String, Does>>>,
+    scripted: Arc<Mutex<BTreeMap<String, Behavior>>>,
     asked: Arc<Mutex<Vec<String>>>,
 }
 
 /// Behaviour of `a:1`, which is reported as the leader of all slots, for a key.
 #[derive(Clone, Copy)]
-enum Does {
+enum Behavior {
     /// Redirects to `b:1`.
     Redirects,
     /// Answers that the key has another type.
@@ -31,9 +31,9 @@ enum Does {
 }
 
 impl Nodes {
-    fn told(told: impl IntoIterator<Item = (&'static str, Does)>) -> Self {
-        let told = told.into_iter().map(|(key, does)| (key.to_owned(), does)).collect();
-        Self { told: Arc::new(Mutex::new(told)), asked: Arc::default() }
+    fn scripted(scripted: impl IntoIterator<Item = (&'static str, Behavior)>) -> Self {
+        let scripted = scripted.into_iter().map(|(key, does)| (key.to_owned(), does)).collect();
+        Self { scripted: Arc::new(Mutex::new(scripted)), asked: Arc::default() }
     }
 
     async fn connect(&self) -> Cluster {
@@ -64,15 +64,16 @@ impl Nodes {
             ["HELLO", ..] => "%1\r\n$5\r\nproto\r\n:3\r\n".to_owned(),
             ["CLUSTER", ..] => "*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$1\r\na\r\n:1\r\n".to_owned(),
             ["GET" | "SET", key, ..] => {
-                let does = if name == "a:1" { self.told.lock().get(*key).copied() } else { None };
+                let does =
+                    if name == "a:1" { self.scripted.lock().get(*key).copied() } else { None };
                 match does {
                     None => format!("+{key} of {name}\r\n"),
-                    Some(Does::Redirects) => {
+                    Some(Behavior::Redirects) => {
                         format!("-MOVED {} b:1\r\n", Slot::for_key(key.as_bytes()).number())
                     }
-                    Some(Does::Refuses) => "-WRONGTYPE it is a list\r\n".to_owned(),
-                    Some(Does::Breaks) => {
-                        self.told.lock().remove(*key);
+                    Some(Behavior::Refuses) => "-WRONGTYPE it is a list\r\n".to_owned(),
+                    Some(Behavior::Breaks) => {
+                        self.scripted.lock().remove(*key);
                         return None;
                     }
                 }
@@ -124,7 +125,7 @@ fn text(text: &str) -> Result<Value, Error> {
 
 #[tokio::test(start_paused = true)]
 async fn replies_are_in_order_despite_redirections_and_errors() {
-    let nodes = Nodes::told([("moved", Does::Redirects), ("list", Does::Refuses)]);
+    let nodes = Nodes::scripted([("moved", Behavior::Redirects), ("list", Behavior::Refuses)]);
     let cluster = nodes.connect().await;
     let commands = vec![get("first"), get("moved"), get("list"), set("moved"), get("last")];
     let answers = cluster.run_many(commands).await;
@@ -139,7 +140,7 @@ async fn replies_are_in_order_despite_redirections_and_errors() {
 
 #[tokio::test(start_paused = true)]
 async fn after_a_broken_connection_reads_are_resent_and_writes_are_in_doubt() {
-    let nodes = Nodes::told([("breaks", Does::Breaks)]);
+    let nodes = Nodes::scripted([("breaks", Behavior::Breaks)]);
     let cluster = nodes.connect().await;
     let commands = vec![get("first"), set("breaks"), get("breaks"), set("last")];
     let answers = cluster.run_many(commands).await;
@@ -152,7 +153,7 @@ async fn after_a_broken_connection_reads_are_resent_and_writes_are_in_doubt() {
 
 #[tokio::test(start_paused = true)]
 async fn a_single_command_has_the_same_result_as_in_a_batch() {
-    let nodes = Nodes::told([("moved", Does::Redirects)]);
+    let nodes = Nodes::scripted([("moved", Behavior::Redirects)]);
     let cluster = nodes.connect().await;
     assert_eq!(cluster.run_many(vec![get("moved")]).await, [text("moved of b:1")]);
     assert_eq!(cluster.run_many(Vec::new()).await, []);

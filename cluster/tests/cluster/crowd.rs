@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 const CROWD_COUNT: u16 = 100;
 
 /// In simulated time; ten times what the nodes need.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 const PEER: u16 = 17_001;
 
@@ -174,7 +174,7 @@ async fn all_see(crowd: &[Gossip], last: u16) {
             view.alive.len() == usize::from(last) && seen.len() == view.alive.len()
         };
         let mut views = gossip.views();
-        let seen = tokio::time::timeout(PATIENCE, views.wait_for(whole)).await;
+        let seen = tokio::time::timeout(TIMEOUT, views.wait_for(whole)).await;
         let view = Arc::clone(&seen.expect("everyone is seen in time").unwrap());
         for number in 1..=last {
             let seen = &view.alive[&NodeId::new(mixed(number, 5))];

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 const LOCAL: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
 /// Timeout; far longer than any step needs.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn meta(name: &str) -> NodeMeta {
     NodeMeta {
@@ -51,7 +51,7 @@ async fn start(config: GossipConfig) -> Gossip {
 }
 
 async fn until(views: &mut watch::Receiver<Arc<View>>, what: impl Fn(&View) -> bool) -> Arc<View> {
-    let seen = tokio::time::timeout(PATIENCE, views.wait_for(|view| what(view))).await;
+    let seen = tokio::time::timeout(TIMEOUT, views.wait_for(|view| what(view))).await;
     Arc::clone(&seen.expect("it is seen in time").unwrap())
 }
 

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Timeout; far longer than any step needs.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Message kinds of the test service.
 const ECHO: u8 = 1;
@@ -29,7 +29,7 @@ const NOTE: u8 = 5;
 
 /// Replies according to the message kind, and records the requests.
 #[derive(Default)]
-struct Desk {
+struct Recorder {
     asked: Mutex<Vec<(u8, usize, u8)>>,
     held: Mutex<Vec<Responder>>,
     callers: Mutex<Vec<Caller>>,
@@ -37,7 +37,7 @@ struct Desk {
     changed: Notify,
 }
 
-impl Service for Desk {
+impl Service for Recorder {
     fn handle(&self, caller: Caller, kind: u8, body: Bytes, reply: Responder) {
         self.asked.lock().push((kind, body.len(), body.first().copied().unwrap_or_default()));
         self.callers.lock().push(caller);
@@ -57,14 +57,14 @@ impl Service for Desk {
     }
 }
 
-impl Desk {
+impl Recorder {
     async fn until(&self, what: impl Fn(&Self) -> bool) {
         let waiting = async {
             while !what(self) {
                 self.changed.notified().await;
             }
         };
-        tokio::time::timeout(PATIENCE, waiting).await.expect("it happens in time");
+        tokio::time::timeout(TIMEOUT, waiting).await.expect("it happens in time");
     }
 }
 
@@ -72,7 +72,7 @@ struct Node {
     id: NodeId,
     addr: SocketAddr,
     peers: Peers,
-    desk: Arc<Desk>,
+    recorder: Arc<Recorder>,
     shutdown: CancellationToken,
     serving: JoinHandle<()>,
 }
@@ -92,12 +92,12 @@ async fn start(identity: Identity, limits: PeerLimits, addr: SocketAddr) -> Node
     let peers = Peers::new(Arc::new(SystemNet), identity, limits, shutdown.clone());
     let listener = SystemNet.bind_tcp(addr).await.unwrap();
     let addr = listener.local_addr().unwrap();
-    let desk = Arc::new(Desk::default());
+    let recorder = Arc::new(Recorder::default());
     let serving = tokio::spawn({
-        let (peers, desk) = (peers.clone(), Arc::clone(&desk));
-        async move { peers.serve(listener, desk).await }
+        let (peers, recorder) = (peers.clone(), Arc::clone(&recorder));
+        async move { peers.serve(listener, recorder).await }
     });
-    Node { id, addr, peers, desk, shutdown, serving }
+    Node { id, addr, peers, recorder, shutdown, serving }
 }
 
 async fn node(number: u64) -> Node {
@@ -110,7 +110,7 @@ impl Node {
     }
 
     async fn call(&self, to: Target, kind: u8, body: Bytes) -> Result<Bytes, RpcError> {
-        self.peers.call(to, ConnectionClass::Control, kind, body, Instant::now() + PATIENCE).await
+        self.peers.call(to, ConnectionClass::Control, kind, body, Instant::now() + TIMEOUT).await
     }
 
     async fn echo(&self, to: Target) -> Result<Bytes, RpcError> {
@@ -136,7 +136,7 @@ async fn a_call_is_answered_and_both_ends_know_each_other() {
     assert!(!a.peers.is_connected(b.id));
     assert_eq!(a.echo(b.target()).await.unwrap(), "hello");
     assert!(a.peers.is_connected(b.id) && b.peers.is_connected(a.id));
-    let caller = b.desk.callers.lock()[0];
+    let caller = b.recorder.callers.lock()[0];
     assert_eq!((caller.node, caller.class), (a.id, ConnectionClass::Control));
 
     // A call may also go to any node at an address.
@@ -147,14 +147,14 @@ async fn a_call_is_answered_and_both_ends_know_each_other() {
     assert_eq!(a.call(b.target(), REFUSE, Bytes::new()).await, refused);
 
     a.end().await;
-    b.desk.until(|desk| desk.closed.lock().contains(&caller.connection)).await;
+    b.recorder.until(|recorder| recorder.closed.lock().contains(&caller.connection)).await;
     b.end().await;
 }
 
 #[tokio::test]
 async fn messages_arrive_in_the_order_of_calls() {
     let (a, b) = (node(1).await, node(2).await);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     // No future is polled before all are created; the first one has no connection yet.
     let calls: Vec<_> = (0..200_u8)
         .map(|n| {
@@ -173,7 +173,7 @@ async fn messages_arrive_in_the_order_of_calls() {
     for (call, n) in calls.into_iter().zip(0..200_u8).rev() {
         assert_eq!(call.await.unwrap()[0], n);
     }
-    let asked = b.desk.asked.lock();
+    let asked = b.recorder.asked.lock();
     let of = |kind| asked.iter().filter(|asked| asked.0 == kind).map(|asked| asked.2).collect();
     let (echoes, notes): (Vec<u8>, Vec<u8>) = (of(ECHO), of(NOTE));
     assert_eq!(echoes, (0..200).collect::<Vec<_>>());
@@ -185,11 +185,11 @@ async fn messages_arrive_in_the_order_of_calls() {
 #[tokio::test]
 async fn a_large_message_delays_no_small_one_on_either_lane() {
     let (a, b) = (node(1).await, node(2).await);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let call = |lane, kind, body| a.peers.call(b.target(), lane, kind, body, deadline);
     call(ConnectionClass::Bulk, ECHO, body(0, 1)).await.unwrap();
     call(ConnectionClass::Control, ECHO, body(0, 1)).await.unwrap();
-    b.desk.asked.lock().clear();
+    b.recorder.asked.lock().clear();
     let large = 24 << 20;
     let calls = [
         call(ConnectionClass::Bulk, HOLD, body(1, large)),
@@ -197,13 +197,13 @@ async fn a_large_message_delays_no_small_one_on_either_lane() {
         call(ConnectionClass::Bulk, ECHO, body(3, 10)),
         call(ConnectionClass::Control, ECHO, body(4, 10)),
     ];
-    b.desk.until(|desk| desk.asked.lock().len() == 4).await;
-    let order: Vec<u8> = b.desk.asked.lock().iter().map(|asked| asked.2).collect();
+    b.recorder.until(|recorder| recorder.asked.lock().len() == 4).await;
+    let order: Vec<u8> = b.recorder.asked.lock().iter().map(|asked| asked.2).collect();
     let place = |first| order.iter().position(|of| *of == first).unwrap();
     assert!(place(3) < place(2), "a small one goes between the pieces: {order:?}");
     assert!(place(4) < place(2), "the other lane does not wait: {order:?}");
     assert!(place(2) < place(1), "large ones take turns: {order:?}");
-    for reply in b.desk.held.lock().drain(..) {
+    for reply in b.recorder.held.lock().drain(..) {
         reply.send(body(9, large));
     }
     for (call, bytes) in calls.into_iter().zip([large, large, 10, 10]) {
@@ -219,7 +219,7 @@ async fn a_deadline_tells_whether_the_request_may_have_arrived() {
     let held = a.peers.call(b.target(), ConnectionClass::Control, HOLD, body(1, 1), soon);
     assert_eq!(held.await, Err(RpcError::DeadlineExceeded { sent: true }));
     // A late reply is ignored.
-    b.desk.held.lock().drain(..).for_each(|reply| reply.send(Bytes::new()));
+    b.recorder.held.lock().drain(..).for_each(|reply| reply.send(Bytes::new()));
     assert_eq!(a.echo(b.target()).await.unwrap(), "hello");
 
     // A listener that accepts connections but sends nothing.
@@ -237,14 +237,14 @@ async fn a_peer_that_comes_back_is_found_again() {
     let (a, b) = (node(1).await, node(2).await);
     a.echo(b.target()).await.unwrap();
     let held = a.call(b.target(), HOLD, body(1, 1));
-    let (addr, target, desk) = (b.addr, b.target(), Arc::clone(&b.desk));
+    let (addr, target, recorder) = (b.addr, b.target(), Arc::clone(&b.recorder));
     let ending = async {
-        desk.until(|desk| !desk.held.lock().is_empty()).await;
+        recorder.until(|recorder| !recorder.held.lock().is_empty()).await;
         b.end().await;
     };
     let (lost, ()) = tokio::join!(held, ending);
     assert_eq!(lost, Err(RpcError::NoReply));
-    desk.held.lock().clear();
+    recorder.held.lock().clear();
     assert!(!a.peers.is_connected(target.node));
     let unsent = a.echo(target).await.unwrap_err();
     assert!(matches!(unsent, RpcError::NotSent(_)), "{unsent}");
@@ -257,7 +257,7 @@ async fn a_peer_that_comes_back_is_found_again() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, again).await.expect("it is found again");
+    tokio::time::timeout(TIMEOUT, again).await.expect("it is found again");
 }
 
 #[tokio::test]
@@ -280,13 +280,13 @@ async fn strangers_are_refused_in_words_and_nothing_else_suffers() {
     check(Identity { secret: secret("x"), ..identity(3) }, b.target(), "has a secret").await;
 
     let addr = SocketAddr::from(([127, 0, 0, 1], 0));
-    let keeper = Identity { secret: secret("x"), ..identity(4) };
-    let keeper = start(keeper, PeerLimits::default(), addr).await;
+    let protected = Identity { secret: secret("x"), ..identity(4) };
+    let protected = start(protected, PeerLimits::default(), addr).await;
     let wrong = Identity { secret: secret("y"), ..identity(3) };
-    check(wrong, keeper.target(), "the secrets of the two nodes differ").await;
+    check(wrong, protected.target(), "the secrets of the two nodes differ").await;
     let right =
         start(Identity { secret: secret("x"), ..identity(3) }, PeerLimits::default(), addr).await;
-    assert_eq!(right.echo(keeper.target()).await.unwrap(), "hello");
+    assert_eq!(right.echo(protected.target()).await.unwrap(), "hello");
     assert_eq!(a.echo(b.target()).await.unwrap(), "hello");
 }
 
@@ -317,9 +317,9 @@ async fn garbage_and_half_frames_harm_nobody() {
         let mut stream = SystemNet.connect(b.addr).await.unwrap();
         stream.write_all(garbage).await.unwrap();
         stream.shutdown().await.unwrap();
-        let mut told = Vec::new();
+        let mut received = Vec::new();
         // The stream may get a reason or a reset, but it is closed.
-        let ended = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut told)).await;
+        let ended = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut received)).await;
         assert!(ended.is_ok(), "{garbage:?}");
         assert_eq!(a.echo(b.target()).await.unwrap(), "hello");
     }
@@ -342,7 +342,7 @@ async fn idle_connections_keep_no_newcomer_out() {
     }
     assert_eq!(a.echo(b.target()).await.unwrap(), "hello");
     // The oldest ones were closed to make room, long before their handshakes timed out.
-    let closed = tokio::time::timeout(PATIENCE, silent[0].read_u8()).await;
+    let closed = tokio::time::timeout(TIMEOUT, silent[0].read_u8()).await;
     assert!(matches!(closed, Ok(Err(_))), "{closed:?}");
 }
 
@@ -357,7 +357,7 @@ async fn too_much_is_refused_before_it_is_sent() {
     let (a, b) = (start(identity(1), limits, addr).await, node(2).await);
     let error = a.call(b.target(), ECHO, body(1, (1 << 20) + 1)).await.unwrap_err();
     assert!(matches!(error, RpcError::NotSent(_)), "{error}");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let first =
         a.peers.call(b.target(), ConnectionClass::Control, ECHO, body(1, 900_000), deadline);
     let second =
@@ -375,15 +375,15 @@ async fn a_connection_with_too_many_requests_waits_until_some_are_answered() {
     let limits = PeerLimits { requests_count_max: 8, ..PeerLimits::default() };
     let addr = SocketAddr::from(([127, 0, 0, 1], 0));
     let (a, b) = (node(1).await, start(identity(2), limits, addr).await);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let call =
         |n: u8| a.peers.call(b.target(), ConnectionClass::Control, HOLD, body(n, 1), deadline);
     let calls: Vec<_> = (0..50).map(call).collect();
     let calls = tokio::spawn(futures_util::future::join_all(calls));
     let mut answered = 0;
     while answered < 50 {
-        b.desk.until(|desk| !desk.held.lock().is_empty()).await;
-        let held: Vec<_> = b.desk.held.lock().drain(..).collect();
+        b.recorder.until(|recorder| !recorder.held.lock().is_empty()).await;
+        let held: Vec<_> = b.recorder.held.lock().drain(..).collect();
         assert!(held.len() <= 8, "{} at once", held.len());
         answered += held.len();
         held.into_iter().for_each(|reply| reply.send(Bytes::new()));
@@ -410,7 +410,7 @@ async fn a_peer_that_falls_silent_is_given_up() {
             let mut near = listener.accept().await.unwrap().0;
             let mut far = SystemNet.connect(b).await.unwrap();
             let both = tokio::io::copy_bidirectional(&mut near, &mut far);
-            let _ = tokio::time::timeout(PATIENCE, cut.run_until_cancelled(both)).await;
+            let _ = tokio::time::timeout(TIMEOUT, cut.run_until_cancelled(both)).await;
             std::future::pending::<()>().await;
         }
     });
@@ -435,7 +435,7 @@ async fn a_peer_that_falls_silent_is_given_up() {
 async fn a_silent_connection_is_replaced_once_the_peer_can_be_reached() {
     let limits = PeerLimits {
         ping_after: Duration::from_millis(40),
-        keep_alive_timeout: PATIENCE,
+        keep_alive_timeout: TIMEOUT,
         ..PeerLimits::default()
     };
     let addr = SocketAddr::from(([127, 0, 0, 1], 0));

@@ -30,8 +30,10 @@ async fn read(State(articles): State<Articles>, Path(id): Path<ArticleId>) -> Re
         Ok(None) => StatusCode::NOT_FOUND.into_response(),
         // The cluster is unavailable, and the limit of parallel loads is reached: more would overload the
         // database.
-        Err(error @ LoadError::Rejected(_)) => told(StatusCode::SERVICE_UNAVAILABLE, &error),
-        Err(error) => told(StatusCode::BAD_GATEWAY, &error),
+        Err(error @ LoadError::Rejected(_)) => {
+            error_response(StatusCode::SERVICE_UNAVAILABLE, &error)
+        }
+        Err(error) => error_response(StatusCode::BAD_GATEWAY, &error),
     }
 }
 
@@ -54,8 +56,8 @@ fn written(outcome: Result<(), SourceError<DatabaseError>>) -> Response {
         Ok(()) => StatusCode::NO_CONTENT.into_response(),
         // The database is written. The caches of other processes are invalidated as soon as the cluster
         // answers.
-        Err(error @ SourceError::StillCached(_)) => told(StatusCode::ACCEPTED, &error),
-        Err(error) => told(StatusCode::BAD_GATEWAY, &error),
+        Err(error @ SourceError::StillCached(_)) => error_response(StatusCode::ACCEPTED, &error),
+        Err(error) => error_response(StatusCode::BAD_GATEWAY, &error),
     }
 }
 
@@ -72,6 +74,6 @@ async fn stats(State(articles): State<Articles>) -> Json<Value> {
     }))
 }
 
-fn told(status: StatusCode, error: &dyn std::error::Error) -> Response {
+fn error_response(status: StatusCode, error: &dyn std::error::Error) -> Response {
     (status, format!("{error}\n")).into_response()
 }

@@ -7,7 +7,7 @@ use scatterhoard_tests::process::{Cluster, Program, wait_until};
 use serde_json::{Value, json};
 
 /// Timeout for an expected event.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Web {
     url: String,
@@ -71,7 +71,7 @@ fn what_one_service_writes_the_other_shows_and_the_database_is_hardly_asked() {
         assert_eq!(one.write(1, title), 204);
         assert_eq!(one.read(1), titled(title), "a service reads its own write");
         // The other process may serve the old article within the staleness bound.
-        wait_until("the other service returns the new article", PATIENCE, || {
+        wait_until("the other service returns the new article", TIMEOUT, || {
             other.read(1) == titled(title)
         });
     }
@@ -83,7 +83,7 @@ fn what_one_service_writes_the_other_shows_and_the_database_is_hardly_asked() {
     assert!(loads_count < 50, "{loads_count} of about 200 reads reached the database");
     assert_eq!(other.remove(1), 204);
     assert_eq!(other.read(1), (404, None));
-    wait_until("the other service returns 404, too", PATIENCE, || one.read(1) == (404, None));
+    wait_until("the other service returns 404, too", TIMEOUT, || one.read(1) == (404, None));
 }
 
 #[test]
@@ -99,9 +99,9 @@ fn without_the_cluster_the_database_answers_and_caches_hear_of_writes_when_it_is
     assert_eq!(web.read(2), (404, None));
     (0..3).for_each(|node| cluster.resume(node));
     cluster.wait_ready();
-    wait_until("the other service returns the new article", PATIENCE, || {
+    wait_until("the other service returns the new article", TIMEOUT, || {
         other.read(1) == titled("Second")
     });
-    wait_until("writes are fully acknowledged again", PATIENCE, || web.write(1, "Third") == 204);
+    wait_until("writes are fully acknowledged again", TIMEOUT, || web.write(1, "Third") == 204);
     assert_eq!(web.read(1), titled("Third"));
 }

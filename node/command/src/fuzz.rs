@@ -408,7 +408,7 @@ mod tests {
     use crate::commands as all_commands;
 
     /// Typical command lines; they cover most kinds of keys, values and options.
-    const STORY: [&str; 16] = [
+    const EXAMPLES: [&str; 16] = [
         "SET k 12 EX 5\nINCR k\n@2000\nTTL k\nGETEX k PERSIST\nAPPEND k 3\nGET k\nDEL k\n",
         "SET {t}a 1\nSET {t}b 2 NX GET\nRENAME {t}a {t}b\nCOPY {t}b {t}a REPLACE\nMGET {t}a b\n",
         "SETRANGE big 90000 x\nSETRANGE large 90000 y\nSETRANGE more 90000 z\nSET a 1\nSET b 2\n",
@@ -452,7 +452,7 @@ mod tests {
 
     #[test]
     fn any_commands_are_understood_and_executed_soundly() {
-        let mut seeds = STORY.map(|lines| lines.as_bytes().to_vec()).to_vec();
+        let mut seeds = EXAMPLES.map(|lines| lines.as_bytes().to_vec()).to_vec();
         seeds.push(pending_story());
         // Each command once, with its minimum number of arguments.
         let lines = all_commands().map(|spec| {

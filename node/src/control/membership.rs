@@ -153,7 +153,7 @@ impl Discovery {
             unresolved,
             previous_members,
             previous_cluster: self.remembered.as_ref().map(|it| it.cluster),
-            contact_wait_over: contactable_for >= core.config.call_patience,
+            contact_wait_over: contactable_for >= core.config.contact_timeout,
             has_exclusive_name: core.exclusive_name().is_some(),
             answers,
         }

@@ -106,7 +106,7 @@ impl RetryingExecutor {
     pub(crate) fn new(core: &Arc<ServerContext>, origin: Origin, protocol: Protocol) -> Self {
         let now = Instant::now();
         // A node that has just started may not have a cluster yet.
-        let entering = core.cluster_map.newest().is_none().then_some(core.config.call_patience);
+        let entering = core.cluster_map.newest().is_none().then_some(core.config.contact_timeout);
         let timeout = LEADER_TIMEOUT + entering.unwrap_or_default();
         Self {
             core: Arc::clone(core),

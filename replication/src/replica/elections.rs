@@ -62,7 +62,10 @@ impl RaftReplica {
                 }
                 (was_leader, last_leader) = (is_leader, metrics.current_leader.or(last_leader));
                 let slow_nodes = slow_nodes.borrow_and_update();
-                (self.defers_elections(&metrics, last_leader, &slow_nodes), candidate_delay(&metrics))
+                (
+                    self.defers_elections(&metrics, last_leader, &slow_nodes),
+                    candidate_delay(&metrics),
+                )
             };
             let (now, contact) = (Instant::now(), *self.leader_contact.lock());
             let is_needed = rejected_at.is_some_and(|at| at > contact);

@@ -278,7 +278,7 @@ impl Network for HostNet {
     fn bind_tcp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         async move {
             let (addr, incoming) = self.syscall(|reply| Syscall::Listen(addr, reply)).await?;
-            Ok(Box::new(Door { incoming, addr }) as Box<dyn Listener>)
+            Ok(Box::new(SimListener { incoming, addr }) as Box<dyn Listener>)
         }
         .boxed()
     }
@@ -305,12 +305,12 @@ impl Network for HostNet {
 }
 
 /// A listening TCP socket of a process.
-struct Door {
+struct SimListener {
     incoming: Incoming,
     addr: SocketAddr,
 }
 
-impl Listener for Door {
+impl Listener for SimListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxStream, SocketAddr)>> {
         async move {
             let off = || io::Error::other("the machine is off");

@@ -584,7 +584,7 @@ impl RandomRun {
             }
             cluster.is_stable()
         });
-        self.write_all("founded anew");
+        self.write_all("recovered");
     }
 
     /// Restarts all nodes in sequence, each after the previous one is ready, as an operator would. So all

@@ -208,7 +208,7 @@ async fn write_all(level: &dyn ClusterLevel, value: &str) {
         let started = Instant::now();
         let key = key(number);
         while level.set(key.as_bytes(), &plain(value), &SetCondition::Always).await.is_err() {
-            assert!(started.elapsed() < suite::PATIENCE * 3, "{key} cannot be written");
+            assert!(started.elapsed() < suite::TIMEOUT * 3, "{key} cannot be written");
             sleep(Duration::from_millis(50)).await;
         }
         let found = level.lookup(key.as_bytes(), LookupMode::Peek).await.map(|look| look.found);

@@ -177,11 +177,11 @@ fn a_restarted_sole_voter_does_not_lead_with_its_old_membership() {
 fn a_restarted_bootstrap_node_joins_the_cluster_that_it_created() {
     let mut cluster = Cluster::builder(3).build(14);
     cluster.set("k", "v1").acked();
-    let founded = cluster.cluster_ids();
+    let created = cluster.cluster_ids();
     cluster.kill(1);
     cluster.restart(1);
     cluster.wait_stable();
-    assert_eq!(cluster.cluster_ids(), founded, "there is one cluster, the one it founded");
+    assert_eq!(cluster.cluster_ids(), created, "there is one cluster, the one it created");
     assert_eq!(cluster.get("k"), Some("v1".to_owned()));
 }
 
@@ -189,7 +189,7 @@ fn a_restarted_bootstrap_node_joins_the_cluster_that_it_created() {
 fn a_restarted_bootstrap_node_waits_while_it_is_isolated() {
     let mut cluster = Cluster::builder(3).replace_after(60 * SECOND).build(15);
     cluster.set("k", "v1").acked();
-    let founded = cluster.cluster_ids();
+    let created = cluster.cluster_ids();
     cluster.crash(1);
     cluster.isolate(1);
     cluster.restart(1);
@@ -201,7 +201,7 @@ fn a_restarted_bootstrap_node_waits_while_it_is_isolated() {
     );
     cluster.heal();
     cluster.wait_stable();
-    assert_eq!(cluster.cluster_ids(), founded);
+    assert_eq!(cluster.cluster_ids(), created);
     assert_eq!(cluster.get("k"), Some("v1".to_owned()));
 }
 
@@ -277,7 +277,7 @@ fn an_outdated_leader_hint_causes_no_redirection_loop() {
 fn a_lost_quorum_does_not_create_a_new_cluster() {
     let mut cluster = Cluster::builder(3).replace_after(3 * SECOND).build(20);
     cluster.set("k", "v1").acked();
-    let founded = cluster.cluster_ids();
+    let created = cluster.cluster_ids();
     cluster.crash(1);
     cluster.crash(2);
     cluster.wait(60 * SECOND);
@@ -293,7 +293,7 @@ fn a_lost_quorum_does_not_create_a_new_cluster() {
     cluster.restart(1);
     cluster.restart(2);
     cluster.wait(60 * SECOND);
-    assert_eq!(cluster.cluster_ids(), founded, "an empty majority is no cluster");
+    assert_eq!(cluster.cluster_ids(), created, "an empty majority is no cluster");
     let result = cluster.execute_on(3, Port::AnyKey, Action::get("k"));
     assert!(!result.is_acked() || result == CommandResult::Done(Answer::value("v1")), "{result:?}");
 }

@@ -184,6 +184,6 @@ fn a_node_leaves_after_its_timeout_even_if_writes_need_its_replicas() {
     cluster.set("k", "w").acked();
     cluster.wait_until("it has left", |cluster| cluster.process_state(2) == ProcessState::Left);
     assert_eq!(cluster.get("k").as_deref(), Some("w"));
-    assert_eq!(cluster.generation_of("k"), 1, "nothing had to be created anew");
+    assert_eq!(cluster.generation_of("k"), 1, "nothing had to be recovered");
     assert!(cluster.set("k", "x").refused().contains("NOREPLICAS"));
 }

@@ -35,7 +35,7 @@ async fn pair(server: &Server) -> Pair {
 async fn eventually<F: Future<Output = bool>>(what: &str, holds: impl Fn() -> F) {
     let started_at = Instant::now();
     while !holds().await {
-        assert!(started_at.elapsed() < suite::PATIENCE, "timed out waiting until {what}");
+        assert!(started_at.elapsed() < suite::TIMEOUT, "timed out waiting until {what}");
         sleep(Duration::from_millis(10)).await;
     }
 }
@@ -110,7 +110,7 @@ async fn a_lost_connection_invalidates_cached_values_and_new_ones_are_cached() {
             level.is_dead(&validator, Clock::new().now())
         })
         .await;
-        let change = timeout(suite::PATIENCE, changes.recv()).await.expect("it is told");
+        let change = timeout(suite::TIMEOUT, changes.recv()).await.expect("it is told");
         assert!(change.is_ok());
         assert_eq!(value(&*level, "k").await.as_deref(), Some(&b"v"[..]));
     }
@@ -210,7 +210,7 @@ async fn probes_are_sent_only_while_cached_values_are_used() {
         if server.calls("role").await == before {
             break;
         }
-        assert!(started_at.elapsed() < suite::PATIENCE, "probes go on although no copy is used");
+        assert!(started_at.elapsed() < suite::TIMEOUT, "probes go on although no copy is used");
     }
     served_validator(&*level, "k").await;
 }

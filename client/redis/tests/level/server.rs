@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use scatterhoard_client::{Cluster, Command, Value};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Ports of servers. Each has a second port for the cluster bus, at this offset.
 const PORTS: std::ops::Range<u16> = 26_000..26_240;
@@ -17,12 +17,13 @@ const CLUSTER_PORT_ABOVE: u16 = 250;
 
 /// Starts the server, and kills it at the end of the input, which the system closes if this process is
 /// killed.
-const KEEPER: &str = r#""$@" >/dev/null & pid=$!; echo $pid; read -r _; kill -9 $pid; wait $pid"#;
+const SUPERVISOR: &str =
+    r#""$@" >/dev/null & pid=$!; echo $pid; read -r _; kill -9 $pid; wait $pid"#;
 
 pub(crate) struct Server {
     pub(crate) port: u16,
     flags: Vec<String>,
-    keeper: Child,
+    supervisor: Child,
     pid: String,
 }
 
@@ -40,14 +41,14 @@ impl Server {
             if let Some(server) = Self::on(port, &flags).await {
                 return server;
             }
-            assert!(begun.elapsed() < PATIENCE, "redis-server does not start");
+            assert!(begun.elapsed() < TIMEOUT, "redis-server does not start");
         }
     }
 
     /// `None` if another process took the port.
     async fn on(port: u16, flags: &[String]) -> Option<Self> {
-        let mut keeper = Process::new("sh")
-            .args(["-c", KEEPER, "sh", "redis-server", "--port", &port.to_string()])
+        let mut supervisor = Process::new("sh")
+            .args(["-c", SUPERVISOR, "sh", "redis-server", "--port", &port.to_string()])
             .args(["--cluster-port", &(port + CLUSTER_PORT_ABOVE).to_string()])
             .args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
             .args(flags)
@@ -57,11 +58,11 @@ impl Server {
             .spawn()
             .expect("a shell is installed");
         let mut pid = String::new();
-        let out = keeper.stdout.take().expect("it is piped");
+        let out = supervisor.stdout.take().expect("it is piped");
         BufReader::new(out).read_line(&mut pid).expect("the shell says the id");
-        let server = Self { port, flags: flags.to_vec(), keeper, pid: pid.trim().to_owned() };
+        let server = Self { port, flags: flags.to_vec(), supervisor, pid: pid.trim().to_owned() };
         let begun = Instant::now();
-        while begun.elapsed() < PATIENCE {
+        while begun.elapsed() < TIMEOUT {
             if let Some(info) = server.info("server").await {
                 let ours = info.contains(&format!("process_id:{}\r", server.pid));
                 return ours.then_some(server);
@@ -124,7 +125,7 @@ impl Server {
                 *self = server;
                 return;
             }
-            assert!(begun.elapsed() < PATIENCE, "redis-server does not start again");
+            assert!(begun.elapsed() < TIMEOUT, "redis-server does not start again");
         }
     }
 
@@ -135,8 +136,8 @@ impl Server {
     }
 
     fn end(&mut self) {
-        drop(self.keeper.stdin.take());
-        let _ended = self.keeper.wait();
+        drop(self.supervisor.stdin.take());
+        let _ended = self.supervisor.wait();
     }
 }
 
@@ -170,7 +171,7 @@ pub(crate) async fn cluster() -> Vec<Server> {
     let begun = Instant::now();
     for server in &servers {
         while !at(server, &["CLUSTER", "INFO"]).await.contains("cluster_state:ok") {
-            assert!(begun.elapsed() < PATIENCE, "the cluster does not come about");
+            assert!(begun.elapsed() < TIMEOUT, "the cluster does not come about");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }

@@ -7,7 +7,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{
-    LONG, PATIENCE, Pair, ends_within_the_bound, eventually, fill, plain, served_validator, set,
+    LONG, Pair, TIMEOUT, ends_within_the_bound, eventually, fill, plain, served_validator, set,
     tagged, value,
 };
 use crate::Clock;
@@ -172,5 +172,5 @@ pub(super) async fn invalidations_are_reported(pair: &Pair) {
             }
         }
     };
-    timeout(PATIENCE, received).await.expect("the invalidation arrives");
+    timeout(TIMEOUT, received).await.expect("the invalidation arrives");
 }

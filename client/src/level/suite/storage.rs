@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::{LONG, PATIENCE, Pair, eventually, fill, lease, look, plain, set, tagged, value};
+use super::{LONG, Pair, TIMEOUT, eventually, fill, lease, look, plain, set, tagged, value};
 use crate::level::{
     ClusterLevel, Content, Entry, LeaseToken, LookupMode, LookupOutcome, SetCondition, StoredValue,
 };
@@ -285,9 +285,9 @@ pub(super) async fn a_waiter_is_woken_by_the_fill(pair: &Pair) {
     let waiting = tokio::spawn(async move { theirs.wait(b"wait:fill", LONG).await });
     tokio::task::yield_now().await;
     assert!(fill(&*pair.ours, "wait:fill", token, &plain("v")).await);
-    timeout(PATIENCE, waiting).await.expect("it is woken").unwrap().unwrap();
+    timeout(TIMEOUT, waiting).await.expect("it is woken").unwrap().unwrap();
     assert!(value(&*pair.theirs, "wait:fill").await.is_some());
-    timeout(PATIENCE, pair.theirs.wait(b"wait:nobody", LONG)).await.unwrap().unwrap();
+    timeout(TIMEOUT, pair.theirs.wait(b"wait:nobody", LONG)).await.unwrap().unwrap();
 }
 
 /// The same, if nothing was loaded.
@@ -297,14 +297,14 @@ pub(super) async fn a_waiter_is_woken_by_the_release(pair: &Pair) {
     let waiting = tokio::spawn(async move { theirs.wait(b"wait:back", LONG).await });
     tokio::task::yield_now().await;
     assert!(pair.ours.release(b"wait:back", token).await.unwrap());
-    timeout(PATIENCE, waiting).await.expect("it is woken").unwrap().unwrap();
+    timeout(TIMEOUT, waiting).await.expect("it is woken").unwrap().unwrap();
 }
 
 /// A waiter stops at its own timeout, while the load continues.
 pub(super) async fn a_waiter_stops_at_its_timeout(pair: &Pair) {
     let token = lease(&*pair.ours, "wait:over").await.token;
     let waiting = pair.theirs.wait(b"wait:over", Duration::from_millis(30));
-    timeout(PATIENCE, waiting).await.expect("its time is over").unwrap();
+    timeout(TIMEOUT, waiting).await.expect("its time is over").unwrap();
     assert!(matches!(look(&*pair.theirs, "wait:over").await.found, LookupOutcome::Wait { .. }));
     assert!(pair.ours.release(b"wait:over", token).await.unwrap());
 }
@@ -325,6 +325,6 @@ pub(super) async fn concurrent_callers_load_once(pair: &Pair) {
         }
     };
     let calls = (0..100).map(|number| call([&pair.ours, &pair.theirs][number % 2]));
-    timeout(PATIENCE, join_all(calls)).await.expect("all calls finish");
+    timeout(TIMEOUT, join_all(calls)).await.expect("all calls finish");
     assert_eq!(loads_count.into_inner(), 1);
 }

@@ -23,7 +23,7 @@ pub(in crate::server) async fn node() -> Node {
         any_key: any,
         http: any,
         peer: any,
-        call_patience: Duration::ZERO,
+        contact_timeout: Duration::ZERO,
         ..Config::default()
     };
     let seed = u64::from(std::process::id());

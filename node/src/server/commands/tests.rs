@@ -22,7 +22,7 @@ fn config() -> Config {
         any_key: any,
         http: any,
         peer: any,
-        call_patience: Duration::ZERO,
+        contact_timeout: Duration::ZERO,
         clients_max: 3,
         ..Config::default()
     }

@@ -200,7 +200,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn what_was_added_is_found_by_whoever_leads(
+    fn added_items_are_found_by_every_leader(
         (capacity, error_bits, expansion) in (1..60_u32, 1..12_u8, 1..5_u16),
         events in proptest::collection::vec(prop_oneof![
             20 => any::<u16>().prop_map(Event::Add),

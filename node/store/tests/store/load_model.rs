@@ -290,8 +290,8 @@ impl World {
             Some(expected) => assert_eq!(reply, expected),
             None => {
                 let Reply::Tuple(parts) = &reply else { panic!("{reply:?} gives no lease") };
-                let told = Reply::Bulk(token.0.to_string().into_bytes().into());
-                assert!(parts.contains(&told), "{parts:?}");
+                let expected = Reply::Bulk(token.0.to_string().into_bytes().into());
+                assert!(parts.contains(&expected), "{parts:?}");
                 assert!(!self.model.leases.contains_key(&k), "one live token for each key");
                 let lease =
                     Lease { token: token.0, until: now + millis, outdated: BTreeSet::new() };
@@ -420,7 +420,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn a_token_fills_once_and_only_if_nothing_happened_whoever_leads(events in events()) {
+    fn a_token_fills_once_and_only_an_unchanged_key_on_every_leader(events in events()) {
         let p = Partition::of(slots_around(b"k"));
         let mut world = World { p, model: Model::default(), receiver: None, tokens: 0 };
         for event in events {

@@ -111,7 +111,7 @@ fn a_rename_from_the_part_sent_to_the_part_that_is_not_loses_nothing() {
 }
 
 #[test]
-fn a_slot_that_was_emptied_in_between_begins_anew() {
+fn the_transfer_of_a_slot_restarts_if_it_was_emptied() {
     let mut p = Partition::new();
     for number in 0..200 {
         p.set(&tagged(number), &[1; 5000]);
@@ -148,7 +148,7 @@ fn what_was_changed_is_sent_again_though_a_sweep_merged_its_bin() {
 }
 
 #[test]
-fn a_walk_that_was_forgotten_begins_anew_and_a_piece_may_be_asked_for_twice() {
+fn a_discarded_cursor_restarts_and_a_piece_may_be_requested_twice() {
     let mut p = Partition::new();
     for number in 0..300 {
         p.set(&tagged(number), &[1; 5000]);
@@ -200,7 +200,7 @@ fn a_write_to_a_slot_that_was_empty_when_it_was_passed_is_not_lost() {
 }
 
 #[test]
-fn two_receivers_of_a_slot_that_is_emptied_and_filled_again_both_begin_it_anew() {
+fn both_receivers_restart_a_slot_that_is_emptied_and_filled_again() {
     let mut p = Partition::new();
     for number in 0..200 {
         p.set(&tagged(number), &[1; 5000]);

@@ -42,7 +42,7 @@ pub(crate) enum Event {
     LeaseLost,
     LeaseRegained,
     Elected(usize),
-    Founded(usize),
+    Recovered(usize),
     Follow(usize),
     GiveUp,
     /// A poll and its response, without faults. Other messages in transit stay there.
@@ -54,7 +54,7 @@ pub(crate) enum Event {
 #[derive(Clone, Debug)]
 enum Message {
     Ask { to: usize, question: PollRequest },
-    Told { question: PollRequest, answer: Result<InvalidationBatch<KeyHash>, PollError> },
+    PollResponse { question: PollRequest, answer: Result<InvalidationBatch<KeyHash>, PollError> },
     Load { to: usize, load: usize },
     Loaded { load: usize, cached: Copied },
 }
@@ -189,7 +189,7 @@ impl World {
             Event::LeaseLost => self.leased = false,
             Event::LeaseRegained => self.leased = true,
             Event::Elected(node) => self.elect(node),
-            Event::Founded(node) => self.found_anew(node),
+            Event::Recovered(node) => self.recover(node),
             Event::Follow(node) => {
                 self.follows = node;
                 self.give_up();
@@ -238,7 +238,7 @@ impl World {
     }
 
     /// Starts the next generation, whose log and terms begin again.
-    fn found_anew(&mut self, node: usize) {
+    fn recover(&mut self, node: usize) {
         let generation = Generation::new(self.stamp.generation.number() + 1);
         (self.stamp, self.index) = (LeaderTerm { generation, term: 0 }, 0);
         self.elect(node);
@@ -281,7 +281,7 @@ impl World {
         } else {
             Err(PollError::NotLeader)
         };
-        self.network.push(Message::Told { question, answer });
+        self.network.push(Message::PollResponse { question, answer });
     }
 
     /// A leader reads the value for a load that it has registered.
@@ -325,8 +325,8 @@ impl World {
                 let stream = question.stream.or_else(|| self.nodes[to].open_stream(READER));
                 self.held.extend(stream.map(|stream| Held { node: to, question, stream }));
             }
-            Message::Told { question, answer: Ok(batch) } => self.hear(question, &batch),
-            Message::Told { answer: Err(_), .. } => {
+            Message::PollResponse { question, answer: Ok(batch) } => self.hear(question, &batch),
+            Message::PollResponse { answer: Err(_), .. } => {
                 self.follows = self.leader;
                 self.give_up();
             }

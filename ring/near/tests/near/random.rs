@@ -36,7 +36,7 @@ fn event() -> impl Strategy<Value = Event> {
         1 => Just(Event::LeaseLost),
         4 => Just(Event::LeaseRegained),
         1 => node.clone().prop_map(Event::Elected),
-        1 => node.clone().prop_map(Event::Founded),
+        1 => node.clone().prop_map(Event::Recovered),
         1 => node.prop_map(Event::Follow),
         1 => Just(Event::GiveUp),
     ]

@@ -95,7 +95,7 @@ pub(crate) fn campaign(shape: Shape, seed: u64) -> RunResult {
             ("snapshots installed".to_owned(), changes / 2),
             ("leases that ran out".to_owned(), changes / 3),
             ("answers in doubt".to_owned(), 214),
-            ("generations founded".to_owned(), 0),
+            ("generations created".to_owned(), 0),
         ],
         other_counters: vec![("packets dropped".to_owned(), 1231)],
         leaderships,

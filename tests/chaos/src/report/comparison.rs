@@ -68,7 +68,7 @@ pub fn compare(campaigns: &[RunResult]) -> String {
     let parts = campaigns.iter().zip(&facts).flat_map(|(campaign, facts)| {
         let (class, sign) = mark(facts.severity);
         let title = element("h2")
-            .class(format!("contestant {class}"))
+            .class(format!("system {class}"))
             .with_child(with_text("span", sign).class("seal").attribute("aria-hidden", "true"))
             .text(&campaign.target);
         let replay = element("p")
