@@ -153,12 +153,6 @@ async fn a_listener_outlives_failed_accepts() {
     assert_eq!(call(&a, 1, Duration::from_secs(30)).await.unwrap_err().to_string(), {
         "not sent: 10.0.0.1:1: handshake timed out"
     });
-    assert_eq!(
-        call(&a, 1, Duration::from_secs(30)).await.unwrap_err().to_string(),
-        { "not sent: 10.0.0.1:1: handshake timed out" },
-        "and fails at once just after that"
-    );
-    tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(call(&a, 1, Duration::from_secs(30)).await.unwrap(), "hello");
     // Ten delays, from 50 ms up to a second: no busy loop.
     assert!(began.elapsed() > Duration::from_secs(5), "{:?}", began.elapsed());
@@ -174,17 +168,26 @@ async fn connecting_that_hangs_is_given_up() {
     assert_eq!(began.elapsed().as_millis(), 200);
     let second = call(&a, 1, Duration::from_secs(30)).await.unwrap_err();
     assert_eq!(second.to_string(), "not sent: 10.0.0.1:1: connect timed out");
-    // Each further failure doubles the time in which calls fail immediately.
+    let third = call(&a, 1, Duration::from_millis(1)).await;
+    assert_eq!(third, Err(RpcError::DeadlineExceeded { sent: false }), "no pause after a timeout");
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_failed_attempt_doubles_the_pause_before_the_next() {
+    let net = Memory::default();
+    let a = peers(&net, 1);
+    let mut listener = net.bind_tcp(addr(1)).await.unwrap();
+    tokio::spawn(async move {
+        while call(&a, 1, Duration::from_secs(30)).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    });
+    drop(listener.accept().await);
     let mut pauses = Vec::new();
     for _ in 0..6 {
         let failed = Instant::now();
-        while call(&a, 1, Duration::from_millis(1)).await
-            != Err(RpcError::DeadlineExceeded { sent: false })
-        {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        drop(listener.accept().await);
         pauses.push(failed.elapsed().as_millis());
-        let _ = call(&a, 1, Duration::from_secs(30)).await;
     }
     for (pause, expected) in pauses.iter().zip([50, 100, 200, 400, 400, 400]) {
         assert!((expected - 10..expected + 10).contains(pause), "{pauses:?}");
