@@ -9,6 +9,7 @@ mod followers;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod lease;
+mod lease_monitor;
 mod log;
 mod map_watch;
 mod message_kind;

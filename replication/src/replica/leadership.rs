@@ -15,6 +15,7 @@ use tracing::info;
 use super::{Leader, LeaderState, RaftReplica};
 use crate::failpoints::{self, Failpoint, TraceEvent};
 use crate::lease::lease_duration;
+use crate::lease_monitor::LeaseMonitor;
 use crate::raft::{self, LogId};
 
 /// Interval between checks for a newer quorum acknowledgement. A lease lasts 360 ms at default settings, and
@@ -47,11 +48,11 @@ impl RaftReplica {
     /// Updates the lease and the leader state from openraft's metrics. Runs until the replica stops.
     pub(crate) async fn track_leadership(self: Arc<Self>) {
         let mut changes = self.raft.server_metrics();
-        let mut lease_lost_at = None;
+        let mut monitor = LeaseMonitor::default();
         loop {
             failpoints::failpoint(Failpoint::BeforeLeaseRenewal).await;
             let next_update = self.update_leadership(Instant::now());
-            self.update_impaired(&mut lease_lost_at);
+            self.update_impaired(&mut monitor);
             let lags = self.are_metrics_behind(&changes.borrow_watched());
             tokio::select! {
                 biased;
@@ -70,29 +71,21 @@ impl RaftReplica {
         self.stop_token.cancel();
     }
 
-    /// Determines whether this leader should be replaced: its node is slow, or it has had no lease for an election
-    /// timeout because responses arrive late. It cannot serve then, and followers that receive its heartbeats elect no
-    /// other leader. `lease_lost_at` is kept between calls.
-    fn update_impaired(&self, lease_lost_at: &mut Option<Instant>) {
-        let (now, leader) = (Instant::now(), *self.leadership.borrow());
+    /// Determines whether this leader should be replaced: its node is slow, or responses arrive too late for a lease.
+    fn update_impaired(&self, monitor: &mut LeaseMonitor) {
+        let leader = *self.leadership.borrow();
         let is_revoked = self.lease_revoked_term.load(Ordering::SeqCst) >= leader.term;
-        *lease_lost_at = (leader.ready && !is_revoked && self.lease.current(now).is_none())
-            .then(|| lease_lost_at.unwrap_or(now));
-        let timeout = Duration::from_millis(self.spec.timers.election_ms_max.into());
-        let is_lease_overdue = lease_lost_at.is_some_and(|at| now >= at + timeout);
-        let is_impaired = leader.ready
-            && (is_lease_overdue && self.has_late_responses() || self.is_on_slow_node());
+        let acked = self.raft.metrics().borrow_watched().last_quorum_acked;
+        let has_late_responses = match acked.filter(|_| leader.ready && !is_revoked) {
+            Some(at) => monitor.observe(Instant::now(), at.elapsed(), self.spec.timers),
+            None => {
+                *monitor = LeaseMonitor::default();
+                false
+            }
+        };
+        let is_impaired = has_late_responses || leader.ready && self.is_on_slow_node();
         self.impaired
             .send_if_modified(|before| std::mem::replace(before, is_impaired) != is_impaired);
-    }
-
-    /// Returns true if a quorum still responds, although too late for a lease. Without any response, a transfer would
-    /// fail, and this replica could not continue to lead when the network works again.
-    fn has_late_responses(&self) -> bool {
-        let length = lease_duration(self.spec.timers.election_ms_max);
-        let timeout = Duration::from_millis(self.spec.timers.election_ms_max.into());
-        let acked = self.raft.metrics().borrow_watched().last_quorum_acked;
-        acked.is_some_and(|at| at.elapsed() < length + timeout)
     }
 
     /// Returns true if the server metrics show a change that the full metrics do not show yet. openraft

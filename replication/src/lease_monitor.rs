@@ -1,0 +1,83 @@
+//! Detects a leader that is without a lease for most of the time because responses arrive late, as behind a slow link.
+//! It cannot serve, but its followers still receive its messages and elect no other leader. Pure.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::RaftTimers;
+use crate::lease::lease_duration;
+
+/// Observations of one leader, since it became ready.
+#[derive(Debug, Default)]
+pub(crate) struct LeaseMonitor {
+    /// Time of the last observation, and the age of the newest acknowledged message then.
+    last: Option<(Instant, Duration)>,
+    /// Time without a lease minus time with one. A lease that returns for a moment does not reset it.
+    deficit: Duration,
+    late_response_at: Option<Instant>,
+}
+
+impl LeaseMonitor {
+    /// Adds an observation; `age` is that of the newest message that a quorum has acknowledged. Returns true if the
+    /// leadership should be transferred.
+    ///
+    /// That needs responses, however late. Without any, the transfer would fail, and this replica could not continue to
+    /// lead when the network works again.
+    pub(crate) fn observe(&mut self, now: Instant, age: Duration, timers: RaftTimers) -> bool {
+        let Some((last_at, last_age)) = self.last.replace((now, age)) else { return false };
+        let elapsed = now.saturating_duration_since(last_at);
+        let lease = lease_duration(timers.election_ms_max);
+        let deficit_max = Duration::from_millis(timers.election_ms_min.into());
+        self.deficit = if last_age >= lease {
+            (self.deficit + elapsed).min(deficit_max)
+        } else {
+            self.deficit.saturating_sub(elapsed)
+        };
+        // With a margin, because `now` and `age` are not measured at exactly the same time.
+        let has_response = age + Duration::from_millis(5) < last_age + elapsed;
+        if has_response {
+            self.late_response_at = (age > timers.round_trip_max()).then_some(now);
+        }
+        self.deficit == deficit_max && self.late_response_at.is_some_and(|at| now < at + lease)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Milliseconds until the transfer, if messages are sent one at a time and have these round trip times.
+    fn transfer_ms(round_trips_ms: &[u64]) -> Option<u64> {
+        let timers = RaftTimers { heartbeat_ms: 100, election_ms_min: 300, election_ms_max: 450 };
+        let (mut monitor, start) = (LeaseMonitor::default(), Instant::now());
+        let (mut acknowledged, mut sent) = (0, 20);
+        for round_trip in round_trips_ms {
+            for now in (sent..sent + round_trip).step_by(20) {
+                let [now_at, age] = [now, now - acknowledged].map(Duration::from_millis);
+                if monitor.observe(start + now_at, age, timers) {
+                    return Some(now);
+                }
+            }
+            (acknowledged, sent) = (sent, sent + round_trip);
+        }
+        None
+    }
+
+    #[test]
+    fn a_lease_that_returns_for_moments_does_not_prevent_the_transfer() {
+        assert!(transfer_ms(&[340; 10]).is_some_and(|ms| ms < 1000));
+    }
+
+    #[test]
+    fn a_very_late_response_starts_the_transfer() {
+        assert_eq!(transfer_ms(&[1000, 1000]), Some(1020));
+    }
+
+    #[test]
+    fn a_leader_stays_with_responses_in_time_after_a_single_delay_and_without_any_response() {
+        assert_eq!(transfer_ms(&[200; 100]), None);
+        assert_eq!(transfer_ms(&[100, 400, 100, 100, 100]), None);
+        assert_eq!(transfer_ms(&[100, 60_000]), None);
+    }
+}
