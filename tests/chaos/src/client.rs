@@ -101,9 +101,11 @@ impl Client {
         self
     }
 
-    /// Sets the reply timeout of connections opened from now on.
+    /// Sets the reply timeout of all connections, including the open ones.
     pub fn set_timeout(&mut self, timeout: Duration) {
-        self.timeout = timeout;
+        if std::mem::replace(&mut self.timeout, timeout) != timeout {
+            self.connections.retain(|_, connection| connection.set_timeout(timeout).is_ok());
+        }
     }
 
     /// Sends a command whose first key is its second word.
@@ -277,7 +279,8 @@ impl Client {
     }
 
     fn open_connection(&self, addr: SocketAddr) -> io::Result<Connection> {
-        let mut connection = Connection::open_with_timeouts(addr, CONNECT_TIMEOUT, self.timeout)?;
+        let mut connection =
+            Connection::open_with_timeouts(addr, CONNECT_TIMEOUT.min(self.timeout), self.timeout)?;
         if self.tracks {
             connection.enable_tracking()?;
         }

@@ -25,7 +25,7 @@ use crate::stop_guard::StopGuard;
 use crate::target::hoard::EVICTED;
 use crate::target::{NodeAddr, Target};
 use crate::testbed::{Testbed, TestbedConfig};
-use crate::workload::{LastWrites, Mix, Workload};
+use crate::workload::{LastWrites, Mix, ProbeTimeout, Workload};
 use crate::{availability, filler, report, throughput, verdict};
 use nemesis::{InjectionLog, Nemesis};
 
@@ -309,10 +309,12 @@ fn run_clients_and_faults<'t>(
             scope.spawn(move || workload.run_client(number, seeds, tracks));
         }
         let probes = probes(partitions, [&listens, &any_keys]);
-        for ((slot, seeds), number) in
-            probes.into_iter().zip(CLUSTER_CLIENTS_COUNT + ANY_KEY_CLIENTS_COUNT..)
+        let with = |timeout| probes.clone().into_iter().map(move |probe| (probe, timeout));
+        let probes = [ProbeTimeout::Adaptive, ProbeTimeout::Short].into_iter().flat_map(with);
+        for (((slot, seeds), timeout), number) in
+            probes.zip(CLUSTER_CLIENTS_COUNT + ANY_KEY_CLIENTS_COUNT..)
         {
-            scope.spawn(move || workload.probe(number, slot, seeds));
+            scope.spawn(move || workload.probe(number, slot, seeds, timeout));
         }
         let stop_guard = workload.stop_on_drop();
         if options.memory_mib > 0 {

@@ -36,8 +36,8 @@ const PIPELINED_COUNT: Range<u32> = 2..5;
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(300);
 const PROBE_TIMEOUT_MAX: Duration = Duration::from_millis(1500);
 
-/// Pause between two probes of a partition at the same kind of port.
-const PROBE_PAUSE: Duration = Duration::from_millis(80);
+/// Pause between two probes of a partition with the same kinds of port and timeout.
+const PROBE_PAUSE: Duration = Duration::from_millis(120);
 
 /// Average number of operations after which a client opens new connections.
 const RECONNECT_AFTER: u32 = 300;
@@ -188,7 +188,7 @@ impl Workload {
     }
 
     /// Writes to one slot repeatedly until the workload stops, to measure its availability.
-    pub fn probe(&self, number: u32, slot: Slot, seeds: Vec<SocketAddr>) {
+    pub fn probe(&self, number: u32, slot: Slot, seeds: Vec<SocketAddr>, kind: ProbeTimeout) {
         let tag = (0_u64..)
             .map(|tag| tag.to_string())
             .find(|tag| Slot::for_key(tag.as_bytes()) == slot)
@@ -201,8 +201,10 @@ impl Workload {
             let started = Instant::now();
             let action = Action::set(key, format!("{number}.{count}"));
             let answered = self.execute(number, &mut client, action);
-            timeout = next_probe_timeout(timeout, started.elapsed(), answered);
-            client.set_timeout(timeout);
+            if kind == ProbeTimeout::Adaptive {
+                timeout = next_probe_timeout(timeout, started.elapsed(), answered);
+                client.set_timeout(timeout);
+            }
             count += 1;
             thread::sleep(PROBE_PAUSE);
         }
@@ -349,6 +351,16 @@ impl Workload {
             |position| Action::append(key.clone(), pipeline_order::word(number, count, position));
         (0..length).map(append).chain([Action::get(key.clone())]).collect()
     }
+}
+
+/// Timeout of the writes of a probe. Neither kind alone measures an outage: a short timeout misses slow replies, and
+/// with a long one, the probe still waits for a failed leader while the next one accepts writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProbeTimeout {
+    /// Always the minimum.
+    Short,
+    /// Depends on the duration of the last write.
+    Adaptive,
 }
 
 /// Returns the timeout of the next probe: twice the duration of the last one. Only a successful probe shortens

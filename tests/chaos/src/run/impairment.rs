@@ -9,32 +9,32 @@ use crate::fault::Action;
 /// Impaired nodes and network disturbances of a run.
 #[derive(Debug, Default)]
 pub(super) struct Impairment {
-    impaired: Vec<Impaired>,
-    /// Periods in which nodes could open no sockets. Also in `impaired`.
-    no_sockets: Vec<Impaired>,
+    /// Periods with different causes may overlap, and end independently of each other.
+    impaired: Vec<(Cause, Impaired)>,
     disturbances: Vec<Disturbance>,
-    /// Nodes that lost their memory. They serve again once the cluster is fully replicated.
-    without_memory: BTreeSet<usize>,
     /// Time of the last node start.
     recovering_since: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    Paused,
+    Throttled,
+    NoSockets,
+    /// Ends when the cluster is fully replicated.
+    MemoryLost,
 }
 
 impl Impairment {
     /// Records an action.
     pub(super) fn record(&mut self, action: &Action, now: Instant, now_ms: u64) {
         match action {
-            Action::Pause(node) | Action::Throttle(node, _) => {
-                begin(&mut self.impaired, *node, now_ms);
-            }
-            Action::LimitFiles(node) => {
-                begin(&mut self.impaired, *node, now_ms);
-                begin(&mut self.no_sockets, *node, now_ms);
-            }
-            Action::Resume(node) | Action::Unthrottle(node) => self.resume(*node, now_ms),
-            Action::UnlimitFiles(node) => {
-                self.resume(*node, now_ms);
-                end(&mut self.no_sockets, *node, now_ms);
-            }
+            Action::Pause(node) => self.begin(Cause::Paused, *node, now_ms),
+            Action::Resume(node) => self.end(Cause::Paused, *node, now_ms),
+            Action::Throttle(node, _) => self.begin(Cause::Throttled, *node, now_ms),
+            Action::Unthrottle(node) => self.end(Cause::Throttled, *node, now_ms),
+            Action::LimitFiles(node) => self.begin(Cause::NoSockets, *node, now_ms),
+            Action::UnlimitFiles(node) => self.end(Cause::NoSockets, *node, now_ms),
             Action::Kill(node)
             | Action::Terminate(node)
             | Action::LimitAddressSpace(node)
@@ -63,8 +63,7 @@ impl Impairment {
 
     /// Records that a node has lost its memory, or is about to.
     pub(super) fn record_memory_loss(&mut self, node: usize, now_ms: u64) {
-        begin(&mut self.impaired, node, now_ms);
-        self.without_memory.insert(node);
+        self.begin(Cause::MemoryLost, node, now_ms);
     }
 
     /// Time of the last node start, if the cluster has not been fully replicated since.
@@ -78,36 +77,40 @@ impl Impairment {
         let (waiting, serving): (Vec<usize>, Vec<usize>) =
             running.iter().partition(|node| slow.contains(node));
         for node in serving {
-            if self.without_memory.remove(&node) {
-                end(&mut self.impaired, node, now_ms);
-            }
+            self.end(Cause::MemoryLost, node, now_ms);
         }
-        if !waiting.iter().any(|node| self.without_memory.contains(node)) {
+        if waiting.iter().all(|&node| self.open_period(Cause::MemoryLost, node).is_none()) {
             self.recovering_since = None;
         }
     }
 
     /// Returns all recorded periods: impaired nodes, nodes without sockets, and network disturbances.
     pub(super) fn into_parts(self) -> (Vec<Impaired>, Vec<Impaired>, Vec<Disturbance>) {
-        (self.impaired, self.no_sockets, self.disturbances)
+        let no_sockets = self.impaired.iter().filter(|(cause, _)| *cause == Cause::NoSockets);
+        let period = |&(_, period): &(Cause, Impaired)| period;
+        (
+            self.impaired.iter().map(period).collect(),
+            no_sockets.map(period).collect(),
+            self.disturbances,
+        )
     }
 
-    fn resume(&mut self, node: usize, now_ms: u64) {
-        if !self.without_memory.contains(&node) {
-            end(&mut self.impaired, node, now_ms);
+    fn open_period(&mut self, cause: Cause, node: usize) -> Option<&mut Impaired> {
+        let periods = self.impaired.iter_mut().filter(|(it, _)| *it == cause);
+        periods.map(|(_, period)| period).find(|it| it.node == node && it.until.is_none())
+    }
+
+    fn begin(&mut self, cause: Cause, node: usize, now_ms: u64) {
+        if self.open_period(cause, node).is_none() {
+            self.impaired.push((cause, Impaired { node, from: now_ms, until: None }));
         }
     }
-}
 
-fn begin(periods: &mut Vec<Impaired>, node: usize, now_ms: u64) {
-    if !periods.iter().any(|it| it.node == node && it.until.is_none()) {
-        periods.push(Impaired { node, from: now_ms, until: None });
+    fn end(&mut self, cause: Cause, node: usize, now_ms: u64) {
+        if let Some(period) = self.open_period(cause, node) {
+            period.until = Some(now_ms);
+        }
     }
-}
-
-fn end(periods: &mut [Impaired], node: usize, now_ms: u64) {
-    let open = periods.iter_mut().filter(|it| it.node == node && it.until.is_none());
-    open.for_each(|it| it.until = Some(now_ms));
 }
 
 #[cfg(test)]
@@ -132,6 +135,16 @@ mod tests {
         let (impaired, ..) = impairment.into_parts();
         assert_eq!(impaired[0], Impaired { node: 1, from: 10, until: Some(30) });
         assert_eq!(impaired[1], Impaired { node: 2, from: 20, until: Some(60) });
+    }
+
+    #[test]
+    fn a_slow_node_stays_impaired_when_another_of_its_faults_ends() {
+        let (mut impairment, now) = (Impairment::default(), Instant::now());
+        impairment.record(&Action::Throttle(1, 4), now, 10);
+        impairment.record(&Action::Pause(1), now, 20);
+        impairment.record(&Action::Resume(1), now, 30);
+        impairment.record(&Action::Unthrottle(1), now, 40);
+        assert_eq!(until(impairment, 1), Some(40));
     }
 
     #[test]
