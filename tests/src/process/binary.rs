@@ -46,7 +46,9 @@ fn build(name: &str) -> PathBuf {
         profile_dir.parent().expect("the profile directory is in the target directory");
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo
-        .args(["build", "--quiet", "--workspace", "--bin", name, "--target-dir"])
+        .args(["build", "--quiet", "--workspace", "--bin", name])
+        // With any test, dependencies get the same features as for all tests. Otherwise the server is compiled again.
+        .args(["--test", "module_dependencies", "--target-dir"])
         .arg(target_dir)
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
     if profile_dir.ends_with("release") {
