@@ -103,7 +103,7 @@ async fn serve(config: Config, state_dir: Option<PathBuf>) -> anyhow::Result<Exi
     tokio::select! {
         biased;
         signal = stop.next_signal() => leave(&node, signal, leave_timeout, &mut stop).await,
-        () = node.leave_requested() => leave(&node, "hoard leave", leave_timeout, &mut stop).await,
+        () = node.leave_requested() => leave(&node, "requested", leave_timeout, &mut stop).await,
         () = node.stopped() => {
             warn!("no longer a member of the cluster; restart this node to join again");
             node.shutdown().await;

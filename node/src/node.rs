@@ -234,7 +234,7 @@ impl Node {
         }
     }
 
-    /// Returns when this node was requested to leave, over the admin interface.
+    /// Returns when this node was requested to leave over the admin interface, or when it has been drained.
     pub async fn leave_requested(&self) {
         self.core.leave_requested.cancelled().await;
     }

@@ -133,8 +133,8 @@ pub(crate) struct NodeSettings {
     #[arg(long, env = "HOARD_STATE_DIR", value_name = "DIR", help_heading = CLUSTER)]
     pub(crate) state_dir: Option<PathBuf>,
 
-    /// Timeout for handing over leaderships and data after SIGTERM, `hoard leave` or `hoard drain` [default:
-    /// 20s]
+    /// Timeout for handing over leaderships and data after SIGTERM or `hoard leave`; `hoard drain` has none
+    /// [default: 20s]
     #[arg(long, env = "HOARD_LEAVE_TIMEOUT", value_name = "TIME", help_heading = CLUSTER)]
     #[serde(deserialize_with = "written")]
     pub(crate) leave_timeout: Option<HumanDuration>,

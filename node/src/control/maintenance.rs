@@ -46,9 +46,8 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             return;
         }
         let state = map.members.get(&core.node).map(|member| member.state);
-        if state == Some(MemberState::Leaving) && !core.leaving.load(Ordering::SeqCst) {
-            info!("leave requested by the cluster");
-            core.leave_requested.cancel();
+        if state == Some(MemberState::Leaving) {
+            drain(&core, &map);
         }
         core.publish_meta();
         let (now, wall) = (Instant::now(), core.wall.now());
@@ -65,6 +64,17 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         }
         core.stats.sample();
         let _updates_the_peak = MemoryUsage::measure_counted(&core);
+    }
+}
+
+/// Lets a drained node leave after the controller has moved all its replicas away. There is no timeout: if several
+/// nodes are drained, they may have all replicas of a partition.
+fn drain(core: &ControlContext, map: &ClusterMap) {
+    if !core.leaving.swap(true, Ordering::SeqCst) {
+        info!("draining; this node stops after other nodes have taken over its replicas");
+    }
+    if map.replicas_on(core.node).next().is_none() && core.replicas.all().is_empty() {
+        core.leave_requested.cancel();
     }
 }
 

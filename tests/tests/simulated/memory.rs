@@ -148,7 +148,7 @@ fn a_replica_without_enough_memory_is_not_placed_and_the_missing_memory_is_repor
 #[test]
 fn a_drained_node_keeps_its_replicas_until_other_nodes_have_enough_memory() {
     let builder = Cluster::builder(4).partitions(4).replace_after(3 * SECOND);
-    let builder = builder.leave_timeout(40 * SECOND).maxmemory(4 * MIB, Policy::NoEviction);
+    let builder = builder.leave_timeout(5 * SECOND).maxmemory(4 * MIB, Policy::NoEviction);
     let mut cluster = builder.build(606);
     let connection = cluster.open_connection(1, Port::AnyKey);
     // Three quarters of the data are on each node: 3.6 MiB.
@@ -172,6 +172,18 @@ fn a_drained_node_keeps_its_replicas_until_other_nodes_have_enough_memory() {
     cluster.wait_until("it has left", |cluster| cluster.process_state(4) == ProcessState::Left);
     assert_eq!(voters(&mut cluster), Some(3));
     cluster.wait_stable();
+}
+
+#[test]
+fn draining_all_replicas_of_a_partition_loses_no_data() {
+    let mut cluster = Cluster::builder(3).partitions(1).leave_timeout(2 * SECOND).build(608);
+    cluster.set("k", "v").acked();
+    for node in 1..=3 {
+        cluster.wait_until("the request is accepted", |cluster| cluster.drain(3, node));
+    }
+    cluster.wait(15 * SECOND);
+    assert_eq!(cluster.get("k").as_deref(), Some("v"));
+    assert_eq!(cluster.generation_of("k"), 1);
 }
 
 #[test]
