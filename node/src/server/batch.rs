@@ -14,8 +14,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use scatterhoard_command::{
-    Command, CommandError, CrossSlot, LeaseCommand, encode_error, encode_reply, slot_of_read,
-    slot_of_write,
+    Command, CommandError, CommandSpec, CrossSlot, LeaseCommand, encode_error, encode_reply,
+    slot_of_read, slot_of_write,
 };
 use scatterhoard_replication::LeaderLease;
 use scatterhoard_resp::{Args, Encoder, Protocol};
@@ -62,14 +62,14 @@ struct BatchPart {
     request: Range<usize>,
     /// End of its reply in `ready`, if `ready` contains the reply.
     ready_end: usize,
+    /// The command that was counted as called, if any. An error reply is counted for it, too.
+    spec: Option<&'static CommandSpec>,
     kind: PartKind,
 }
 
 enum PartKind {
     /// The reply is in `ready`.
     Ready,
-    /// The error reply to an invalid request is in `ready`.
-    Invalid,
     /// The reply is in `ready`. It is valid only if this lease is still valid.
     Read { lease: usize },
     /// The reply is at this index in the results of a local write batch.
@@ -83,11 +83,6 @@ enum PartKind {
 }
 
 impl PartKind {
-    /// Returns true if the request was a valid command.
-    fn is_parsed(&self) -> bool {
-        !matches!(self, Self::Invalid)
-    }
-
     fn is_slow(&self) -> bool {
         matches!(self, Self::Slow)
     }
@@ -128,6 +123,8 @@ pub(crate) struct Batch {
     wall: UnixMillis,
     /// Tracking and near-cache options of the next command.
     requester: Requester,
+    /// The next command, if it is counted on this node.
+    spec: Option<&'static CommandSpec>,
     /// The client, if it tracks keys that are read in this batch.
     reader: Option<TrackingId>,
     ready: Vec<u8>,
@@ -165,6 +162,7 @@ impl Batch {
             now: Instant::now(),
             wall: core.wall.now(),
             requester: Requester::default(),
+            spec: None,
             reader: None,
             ready: Vec::new(),
             parts: Vec::new(),
@@ -205,6 +203,11 @@ impl Batch {
     /// Sets the tracking and near-cache options of the next commands. Initially, nothing is tracked.
     pub(crate) fn set_requester(&mut self, requester: Requester) {
         self.requester = requester;
+    }
+
+    /// Sets the command for which an error reply to the next request is counted.
+    pub(crate) fn set_spec(&mut self, spec: &'static CommandSpec) {
+        self.spec = Some(spec);
     }
 
     /// Tracking and near-cache options of the next command.
@@ -281,13 +284,13 @@ impl Batch {
 
     /// Adds the error reply to an invalid command.
     pub(crate) fn put_error(&mut self, request: Range<usize>, error: &CommandError) {
-        encode_error(&mut Encoder::new(&mut self.ready, self.protocol), error);
-        self.push(request, PartKind::Invalid);
+        self.spec = None;
+        self.put_ready(request, |out| encode_error(out, error));
     }
 
     fn push(&mut self, request: Range<usize>, kind: PartKind) {
         let ready_end = self.ready.len();
-        self.parts.push(BatchPart { request, ready_end, kind });
+        self.parts.push(BatchPart { request, ready_end, spec: self.spec, kind });
     }
 
     fn add_local(

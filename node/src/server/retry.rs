@@ -12,8 +12,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use scatterhoard_command::{
-    Command, CommandSpec, CrossSlot, Merge, Split, encode_reply, keys_of_write, resolve_name,
-    slot_of_read, slot_of_write, split_read, split_write,
+    Command, CrossSlot, Merge, Split, encode_reply, keys_of_write, slot_of_read, slot_of_write,
+    split_read, split_write,
 };
 use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
 use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
@@ -73,14 +73,6 @@ fn decoder() -> Decoder {
         request_bytes_max: usize::MAX,
         ..Limits::DEFAULT
     })
-}
-
-/// The command of a request that was parsed before.
-pub(super) fn spec_of(request: &[u8]) -> Option<&'static CommandSpec> {
-    match decoder().decode(request) {
-        Ok(Decoded::Request(request)) => resolve_name(request.args()),
-        Ok(Decoded::Incomplete { .. }) | Err(_) => None,
-    }
 }
 
 /// A read or a write with its slot.
@@ -162,37 +154,51 @@ impl RetryingExecutor {
     }
 
     /// Serves a request that was parsed before, and appends its reply.
+    ///
+    /// It is decoded once for all attempts. A batch keeps only the position of each request: to keep the arguments
+    /// would slow down every command, although few are retried.
     pub(crate) async fn serve(&self, request: &[u8], out: &mut Vec<u8>) -> Outcome {
         let mut decoder = decoder();
         let Ok(Decoded::Request(request)) = decoder.decode(request) else {
             return Outcome::NotDone;
         };
         let args = request.args();
-        match (scatterhoard_command::parse(args, self.core.wall.now()), self.origin) {
-            (Ok(Command::Read(read)), Origin::Peer) => {
+        match scatterhoard_command::parse(args, self.core.wall.now()) {
+            Ok(command) => self.serve_command(args, command, out).await,
+            Err(_) => Outcome::NotDone,
+        }
+    }
+
+    /// Serves a command with keys, and appends its reply.
+    pub(crate) async fn serve_command(
+        &self,
+        args: Args<'_>,
+        command: Command<'_>,
+        out: &mut Vec<u8>,
+    ) -> Outcome {
+        match (command, self.origin) {
+            (Command::Read(read), Origin::Peer) => {
                 self.serve_peer(slot_of_read(&read), &Op::Read(read), out).await
             }
-            (Ok(Command::Write(write)), Origin::Peer) => {
+            (Command::Write(write), Origin::Peer) => {
                 self.serve_peer(slot_of_write(&write), &Op::Write(write), out).await
             }
-            (Ok(Command::Read(read)), Origin::Cluster | Origin::AnyKey) => {
+            (Command::Read(read), Origin::Cluster | Origin::AnyKey) => {
                 self.serve_read(args, read, out).await
             }
-            (Ok(Command::Write(write)), Origin::Cluster | Origin::AnyKey) => {
+            (Command::Write(write), Origin::Cluster | Origin::AnyKey) => {
                 self.serve_write(args, write, out).await
             }
-            (Ok(Command::Lease(load)), origin) => {
-                match (load.write(self.new_lease_token()), origin) {
-                    (Some(write), Origin::Peer) => {
-                        self.serve_peer(slot_of_write(&write), &Op::Write(write), out).await
-                    }
-                    (Some(write), Origin::Cluster | Origin::AnyKey) => {
-                        self.serve_write(args, write, out).await
-                    }
-                    (None, _) => Outcome::NotDone,
+            (Command::Lease(load), origin) => match (load.write(self.new_lease_token()), origin) {
+                (Some(write), Origin::Peer) => {
+                    self.serve_peer(slot_of_write(&write), &Op::Write(write), out).await
                 }
-            }
-            (Ok(Command::Keyspace(_) | Command::Session(_) | Command::Server(_)) | Err(_), _) => {
+                (Some(write), Origin::Cluster | Origin::AnyKey) => {
+                    self.serve_write(args, write, out).await
+                }
+                (None, _) => Outcome::NotDone,
+            },
+            (Command::Keyspace(_) | Command::Session(_) | Command::Server(_), _) => {
                 Outcome::NotDone
             }
         }

@@ -312,6 +312,7 @@ impl Session {
             resolve(args).and_then(|spec| self.control.check_allowed(spec).map(|()| spec));
         let spec = allowed.inspect_err(|_| self.control.count_rejected(args))?;
         self.control.count_call(spec);
+        self.batch.set_spec(spec);
         spec.parse(args, self.batch.wall()).inspect_err(|_| self.control.count_failed(spec))
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use scatterhoard_command::encode_reply;
+use scatterhoard_command::{CommandSpec, encode_reply};
 use scatterhoard_replication::LeaderLease;
 use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
 use scatterhoard_resp::{Encoder, Protocol};
@@ -41,8 +41,7 @@ impl Batch {
             // The common case, a pipeline of reads: no waiting and no reordering.
             let mut start = 0;
             for part in &self.parts {
-                let request = || part.kind.is_parsed().then(|| &buffer[part.request.clone()]);
-                self.count_reply(&self.ready[start..part.ready_end], request);
+                self.count_reply(&self.ready[start..part.ready_end], part.spec);
                 each(Outcome::Done, part.ready_end - start);
                 start = part.ready_end;
             }
@@ -99,11 +98,10 @@ impl Batch {
         let mut ready_start = 0;
         for part in std::mem::take(&mut self.parts) {
             let before = out.len();
-            let request = (part.request.clone(), part.kind.is_parsed());
             let ready = ready_start..part.ready_end;
             ready_start = part.ready_end;
             let outcome = match part.kind {
-                PartKind::Ready | PartKind::Invalid => self.take_ready(ready, out),
+                PartKind::Ready => self.take_ready(ready, out),
                 PartKind::Read { lease } if valid_leases[lease] => self.take_ready(ready, out),
                 PartKind::Near { read } => {
                     self.put_near_reply(near_reads[read].as_ref(), self.protocol, out)
@@ -130,8 +128,7 @@ impl Batch {
                     outcome
                 }
             };
-            let (request, is_parsed) = request;
-            self.count_reply(&out[before..], || is_parsed.then(|| &buffer[request]));
+            self.count_reply(&out[before..], part.spec);
             each(outcome, out.len() - before);
         }
     }
@@ -150,13 +147,13 @@ impl Batch {
     }
 
     /// Counts an error reply. Errors are counted on the node of the client: a peer counts them when it passes
-    /// the reply on. `request` is present if the command was counted as called.
-    fn count_reply<'b>(&self, reply: &[u8], request: impl FnOnce() -> Option<&'b [u8]>) {
+    /// the reply on.
+    fn count_reply(&self, reply: &[u8], spec: Option<&'static CommandSpec>) {
         if self.origin == Origin::Peer || !reply.starts_with(b"-") {
             return;
         }
         self.core.stats.count_error_reply(reply);
-        if let Some(spec) = request().and_then(retry::spec_of) {
+        if let Some(spec) = spec {
             self.core.stats.count_call_error(spec, reply);
         }
     }
