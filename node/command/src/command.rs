@@ -56,6 +56,11 @@ pub enum KeyspaceCommand<'a> {
     },
 }
 
+impl KeyspaceCommand<'_> {
+    /// Maximum count of [`Self::TopKeys`].
+    pub const TOP_KEYS_COUNT_MAX: u32 = 1000;
+}
+
 /// An invalidation in all slots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Invalidate<'a> {

@@ -121,6 +121,9 @@ pub enum CommandError {
     /// A client name with spaces, or with bytes outside printable ASCII.
     #[error("ERR Client names cannot contain spaces, newlines or special characters.")]
     ClientName,
+    /// The name of a client or its library is longer than this number of bytes.
+    #[error("ERR Names cannot be longer than {0} bytes.")]
+    NameTooLong(usize),
     /// Like `ClientName`, for `CLIENT SETINFO`. Text of Redis 7.2.
     #[error("ERR {0} cannot contain spaces, newlines or special characters.")]
     ClientAttributeValue(&'static str),

@@ -242,8 +242,10 @@ impl Partition {
                 assert!(names.all(|name| BucketName::parse(name).is_ok()));
             }
             KeyspaceCommand::Inspect { key } => {
-                let exists =
-                    self.leader.key_info(key, self.now).is_ok_and(|it| it.kind != "negative");
+                let exists = self
+                    .leader
+                    .key_info(folded(Slot::for_key(key)), key, self.now)
+                    .is_ok_and(|it| it.kind != "negative");
                 let found = keys(&self.leader, &|it| it == *key, self.now).len();
                 assert_eq!(exists, found == 1);
             }

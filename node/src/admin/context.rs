@@ -8,6 +8,8 @@ use futures_util::future::BoxFuture;
 use scatterhoard_cluster::LogLimiter;
 use scatterhoard_resp::Value;
 use serde::Serialize;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::Instant;
 
 use crate::admin::auth_throttle::AuthThrottle;
 use crate::admin::events::EventLog;
@@ -15,6 +17,9 @@ use crate::admin::history::History;
 use crate::admin::readiness::Readiness;
 use crate::control::context::ControlContext;
 use crate::stats::Stats;
+
+/// Maximum number of values that the HTTP interface receives or sends at a time. Each may have many megabytes.
+const VALUES_COUNT_MAX: usize = 2;
 
 /// State of the administration layer.
 pub(crate) struct AdminContext {
@@ -26,6 +31,10 @@ pub(crate) struct AdminContext {
     pub(crate) denied_log_limiter: LogLimiter,
     pub(crate) events: EventLog,
     pub(crate) history: History,
+    /// Time from which the members may be asked for their reports again.
+    pub(super) next_collection: Mutex<Instant>,
+    /// One permit for each value in an HTTP request or response.
+    pub(super) value_permits: Arc<Semaphore>,
     pub(crate) client_registry: Arc<dyn ClientRegistry>,
 }
 
@@ -42,6 +51,9 @@ pub(crate) trait ClientRegistry: Send + Sync {
 pub(crate) trait CommandExecutor: Send + Sync {
     /// Executes a command on keys in the whole cluster, as for a client of the any-key port. Returns its reply.
     fn execute<'a>(&'a self, words: &'a [&'a [u8]]) -> BoxFuture<'a, Value>;
+
+    /// Number of values with a tag in the whole cluster; `None` if they cannot be counted within a second.
+    fn count_tagged<'a>(&'a self, tag: &'a [u8]) -> BoxFuture<'a, Option<u64>>;
 }
 
 /// A client in the HTTP interface.
@@ -93,6 +105,8 @@ impl AdminContext {
             denied_log_limiter: LogLimiter::default(),
             events: EventLog::default(),
             history: History::default(),
+            next_collection: Mutex::new(Instant::now()),
+            value_permits: Arc::new(Semaphore::new(VALUES_COUNT_MAX)),
             client_registry,
         }
     }

@@ -65,6 +65,8 @@ pub(crate) struct Observation {
     pub(crate) members: BTreeMap<NodeId, MemberStatus>,
     /// The known leaders.
     pub(crate) leaders: BTreeMap<PartitionId, NodeId>,
+    /// The leaders in the cluster map.
+    pub(crate) planned_leaders: BTreeMap<PartitionId, NodeId>,
 }
 
 /// The status of a member in an [`Observation`].
@@ -74,6 +76,8 @@ pub(crate) struct MemberStatus {
     pub(crate) is_alive: bool,
     pub(crate) is_leaving: bool,
     pub(crate) is_slow: bool,
+    /// True while it leads nothing, at the request of an operator.
+    pub(crate) is_released: bool,
 }
 
 impl EventLog {
@@ -139,12 +143,7 @@ impl Log {
 
 fn changes(last: &Observation, now: &Observation) -> Vec<(EventKind, String)> {
     let mut changes = Vec::new();
-    for (node, member) in &now.members {
-        match last.members.get(node) {
-            None => changes.push((EventKind::Joined, format!("{} joined", member.name))),
-            Some(before) => changes.extend(member_changes(before, member)),
-        }
-    }
+    // Removals first: a restarted node replaces a member of the same name.
     for (node, member) in &last.members {
         if !now.members.contains_key(node) {
             let name = &member.name;
@@ -152,6 +151,12 @@ fn changes(last: &Observation, now: &Observation) -> Vec<(EventKind, String)> {
                 true => (EventKind::Left, format!("{name} left")),
                 false => (EventKind::Left, format!("{name} was removed after its failure")),
             });
+        }
+    }
+    for (node, member) in &now.members {
+        match last.members.get(node) {
+            None => changes.push((EventKind::Joined, format!("{} joined", member.name))),
+            Some(before) => changes.extend(member_changes(before, member)),
         }
     }
     changes.extend(leader_changes(last, now));
@@ -197,7 +202,11 @@ fn leader_changes(last: &Observation, now: &Observation) -> Vec<(EventKind, Stri
             Some(member) if !member.is_alive => ", which does not respond",
             Some(member) if member.is_leaving => ", which is leaving",
             Some(member) if member.is_slow => ", which is slow",
-            Some(_) => "",
+            Some(member) if member.is_released => ", which has released its leaderships",
+            Some(_) if partitions.iter().any(|id| now.planned_leaders.get(id) == Some(&before)) => {
+                ", which did not respond in time"
+            }
+            Some(_) => ", to balance the load",
         };
         let ids: Vec<_> = partitions.iter().map(|id| id.number().to_string()).collect();
         let partitions = if ids.len() == 1 { "partition" } else { "partitions" };
@@ -218,6 +227,7 @@ mod tests {
             is_alive: true,
             is_leaving: false,
             is_slow: false,
+            is_released: false,
         };
         (NodeId::new(number), status)
     }
@@ -225,7 +235,11 @@ mod tests {
     /// Three members; partition 1 is led by n1, and so on.
     fn observation() -> Observation {
         let leaders = (1..=3).map(|id| (PartitionId::new(id), NodeId::new(id.into())));
-        Observation { members: (1..=3).map(member).collect(), leaders: leaders.collect() }
+        Observation {
+            members: (1..=3).map(member).collect(),
+            leaders: leaders.clone().collect(),
+            planned_leaders: leaders.collect(),
+        }
     }
 
     /// The texts of the events after each of these changes.
@@ -274,6 +288,7 @@ mod tests {
         let events = texts(&[
             |it| it.members.extend([member(4)]),
             |it| {
+                it.planned_leaders.insert(PartitionId::new(1), NodeId::new(4));
                 it.leaders.insert(PartitionId::new(1), NodeId::new(4));
                 it.leaders.insert(PartitionId::new(2), NodeId::new(3));
             },
@@ -288,8 +303,8 @@ mod tests {
             events,
             [
                 "n4 joined",
-                "n4 leads partition 1 instead of n1",
-                "n3 leads partition 2 instead of n2",
+                "n4 leads partition 1 instead of n1, to balance the load",
+                "n3 leads partition 2 instead of n2, which did not respond in time",
                 "n4 is too slow to lead",
                 "n4 is fast enough to lead again",
                 "n2 is leaving, and hands over its data",

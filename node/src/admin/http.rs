@@ -166,6 +166,9 @@ async fn handle_request(
         Operation::Metrics => {
             typed_response(StatusCode::OK, "text/plain; version=0.0.4", metrics::text(core))
         }
+        Operation::Status if query_value(query, "cluster").is_some() => {
+            json_response(&inspect::complete_status(core).await)
+        }
         Operation::Status => json_response(&status::json(core)),
         Operation::Statistics => inspect(InspectRequest::Statistics).await,
         Operation::History => match query_value(query, "after_ms").map(|text| text.parse()) {
@@ -196,8 +199,8 @@ async fn handle_request(
         Operation::Key => keys::inspect(commands, query).await,
         Operation::TopKeys => keys::top_keys(commands, query).await,
         Operation::Queues => keys::queues(commands).await,
-        Operation::Value => keys::value(commands, query).await,
-        Operation::SetValue => keys::set_value(commands, query, body).await,
+        Operation::Value => keys::value(core, commands, query).await,
+        Operation::SetValue => keys::set_value(core, commands, query, body).await,
         Operation::DeleteValue => keys::delete_value(commands, query).await,
         Operation::Invalidate => keys::invalidate(commands, query).await,
         Operation::Scale => scale_response(core, query).await,
@@ -225,7 +228,7 @@ fn release_leaderships(core: &AdminContext, query: &str) -> Response<Body> {
     health::release_leaderships(core, Duration::from_mins(minutes));
     let text = match minutes {
         0 => format!("{} accepts leaderships again\n", core.name),
-        _ => format!("{} leads no partitions for {minutes} minutes\n", core.name),
+        _ => format!("{} leads no partitions for {minutes} min\n", core.name),
     };
     text_response(StatusCode::ACCEPTED, text)
 }
@@ -245,7 +248,8 @@ fn denied_response(core: &AdminContext, from: SocketAddr, reason: &Denied) -> Re
         }
         Denied::Password => {
             let mut response = text_response(StatusCode::UNAUTHORIZED, format!("{reason}\n"));
-            let challenge = header::HeaderValue::from_static("Basic realm=\"hoard\"");
+            // With `Basic`, a browser would open its own dialog in front of the web page.
+            let challenge = header::HeaderValue::from_static("Bearer realm=\"hoard\"");
             response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
             response
         }
@@ -364,7 +368,16 @@ fn typed_response(
 fn response(status: StatusCode, kind: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
-    response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(kind));
+    let headers = [
+        (header::CONTENT_TYPE, kind),
+        (header::CACHE_CONTROL, "no-store"),
+        // A stored value must not run as a script, and other pages must not embed the buttons of this one.
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::X_FRAME_OPTIONS, "DENY"),
+    ];
+    for (name, value) in headers {
+        response.headers_mut().insert(name, header::HeaderValue::from_static(value));
+    }
     response
 }
 

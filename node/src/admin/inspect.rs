@@ -24,6 +24,10 @@ use crate::stats::ErrorCode;
 /// Timeout of a member's response. A page with the state of a cluster should not wait longer for a failed member.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Minimum interval between two collections. They need no password, and cause work on every member. An open page needs
+/// about two per second.
+const COLLECTION_INTERVAL_MIN: Duration = Duration::from_millis(20);
+
 /// Maximum numbers of slow commands and clients in a response.
 const SLOW_COUNT_MAX: usize = 100;
 const CLIENTS_COUNT_MAX: usize = 200;
@@ -48,6 +52,12 @@ pub(crate) fn report(core: &AdminContext, request: &InspectRequest) -> Value {
 /// Collects the information of all members: an array of `{"member", "report"}`, or `{"member", "error"}` for those that
 /// do not respond. Empty if this node is not a member of a cluster yet.
 pub(crate) async fn collect(core: &Arc<AdminContext>, request: &InspectRequest) -> Value {
+    {
+        // Callers wait for the lock in the order of their arrival.
+        let mut next = core.next_collection.lock().await;
+        tokio::time::sleep_until(*next).await;
+        *next = Instant::now() + COLLECTION_INTERVAL_MIN;
+    }
     let Some(map) = core.cluster_map.newest() else { return json!([]) };
     let body = Bytes::from(encode(request));
     let reports = map.members.values().map(async |member| {

@@ -224,7 +224,7 @@ fn health(page: &mut MetricsPage, core: &AdminContext) {
     page.gauge(
         "hoard_slow",
         "1 if this node is too slow to lead partitions.",
-        u8::from(core.health.slow_since().is_some()),
+        u8::from(core.health.is_slow()),
     );
     page.counter(
         "hoard_leaderships_gained_total",

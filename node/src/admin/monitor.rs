@@ -42,6 +42,7 @@ fn observe(core: &AdminContext, map: &ClusterMap) -> Observation {
             is_alive: status::is_responsive(core, member.node),
             is_leaving: member.state == MemberState::Leaving,
             is_slow: slow.get(&member.node).is_some_and(|&since| since <= now_ms),
+            is_released: slow.get(&member.node).is_some_and(|&until| until > now_ms),
         };
         (member.node, status)
     });
@@ -50,5 +51,11 @@ fn observe(core: &AdminContext, map: &ClusterMap) -> Observation {
         let leader = routes.leader_of(GroupId::Partition(id))?;
         Some((id, leader))
     });
-    Observation { members: members.collect(), leaders: leaders.collect() }
+    let planned =
+        map.partitions.iter().filter_map(|(&id, it)| Some((id, it.placement.leader_node()?)));
+    Observation {
+        members: members.collect(),
+        leaders: leaders.collect(),
+        planned_leaders: planned.collect(),
+    }
 }

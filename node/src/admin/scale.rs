@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::admin::context::AdminContext;
 use crate::admin::status;
+use crate::clock::WallClock as _;
 use crate::control::controller_client::{self, LeaveMode};
 use crate::control::health;
 
@@ -26,12 +27,23 @@ pub(crate) async fn scale(
     if target < target_min {
         return Err(format!("writes need at least {target_min} members (--min-replicas)"));
     }
-    let mut unfit: BTreeSet<_> = health::slow_members(core).into_keys().collect();
+    let now_ms = core.wall.now().millis();
+    // Without those that have only released their leaderships.
+    let slow = health::slow_members(core).into_iter().filter(|&(_, since_ms)| since_ms <= now_ms);
+    let mut unfit: BTreeSet<_> = slow.map(|(node, _)| node).collect();
     unfit.extend(map.members.keys().copied().filter(|&node| !status::is_responsive(core, node)));
     let (active_count, surplus) = surplus_members(&map, &unfit, target);
     if !is_dry_run {
-        for member in &surplus {
-            controller_client::request_leave(core, member.node, LeaveMode::Graceful).await?;
+        for (drained_count, member) in surplus.iter().enumerate() {
+            let requested =
+                controller_client::request_leave(core, member.node, LeaveMode::Graceful);
+            requested.await.map_err(|reason| {
+                format!(
+                    "{drained_count} of {} surplus members are leaving, and possibly {}: {reason}; repeat the request",
+                    surplus.len(),
+                    member.name
+                )
+            })?;
         }
     }
     Ok(json!({
@@ -43,7 +55,8 @@ pub(crate) async fn scale(
     }))
 }
 
-/// The number of active members, and those to remove: first the unfit ones, then from the zones with the most members.
+/// The number of active members, and those to remove: first the unfit ones, then from the zones with the most members,
+/// then those with the highest numbers in their names, as in a StatefulSet.
 fn surplus_members<'m>(
     map: &'m ClusterMap,
     unfit: &BTreeSet<NodeId>,
@@ -55,7 +68,12 @@ fn surplus_members<'m>(
     while left.len() > target {
         let in_zone = |zone: &str| left.iter().filter(|member| member.zone == zone).count();
         let rank = |member: &Member| {
-            (unfit.contains(&member.node), in_zone(&member.zone), member.name.clone())
+            (
+                unfit.contains(&member.node),
+                in_zone(&member.zone),
+                member.name.len(),
+                member.name.clone(),
+            )
         };
         let last = (0..left.len()).max_by_key(|&at| rank(left[at])).expect("it is not empty");
         surplus.push(left.remove(last));

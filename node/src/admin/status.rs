@@ -325,6 +325,7 @@ fn facts(
         |placement: &Placement| placement.nodes().any(|node| memory::is_full(&view, node));
     let full = map.partitions.values().filter(|partition| is_full(&partition.placement));
     let active_count = names(&|member| member.state == MemberState::Active).len();
+    let serving = leaders.iter().filter(|&(&id, &node)| node != core.node || has_quorum(core, id));
     Facts {
         members_count: map.members.len(),
         partitions_count: map.partitions.len(),
@@ -335,7 +336,7 @@ fn facts(
             .iter()
             .map(|(group, reason)| format!("{group} {reason}"))
             .collect(),
-        leaderless_count: map.partitions.len() - leaders.len(),
+        leaderless_count: map.partitions.len() - serving.count(),
         too_few_members: too_few_members(map),
         full_count: full.count(),
         full_members: names(&|member| memory::is_full(&view, member.node)),

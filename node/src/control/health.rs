@@ -55,6 +55,10 @@ pub(crate) const REASSIGN_AFTER: Duration = Duration::from_millis(1500);
 /// moving data costs more than waiting for their end.
 pub(crate) const RELIEVE_AFTER: Duration = Duration::from_mins(1);
 
+/// A release of the leaderships ends this much earlier. Members that learned of its end too late would report this node
+/// as slow.
+const RELEASE_MARGIN_MS: u64 = 2000;
+
 /// Health measurements of this node.
 pub(crate) struct HealthMonitor(Mutex<HealthState>);
 
@@ -99,6 +103,11 @@ impl HealthMonitor {
         self.0.lock().detector.is_degraded()
     }
 
+    /// Returns true if this node is too slow to lead.
+    pub(crate) fn is_slow(&self) -> bool {
+        self.0.lock().slow_since.is_some()
+    }
+
     /// Cluster time since which this node has been too slow to lead; `None` if it is healthy. While it has released its
     /// leaderships, the end of that time: members treat it like a node that has just become slow, and neither assign its
     /// leaderships nor its replicas to others permanently.
@@ -127,14 +136,15 @@ impl HealthMonitor {
 /// Transfers the leaderships of this node to other members, and accepts none for this time. 0 ends it early.
 pub(crate) fn release_leaderships(core: &ControlContext, time: Duration) {
     let until = UnixMillis::new(core.wall.now().millis() + time.as_millis() as u64);
-    core.health.0.lock().released_until = Some(until);
+    core.health.0.lock().released_until = (!time.is_zero()).then_some(until);
     info!(?time, "leaderships released on request");
     core.publish_meta();
 }
 
 /// Ends the release of the leaderships when its time is over.
 fn end_release(core: &ControlContext) {
-    let is_over = |until: &mut UnixMillis| *until <= core.wall.now();
+    let is_over =
+        |until: &mut UnixMillis| until.millis() <= core.wall.now().millis() + RELEASE_MARGIN_MS;
     let ended = core.health.0.lock().released_until.take_if(is_over);
     if ended.is_some() {
         info!("leaderships are accepted again");

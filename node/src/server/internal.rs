@@ -21,16 +21,21 @@ impl CommandExecutor for InternalExecutor {
     fn execute<'a>(&'a self, words: &'a [&'a [u8]]) -> BoxFuture<'a, Value> {
         async move {
             let (args, protocol, mut reply) = (Args::from(words), Protocol::Resp3, Vec::new());
-            match scatterhoard_command::parse(args, self.0.wall.now()) {
+            if words.iter().any(|word| word.len() > self.0.value_bytes_max()) {
+                return Value::Error("ERR an argument is longer than --max-value".to_owned());
+            }
+            let command = scatterhoard_command::parse(args, self.0.wall.now());
+            if let Ok(command) = &command {
+                self.0.clients.wait_until_unpaused(command).await;
+            }
+            let executor = RetryingExecutor::new(&self.0, Origin::AnyKey, protocol);
+            match command {
                 Ok(Command::Keyspace(command)) => {
                     let origin = Origin::AnyKey;
                     keyspace::serve_client(&self.0, origin, &command, protocol, &mut reply).await;
                 }
-                Ok(_) => {
-                    let mut request = Vec::new();
-                    Encoder::new(&mut request, protocol).request(args);
-                    let executor = RetryingExecutor::new(&self.0, Origin::AnyKey, protocol);
-                    executor.serve(&request, &mut reply).await;
+                Ok(command) => {
+                    executor.serve_command(args, command, &mut reply).await;
                 }
                 Err(error) => encode_error(&mut Encoder::new(&mut reply, protocol), &error),
             }
@@ -40,5 +45,9 @@ impl CommandExecutor for InternalExecutor {
             }
         }
         .boxed()
+    }
+
+    fn count_tagged<'a>(&'a self, tag: &'a [u8]) -> BoxFuture<'a, Option<u64>> {
+        keyspace::count_tagged(&self.0, tag).boxed()
     }
 }

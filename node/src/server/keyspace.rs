@@ -23,6 +23,7 @@ use scatterhoard_ring::{Database, DatabaseSlot, Endpoints, NodeId, Slot, SlotRan
 use scatterhoard_store::Cursor;
 use tokio::time::Instant;
 
+pub(super) use self::inspect::count_tagged;
 use self::inspect::{Fields, TopKeys, put_fields, put_top_keys};
 use self::queues::put_queues;
 use crate::clock::WallClock as _;
@@ -64,6 +65,8 @@ enum KeyspaceRequest {
     Inspect { key: Bytes },
     /// Returns this number of the largest and of the most used keys.
     TopKeys { count: u32 },
+    /// Returns the number of values with a tag.
+    CountTagged { tag: Bytes },
 }
 
 /// The entries to invalidate in the slots of a partition.
@@ -95,6 +98,7 @@ impl KeyspaceRequest {
             | Self::Random { .. }
             | Self::Queues { .. }
             | Self::Inspect { .. }
+            | Self::CountTagged { .. }
             | Self::TopKeys { .. } => false,
             Self::Flush | Self::Invalidate(_) => true,
         }
@@ -126,7 +130,7 @@ enum KeyspaceError {
     NotDone,
     /// No effect: it has too few replicas for writes.
     TooFewReplicas,
-    /// A change that was cancelled at its deadline, before it was proposed. No effect, and it is not retried.
+    /// Cancelled at its deadline; a change was not proposed. No effect, and it is not retried.
     Cancelled,
     /// No effect: there is no leader, and none is expected soon.
     Down,

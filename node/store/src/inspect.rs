@@ -5,7 +5,7 @@ use scatterhoard_ring::Slot;
 use crate::item::{Item, ValueKind};
 use crate::key_hash::KeyHash;
 use crate::removals::{Removal, RemovalCause};
-use crate::{Cursor, Store, UnixMillis};
+use crate::{Cursor, Store, Tag, UnixMillis};
 
 /// Information about an existing key. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,8 +53,13 @@ impl Store {
     ///
     /// # Errors
     /// The key does not exist. `None`: its removal was not recorded, or too long ago, or the key belongs to another store.
-    pub fn key_info(&self, key: &[u8], now: UnixMillis) -> Result<KeyInfo, Option<Removal>> {
-        let (slot, hash) = (Slot::for_key(key), KeyHash::new(key, self.seed));
+    pub fn key_info(
+        &self,
+        slot: Slot,
+        key: &[u8],
+        now: UnixMillis,
+    ) -> Result<KeyInfo, Option<Removal>> {
+        let hash = KeyHash::new(key, self.seed);
         let table = &self.slots[self.slot_index(slot).ok_or(None)?];
         match table.find(hash, key) {
             Some(item) if table.is_live(item, now) => Ok(KeyInfo::of(item, now)),
@@ -65,6 +70,22 @@ impl Store {
             }),
             None => Err(self.removals.find(slot, hash, key)),
         }
+    }
+
+    /// Examines about `count` keys from the cursor on. Returns how many of them have the tag, and the next cursor.
+    #[must_use]
+    pub fn count_tagged(
+        &self,
+        tag: Tag,
+        cursor: Cursor,
+        count: usize,
+        now: UnixMillis,
+    ) -> (u64, Cursor) {
+        let mut tagged_count = 0;
+        let visited = self.visit(cursor, count, now, |item| {
+            tagged_count += u64::from(item.meta().tags().any(|it| it == tag));
+        });
+        (tagged_count, visited.0)
     }
 
     /// Examines about `count` keys from the cursor on, and passes those that exist to `each`. Returns the next cursor, as

@@ -129,7 +129,10 @@ impl Removals {
         let bulk = self.bulk.iter().rev().find(|it| {
             it.slots.contains(slot) && it.prefix.as_ref().is_none_or(|it| key.starts_with(it))
         });
-        let bulk = bulk.map(|it| Removal {
+        // The key may have been removed again after that, if later records were dropped.
+        let oldest = self.keys.front().filter(|_| self.keys.len() == KEYS_COUNT_MAX);
+        let complete_since_ms = oldest.map_or(0, |(_, packed)| packed >> RemovalCause::BITS);
+        let bulk = bulk.filter(|it| it.time.millis() >= complete_since_ms).map(|it| Removal {
             time: it.time,
             cause: match it.prefix {
                 Some(_) => RemovalCause::PrefixInvalidated,
@@ -186,6 +189,7 @@ mod tests {
     #[test]
     fn the_record_is_bounded() {
         let mut removals = Removals::default();
+        removals.add_bulk(SlotRange::ALL, None, UnixMillis::new(0));
         for number in 0..KEYS_COUNT_MAX + 1 {
             add(&mut removals, &number.to_string(), 1, RemovalCause::Evicted);
         }

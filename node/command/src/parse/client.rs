@@ -60,9 +60,19 @@ parsers! { request;
     getredir => client(ClientCommand::GetRedirect);
 }
 
+/// Maximum length of the name of a client or its library. Names are copied into the slow log and into lists of clients.
+const NAME_BYTES_MAX: usize = 1024;
+
 /// Checks a client name for `CLIENT LIST`: printable ASCII without spaces. An empty name means no name.
 pub(super) fn valid_name(name: &[u8]) -> Result<&[u8], CommandError> {
-    if name.iter().all(u8::is_ascii_graphic) { Ok(name) } else { Err(CommandError::ClientName) }
+    if !name.iter().all(u8::is_ascii_graphic) {
+        return Err(CommandError::ClientName);
+    }
+    if name.len() > NAME_BYTES_MAX {
+        Err(CommandError::NameTooLong(NAME_BYTES_MAX))
+    } else {
+        Ok(name)
+    }
 }
 
 fn list(request: Request<'_>) -> Parsed<'_> {
@@ -150,7 +160,10 @@ fn setinfo(request: Request<'_>) -> Parsed<'_> {
     ];
     let (attribute, name) = find_option(word, &attributes)
         .ok_or_else(|| CommandError::ClientAttribute(printable(word, ECHO_CHARS_MAX)))?;
-    let value = valid_name(value).map_err(|_| CommandError::ClientAttributeValue(name))?;
+    let value = valid_name(value).map_err(|error| match error {
+        CommandError::ClientName => CommandError::ClientAttributeValue(name),
+        other => other,
+    })?;
     client(ClientCommand::SetInfo { attribute, value })
 }
 

@@ -12,9 +12,8 @@ use crate::{
     Command, CommandError, Invalidate, KeyspaceCommand, LeaseCommand, SessionCommand, number,
 };
 
-/// Default and maximum of `HOARD.TOPKEYS`.
+/// Default count of `HOARD.TOPKEYS`.
 const TOP_KEYS_COUNT: i64 = 20;
-const TOP_KEYS_COUNT_MAX: u32 = 1000;
 
 table! { Module "hoard.";
     get "key [LEASE milliseconds [STALE]]" [Write DenyOom Fast] [RW access]
@@ -53,7 +52,9 @@ fn topkeys(request: Request<'_>) -> Parsed<'_> {
         _ => return Err(CommandError::Syntax),
     };
     match u32::try_from(count) {
-        Ok(count @ 1..=TOP_KEYS_COUNT_MAX) => keyspace(KeyspaceCommand::TopKeys { count }),
+        Ok(count @ 1..=KeyspaceCommand::TOP_KEYS_COUNT_MAX) => {
+            keyspace(KeyspaceCommand::TopKeys { count })
+        }
         Ok(_) | Err(_) => Err(CommandError::Syntax),
     }
 }

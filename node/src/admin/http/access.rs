@@ -41,8 +41,8 @@ pub(super) enum Denied {
     #[error("this request changes the node or the cluster, and needs the header X-Hoard: 1")]
     ChangeHeader,
     #[error(
-        "this request needs the password of --requirepass, as \"Authorization: Basic\" with the user default, or \
-         as \"Authorization: Bearer\""
+        "this request needs the token of --admin-token-file or, without one, the password of --requirepass, as \
+         \"Authorization: Basic\" with the user default, or as \"Authorization: Bearer\""
     )]
     Password,
 }

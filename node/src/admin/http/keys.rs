@@ -1,14 +1,18 @@
 //! Requests about keys. They are executed like the commands of a Redis client on the any-key port.
 
-use http_body_util::{BodyExt as _, Full, Limited};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Limited};
 use hyper::StatusCode;
 use hyper::body::Incoming;
 use percent_encoding::percent_decode;
 use scatterhoard_resp::Value as Reply;
 use serde_json::{Value, json};
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Body, json_response, query_value, response, text_response};
-use crate::admin::context::CommandExecutor;
+use super::{Body, json_response, text_response, typed_response};
+use crate::admin::context::{AdminContext, CommandExecutor};
 
 type Response = hyper::Response<Body>;
 
@@ -32,27 +36,50 @@ pub(super) async fn queues(commands: &dyn CommandExecutor) -> Response {
     json_reply(&commands.execute(&[b"HOARD.QUEUES"]).await)
 }
 
-pub(super) async fn value(commands: &dyn CommandExecutor, query: &str) -> Response {
+/// The body of a response, which keeps its permit until it is sent.
+struct SentValue {
+    value: Vec<u8>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for SentValue {
+    fn as_ref(&self) -> &[u8] {
+        &self.value
+    }
+}
+
+async fn value_permit(core: &AdminContext) -> OwnedSemaphorePermit {
+    Arc::clone(&core.value_permits).acquire_owned().await.expect("it is never closed")
+}
+
+pub(super) async fn value(
+    core: &AdminContext,
+    commands: &dyn CommandExecutor,
+    query: &str,
+) -> Response {
     let Some(key) = query_bytes(query, "key") else { return missing_key() };
+    let permit = value_permit(core).await;
     match commands.execute(&[b"GET", &key]).await {
-        Reply::Bulk(value) => response(
-            StatusCode::OK,
-            "application/octet-stream",
-            Full::new(value.into()).boxed_unsync(),
-        ),
+        Reply::Bulk(value) => {
+            let body = Bytes::from_owner(SentValue { value, _permit: permit });
+            typed_response(StatusCode::OK, "application/octet-stream", body)
+        }
         Reply::Null => no_such_key(),
         other => json_reply(&other),
     }
 }
 
 pub(super) async fn set_value(
+    core: &AdminContext,
     commands: &dyn CommandExecutor,
     query: &str,
     body: Incoming,
 ) -> Response {
     let Some(key) = query_bytes(query, "key") else { return missing_key() };
-    let Ok(value) = Limited::new(body, VALUE_BYTES_MAX).collect().await else {
-        let text = format!("the value is incomplete, or longer than {VALUE_BYTES_MAX} bytes\n");
+    let _permit = value_permit(core).await;
+    let bytes_max = VALUE_BYTES_MAX.min(core.value_bytes_max());
+    let Ok(value) = Limited::new(body, bytes_max).collect().await else {
+        let text = format!("the value is incomplete, or longer than {bytes_max} bytes\n");
         return text_response(StatusCode::PAYLOAD_TOO_LARGE, text);
     };
     let (value, ttl_ms) = (value.to_bytes(), query_bytes(query, "ttl_ms"));
@@ -75,16 +102,20 @@ pub(super) async fn delete_value(commands: &dyn CommandExecutor, query: &str) ->
     }
 }
 
-/// Invalidates a key, all keys with a prefix, or all values with a tag. The number of values with a tag is unknown: they
-/// are only marked, and freed later.
+/// Invalidates a key, all keys with a prefix, or all values with a tag. Values with a tag are counted before, because
+/// their invalidation does not examine them.
 pub(super) async fn invalidate(commands: &dyn CommandExecutor, query: &str) -> Response {
     let parameters = ["key", "prefix", "tag"].map(|name| query_bytes(query, name));
+    let mut tagged_count = None;
     let reply = match &parameters {
         [Some(key), None, None] => commands.execute(&[b"DEL", key]).await,
         [None, Some(prefix), None] if !prefix.is_empty() => {
             commands.execute(&[b"HOARD.INVALIDATE", b"PREFIX", prefix]).await
         }
-        [None, None, Some(tag)] => commands.execute(&[b"HOARD.INVALIDATE", b"TAG", tag]).await,
+        [None, None, Some(tag)] => {
+            tagged_count = commands.count_tagged(tag).await;
+            commands.execute(&[b"HOARD.INVALIDATE", b"TAG", tag]).await
+        }
         _ => {
             let text = "expected one parameter: ?key=KEY, ?prefix=PREFIX or ?tag=TAG\n";
             return text_response(StatusCode::BAD_REQUEST, text.to_owned());
@@ -92,7 +123,7 @@ pub(super) async fn invalidate(commands: &dyn CommandExecutor, query: &str) -> R
     };
     match reply {
         Reply::Integer(count) => json_response(&json!({ "removed_count": count })),
-        Reply::Simple(_) => json_response(&json!({ "removed_count": null })),
+        Reply::Simple(_) => json_response(&json!({ "removed_count": tagged_count })),
         other => json_reply(&other),
     }
 }
@@ -105,22 +136,21 @@ fn no_such_key() -> Response {
     text_response(StatusCode::NOT_FOUND, "no such key\n".to_owned())
 }
 
-/// The first parameter with this name. Unlike [`query_value`], it may have any bytes.
+/// The first parameter with this name. Unlike [`super::query_value`], it may have any bytes.
 fn query_bytes(query: &str, name: &str) -> Option<Vec<u8>> {
-    query_value(query, name)?;
-    let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-    let value = { pairs }.find_map(|(found, value)| (found == name).then_some(value));
-    let value = value.unwrap_or_default().replace('+', " ");
-    Some(percent_decode(value.as_bytes()).collect())
+    let decode = |text: &str| percent_decode(text.replace('+', " ").as_bytes()).collect::<Vec<_>>();
+    let mut pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    pairs.find(|(found, _)| decode(found) == name.as_bytes()).map(|(_, value)| decode(value))
 }
 
 fn json_reply(reply: &Reply) -> Response {
     let Reply::Error(text) = reply else { return json_response(&to_json(reply)) };
-    let is_temporary = |code| text.starts_with(code);
-    let status = match ["CLUSTERDOWN", "INDOUBT", "NOREPLICAS", "TRYAGAIN"].iter().any(is_temporary)
-    {
-        true => StatusCode::SERVICE_UNAVAILABLE,
-        false => StatusCode::BAD_REQUEST,
+    let status = match text.split(' ').next().unwrap_or_default() {
+        "CLUSTERDOWN" | "NOREPLICAS" => StatusCode::SERVICE_UNAVAILABLE,
+        // Not 5xx: proxies and HTTP clients would repeat the request.
+        "INDOUBT" => StatusCode::CONFLICT,
+        "OOM" => StatusCode::INSUFFICIENT_STORAGE,
+        _ => StatusCode::BAD_REQUEST,
     };
     text_response(status, format!("{text}\n"))
 }
@@ -162,7 +192,17 @@ mod tests {
         check("key=user:1", Some(b"user:1"));
         check("count=1&key=a+b%26%ff%00", Some(b"a b&\xff\0"));
         check("key", Some(b""));
+        check("%6bey=a", Some(b"a"));
         check("keys=a", None);
+    }
+
+    #[test]
+    fn an_unknown_outcome_has_a_status_that_clients_do_not_retry() {
+        let status = |text: &str| json_reply(&Reply::Error(text.to_owned())).status().as_u16();
+        assert_eq!(
+            ["INDOUBT x", "CLUSTERDOWN x", "OOM x", "ERR x"].map(status),
+            [409, 503, 507, 400]
+        );
     }
 
     #[test]

@@ -24,6 +24,7 @@ pub(super) fn body(core: &Arc<AdminContext>) -> Body {
     let start = (Arc::clone(core), Instant::now(), 0);
     let updates = stream::unfold(start, async |(core, at, after_ms)| {
         tokio::time::sleep_until(at).await;
+        let next_at = Instant::now() + INTERVAL;
         let request = InspectRequest::History { after_ms };
         let history = inspect::collect(&core, &request).await;
         let samples = history.as_array().into_iter().flatten();
@@ -32,7 +33,7 @@ pub(super) fn body(core: &Arc<AdminContext>) -> Body {
         let newest_ms = times.min().unwrap_or(after_ms).max(after_ms);
         let update = json!({ "status": inspect::complete_status(&core).await, "history": history });
         let frame = Frame::data(Bytes::from(format!("data: {update}\n\n")));
-        Some((Ok::<_, Infallible>(frame), (core, at + INTERVAL, newest_ms)))
+        Some((Ok::<_, Infallible>(frame), (core, next_at, newest_ms)))
     });
     StreamBody::new(updates).boxed_unsync()
 }

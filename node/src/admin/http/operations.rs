@@ -72,6 +72,7 @@ impl Operation {
         if with_path.peek().is_none() {
             return Err(StatusCode::NOT_FOUND);
         }
+        let method = if method == Method::HEAD { &Method::GET } else { method };
         let operation = with_path.find(|(known, _, _)| known == method);
         operation.map(|(_, _, operation)| *operation).ok_or(StatusCode::METHOD_NOT_ALLOWED)
     }
@@ -131,6 +132,7 @@ mod tests {
     fn unknown_paths_and_methods_are_errors() {
         let find = |method, path| Operation::find(&method, path);
         assert_eq!(find(Method::GET, "/api/status"), Ok(Operation::Status));
+        assert_eq!(find(Method::HEAD, "/health"), Ok(Operation::Health));
         assert_eq!(find(Method::GET, "/api/leave"), Err(StatusCode::METHOD_NOT_ALLOWED));
         assert_eq!(find(Method::GET, "/api"), Err(StatusCode::NOT_FOUND));
     }

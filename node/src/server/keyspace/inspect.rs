@@ -1,9 +1,11 @@
 //! `HOARD.INSPECT` and `HOARD.TOPKEYS`: information about single keys, for operators.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{GroupId, Slot, SlotRange};
-use scatterhoard_store::{Cursor, KeyInfo, Store, UnixMillis};
+use scatterhoard_store::{Cursor, KeyInfo, Store, Tag, UnixMillis};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -12,6 +14,9 @@ use super::{KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest};
 use crate::origin::Origin;
 use crate::partition::Partition;
 use crate::server::context::ServerContext;
+
+/// Longer keys are truncated in [`TopKeys`], which limits its size to about half a megabyte.
+const KEY_BYTES_MAX: usize = 256;
 
 /// Fields of a reply, with their names.
 pub(super) type Fields = Vec<(String, Field)>;
@@ -90,7 +95,7 @@ pub(super) fn key_fields(store: &Store, key: &[u8], now: UnixMillis) -> Fields {
         Some(until) => Field::Number(until.millis().saturating_sub(now.millis())),
         None => Field::Missing,
     };
-    let fields = match store.key_info(key, now) {
+    let fields = match store.key_info(Slot::for_key(key), key, now) {
         Ok(info) => vec![
             ("type", Field::Text(info.kind.to_owned())),
             ("value-bytes", number(info.value_bytes)),
@@ -140,11 +145,47 @@ pub(super) async fn top_keys(
     }
 }
 
+/// Number of values with a tag in the whole cluster. `None` if a partition cannot examine all its keys in time.
+pub(crate) async fn count_tagged(core: &Arc<ServerContext>, tag: &[u8]) -> Option<u64> {
+    let client = KeyspaceClient { core: Arc::clone(core), origin: Origin::AnyKey };
+    let request = KeyspaceRequest::CountTagged { tag: Bytes::copy_from_slice(tag) };
+    let count = |(_, response)| match response {
+        Ok(KeyspaceReply::Count(count)) => Some(count),
+        Ok(_) | Err(_) => None,
+    };
+    client.query_all(request).await.ok()?.into_iter().map(count).sum()
+}
+
+/// Counts the values with a tag in one partition, in slices.
+pub(super) async fn count_tagged_in(
+    core: &ServerContext,
+    partition: &Partition,
+    deadline: Instant,
+    tag: &[u8],
+) -> Result<u64, KeyspaceError> {
+    let (tag, mut total, mut cursor) = (Tag::from_name(tag), 0, Cursor::START);
+    while Instant::now() < deadline {
+        let page =
+            |store: &Store, now| store.count_tagged(tag, cursor, PAGE_KEYS_MAX as usize, now);
+        let (count, next) = read(core, partition, deadline, page).await?;
+        (total, cursor) = (total + count, next);
+        if cursor == Cursor::START {
+            return Ok(total);
+        }
+        tokio::task::yield_now().await;
+    }
+    Err(KeyspaceError::Cancelled)
+}
+
 impl TopKeys {
     fn add(&mut self, key: &[u8], info: &KeyInfo, count: usize) {
         self.examined_count += 1;
         let (memory_bytes, frequency) = (info.memory_bytes as u64, info.frequency);
-        let new = || TopKey { key: key.to_vec(), memory_bytes, frequency };
+        let new = || TopKey {
+            key: key[..key.len().min(KEY_BYTES_MAX)].to_vec(),
+            memory_bytes,
+            frequency,
+        };
         insert(&mut self.largest, count, memory_bytes, |it| it.memory_bytes, new);
         insert(&mut self.hottest, count, frequency, |it| it.frequency, new);
     }
@@ -242,6 +283,11 @@ mod tests {
 
     fn names(keys: &[TopKey]) -> Vec<&str> {
         keys.iter().map(|it| std::str::from_utf8(&it.key).unwrap()).collect()
+    }
+
+    #[test]
+    fn long_keys_are_truncated() {
+        assert_eq!(top(&[(&"k".repeat(1 << 20), 1, 1)]).largest[0].key.len(), KEY_BYTES_MAX);
     }
 
     #[test]

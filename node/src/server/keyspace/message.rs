@@ -3,6 +3,7 @@
 //! They borrow keys and patterns, which may be as long as values.
 
 use bytes::Bytes;
+use scatterhoard_command::KeyspaceCommand;
 use scatterhoard_pending::{Answer, Statistics};
 use scatterhoard_ring::PartitionId;
 use scatterhoard_ring::codec::{Versioned, decode_up_to, encode};
@@ -43,6 +44,7 @@ enum Command<'a> {
     Queues(Option<ByteString<'a>>),
     Inspect(ByteString<'a>),
     TopKeys(u32),
+    CountTagged(ByteString<'a>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -101,6 +103,7 @@ pub(super) fn encode_request(
         KeyspaceRequest::Queues { queue } => Command::Queues(queue.as_deref().map(ByteString)),
         KeyspaceRequest::Inspect { key } => Command::Inspect(ByteString(key)),
         KeyspaceRequest::TopKeys { count } => Command::TopKeys(*count),
+        KeyspaceRequest::CountTagged { tag } => Command::CountTagged(ByteString(tag)),
     };
     Bytes::from(encode(&Request { partition, remaining_ms, command }))
 }
@@ -126,7 +129,9 @@ pub(super) fn decode_request(body: Bytes) -> Option<(PartitionId, u32, KeyspaceR
         }
         Command::Queues(queue) => KeyspaceRequest::Queues { queue: queue.map(owned) },
         Command::Inspect(key) => KeyspaceRequest::Inspect { key: owned(key) },
+        Command::TopKeys(count) if count > KeyspaceCommand::TOP_KEYS_COUNT_MAX => return None,
         Command::TopKeys(count) => KeyspaceRequest::TopKeys { count },
+        Command::CountTagged(tag) => KeyspaceRequest::CountTagged { tag: owned(tag) },
     };
     Some((partition, remaining_ms, request))
 }
@@ -183,7 +188,9 @@ pub(super) fn decode_response(
     request: &KeyspaceRequest,
 ) -> Option<Result<KeyspaceReply, KeyspaceError>> {
     Some(match (decode_up_to::<_, MESSAGE_BYTES_MAX>(&body).ok()?, request) {
-        (Response::Count(count), KeyspaceRequest::Count) => Ok(KeyspaceReply::Count(count)),
+        (Response::Count(count), KeyspaceRequest::Count | KeyspaceRequest::CountTagged { .. }) => {
+            Ok(KeyspaceReply::Count(count))
+        }
         (Response::Page { next, keys }, KeyspaceRequest::Page { .. }) => {
             let keys = keys.iter().map(|key| key.0.to_vec()).collect();
             Ok(KeyspaceReply::Page { next: Cursor::new(next), keys })

@@ -11,7 +11,7 @@ use scatterhoard_store::{
 };
 use tokio::time::Instant;
 
-use super::inspect::{key_fields, top_keys};
+use super::inspect::{count_tagged_in, key_fields, top_keys};
 use super::{InvalidateScope, KeyspaceError, KeyspaceReply, KeyspaceRequest};
 use crate::partition::{Partition, WriteError, queues};
 use crate::server::context::ServerContext;
@@ -67,6 +67,9 @@ pub(super) async fn execute(
         KeyspaceRequest::Inspect { key } => {
             let fields = read(core, partition, deadline, |store, now| key_fields(store, key, now));
             fields.await.map(KeyspaceReply::Fields)
+        }
+        KeyspaceRequest::CountTagged { tag } => {
+            count_tagged_in(core, partition, deadline, tag).await.map(KeyspaceReply::Count)
         }
         KeyspaceRequest::TopKeys { count } => {
             top_keys(core, partition, deadline, *count).await.map(KeyspaceReply::TopKeys)
