@@ -7,10 +7,11 @@ use anyhow::{Context, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use tokio::time::Instant;
+use ureq::RequestBuilder;
 
 use crate::args::{AdminArgs, DrainArgs, HttpAddr, LeaveArgs, ReadyArgs, RecoverArgs};
 use crate::print_text;
-use crate::progress::{self, Leaving};
+use crate::progress::{self, LeaveObserver, Leaving};
 use crate::units::HumanDuration;
 
 /// Timeout for a query.
@@ -32,25 +33,39 @@ pub(crate) struct HttpResponse {
     pub(crate) text: String,
 }
 
-/// Gets `http://addr/path`. Sends no password, because queries do not need one.
+/// Gets `http://addr/path`. Sends no password.
 pub(crate) fn get(addr: &HttpAddr, path: &str) -> anyhow::Result<HttpResponse> {
     let request = http_agent(QUERY_TIMEOUT).get(format!("http://{addr}{path}"));
     read_response(addr, request.header("Host", HOST).call())
+}
+
+/// Gets a JSON document. Sends the password, which data of clients needs.
+pub(crate) fn get_json(admin: &AdminArgs, path: &str) -> anyhow::Result<serde_json::Value> {
+    let addr = &admin.http;
+    let request = http_agent(QUERY_TIMEOUT).get(format!("http://{addr}{path}"));
+    let response = read_response(addr, authorize(request, admin).call())?;
+    if response.status != 200 {
+        return response_error(addr, &response);
+    }
+    serde_json::from_str(&response.text).context("not a response of a Scatterhoard node")
 }
 
 /// Requests a change from a node.
 fn post(admin: &AdminArgs, path: &str) -> anyhow::Result<HttpResponse> {
     let addr = &admin.http;
     let request = http_agent(CHANGE_TIMEOUT).post(format!("http://{addr}{path}"));
-    let request = request.header("Host", HOST).header("X-Hoard", "1");
-    let request = match admin.password.as_deref().filter(|password| !password.is_empty()) {
+    read_response(addr, authorize(request, admin).header("X-Hoard", "1").send_empty())
+}
+
+fn authorize<B>(request: RequestBuilder<B>, admin: &AdminArgs) -> RequestBuilder<B> {
+    let request = request.header("Host", HOST);
+    match admin.password.as_deref().filter(|password| !password.is_empty()) {
         Some(password) => {
             let credentials = STANDARD.encode(format!("default:{password}"));
             request.header("Authorization", format!("Basic {credentials}"))
         }
         None => request,
-    };
-    read_response(addr, request.send_empty())
+    }
 }
 
 fn http_agent(timeout: Duration) -> ureq::Agent {
@@ -115,17 +130,14 @@ fn report_not_ready(addr: &HttpAddr, response: &HttpResponse) -> anyhow::Result<
 
 /// `hoard drain`.
 pub(crate) fn drain(args: &DrainArgs) -> anyhow::Result<ExitCode> {
-    let addr = &args.admin.http;
     let query =
         form_urlencoded::Serializer::new(String::new()).append_pair("node", &args.node).finish();
-    let response = post(&args.admin, &format!("/api/drain?{query}"))?;
-    report_leaving(addr, &response, Some(&args.node), args.wait)
+    request_leave(&args.admin, &format!("/api/drain?{query}"), Some(&args.node), args.wait)
 }
 
 /// `hoard leave`.
 pub(crate) fn leave(args: &LeaveArgs) -> anyhow::Result<ExitCode> {
-    let response = post(&args.admin, "/api/leave")?;
-    report_leaving(&args.admin.http, &response, None, args.wait)
+    request_leave(&args.admin, "/api/leave", None, args.wait)
 }
 
 /// `hoard recover`.
@@ -164,28 +176,31 @@ pub(crate) fn create_cluster(args: &AdminArgs) -> anyhow::Result<ExitCode> {
     response_error(&args.http, &response)
 }
 
-/// Reports that a node has started to leave, or waits until it has left. `None`: the contacted node.
-fn report_leaving(
-    addr: &HttpAddr,
-    response: &HttpResponse,
+/// Requests that a node leaves, and optionally waits until it has left. `None`: the contacted node.
+fn request_leave(
+    admin: &AdminArgs,
+    path: &str,
     name: Option<&str>,
     wait: Option<HumanDuration>,
 ) -> anyhow::Result<ExitCode> {
+    let addr = &admin.http;
+    let observer = wait.map(|_| LeaveObserver::new(addr, name)).transpose()?;
+    let response = post(admin, path)?;
     if !(200..300).contains(&response.status) {
-        return response_error(addr, response);
+        return response_error(addr, &response);
     }
     let node = name.map_or_else(|| format!("the node at {addr}"), str::to_owned);
-    let Some(wait) = wait else {
+    let Some((observer, wait)) = observer.zip(wait) else {
         print_text(&format!("{node} is leaving; `hoard status` shows the progress\n"));
         return Ok(ExitCode::SUCCESS);
     };
-    match progress::wait_until_left(addr, name, wait.0)? {
+    match observer.wait(wait.0)? {
         Leaving::Done => {
             print_text(&format!("{node} has left\n"));
             Ok(ExitCode::SUCCESS)
         }
         Leaving::Pending(count) => {
-            print_text(&format!("{node} is still leaving: it has {count} replicas\n"));
+            print_text(&format!("{node} has not left yet: it has {count} replicas\n"));
             Ok(ExitCode::FAILURE)
         }
     }
@@ -195,7 +210,7 @@ fn report_leaving(
 pub(crate) fn response_error<T>(addr: &HttpAddr, response: &HttpResponse) -> anyhow::Result<T> {
     if response.status == 401 {
         bail!(
-            "{addr} requires a password (--password or HOARD_REQUIREPASS): it is missing or wrong"
+            "{addr} requires a password or its admin token (--password or HOARD_REQUIREPASS): it is missing or wrong"
         );
     }
     let reason = response.text.lines().collect::<Vec<_>>().join("; ");

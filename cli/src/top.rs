@@ -1,11 +1,12 @@
 //! `hoard top`: a live view of the cluster in the terminal.
 
+mod panes;
 mod snapshot;
 mod view;
 
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
-use std::sync::mpsc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use anyhow::bail;
@@ -13,7 +14,7 @@ use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers
 
 use self::snapshot::{COLUMNS, Snapshot};
 use self::view::View;
-use crate::args::{HttpAddr, TopArgs};
+use crate::args::{AdminArgs, Pane, TopArgs};
 use crate::print_text;
 use crate::status::format_table;
 
@@ -21,17 +22,21 @@ use crate::status::format_table;
 const KEY_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) fn run(args: &TopArgs) -> anyhow::Result<ExitCode> {
-    let first = Snapshot::load(&args.admin.http)?;
+    let first = Snapshot::load(&args.admin)?;
     if args.once {
         print_text(&render_once(&first));
+        if let Some(pane) = args.show {
+            print_text(&format!("\n{}", panes::load(pane, &args.admin, first.now_ms)?));
+        }
         return Ok(ExitCode::SUCCESS);
     }
     if !std::io::stdout().is_terminal() {
         bail!("the output is not a terminal; use --once");
     }
-    let updates = load_repeatedly(args.admin.http.clone(), args.interval.0);
+    let view = View { pane: args.show.unwrap_or_default(), ..View::default() };
+    let loader = Loader::start(args.admin.clone(), view.pane, args.interval.0);
     let mut terminal = ratatui::try_init()?;
-    let result = show(&mut terminal, first, &updates);
+    let result = show(&mut terminal, view, first, &loader);
     ratatui::restore();
     result.map(|()| ExitCode::SUCCESS)
 }
@@ -48,24 +53,51 @@ fn render_once(snapshot: &Snapshot) -> String {
     format!("{}\n\n{}", snapshot.summary, format_table(&head, rows))
 }
 
-/// Loads snapshots in another thread, so that keys work while a node does not respond. The thread ends with the process.
-fn load_repeatedly(addr: HttpAddr, interval: Duration) -> mpsc::Receiver<anyhow::Result<Snapshot>> {
-    let (sender, receiver) = mpsc::sync_channel(1);
-    #[expect(clippy::disallowed_methods, reason = "no async runtime is running here")]
-    std::thread::spawn(move || {
-        while sender.send(Snapshot::load(&addr)).is_ok() {
-            std::thread::sleep(interval);
-        }
-    });
-    receiver
+/// Loads data in another thread, so that keys work while a node does not respond.
+struct Loader {
+    selections: mpsc::Sender<Pane>,
+    updates: mpsc::Receiver<anyhow::Result<Update>>,
+}
+
+struct Update {
+    snapshot: Snapshot,
+    /// A pane with its table, or with the reason why there is none.
+    pane: Option<(Pane, String)>,
+}
+
+impl Loader {
+    fn start(admin: AdminArgs, mut pane: Pane, interval: Duration) -> Self {
+        let ((sender, updates), (selections, selected)) = (mpsc::sync_channel(1), mpsc::channel());
+        #[expect(clippy::disallowed_methods, reason = "no async runtime is running here")]
+        std::thread::spawn(move || {
+            let mut is_due = true;
+            loop {
+                let update = Snapshot::load(&admin).map(|snapshot| {
+                    let text = is_due.then(|| panes::load(pane, &admin, snapshot.now_ms));
+                    // The nodes examine all their keys for this table, so it is only loaded when it is selected.
+                    is_due = pane != Pane::Keys;
+                    let text = text.map(|text| text.unwrap_or_else(|error| format!("{error:#}")));
+                    Update { snapshot, pane: text.map(|text| (pane, text)) }
+                });
+                let _closed = sender.send(update);
+                match selected.recv_timeout(interval) {
+                    Ok(next) => (pane, is_due) = (selected.try_iter().last().unwrap_or(next), true),
+                    Err(RecvTimeoutError::Timeout) => {}
+                    Err(RecvTimeoutError::Disconnected) => return,
+                }
+            }
+        });
+        Self { selections, updates }
+    }
 }
 
 fn show(
     terminal: &mut ratatui::DefaultTerminal,
+    mut view: View,
     mut snapshot: Snapshot,
-    updates: &mpsc::Receiver<anyhow::Result<Snapshot>>,
+    loader: &Loader,
 ) -> anyhow::Result<()> {
-    let (mut view, mut error) = (View::default(), None);
+    let mut error = None;
     loop {
         terminal.draw(|frame| view.draw(&snapshot, error.as_deref(), frame))?;
         let mut is_changed = false;
@@ -83,13 +115,24 @@ fn show(
                         KeyCode::Char('p' | ' ') => view.is_paused = !view.is_paused,
                         KeyCode::Right => view.select(true),
                         KeyCode::Left => view.select(false),
+                        KeyCode::Down => view.scroll(1),
+                        KeyCode::Up => view.scroll(-1),
+                        KeyCode::Tab | KeyCode::BackTab => {
+                            view.switch_pane(if key.code == KeyCode::Tab { 1 } else { -1 });
+                            loader.selections.send(view.pane)?;
+                        }
                         _ => {}
                     }
                 }
             }
-            match updates.try_recv() {
-                Ok(_) if view.is_paused => {}
-                Ok(Ok(update)) => (snapshot, error, is_changed) = (update, None, true),
+            match loader.updates.try_recv() {
+                Ok(_) if view.is_paused && view.pane_text.is_some() => {}
+                Ok(Ok(update)) => {
+                    if let Some((_, text)) = update.pane.filter(|(pane, _)| *pane == view.pane) {
+                        view.pane_text = Some(text);
+                    }
+                    (snapshot, error, is_changed) = (update.snapshot, None, true);
+                }
                 Ok(Err(reason)) => (error, is_changed) = (Some(format!("{reason:#}")), true),
                 Err(_) => {}
             }

@@ -3,20 +3,20 @@
 use std::fmt;
 use std::str::FromStr;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use crate::address::RemoteAddr;
 use crate::units::HumanDuration;
 
 /// The node to contact.
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub(crate) struct AdminArgs {
     /// HTTP address of the node to contact
     #[arg(long, env = "HOARD_HTTP", value_name = "ADDR", default_value = "127.0.0.1:8379")]
     pub(crate) http: HttpAddr,
 
     /// Admin token of the node (--admin-token-file) or, without one, its password (--requirepass), needed only for
-    /// changes. Use a variable rather than the flag, which other users of the machine can see
+    /// changes and for data of clients. Use a variable rather than the flag, which other users of the machine can see
     #[arg(long, env = "HOARD_REQUIREPASS", value_name = "PASSWORD", hide_env_values = true)]
     pub(crate) password: Option<String>,
 }
@@ -40,9 +40,25 @@ pub(crate) struct TopArgs {
     #[arg(long)]
     pub(crate) once: bool,
 
+    /// Table below the members [default: events; none with --once]
+    #[arg(long, value_name = "TABLE")]
+    pub(crate) show: Option<Pane>,
+
     /// Time between two updates
     #[arg(long, value_name = "TIME", default_value = "2s")]
     pub(crate) interval: HumanDuration,
+}
+
+/// A table of `hoard top`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Pane {
+    #[default]
+    Events,
+    Partitions,
+    Keys,
+    SlowCommands,
+    Clients,
+    Queues,
 }
 
 #[derive(Args)]

@@ -17,7 +17,7 @@ mod values;
 use clap::{Parser, Subcommand};
 
 pub(crate) use self::admin::{
-    AdminArgs, DrainArgs, HttpAddr, LeaveArgs, ReadyArgs, RecoverArgs, StatusArgs, TopArgs,
+    AdminArgs, DrainArgs, HttpAddr, LeaveArgs, Pane, ReadyArgs, RecoverArgs, StatusArgs, TopArgs,
 };
 pub(crate) use self::generated::{CompletionsArgs, ManArgs};
 pub(crate) use self::node::{NodeArgs, NodeSettings};
@@ -64,8 +64,8 @@ pub(crate) enum Command {
     Status(StatusArgs),
     /// Show a live view of the members: load, latency, hit ratio, memory, errors
     ///
-    /// Keys: the left and right arrows select the column to sort by, p pauses, q quits. Below the members are the latest
-    /// events.
+    /// Keys: the left and right arrows select the column to sort by, p pauses, q quits. Tab selects the table
+    /// below the members; the up and down arrows scroll it.
     Top(TopArgs),
     /// Exit with 0 once the cluster is ready: writable, fully replicated and balanced
     ///
@@ -73,11 +73,12 @@ pub(crate) enum Command {
     Ready(ReadyArgs),
     /// Remove a node from the cluster without data loss
     ///
-    /// Its leaderships and replicas move to other nodes; then its process stops.
+    /// Its leaderships and replicas move to other nodes, however long that takes; then its process stops.
     Drain(DrainArgs),
-    /// Remove the contacted node itself without data loss
+    /// Stop the contacted node after it has handed over its data
     ///
-    /// The same as SIGTERM: its leaderships and replicas move to other nodes; then its process stops.
+    /// The same as SIGTERM: its leaderships and replicas move to other nodes; then its process stops, at the latest
+    /// after its --leave-timeout. To remove several nodes at once, use `hoard drain`.
     Leave(LeaveArgs),
     /// Show lost quorums, and report nodes that have terminated
     ///

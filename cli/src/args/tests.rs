@@ -6,7 +6,7 @@ use crate::settings::tests::refused_line;
 use crate::units::ByteSize;
 
 /// All flags of `hoard node`.
-const NODE_FLAGS: [&str; 37] = [
+const NODE_FLAGS: [&str; 38] = [
     "--listen",
     "--any-key",
     "--http",
@@ -36,6 +36,7 @@ const NODE_FLAGS: [&str; 37] = [
     "--secret-file",
     "--config",
     "--requirepass",
+    "--admin-token-file",
     "--protected-mode",
     "--replace-after",
     "--write-timeout",

@@ -1,10 +1,9 @@
 //! State of the cluster at one time, from a node's HTTP interface.
 
-use anyhow::Context;
 use serde_json::Value;
 
 use crate::admin;
-use crate::args::HttpAddr;
+use crate::args::AdminArgs;
 use crate::status::compare_names;
 
 /// Title and format of a column with numbers.
@@ -36,8 +35,8 @@ pub(super) struct Snapshot {
     /// The most important fact about the cluster, and a command that helps.
     pub(super) summary: String,
     pub(super) members: Vec<Member>,
-    /// Newest first: age in seconds, and text.
-    pub(super) events: Vec<(u64, String)>,
+    /// Time of the cluster, in Unix milliseconds.
+    pub(super) now_ms: u64,
 }
 
 /// A member of the cluster.
@@ -50,34 +49,22 @@ pub(super) struct Member {
 
 impl Snapshot {
     /// Gets the current state.
-    pub(super) fn load(addr: &HttpAddr) -> anyhow::Result<Self> {
-        let get = |path: &str| -> anyhow::Result<Value> {
-            let response = admin::get(addr, path)?;
-            if response.status != 200 {
-                return admin::response_error(addr, &response);
-            }
-            serde_json::from_str(&response.text).context("not a response of a Scatterhoard node")
-        };
+    pub(super) fn load(admin: &AdminArgs) -> anyhow::Result<Self> {
+        let get = |path: &str| admin::get_json(admin, path);
         let (status, statistics) = (get("/api/status")?, get("/api/statistics")?);
         let clocks = reports(&statistics).filter_map(|(_, report)| report["clock_ms"].as_u64());
         let now_ms = clocks.max().unwrap_or(0);
         // The last sample of each member is at most this old.
         let history = get(&format!("/api/history?after_ms={}", now_ms.saturating_sub(8000)))?;
-        Ok(Self::new(&status, &statistics, &history, &get("/api/events")?, now_ms))
+        Ok(Self::new(&status, &statistics, &history, now_ms))
     }
 
-    pub(super) fn new(
-        status: &Value,
-        statistics: &Value,
-        history: &Value,
-        events: &Value,
-        now_ms: u64,
-    ) -> Self {
+    fn new(status: &Value, statistics: &Value, history: &Value, now_ms: u64) -> Self {
         let summary = &status["summary"];
         let text =
             summary["text"].as_str().unwrap_or("This node is not a member of a cluster yet.");
         let command = summary["command"].as_str();
-        let members = status["members"].as_array().into_iter().flatten();
+        let members = elements(&status["members"]);
         let mut members: Vec<_> =
             members.map(|member| Member::new(member, statistics, history)).collect();
         members.sort_by(|a, b| compare_names(&a.name, &b.name));
@@ -89,7 +76,7 @@ impl Snapshot {
             },
             summary: command.map_or_else(|| text.to_owned(), |it| format!("{text} Try: {it}")),
             members,
-            events: newest_events(events, now_ms),
+            now_ms,
         }
     }
 }
@@ -128,31 +115,25 @@ impl Member {
 }
 
 /// The reports of all members that have responded, with their names.
-fn reports(response: &Value) -> impl Iterator<Item = (&str, &Value)> {
-    let members = response.as_array().into_iter().flatten();
-    members.filter_map(|member| Some((member["member"].as_str()?, member.get("report")?)))
+pub(super) fn reports(response: &Value) -> impl Iterator<Item = (&str, &Value)> {
+    elements(response)
+        .filter_map(|member| Some((member["member"].as_str()?, member.get("report")?)))
 }
 
-/// The events of the member that has observed the cluster for the longest time.
-fn newest_events(response: &Value, now_ms: u64) -> Vec<(u64, String)> {
-    let longest = reports(response).max_by_key(|(_, report)| report["observed_seconds"].as_u64());
-    let events = longest.and_then(|(_, report)| report["events"].as_array());
-    let event = |event: &Value| {
-        let age_ms = now_ms.saturating_sub(event["time_ms"].as_u64()?);
-        Some((age_ms / 1000, event["text"].as_str()?.to_owned()))
-    };
-    events.into_iter().flatten().rev().filter_map(event).collect()
+/// The elements of an array; none for any other value.
+pub(super) fn elements(array: &Value) -> impl DoubleEndedIterator<Item = &Value> {
+    array.as_array().into_iter().flatten()
 }
 
-fn format_count(value: f64) -> String {
+pub(super) fn format_count(value: f64) -> String {
     scaled(value, 1000.0, &["", "k", "M", "G"])
 }
 
-fn format_bytes(value: f64) -> String {
+pub(super) fn format_bytes(value: f64) -> String {
     scaled(value, 1024.0, &["B", "K", "M", "G", "T"])
 }
 
-fn format_duration(usec: f64) -> String {
+pub(super) fn format_duration(usec: f64) -> String {
     scaled(usec, 1000.0, &["µs", "ms", "s"])
 }
 

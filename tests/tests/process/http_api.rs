@@ -1,11 +1,13 @@
 //! HTTP interface: each operation of its OpenAPI document, on a real cluster.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
 use scatterhoard_tests::process::resp::{Connection, Value as Reply};
+use scatterhoard_tests::process::tool::run;
 use scatterhoard_tests::process::{Cluster, hoard_path, http_get, http_request, wait_until};
 use serde_json::{Value, json};
 
@@ -131,7 +133,7 @@ fn keys_are_described_changed_and_invalidated() {
         assert_eq!(status, 200, "{body}");
         serde_json::from_str::<Value>(&body).expect("JSON")["removed_count"].clone()
     };
-    assert_eq!(invalidate("tag=a"), Value::Null);
+    assert_eq!(invalidate("tag=a"), json!(15));
     assert_eq!(removed_because("post:0").as_deref(), Some("tag-invalidated"));
     assert_eq!(invalidate("prefix=post:"), json!(15));
     assert_eq!(removed_because("post:1").as_deref(), Some("prefix-invalidated"));
@@ -142,7 +144,8 @@ fn keys_are_described_changed_and_invalidated() {
 
 #[test]
 fn a_cluster_is_scaled_and_a_node_releases_its_leaderships() {
-    let cluster = Cluster::new(4);
+    let name = |node, _| vec!["--name".to_owned(), format!("hoard-{}", 7 + node)];
+    let mut cluster = Cluster::at_ip(Ipv4Addr::LOCALHOST.into(), 4, name);
     let addr = cluster.ports(0).http();
     let scale = |query: &str| {
         let path = format!("/api/scale?{query}");
@@ -155,7 +158,12 @@ fn a_cluster_is_scaled_and_a_node_releases_its_leaderships() {
     assert_eq!((status, planned["leaving"].as_array().map(Vec::len)), (200, Some(1)));
     let members = || get(addr, "/api/status")["members"].as_array().expect("an array").clone();
     assert!(members().iter().all(|member| member["state"] == "active"), "nothing was changed");
-    assert_eq!(scale("nodes=3").1["leaving"], planned["leaving"]);
+    // On a busy machine, a slow member may be selected instead.
+    wait_until("the last one is selected", TIMEOUT, || {
+        scale("nodes=3&dry_run").1["leaving"] == json!(["hoard-10"])
+    });
+    assert_eq!(scale("nodes=3").1["leaving"], json!(["hoard-10"]));
+    wait_until("it has stopped", TIMEOUT, || cluster.exit_status(3).is_some());
     wait_until("three members are left", TIMEOUT, || members().len() == 3);
 
     let release = |minutes| {
@@ -200,4 +208,112 @@ fn a_password_protects_data_about_clients() {
         assert_eq!(http_get(addr, path).expect("it answers").status, 401, "{path}");
     }
     assert_eq!(get(addr, "/api/status")["summary"]["level"], json!("ok"));
+}
+
+/// Sends a request with exactly these headers. Returns the status, and the other lines of the response.
+fn send_raw(
+    addr: SocketAddr,
+    request: &str,
+    headers: &[&str],
+) -> (String, impl Iterator<Item = String> + use<>) {
+    let mut stream = TcpStream::connect(addr).expect("the port is open");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a valid timeout");
+    let head = format!("{request} HTTP/1.1\r\n{}\r\n\r\n", headers.join("\r\n"));
+    stream.write_all(head.as_bytes()).expect("it is read");
+    let mut lines = BufReader::new(stream).lines().map(|line| line.expect("it answers"));
+    let first = lines.next().expect("a status line");
+    (first.split(' ').nth(1).expect("a status").to_owned(), lines)
+}
+
+#[test]
+fn every_documented_operation_is_protected_and_has_a_documented_response() {
+    let files = tempfile::tempdir().expect("writable");
+    let token = files.path().join("token");
+    fs::write(&token, "open sesame").expect("writable");
+    let cluster = Cluster::with_flags(1, &["--admin-token-file", token.to_str().expect("text")]);
+    let (addr, mut client) = (cluster.ports(0).http(), cluster.client());
+    client.execute_with_retries(&[b"SET", b"k", b"v"]);
+    let document = get(addr, "/api/openapi.json");
+    let paths = document["paths"].as_object().expect("an object").iter();
+    let operations = paths.flat_map(|(path, methods)| {
+        methods.as_object().expect("an object").iter().map(move |(method, operation)| {
+            (format!("{} {path}?key=k&node=nobody&nodes=3", method.to_uppercase()), operation)
+        })
+    });
+    let mut operations: Vec<_> = operations.collect();
+    operations.sort_by_key(|(request, _)| request.starts_with("POST /api/leave"));
+
+    let [host, change, token] =
+        ["Host: localhost", "X-Hoard: 1", "Authorization: Bearer open sesame"];
+    for (request, operation) in &operations {
+        let status = |headers: &[&str]| send_raw(addr, request, headers).0;
+        assert_eq!(
+            status(&[host, change, token, "Origin: http://example.com"]),
+            "403",
+            "{request}"
+        );
+        if !request.starts_with("GET") {
+            assert_eq!(status(&[host, token]), "403", "{request}");
+        }
+        if !request.starts_with("GET") || operation["security"].is_array() {
+            assert_eq!(status(&[host, change]), "401", "{request}");
+            assert_eq!(status(&["Host: example.com", change, token]), "403", "{request}");
+        }
+    }
+    assert_eq!(client.execute_with_retries(&[b"STRLEN", b"k"]), Reply::Integer(1));
+    let member = &get(addr, "/api/status")["members"][0];
+    assert!(member["state"] == "active" && member["released_seconds"].is_null(), "{member}");
+
+    for (request, operation) in &operations {
+        let (status, mut lines) = send_raw(addr, request, &[host, change, token]);
+        assert!(operation["responses"][&status].is_object(), "{request}: {status}");
+        assert!(!["400", "401", "403"].contains(&status.as_str()), "{request}: {status}");
+        if request.contains("/api/live") {
+            let update = lines.find_map(|line| line.strip_prefix("data: ")?.parse::<Value>().ok());
+            let update = update.expect("an update");
+            assert!(update["status"]["members"].is_array() && update["history"].is_array());
+        }
+    }
+}
+
+#[test]
+fn values_and_client_names_have_limits() {
+    let cluster = Cluster::with_flags(1, &["--max-value", "2kb"]);
+    let put = |length| {
+        let response =
+            http_request(cluster.ports(0).http(), "PUT", "/api/value?key=k", &"v".repeat(length));
+        response.expect("it answers").status
+    };
+    assert_eq!([put(2048), put(2049)], [200, 413]);
+    let mut connection = Connection::open(cluster.listen_addrs()[0], TIMEOUT).expect("it is open");
+    let reply = connection.call(&[b"CLIENT", b"SETNAME", &[b'n'; 1025]]).expect("it answers");
+    assert_eq!(reply, Reply::Error("ERR Names cannot be longer than 1024 bytes.".to_owned()));
+}
+
+#[test]
+fn top_prints_the_members_and_each_table() {
+    let cluster = Cluster::with_flags(1, &["--requirepass", "p"]);
+    let mut connection = Connection::open(cluster.listen_addrs()[0], TIMEOUT).expect("it is open");
+    for command in [
+        "AUTH p",
+        "CLIENT SETNAME shop",
+        "CONFIG SET slowlog-log-slower-than 0",
+        "SET cart\x1b[2J v",
+    ] {
+        let words: Vec<_> = command.split(' ').map(str::as_bytes).collect();
+        assert_eq!(connection.call(&words).expect("it answers"), Reply::ok());
+    }
+    let http = cluster.ports(0).http().to_string();
+    for (table, expected) in [
+        ("events", "was set to 0"),
+        ("partitions", "FOLLOWERS"),
+        ("keys", "cart\u{fffd}[2J"),
+        ("slow-commands", "set"),
+        ("clients", "shop"),
+        ("queues", "DEAD LETTERS"),
+    ] {
+        let args = ["top", "--once", "--show", table, "--http", &http, "--password", "p"];
+        let output = run(hoard_path(), args).expect_success();
+        assert!(output.contains("OPS/S") && output.contains(expected), "{output}");
+    }
 }

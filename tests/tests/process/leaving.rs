@@ -36,14 +36,14 @@ fn drained_and_leaving_nodes_lose_no_data() {
         }
         let _finish = workload.stop_on_drop();
         sleep_for(CLIENTS_DURATION);
-        run_command(&["drain", NAME], &cluster, 0);
+        assert!(run_command(&["drain", NAME, "--wait", "40s"], &cluster, 0).contains("has left"));
         wait_until_left(&mut cluster, drained);
         assert!(!status(&cluster, 0).contains(NAME), "{}", status(&cluster, 0));
         cluster.wait_ready();
 
         sleep_for(CLIENTS_DURATION);
         let name = cluster.ports(2).peer().to_string();
-        run_command(&["leave"], &cluster, 2);
+        assert!(run_command(&["leave", "--wait", "40s"], &cluster, 2).contains("has left"));
         wait_until_left(&mut cluster, 2);
         assert!(!status(&cluster, 0).contains(&name), "{}", status(&cluster, 0));
         cluster.wait_ready();
@@ -60,6 +60,17 @@ fn drained_and_leaving_nodes_lose_no_data() {
     assert!(lost.checked > 100, "too few writes were read back: {}", lost.checked);
     let verdict = linear::check(&history);
     assert!(verdict.is_linearizable(), "{verdict}");
+}
+
+#[test]
+fn a_node_that_stops_without_a_handover_is_not_reported_as_left() {
+    let mut cluster = Cluster::with_flags(3, &["--leave-timeout", "500ms"]);
+    cluster.kill(1);
+    cluster.kill(2);
+    let http = cluster.ports(0).http().to_string();
+    let output = run(hoard_path(), ["leave", "--wait", "8s", "--http", &http]);
+    assert!(!output.stdout.contains("has left"), "{}", output.stdout);
+    wait_until("it has stopped", TIMEOUT, || cluster.exit_status(0).is_some());
 }
 
 /// Waits until a node has exited by itself, after it has handed over everything.
