@@ -167,9 +167,15 @@ impl Bucket {
                 changes: Changes::default(),
             }
         });
-        // The deletion replaces these changes. It must follow the deletions of the rows that refer to this one.
         let is_replaced = |change: &Change| matches!(change, Change::Update(_) | Change::Put(_));
-        if change == Change::Delete && pending.changes.as_slice().iter().all(is_replaced) {
+        let moves_to_end = match (&change, pending.changes.as_slice()) {
+            // It must follow the deletions of the rows that refer to this one.
+            (Change::Delete, earlier) => earlier.iter().all(is_replaced),
+            // Otherwise an earlier deletion of its parent would cascade to the new row.
+            (Change::Put(_), [Change::Delete]) => true,
+            (Change::Put(_) | Change::Update(_) | Change::Statement { .. }, _) => false,
+        };
+        if moves_to_end {
             self.rows_added += 1;
             pending.order = self.rows_added;
         }

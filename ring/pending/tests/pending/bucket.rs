@@ -264,6 +264,22 @@ fn a_changed_row_is_deleted_after_the_rows_that_were_deleted_before() {
 }
 
 #[test]
+fn a_row_is_created_again_after_the_rows_that_were_deleted_before() {
+    let mut harness = Harness::new();
+    let producer = harness.register();
+    let comment = Row::new("comments", [("id", 1)]).unwrap();
+    let operations = [
+        (comment.clone(), Operation::Delete),
+        (post(17), Operation::Delete),
+        (post(17), Operation::Put(Vec::new())),
+        (comment.clone(), Operation::Put(Vec::new())),
+    ];
+    harness.write(producer, 1, &operations);
+    let rows: Vec<_> = harness.take_batch(1).rows.iter().map(|row| row.row.clone()).collect();
+    assert_eq!(rows, [post(17), comment]);
+}
+
+#[test]
 fn an_element_that_would_nest_its_column_too_deeply_is_invalid() {
     let cases = [
         (JSON_DEPTH_MAX - 1, Outcome::Accepted, None),
