@@ -43,8 +43,10 @@ pub(super) struct BucketWorker<S> {
     /// The last error; the next request reports it.
     error: Option<BucketError>,
     failed_count: u32,
-    /// Multiplies the timeout. Doubles after each timeout, until a batch is written.
+    /// Multiplies the timeout. Doubles after each timeout, while the batch is the same.
     timeout_factor: u32,
+    /// The last batch that this worker tried to write.
+    last_batch: Option<BatchNumber>,
 }
 
 #[derive(Clone, Copy)]
@@ -92,6 +94,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
             error: None,
             failed_count: 0,
             timeout_factor: 1,
+            last_batch: None,
         }
     }
 
@@ -208,13 +211,15 @@ impl<S: TransactionalSink> BucketWorker<S> {
 
     async fn write(&mut self, mut batch: Batch) -> Result<(), BucketError> {
         let (token, number) = (batch.token, batch.number);
+        if self.last_batch.replace(number) != Some(number) {
+            self.timeout_factor = 1;
+        }
         let written = tokio::select! {
             biased;
             written = self.write_once(&mut batch) => written?,
             never = self.keep_lease(token) => match never {},
         };
         self.lease = Some(Lease { token, written: Some(written) });
-        self.timeout_factor = 1;
         match self.request(&Request::Confirm { token, number }).await? {
             Reply::Confirmed => Ok(()),
             Reply::Refused(Refusal::UnknownBatch) => {
