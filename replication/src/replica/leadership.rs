@@ -83,7 +83,8 @@ impl RaftReplica {
                 false
             }
         };
-        let is_impaired = has_late_responses || leader.ready && self.is_on_slow_node();
+        let is_impaired =
+            has_late_responses && self.can_others_elect() || leader.ready && self.is_on_slow_node();
         self.impaired
             .send_if_modified(|before| std::mem::replace(before, is_impaired) != is_impaired);
     }

@@ -303,3 +303,12 @@ async fn a_leader_without_responses_keeps_the_leadership_until_another_one_is_el
         assert!(!*group.replica(1).impaired().borrow(), "a transfer would fail");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_follower_of_two_cannot_replace_a_leader_with_a_slow_link() {
+    let group = TestGroup::start(3).await;
+    assert!(group.replica(1).can_others_elect());
+    group.isolate(&[3]);
+    tokio::time::sleep(3500 * MS).await;
+    assert!(!group.replica(1).can_others_elect());
+}

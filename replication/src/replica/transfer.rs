@@ -15,6 +15,9 @@ use super::RaftReplica;
 use crate::failpoints::{self, TraceEvent};
 use crate::raft::Types;
 
+/// A voter counts as failed if the last message that it has acknowledged is older.
+const RESPONSE_AGE_MAX: Duration = Duration::from_secs(3);
+
 /// A transfer: to the first replica, or to the second one if the first does not take over in time.
 struct Successors {
     term: u64,
@@ -78,6 +81,19 @@ impl RaftReplica {
         self.impaired.subscribe()
     }
 
+    /// Returns true if the other voters that respond are a majority. Otherwise a successor would need the slow link to
+    /// this node, too, and its election might time out.
+    pub(super) fn can_others_elect(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let voters = || metrics.membership_config.voter_ids();
+        let responds = |&id: &ReplicaId| {
+            id != self.spec.replica
+                && response_age(&metrics, id).is_some_and(|age| age < RESPONSE_AGE_MAX)
+        };
+        2 * voters().filter(responds).count() > voters().count()
+    }
+
     /// Returns true if the local node is too slow to lead.
     pub(super) fn is_on_slow_node(&self) -> bool {
         self.slow_nodes.borrow().contains(&self.spec.node)
@@ -95,8 +111,7 @@ impl RaftReplica {
                 .get_node(&id)
                 .is_some_and(|replica_node| slow_nodes.contains(&replica_node.node))
         };
-        // Time since the last acknowledged heartbeat was sent.
-        let age = |id| Some(metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?.elapsed());
+        let age = |id| response_age(metrics, id);
         let mut age_max = self.spec.timers.round_trip_max();
         if *self.impaired.borrow() {
             // This leader processes or receives all responses late, so only the differences between them count.
@@ -107,4 +122,9 @@ impl RaftReplica {
             .filter(|&id| is_slow(id) || followers.is_on_probation(id) || is_silent(id))
             .collect()
     }
+}
+
+/// Time since the last message was sent that a replica has acknowledged.
+fn response_age(metrics: &RaftMetrics<Types>, id: ReplicaId) -> Option<Duration> {
+    Some(metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?.elapsed())
 }

@@ -117,8 +117,10 @@ fn a_slow_replica_leads_soon_if_the_other_one_lacks_entries() {
     cluster.wait_until("it leads", |cluster| {
         cluster.leaders_of("a").iter().any(|&(node, _)| node == slow)
     });
-    // Four maximum election timeouts, after which it would lead in any case.
-    let deferral = Duration::from_millis(4 * u64::from(ClusterSettings::default().election_ms_max));
+    // It would lead in any case two maximum election timeouts after the last heartbeat.
+    let settings = ClusterSettings::default();
+    let deferral =
+        Duration::from_millis((2 * settings.election_ms_max - settings.heartbeat_ms).into());
     let elapsed = cluster.elapsed() - start;
     assert!(elapsed < deferral, "{elapsed:?}");
 }
