@@ -242,12 +242,9 @@ impl Partition {
                 assert!(names.all(|name| BucketName::parse(name).is_ok()));
             }
             KeyspaceCommand::Inspect { key } => {
-                let exists = self
-                    .leader
-                    .key_info(folded(Slot::for_key(key)), key, self.now)
-                    .is_ok_and(|it| it.kind != "negative");
+                let info = self.leader.key_info(folded(Slot::for_key(key)), key, self.now);
                 let found = keys(&self.leader, &|it| it == *key, self.now).len();
-                assert_eq!(exists, found == 1);
+                assert_eq!(info.is_ok_and(|it| it.kind != "negative"), found == 1);
             }
             KeyspaceCommand::TopKeys { .. } => {
                 let mut found = 0;

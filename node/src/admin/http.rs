@@ -21,7 +21,7 @@ use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode, header};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use scatterhoard_cluster::{BoxStream, ConnectionLimit, Listener};
-use scatterhoard_ring::NodeId;
+use scatterhoard_ring::{MemberState, NodeId};
 use serde_json::Value;
 use tracing::{debug, warn};
 
@@ -154,14 +154,7 @@ async fn handle_request(
             typed_response(StatusCode::OK, "application/json", operations::DOCUMENT)
         }
         Operation::Health => text_response(StatusCode::OK, "ok\n".to_owned()),
-        Operation::Ready if query_value(query, "cluster").is_some() => {
-            match members_named(core, query_values(query, "except")) {
-                Ok(excepted) => readiness_response(&status::not_ready(core, &excepted)),
-                Err(name) => {
-                    text_response(StatusCode::NOT_FOUND, format!("no member named {name}\n"))
-                }
-            }
-        }
+        Operation::Ready if query_value(query, "cluster").is_some() => cluster_ready(core, query),
         Operation::Ready => readiness_response(&readiness::not_ready(core)),
         Operation::Metrics => {
             typed_response(StatusCode::OK, "text/plain; version=0.0.4", metrics::text(core))
@@ -205,6 +198,13 @@ async fn handle_request(
         Operation::Invalidate => keys::invalidate(commands, query).await,
         Operation::Scale => scale_response(core, query).await,
         Operation::ReleaseLeaderships => release_leaderships(core, query),
+    }
+}
+
+fn cluster_ready(core: &AdminContext, query: &str) -> Response<Body> {
+    match members_named(core, query_values(query, "except")) {
+        Ok(excepted) => readiness_response(&status::not_ready(core, &excepted)),
+        Err(name) => text_response(StatusCode::NOT_FOUND, format!("no member named {name}\n")),
     }
 }
 
@@ -271,7 +271,12 @@ async fn drain_node(core: &Arc<AdminContext>, name: &str) -> Response<Body> {
     let Some(member) = map.member_named(name) else {
         return text_response(StatusCode::NOT_FOUND, format!("no member named {name}\n"));
     };
-    match controller_client::request_leave(core, member.node, LeaveMode::Graceful).await {
+    let staying =
+        map.members.values().filter(|it| it.state == MemberState::Active && it.node != member.node);
+    if let Err(reason) = scale::check_members_count(&map, staying.count()) {
+        return text_response(StatusCode::CONFLICT, format!("{reason}; add a node first\n"));
+    }
+    match controller_client::request_leave(core, member.node, LeaveMode::Drain).await {
         Ok(()) => text_response(StatusCode::ACCEPTED, format!("{name} is being drained\n")),
         Err(reason) => text_response(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }

@@ -23,10 +23,7 @@ pub(crate) async fn scale(
     is_dry_run: bool,
 ) -> Result<Value, String> {
     let map = core.cluster_map.newest().ok_or("not a member yet")?;
-    let target_min = usize::from(map.settings.replicas_min).max(1);
-    if target < target_min {
-        return Err(format!("writes need at least {target_min} members (--min-replicas)"));
-    }
+    check_members_count(&map, target)?;
     let now_ms = core.wall.now().millis();
     // Without those that have only released their leaderships.
     let slow = health::slow_members(core).into_iter().filter(|&(_, since_ms)| since_ms <= now_ms);
@@ -35,8 +32,7 @@ pub(crate) async fn scale(
     let (active_count, surplus) = surplus_members(&map, &unfit, target);
     if !is_dry_run {
         for (drained_count, member) in surplus.iter().enumerate() {
-            let requested =
-                controller_client::request_leave(core, member.node, LeaveMode::Graceful);
+            let requested = controller_client::request_leave(core, member.node, LeaveMode::Drain);
             requested.await.map_err(|reason| {
                 format!(
                     "{drained_count} of {} surplus members are leaving, and possibly {}: {reason}; repeat the request",
@@ -53,6 +49,15 @@ pub(crate) async fn scale(
         "missing_count": target.saturating_sub(active_count),
         "dry_run": is_dry_run,
     }))
+}
+
+/// Rejects a number of members that cannot hold the replicas that writes need. A drain to this number would never end.
+pub(crate) fn check_members_count(map: &ClusterMap, count: usize) -> Result<(), String> {
+    let count_min = usize::from(map.settings.replicas_min).max(1);
+    if count < count_min {
+        return Err(format!("writes need at least {count_min} members (--min-replicas)"));
+    }
+    Ok(())
 }
 
 /// The number of active members, and those to remove: first the unfit ones, then from the zones with the most members,

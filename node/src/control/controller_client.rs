@@ -94,6 +94,9 @@ pub(crate) enum LeaveMode {
     Graceful,
     /// Immediately: replicas that no other node can take over are lost.
     Immediate,
+    /// As `Graceful`, but requested by an operator. Never removes the member: only the node itself knows when its
+    /// replicas are no longer needed.
+    Drain,
 }
 
 /// Reports to the controller that a node is leaving, or that it has no replicas left to hand over. Can be
@@ -148,7 +151,9 @@ async fn record_leave(
     }
     let change = match member.state {
         MemberState::Active => MapChange::MarkLeaving { node },
-        MemberState::Leaving if map.replicas_on(node).next().is_none() => {
+        MemberState::Leaving
+            if mode != LeaveMode::Drain && map.replicas_on(node).next().is_none() =>
+        {
             MapChange::RemoveMember { node }
         }
         MemberState::Leaving => return Ok(()),

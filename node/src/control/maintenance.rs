@@ -42,6 +42,10 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         if !map.members.contains_key(&core.node) && may_stop(&core, &mut is_removal_logged) {
             // This node has no data and no vote any more: no other node needs to wait for it.
             recovery::broadcast_ended(&core, core.node).await;
+            if core.leaving.load(Ordering::SeqCst) {
+                // A drained node that was removed early stops without an error.
+                core.leave_requested.cancel();
+            }
             core.removed.cancel();
             return;
         }

@@ -175,15 +175,11 @@ fn a_drained_node_keeps_its_replicas_until_other_nodes_have_enough_memory() {
 }
 
 #[test]
-fn draining_all_replicas_of_a_partition_loses_no_data() {
-    let mut cluster = Cluster::builder(3).partitions(1).leave_timeout(2 * SECOND).build(608);
-    cluster.set("k", "v").acked();
-    for node in 1..=3 {
-        cluster.wait_until("the request is accepted", |cluster| cluster.drain(3, node));
-    }
+fn a_member_that_writes_need_is_not_drained() {
+    let mut cluster = Cluster::builder(2).partitions(1).replicas_min(2).build(608);
+    assert!(!cluster.drain(1, 2));
     cluster.wait(15 * SECOND);
-    assert_eq!(cluster.get("k").as_deref(), Some("v"));
-    assert_eq!(cluster.generation_of("k"), 1);
+    cluster.set("k", "v").acked();
 }
 
 #[test]

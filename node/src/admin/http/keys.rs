@@ -1,6 +1,7 @@
 //! Requests about keys. They are executed like the commands of a Redis client on the any-key port.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Limited};
@@ -18,6 +19,9 @@ type Response = hyper::Response<Body>;
 
 /// Maximum size of a value in a request. Larger ones need a Redis client.
 const VALUE_BYTES_MAX: usize = 16 << 20;
+
+/// Time that a request waits for the transfers of other values.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Type, size, time to live and location of a key, or why it is missing.
 pub(super) async fn inspect(commands: &dyn CommandExecutor, query: &str) -> Response {
@@ -48,8 +52,14 @@ impl AsRef<[u8]> for SentValue {
     }
 }
 
-async fn value_permit(core: &AdminContext) -> OwnedSemaphorePermit {
-    Arc::clone(&core.value_permits).acquire_owned().await.expect("it is never closed")
+async fn value_permit(core: &AdminContext) -> Option<OwnedSemaphorePermit> {
+    let permit = Arc::clone(&core.value_permits).acquire_owned();
+    tokio::time::timeout(PERMIT_TIMEOUT, permit).await.ok()?.ok()
+}
+
+fn too_many_values() -> Response {
+    let text = "too many values are being transferred; try again\n";
+    text_response(StatusCode::SERVICE_UNAVAILABLE, text.to_owned())
 }
 
 pub(super) async fn value(
@@ -58,7 +68,7 @@ pub(super) async fn value(
     query: &str,
 ) -> Response {
     let Some(key) = query_bytes(query, "key") else { return missing_key() };
-    let permit = value_permit(core).await;
+    let Some(permit) = value_permit(core).await else { return too_many_values() };
     match commands.execute(&[b"GET", &key]).await {
         Reply::Bulk(value) => {
             let body = Bytes::from_owner(SentValue { value, _permit: permit });
@@ -76,7 +86,7 @@ pub(super) async fn set_value(
     body: Incoming,
 ) -> Response {
     let Some(key) = query_bytes(query, "key") else { return missing_key() };
-    let _permit = value_permit(core).await;
+    let Some(_permit) = value_permit(core).await else { return too_many_values() };
     let bytes_max = VALUE_BYTES_MAX.min(core.value_bytes_max());
     let Ok(value) = Limited::new(body, bytes_max).collect().await else {
         let text = format!("the value is incomplete, or longer than {bytes_max} bytes\n");
