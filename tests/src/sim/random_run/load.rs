@@ -40,6 +40,9 @@ const LARGE_VALUE_BYTES: usize = 8 << 10;
 /// Number of keys that expire together at the end: more than a node frees in one step.
 const BURST_COUNT: u32 = 10_000;
 
+/// Their time to live.
+const BURST_TTL_MS: u32 = 2000;
+
 /// Number of keys per batch.
 const FILL_COUNT: u32 = 1000;
 
@@ -84,12 +87,13 @@ pub(super) async fn fill(mut client: Client, mut rng: StdRng, shared: WorkloadSt
     }
 }
 
-/// Writes many keys that expire at the same time.
+/// Writes many keys that expire at the same time, and waits until all replicas know that they have expired.
 pub(super) async fn write_expiring_keys(mut client: Client) {
     for first in (0..BURST_COUNT).step_by(FILL_COUNT as usize) {
-        let set = |key| set_command(format!("{{burst}}{key}"), "v".to_owned(), Some(2000));
+        let set = |key| set_command(format!("{{burst}}{key}"), "v".to_owned(), Some(BURST_TTL_MS));
         client.send_all(&(first..first + FILL_COUNT).map(set).collect::<Vec<_>>()).await;
     }
+    tokio::time::sleep(Duration::from_millis(2 * u64::from(BURST_TTL_MS))).await;
 }
 
 /// Returns the next commands; `count` is the number of earlier ones.
