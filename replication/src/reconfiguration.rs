@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, Precondition};
-use scatterhoard_ring::{ClusterMap, Epoch, NodeId, Placement, ReplicaId};
+use scatterhoard_ring::{ClusterMap, Epoch, MemberState, NodeId, Placement, ReplicaId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -53,6 +53,8 @@ struct GroupView {
     last_index: u64,
     /// Other voters that should not lead: slow, silent, or on probation.
     unfit: BTreeSet<ReplicaId>,
+    /// Replicas on nodes that are leaving, or are no members any more.
+    draining: BTreeSet<ReplicaId>,
     /// True if another voter would lead better than the local replica.
     is_impaired: bool,
 }
@@ -83,9 +85,15 @@ impl GroupView {
     fn is_majority_caught_up(&self, voters: &BTreeSet<ReplicaId>) -> bool {
         voters.iter().filter(|&&replica| self.is_caught_up(replica)).count() > voters.len() / 2
     }
-}
 
-impl GroupView {
+    /// Returns true if these voters would need an unfit one for their majority, although a fit voter could stay.
+    /// A placement is that small for a moment when the target of a move is removed from the cluster.
+    fn drops_needed_voter(&self, voters: &BTreeSet<ReplicaId>) -> bool {
+        let is_fit = |id: &&ReplicaId| !self.unfit.contains(id) && self.is_caught_up(**id);
+        voters.iter().filter(is_fit).count() <= voters.len() / 2
+            && self.voters.difference(voters).filter(is_fit).any(|id| !self.draining.contains(id))
+    }
+
     fn can_lead(&self, replica: ReplicaId) -> bool {
         replica != self.local_replica
             && self.voters.contains(&replica)
@@ -155,7 +163,7 @@ fn next_step(view: &GroupView, placement: &Placement) -> MembershipStep {
     let recorded = view.epoch == placement.epoch && view.learners.is_empty();
     if view.voters != voters || (!recorded && target.contains(&view.local_replica)) {
         let leaving = view.learners.difference(&voters).copied().collect();
-        let safe = view.is_majority_caught_up(&voters);
+        let safe = view.is_majority_caught_up(&voters) && !view.drops_needed_voter(&voters);
         return if safe {
             MembershipStep::ReplaceVoters { voters, leaving }
         } else {
@@ -193,15 +201,16 @@ pub(crate) async fn run_reconfiguration(
     loop {
         let mut pause = CHECK_INTERVAL_SETTLED;
         impaired.mark_unchanged();
-        let placement = maps.borrow_and_update().as_ref().and_then(|map| {
+        let map = maps.borrow_and_update().clone();
+        let placement = map.as_ref().and_then(|map| {
             let current = map.generation(group.spec().group)? == group.spec().generation;
             map.placement(group.spec().group).filter(|_| current).cloned()
         });
         track_leader(&group, placement.as_ref(), &mut leader);
-        if let Some(placement) = placement
+        if let Some((map, placement)) = map.zip(placement)
             && leadership.borrow_and_update().ready
             && !group.is_bootstrapping()
-            && let Some((view, guard)) = observe_group(&group)
+            && let Some((view, guard)) = observe_group(&group, &map)
         {
             let step = next_step(&view, &placement);
             if step != MembershipStep::Settled {
@@ -272,12 +281,14 @@ fn track_leader(
     }
 }
 
-fn observe_group(group: &RaftReplica) -> Option<(GroupView, Option<LogId>)> {
+fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Option<LogId>)> {
     let metrics = group.raft().metrics();
     let metrics = metrics.borrow_watched();
     let effective = &metrics.membership_config;
     let membership = effective.membership();
     let matched = metrics.replication.as_ref()?.iter();
+    let is_active = |node| map.members.get(node).is_some_and(|it| it.state == MemberState::Active);
+    let draining = membership.nodes().filter(|(_, it)| !is_active(&it.node));
     let mut view = GroupView {
         local_replica: group.spec().replica,
         voters: membership.voter_ids().collect(),
@@ -288,6 +299,7 @@ fn observe_group(group: &RaftReplica) -> Option<(GroupView, Option<LogId>)> {
         matched: matched.filter_map(|(&id, at)| Some((id, at.as_ref()?.index))).collect(),
         last_index: metrics.last_log_index.unwrap_or(0),
         unfit: BTreeSet::new(),
+        draining: draining.map(|(&id, _)| id).collect(),
         is_impaired: *group.impaired().borrow(),
     };
     let others = view.voters.iter().filter(|&&voter| voter != view.local_replica);
@@ -434,6 +446,7 @@ mod tests {
             matched: all.map(|&id| (ReplicaId::new(id), 1000)).collect(),
             last_index: 1000,
             unfit: BTreeSet::new(),
+            draining: BTreeSet::new(),
             is_impaired: false,
         }
     }
@@ -466,6 +479,16 @@ mod tests {
         let target = placement(&[1, 2, 4], Some(1));
         check(&behind(view(&[1, 2, 3], &[4]), 4), &target, &MembershipStep::Wait);
         check(&behind(view(&[1, 2, 3], &[4]), 3), &target, &replace_voters(&[1, 2, 4], &[]));
+    }
+
+    #[test]
+    fn a_healthy_voter_stays_if_the_majority_would_need_a_slow_one() {
+        let with_slow = |learners| GroupView { unfit: ids(&[2]), ..view(&[1, 2, 3], learners) };
+        let shrunk = placement(&[1, 2], Some(1));
+        check(&with_slow(&[]), &shrunk, &MembershipStep::Wait);
+        check(&with_slow(&[4]), &placement(&[1, 2, 4], Some(1)), &replace_voters(&[1, 2, 4], &[]));
+        let drained = GroupView { draining: ids(&[3]), ..with_slow(&[]) };
+        check(&drained, &shrunk, &replace_voters(&[1, 2], &[]));
     }
 
     #[test]
