@@ -1,0 +1,1 @@
+//! Lua scripts and functions with the API of Redis.
