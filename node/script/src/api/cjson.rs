@@ -1,0 +1,145 @@
+//! The module `cjson`, with the API of Lua CJSON 2.1. Its settings last for one run.
+//!
+//! `serde_json` does not fit: strings need not be UTF-8, and scripts depend on the format of numbers.
+
+mod decode;
+mod encode;
+
+use std::ops::RangeInclusive;
+
+use super::{DEPTH_MAX, Functions};
+use crate::arguments::{Index, Kind, Result, Return, one};
+use crate::sandbox::Stored;
+use crate::vm::Stack;
+
+const OFF: i64 = 0;
+const ON: i64 = 1;
+/// The names of [`OFF`], [`ON`], and the third choice of `encode_invalid_numbers`.
+const CHOICES: [&[u8]; 3] = [b"off", b"on", b"null"];
+const SWITCH: Values = Values::Choices(2);
+const SIZE: Values = Values::Integers(0..=i32::MAX as i64);
+const DEPTH: Values = Values::Integers(1..=i32::MAX as i64);
+
+pub(super) const FUNCTIONS: Functions = &[
+    ("decode", decode::decode),
+    ("decode_invalid_numbers", |stack| configure(stack, |all| [(&mut all.decode_invalid, SWITCH)])),
+    ("decode_max_depth", |stack| configure(stack, |all| [(&mut all.decode_depth, DEPTH)])),
+    ("encode", encode::encode),
+    ("encode_invalid_numbers", |stack| {
+        configure(stack, |all| [(&mut all.encode_invalid, Values::Choices(3))])
+    }),
+    ("encode_keep_buffer", |stack| configure(stack, |all| [(&mut all.keep_buffer, SWITCH)])),
+    ("encode_max_depth", |stack| configure(stack, |all| [(&mut all.encode_depth, DEPTH)])),
+    ("encode_number_precision", |stack| {
+        configure(stack, |all| [(&mut all.precision, Values::Integers(1..=14))])
+    }),
+    ("encode_sparse_array", |stack| {
+        configure(stack, |all| {
+            [
+                (&mut all.sparse_convert, SWITCH),
+                (&mut all.sparse_ratio, SIZE),
+                (&mut all.sparse_safe, SIZE),
+            ]
+        })
+    }),
+    ("new", |stack| {
+        let globals = stack.push_stored(Stored::Globals)?;
+        one(stack.push_field(globals, "cjson"))
+    }),
+];
+
+#[derive(Clone, Copy)]
+pub(super) struct Settings {
+    decode_invalid: i64,
+    decode_depth: i64,
+    encode_invalid: i64,
+    encode_depth: i64,
+    keep_buffer: i64,
+    precision: i64,
+    sparse_convert: i64,
+    sparse_ratio: i64,
+    sparse_safe: i64,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            decode_invalid: ON,
+            decode_depth: DEPTH_MAX as i64,
+            encode_invalid: OFF,
+            encode_depth: DEPTH_MAX as i64,
+            keep_buffer: ON,
+            precision: 14,
+            sparse_convert: OFF,
+            sparse_ratio: 2,
+            sparse_safe: 10,
+        }
+    }
+}
+
+/// The valid values of a setting.
+enum Values {
+    /// This many of [`CHOICES`].
+    Choices(usize),
+    Integers(RangeInclusive<i64>),
+}
+
+impl Values {
+    fn read(&self, stack: &Stack<'_>, index: Index) -> Result<i64> {
+        match self {
+            Self::Choices(_) if stack.kind(index) == Kind::Boolean => {
+                Ok(stack.is_true(index).into())
+            }
+            Self::Choices(count) => {
+                let name = stack.bytes_argument(index)?;
+                let choice = CHOICES[..*count].iter().position(|&choice| choice == name);
+                choice.map(|choice| choice as i64).ok_or_else(|| {
+                    stack.bad_argument(
+                        index,
+                        format!("invalid option '{}'", String::from_utf8_lossy(name)),
+                    )
+                })
+            }
+            Self::Integers(range) => {
+                let (value, low, high) =
+                    (stack.integer_argument(index)?, range.start(), range.end());
+                if range.contains(&value) {
+                    return Ok(value);
+                }
+                Err(stack.bad_argument(1, format!("expected integer between {low} and {high}")))
+            }
+        }
+    }
+}
+
+/// Changes the selected settings for which there is an argument, and returns them all.
+fn configure<const COUNT: usize>(
+    stack: &Stack<'_>,
+    select: fn(&mut Settings) -> [(&mut i64, Values); COUNT],
+) -> Result<Return> {
+    let (mut settings, given) = (stack.session().json.get(), stack.top());
+    if given > COUNT as i32 {
+        return Err(stack.bad_argument(COUNT as i32 + 1, "found too many arguments"));
+    }
+    for (index, (setting, values)) in (1..).zip(select(&mut settings)) {
+        if index <= given && !stack.is_absent(index) {
+            *setting = values.read(stack, index)?;
+        }
+        match (values, *setting) {
+            (Values::Choices(_), OFF | ON) => stack.push_boolean(*setting == ON)?,
+            (Values::Choices(_), choice) => stack.push_bytes(CHOICES[choice as usize])?,
+            (Values::Integers(_), value) => stack.push_number(value as f64)?,
+        };
+    }
+    stack.session().json.set(settings);
+    Ok(Return::Values(COUNT as i32))
+}
+
+pub(super) fn set_constants(stack: &mut Stack<'_>, module: Index) -> Result {
+    for (name, value) in [("_NAME", "cjson"), ("_VERSION", "2.1.0")] {
+        stack.push_bytes(value.as_bytes())?;
+        stack.set_field(module, name)?;
+    }
+    stack.push_null()?;
+    stack.set_field(module, "null")
+}

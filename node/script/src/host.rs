@@ -1,0 +1,32 @@
+//! The interface from a running program to the server.
+
+use scatterhoard_resp::{Args, Protocol};
+
+/// The server, as seen by a running program. A panic in one of the methods aborts the process.
+pub trait Host {
+    /// Executes a command, and appends one reply in `protocol`, which may be an error. `args` is not empty.
+    fn call(&mut self, args: Args<'_>, protocol: Protocol, reply: &mut Vec<u8>);
+
+    /// Returns true to abort the run. Polled every few hundred instructions, inside long native functions,
+    /// and after each command.
+    fn must_stop(&mut self) -> bool;
+
+    /// Receives a message of `redis.log`.
+    fn log(&mut self, level: LogLevel, message: &[u8]);
+
+    /// Returns true if the command exists, for `redis.acl_check_cmd`. `args` is not empty.
+    fn has_command(&self, args: Args<'_>) -> bool;
+}
+
+/// Level of a message of `redis.log`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogLevel {
+    /// `redis.LOG_DEBUG`.
+    Debug,
+    /// `redis.LOG_VERBOSE`.
+    Verbose,
+    /// `redis.LOG_NOTICE`.
+    Notice,
+    /// `redis.LOG_WARNING`.
+    Warning,
+}
