@@ -218,6 +218,7 @@ impl NodeSettings {
             near_cache_bytes: self.near_cache_bytes.or(under.near_cache_bytes),
             data_dir: self.data_dir.or(under.data_dir),
             requirepass: self.requirepass.or(under.requirepass),
+            notify_keyspace_events: self.notify_keyspace_events.or(under.notify_keyspace_events),
             max_clients: self.max_clients.or(under.max_clients),
             write_timeout: self.write_timeout.or(under.write_timeout),
             any_key_reads: self.any_key_reads.or(under.any_key_reads),
@@ -278,6 +279,7 @@ pub(crate) fn config(settings: NodeSettings) -> Result<Config, SettingsError> {
         near_staleness_max: span(settings.near_max_staleness, default.near_staleness_max),
         any_key_reads: settings.any_key_reads.map_or(default.any_key_reads, |it| it.0),
         write_timeout: span(settings.write_timeout, default.write_timeout),
+        keyspace_events: settings.notify_keyspace_events.unwrap_or(default.keyspace_events),
         leave_timeout: span(settings.leave_timeout, default.leave_timeout),
     })
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use scatterhoard_cluster::Secret;
 use scatterhoard_ring::ClusterSettings;
-use scatterhoard_store::Policy;
+use scatterhoard_store::{EventFilter, Policy};
 
 /// Startup configuration of a node. Created from the command line, or by a test.
 #[derive(Clone, Debug)]
@@ -89,6 +89,8 @@ pub struct Config {
     /// Default consistency of reads on the any-key port for keys that other nodes lead. Clients can override
     /// it.
     pub any_key_reads: AnyKeyReads,
+    /// Initial value of `notify-keyspace-events`.
+    pub keyspace_events: EventFilter,
     /// Time after which the outcome of a write is unknown (`INDOUBT`).
     pub write_timeout: Duration,
     /// Timeout for leaving the cluster.
@@ -213,6 +215,7 @@ impl Default for Config {
             near_cache_bytes: 64 << 20,
             near_staleness_max: Duration::from_millis(200),
             any_key_reads: AnyKeyReads::Leader,
+            keyspace_events: EventFilter::default(),
             write_timeout: Duration::from_secs(2),
             leave_timeout: Duration::from_secs(20),
         }

@@ -15,6 +15,7 @@ mod node;
 mod origin;
 mod partition;
 mod peer;
+mod pubsub;
 mod rng;
 mod runtime_config;
 mod server;

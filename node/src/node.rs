@@ -49,6 +49,7 @@ use crate::partition::listener::{NewReplica, ReplicaListener};
 use crate::partition::replicas;
 use crate::partition::routing_table;
 use crate::partition::sweeper;
+use crate::pubsub;
 use crate::rng::Rng;
 use crate::runtime_config::RuntimeConfig;
 use crate::server::clients::Clients;
@@ -56,6 +57,7 @@ use crate::server::context::ServerContext;
 use crate::server::internal::InternalExecutor;
 use crate::server::listener;
 use crate::server::session;
+use crate::server::watch_shard_channels;
 use crate::shared::{Shared, VERSION};
 use crate::start_error::StartError;
 
@@ -167,6 +169,7 @@ impl Node {
             });
             let core = connect_layers(shared, groups, state_dir);
             core.tasks.spawn(routing_table::serve(Arc::clone(&core)));
+            core.tasks.spawn(pubsub::tasks::serve(Arc::clone(&core.pubsub)));
             ports.start_servers(&core);
             Ok(Self { core })
         })
@@ -194,6 +197,7 @@ impl Node {
             core.tasks.spawn(sweeper::serve(Arc::clone(core)));
             core.tasks.spawn(clock_sync::serve(Arc::clone(core)));
             core.tasks.spawn(tracking::serve(Arc::clone(core)));
+            core.tasks.spawn(watch_shard_channels(Arc::clone(core)));
             core.tasks.spawn(health::watch_event_loop(Arc::clone(core)));
             core.tasks.spawn(health::watch_round_trips(Arc::clone(core)));
             Ok(())

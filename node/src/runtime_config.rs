@@ -1,11 +1,13 @@
 //! Settings that `CONFIG SET` can change at run time. Their initial values come from the configuration, and
 //! changes are lost when the process ends.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_store::Policy;
+use scatterhoard_store::{EventFilter, Policy, UnknownEventClass};
 
 use crate::config::Config;
 
@@ -53,6 +55,34 @@ pub(crate) enum Setting {
     TrackedKeysMax(u64),
     /// Empty: no password.
     Password(Vec<u8>),
+    KeyspaceEvents(EventFilter),
+    /// `None`: the value has only classes other than `pubsub`.
+    OutputLimit(Option<OutputLimit>),
+}
+
+/// Limits for the unsent messages of a subscriber: the class `pubsub` of `client-output-buffer-limit`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct OutputLimit {
+    /// 0: no limit.
+    pub(crate) hard_bytes: u64,
+    /// May be exceeded for `soft_time`. 0: no limit.
+    pub(crate) soft_bytes: u64,
+    pub(crate) soft_time: Duration,
+}
+
+/// The defaults of Redis.
+impl Default for OutputLimit {
+    fn default() -> Self {
+        Self { hard_bytes: 32 << 20, soft_bytes: 8 << 20, soft_time: Duration::from_secs(60) }
+    }
+}
+
+/// The value for `CONFIG GET`.
+impl fmt::Display for OutputLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (hard, soft, seconds) = (self.hard_bytes, self.soft_bytes, self.soft_time.as_secs());
+        write!(f, "normal 0 0 0 slave 0 0 0 pubsub {hard} {soft} {seconds}")
+    }
 }
 
 /// Reason why a value is invalid, with the texts of Redis 7.0.
@@ -69,6 +99,16 @@ pub(crate) enum SettingError {
          volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction"
     )]
     Policy,
+    #[error(transparent)]
+    EventClass(UnknownEventClass),
+    #[error("Wrong number of arguments in buffer limit configuration.")]
+    LimitArity,
+    #[error("Invalid client class specified in buffer limit configuration.")]
+    LimitClass,
+    #[error("Error in hard, soft or soft_seconds setting in buffer limit configuration.")]
+    LimitNumber,
+    #[error("not supported for the class normal: these clients share one memory budget")]
+    NormalLimit,
 }
 
 impl RuntimeConfig {
@@ -190,10 +230,38 @@ impl Setting {
                 .map(|ms| Self::LatencyThresholdMs(ms.unsigned_abs())),
             "tracking-table-max-keys" => parse_integer(value, 0, i64::MAX)
                 .map(|count| Self::TrackedKeysMax(count.unsigned_abs())),
+            "notify-keyspace-events" => {
+                let filter = String::from_utf8_lossy(value).parse();
+                filter.map(Self::KeyspaceEvents).map_err(SettingError::EventClass)
+            }
+            "client-output-buffer-limit" => parse_output_limit(value).map(Self::OutputLimit),
             "requirepass" => Ok(Self::Password(value.to_vec())),
             _ => return None,
         })
     }
+}
+
+/// Parses groups of `class hard soft seconds`. The class `replica` has no clients, and is ignored.
+fn parse_output_limit(value: &[u8]) -> Result<Option<OutputLimit>, SettingError> {
+    let (mut words, mut limit) = (value.split(|&byte| byte == b' '), None);
+    while let Some(class) = words.next() {
+        let (Some(hard), Some(soft), Some(seconds)) = (words.next(), words.next(), words.next())
+        else {
+            return Err(SettingError::LimitArity);
+        };
+        let numbers = (parse_bytes(hard), parse_bytes(soft), parse_integer(seconds, 0, i64::MAX));
+        let (Ok(hard_bytes), Ok(soft_bytes), Ok(seconds)) = numbers else {
+            return Err(SettingError::LimitNumber);
+        };
+        let soft_time = Duration::from_secs(seconds.unsigned_abs());
+        match class.to_ascii_lowercase().as_slice() {
+            b"pubsub" => limit = Some(OutputLimit { hard_bytes, soft_bytes, soft_time }),
+            b"normal" if hard_bytes > 0 || soft_bytes > 0 => return Err(SettingError::NormalLimit),
+            b"normal" | b"replica" | b"slave" => {}
+            _ => return Err(SettingError::LimitClass),
+        }
+    }
+    Ok(limit)
 }
 
 fn parse_integer(value: &[u8], min: i64, max: i64) -> Result<i64, SettingError> {

@@ -14,3 +14,5 @@ pub(crate) mod reply_size;
 pub(crate) mod retry;
 pub(crate) mod session;
 pub(crate) mod wait;
+
+pub(crate) use commands::pubsub::watch_shard_channels;

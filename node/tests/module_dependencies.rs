@@ -7,13 +7,14 @@ use std::fs;
 use std::path::Path;
 
 /// From the highest layer to the lowest. A module may use those after it.
-const LAYERS: [&str; 16] = [
+const LAYERS: [&str; 17] = [
     "node",
     "server",
     "admin",
     "control",
     "invalidation",
     "partition",
+    "pubsub",
     "peer",
     "shared",
     // Single files that any layer may use.

@@ -209,6 +209,12 @@ pub(crate) struct NodeSettings {
     #[serde(deserialize_with = "written")]
     pub(crate) max_clients: Option<BoundedInt<1, 1_000_000>>,
 
+    /// Keyspace notifications to publish, with the letters of Redis: for example Ex for expired keys, or KEA.
+    /// Use the same on all nodes [default: none]
+    #[arg(long, env = "HOARD_NOTIFY_KEYSPACE_EVENTS", value_name = "LETTERS", help_heading = CLIENTS)]
+    #[serde(deserialize_with = "written")]
+    pub(crate) notify_keyspace_events: Option<scatterhoard_store::EventFilter>,
+
     /// Time that a write may wait for a majority; then its client gets an INDOUBT error, and the outcome is
     /// unknown [default: 2s]
     #[arg(long, env = "HOARD_WRITE_TIMEOUT", value_name = "TIME", help_heading = CLIENTS)]

@@ -6,7 +6,7 @@ use crate::settings::tests::refused_line;
 use crate::units::ByteSize;
 
 /// All flags of `hoard node`.
-const NODE_FLAGS: [&str; 38] = [
+const NODE_FLAGS: [&str; 39] = [
     "--listen",
     "--any-key",
     "--http",
@@ -42,6 +42,7 @@ const NODE_FLAGS: [&str; 38] = [
     "--write-timeout",
     "--leave-timeout",
     "--max-clients",
+    "--notify-keyspace-events",
     "--threads",
     "--log",
     "--help",

@@ -7,6 +7,9 @@
 
 use crate::CommandSpec;
 
+/// Name of a value that is not a key, but has a key specification, because clients route by its slot.
+const SHARD_CHANNEL: &str = "shardchannel";
+
 /// One argument, or a group of arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Argument {
@@ -59,7 +62,7 @@ pub(crate) fn key_specs(spec: &CommandSpec) -> Vec<KeySpec> {
     let words_count =
         |arguments: &[Argument]| arguments.iter().map(Argument::words_count).sum::<usize>();
     let mut required = arguments_of(spec);
-    required.retain(|argument| !argument.optional);
+    required.retain(|argument| !argument.optional || argument.key_name() == Some(SHARD_CHANNEL));
     let keys = required.iter().enumerate().filter_map(|(at, key)| Some((at, key, key.key_name()?)));
     let keys = keys.zip(spec.access).map(|((at, key, argument), access)| {
         let first = spec.name.split('|').count() + words_count(&required[..at]);
@@ -132,7 +135,9 @@ impl Argument {
     /// The name, if the argument is a key or starts with one.
     fn key_name(&self) -> Option<&'static str> {
         match &self.kind {
-            ArgumentKind::Value(name) => Some(*name).filter(|name| is_key(name)),
+            ArgumentKind::Value(name) => {
+                Some(*name).filter(|&name| is_key(name) || name == SHARD_CHANNEL)
+            }
             ArgumentKind::Block(arguments) => arguments.first()?.key_name(),
             ArgumentKind::Token | ArgumentKind::Choice(_) => None,
         }

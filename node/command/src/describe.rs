@@ -227,7 +227,7 @@ fn write_keys(out: &mut Encoder<'_>, words: &[&[u8]]) {
 
 fn keys_in<'a>(words: &[&'a [u8]]) -> Result<Vec<&'a [u8]>, CommandError> {
     let spec = resolve_name(Args::from(words)).ok_or(CommandError::GetKeysUnknown)?;
-    if spec.access.is_empty() {
+    if spec.access.iter().all(|access| access.contains(&"not_key")) {
         return Err(CommandError::GetKeysNone);
     }
     if !spec.accepts(words.len()) {

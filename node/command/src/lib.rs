@@ -28,6 +28,7 @@ mod keys;
 mod lookup;
 mod number;
 mod parse;
+mod pubsub;
 mod reply;
 mod server;
 mod session;
@@ -49,6 +50,7 @@ pub use hoard::LeaseCommand;
 pub use keys::{CrossSlot, Keys, keys_of_read, keys_of_write, slot_of_read, slot_of_write};
 pub use lookup::{resolve, resolve_name};
 pub use parse::parse;
+pub use pubsub::{ChannelKind, PubSubQuery, TopicKind};
 pub use reply::{encode_error, encode_reply};
 pub use server::{
     CommandFilter, CommandQuery, ConfigCommand, LatencyCommand, MemoryCommand, ServerCommand,

@@ -2,7 +2,7 @@
 
 use scatterhoard_resp::Protocol;
 
-use crate::{ClientCommand, CommandError};
+use crate::{ChannelKind, ClientCommand, CommandError, PubSubQuery, TopicKind};
 
 /// A command for client connections: this one or others.
 #[derive(Clone, Debug, PartialEq)]
@@ -54,16 +54,31 @@ pub enum SessionCommand<'a> {
         /// Milliseconds: `[0, 2^63)`. 0 means no timeout.
         timeout_ms: u64,
     },
-    /// `SUBSCRIBE channel …`. The caller must check that the channels exist.
+    /// `SUBSCRIBE`, `PSUBSCRIBE` and `SSUBSCRIBE`
     Subscribe {
+        /// Kind of the names.
+        kind: TopicKind,
         /// At least one.
-        channels: Vec<&'a [u8]>,
+        names: Vec<&'a [u8]>,
     },
-    /// `UNSUBSCRIBE [channel …]`
+    /// `UNSUBSCRIBE`, `PUNSUBSCRIBE` and `SUNSUBSCRIBE`
     Unsubscribe {
-        /// Empty: all channels.
-        channels: Vec<&'a [u8]>,
+        /// Kind of the names.
+        kind: TopicKind,
+        /// Empty: all of this kind.
+        names: Vec<&'a [u8]>,
     },
+    /// `PUBLISH` and `SPUBLISH`: the number of receivers.
+    Publish {
+        /// Kind of the channel.
+        kind: ChannelKind,
+        /// The channel.
+        channel: &'a [u8],
+        /// The message.
+        message: &'a [u8],
+    },
+    /// `PUBSUB …`
+    PubSub(PubSubQuery<'a>),
     /// `CLIENT …`
     Client(ClientCommand<'a>),
 }

@@ -214,7 +214,7 @@ impl CommandSpec {
     /// Returns true if the command is allowed on a RESP2 connection with subscriptions.
     #[must_use]
     pub fn is_allowed_when_subscribed(&self) -> bool {
-        self.flags.has(Flag::PubSub) || ["ping", "quit", "reset"].contains(&self.name)
+        self.name.ends_with("subscribe") || ["ping", "quit", "reset"].contains(&self.name)
     }
 
     /// Returns true if the command is executed after a rejected `MULTI`.

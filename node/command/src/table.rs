@@ -162,7 +162,7 @@ mod tests {
     use super::*;
     use crate::arguments::key_specs;
 
-    const MODES: [&str; 4] = ["RO", "RW", "OW", "RM"];
+    const MODES: [&str; 5] = ["RO", "RW", "OW", "RM", "not_key"];
     const OPERATIONS: [&str; 7] =
         ["access", "update", "insert", "delete", "variable_flags", "incomplete", "not_key"];
     const TIPS: [&str; 14] = [

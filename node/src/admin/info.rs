@@ -264,9 +264,12 @@ fn stats(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("evicted_clients", clients.evicted_count);
     lines.put("keyspace_hits", stats.hits());
     lines.put("keyspace_misses", stats.misses());
-    lines.put("pubsub_channels", u8::from(clients.subscribed_count > 0));
-    lines.put("pubsub_patterns", 0);
-    lines.put("pubsubshard_channels", 0);
+    let pubsub = core.pubsub.stats();
+    lines.put("pubsub_channels", pubsub.channels_count);
+    lines.put("pubsub_patterns", pubsub.patterns_count);
+    lines.put("pubsubshard_channels", pubsub.shard_channels_count);
+    lines.put("pubsub_dropped_messages", pubsub.dropped_count);
+    lines.put("client_output_buffer_limit_disconnections", pubsub.closed_count);
     lines.put("latest_fork_usec", 0);
     let tracked = core.tracking.stats();
     lines.put("tracking_total_keys", tracked.keys_count);

@@ -54,6 +54,7 @@ pub(crate) fn text(core: &AdminContext) -> String {
     replicas(&mut page, core);
     health(&mut page, core);
     near(&mut page, core);
+    pubsub(&mut page, core);
     page.counter("hoard_net_input_bytes_total", "Bytes received from clients.", stats.bytes_in());
     page.counter("hoard_net_output_bytes_total", "Bytes sent to clients.", stats.bytes_out());
     page.counter(
@@ -92,6 +93,20 @@ fn cluster(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
         "hoard_partitions_unavailable",
         "Partitions for which this node rejects commands, because it reaches no leader.",
         unavailable_count,
+    );
+}
+
+fn pubsub(page: &mut MetricsPage, core: &AdminContext) {
+    let stats = core.pubsub.stats();
+    let topics_count = stats.channels_count + stats.patterns_count + stats.shard_channels_count;
+    page.gauge("hoard_pubsub_topics", "Channels and patterns with subscribers.", topics_count);
+    page.gauge("hoard_pubsub_queued_bytes", "Memory of queued messages.", stats.queued_bytes);
+    page.counter("hoard_pubsub_published_total", "Published messages.", stats.published_count);
+    page.counter("hoard_pubsub_dropped_total", "Dropped messages.", stats.dropped_count);
+    page.counter(
+        "hoard_pubsub_subscribers_closed_total",
+        "Subscribers closed at an output buffer limit.",
+        stats.closed_count,
     );
 }
 

@@ -32,7 +32,7 @@ use crate::partition::listener::{AppliedEntry, ProposedEntry};
 pub(crate) use changed_keys::changed_keys;
 use key_waiters::{KeyWaiter, KeyWaiters};
 use outbox::Invalidation;
-pub(crate) use outbox::{CHANNEL, Outbox};
+pub(crate) use outbox::Outbox;
 use table::{LeaseState, TrackingTable};
 
 /// Interval between checks of leaderships and expired keys. A client that reads from its cache may see stale

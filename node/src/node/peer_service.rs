@@ -21,6 +21,7 @@ use crate::control::recovery;
 use crate::control::recovery::{ballot, collect};
 use crate::invalidation::near_cache;
 use crate::peer::kind::RequestKind;
+use crate::pubsub;
 use crate::server::context::ServerContext;
 use crate::server::forwarded;
 use crate::server::keyspace;
@@ -91,9 +92,8 @@ impl PeerService {
                     |request: NodeEndedRequest| recovery::record_ended(&core, request.node);
                 acknowledge(reply, decode(kind, &body).map(record));
             }
-            RequestKind::Forward => {
-                core.tasks.clone().spawn(forwarded::serve(core, body, reply));
-            }
+            RequestKind::PubSub => pubsub::tasks::handle_request(&core.pubsub, from, &body, reply),
+            RequestKind::Forward => core.tasks.clone().spawn(forwarded::serve(core, body, reply)),
             RequestKind::Keyspace => {
                 core.tasks.clone().spawn(keyspace::serve(core, body, reply));
             }

@@ -13,6 +13,7 @@ use crate::partition::memory::NodeMemory;
 use crate::partition::replicas::Replicas;
 use crate::partition::routing_table::Routing;
 use crate::partition::sweeper::Sweeper;
+use crate::pubsub::PubSub;
 use crate::shared::Shared;
 
 /// State of the partition layer.
@@ -24,6 +25,7 @@ pub(crate) struct PartitionContext {
     /// Current gossip state. Empty until the node has a cluster.
     pub(crate) views: watch::Sender<Arc<View>>,
     pub(crate) sweeper: Arc<Sweeper>,
+    pub(crate) pubsub: Arc<PubSub>,
     /// Memory use of the local replicas.
     pub(crate) memory: Arc<NodeMemory>,
     /// Cancelled when the Raft groups of this node are closed permanently: no replica is opened or created
@@ -37,6 +39,7 @@ impl PartitionContext {
     pub(crate) fn new(shared: Arc<Shared>, groups: MultiRaft, new_listener: NewListener) -> Self {
         Self {
             memory: Arc::new(NodeMemory::new(Arc::clone(&shared.settings))),
+            pubsub: Arc::new(PubSub::new(Arc::clone(&shared))),
             shared,
             groups,
             replicas: Replicas::default(),

@@ -257,6 +257,8 @@ pub(crate) async fn open_partition(
         wall: core.wall.clone(),
         stats: Arc::clone(&core.stats),
         sweeper: Arc::clone(&core.sweeper),
+        partition: id,
+        pubsub: Arc::clone(&core.pubsub),
         listener: Arc::clone(&listener),
         memory: Arc::clone(&memory),
     });

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use scatterhoard_replication::{
     ApplyResult, Corrupt, MemoryPressure, MissingPart, SnapshotInstaller, StateMachine,
 };
+use scatterhoard_ring::PartitionId;
 use scatterhoard_store::{self as store, Reply, Store};
 use tokio::time::Instant;
 
@@ -13,6 +14,7 @@ use crate::clock::{PartitionClock, WallClock};
 use crate::partition::listener::{AppliedEntry, ReplicaListener};
 use crate::partition::memory::ReplicaMemory;
 use crate::partition::sweeper::Sweeper;
+use crate::pubsub::PubSub;
 use crate::stats::Stats;
 
 /// The store of one partition, shared between its log and the sessions that read it.
@@ -24,6 +26,8 @@ pub(crate) struct PartitionStateMachine {
     pub(crate) skew_ms_max: u64,
     pub(crate) stats: Arc<Stats>,
     pub(crate) sweeper: Arc<Sweeper>,
+    pub(crate) partition: PartitionId,
+    pub(crate) pubsub: Arc<PubSub>,
     pub(crate) listener: Arc<dyn ReplicaListener>,
     pub(crate) memory: Arc<ReplicaMemory>,
 }
@@ -47,6 +51,10 @@ impl StateMachine for PartitionStateMachine {
                 steps.push(step);
             }
         };
+        // Only the replica that proposed an entry needs its result, so no event is published twice.
+        if needs_result {
+            store.record_events(self.pubsub.event_filter());
+        }
         store
             .apply_with(index, payload, each)
             .map_err(|_| Corrupt("entry of a partition's log"))?;
@@ -54,6 +62,7 @@ impl StateMachine for PartitionStateMachine {
             self.sweeper.wake();
         }
         self.memory.update(&store);
+        self.pubsub.notify(self.partition, &store.take_events());
         drop(store);
         if has_listener {
             let entry = AppliedEntry { index, bytes: payload, steps: &steps, replies: &replies };

@@ -116,16 +116,20 @@ async fn sweep_all(core: &PartitionContext) {
 /// Processes one slice of each store.
 async fn sweep_each(core: &PartitionContext) -> Round {
     let partitions = core.replicas.all().into_iter().filter_map(|local| local.partition);
-    let with_memory = |it: Arc<Partition>| (Arc::clone(&it.store), Some(Arc::clone(&it.memory)));
-    let mut stores: Vec<_> = partitions.map(with_memory).collect();
+    let with_store = |it: Arc<Partition>| (Arc::clone(&it.store), Some(it));
+    let mut stores: Vec<_> = partitions.map(with_store).collect();
     stores.extend(core.sweeper.dropped.lock().iter().map(|store| (Arc::clone(store), None)));
     let mut round = Round { is_done: true, ..Round::default() };
-    for (store, memory) in stores {
+    for (store, partition) in stores {
         let (stats, has_garbage) = {
             let mut store = store.lock();
+            if partition.as_ref().is_some_and(|it| it.leads()) {
+                store.record_events(core.pubsub.event_filter());
+            }
             let stats = store.run_active_expiry(SLICE_ENTRIES_MAX);
-            if let Some(memory) = memory {
-                memory.update(&store);
+            if let Some(partition) = partition {
+                partition.memory.update(&store);
+                core.pubsub.notify(partition.id, &store.take_events());
             }
             (stats, store.garbage_bytes() > 0)
         };

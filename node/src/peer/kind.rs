@@ -37,13 +37,15 @@ pub(crate) enum RequestKind {
     PollInvalidations,
     /// Requests information that a node has about itself, for the HTTP interface.
     Inspect,
+    /// Sends changes of subscriptions, and published messages.
+    PubSub,
 }
 
 impl RequestKind {
     /// Kinds of this crate are in `[FIRST, FIRST + 32)`.
     const FIRST: u8 = 0x20;
 
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 18] = [
         Self::Discover,
         Self::Join,
         Self::Leave,
@@ -61,6 +63,7 @@ impl RequestKind {
         Self::Load,
         Self::PollInvalidations,
         Self::Inspect,
+        Self::PubSub,
     ];
 
     pub(crate) const fn number(self) -> u8 {

@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_cluster::{EvictionQueue, LogLimiter};
-use scatterhoard_command::{Command, KeyspaceCommand, LeaseCommand, PauseScope, SessionCommand};
+use scatterhoard_command::{
+    Command, KeyspaceCommand, LeaseCommand, PauseScope, SessionCommand, TopicKind,
+};
 use scatterhoard_resp::Protocol;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -22,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use crate::admin::context::{ClientRegistry, ClientStats, ClientSummary};
 use crate::invalidation::tracking::{Outbox, TrackingClient, TrackingMode};
 use crate::origin::Origin;
+use crate::pubsub::{Scope, Subscriber};
 use crate::server::buffer::BufferBudget;
 use crate::stats::Stats;
 
@@ -87,6 +90,8 @@ pub(crate) struct Client {
     blocked: AtomicBool,
     /// Push messages for the client.
     pub(crate) outbox: Arc<Outbox>,
+    /// Published messages for the client.
+    pub(crate) subscriber: Arc<Subscriber>,
     /// Key tracking of the client, if enabled.
     tracker: Mutex<Option<Arc<TrackingClient>>>,
 }
@@ -150,13 +155,16 @@ impl Clients {
             evicted.killed.cancel();
         }
         let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
+        let killed = self.shutdown.child_token();
+        let scope = if origin == Origin::AnyKey { Scope::Cluster } else { Scope::Node };
         let client = Arc::new(Client {
             id,
             addr,
             local,
             origin,
             connected: Instant::now(),
-            killed: self.shutdown.child_token(),
+            subscriber: Arc::new(Subscriber::new(id, scope, killed.clone())),
+            killed,
             details: Mutex::default(),
             last_command: AtomicU16::new(NO_COMMAND),
             last_active_ms: AtomicU64::new(0),
@@ -301,6 +309,7 @@ impl ClientPause {
         }
         let writes = match command {
             Command::Write(_)
+            | Command::Session(SessionCommand::Publish { .. })
             | Command::Lease(LeaseCommand::Get { .. })
             | Command::Keyspace(KeyspaceCommand::Flush(_) | KeyspaceCommand::Invalidate(_)) => true,
             Command::Read(_)
@@ -422,13 +431,14 @@ impl Client {
         let age = now.saturating_duration_since(self.connected).as_secs();
         let tracker = self.tracker.lock().clone();
         let redirect = tracker.as_ref().map_or(-1, |tracker| tracker.redirect_id());
-        let (flags, sub) = (self.flags(tracker.as_deref()), u8::from(self.is_subscribed()));
+        let (flags, omem) = (self.flags(tracker.as_deref()), self.subscriber.output_bytes());
+        let [sub, psub, ssub] = TopicKind::ALL.map(|kind| self.subscriber.count(kind));
         let mut line = String::with_capacity(384);
         write!(
             line,
             "id={} addr={} laddr={} fd=-1 name={name} age={age} idle={} flags={flags} db=0 sub={sub} \
-             psub=0 ssub=0 multi=-1 watch=0 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 \
-             obl=0 oll=0 omem=0 tot-mem=0 events=r cmd={command} user=default redir={redirect} resp={} \
+             psub={psub} ssub={ssub} multi=-1 watch=0 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 \
+             obl=0 oll=0 omem={omem} tot-mem=0 events=r cmd={command} user=default redir={redirect} resp={} \
              lib-name={library} lib-ver={library_version} tot-net-in={} tot-net-out={} tot-cmds={}",
             self.id,
             self.addr,

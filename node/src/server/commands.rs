@@ -9,6 +9,7 @@ mod client;
 mod cluster;
 mod config;
 mod handshake;
+pub(super) mod pubsub;
 mod server;
 mod slowlog;
 #[cfg(test)]
@@ -57,6 +58,7 @@ pub(super) struct ConnectionState {
     caching: bool,
     /// The client accepts reads with bounded staleness from the near cache.
     near: bool,
+    subscriptions: pubsub::Subscriptions,
     /// The client has a subscription.
     subscribed: bool,
     /// A `MULTI` was rejected: nothing is executed before `EXEC`, `DISCARD` or `RESET`. Clients send the
@@ -106,6 +108,7 @@ impl ConnectionState {
             tracker: None,
             caching: false,
             near,
+            subscriptions: pubsub::Subscriptions::default(),
             subscribed: false,
             in_refused_transaction: false,
             began: Instant::now(),
@@ -233,9 +236,10 @@ impl ConnectionState {
         retry::RetryingExecutor::new(&self.core, self.origin, self.protocol)
     }
 
-    /// Returns true if this command has to wait for the end of `CLIENT PAUSE`.
+    /// Returns true if this command has to wait for the end of `CLIENT PAUSE`, or for a flush that confirms
+    /// subscriptions.
     pub(super) fn must_pause(&self, command: &Command<'_>) -> bool {
-        self.core.clients.must_pause(command)
+        self.core.clients.must_pause(command) || self.subscriptions.delay(command)
     }
 
     /// Waits for the end of `CLIENT PAUSE`.

@@ -34,6 +34,9 @@ const READ_BYTES_MAX: usize = 1 << 20;
 /// A larger buffer is freed once it is empty.
 pub(super) const IDLE_BYTES_MAX: usize = 64 * 1024;
 
+/// Replies are sent at this size even if the pipeline continues: a short request can have a long reply.
+const OUT_BYTES_MAX: usize = 1 << 20;
+
 /// Timeout for a client that does not read its replies.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -87,7 +90,6 @@ impl Session {
     async fn run(&mut self) {
         let mut decoder = Decoder::new(self.control.limits());
         let mut buffer: Vec<u8> = Vec::new();
-        let client = Arc::clone(self.control.client());
         loop {
             let (consumed, needed, next) = self.serve_buffered(&mut decoder, &buffer).await;
             buffer.drain(..consumed);
@@ -108,7 +110,7 @@ impl Session {
                 let read = tokio::select! {
                     biased;
                     read = self.stream.read_buf(&mut buffer) => read,
-                    () = client.outbox.wait_until_filled() => {
+                    () = self.control.wait_for_pushes() => {
                         if self.flush().await.is_err() {
                             return;
                         }
@@ -172,7 +174,7 @@ impl Session {
                 self.finish_batch(buffer).await;
                 return (at, READ_BYTES, NextAction::Close);
             }
-            if self.batch.is_full() {
+            if self.batch.is_full() || self.out.len() >= OUT_BYTES_MAX {
                 self.finish_batch(buffer).await;
                 if self.flush().await.is_err() {
                     return (at, READ_BYTES, NextAction::Close);
@@ -350,10 +352,15 @@ impl Session {
     fn put_pushes(&mut self) {
         debug_assert!(self.batch.is_empty(), "all commands of the batch have replies");
         self.control.client().outbox.drain(self.control.protocol(), &mut self.out);
+        self.control.client().subscriber.drain(self.control.protocol(), &mut self.out);
     }
 
     /// Sends the replies and the pending pushes.
     async fn flush(&mut self) -> std::io::Result<()> {
+        if self.control.must_sync_subscriptions() {
+            self.share.resize(self.held_bytes()).map_err(|_| ErrorKind::OutOfMemory)?;
+            Box::pin(self.control.sync_subscriptions(&mut self.out)).await;
+        }
         self.put_pushes();
         self.control.end_batch(self.out.len());
         if self.out.is_empty() {
@@ -368,6 +375,7 @@ impl Session {
             Poll::Pending => self.flush_slowly(written).await,
         };
         self.out.clear();
+        self.control.client().subscriber.record_written();
         if self.out.capacity() > IDLE_BYTES_MAX {
             self.out = Vec::new();
         }

@@ -12,6 +12,7 @@ mod changes;
 mod codec;
 mod entry;
 mod entry_meta;
+mod events;
 mod evict;
 mod expire;
 #[cfg(any(test, fuzzing))]
@@ -44,6 +45,7 @@ pub use entry::{
     encode_invalidate_prefix, encode_invalidate_prefix_in, encode_invalidate_tag, encode_step,
 };
 pub use entry_meta::Tag;
+pub use events::{EventFilter, KeyEvent, UnknownEventClass};
 pub use evict::{EvictionSlice, Policy, UnknownPolicy, Victim};
 pub use expire::ExpireStats;
 pub use inspect::KeyInfo;

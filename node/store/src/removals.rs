@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use scatterhoard_ring::{Slot, SlotRange};
 
 use crate::UnixMillis;
+use crate::events::RecordedEvents;
 use crate::key_hash::KeyHash;
 
 /// Maximum number of recorded keys. Each takes 16 bytes.
@@ -81,6 +82,8 @@ pub(crate) struct Removals {
     /// Hash of the key, and time and cause in one number. Oldest first.
     keys: VecDeque<(u64, u64)>,
     bulk: VecDeque<BulkRemoval>,
+    /// Events for keyspace notifications. They are here because active expiry records both.
+    pub(crate) events: RecordedEvents,
 }
 
 /// Removal of all keys of some slots, or of those with a prefix.

@@ -309,6 +309,15 @@ impl Store {
         self.touched.push(at as u16);
         let EntryScope { index, stamp, version, .. } = scope;
         let (seed, value_bytes_max) = (self.seed, self.value_bytes_max);
+        if self.removals.events.is_enabled() {
+            let mut events = std::mem::take(&mut self.removals.events);
+            let reply = self.update_slot(at, |table| {
+                Writer { table, seed, index, version, stamp, value_bytes_max }
+                    .write_with_events(&step.write, &mut events)
+            });
+            self.removals.events = events;
+            return reply;
+        }
         self.update_slot(at, |table| {
             Writer { table, seed, index, version, stamp, value_bytes_max }.write(&step.write)
         })

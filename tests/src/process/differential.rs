@@ -130,6 +130,24 @@ impl Pair {
         Ok(needed)
     }
 
+    /// Runs the script on both servers, and returns the push messages of Redis and of the node.
+    ///
+    /// # Panics
+    /// If a connection fails.
+    #[must_use]
+    pub fn pushes(&self, script: &Script) -> [Vec<String>; 2] {
+        [("redis", self.redis.addr()), ("hoard", self.node.any_key_addrs()[0])].map(
+            |(server, addr)| {
+                let answers = self.run_script(server, addr, script).expect("the server answers");
+                answers
+                    .iter()
+                    .filter(|it| it.bytes.starts_with(b">"))
+                    .map(ToString::to_string)
+                    .collect()
+            },
+        )
+    }
+
     fn run_script(
         &self,
         server: &'static str,

@@ -43,6 +43,18 @@ impl Cluster {
         self.wait_task(&running)
     }
 
+    /// Sends a command that is answered only with push messages, such as `SUBSCRIBE`.
+    pub fn send_without_reply(&mut self, connection: &Connection, words: &str) {
+        let command = encode_command(&words.split(' ').collect::<Vec<_>>());
+        let connection = connection.clone();
+        self.run(TEST_CLIENT_HOST, async move {
+            let Some(mut open) = connection.0.take() else { return };
+            if open.exchange(&command, 0).await.is_ok() {
+                connection.0.replace(Some(open));
+            }
+        });
+    }
+
     /// Sends a command with any bytes in its words, and returns the reply; `None` if there is none.
     pub fn send_binary_command(
         &mut self,

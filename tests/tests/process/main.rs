@@ -18,6 +18,7 @@ mod monitoring;
 mod near;
 mod peer;
 mod pods;
+mod pubsub;
 mod recovery;
 mod security;
 mod tracking;

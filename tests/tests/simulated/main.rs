@@ -13,6 +13,7 @@ mod near;
 mod pauses;
 mod pending;
 mod pods;
+mod pubsub;
 mod random;
 mod recovery;
 mod scans;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use scatterhoard_resp::{Encoder, Protocol};
 
 /// The only channel on which a RESP2 client receives redirected invalidations. Redis, `TrackingChannelName`.
-pub(crate) const CHANNEL: &[u8] = b"__redis__:invalidate";
+const CHANNEL: &[u8] = b"__redis__:invalidate";
 
 /// Maximum size in bytes of the keys queued for one client; about two thousand short keys. Beyond it the keys
 /// are replaced by one "invalidate all", which takes a few bytes and is also correct.
@@ -40,7 +40,7 @@ pub(crate) struct Outbox {
     has_any: AtomicBool,
     /// The client uses RESP3, which allows push messages at any time.
     takes_pushes: AtomicBool,
-    /// The client has subscribed to [`CHANNEL`].
+    /// The client has a subscription. As in Redis, it need not be to [`CHANNEL`].
     subscribed: AtomicBool,
     /// The session has ended.
     closed: AtomicBool,

@@ -17,7 +17,7 @@ use crate::server::context::ServerContext;
 const HIDDEN: &str = "********";
 
 impl ConnectionState {
-    pub(super) fn serve_config(&self, command: ConfigCommand<'_>, reply: &mut Encoder<'_>) {
+    pub(super) fn serve_config(&mut self, command: ConfigCommand<'_>, reply: &mut Encoder<'_>) {
         match command {
             ConfigCommand::Get { patterns } => {
                 let mut settings = settings(&self.core, self.origin);
@@ -108,7 +108,7 @@ impl ConnectionState {
         config.protected_mode && config.client_address_beyond_loopback().is_some()
     }
 
-    fn apply_setting(&self, setting: Setting) {
+    fn apply_setting(&mut self, setting: Setting) {
         let settings = &self.core.settings;
         match setting {
             Setting::MaxMemory(bytes) => settings.set_maxmemory(bytes),
@@ -120,6 +120,12 @@ impl ConnectionState {
             Setting::LatencyThresholdMs(ms) => settings.set_latency_threshold_ms(ms),
             Setting::TrackedKeysMax(count) => self.core.tracking.set_keys_count_limit(count),
             Setting::Password(password) => settings.set_password(&password),
+            Setting::KeyspaceEvents(filter) => {
+                let version = self.core.pubsub.set_event_filter(self.scope(), filter);
+                self.subscriptions.unconfirmed = Some(version);
+            }
+            Setting::OutputLimit(Some(limit)) => self.core.pubsub.set_output_limit(limit),
+            Setting::OutputLimit(None) => {}
         }
     }
 }
@@ -134,7 +140,6 @@ fn immutable_reason(name: &str) -> &'static str {
         "save" | "appendonly" => {
             "not supported: nothing is written to disk; replicas are on other nodes"
         }
-        "notify-keyspace-events" => "not supported: there are no keyspace notifications",
         "timeout" => "not supported: idle connections are not closed",
         _ => "can't set immutable config",
     }
@@ -161,6 +166,7 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, 
         ("any-key-reads", Cow::Borrowed(any_key_reads)),
         ("appendonly", yes(false)),
         ("bind", Cow::Owned(listen.ip().to_string())),
+        ("client-output-buffer-limit", Cow::Owned(core.pubsub.output_limit().to_string())),
         ("cluster-announce-hostname", Cow::Borrowed(&config.hostname)),
         ("cluster-announce-ip", Cow::Owned(advertised.ip().to_string())),
         ("cluster-announce-port", number(advertised.port().into())),
@@ -180,7 +186,7 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, 
         ("min-replicas-to-write", number(timers.replicas_min.saturating_sub(1).into())),
         ("near-cache-bytes", number(config.near_cache_bytes)),
         ("near-max-staleness", number(config.near_staleness_max.as_millis() as u64)),
-        ("notify-keyspace-events", empty()),
+        ("notify-keyspace-events", Cow::Owned(core.pubsub.event_filter().to_string())),
         ("port", number(listen.port().into())),
         ("proto-max-bulk-len", number(core.value_bytes_max() as u64)),
         ("protected-mode", yes(config.protected_mode)),

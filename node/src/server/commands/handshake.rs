@@ -33,17 +33,8 @@ impl ConnectionState {
     ) -> NextAction {
         let mut reply = Encoder::new(out, self.protocol);
         match command {
-            SessionCommand::Ping { message }
-                if self.subscribed && self.protocol == Protocol::Resp2 =>
-            {
-                reply.array(2);
-                reply.bulk(b"pong");
-                reply.bulk(message.unwrap_or_default());
-            }
-            SessionCommand::Ping { message: None } => reply.simple("PONG"),
-            SessionCommand::Ping { message: Some(message) } | SessionCommand::Echo { message } => {
-                reply.bulk(message);
-            }
+            SessionCommand::Ping { message } => self.ping(message, &mut reply),
+            SessionCommand::Echo { message } => reply.bulk(message),
             SessionCommand::Hello(hello) => self.hello(&hello, out).await,
             SessionCommand::Auth(credentials) => match self.authenticate(&credentials).await {
                 Ok(()) => reply.ok(),
@@ -63,7 +54,7 @@ impl ConnectionState {
                 reply.ok();
                 return NextAction::Close;
             }
-            SessionCommand::Reset => self.reset(out),
+            SessionCommand::Reset => self.reset(out).await,
             SessionCommand::Multi => {
                 self.in_refused_transaction = true;
                 self.put_error(&mut reply, &CommandError::Unsupported(NO_TRANSACTIONS));
@@ -85,11 +76,29 @@ impl ConnectionState {
                 reply.integer(acked_replicas_min(&self.core, self.origin))
             }
             SessionCommand::Probe => self.probe(out),
-            SessionCommand::Subscribe { channels } => self.subscribe(&channels, &mut reply),
-            SessionCommand::Unsubscribe { channels } => self.unsubscribe(&channels, &mut reply),
+            SessionCommand::Subscribe { kind, names } => self.subscribe(kind, &names, out).await,
+            SessionCommand::Unsubscribe { kind, names } => {
+                self.unsubscribe(kind, &names, out).await
+            }
+            SessionCommand::Publish { kind, channel, message } => {
+                self.publish(kind, channel, message, out).await
+            }
+            SessionCommand::PubSub(query) => self.query_pubsub(query, out).await,
             SessionCommand::Client(command) => return self.serve_client(command, out),
         }
         NextAction::Continue
+    }
+
+    fn ping(&self, message: Option<&[u8]>, reply: &mut Encoder<'_>) {
+        match message {
+            _ if self.subscribed && self.protocol == Protocol::Resp2 => {
+                reply.array(2);
+                reply.bulk(b"pong");
+                reply.bulk(message.unwrap_or_default());
+            }
+            Some(message) => reply.bulk(message),
+            None => reply.simple("PONG"),
+        }
     }
 
     async fn hello(&mut self, hello: &Hello<'_>, out: &mut Vec<u8>) {
@@ -201,7 +210,7 @@ impl ConnectionState {
 
     /// Resets the connection to its initial state. If `CLIENT REPLY SKIP` applies to this reply, it is still
     /// not sent.
-    fn reset(&mut self, out: &mut Vec<u8>) {
+    async fn reset(&mut self, out: &mut Vec<u8>) {
         if self.suppressed != SuppressedReplies::This {
             self.suppressed = SuppressedReplies::None;
         }
@@ -210,7 +219,7 @@ impl ConnectionState {
         self.client.set_no_evict(false);
         self.disable_tracking();
         self.near = uses_near_cache(&self.core, self.origin);
-        self.set_subscribed(false);
+        self.reset_subscriptions(out).await;
         self.in_refused_transaction = false;
         self.set_protocol(Protocol::Resp2);
         Encoder::new(out, self.protocol).simple("RESET");

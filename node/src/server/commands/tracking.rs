@@ -1,5 +1,4 @@
-//! `CLIENT TRACKING` and related commands, and the only channel, which carries invalidations to RESP2
-//! clients.
+//! `CLIENT TRACKING` and related commands.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,9 +9,7 @@ use scatterhoard_resp::Encoder;
 use tokio::time::Instant;
 
 use super::ConnectionState;
-use crate::invalidation::tracking::{
-    CHANNEL, OptMode, Redirect, Requester, TrackingClient, TrackingMode,
-};
+use crate::invalidation::tracking::{OptMode, Redirect, Requester, TrackingClient, TrackingMode};
 use crate::origin::Origin;
 
 /// Maximum number of broadcast prefixes of one client: each is compared with all others, and every write is
@@ -85,9 +82,10 @@ impl ConnectionState {
         Requester { reader: tracks.then_some(tracker.id), writer, near: false }
     }
 
-    /// Ends the session: its tracking stops, and no invalidations are sent through it.
+    /// Ends the session: its tracking and subscriptions end, and no invalidations are sent through it.
     pub(in crate::server) fn close(&mut self) {
         self.client.outbox.close();
+        self.close_subscriptions();
         self.disable_tracking();
     }
 
@@ -226,48 +224,6 @@ impl ConnectionState {
         reply.array(prefixes.len());
         prefixes.iter().for_each(|prefix| reply.bulk(prefix));
     }
-
-    /// There is only one channel. If another one is requested, the command is rejected and nothing is
-    /// subscribed.
-    pub(super) fn subscribe(&mut self, channels: &[&[u8]], reply: &mut Encoder<'_>) {
-        if channels.iter().any(|&channel| channel != CHANNEL) {
-            let text = "SUBSCRIBE is only supported for the channel __redis__:invalidate: there is no \
-                        publish and subscribe";
-            return self.put_error_text(reply, text);
-        }
-        self.set_subscribed(true);
-        for channel in channels {
-            put_subscription(reply, b"subscribe", Some(channel), 1);
-        }
-    }
-
-    pub(super) fn unsubscribe(&mut self, channels: &[&[u8]], reply: &mut Encoder<'_>) {
-        let subscribed_channel = self.subscribed.then_some(CHANNEL);
-        if channels.is_empty() {
-            self.set_subscribed(false);
-            return put_subscription(reply, b"unsubscribe", subscribed_channel, 0);
-        }
-        for &channel in channels {
-            self.set_subscribed(self.subscribed && channel != CHANNEL);
-            put_subscription(reply, b"unsubscribe", Some(channel), self.subscribed.into());
-        }
-    }
-
-    pub(super) fn set_subscribed(&mut self, subscribed: bool) {
-        self.subscribed = subscribed;
-        self.client.outbox.set_subscribed(subscribed);
-    }
-}
-
-/// Writes the change of one subscription, and the number of remaining subscriptions.
-fn put_subscription(reply: &mut Encoder<'_>, kind: &[u8], channel: Option<&[u8]>, count: i64) {
-    reply.push(3);
-    reply.bulk(kind);
-    match channel {
-        Some(channel) => reply.bulk(channel),
-        None => reply.null(),
-    }
-    reply.integer(count);
 }
 
 fn mode_for(

@@ -3,6 +3,7 @@
 use super::SlotTable;
 use crate::UnixMillis;
 use crate::bucket::NEVER;
+use crate::events::EXPIRED;
 use crate::key_hash::KeyHash;
 use crate::removals::{Removal, RemovalCause, Removals};
 use crate::slot_meta::{SlotMeta, tags_bits};
@@ -104,6 +105,9 @@ impl SlotTable {
             }
             self.subtract_usage(item);
             let expired = item.deadline().filter(|&deadline| deadline <= stamp);
+            if expired.is_some() && !item.is_negative() {
+                removals.events.add(EXPIRED, item.key());
+            }
             let removal = match expired {
                 Some(time) => Removal { time, cause: RemovalCause::Expired },
                 None => Removal { time: stamp, cause: RemovalCause::TagInvalidated },

@@ -242,11 +242,6 @@ async fn invalidations_can_be_redirected_to_another_client() {
             ("", ""),
             ("SUBSCRIBE __redis__:invalidate", "*3 $9 subscribe $20 __redis__:invalidate :1"),
             ("CLIENT ID", not_now),
-            (
-                "SUBSCRIBE news",
-                "-ERR SUBSCRIBE is only supported for the channel __redis__:invalidate: there is no \
-                 publish and subscribe",
-            ),
         ])
         .await;
     reader.check(&[("GET k", "$1 1")]).await;

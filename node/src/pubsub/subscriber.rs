@@ -1,0 +1,214 @@
+//! Queue of the messages for one client until its session has sent them, and its output buffer limit.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::task::Poll;
+
+use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
+use scatterhoard_command::TopicKind;
+use scatterhoard_resp::{Encoder, Protocol};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::Scope;
+use super::wire::Message;
+use crate::runtime_config::OutputLimit;
+
+/// Memory of a frame in addition to its bytes.
+const FRAME_EXTRA_BYTES: usize = 80;
+
+/// Memory of a place in a queue whose capacity doubles.
+const PLACE_BYTES: usize = 2 * size_of::<Arc<Frame>>();
+
+/// A message in RESP2. All subscribers of a topic share it. It counts its own memory.
+pub(super) struct Frame {
+    encoded: Vec<u8>,
+    total_bytes: Arc<AtomicUsize>,
+}
+
+impl Frame {
+    pub(super) fn new(
+        kind: TopicKind,
+        name: &[u8],
+        message: Message<'_>,
+        total_bytes: &Arc<AtomicUsize>,
+    ) -> Self {
+        let Message { channel, payload, .. } = message;
+        let words: &[&[u8]] = match kind {
+            TopicKind::Channel => &[b"message", channel, payload],
+            TopicKind::Pattern => &[b"pmessage", name, channel, payload],
+            TopicKind::Shard => &[b"smessage", channel, payload],
+        };
+        let mut encoded = Vec::with_capacity(words.iter().map(|word| word.len() + 16).sum());
+        let mut out = Encoder::new(&mut encoded, Protocol::Resp2);
+        out.array(words.len());
+        words.iter().for_each(|word| out.bulk(word));
+        total_bytes.fetch_add(encoded.capacity() + FRAME_EXTRA_BYTES, Ordering::Relaxed);
+        Self { encoded, total_bytes: Arc::clone(total_bytes) }
+    }
+}
+
+impl Drop for Frame {
+    fn drop(&mut self) {
+        self.total_bytes.fetch_sub(self.encoded.capacity() + FRAME_EXTRA_BYTES, Ordering::Relaxed);
+    }
+}
+
+/// Queued frames. Counts the memory of their places.
+#[derive(Default)]
+struct Frames(Vec<Arc<Frame>>);
+
+impl Frames {
+    fn push(&mut self, frame: &Arc<Frame>) {
+        frame.total_bytes.fetch_add(PLACE_BYTES, Ordering::Relaxed);
+        self.0.push(Arc::clone(frame));
+    }
+}
+
+impl Drop for Frames {
+    fn drop(&mut self) {
+        if let Some(frame) = self.0.first() {
+            frame.total_bytes.fetch_sub(self.0.len() * PLACE_BYTES, Ordering::Relaxed);
+        }
+    }
+}
+
+/// The part of a client that publishers use.
+pub(crate) struct Subscriber {
+    pub(super) id: u64,
+    /// The nodes whose keyspace notifications it receives.
+    pub(crate) scope: Scope,
+    killed: CancellationToken,
+    /// Number of subscriptions of each kind.
+    pub(super) counts: [AtomicUsize; 3],
+    queue: Mutex<Queue>,
+    has_frames: AtomicBool,
+    /// Bytes that the session has taken, but not yet written.
+    sending_bytes: AtomicUsize,
+    must_check_slots: AtomicBool,
+    session: AtomicWaker,
+}
+
+#[derive(Default)]
+struct Queue {
+    frames: Frames,
+    bytes: usize,
+    above_soft_limit_since: Option<Instant>,
+    is_closed: bool,
+}
+
+impl Subscriber {
+    /// `killed` closes the connection of the client.
+    pub(crate) fn new(id: u64, scope: Scope, killed: CancellationToken) -> Self {
+        Self {
+            id,
+            scope,
+            killed,
+            counts: Default::default(),
+            queue: Mutex::default(),
+            has_frames: AtomicBool::new(false),
+            sending_bytes: AtomicUsize::new(0),
+            must_check_slots: AtomicBool::new(false),
+            session: AtomicWaker::new(),
+        }
+    }
+
+    /// Number of subscriptions of this kind.
+    pub(crate) fn count(&self, kind: TopicKind) -> usize {
+        self.counts[kind as usize].load(Ordering::Relaxed)
+    }
+
+    /// Size of the messages that are not yet written to the connection.
+    pub(crate) fn output_bytes(&self) -> usize {
+        self.queue.lock().bytes + self.sending_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Queues a frame. Returns false if this would exceed the limit: then the client must be closed.
+    pub(super) fn push(&self, frame: &Arc<Frame>, limit: OutputLimit) -> bool {
+        let mut queue = self.queue.lock();
+        if queue.is_closed {
+            return true;
+        }
+        let bytes = queue.bytes + frame.encoded.len() + self.sending_bytes.load(Ordering::Relaxed);
+        let reaches = |limit_bytes| limit_bytes > 0 && bytes as u64 >= limit_bytes;
+        let since = reaches(limit.soft_bytes)
+            .then(|| queue.above_soft_limit_since.unwrap_or_else(Instant::now));
+        if reaches(limit.hard_bytes) || since.is_some_and(|it| it.elapsed() > limit.soft_time) {
+            return false;
+        }
+        queue.above_soft_limit_since = since;
+        queue.bytes += frame.encoded.len();
+        queue.frames.push(frame);
+        if queue.frames.0.len() == 1 {
+            self.has_frames.store(true, Ordering::Release);
+            self.session.wake();
+        }
+        true
+    }
+
+    /// Drops the queue and closes the connection. Returns false if this was done before.
+    pub(crate) fn close(&self) -> bool {
+        let closed = Queue { is_closed: true, ..Queue::default() };
+        let queue = std::mem::replace(&mut *self.queue.lock(), closed);
+        self.killed.cancel();
+        !queue.is_closed
+    }
+
+    /// Appends all queued messages to `out`. Costs one atomic load if there are none.
+    pub(crate) fn drain(&self, protocol: Protocol, out: &mut Vec<u8>) {
+        if !self.has_frames.load(Ordering::Acquire) {
+            return;
+        }
+        let mut queue = self.queue.lock();
+        self.has_frames.store(false, Ordering::Release);
+        let (frames, bytes) = (std::mem::take(&mut queue.frames), std::mem::take(&mut queue.bytes));
+        self.sending_bytes.fetch_add(bytes, Ordering::Relaxed);
+        drop(queue);
+        out.reserve(bytes);
+        for frame in &frames.0 {
+            // A push differs from an array only in its first byte.
+            out.push(if protocol == Protocol::Resp3 { b'>' } else { b'*' });
+            out.extend_from_slice(&frame.encoded[1..]);
+        }
+    }
+
+    /// Records that the session has written all drained messages.
+    pub(crate) fn record_written(&self) {
+        if self.sending_bytes.load(Ordering::Relaxed) > 0 {
+            self.sending_bytes.store(0, Ordering::Relaxed);
+            let mut queue = self.queue.lock();
+            if queue.bytes == 0 {
+                queue.above_soft_limit_since = None;
+            }
+        }
+    }
+
+    /// Makes the session check that this node leads the slots of its shard channels, if it has to.
+    pub(crate) fn request_slots_check(&self) {
+        if self.scope == Scope::Node && self.count(TopicKind::Shard) > 0 {
+            self.must_check_slots.store(true, Ordering::Release);
+            self.session.wake();
+        }
+    }
+
+    pub(crate) fn must_check_slots(&self) -> bool {
+        self.must_check_slots.load(Ordering::Acquire)
+    }
+
+    /// Returns true once after [`Self::request_slots_check`].
+    pub(crate) fn take_slots_check(&self) -> bool {
+        self.must_check_slots.swap(false, Ordering::AcqRel)
+    }
+
+    /// Waits for messages or for a request to check slots. Only for the client's own session.
+    pub(crate) async fn wait_for_work(&self) {
+        poll_fn(|cx| {
+            self.session.register(cx.waker());
+            let has_work = self.has_frames.load(Ordering::Acquire) || self.must_check_slots();
+            if has_work { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+}

@@ -1,0 +1,333 @@
+//! Commands for publish and subscribe, and the subscriptions of one connection.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use scatterhoard_command::{ChannelKind, Command, Glob, PubSubQuery, SessionCommand, TopicKind};
+use scatterhoard_resp::Encoder;
+use scatterhoard_ring::{Database, DatabaseSlot, Slot};
+use tokio::task::coop::consume_budget;
+use tokio::time::{Instant, timeout_at};
+
+use super::ConnectionState;
+use crate::pubsub::{Matcher, Name, SLICE_WORK_MAX, Scope, Version};
+use crate::server::context::{Route, ServerContext};
+use crate::server::errors::{ErrorReply, put_error_reply};
+use crate::server::reply_size::reply_bytes_max;
+
+/// Maximum wait for the leader of a shard channel, as for a key.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// First words of the confirmations, for each kind of topic.
+const SUBSCRIBED: [&str; 3] = ["subscribe", "psubscribe", "ssubscribe"];
+const UNSUBSCRIBED: [&str; 3] = ["unsubscribe", "punsubscribe", "sunsubscribe"];
+
+/// Subscriptions of one connection.
+#[derive(Default)]
+pub(super) struct Subscriptions {
+    /// For each kind of topic.
+    names: [BTreeSet<Name>; 3],
+    /// A change that the peers must know before the client gets a reply, or executes another kind of command.
+    /// So a pipeline of subscriptions waits only once.
+    pub(super) unconfirmed: Option<Version>,
+}
+
+impl Subscriptions {
+    /// Returns true if the replies must be flushed before this command.
+    pub(super) fn delay(&self, command: &Command<'_>) -> bool {
+        use SessionCommand::{Subscribe, Unsubscribe};
+        self.unconfirmed.is_some()
+            && !matches!(command, Command::Session(Subscribe { .. } | Unsubscribe { .. }))
+    }
+}
+
+impl ConnectionState {
+    /// At a limit, an error replaces the remaining confirmations.
+    pub(super) async fn subscribe(&mut self, kind: TopicKind, names: &[&[u8]], out: &mut Vec<u8>) {
+        let is_shard = kind == TopicKind::Shard;
+        if is_shard && let Err(error) = self.check_route(names).await {
+            return self.reject(&error, out);
+        }
+        for &name in names {
+            let name = Name::from(name);
+            match self.core.pubsub.subscribe(&self.client.subscriber, kind, &name) {
+                Ok(version) => self.subscriptions.unconfirmed = Some(version),
+                Err(error) => {
+                    self.put_error_text(&mut Encoder::new(out, self.protocol), &error.to_string());
+                    break;
+                }
+            }
+            self.subscriptions.names[kind as usize].insert(Arc::clone(&name));
+            self.update_subscribed();
+            self.put_confirmation(SUBSCRIBED, kind, Some(&name), out);
+            consume_budget().await;
+        }
+        // The leadership may have moved before the subscription was added.
+        if is_shard && names.first().is_some_and(|name| !self.leads(name)) {
+            self.client.subscriber.request_slots_check();
+        }
+    }
+
+    pub(super) async fn unsubscribe(
+        &mut self,
+        kind: TopicKind,
+        names: &[&[u8]],
+        out: &mut Vec<u8>,
+    ) {
+        if kind == TopicKind::Shard && self.scope() == Scope::Node && is_cross_slot(names) {
+            return self.reject(&ErrorReply::CrossSlot, out);
+        }
+        if names.is_empty() {
+            if self.subscriptions.names[kind as usize].is_empty() {
+                self.put_confirmation(UNSUBSCRIBED, kind, None, out);
+            }
+            while let Some(name) = self.subscriptions.names[kind as usize].first().cloned() {
+                self.remove_subscription(kind, &name, out).await;
+                self.put_confirmation(UNSUBSCRIBED, kind, Some(&name), out);
+            }
+        }
+        for name in names {
+            self.remove_subscription(kind, name, out).await;
+            self.put_confirmation(UNSUBSCRIBED, kind, Some(name), out);
+        }
+    }
+
+    /// Removes all subscriptions without confirmations.
+    pub(super) async fn reset_subscriptions(&mut self, out: &mut Vec<u8>) {
+        for kind in TopicKind::ALL {
+            while let Some(name) = self.subscriptions.names[kind as usize].first().cloned() {
+                self.remove_subscription(kind, &name, out).await;
+            }
+        }
+    }
+
+    /// Removes the subscriptions of a closed connection. There may be many, so a task does it.
+    pub(super) fn close_subscriptions(&mut self) {
+        if !self.subscribed {
+            return;
+        }
+        let all = std::mem::take(&mut self.subscriptions.names);
+        let (pubsub, subscriber) =
+            (Arc::clone(&self.core.pubsub), Arc::clone(&self.client.subscriber));
+        subscriber.close();
+        self.core.tasks.spawn(async move {
+            for (kind, names) in TopicKind::ALL.into_iter().zip(all) {
+                for name in names {
+                    pubsub.unsubscribe(&subscriber, kind, &name);
+                    consume_budget().await;
+                }
+            }
+        });
+    }
+
+    /// Writes the queued messages, because none may follow the confirmation.
+    async fn remove_subscription(&mut self, kind: TopicKind, name: &[u8], out: &mut Vec<u8>) {
+        if let Some(name) = self.subscriptions.names[kind as usize].take(name) {
+            let version = self.core.pubsub.unsubscribe(&self.client.subscriber, kind, &name);
+            self.subscriptions.unconfirmed = Some(version);
+            self.client.subscriber.drain(self.protocol, out);
+            self.update_subscribed();
+        }
+        consume_budget().await;
+    }
+
+    pub(super) async fn publish(
+        &self,
+        kind: ChannelKind,
+        channel: &[u8],
+        message: &[u8],
+        out: &mut Vec<u8>,
+    ) {
+        let pubsub = &self.core.pubsub;
+        if kind == ChannelKind::Shard
+            && let Err(error) = self.check_route(&[channel]).await
+        {
+            return self.reject(&error, out);
+        }
+        if !pubsub.is_ready() && !pubsub.throttle().await {
+            return self.reject(&ErrorReply::ClusterDown, out);
+        }
+        let count = match (pubsub.publish(kind, channel, message), self.scope()) {
+            (Some(receivers), Scope::Node) => receivers.node_count,
+            (Some(receivers), Scope::Cluster) => receivers.cluster_count,
+            (None, Scope::Node) => pubsub.local_receivers_count(kind, channel),
+            (None, Scope::Cluster) => pubsub.receivers_count(kind, channel),
+        };
+        Encoder::new(out, self.protocol).integer(count as i64);
+    }
+
+    pub(super) async fn query_pubsub(&self, query: PubSubQuery<'_>, out: &mut Vec<u8>) {
+        let mut reply = Encoder::new(out, self.protocol);
+        match query {
+            PubSubQuery::SubscribersCounts { kind, channels } => {
+                reply.array(2 * channels.len());
+                for channel in channels {
+                    reply.bulk(channel);
+                    reply.integer(
+                        self.core.pubsub.subscribers_count(self.scope(), kind, channel) as i64
+                    );
+                    consume_budget().await;
+                }
+            }
+            PubSubQuery::PatternsCount => {
+                reply.integer(self.list_topics(TopicKind::Pattern, None).await.len() as i64);
+            }
+            PubSubQuery::Channels { kind, pattern } => {
+                let names = self.list_topics(kind, pattern).await;
+                let bytes: usize = names.iter().map(|name| name.len()).sum();
+                if bytes > reply_bytes_max(&self.core, self.origin) {
+                    return self.reject(&ErrorReply::ReplyTooBig, out);
+                }
+                reply.array(names.len());
+                names.iter().for_each(|name| reply.bulk(name));
+            }
+        }
+    }
+
+    async fn list_topics(&self, kind: TopicKind, pattern: Option<Glob<'_>>) -> Vec<Name> {
+        /// Work for listing a name.
+        const NAME_WORK: usize = 500;
+        let (mut names, mut last, mut work) = (Vec::new(), None::<Name>, 0);
+        loop {
+            let page = self.core.pubsub.names_after(self.scope(), kind, last.as_deref());
+            if page.is_empty() {
+                return names;
+            }
+            last = page.last().cloned();
+            for name in page {
+                let mut matcher = Matcher::default();
+                if pattern.is_none_or(|pattern| matcher.matches(pattern.as_bytes(), &name)) {
+                    names.push(name);
+                }
+                work += NAME_WORK + matcher.work;
+                if work >= SLICE_WORK_MAX {
+                    work = 0;
+                    tokio::task::yield_now().await;
+                }
+            }
+        }
+    }
+
+    /// Waits until there may be push messages to send.
+    pub(in crate::server) async fn wait_for_pushes(&self) {
+        if !self.subscribed {
+            return self.client.outbox.wait_until_filled().await;
+        }
+        tokio::select! {
+            biased;
+            () = self.client.outbox.wait_until_filled() => {}
+            () = self.client.subscriber.wait_for_work() => {}
+        }
+    }
+
+    /// Returns true if [`Self::sync_subscriptions`] must be called before replies are sent.
+    pub(in crate::server) fn must_sync_subscriptions(&self) -> bool {
+        self.subscriptions.unconfirmed.is_some() || self.client.subscriber.must_check_slots()
+    }
+
+    /// Waits until the peers know the changes of this connection. Ends the subscriptions to shard channels
+    /// whose slots this node no longer serves.
+    pub(in crate::server) async fn sync_subscriptions(&mut self, out: &mut Vec<u8>) {
+        if let Some(version) = self.subscriptions.unconfirmed {
+            self.core.pubsub.confirm(version).await;
+        }
+        if self.client.subscriber.take_slots_check() {
+            for name in self.subscriptions.names[TopicKind::Shard as usize].clone() {
+                if !self.leads(&name) {
+                    self.remove_subscription(TopicKind::Shard, &name, out).await;
+                    self.put_confirmation(UNSUBSCRIBED, TopicKind::Shard, Some(&name), out);
+                }
+                consume_budget().await;
+            }
+        }
+        self.subscriptions.unconfirmed = None;
+    }
+
+    pub(super) fn scope(&self) -> Scope {
+        self.client.subscriber.scope
+    }
+
+    fn leads(&self, channel: &[u8]) -> bool {
+        matches!(self.core.route(slot_of(channel)), Route::Local(_))
+    }
+
+    /// On the cluster port, checks that this node serves these shard channels.
+    async fn check_route(&self, channels: &[&[u8]]) -> Result<(), ErrorReply> {
+        let (Scope::Node, Some(first)) = (self.scope(), channels.first()) else { return Ok(()) };
+        if is_cross_slot(channels) {
+            return Err(ErrorReply::CrossSlot);
+        }
+        let (location, deadline) = (slot_of(first), Instant::now() + ELECTION_TIMEOUT);
+        let mut routes = self.core.routing.subscribe();
+        loop {
+            match self.core.route(location) {
+                Route::Local(_) => return Ok(()),
+                Route::Remote { node, .. } => return Err(self.core.moved(location.slot, node)),
+                Route::Electing if timeout_at(deadline, routes.changed()).await.is_ok() => {}
+                Route::Electing | Route::Down => return Err(ErrorReply::ClusterDown),
+            }
+        }
+    }
+
+    fn update_subscribed(&mut self) {
+        self.subscribed = self.subscriptions.names.iter().any(|names| !names.is_empty());
+        self.client.outbox.set_subscribed(self.subscribed);
+    }
+
+    /// Writes the change of a subscription, and the number of subscriptions. Shard channels count separately.
+    fn put_confirmation(
+        &self,
+        words: [&str; 3],
+        kind: TopicKind,
+        name: Option<&[u8]>,
+        out: &mut Vec<u8>,
+    ) {
+        let [channels, patterns, shards] = self.subscriptions.names.each_ref().map(BTreeSet::len);
+        let mut reply = Encoder::new(out, self.protocol);
+        reply.push(3);
+        reply.bulk(words[kind as usize].as_bytes());
+        match name {
+            Some(name) => reply.bulk(name),
+            None => reply.null(),
+        }
+        reply.integer(if kind == TopicKind::Shard { shards } else { channels + patterns } as i64);
+    }
+
+    fn reject(&self, error: &ErrorReply, out: &mut Vec<u8>) {
+        let before = out.len();
+        put_error_reply(&mut Encoder::new(out, self.protocol), error);
+        self.count_error_reply(&out[before..]);
+    }
+}
+
+fn slot_of(channel: &[u8]) -> DatabaseSlot {
+    DatabaseSlot { database: Database::ZERO, slot: Slot::for_key(channel) }
+}
+
+fn is_cross_slot(channels: &[&[u8]]) -> bool {
+    let mut slots = channels.iter().map(|channel| Slot::for_key(channel));
+    slots.next().is_some_and(|first| slots.any(|slot| slot != first))
+}
+
+/// Wakes the subscribers of shard channels when the partitions that this node serves change, until shutdown.
+pub(crate) async fn watch_shard_channels(core: Arc<ServerContext>) {
+    let (mut changes, mut known) = (core.routing.subscribe(), None);
+    loop {
+        let routes = core.routing.load();
+        let ids = routes.all_local().map(|partition| partition.id);
+        let served: Vec<_> = ids.filter(|&id| routes.server_of(id) == Some(core.node)).collect();
+        drop(routes);
+        // The time shows a leadership that was gained and lost since the last check.
+        let current = Some((served, core.routing.leadership_lost_at()));
+        if current != known {
+            known = current;
+            core.pubsub.leaderships_changed();
+        }
+        tokio::select! {
+            biased;
+            () = core.shutdown.cancelled() => return,
+            changed = changes.changed() => if changed.is_err() { return },
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Publish and subscribe, and keyspace notifications, in simulated time, while nodes fail and join.
+
+use std::time::Duration;
+
+use scatterhoard_store::Policy;
+use scatterhoard_tests::sim::{Cluster, Connection, Port};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Opens a connection with one subscription.
+fn subscribe(cluster: &mut Cluster, node: usize, port: Port, command: &str) -> Connection {
+    let connection = cluster.open_connection(node, port);
+    cluster.send_without_reply(&connection, command);
+    assert_eq!(cluster.receive_push(&connection, 2 * SECOND), Some(format!("[{command} 1]")));
+    connection
+}
+
+/// Sends a command to the any-key port.
+fn send(cluster: &mut Cluster, node: usize, command: &str) -> String {
+    let connection = cluster.open_connection(node, Port::AnyKey);
+    cluster.send_command(&connection, command)
+}
+
+/// The last words of all pushes until there is none for two seconds.
+fn payloads(cluster: &mut Cluster, connection: &Connection) -> Vec<String> {
+    let pushes = std::iter::from_fn(|| cluster.receive_push(connection, 2 * SECOND));
+    let last_word = |push: String| {
+        let (_, word) = push.rsplit_once(' ').expect("the connection is open");
+        word.trim_end_matches(']').to_owned()
+    };
+    pushes.map(last_word).collect()
+}
+
+#[test]
+fn the_any_key_port_counts_the_cluster_and_the_cluster_port_one_node() {
+    let mut cluster = Cluster::builder(3).build(1600);
+    cluster.slow_down(3, Duration::from_millis(30));
+    let pattern = subscribe(&mut cluster, 2, Port::Cluster, "psubscribe n*");
+    let exact = subscribe(&mut cluster, 1, Port::AnyKey, "subscribe news");
+    let commands = "PUBLISH news a\nPUBSUB NUMSUB news\nPUBSUB CHANNELS\nPUBSUB NUMPAT";
+    assert_eq!(send(&mut cluster, 3, commands), "2\n[news 1]\n[news]\n1");
+    let local = cluster.open_connection(3, Port::Cluster);
+    assert_eq!(cluster.send_command(&local, commands), "0\n[news 0]\n[]\n0");
+    assert_eq!(payloads(&mut cluster, &exact), ["a", "a"]);
+    assert_eq!(payloads(&mut cluster, &pattern), ["a", "a"]);
+    assert_eq!(send(&mut cluster, 1, "CLIENT KILL TYPE pubsub"), "1");
+    cluster.wait(SECOND);
+    assert_eq!(send(&mut cluster, 3, "PUBSUB NUMSUB news"), "[news 0]");
+}
+
+#[test]
+fn a_pipeline_does_not_wait_for_a_paused_node_and_arrives_once_and_in_order() {
+    let mut cluster = Cluster::builder(3).build(1601);
+    let subscribers = [2, 3].map(|node| subscribe(&mut cluster, node, Port::AnyKey, "subscribe c"));
+    let publisher = cluster.open_connection(1, Port::AnyKey);
+    cluster.pause(3);
+    let began = cluster.elapsed();
+    cluster.send_command_per_key(&publisher, 0..500, |number| format!("PUBLISH c {number}"));
+    assert!(cluster.elapsed() - began < SECOND / 5);
+    // Long enough for the connection to be closed, so that the request is sent again.
+    cluster.wait(SECOND * 7 / 2);
+    cluster.resume(3);
+    let expected: Vec<_> = (0..500).map(|number| number.to_string()).collect();
+    for subscriber in &subscribers {
+        assert_eq!(payloads(&mut cluster, subscriber), expected);
+    }
+}
+
+#[test]
+fn a_crashed_node_is_neither_counted_nor_waited_for() {
+    let mut cluster = Cluster::builder(3).build(1602);
+    let _lost = subscribe(&mut cluster, 3, Port::AnyKey, "subscribe c");
+    cluster.crash(3);
+    let early = subscribe(&mut cluster, 2, Port::AnyKey, "subscribe c");
+    cluster.wait(2 * SECOND);
+    let began = cluster.elapsed();
+    let late = subscribe(&mut cluster, 2, Port::AnyKey, "subscribe c");
+    assert_eq!(send(&mut cluster, 1, "PUBLISH c m\nPUBSUB NUMSUB c"), "2\n[c 2]");
+    assert!(cluster.elapsed() - began < SECOND / 2);
+    assert_eq!(payloads(&mut cluster, &early), ["m"]);
+    assert_eq!(payloads(&mut cluster, &late), ["m"]);
+    cluster.wait(10 * SECOND);
+    assert_eq!(cluster.metric(1, "hoard_pubsub_dropped_total"), 1);
+}
+
+#[test]
+fn joined_restarted_and_reconnected_nodes_learn_subscriptions_and_settings() {
+    let mut cluster = Cluster::builder(3).build(1603);
+    cluster.isolate(3);
+    assert_eq!(send(&mut cluster, 2, "CONFIG SET notify-keyspace-events Ex"), "OK");
+    let subscriber = subscribe(&mut cluster, 1, Port::AnyKey, "subscribe c");
+    cluster.wait(7 * SECOND);
+    cluster.heal();
+    cluster.wait_stable();
+    cluster.kill(2);
+    cluster.restart(2);
+    let joined = cluster.join();
+    cluster.wait_stable();
+    cluster.wait(SECOND);
+    for node in [2, 3, joined] {
+        assert_eq!(send(&mut cluster, node, "PUBLISH c m"), "1");
+        let setting = send(&mut cluster, node, "CONFIG GET notify-keyspace-events");
+        assert!(setting.contains(&format!("{:?}", b"xE")), "{setting}");
+    }
+    assert_eq!(payloads(&mut cluster, &subscriber), ["m"; 3]);
+}
+
+#[test]
+fn a_shard_subscription_on_the_cluster_port_ends_with_the_leadership() {
+    let mut cluster = Cluster::builder(3).build(1604);
+    let leader = cluster.leader_of("c");
+    let other = 1 + leader % 3;
+    let by_slot = subscribe(&mut cluster, leader, Port::Cluster, "ssubscribe c");
+    let plain = subscribe(&mut cluster, other, Port::AnyKey, "ssubscribe c");
+    let wrong = cluster.open_connection(other, Port::Cluster);
+    for (command, error) in
+        [("SSUBSCRIBE c", "-MOVED"), ("SPUBLISH c m", "-MOVED"), ("SSUBSCRIBE a b", "-CROSSSLOT")]
+    {
+        assert!(cluster.send_command(&wrong, command).starts_with(error), "{command}");
+    }
+    assert_eq!(send(&mut cluster, other, "SPUBLISH c 1\nPUBLISH c 0"), "2\n0");
+    assert_eq!(payloads(&mut cluster, &by_slot), ["1"]);
+    cluster.isolate(leader);
+    assert_eq!(cluster.receive_push(&by_slot, 10 * SECOND).as_deref(), Some("[sunsubscribe c 0]"));
+    send(&mut cluster, other, "SPUBLISH c 2");
+    assert_eq!(payloads(&mut cluster, &plain), ["1", "2"]);
+}
+
+#[test]
+fn only_the_leader_publishes_events_before_and_after_a_failover() {
+    let mut cluster = Cluster::builder(3).build(1605);
+    let leader = cluster.leader_of("k");
+    let other = 1 + leader % 3;
+    assert_eq!(send(&mut cluster, other, "CONFIG SET notify-keyspace-events KAn"), "OK");
+    let [all, at_leader, at_follower] =
+        [(other, Port::AnyKey), (leader, Port::Cluster), (other, Port::Cluster)]
+            .map(|(node, port)| subscribe(&mut cluster, node, port, "subscribe __keyspace@0__:k"));
+    let events = ["new", "set", "expire", "expired"];
+    assert_eq!(send(&mut cluster, other, "SET k v PX 100"), "OK");
+    assert_eq!(payloads(&mut cluster, &all), events);
+    assert_eq!(payloads(&mut cluster, &at_leader), events);
+    assert!(payloads(&mut cluster, &at_follower).is_empty());
+    assert_eq!(send(&mut cluster, other, "SET k v PX 500"), "OK");
+    cluster.wait(SECOND / 10);
+    cluster.crash(leader);
+    cluster.wait(3 * SECOND);
+    assert_eq!(payloads(&mut cluster, &all), events);
+}
+
+#[test]
+fn each_evicted_key_has_one_event() {
+    let builder = Cluster::builder(3).partitions(1).maxmemory(1 << 20, Policy::AllKeysLru);
+    let mut cluster = builder.build(1606);
+    assert_eq!(send(&mut cluster, 1, "CONFIG SET notify-keyspace-events Ee"), "OK");
+    let subscriber = subscribe(&mut cluster, 1, Port::AnyKey, "subscribe __keyevent@0__:evicted");
+    for key in 0..40 {
+        assert_eq!(send(&mut cluster, 1, &format!("SETRANGE k{key} 50000 v")), "50001");
+    }
+    let evicted_count = payloads(&mut cluster, &subscriber).len();
+    assert!(evicted_count > 0);
+    assert_eq!(send(&mut cluster, 1, "DBSIZE"), (40 - evicted_count).to_string());
+}
+
+#[test]
+fn a_subscriber_that_does_not_read_is_closed_and_others_continue() {
+    let mut cluster = Cluster::builder(3).build(1607);
+    let reading = subscribe(&mut cluster, 1, Port::AnyKey, "subscribe c");
+    let _slow = subscribe(&mut cluster, 1, Port::AnyKey, "subscribe c");
+    let limit: [&[u8]; 4] = [b"CONFIG", b"SET", b"client-output-buffer-limit", b"pubsub 64kb 0 0"];
+    cluster.send_binary_command(&reading, &limit);
+    let publisher = cluster.open_connection(2, Port::AnyKey);
+    let payload = "x".repeat(1000);
+    let is_closed = (0..10_000).any(|_| {
+        let count = cluster.send_command(&publisher, &format!("PUBLISH c {payload}"));
+        assert_eq!(cluster.receive_push(&reading, SECOND), Some(format!("[message c {payload}]")));
+        count == "1"
+    });
+    assert!(is_closed);
+    assert_eq!(cluster.metric(1, "hoard_pubsub_subscribers_closed_total"), 1);
+    assert_eq!(cluster.metric(1, "hoard_pubsub_queued_bytes"), 0);
+}
