@@ -4,4 +4,5 @@
 
 pub mod history;
 pub mod linear;
+pub mod serializable;
 pub mod staleness;
