@@ -18,6 +18,9 @@ const MINUTES_MAX: f64 = 10_080.0;
 /// Default memory limit of a node: small, so that it is reached within seconds.
 const MEMORY_MIB: u64 = 32;
 
+/// Default of `--outage-max`, in seconds.
+const OUTAGE_S_MAX: f64 = 10.0;
+
 /// Maximum number of lost writes in the summary; the report has all.
 const LOST_SHOWN_MAX: usize = 10;
 
@@ -54,7 +57,7 @@ pub struct ChaosArgs {
 
     /// Maximum time in seconds for which a partition may reject writes while a majority of its replicas is
     /// running, connected and not slow
-    #[arg(long, value_name = "S", default_value = "10")]
+    #[arg(long, value_name = "S", default_value_t = OUTAGE_S_MAX)]
     pub outage_max: f64,
 
     /// Directory for the report, the history and, after a failure, the logs of the nodes
@@ -151,6 +154,9 @@ impl ChaosArgs {
         }
         if self.slow_node {
             words += " --slow-node";
+        }
+        if self.outage_max != OUTAGE_S_MAX {
+            words += &format!(" --outage-max {}", self.outage_max);
         }
         if self.loopback {
             words += " --loopback";
@@ -257,6 +263,7 @@ mod tests {
     fn the_replay_command_repeats_all_options() {
         for line in [
             "--seed 7 --minutes 2",
+            "--seed 7 --minutes 2 --outage-max 2.5",
             "--seed 8 --minutes 0.5 --faults kill,one-way --nodes 5 --memory 64 --slow-node --loopback",
         ] {
             let args = parse(line).unwrap();
