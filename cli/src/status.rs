@@ -100,6 +100,8 @@ struct Member {
 struct Partition {
     id: u16,
     slots: (u16, u16),
+    /// The unsharded database that the partition stores.
+    database: Option<u8>,
     generation: u64,
     leader: Option<String>,
     term: Option<u64>,
@@ -267,7 +269,7 @@ impl Partition {
         let (first, last) = self.slots;
         vec![
             format!("p{}", self.id),
-            format!("{first}-{last}"),
+            self.database.map_or_else(|| format!("{first}-{last}"), |it| format!("database {it}")),
             self.leader.clone().unwrap_or_else(|| "none".to_owned()),
             if self.is_known() { format_names(&self.voters) } else { "?".to_owned() },
             format_names(&self.learners),

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use scatterhoard_cluster::Secret;
-use scatterhoard_ring::ClusterSettings;
+use scatterhoard_ring::{ClusterSettings, Sharding};
 use scatterhoard_store::{EventFilter, Policy};
 
 /// Startup configuration of a node. Created from the command line, or by a test.
@@ -93,6 +93,10 @@ pub struct Config {
     pub keyspace_events: EventFilter,
     /// Time after which the outcome of a write is unknown (`INDOUBT`).
     pub write_timeout: Duration,
+    /// The database 0 of clients on the any-key port, if this node creates the cluster.
+    pub any_key_database_0: Sharding,
+    /// Time after which a script or a transaction is stopped, without effect.
+    pub script_timeout: Duration,
     /// Timeout for leaving the cluster.
     pub leave_timeout: Duration,
 }
@@ -217,6 +221,8 @@ impl Default for Config {
             any_key_reads: AnyKeyReads::Leader,
             keyspace_events: EventFilter::default(),
             write_timeout: Duration::from_secs(2),
+            any_key_database_0: Sharding::Sharded,
+            script_timeout: Duration::from_secs(10),
             leave_timeout: Duration::from_secs(20),
         }
     }

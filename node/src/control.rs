@@ -15,5 +15,6 @@ pub(crate) mod maintenance;
 pub(crate) mod membership;
 pub(crate) mod memory_usage;
 pub(crate) mod messages;
+pub(crate) mod metadata;
 pub(crate) mod recovery;
 pub(crate) mod state_file;

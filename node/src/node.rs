@@ -350,7 +350,7 @@ fn connect_layers(
     let control = Arc::new(ControlContext::new(invalidation, state_dir));
     let registry = Arc::<Clients>::clone(&clients);
     let admin = Arc::new(AdminContext::new(control, registry));
-    Arc::new(ServerContext { admin, clients })
+    Arc::new(ServerContext::new(admin, clients))
 }
 
 fn check_protected_mode(config: &Config) -> Result<(), StartError> {

@@ -1,6 +1,8 @@
 //! One replica of a partition on this node: its Raft group, its store, and the queue of writes for its log.
 
 pub(crate) mod context;
+pub(crate) mod draft;
+pub(crate) mod job;
 pub(crate) mod listener;
 pub(crate) mod memory;
 pub(crate) mod proposer;
@@ -12,14 +14,16 @@ pub(crate) mod sweeper;
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use scatterhoard_replication::{LeaderLease, RaftReplica, ReadError};
 use scatterhoard_ring::{PartitionId, ReplicaId, Slot, SlotRange};
-use scatterhoard_store::{Reply, Step, Store, UnixMillis, Write};
+use scatterhoard_store::{Read, Reply, Step, Store, UnixMillis, Write};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::clock::PartitionClock;
+use crate::partition::job::{BackgroundJob, Job};
 use crate::partition::listener::{ReplicaListener, TrackingId};
 use crate::partition::memory::ReplicaMemory;
 
@@ -27,13 +31,22 @@ use crate::partition::memory::ReplicaMemory;
 /// partition, so this limits sessions, not commands. Further sessions wait until there is room.
 const QUEUE_COUNT_MAX: usize = 16_384;
 
-/// The encoded steps of a queued write batch. They are taken exactly once: by the proposer, which copies them
-/// into an entry, or by the session, which cancels them.
-type PendingSteps = Arc<Mutex<Option<Vec<u8>>>>;
+/// The content of a write batch.
+pub(crate) enum Payload {
+    /// Encoded steps of an entry.
+    Steps(Vec<u8>),
+    Job(Box<dyn Job>),
+}
 
-/// Writes of one session to one partition, encoded as the steps of an entry.
+/// The content of a queued write batch. It is taken exactly once: by the proposer, which claims it for an entry, or
+/// by the session, which cancels it.
+type PendingPayload = Arc<Mutex<Option<Payload>>>;
+
+/// Writes of one session to one partition.
 pub(crate) struct WriteBatch {
-    steps: PendingSteps,
+    payload: PendingPayload,
+    /// True for [`Payload::Job`], whose steps are not known yet.
+    pub(crate) is_job: bool,
     /// Length of the steps.
     pub(crate) steps_bytes: usize,
     /// Additional size for the entry limit, in bytes: see [`weight`].
@@ -55,6 +68,9 @@ pub(crate) enum WriteError {
     /// Cancelled at its deadline, before it was proposed. Nothing was logged, and nothing will be.
     #[error("cancelled")]
     Cancelled,
+    /// Cancelled at its deadline, while it waited for a long script.
+    #[error("busy")]
+    Busy,
     /// Unknown outcome: the writes may be applied already, later or never.
     #[error("outcome unknown")]
     InDoubt,
@@ -65,27 +81,41 @@ pub(crate) enum WriteError {
 /// length.
 pub(crate) fn weight(write: &Write<'_>) -> usize {
     const LONG_NUMBER: usize = 16 * 1024;
-    if matches!(write, Write::AddFloat { .. }) { LONG_NUMBER } else { 0 }
+    /// One byte of small writes takes about as long as filling this many bytes of memory.
+    const WORK_PER_BYTE: usize = 64;
+    if matches!(write, Write::AddFloat { .. }) {
+        LONG_NUMBER
+    } else {
+        write.work_bytes() / WORK_PER_BYTE
+    }
 }
 
 impl WriteBatch {
     #[cfg(test)]
     pub(crate) fn from_steps(steps: Vec<u8>) -> Self {
         let (steps_bytes, result_sender) = (steps.len(), oneshot::channel().0);
-        let steps = Arc::new(Mutex::new(Some(steps)));
-        Self { steps, steps_bytes, weight: 0, steps_count: 1, writer: None, result_sender }
+        let payload = Arc::new(Mutex::new(Some(Payload::Steps(steps))));
+        Self {
+            payload,
+            is_job: false,
+            steps_bytes,
+            weight: 0,
+            steps_count: 1,
+            writer: None,
+            result_sender,
+        }
     }
 
-    /// Takes the steps for an entry. They cannot be cancelled after this. `None` if they were cancelled
-    /// before.
-    pub(crate) fn take_steps(&self) -> Option<Vec<u8>> {
-        self.steps.lock().take()
+    /// Takes the payload for an entry. It cannot be cancelled after this. `None` if it was cancelled before.
+    pub(crate) fn claim(&self) -> Option<Payload> {
+        self.payload.lock().take()
     }
 }
 
 /// Submitted writes. Dropping this cancels them if they are still queued.
 pub(crate) struct PendingWrite {
-    steps: PendingSteps,
+    payload: PendingPayload,
+    background: Arc<BackgroundJob>,
     /// A write batch that did not fit into the queue.
     overflow: Option<(mpsc::Sender<WriteBatch>, WriteBatch)>,
     result_receiver: oneshot::Receiver<Result<Vec<Reply<'static>>, WriteError>>,
@@ -113,22 +143,36 @@ impl PendingWrite {
         mut self,
         deadline: Instant,
     ) -> Result<Vec<Reply<'static>>, WriteError> {
-        let outcome = tokio::time::timeout_at(deadline, self.outcome()).await;
-        outcome.unwrap_or_else(|_late| self.stop_waiting())
+        match tokio::time::timeout_at(deadline, self.outcome()).await {
+            Ok(outcome) => outcome,
+            Err(_late) => self.stop_waiting().await,
+        }
     }
 
-    /// Stops waiting. Writes that are still queued are cancelled. Otherwise their outcome is unknown, unless
-    /// it has just arrived.
-    pub(crate) fn stop_waiting(mut self) -> Result<Vec<Reply<'static>>, WriteError> {
-        if self.cancel() {
-            return Err(WriteError::Cancelled);
-        }
-        self.result_receiver.try_recv().unwrap_or(Err(WriteError::InDoubt))
+    /// Stops waiting. Writes that are still queued are cancelled at once. Otherwise their outcome is unknown, unless
+    /// it has just arrived. Only an entry with a long script gets more time.
+    pub(crate) fn stop_waiting(
+        mut self,
+    ) -> BoxFuture<'static, Result<Vec<Reply<'static>>, WriteError>> {
+        let state = (self.cancel(), self.background.deadline());
+        Box::pin(async move {
+            match state {
+                (true, None) => Err(WriteError::Cancelled),
+                (true, Some(_)) => Err(WriteError::Busy),
+                (false, None) => {
+                    self.result_receiver.try_recv().unwrap_or(Err(WriteError::InDoubt))
+                }
+                (false, Some(deadline)) => {
+                    let outcome = tokio::time::timeout_at(deadline, self.outcome()).await;
+                    outcome.unwrap_or(Err(WriteError::InDoubt))
+                }
+            }
+        })
     }
 
     /// Returns true if the writes were still queued. Then they have no effect.
     fn cancel(&self) -> bool {
-        self.steps.lock().take().is_some()
+        self.payload.lock().take().is_some()
     }
 }
 
@@ -147,6 +191,7 @@ pub(crate) struct Partition {
     pub(crate) clock: Arc<PartitionClock>,
     pub(crate) listener: Arc<dyn ReplicaListener>,
     pub(crate) memory: Arc<ReplicaMemory>,
+    pub(crate) background: Arc<BackgroundJob>,
     /// Wakes the proposer of a leader that should evict keys although there are no writes.
     pub(crate) over_limit: Notify,
     /// Minimum number of voters. With fewer, writes are rejected as not done.
@@ -177,6 +222,7 @@ impl Partition {
             clock,
             listener,
             memory,
+            background: Arc::default(),
             over_limit,
             replicas_min,
             queue,
@@ -219,12 +265,32 @@ impl Partition {
         (steps_count, weight): (usize, usize),
         writer: Option<TrackingId>,
     ) -> PendingWrite {
+        self.enqueue(steps.len(), Payload::Steps(steps), (steps_count, weight), writer)
+    }
+
+    /// Queues a job whose requests have this length. Jobs keep their order, but may overtake other write batches.
+    pub(crate) fn submit_job(
+        &self,
+        bytes: usize,
+        job: Box<dyn Job>,
+        writer: Option<TrackingId>,
+    ) -> PendingWrite {
+        self.enqueue(bytes, Payload::Job(job), (0, 0), writer)
+    }
+
+    fn enqueue(
+        &self,
+        steps_bytes: usize,
+        payload: Payload,
+        (steps_count, weight): (usize, usize),
+        writer: Option<TrackingId>,
+    ) -> PendingWrite {
         let (result_sender, result_receiver) = oneshot::channel();
-        let steps_bytes = steps.len();
-        let steps = Arc::new(Mutex::new(Some(steps)));
-        let queued_steps = Arc::clone(&steps);
+        let is_job = matches!(payload, Payload::Job(_));
+        let payload = Arc::new(Mutex::new(Some(payload)));
         let batch = WriteBatch {
-            steps: queued_steps,
+            payload: Arc::clone(&payload),
+            is_job,
             steps_bytes,
             weight,
             steps_count,
@@ -239,7 +305,12 @@ impl Partition {
                 None
             }
         };
-        PendingWrite { steps, overflow, result_receiver }
+        PendingWrite {
+            payload,
+            background: Arc::clone(&self.background),
+            overflow,
+            result_receiver,
+        }
     }
 
     pub(crate) fn lease(&self, now: Instant) -> Option<LeaderLease> {
@@ -251,9 +322,22 @@ impl Partition {
         self.group.read_index(deadline).await
     }
 
-    /// The time of this partition, while this replica leads it.
+    /// Executes a read of the locked store. Its keys are in `slot`, unless the database is unsharded.
+    pub(crate) fn read<'s>(
+        &self,
+        store: &'s Store,
+        (slot, read): (Slot, &Read<'_>),
+        time: UnixMillis,
+    ) -> Reply<'s> {
+        match self.id.database().is_sharded() {
+            true => store.read(slot, read, time),
+            false => store.read_across_slots(read, time),
+        }
+    }
+
+    /// The time of reads, while this replica leads.
     pub(crate) fn time(&self, now: Instant) -> UnixMillis {
-        self.clock.at(now)
+        self.background.frozen_time().unwrap_or_else(|| self.clock.at(now))
     }
 
     /// Returns true if writes that need more memory have to be rejected, because this node or a follower's

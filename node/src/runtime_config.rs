@@ -17,6 +17,9 @@ const SLOW_USEC: i64 = 10_000;
 /// Default size of the slow log. Redis, `slowlog-max-len`.
 const SLOW_COUNT_MAX: u64 = 128;
 
+/// Redis, `busy-reply-threshold`.
+const BUSY_THRESHOLD_MS: u64 = 5000;
+
 /// Maximum size of the slow log: more would only use memory.
 const SLOW_COUNT_LIMIT: u64 = 100_000;
 
@@ -32,6 +35,7 @@ pub(crate) struct RuntimeConfig {
     slow_usec: AtomicI64,
     slow_count_max: AtomicU64,
     latency_threshold_ms: AtomicU64,
+    busy_threshold_ms: AtomicU64,
     password: Mutex<Option<Arc<[u8]>>>,
     /// True if there is a password. It is read without a lock.
     has_password: AtomicBool,
@@ -51,6 +55,7 @@ pub(crate) enum Setting {
     SlowCountMax(u64),
     /// 0: latency is not monitored.
     LatencyThresholdMs(u64),
+    BusyThresholdMs(u64),
     /// 0: no limit.
     TrackedKeysMax(u64),
     /// Empty: no password.
@@ -121,6 +126,7 @@ impl RuntimeConfig {
             slow_usec: AtomicI64::new(SLOW_USEC),
             slow_count_max: AtomicU64::new(SLOW_COUNT_MAX),
             latency_threshold_ms: AtomicU64::new(0),
+            busy_threshold_ms: AtomicU64::new(BUSY_THRESHOLD_MS),
             password: Mutex::default(),
             has_password: AtomicBool::new(false),
         };
@@ -187,6 +193,15 @@ impl RuntimeConfig {
         self.latency_threshold_ms.load(Ordering::Relaxed)
     }
 
+    /// Time of a script in milliseconds after which writes to its partition get `BUSY` at once.
+    pub(crate) fn busy_threshold_ms(&self) -> u64 {
+        self.busy_threshold_ms.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_busy_threshold_ms(&self, ms: u64) {
+        self.busy_threshold_ms.store(ms, Ordering::Relaxed);
+    }
+
     pub(crate) fn set_latency_threshold_ms(&self, ms: u64) {
         self.latency_threshold_ms.store(ms, Ordering::Relaxed);
     }
@@ -226,6 +241,9 @@ impl Setting {
             "slowlog-log-slower-than" => parse_integer(value, -1, i64::MAX).map(Self::SlowUsec),
             "slowlog-max-len" => parse_integer(value, 0, SLOW_COUNT_LIMIT as i64)
                 .map(|count| Self::SlowCountMax(count.unsigned_abs())),
+            "busy-reply-threshold" | "lua-time-limit" => {
+                parse_integer(value, 0, i64::MAX).map(|ms| Self::BusyThresholdMs(ms.unsigned_abs()))
+            }
             "latency-monitor-threshold" => parse_integer(value, 0, i64::MAX)
                 .map(|ms| Self::LatencyThresholdMs(ms.unsigned_abs())),
             "tracking-table-max-keys" => parse_integer(value, 0, i64::MAX)

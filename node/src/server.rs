@@ -6,13 +6,18 @@ pub(crate) mod clients;
 pub(crate) mod commands;
 pub(crate) mod context;
 pub(crate) mod errors;
+mod evaluation;
 pub(crate) mod forwarded;
+mod functions;
 pub(crate) mod internal;
 pub(crate) mod keyspace;
 pub(crate) mod listener;
+mod plan;
 pub(crate) mod reply_size;
 pub(crate) mod retry;
+pub(crate) mod scripts;
 pub(crate) mod session;
+mod transaction;
 pub(crate) mod wait;
 
 pub(crate) use commands::pubsub::watch_shard_channels;

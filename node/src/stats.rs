@@ -62,6 +62,8 @@ pub(crate) enum ErrorCode {
     NoProto,
     WrongType,
     ExecAbort,
+    NoScript,
+    Busy,
 }
 
 /// The counters for which rates are calculated.
@@ -163,6 +165,7 @@ impl Stats {
             | Reply::Error(_)
             | Reply::Tuple(_)
             | Reply::Map(_)
+            | Reply::BulkMap(_)
             | Reply::Bool(_) => self.keyspace.count(1, 0),
         }
     }
@@ -362,7 +365,7 @@ impl Stats {
 }
 
 impl ErrorCode {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::Err,
         Self::Moved,
         Self::ClusterDown,
@@ -376,6 +379,8 @@ impl ErrorCode {
         Self::NoProto,
         Self::WrongType,
         Self::ExecAbort,
+        Self::NoScript,
+        Self::Busy,
     ];
 
     /// The code as it is sent to clients.
@@ -394,6 +399,8 @@ impl ErrorCode {
             Self::NoProto => "NOPROTO",
             Self::WrongType => "WRONGTYPE",
             Self::ExecAbort => "EXECABORT",
+            Self::NoScript => "NOSCRIPT",
+            Self::Busy => "BUSY",
         }
     }
 
@@ -405,6 +412,7 @@ impl ErrorCode {
             | Self::CrossSlot
             | Self::TryAgain
             | Self::NoReplicas
+            | Self::Busy
             | Self::OutOfMemory => true,
             Self::Err
             | Self::InDoubt
@@ -412,6 +420,7 @@ impl ErrorCode {
             | Self::WrongPass
             | Self::NoProto
             | Self::WrongType
+            | Self::NoScript
             | Self::ExecAbort => false,
         }
     }

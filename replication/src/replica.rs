@@ -297,11 +297,26 @@ impl RaftReplica {
         payload: Bytes,
     ) -> Result<impl Future<Output = Result<ApplyResult, ProposeError>> + Send + use<>, ProposeError>
     {
+        self.propose_in(payload, None).await
+    }
+
+    /// As [`Self::propose`]. With a term, the payload is appended only if this replica still leads in that term, so
+    /// no other leader has appended entries in between.
+    ///
+    /// # Errors
+    /// As [`Self::propose`].
+    pub async fn propose_in(
+        &self,
+        payload: Bytes,
+        term: Option<u64>,
+    ) -> Result<impl Future<Output = Result<ApplyResult, ProposeError>> + Send + use<>, ProposeError>
+    {
         let (responder, outcome) = ProgressResponder::complete_only();
-        self.raft
-            .client_write_ff(Payload(payload), Some(responder))
-            .await
-            .map_err(|_fatal| ProposeError::InDoubt)?;
+        let mut write = self.raft.write(Payload(payload)).responder(responder);
+        if let Some(term) = term {
+            write = write.with_leader(raft::LeaderId { term, node_id: self.spec.replica });
+        }
+        write.await.map_err(|_fatal| ProposeError::InDoubt)?;
         Ok(async move {
             match outcome.await {
                 Ok(Ok(written)) => Ok(written.data),
@@ -363,6 +378,13 @@ impl RaftReplica {
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.leadership.borrow().ready
+    }
+
+    /// The term in which this replica leads and is ready.
+    #[must_use]
+    pub fn leader_term(&self) -> Option<u64> {
+        let leadership = self.leadership.borrow();
+        leadership.ready.then_some(leadership.term)
     }
 
     /// Returns true if this replica leads, but no quorum has acknowledged it for a second: it cannot commit

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ClusterMap, Generation, GroupId, InvariantError, Member, MemberState, NodeId, PartitionId,
-    Placement, RemovedMember, Replica, ReplicaId,
+    ClusterMap, Epoch, Generation, GroupId, InvariantError, Libraries, Member, MemberState, NodeId,
+    Partition, PartitionId, Placement, RemovedMember, Replica, ReplicaId, SlotRange,
 };
 
 /// One entry of the controller's log.
@@ -66,6 +66,30 @@ pub enum MapChange {
         group: GroupId,
         /// The failed replica. Not the only one of its group, and not on a leaving node.
         replica: ReplicaId,
+    },
+    /// Creates the partition of an unsharded database, with one replica. Until it is open, a later generation may
+    /// replace it.
+    CreateDatabase {
+        /// The partition of the database.
+        partition: PartitionId,
+        /// 1, or the current generation plus 1.
+        generation: Generation,
+        /// The member that gets the first replica.
+        node: NodeId,
+    },
+    /// Opens a new database for clients.
+    OpenDatabase {
+        /// The partition of the database.
+        partition: PartitionId,
+        /// The generation that has all its replicas.
+        generation: Generation,
+    },
+    /// Replaces the function libraries, if they have not changed since they were read.
+    SetLibraries {
+        /// Epoch of the libraries that were read.
+        replaces: Epoch,
+        /// The source code of all libraries.
+        sources: Vec<Vec<u8>>,
     },
 }
 
@@ -126,6 +150,9 @@ pub enum ChangeError {
         /// Its current generation.
         current: Generation,
     },
+    /// The change was made for a state that is no longer current.
+    #[error("another change came first")]
+    Outdated,
     /// The change has no effect. For a repeated request, this means success.
     #[error("the change has no effect")]
     Unchanged,
@@ -162,6 +189,20 @@ impl ClusterMap {
             }
             MapChange::ReplaceReplica { group, replica } => {
                 next.replace_replica(*group, *replica)?
+            }
+            MapChange::CreateDatabase { partition, generation, node } => {
+                next.create_database(*partition, *generation, *node)?;
+            }
+            MapChange::OpenDatabase { partition, generation } => {
+                let created = next.partitions.get_mut(partition);
+                let created = created.filter(|it| !it.is_open && it.generation == *generation);
+                created.ok_or(ChangeError::Outdated)?.is_open = true;
+            }
+            MapChange::SetLibraries { replaces, sources } => {
+                if *replaces != next.libraries.epoch {
+                    return Err(ChangeError::Outdated);
+                }
+                next.libraries = Libraries { epoch: next.epoch, sources: sources.clone() };
             }
         }
         next.check()?;
@@ -279,6 +320,25 @@ impl ClusterMap {
         self.next_replica = next_replica;
         *self.placement_mut(group).ok_or(ChangeError::NoGroup(group))? = placement;
         Ok(())
+    }
+
+    fn create_database(
+        &mut self,
+        id: PartitionId,
+        generation: Generation,
+        node: NodeId,
+    ) -> Result<(), ChangeError> {
+        let before_first = Partition {
+            slots: SlotRange::ALL,
+            generation: Generation::new(0),
+            initial_replica: ReplicaId::default(),
+            placement: Placement { replicas: Vec::new(), leader: None, epoch: self.epoch },
+            is_open: false,
+        };
+        if self.partitions.entry(id).or_insert(before_first).is_open {
+            return Err(ChangeError::Outdated);
+        }
+        self.recover_partition(id, generation, node)
     }
 
     fn recover_partition(

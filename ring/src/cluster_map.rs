@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::socket_addr;
 use crate::{
-    ClusterId, Epoch, Generation, GroupId, InvariantError, NodeId, PartitionId, ReplicaId, Slot,
-    SlotRange,
+    ClusterId, Database, Epoch, Generation, GroupId, InvariantError, NodeId, PartitionId,
+    ReplicaId, Slot, SlotRange,
 };
 
 /// Maximum number of partitions. Idle groups cost heartbeats, and every replication round has a fixed cost,
@@ -38,13 +38,70 @@ pub struct ClusterMap {
     /// Removed members that may still be running, with data or a vote that a group depends on. A former
     /// member that is in neither list has terminated, or no group depends on it.
     pub removed_members: BTreeMap<NodeId, RemovedMember>,
-    /// All partitions. Each slot is in exactly one of them; ids need not be in slot order.
+    /// The partitions of all databases. Each slot of a database is in exactly one of them; ids need not be in
+    /// slot order.
     pub partitions: BTreeMap<PartitionId, Partition>,
     /// Placement of the controller itself. It has no planned leader.
     pub controller: Placement,
+    /// The function libraries.
+    pub libraries: Libraries,
     pub(crate) next_replica: ReplicaId,
-    /// First slot and id of each partition, in slot order.
+    /// First slot and id of each partition of the sharded database, in slot order.
     partition_starts: Vec<(Slot, PartitionId)>,
+}
+
+/// The function libraries of a cluster (`FUNCTION LOAD`). As a part of the cluster map, they reach every member and
+/// survive failures.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Libraries {
+    /// Epoch of the last change.
+    pub epoch: Epoch,
+    /// The source code of each library.
+    pub sources: Vec<Vec<u8>>,
+}
+
+impl Libraries {
+    /// Maximum number of libraries. A node compiles all of them when it first calls a function.
+    pub const COUNT_MAX: usize = 128;
+
+    /// Maximum size of all sources, in bytes. They are sent with each new cluster map.
+    pub const BYTES_MAX: usize = 1 << 20;
+
+    /// Returns true if these sources are within the limits.
+    #[must_use]
+    pub fn can_hold(sources: &[Vec<u8>]) -> bool {
+        sources.len() <= Self::COUNT_MAX
+            && sources.iter().map(Vec::len).sum::<usize>() <= Self::BYTES_MAX
+    }
+}
+
+/// Distribution of a database over the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Sharding {
+    /// Spread over all nodes. Atomic operations are limited to one slot.
+    Sharded,
+    /// One partition. All operations are atomic.
+    Unsharded,
+}
+
+impl Sharding {
+    /// The name in flags and settings.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Sharded => "sharded",
+            Self::Unsharded => "unsharded",
+        }
+    }
+}
+
+impl std::str::FromStr for Sharding {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found = [Self::Sharded, Self::Unsharded].into_iter().find(|it| it.name() == text);
+        found.ok_or_else(|| "expected sharded or unsharded".to_owned())
+    }
 }
 
 /// Settings that all members share. Fixed when the cluster is created: safety depends on the timers, and a
@@ -72,6 +129,8 @@ pub struct ClusterSettings {
     /// Maximum length of a value, in bytes. Replicas check it when they apply an entry, so it must be the
     /// same everywhere.
     pub value_bytes_max: u32,
+    /// The database 0 of clients on the any-key port.
+    pub any_key_database_0: Sharding,
 }
 
 impl Default for ClusterSettings {
@@ -86,6 +145,7 @@ impl Default for ClusterSettings {
             clock_skew_ms_max: 250,
             hash_seed: 0,
             value_bytes_max: 64 << 20,
+            any_key_database_0: Sharding::Sharded,
         }
     }
 }
@@ -160,6 +220,8 @@ pub struct Partition {
     pub initial_replica: ReplicaId,
     /// Planned placement of the group.
     pub placement: Placement,
+    /// False while an unsharded database is being created: it is empty, and serves no clients.
+    pub is_open: bool,
 }
 
 /// Planned placement of a group.
@@ -260,6 +322,7 @@ impl ClusterMap {
                 generation: Generation::new(1),
                 initial_replica: bootstrap_node,
                 placement,
+                is_open: true,
             };
             Ok((PartitionId::new(id), partition))
         };
@@ -271,6 +334,7 @@ impl ClusterMap {
             removed_members: BTreeMap::new(),
             partitions: (0..partitions).map(partition).collect::<Result<_, _>>()?,
             controller,
+            libraries: Libraries::default(),
             next_replica: ReplicaId::new(u64::from(partitions) + 2),
             partition_starts: Vec::new(),
         };
@@ -314,6 +378,7 @@ impl ClusterMap {
             removed_members: absent,
             partitions,
             controller,
+            libraries,
             next_replica,
         } = parts;
         Self {
@@ -324,13 +389,37 @@ impl ClusterMap {
             removed_members: absent,
             partitions,
             controller,
+            libraries,
             next_replica,
             partition_starts: Vec::new(),
         }
         .checked()
     }
 
-    /// The partition of a slot. A binary search, fast enough for every command.
+    /// The partitions of a database, by id. None for an unsharded database that is not open yet.
+    pub fn partitions_of(
+        &self,
+        database: Database,
+    ) -> impl Iterator<Item = (&PartitionId, &Partition)> {
+        self.partitions.iter().filter(move |(id, it)| it.is_open && id.database() == database)
+    }
+
+    /// Returns true if the database serves clients. Otherwise nothing was written to it up to this epoch.
+    #[must_use]
+    pub fn is_open(&self, database: Database) -> bool {
+        self.partitions_of(database).next().is_some()
+    }
+
+    /// The database that a client on the any-key port uses after it has selected this one.
+    #[must_use]
+    pub fn any_key_database(&self, selected: Database) -> Database {
+        match self.settings.any_key_database_0 {
+            Sharding::Unsharded if selected == Database::ZERO => Database::UNSHARDED_ZERO,
+            Sharding::Sharded | Sharding::Unsharded => selected,
+        }
+    }
+
+    /// The partition of a slot of the sharded database. A binary search, fast enough for every command.
     #[must_use]
     pub fn partition_of(&self, slot: Slot) -> PartitionId {
         let after = self.partition_starts.partition_point(|&(first, _)| first <= slot);
@@ -394,7 +483,7 @@ impl ClusterMap {
 
     fn checked(mut self) -> Result<Self, InvariantError> {
         self.partition_starts =
-            self.partitions.iter().map(|(&id, it)| (it.slots.first(), id)).collect();
+            self.partitions_of(Database::ZERO).map(|(&id, it)| (it.slots.first(), id)).collect();
         self.partition_starts.sort_unstable();
         self.check()?;
         Ok(self)
@@ -410,6 +499,7 @@ pub(crate) struct Parts {
     pub(crate) removed_members: BTreeMap<NodeId, RemovedMember>,
     pub(crate) partitions: BTreeMap<PartitionId, Partition>,
     pub(crate) controller: Placement,
+    pub(crate) libraries: Libraries,
     pub(crate) next_replica: ReplicaId,
 }
 
@@ -465,6 +555,7 @@ mod tests {
             removed_members,
             partitions,
             controller,
+            libraries,
             next_replica,
             ..
         } = single_node_map(3);
@@ -481,6 +572,7 @@ mod tests {
             removed_members,
             partitions,
             controller,
+            libraries,
             next_replica,
         };
         let map = ClusterMap::from_parts(parts).unwrap();

@@ -22,12 +22,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::cluster_map::Parts;
 use crate::{
-    ClusterId, ClusterMap, ClusterSettings, Epoch, MapChange, Member, NodeId, Partition,
+    ClusterId, ClusterMap, ClusterSettings, Epoch, Libraries, MapChange, Member, NodeId, Partition,
     PartitionId, Placement, RemovedMember, ReplicaId,
 };
 
 /// Maximum length of an encoded value. The largest map, 450 members and 1024 partitions of 7 replicas, needs
-/// less than 1 MiB.
+/// less than 1 MiB, and as much for function libraries.
 pub const ENCODED_BYTES_MAX: usize = 16 << 20;
 
 /// A type that is encoded on its own, and not only as a part of others.
@@ -104,7 +104,9 @@ pub fn decode_up_to<'a, T: Versioned + Deserialize<'a>, const BYTES_MAX: usize>(
     }
 }
 
-impl Versioned for ClusterMap {}
+impl Versioned for ClusterMap {
+    const VERSION: u8 = 2;
+}
 
 impl ClusterMap {
     /// Encodes the map. Equal maps have equal bytes.
@@ -150,6 +152,7 @@ struct EncodedMap {
     removed_members: Vec<(NodeId, RemovedMember)>,
     partitions: Vec<(PartitionId, Partition)>,
     controller: Placement,
+    libraries: Libraries,
     next_replica: ReplicaId,
 }
 
@@ -163,6 +166,7 @@ impl From<&ClusterMap> for EncodedMap {
             removed_members: map.removed_members.clone().into_iter().collect(),
             partitions: map.partitions.clone().into_iter().collect(),
             controller: map.controller.clone(),
+            libraries: map.libraries.clone(),
             next_replica: map.next_replica,
         }
     }
@@ -181,6 +185,7 @@ impl TryFrom<EncodedMap> for ClusterMap {
             removed_members: to_ordered_map(map.removed_members)?,
             partitions: to_ordered_map(map.partitions)?,
             controller: map.controller,
+            libraries: map.libraries,
             next_replica: map.next_replica,
         };
         Self::from_parts(parts).map_err(|error| format!("invalid cluster map: {error}"))

@@ -25,7 +25,9 @@ pub fn tables(input: &[u8]) {
         0 => {
             if let Ok(map) = ClusterMap::decode(bytes) {
                 assert_eq!(ClusterMap::decode(&map.encode()), Ok(map.clone()));
-                assert!(map.partitions.len() <= usize::from(PARTITIONS_MAX));
+                assert!(
+                    map.partitions_of(crate::Database::ZERO).count() <= usize::from(PARTITIONS_MAX)
+                );
                 check_planning(&map);
             }
         }

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster_map::{PARTITIONS_MAX, REPLICAS_MAX};
 use crate::{
-    ClusterMap, ClusterSettings, GroupId, Member, NodeId, PartitionId, Placement, ReplicaId, Slot,
+    ClusterMap, ClusterSettings, Database, GroupId, Libraries, Member, NodeId, PartitionId,
+    Placement, ReplicaId, Slot, SlotRange,
 };
 
 /// Maximum length of a name, a zone or a version, in bytes: they are part of gossip datagrams and metric
@@ -81,6 +82,9 @@ pub enum InvariantError {
     /// The planned leader is not one of the replicas; or the controller has a planned leader.
     #[error("invalid planned leader of {0:?}")]
     Leader(GroupId),
+    /// The function libraries exceed their limits.
+    #[error("the function libraries are too many or too large")]
+    Libraries,
     /// A placement is newer than the map.
     #[error("the placement of {0:?} is newer than the cluster map")]
     Epoch(GroupId),
@@ -98,7 +102,13 @@ impl ClusterMap {
         require(is_past, || InvariantError::MemberEpoch)?;
         self.check_removed_members()?;
         self.check_slots()?;
+        require(Libraries::can_hold(&self.libraries.sources), || InvariantError::Libraries)?;
         for (&id, partition) in &self.partitions {
+            let is_valid = match id.database().is_sharded() {
+                true => partition.is_open,
+                false => partition.slots == SlotRange::ALL,
+            };
+            require(is_valid, || InvariantError::Slots(id))?;
             let is_allocated = partition.initial_replica < self.next_replica;
             require(is_allocated, || InvariantError::InitialReplica(GroupId::Partition(id)))?;
         }
@@ -127,11 +137,12 @@ impl ClusterMap {
     }
 
     fn check_slots(&self) -> Result<(), InvariantError> {
-        let count = self.partitions.len();
+        let count = self.partitions_of(Database::ZERO).count();
         require((1..=usize::from(PARTITIONS_MAX)).contains(&count), || {
             InvariantError::PartitionCount(count)
         })?;
-        let mut ranges: Vec<_> = self.partitions.iter().map(|(&id, it)| (it.slots, id)).collect();
+        let mut ranges: Vec<_> =
+            self.partitions_of(Database::ZERO).map(|(&id, it)| (it.slots, id)).collect();
         ranges.sort_unstable();
         let mut next = 0;
         for &(slots, id) in &ranges {

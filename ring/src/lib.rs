@@ -15,8 +15,8 @@ mod quorum_loss;
 
 pub use change::{ChangeError, MapChange};
 pub use cluster_map::{
-    ClusterMap, ClusterSettings, Endpoints, Member, MemberState, PARTITIONS_MAX, Partition,
-    Placement, REPLICAS_MAX, RemovedMember, Replica,
+    ClusterMap, ClusterSettings, Endpoints, Libraries, Member, MemberState, PARTITIONS_MAX,
+    Partition, Placement, REPLICAS_MAX, RemovedMember, Replica, Sharding,
 };
 pub use invariants::{
     HOSTNAME_BYTES_MAX, InvariantError, LABEL_BYTES_MAX, MEMBERS_MAX, is_hostname,

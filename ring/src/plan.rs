@@ -9,6 +9,7 @@
 
 mod balance;
 mod cluster_load;
+mod databases;
 mod leaders;
 mod replica_count;
 
@@ -84,7 +85,7 @@ pub fn known_to_all(map: &ClusterMap, informed: &BTreeMap<NodeId, Epoch>) -> BTr
     map.members.values().filter(known).map(|member| member.node).collect()
 }
 
-/// Returns the controller's next change: always a [`MapChange::SetPlacement`] that the map accepts. `None`:
+/// Returns the controller's next change: a placement, or a step in the creation of a database. `None`:
 /// nothing to do, or nothing until more groups have reported.
 ///
 /// Missing replicas are restored immediately. Moves for zones and balance are limited to a few groups at a
@@ -104,7 +105,9 @@ pub fn known_to_all(map: &ClusterMap, informed: &BTreeMap<NodeId, Epoch>) -> BTr
 #[must_use]
 pub fn plan(map: &ClusterMap, reports: &LeaderReports, observed: &Observed) -> Option<MapChange> {
     let load = ClusterLoad::new(map, reports, observed);
-    None.or_else(|| replica_count::restore_replicas(&load))
+    None.or_else(|| databases::restart_creation(&load))
+        .or_else(|| replica_count::restore_replicas(&load))
+        .or_else(|| databases::open_database(&load))
         .or_else(|| replica_count::remove_surplus_replica(&load))
         .or_else(|| leaders::assign_leader(&load))
         .or_else(|| balance::spread_over_zones(&load))

@@ -31,6 +31,7 @@ mod state_dir;
 mod status;
 mod talk;
 mod trace;
+mod transaction_transport;
 
 pub use application::{App, AppContext};
 pub use client::{Client, CommandResult, Port};

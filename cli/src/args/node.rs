@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Args;
+use scatterhoard_node::Sharding;
 use serde::{Deserialize, Deserializer, de};
 
 use super::values::{BoundedInt, EndpointType, EvictionPolicy, LogFilter, ReadMode, YesNo};
@@ -155,6 +156,12 @@ pub(crate) struct NodeSettings {
     #[serde(deserialize_with = "written")]
     pub(crate) partitions: Option<BoundedInt<1, 1024>>,
 
+    /// Database 0 of --any-key: sharded (the keys of cluster clients) or unsharded (separate keys in one partition,
+    /// like databases 1 to 15: scripts and transactions can use any keys) [default: sharded]
+    #[arg(long, env = "HOARD_ANY_KEY_DATABASE_0", value_name = "MODE", help_heading = BOOTSTRAP)]
+    #[serde(deserialize_with = "written")]
+    pub(crate) any_key_database_0: Option<Sharding>,
+
     /// Time after which the replicas of an unresponsive node are re-created on other nodes, 450ms to 49d
     /// [default: 30s]
     #[arg(long, env = "HOARD_REPLACE_AFTER", value_name = "TIME", help_heading = BOOTSTRAP)]
@@ -220,6 +227,12 @@ pub(crate) struct NodeSettings {
     #[arg(long, env = "HOARD_WRITE_TIMEOUT", value_name = "TIME", help_heading = CLIENTS)]
     #[serde(deserialize_with = "written")]
     pub(crate) write_timeout: Option<HumanDuration>,
+
+    /// Time after which a script or a transaction is stopped, without effect; other writes to its partition wait
+    /// meanwhile [default: 10s]
+    #[arg(long, env = "HOARD_SCRIPT_TIMEOUT", value_name = "TIME", help_heading = CLIENTS)]
+    #[serde(deserialize_with = "written")]
+    pub(crate) script_timeout: Option<HumanDuration>,
 
     /// Read mode of --any-key for GET and MGET of keys that other nodes lead: leader (reads at the leader,
     /// linearizable) or near (cached values, at most --near-max-staleness old). A client can override this

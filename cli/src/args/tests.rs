@@ -6,7 +6,7 @@ use crate::settings::tests::refused_line;
 use crate::units::ByteSize;
 
 /// All flags of `hoard node`.
-const NODE_FLAGS: [&str; 39] = [
+const NODE_FLAGS: [&str; 41] = [
     "--listen",
     "--any-key",
     "--http",
@@ -40,6 +40,8 @@ const NODE_FLAGS: [&str; 39] = [
     "--protected-mode",
     "--replace-after",
     "--write-timeout",
+    "--script-timeout",
+    "--any-key-database-0",
     "--leave-timeout",
     "--max-clients",
     "--notify-keyspace-events",
@@ -118,6 +120,7 @@ fn the_help_contains_the_defaults() {
     assert_eq!(config.any_key_reads, AnyKeyReads::Leader);
     check("--any-key-reads", "leader".to_owned());
     check("--max-clients", config.clients_max.to_string());
+    check("--script-timeout", seconds(config.script_timeout));
     check("--write-timeout", seconds(config.write_timeout));
     check("--leave-timeout", seconds(config.leave_timeout));
 }

@@ -3,7 +3,8 @@
 //!
 //! The syntax is that of Redis's documentation: uppercase words are literals, other words are values; `[…]`
 //! is optional, `a|b` is a choice, `<…>` is a group. `…` after an argument, or `[argument ...]` after the
-//! same argument, means that it can be repeated.
+//! same argument, means that it can be repeated. `numkeys` is the number of the keys that follow it.
+//! Numbered keys (`key1 key2`) share one key specification.
 
 use crate::CommandSpec;
 
@@ -45,16 +46,24 @@ pub(crate) fn arguments_of(spec: &CommandSpec) -> Vec<Argument> {
 
 /// Positions of the keys of one argument among the words of a command. Redis, "Key specifications".
 pub(crate) struct KeySpec {
-    /// Name of the argument.
+    /// Name of the argument, without a number.
     pub(crate) argument: &'static str,
     /// The index of the first key; the command's name is at 0.
     pub(crate) first: usize,
-    /// 0 if there is only one key. Otherwise the index of the last key from the end: -1 is the last word.
-    pub(crate) last: i64,
+    pub(crate) last: LastKey,
     /// Distance between two keys.
     pub(crate) step: usize,
     /// The type of access: `RO`, `RW`, `OW` or `RM`, then the operation.
     pub(crate) access: &'static [&'static str],
+}
+
+/// Position of the last key of an argument.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LastKey {
+    /// Distance from the first key. If negative, the index from the end: -1 is the last word.
+    At(i64),
+    /// The word before the first key is the number of keys.
+    Counted,
 }
 
 /// The positions of all keys that a command accesses.
@@ -62,14 +71,25 @@ pub(crate) fn key_specs(spec: &CommandSpec) -> Vec<KeySpec> {
     let words_count =
         |arguments: &[Argument]| arguments.iter().map(Argument::words_count).sum::<usize>();
     let mut required = arguments_of(spec);
+    let count_at = required.iter().position(|it| it.kind == ArgumentKind::Value("numkeys"));
+    if let Some(at) = count_at {
+        // Counted keys have a position even if there are none.
+        required[at + 1].optional = false;
+    }
     required.retain(|argument| !argument.optional || argument.key_name() == Some(SHARD_CHANNEL));
     let keys = required.iter().enumerate().filter_map(|(at, key)| Some((at, key, key.key_name()?)));
     let keys = keys.zip(spec.access).map(|((at, key, argument), access)| {
         let first = spec.name.split('|').count() + words_count(&required[..at]);
-        let (last, step) = match key.repeated {
-            true => (-1 - words_count(&required[at + 1..]) as i64, key.words_count()),
-            false => (0, 1),
+        let following = &required[at + 1..];
+        let last = if count_at.is_some_and(|count_at| count_at + 1 == at) {
+            LastKey::Counted
+        } else if key.repeated {
+            LastKey::At(-1 - words_count(following) as i64)
+        } else {
+            let numbered = following.iter().take_while(|it| it.key_name() == Some(argument));
+            LastKey::At(numbered.count() as i64)
         };
+        let step = if key.repeated { key.words_count() } else { 1 };
         KeySpec { argument, first, last, step, access }
     });
     keys.collect()
@@ -77,7 +97,11 @@ pub(crate) fn key_specs(spec: &CommandSpec) -> Vec<KeySpec> {
 
 /// Returns true if a value with this name is a key.
 pub(crate) fn is_key(name: &str) -> bool {
-    matches!(name, "key" | "newkey" | "source" | "destination")
+    matches!(without_number(name), "key" | "newkey" | "destkey" | "source" | "destination")
+}
+
+fn without_number(name: &str) -> &str {
+    name.trim_end_matches(|letter: char| letter.is_ascii_digit())
 }
 
 /// The [`CommandSpec::arity`] of a command with this name and syntax. Of alternatives, the first one counts.
@@ -132,11 +156,11 @@ impl Argument {
         }
     }
 
-    /// The name, if the argument is a key or starts with one.
-    fn key_name(&self) -> Option<&'static str> {
+    /// The name without a number, if the argument is a key or starts with one.
+    pub(crate) fn key_name(&self) -> Option<&'static str> {
         match &self.kind {
             ArgumentKind::Value(name) => {
-                Some(*name).filter(|&name| is_key(name) || name == SHARD_CHANNEL)
+                Some(without_number(name)).filter(|&name| is_key(name) || name == SHARD_CHANNEL)
             }
             ArgumentKind::Block(arguments) => arguments.first()?.key_name(),
             ArgumentKind::Token | ArgumentKind::Choice(_) => None,
@@ -197,18 +221,18 @@ impl Reader {
             .rest
             .split(']')
             .next()
-            .is_some_and(|inner| inner.ends_with(" ...") && !inner.contains('['));
+            .is_some_and(|inner| inner.ends_with(" ...") && !inner.contains(['[', '<']));
         let inner = self.parse_sequence();
         assert!(self.skip("]"), "a bracket ends with `]`");
         if repeats {
             // A repeated argument in a block does not repeat the block's token or its other arguments.
             match before.last_mut().map(|last| &mut last.kind) {
-                Some(ArgumentKind::Block(block)) if block.len() > inner.len() => {
-                    repeat_last(block, inner.len());
-                }
                 Some(_) if inner.iter().any(|argument| argument.token.is_some()) => {
                     let last = before.last_mut().expect("checked above");
                     (last.repeated, last.repeats_token) = (true, true);
+                }
+                Some(ArgumentKind::Block(block)) if block.len() > inner.len() => {
+                    repeat_last(block, inner.len());
                 }
                 Some(_) | None => repeat_last(before, inner.len()),
             }
@@ -342,7 +366,7 @@ mod tests {
         let blpop = CommandSpec { syntax: "key [key ...] timeout", ..*get };
         let keys = key_specs(&blpop);
         assert_eq!(keys.len(), 1);
-        assert_eq!((keys[0].first, keys[0].last, keys[0].step), (1, -2, 1));
+        assert_eq!((keys[0].first, keys[0].last, keys[0].step), (1, LastKey::At(-2), 1));
     }
 
     #[test]
@@ -358,7 +382,14 @@ mod tests {
             [
                 value("key"),
                 value("value"),
-                choice(vec![token("NX"), token("XX")]),
+                choice(vec![
+                    token("NX"),
+                    token("XX"),
+                    announced("IFEQ", "comparison-value"),
+                    announced("IFNE", "other-value"),
+                    announced("IFDEQ", "digest"),
+                    announced("IFDNE", "other-digest")
+                ]),
                 Argument { optional: true, ..token("GET") },
                 choice(vec![
                     announced("EX", "seconds"),

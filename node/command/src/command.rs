@@ -1,8 +1,12 @@
 //! Parsed commands: one closed enum, grouped by the component that executes them.
 
+use scatterhoard_ring::Database;
 use scatterhoard_store::{Read, Write};
 
-use crate::{Glob, LeaseCommand, ServerCommand, SessionCommand};
+use crate::{
+    AtomicCommand, CommandError, Glob, LeaseCommand, ServerCommand, SessionCommand,
+    TransactionCommand,
+};
 
 /// A parsed command. Borrows from the request.
 #[derive(Clone, Debug, PartialEq)]
@@ -13,12 +17,59 @@ pub enum Command<'a> {
     Write(Write<'a>),
     /// A read of one key that may become a write to it (load lease), or wait for one.
     Lease(LeaseCommand<'a>),
+    /// A script or a transaction, which the leader evaluates.
+    Atomic(AtomicCommand<'a>),
+    /// A command that controls the transaction of the connection.
+    Transaction(TransactionCommand<'a>),
+    /// A write that names a database.
+    Database(DatabaseCommand<'a>),
     /// A read or write of all slots.
     Keyspace(KeyspaceCommand<'a>),
     /// A command for client connections: this one or others.
     Session(SessionCommand<'a>),
     /// A command for the node or the cluster.
     Server(ServerCommand<'a>),
+}
+
+/// A write that names a database, which may be the selected one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each field is named after its command argument")]
+pub enum DatabaseCommand<'a> {
+    /// `COPY from to DB database [REPLACE]`
+    Copy { from: &'a [u8], to: &'a [u8], database: Database, replace: bool },
+    /// `MOVE key database`
+    Move { database: Database },
+    /// `SWAPDB one other`
+    Swap { one: Database, other: Database },
+}
+
+impl<'a> DatabaseCommand<'a> {
+    /// The same command as an atomic write to the selected database. `None`: nothing to do, the reply is `+OK`.
+    ///
+    /// # Errors
+    /// The command is invalid, or needs another database.
+    pub fn within(self, selected: Database) -> Result<Option<Write<'a>>, CommandError> {
+        let is_selected = |database: Database| database.index() == selected.index();
+        let text = match self {
+            Self::Copy { from, to, database, replace } if is_selected(database) => {
+                return Ok(Some(Write::Copy { from, to, replace }));
+            }
+            Self::Move { database } if is_selected(database) => {
+                return Err(CommandError::SameObject);
+            }
+            Self::Swap { one, other } if one == other => return Ok(None),
+            Self::Copy { .. } => {
+                "COPY to another database needs the any-key port, outside of scripts and transactions"
+            }
+            Self::Move { .. } => {
+                "MOVE cannot be atomic, because databases are replicated separately; use COPY ... DB and DEL"
+            }
+            Self::Swap { .. } => {
+                "SWAPDB cannot be atomic, because databases are replicated separately; SELECT the other database"
+            }
+        };
+        Err(CommandError::Unsupported(text))
+    }
 }
 
 /// A keyspace command: concerns all slots.
@@ -35,8 +86,10 @@ pub enum KeyspaceCommand<'a> {
     Scan(Scan<'a>),
     /// `RANDOMKEY`: a key, or `Nil` if there is none.
     RandomKey,
-    /// `FLUSHALL` and `FLUSHDB`, which are identical: there is only one database.
+    /// `FLUSHDB`
     Flush(FlushMode),
+    /// `FLUSHALL`
+    FlushAll(FlushMode),
     /// `HOARD.INVALIDATE`
     Invalidate(Invalidate<'a>),
     /// `HOARD.QUEUES`: statistics of pending writes to databases, for each queue, or for each bucket of one.

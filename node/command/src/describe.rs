@@ -6,10 +6,11 @@ use scatterhoard_resp::{Args, Encoder};
 
 use crate::{
     CommandError, CommandFilter, CommandQuery, CommandSpec,
-    arguments::{Argument, ArgumentKind, KeySpec, arguments_of, is_key, key_specs},
+    arguments::{Argument, ArgumentKind, KeySpec, LastKey, arguments_of, is_key, key_specs},
     commands, encode_error,
     lookup::{find_full, resolve_name},
-    spec::Deprecated,
+    number,
+    spec::{Deprecated, Flag},
 };
 
 /// Encodes the reply to `COMMAND …`.
@@ -50,7 +51,9 @@ fn write_entry(out: &mut Encoder<'_>, spec: &CommandSpec) {
     out.array(10);
     out.bulk(spec.name.as_bytes());
     out.integer(i64::from(spec.arity));
-    write_words(out, spec.flags.iter().map(|flag| flag.name()));
+    let is_movable = keys.iter().any(|keys| keys.last == LastKey::Counted);
+    let flags = if is_movable { spec.flags.with(Flag::MovableKeys) } else { spec.flags };
+    write_words(out, flags.iter().map(|flag| flag.name()));
     out.integer(first);
     out.integer(last);
     out.integer(step);
@@ -75,12 +78,11 @@ fn write_entry(out: &mut Encoder<'_>, spec: &CommandSpec) {
 
 /// The first key, the last key (from the end if negative) and the step, in the format before Redis 7.
 fn key_range(specs: &[KeySpec]) -> (i64, i64, i64) {
-    let Some(lead) = specs.first() else {
-        return (0, 0, 0);
-    };
-    let last_of = |spec: &KeySpec| if spec.last < 0 { spec.last } else { spec.first as i64 };
-    let last = specs.iter().map(last_of).max().unwrap_or_default();
-    (lead.first as i64, last, lead.step as i64)
+    let ranges = specs.iter().filter_map(|spec| {
+        let (LastKey::At(last), first) = (spec.last, spec.first as i64) else { return None };
+        Some((first, if last < 0 { last } else { first + last }, spec.step as i64))
+    });
+    ranges.reduce(|(first, _, step), (_, last, _)| (first, last, step)).unwrap_or_default()
 }
 
 /// A set of simple strings.
@@ -93,6 +95,11 @@ fn write_words(out: &mut Encoder<'_>, words: impl Iterator<Item = &'static str>)
 }
 
 fn write_key_spec(out: &mut Encoder<'_>, keys: &KeySpec) {
+    let step = ("keystep", keys.step as i64);
+    let (index, kind, fields) = match keys.last {
+        LastKey::At(last) => (keys.first, "range", [("lastkey", last), step, ("limit", 0)]),
+        LastKey::Counted => (keys.first - 1, "keynum", [("keynumidx", 0), ("firstkey", 1), step]),
+    };
     out.map(3);
     out.bulk(b"flags");
     write_words(out, keys.access.iter().copied());
@@ -102,14 +109,13 @@ fn write_key_spec(out: &mut Encoder<'_>, keys: &KeySpec) {
     out.bulk(b"spec");
     out.map(1);
     out.bulk(b"index");
-    out.integer(keys.first as i64);
+    out.integer(index as i64);
     out.bulk(b"find_keys");
     out.map(2);
-    write_field(out, "type", "range");
+    write_field(out, "type", kind);
     out.bulk(b"spec");
     out.map(3);
-    let range = [("lastkey", keys.last), ("keystep", keys.step as i64), ("limit", 0)];
-    for (name, number) in range {
+    for (name, number) in fields {
         out.bulk(name.as_bytes());
         out.integer(number);
     }
@@ -176,7 +182,8 @@ fn write_argument(out: &mut Encoder<'_>, keys: &[KeySpec], argument: &Argument) 
     let flags = || flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag);
     let is_flagged = argument.optional || argument.repeated;
     let name = argument.name();
-    let key_index = keys.iter().position(|key| kind == "key" && key.argument == name);
+    let key_index =
+        keys.iter().position(|key| kind == "key" && Some(key.argument) == argument.key_name());
     let is_token = argument.token.is_some();
     let optional_fields = [key_index.is_some(), is_token, is_flagged, parts.is_some()];
     out.map(2 + optional_fields.map(usize::from).iter().sum::<usize>());
@@ -208,7 +215,8 @@ fn type_of_value(name: &str) -> &'static str {
         "fraction" => "double",
         "seconds" | "milliseconds" | "increment" | "decrement" | "start" | "end" | "offset"
         | "count" | "cursor" | "index" | "destination-db" | "timeout" | "numreplicas"
-        | "protover" | "client-id" | "slot" | "port" | "cluster-bus-port" => "integer",
+        | "protover" | "client-id" | "slot" | "port" | "cluster-bus-port" | "numkeys" | "bit"
+        | "ttl" | "frequency" | "min-match-len" => "integer",
         _ => "string",
     }
 }
@@ -227,6 +235,10 @@ fn write_keys(out: &mut Encoder<'_>, words: &[&[u8]]) {
 
 fn keys_in<'a>(words: &[&'a [u8]]) -> Result<Vec<&'a [u8]>, CommandError> {
     let spec = resolve_name(Args::from(words)).ok_or(CommandError::GetKeysUnknown)?;
+    keys_by_spec(spec, words)
+}
+
+fn keys_by_spec<'a>(spec: &CommandSpec, words: &[&'a [u8]]) -> Result<Vec<&'a [u8]>, CommandError> {
     if spec.access.iter().all(|access| access.contains(&"not_key")) {
         return Err(CommandError::GetKeysNone);
     }
@@ -236,12 +248,23 @@ fn keys_in<'a>(words: &[&'a [u8]]) -> Result<Vec<&'a [u8]>, CommandError> {
     let mut found = Vec::new();
     for keys in key_specs(spec) {
         let end = match keys.last {
-            0 => keys.first + 1,
-            last => words.len() + 1 - last.unsigned_abs() as usize,
+            LastKey::At(last @ 0..) => keys.first + 1 + last as usize,
+            LastKey::At(last) => words.len() + 1 - last.unsigned_abs() as usize,
+            LastKey::Counted => match counted_end(&keys, words) {
+                Some(end) => end,
+                None if spec.flags.has(Flag::NoMandatoryKeys) => continue,
+                None => return Err(CommandError::GetKeysCount),
+            },
         };
         found.extend(words[keys.first..end].iter().step_by(keys.step));
     }
     Ok(found)
+}
+
+/// The index after the last counted key. `None` if there are no keys, or fewer than announced.
+fn counted_end(keys: &KeySpec, words: &[&[u8]]) -> Option<usize> {
+    let count = usize::try_from(number::int32(words[keys.first - 1]).ok()?).ok()?;
+    Some(keys.first + count.checked_sub(1)? * keys.step + 1).filter(|&end| end <= words.len())
 }
 
 fn write_names(out: &mut Encoder<'_>, filter: &CommandFilter<'_>) {
@@ -260,5 +283,38 @@ fn write_names(out: &mut Encoder<'_>, filter: &CommandFilter<'_>) {
     out.array(specs.len());
     for spec in specs {
         out.bulk(spec.name.as_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use scatterhoard_resp::Protocol;
+
+    use super::*;
+    use crate::spec::{CommandGroup, Flags};
+
+    #[test]
+    fn optional_counted_keys_are_described_as_in_redis() {
+        let spec = CommandSpec {
+            name: "eval_ro",
+            syntax: "script numkeys [key [key ...]] [arg [arg ...]]",
+            arity: 0,
+            group: CommandGroup::Scripting,
+            flags: Flags::of(&[Flag::Readonly, Flag::SkipMonitor, Flag::NoMandatoryKeys]),
+            ..*find_full(b"get").unwrap()
+        }
+        .with_defaults();
+        let mut out = Vec::new();
+        write_entry(&mut Encoder::new(&mut out, Protocol::Resp3), &spec);
+        let expected = "*10 $7 eval_ro :-3 ~4 +readonly +skip_monitor +no_mandatory_keys +movablekeys :0 :0 :0 \
+            ~2 +@slow +@scripting ~0 ~1 %3 $5 flags ~2 +RO +access \
+            $12 begin_search %2 $4 type $5 index $4 spec %1 $5 index :2 \
+            $9 find_keys %2 $4 type $6 keynum $4 spec %3 $9 keynumidx :0 $8 firstkey :1 $7 keystep :1 ~0 ";
+        assert_eq!(String::from_utf8(out).unwrap().replace("\r\n", " "), expected);
+        for (count, keys) in [("0", ""), ("1", "a"), ("2", "ab"), ("3", ""), ("-1", ""), ("x", "")]
+        {
+            let words = ["eval_ro", "script", count, "a", "b"].map(str::as_bytes);
+            assert_eq!(keys_by_spec(&spec, &words).unwrap().concat(), keys.as_bytes());
+        }
     }
 }

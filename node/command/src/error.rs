@@ -36,12 +36,25 @@ pub enum CommandError {
     /// A Redis command that is not supported. Our own text names the alternative.
     #[error("ERR {0}")]
     Unsupported(&'static str),
-    /// Any command after a rejected `MULTI`. Returned by the caller.
-    #[error(
-        "ERR not executed: MULTI is not supported. EXEC, DISCARD or RESET ends the transaction"
-    )]
-    InTransaction,
-    /// `EXEC` after a rejected `MULTI`. Returned by the caller.
+    /// An invalid use of scripts or functions: the whole text, with its code.
+    #[error("{0}")]
+    Scripting(String),
+    /// `EVALSHA` of a script that is not cached.
+    #[error("NOSCRIPT No matching script. Please use EVAL.")]
+    NoScript,
+    /// `SWAPDB` with an index that is not a number: `first` or `second`.
+    #[error("ERR invalid {0} DB index")]
+    SwapIndex(&'static str),
+    /// `MULTI` in a transaction. Returned by the caller.
+    #[error("ERR MULTI calls can not be nested")]
+    NestedMulti,
+    /// `WATCH` in a transaction. Returned by the caller.
+    #[error("ERR WATCH inside MULTI is not allowed")]
+    WatchInMulti,
+    /// A command that cannot be a part of a transaction. Returned by the caller.
+    #[error("ERR Command not allowed inside a transaction")]
+    NotInTransaction,
+    /// `EXEC` after a command of its transaction was rejected. Returned by the caller.
     #[error("EXECABORT Transaction discarded because of previous errors.")]
     ExecAborted,
     /// `EXEC` with arguments.
@@ -91,6 +104,50 @@ pub enum CommandError {
     /// The value would exceed the maximum length.
     #[error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")]
     TooLong,
+    /// `DELEX` with an unknown condition. Text of Redis 8.4.
+    #[error("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE")]
+    DeleteCondition,
+    /// `MSETEX` with an invalid number of keys. Text of Redis 8.4.
+    #[error("ERR invalid numkeys value")]
+    PairsCount,
+    /// `MSETEX` with fewer pairs than it announces. Text of Redis 8.4.
+    #[error("ERR wrong number of key-value pairs")]
+    PairsMissing,
+    /// Conflicting options of `LCS`.
+    #[error("ERR If you want both the length and indexes, please just use IDX.")]
+    LcsLenWithIdx,
+    /// `RESTORE` with a negative number for this argument.
+    #[error("ERR Invalid {0} value, must be >= 0")]
+    RestoreNegative(&'static str),
+    /// `RESTORE` with an invalid counter of uses.
+    #[error("ERR Invalid FREQ value, must be >= 0 and <= 255")]
+    RestoreFrequency,
+    /// A bit offset that is negative or not a number.
+    #[error("ERR bit offset is not an integer or out of range")]
+    BitOffset,
+    /// `SETBIT` with another value than 0 or 1.
+    #[error("ERR bit is not an integer or out of range")]
+    BitValue,
+    /// `BITPOS` with another number than 0 or 1.
+    #[error("ERR The bit argument must be 1 or 0.")]
+    SearchedBit,
+    /// `BITOP NOT` with several sources.
+    #[error("ERR BITOP NOT must be called with a single source key.")]
+    BitOpTooManySources,
+    /// This operator of `BITOP` needs several sources. Text of Redis 8.2.
+    #[error("ERR BITOP {0} must be called with at least two source keys.")]
+    BitOpTooFewSources(&'static str),
+    /// An invalid type of a bit field.
+    #[error(
+        "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is."
+    )]
+    FieldType,
+    /// An unknown overflow mode of `BITFIELD`.
+    #[error("ERR Invalid OVERFLOW type specified")]
+    FieldOverflow,
+    /// `BITFIELD_RO` with a write.
+    #[error("ERR BITFIELD_RO only supports the GET subcommand")]
+    FieldReadOnly,
     /// `COPY` with the same source and destination.
     #[error("ERR source and destination objects are the same")]
     SameObject,
@@ -215,6 +272,9 @@ pub enum CommandError {
     /// `COMMAND GETKEYS` with the wrong number of arguments for the command.
     #[error("ERR Invalid number of arguments specified for command")]
     GetKeysArity,
+    /// `COMMAND GETKEYS` with an invalid `numkeys`.
+    #[error("ERR Invalid arguments specified for command")]
+    GetKeysCount,
 }
 
 impl CommandError {

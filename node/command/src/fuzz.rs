@@ -113,7 +113,11 @@ impl Partition {
             Command::Server(ServerCommand::Help(topic)) => {
                 check_reply(|encoder| write_help(encoder, topic));
             }
-            Command::Server(_) | Command::Session(_) => {}
+            Command::Atomic(atomic) => drop((atomic.keys(), atomic.programs())),
+            Command::Server(_)
+            | Command::Session(_)
+            | Command::Transaction(_)
+            | Command::Database(_) => {}
         }
     }
 
@@ -123,7 +127,8 @@ impl Partition {
             assert!(keys_of_read(read).all(|key| Slot::for_key(key) == slot && keys.contains(key)));
             self.leader.read(folded(slot), read, self.now).into_owned()
         };
-        let reply = match split_read(read) {
+        let Ok(split) = split_read(read) else { return };
+        let reply = match split {
             Split::Single { slot, op } => answer(slot, &op),
             Split::Parts { parts, merge } => {
                 merge.merge(parts.iter().map(|(slot, op)| answer(*slot, op)).collect())
@@ -214,7 +219,7 @@ impl Partition {
                 let all = keys(&self.leader, &|_| true, self.now);
                 assert!(key.is_none_or(|key| all.contains(&key)));
             }
-            KeyspaceCommand::Flush(_) => {
+            KeyspaceCommand::Flush(_) | KeyspaceCommand::FlushAll(_) => {
                 let mut entry = self.entry();
                 encode_flush(&mut entry, range());
                 assert_eq!(self.log(entry), Reply::Ok);
@@ -407,7 +412,11 @@ mod tests {
     use crate::commands as all_commands;
 
     /// Typical command lines; they cover most kinds of keys, values and options.
-    const EXAMPLES: [&str; 16] = [
+    const EXAMPLES: [&str; 20] = [
+        "SETBIT k 70 1\nGETBIT k 70\nBITCOUNT k 3 -2 BIT\nBITPOS k 0 1 -1\nBITOP XOR {k}2 k {k}3\n",
+        "BITFIELD k SET i64 3 -1 OVERFLOW SAT INCRBY u5 #2 99\nBITFIELD_RO k GET u63 9\nDUMP k\n",
+        "MSETEX 2 k abc {k}2 axc NX PX 9\nLCS k {k}2 IDX\nDIGEST k\nDELEX k IFNE x\nDELIFEQ k v\n",
+        "RESTORE k 9 \"\\x00\\x01v\\x0e\\x00\\xe3S\\x16\\xcdJ\\x0b\\x9e\\xbf\" REPLACE FREQ 7\n",
         "SET k 12 EX 5\nINCR k\n@2000\nTTL k\nGETEX k PERSIST\nAPPEND k 3\nGET k\nDEL k\n",
         "SET {t}a 1\nSET {t}b 2 NX GET\nRENAME {t}a {t}b\nCOPY {t}b {t}a REPLACE\nMGET {t}a b\n",
         "SETRANGE big 90000 x\nSETRANGE large 90000 y\nSETRANGE more 90000 z\nSET a 1\nSET b 2\n",

@@ -17,6 +17,7 @@ enum Source<'r, 'a> {
     /// At most two keys, the next one first.
     Few(Option<&'a [u8]>, Option<&'a [u8]>),
     Listed(std::slice::Iter<'r, &'a [u8]>),
+    OneAndListed(Option<&'a [u8]>, std::slice::Iter<'r, &'a [u8]>),
     Paired(std::slice::Iter<'r, (&'a [u8], &'a [u8])>),
 }
 
@@ -27,6 +28,7 @@ impl<'a> Iterator for Keys<'_, 'a> {
         match &mut self.0 {
             Source::Few(first, second) => std::mem::replace(first, second.take()),
             Source::Listed(keys) => keys.next().copied(),
+            Source::OneAndListed(first, keys) => first.take().or_else(|| keys.next().copied()),
             Source::Paired(pairs) => pairs.next().map(|&(key, _)| key),
         }
     }
@@ -39,6 +41,12 @@ pub fn keys_of_read<'r, 'a>(read: &'r Read<'a>) -> Keys<'r, 'a> {
         Read::Get { key }
         | Read::Length { key }
         | Read::GetRange { key, .. }
+        | Read::Digest { key }
+        | Read::Dump { key }
+        | Read::GetBit { key, .. }
+        | Read::GetFields { key, .. }
+        | Read::CountBits { key, .. }
+        | Read::FindBit { key, .. }
         | Read::Type { key }
         | Read::Deadline { key, .. }
         | Read::Encoding { key }
@@ -49,6 +57,7 @@ pub fn keys_of_read<'r, 'a>(read: &'r Read<'a>) -> Keys<'r, 'a> {
         | Read::Lookup { key, .. }
         | Read::FilterContains { key, .. }
         | Read::FilterInfo { key, .. } => Source::Few(Some(key), None),
+        Read::Lcs { keys, .. } => Source::Listed(keys.iter()),
         Read::Pending { .. } => Source::Few(None, None),
         Read::GetMany { keys } | Read::Exists { keys } | Read::Touch { keys } => {
             Source::Listed(keys.iter())
@@ -67,19 +76,28 @@ pub fn keys_of_write<'r, 'a>(write: &'r Write<'a>) -> Keys<'r, 'a> {
         | Write::AddFloat { key, .. }
         | Write::Append { key, .. }
         | Write::SetRange { key, .. }
+        | Write::DeleteIfEqual { key, .. }
+        | Write::DeleteIf { key, .. }
+        | Write::Restore { key, .. }
+        | Write::SetBit { key, .. }
+        | Write::UpdateFields { key, .. }
         | Write::Expire { key, .. }
         | Write::Persist { key }
         | Write::SetWithOptions { key, .. }
         | Write::AcquireLease { key, .. }
         | Write::Fill { key, .. }
+        | Write::Replace { key, .. }
         | Write::ReleaseLease { key, .. }
         | Write::ReserveFilter { key, .. }
         | Write::AddToFilter { key, .. } => Source::Few(Some(key), None),
         Write::UpdatePending { .. } => Source::Few(None, None),
+        Write::CombineBits { to, sources, .. } => Source::OneAndListed(Some(to), sources.iter()),
         Write::Rename { from, to, .. } | Write::Copy { from, to, .. } => {
             Source::Few(Some(from), Some(to))
         }
-        Write::SetMany { pairs } | Write::SetManyIfAbsent { pairs } => Source::Paired(pairs.iter()),
+        Write::SetMany { pairs }
+        | Write::SetManyIfAbsent { pairs }
+        | Write::SetManyWithExpiry { pairs, .. } => Source::Paired(pairs.iter()),
         Write::Delete { keys } | Write::Evict { keys } => Source::Listed(keys.iter()),
     })
 }
@@ -92,7 +110,7 @@ pub fn keys_of_write<'r, 'a>(write: &'r Write<'a>) -> Keys<'r, 'a> {
 pub fn slot_of_read(read: &Read<'_>) -> Result<Slot, CrossSlot> {
     match read {
         Read::Pending { bucket, .. } => Ok(Slot::for_key(bucket)),
-        _ => slot_of(keys_of_read(read)),
+        _ => slot_of_keys(keys_of_read(read)),
     }
 }
 
@@ -104,11 +122,15 @@ pub fn slot_of_read(read: &Read<'_>) -> Result<Slot, CrossSlot> {
 pub fn slot_of_write(write: &Write<'_>) -> Result<Slot, CrossSlot> {
     match write {
         Write::UpdatePending { bucket, .. } => Ok(Slot::for_key(bucket)),
-        _ => slot_of(keys_of_write(write)),
+        _ => slot_of_keys(keys_of_write(write)),
     }
 }
 
-fn slot_of(mut keys: Keys<'_, '_>) -> Result<Slot, CrossSlot> {
+/// The common slot of keys; slot 0 if there are none.
+///
+/// # Errors
+/// The keys are in more than one slot.
+pub fn slot_of_keys<'a>(mut keys: impl Iterator<Item = &'a [u8]>) -> Result<Slot, CrossSlot> {
     let slot = Slot::for_key(keys.next().unwrap_or_default());
     if keys.all(|key| Slot::for_key(key) == slot) { Ok(slot) } else { Err(CrossSlot) }
 }

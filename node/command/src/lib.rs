@@ -14,6 +14,7 @@
 //! To add a command, see `src/table.rs`.
 
 mod arguments;
+mod atomic;
 mod client;
 mod cluster;
 mod command;
@@ -36,18 +37,26 @@ mod spec;
 mod split;
 mod table;
 
+pub use atomic::{
+    AtomicCommand, FunctionCommand, LoadPolicy, ProgramName, ScriptCall, ScriptCommand,
+    TransactionCommand, keys_in_transaction,
+};
 pub use client::{
     ClientAttribute, ClientCommand, ClientFilter, ClientKind, ClientMatch, PauseScope, ReplyMode,
     TrackingOptions,
 };
 pub use cluster::{ClusterCommand, FailoverMode};
-pub use command::{Command, FlushMode, Invalidate, KeyspaceCommand, Scan, ScanKind};
+pub use command::{
+    Command, DatabaseCommand, FlushMode, Invalidate, KeyspaceCommand, Scan, ScanKind,
+};
 pub use describe::write_query;
 pub use error::CommandError;
 pub use glob::Glob;
 pub use help::write_help;
 pub use hoard::LeaseCommand;
-pub use keys::{CrossSlot, Keys, keys_of_read, keys_of_write, slot_of_read, slot_of_write};
+pub use keys::{
+    CrossSlot, Keys, keys_of_read, keys_of_write, slot_of_keys, slot_of_read, slot_of_write,
+};
 pub use lookup::{resolve, resolve_name};
 pub use parse::parse;
 pub use pubsub::{ChannelKind, PubSubQuery, TopicKind};

@@ -5,7 +5,7 @@ use scatterhoard_resp::Args;
 use crate::{
     CommandError, CommandSpec,
     error::{ECHO_CHARS_MAX, printable},
-    parse::unsupported_subcommand,
+    parse::{unsupported_command, unsupported_subcommand},
     table::ALL,
 };
 
@@ -46,7 +46,10 @@ fn unknown(args: Args<'_>) -> CommandError {
             let name = printable(word, ECHO_CHARS_MAX);
             CommandError::UnknownSubcommand { name, command: command.name }
         }),
-        (Some(_) | None, _) => CommandError::unknown_command(args.iter()),
+        (Some(_) | None, _) => args
+            .get(0)
+            .and_then(unsupported_command)
+            .unwrap_or_else(|| CommandError::unknown_command(args.iter())),
     }
 }
 

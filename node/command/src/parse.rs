@@ -13,12 +13,15 @@ macro_rules! parsers {
     )*};
 }
 
+pub(crate) mod bitmaps;
 pub(crate) mod client;
 pub(crate) mod cluster;
 pub(crate) mod command;
+pub(crate) mod compare;
 pub(crate) mod config;
 pub(crate) mod connection;
 pub(crate) mod debug;
+pub(crate) mod dump;
 mod expiry;
 pub(crate) mod filters;
 pub(crate) mod generic;
@@ -28,13 +31,14 @@ pub(crate) mod memory;
 pub(crate) mod object;
 pub(crate) mod pubsub;
 pub(crate) mod queues;
+pub(crate) mod scripting;
 pub(crate) mod server;
 pub(crate) mod slowlog;
 pub(crate) mod strings;
 pub(crate) mod transactions;
 mod unsupported;
 
-pub(crate) use unsupported::unsupported_subcommand;
+pub(crate) use unsupported::{unsupported_command, unsupported_subcommand};
 
 use scatterhoard_resp::Args;
 use scatterhoard_store::{Read, UnixMillis, Write};
@@ -175,6 +179,11 @@ impl<'a> Options<'a> {
     /// The value of the last returned option.
     fn value(&mut self) -> Result<&'a [u8], CommandError> {
         self.next().ok_or(CommandError::Syntax)
+    }
+
+    /// The next word as a number.
+    fn integer(&mut self) -> Result<i64, CommandError> {
+        number::integer(self.value()?).ok_or(CommandError::NotAnInteger)
     }
 
     fn remaining(&self) -> usize {

@@ -26,6 +26,13 @@ pub fn encode_reply(out: &mut Encoder<'_>, reply: &Reply<'_>) {
                 encode_reply(out, value);
             }
         }
+        Reply::BulkMap(fields) => {
+            out.map(fields.len());
+            for (name, value) in fields {
+                out.bulk(name.as_bytes());
+                encode_reply(out, value);
+            }
+        }
         Reply::Bool(truth) => out.boolean(*truth),
         Reply::Error(error) => encode_text(out, &error.to_string()),
     }

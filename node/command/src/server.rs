@@ -1,6 +1,6 @@
 //! Commands for a node or the cluster.
 
-use crate::{ClusterCommand, CommandSpec, Glob};
+use crate::{ClusterCommand, CommandSpec, FunctionCommand, Glob, ScriptCommand};
 
 /// A command for the node or the cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -16,6 +16,10 @@ pub enum ServerCommand<'a> {
     Command(CommandQuery<'a>),
     /// `CLUSTER …`
     Cluster(ClusterCommand<'a>),
+    /// `SCRIPT …`
+    Script(ScriptCommand<'a>),
+    /// `FUNCTION …`
+    Function(FunctionCommand<'a>),
     /// `DEBUG SLEEP seconds`: `+OK` after this time.
     DebugSleep {
         /// Milliseconds, rounded: `[0, 2^63)`. The caller must limit it.

@@ -21,7 +21,7 @@ pub enum SessionCommand<'a> {
     Hello(Hello<'a>),
     /// `AUTH [user] password`
     Auth(Credentials<'a>),
-    /// `SELECT index`. Only database 0 exists. For others, the caller must return
+    /// `SELECT index`. For a database that the port does not have, the caller must return
     /// [`CommandError::SelectInCluster`](crate::CommandError::SelectInCluster) or
     /// [`CommandError::DatabaseOutOfRange`](crate::CommandError::DatabaseOutOfRange).
     Select {
@@ -32,12 +32,6 @@ pub enum SessionCommand<'a> {
     Quit,
     /// `RESET`: `+RESET`; resets the connection to its initial state, with RESP2.
     Reset,
-    /// `MULTI`: starts a transaction.
-    Multi,
-    /// `EXEC`: executes the transaction.
-    Exec,
-    /// `DISCARD`: aborts the transaction.
-    Discard,
     /// `READONLY`: `+OK`.
     ReadOnly,
     /// `READWRITE`: `+OK`.

@@ -83,12 +83,18 @@ named! {
         Loading "loading",
         /// Allowed on a replica that has no connection to its leader.
         Stale "stale",
+        /// Omitted from `MONITOR`.
+        SkipMonitor "skip_monitor",
         /// Omitted from the slow log.
         SkipSlowLog "skip_slowlog",
         /// The cost does not depend on values: O(1) or O(log n).
         Fast "fast",
         /// Allowed before authentication.
         NoAuth "no_auth",
+        /// Has key arguments, but is valid without keys.
+        NoMandatoryKeys "no_mandatory_keys",
+        /// The positions of the keys depend on `numkeys`. Derived from the syntax, not written in a row.
+        MovableKeys "movablekeys",
         /// Allowed while a script blocks the server.
         AllowBusy "allow_busy",
         /// Rejected while a replica loads its data.
@@ -107,6 +113,8 @@ named! {
         Write "@write",
         /// For strings.
         String "@string",
+        /// For bitmaps.
+        Bitmap "@bitmap",
         /// For channels.
         PubSub "@pubsub",
         /// For administrators.
@@ -121,6 +129,8 @@ named! {
         Connection "@connection",
         /// For transactions.
         Transaction "@transaction",
+        /// For scripts and functions.
+        Scripting "@scripting",
     }
 }
 
@@ -130,6 +140,7 @@ pub(crate) enum CommandGroup {
     /// Keys of any type.
     Generic,
     String,
+    Bitmap,
     Connection,
     /// Nodes.
     Server,
@@ -139,6 +150,8 @@ pub(crate) enum CommandGroup {
     /// Channels.
     PubSub,
     Transactions,
+    /// Scripts and functions.
+    Scripting,
 }
 
 impl CommandGroup {
@@ -152,12 +165,14 @@ impl CommandGroup {
         match self {
             Self::Generic => ("generic", Some(AclCategory::Keyspace)),
             Self::String => ("string", Some(AclCategory::String)),
+            Self::Bitmap => ("bitmap", Some(AclCategory::Bitmap)),
             Self::Connection => ("connection", Some(AclCategory::Connection)),
             Self::Server => ("server", None),
             Self::Cluster => ("cluster", None),
             Self::Module => ("module", None),
             Self::PubSub => ("pubsub", Some(AclCategory::PubSub)),
             Self::Transactions => ("transactions", Some(AclCategory::Transaction)),
+            Self::Scripting => ("scripting", Some(AclCategory::Scripting)),
         }
     }
 }
@@ -175,6 +190,10 @@ impl Flags {
             index += 1;
         }
         Self(bits)
+    }
+
+    pub(crate) const fn with(self, flag: Flag) -> Self {
+        Self(self.0 | 1 << flag as u32)
     }
 
     pub(crate) const fn has(self, flag: Flag) -> bool {
@@ -217,10 +236,28 @@ impl CommandSpec {
         self.name.ends_with("subscribe") || ["ping", "quit", "reset"].contains(&self.name)
     }
 
-    /// Returns true if the command is executed after a rejected `MULTI`.
+    /// Returns true if the command is queued after `MULTI`, and not executed at once.
     #[must_use]
-    pub fn is_allowed_in_refused_transaction(&self) -> bool {
-        ["exec", "discard", "reset", "quit"].contains(&self.name)
+    pub fn is_queued_in_transaction(&self) -> bool {
+        !["exec", "discard", "multi", "watch", "reset", "quit"].contains(&self.name)
+    }
+
+    /// Returns true if scripts may call the command in Redis.
+    #[must_use]
+    pub const fn is_allowed_in_scripts(&self) -> bool {
+        !self.flags.has(Flag::NoScript)
+    }
+
+    /// Returns true if the command may change values.
+    #[must_use]
+    pub const fn is_write(&self) -> bool {
+        self.flags.has(Flag::Write)
+    }
+
+    /// Returns true if the command is rejected when memory is full.
+    #[must_use]
+    pub const fn needs_memory(&self) -> bool {
+        self.flags.has(Flag::DenyOom)
     }
 
     /// Returns true if this number of words, including the name, is valid.
@@ -242,13 +279,18 @@ impl CommandSpec {
 
     fn is_in(&self, category: AclCategory) -> bool {
         let follows_from_flags = match category {
-            AclCategory::Read => self.flags.has(Flag::Readonly),
+            // As in Redis, the permission to read does not include read-only scripts.
+            AclCategory::Read => {
+                self.flags.has(Flag::Readonly) && !self.is_in(AclCategory::Scripting)
+            }
             AclCategory::Write => self.flags.has(Flag::Write),
             AclCategory::Admin | AclCategory::Dangerous => self.flags.has(Flag::Admin),
             AclCategory::Fast => self.flags.has(Flag::Fast),
             AclCategory::Slow => !self.flags.has(Flag::Fast),
             AclCategory::Keyspace
             | AclCategory::String
+            | AclCategory::Bitmap
+            | AclCategory::Scripting
             | AclCategory::PubSub
             | AclCategory::Connection
             | AclCategory::Transaction => false,

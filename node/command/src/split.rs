@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use scatterhoard_ring::Slot;
 use scatterhoard_store::{OpError, Read, Reply, Write};
 
-use crate::{CrossSlot, keys_of_read, slot_of_write};
+use crate::{CrossSlot, slot_of_read, slot_of_write};
 
 /// A read or write, split by slot.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,6 +26,19 @@ pub enum Split<T> {
         /// Merges the replies, which must be in the order of the parts.
         merge: Merge,
     },
+}
+
+impl<T> Split<T> {
+    /// Converts each operation.
+    pub fn map<U>(self, convert: impl Fn(T) -> U) -> Split<U> {
+        match self {
+            Self::Single { slot, op } => Split::Single { slot, op: convert(op) },
+            Self::Parts { parts, merge } => {
+                let parts = parts.into_iter().map(|(slot, op)| (slot, convert(op))).collect();
+                Split::Parts { parts, merge }
+            }
+        }
+    }
 }
 
 /// Rule to merge the replies to the parts of a command.
@@ -79,6 +92,7 @@ fn number(reply: Reply<'_>) -> i64 {
         | Reply::Array(_)
         | Reply::Tuple(_)
         | Reply::Map(_)
+        | Reply::BulkMap(_)
         | Reply::Bool(_)
         | Reply::Error(_) => panic!("the reply to a count is an integer"),
     }
@@ -94,15 +108,18 @@ fn items(reply: Reply<'_>) -> Vec<Reply<'_>> {
         | Reply::Status(_)
         | Reply::Tuple(_)
         | Reply::Map(_)
+        | Reply::BulkMap(_)
         | Reply::Bool(_)
         | Reply::Error(_) => panic!("the reply for several keys is an array"),
     }
 }
 
-/// Splits a read by slot. Every read of several keys can be split.
-#[must_use]
-pub fn split_read(read: Read<'_>) -> Split<Read<'_>> {
-    match read {
+/// Splits a read by slot.
+///
+/// # Errors
+/// The keys of an `LCS` are in different slots.
+pub fn split_read(read: Read<'_>) -> Result<Split<Read<'_>>, CrossSlot> {
+    Ok(match read {
         Read::GetMany { keys } => {
             split(keys, key_itself, |keys| Read::GetMany { keys }, Merge::InOrder)
         }
@@ -111,6 +128,13 @@ pub fn split_read(read: Read<'_>) -> Split<Read<'_>> {
         Read::Get { .. }
         | Read::Length { .. }
         | Read::GetRange { .. }
+        | Read::Digest { .. }
+        | Read::Dump { .. }
+        | Read::GetBit { .. }
+        | Read::GetFields { .. }
+        | Read::CountBits { .. }
+        | Read::FindBit { .. }
+        | Read::Lcs { .. }
         | Read::Type { .. }
         | Read::Deadline { .. }
         | Read::Encoding { .. }
@@ -120,18 +144,15 @@ pub fn split_read(read: Read<'_>) -> Split<Read<'_>> {
         | Read::MemoryUsage { .. }
         | Read::Lookup { .. }
         | Read::FilterContains { .. }
-        | Read::FilterInfo { .. } => {
-            let slot = Slot::for_key(keys_of_read(&read).next().unwrap_or_default());
-            Split::Single { slot, op: read }
-        }
-        Read::Pending { bucket, .. } => Split::Single { slot: Slot::for_key(bucket), op: read },
-    }
+        | Read::FilterInfo { .. }
+        | Read::Pending { .. } => Split::Single { slot: slot_of_read(&read)?, op: read },
+    })
 }
 
 /// Splits a write by slot. A write that depends on several keys at once cannot be split.
 ///
 /// # Errors
-/// The keys of an `MSETNX`, a `RENAME` or a `COPY` are in different slots.
+/// The keys of an `MSETNX`, an `MSETEX`, a `BITOP`, a `RENAME` or a `COPY` are in different slots.
 pub fn split_write(write: Write<'_>) -> Result<Split<Write<'_>>, CrossSlot> {
     match write {
         Write::SetMany { pairs } => {
@@ -147,6 +168,13 @@ pub fn split_write(write: Write<'_>) -> Result<Split<Write<'_>>, CrossSlot> {
         | Write::AddFloat { .. }
         | Write::Append { .. }
         | Write::SetRange { .. }
+        | Write::DeleteIfEqual { .. }
+        | Write::DeleteIf { .. }
+        | Write::Restore { .. }
+        | Write::SetBit { .. }
+        | Write::UpdateFields { .. }
+        | Write::SetManyWithExpiry { .. }
+        | Write::CombineBits { .. }
         | Write::Expire { .. }
         | Write::Persist { .. }
         | Write::Rename { .. }
@@ -154,6 +182,7 @@ pub fn split_write(write: Write<'_>) -> Result<Split<Write<'_>>, CrossSlot> {
         | Write::SetWithOptions { .. }
         | Write::AcquireLease { .. }
         | Write::Fill { .. }
+        | Write::Replace { .. }
         | Write::ReleaseLease { .. }
         | Write::ReserveFilter { .. }
         | Write::AddToFilter { .. }

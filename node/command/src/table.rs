@@ -42,8 +42,9 @@ use crate::spec::{CommandGroup, Flag};
 use crate::{
     CommandSpec,
     parse::{
-        client, cluster, command, config, connection, debug, filters, generic, hoard, latency,
-        memory, object, pubsub, queues, server, slowlog, strings, transactions,
+        bitmaps, client, cluster, command, compare, config, connection, debug, dump, filters,
+        generic, hoard, latency, memory, object, pubsub, queues, scripting, server, slowlog,
+        strings, transactions,
     },
 };
 
@@ -111,11 +112,15 @@ pub fn commands() -> impl ExactSizeIterator<Item = &'static CommandSpec> {
 
 const GROUPS: &[&[CommandSpec]] = &[
     strings::COMMANDS,
+    compare::COMMANDS,
+    bitmaps::COMMANDS,
+    dump::COMMANDS,
     generic::COMMANDS,
     object::COMMANDS,
     connection::COMMANDS,
     client::COMMANDS,
     transactions::COMMANDS,
+    scripting::COMMANDS,
     pubsub::COMMANDS,
     cluster::COMMANDS,
     server::COMMANDS,

@@ -69,6 +69,14 @@ impl<'a> Encoder<'a> {
         });
     }
 
+    /// A null in place of an array. RESP2: `*-1`.
+    pub fn null_array(&mut self) {
+        self.out.extend_from_slice(match self.protocol {
+            Protocol::Resp2 => b"*-1\r\n".as_slice(),
+            Protocol::Resp3 => b"_\r\n",
+        });
+    }
+
     /// Header of an array; `count` values must follow.
     pub fn array(&mut self, count: usize) {
         self.header(b'*', count as u64);

@@ -45,6 +45,7 @@ mod encoder;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod inline;
+mod length;
 mod limits;
 mod number;
 mod reply;
@@ -53,6 +54,7 @@ mod value;
 pub use args::{Args, ArgsIter};
 pub use decoder::{Decoded, Decoder, ProtocolError, Request};
 pub use encoder::{Encoder, Protocol};
+pub use length::reply_length;
 pub use limits::{AuthState, Limits, ReplyLimits};
 pub use reply::{ReplyDecoder, ReplyError};
 pub use value::Value;

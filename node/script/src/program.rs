@@ -90,7 +90,7 @@ impl LoadError {
     }
 }
 
-/// A script of `EVAL` that compiles. It runs on any engine.
+/// A script of `EVAL`. It runs on any engine.
 #[derive(Debug)]
 pub struct Script {
     id: ScriptId,
@@ -99,7 +99,11 @@ pub struct Script {
 }
 
 impl Script {
-    pub(crate) fn parse(source: &[u8]) -> Result<Self, LoadError> {
+    /// Reads the shebang. Unlike [`crate::Engine::compile`], it leaves syntax errors to the first run.
+    ///
+    /// # Errors
+    /// If the shebang is wrong, or the source exceeds a limit.
+    pub fn parse(source: &[u8]) -> Result<Self, LoadError> {
         check_limits(source).map_err(LoadError::new)?;
         let flags = source.starts_with(b"#!").then(|| script_flags(source)).transpose()?;
         Ok(Self { id: ScriptId::of(source), source: source.into(), flags })

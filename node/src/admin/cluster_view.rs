@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{
-    ClusterMap, Epoch, Member, NodeId, Partition, PartitionId, Slot, SlotRange,
+    ClusterMap, Database, Epoch, Member, NodeId, Partition, PartitionId, Slot, SlotRange,
 };
 
 use crate::admin::context::AdminContext;
@@ -84,7 +84,7 @@ fn partition_owners(core: &AdminContext, map: &ClusterMap) -> BTreeMap<Partition
         let node = routes.server_of(id).or_else(planned).or_else(any)?;
         map.members.contains_key(&node).then_some((id, node))
     };
-    map.partitions.iter().filter_map(owner).collect()
+    map.partitions_of(Database::ZERO).filter_map(owner).collect()
 }
 
 impl<'a> ClusterView<'a> {
@@ -124,7 +124,8 @@ impl<'a> ClusterView<'a> {
         // The reply needs an owner even if no remaining member can serve the slot: this node then returns the
         // error.
         let owner = |id| owners.get(&id).copied().unwrap_or(me);
-        let slots = map.partitions.iter().map(|(&id, partition)| (partition.slots, owner(id)));
+        let slots =
+            map.partitions_of(Database::ZERO).map(|(&id, partition)| (partition.slots, owner(id)));
         let rows = merge_ranges(slots.collect());
         let nodes = map.members.iter().map(|(&node, member)| {
             let slots = rows.iter().filter(|&&(_, owner)| owner == node).map(|&(slots, _)| slots);
@@ -137,7 +138,7 @@ impl<'a> ClusterView<'a> {
             };
             (node, view)
         });
-        let led = map.partitions.iter().filter(|&(&id, _)| is_served(id));
+        let led = map.partitions_of(Database::ZERO).filter(|&(&id, _)| is_served(id));
         let slots_ok = led.map(|(_, partition)| partition.slots.len()).sum();
         Self {
             me,

@@ -42,8 +42,19 @@ const SECTIONS: [Section; 13] = [
     Section { name: "Errorstats", by_default: true, write: errors },
     Section { name: "Latencystats", by_default: false, write: latencies },
     Section { name: "Cluster", by_default: true, write: cluster },
-    Section { name: "Keyspace", by_default: true, write: keyspace },
+    KEYSPACE,
 ];
+
+/// The last section. Its fields may need other nodes, so the caller appends them: [`put_keyspace`].
+const KEYSPACE: Section = Section { name: "Keyspace", by_default: true, write: |_, _, _| {} };
+
+/// The keys of one database.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct DatabaseSize {
+    pub(crate) keys_count: u64,
+    /// Keys with a deadline.
+    pub(crate) expires_count: u64,
+}
 
 /// The requested sections, or the default sections if none is requested, in a fixed order.
 pub(crate) fn text(core: &AdminContext, origin: Origin, requested: &[&[u8]]) -> String {
@@ -347,17 +358,22 @@ fn cluster(core: &AdminContext, origin: Origin, lines: &mut Lines) {
     }
 }
 
-/// Keys that this node leads, on every port: other nodes count their own.
-fn keyspace(core: &AdminContext, _: Origin, lines: &mut Lines) {
-    let (mut keys, mut expires) = (0, 0);
-    for partition in core.routing.load().all_led() {
-        let store = partition.store.lock();
-        keys += store.keys_count();
-        expires += store.expires_count();
+/// Returns true if the [`text`] of these sections ends with the heading of the keyspace.
+pub(crate) fn has_keyspace(requested: &[&[u8]]) -> bool {
+    is_requested(&KEYSPACE, requested)
+}
+
+/// Appends a line for each database with keys. `sizes` starts with database 0.
+pub(crate) fn put_keyspace(text: String, sizes: &[DatabaseSize]) -> String {
+    let mut lines = Lines(text);
+    for (index, size) in sizes.iter().enumerate().filter(|(_, size)| size.keys_count > 0) {
+        let DatabaseSize { keys_count, expires_count } = size;
+        lines.put(
+            format_args!("db{index}"),
+            format_args!("keys={keys_count},expires={expires_count},avg_ttl=0,subexpiry=0"),
+        );
     }
-    if keys > 0 {
-        lines.put("db0", format_args!("keys={keys},expires={expires},avg_ttl=0,subexpiry=0"));
-    }
+    lines.0
 }
 
 /// A percentage in Redis's format.

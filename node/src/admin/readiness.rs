@@ -32,7 +32,8 @@ impl Readiness {
     ) -> Vec<PartitionId> {
         let mut last_led = self.0.lock();
         let is_leaderless = |&id: &PartitionId| {
-            if has_leader(id) {
+            // A new database gets the time of an election until its leader is known here.
+            if has_leader(id) || !(id.database().is_sharded() || last_led.contains_key(&id)) {
                 last_led.insert(id, now);
             }
             last_led.get(&id).is_none_or(|&at| now - at >= ELECTION_MAX)
@@ -111,7 +112,7 @@ fn without_leader(core: &AdminContext, map: &ClusterMap) -> Vec<PartitionId> {
         Some(_) => true,
         None => false,
     };
-    let partitions = map.partitions.keys().copied();
+    let partitions = map.partitions.iter().filter(|(_, it)| it.is_open).map(|(&id, _)| id);
     core.readiness.without_leader(partitions, Instant::now(), has_leader)
 }
 

@@ -476,6 +476,7 @@ fn partition(
     json!({
         "id": id.number(),
         "slots": [partition.slots.first().number(), partition.slots.last().number()],
+        "database": (!id.database().is_sharded()).then(|| id.database().index()),
         "generation": partition.generation.number(),
         "leader": leader.and_then(|node| map.members.get(&node)).map(|member| &member.name),
         "term": local.map(|local| local.group.leadership().borrow().term),

@@ -63,7 +63,9 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             subscribers_of(partition).remove_inactive(now);
             if partition.leads() && needs_expiry(partition) {
                 let partition = Arc::clone(partition);
-                core.tasks.spawn(async move { proposer::propose_time(&partition).await });
+                core.tasks.spawn(async move {
+                    proposer::propose_time(&partition, now + CHECK_INTERVAL).await
+                });
             }
         }
         core.stats.sample();

@@ -265,6 +265,7 @@ async fn create_cluster(
         replace_after_ms: u32::try_from(config.replace_after.as_millis()).unwrap_or(u32::MAX),
         hash_seed: core.rng.next_u64(),
         value_bytes_max: u32::try_from(config.value_bytes_max).unwrap_or(u32::MAX),
+        any_key_database_0: config.any_key_database_0,
         ..ClusterSettings::default()
     };
     let cluster = core.rng.cluster_id();

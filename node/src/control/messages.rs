@@ -7,13 +7,14 @@ use std::time::Duration;
 use scatterhoard_ring::codec::{Versioned, socket_addr};
 use scatterhoard_ring::{
     ClusterId, ClusterMap, Epoch, GroupId, LABEL_BYTES_MAX, LeaderReport, Member, NodeId,
-    ReplicaId, ReplicaInfo,
+    PartitionId, ReplicaId, ReplicaInfo,
 };
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::control::bootstrap::Phase;
 use crate::control::controller_client::LeaveMode;
+use crate::control::metadata::MetadataError;
 use crate::control::recovery::ballot::Ballot;
 
 #[cfg(any(test, fuzzing))]
@@ -73,7 +74,9 @@ pub(crate) enum JoinResponse {
     Refused(String),
 }
 
-impl Versioned for JoinResponse {}
+impl Versioned for JoinResponse {
+    const VERSION: u8 = 2;
+}
 
 /// Requests that a member leaves the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -174,6 +177,39 @@ pub(crate) struct ReplaceReplicaRequest {
 }
 
 impl Versioned for ReplaceReplicaRequest {}
+
+/// Reads or changes metadata, at the controller's leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MetadataRequest {
+    /// Epoch of the sender's cluster map.
+    pub(crate) known_epoch: Epoch,
+    pub(crate) action: MetadataAction,
+}
+
+impl Versioned for MetadataRequest {}
+
+/// The action of a [`MetadataRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum MetadataAction {
+    /// Linearizable read of the cluster map.
+    Read,
+    CreateDatabase(PartitionId),
+    /// Replaces the function libraries of this epoch.
+    SetLibraries {
+        replaces: Epoch,
+        sources: Vec<Vec<u8>>,
+    },
+}
+
+/// Answer to a [`MetadataRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MetadataResponse {
+    pub(crate) result: Result<(), MetadataError>,
+    /// The cluster map after the action, if it is newer than that of the requester.
+    pub(crate) newer_map: Option<Box<ClusterMap>>,
+}
+
+impl Versioned for MetadataResponse {}
 
 /// Rejects names that are longer than any valid one, because nodes store them.
 fn deserialize_name<'de, D: Deserializer<'de>>(

@@ -48,7 +48,10 @@ impl ReplicaListener for InvalidationListener {
     }
 
     fn leadership_gained(&self, term: u64) {
-        self.tracking.leadership_gained(self.replica);
+        // Clients track keys of the sharded database only.
+        if self.partition.database().is_sharded() {
+            self.tracking.leadership_gained(self.replica);
+        }
         self.subscribers.leadership_gained(term);
         // Writes at this leader do not invalidate its own near cache, and leadership may move away again
         // before the cached values expire.

@@ -17,6 +17,7 @@ use crate::control::failed_replicas;
 use crate::control::join_requests;
 use crate::control::maintenance;
 use crate::control::messages::NodeEndedRequest;
+use crate::control::metadata;
 use crate::control::recovery;
 use crate::control::recovery::{ballot, collect};
 use crate::invalidation::near_cache;
@@ -25,6 +26,7 @@ use crate::pubsub;
 use crate::server::context::ServerContext;
 use crate::server::forwarded;
 use crate::server::keyspace;
+use crate::server::scripts;
 
 /// Passes messages from peers to their handlers.
 pub(crate) struct PeerService(pub(crate) Arc<ServerContext>);
@@ -46,6 +48,7 @@ impl Service for PeerService {
 }
 
 impl PeerService {
+    #[expect(clippy::too_many_lines, reason = "one short arm per kind")]
     fn handle_request(&self, from: NodeId, kind: RequestKind, body: Bytes, reply: Responder) {
         let core = Arc::clone(&self.0);
         match kind {
@@ -64,6 +67,13 @@ impl PeerService {
                 failed_replicas::handle_request(&core, from, decode(kind, &body)?).await?;
                 Ok(Vec::new())
             }),
+            RequestKind::Metadata => self.respond_later(reply, async move {
+                Ok(encode(&metadata::handle_request(&core, decode(kind, &body)?).await))
+            }),
+            RequestKind::Scripts => {
+                let handle = |request| encode(&scripts::handle_request(&core, &request));
+                respond(reply, decode(kind, &body).map(handle));
+            }
             RequestKind::PushMap => {
                 let adopt = |map| maintenance::receive_map(&core, map);
                 acknowledge(reply, decode(kind, &body).map(adopt));

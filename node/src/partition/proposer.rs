@@ -1,6 +1,9 @@
 //! Write batching (group commit): combines the queued writes of a partition into one log entry at a time, and
-//! returns their results.
+//! returns their results. An entry has evictions, then the effects of jobs, then other writes.
 
+mod evaluation;
+
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,12 +20,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::partition::context::PartitionContext;
-use crate::partition::listener::ProposedEntry;
-use crate::partition::{Partition, WriteBatch, WriteError};
-
-/// Maximum number of entries in progress for one partition. Writes that arrive meanwhile go into the next
-/// entry: a consensus round costs the same CPU for any number of writes.
-const ENTRIES_COUNT_MAX: usize = 1;
+use crate::partition::job::{BackgroundGuard, Job};
+use crate::partition::listener::{ProposedEntry, TrackingId};
+use crate::partition::{Partition, Payload, WriteBatch, WriteError};
 
 /// Maximum number of write batches taken from the queue at once.
 const BATCHES_COUNT_MAX: usize = 256;
@@ -49,9 +49,30 @@ const EVICT_PAUSE: Duration = Duration::from_millis(2);
 /// So memory shrinks at any write rate.
 const EVICT_BYTES_MAX: u64 = 384 * 1024;
 
-type PendingReplies = Vec<(usize, oneshot::Sender<Result<Vec<Reply<'static>>, WriteError>>)>;
+/// An entry that is about to be proposed.
+#[derive(Default)]
+struct NewEntry {
+    bytes: Vec<u8>,
+    weight: usize,
+    /// Number of steps at the beginning that evict keys.
+    evictions_count: usize,
+    /// The sessions of the other steps, in order.
+    waiters: Vec<Waiter>,
+    /// The term in which its jobs were evaluated.
+    term: Option<u64>,
+    background: Option<BackgroundGuard>,
+}
 
-/// Serves a partition's queue until its Raft group is closed.
+/// A session that waits for the outcome of an entry.
+struct Waiter {
+    steps_count: usize,
+    writer: Option<TrackingId>,
+    job: Option<Box<dyn Job>>,
+    sender: oneshot::Sender<Result<Vec<Reply<'static>>, WriteError>>,
+}
+
+/// Serves a partition's queue until its Raft group is closed. Writes that arrive while entries are in progress go
+/// into the next entry: a consensus round costs the same CPU for any number of writes.
 pub(crate) async fn serve(
     core: Arc<PartitionContext>,
     partition: Arc<Partition>,
@@ -59,6 +80,7 @@ pub(crate) async fn serve(
 ) {
     let mut pending = FuturesOrdered::<BoxFuture<'static, ()>>::new();
     let mut batches = Vec::with_capacity(BATCHES_COUNT_MAX);
+    let mut jobs = VecDeque::new();
     // Created once for the whole loop: a new future in each round would register and deregister each time.
     let group = Arc::clone(&partition.group);
     let mut closed = std::pin::pin!(group.wait_stopped());
@@ -71,21 +93,22 @@ pub(crate) async fn serve(
             () = &mut closed => break,
             Some(()) = pending.next() => continue,
             count = queue.recv_many(&mut batches, BATCHES_COUNT_MAX),
-                if pending.len() < ENTRIES_COUNT_MAX => if count == 0 { break },
+                if pending.is_empty() => if count == 0 { break },
+            () = std::future::ready(()), if pending.is_empty() && !jobs.is_empty() => {}
             () = partition.over_limit.notified(), if pending.is_empty() && !is_over_limit => {}
             () = tokio::time::sleep(EVICT_PAUSE), if pending.is_empty() && is_over_limit => {}
         }
-        if batches_count_before.max(batches.len()) > 1 {
+        if batches_count_before.max(batches.len()) > 1 || !jobs.is_empty() {
             collect_ready(&mut queue, &mut batches).await;
         }
         batches_count_before = batches.len();
         // Rejected before submission: the only error after which the writes certainly have no effect.
         if !partition.leads() {
-            reject_all(batches.drain(..));
+            reject_all(batches.drain(..).chain(jobs.drain(..)));
             is_over_limit = false;
             continue;
         }
-        is_over_limit = propose(&core, &partition, &mut batches, &mut pending).await;
+        is_over_limit = propose(&core, &partition, (&mut batches, &mut jobs), &mut pending).await;
     }
     queue.close();
     while let Some(batch) = queue.recv().await {
@@ -94,45 +117,80 @@ pub(crate) async fn serve(
     while pending.next().await.is_some() {}
 }
 
-/// Proposes entries for all queued write batches, and the next evictions. Returns true if something was
-/// evicted.
+/// Proposes entries for all write batches with steps, for the first jobs, and for the next evictions. No entry may
+/// be in progress. Returns true if something was evicted.
 async fn propose(
     core: &PartitionContext,
     partition: &Partition,
-    batches: &mut Vec<WriteBatch>,
+    (batches, jobs): (&mut Vec<WriteBatch>, &mut VecDeque<WriteBatch>),
     pending: &mut FuturesOrdered<BoxFuture<'static, ()>>,
 ) -> bool {
-    let batches_bytes = batches.iter().map(|batch| batch.steps_bytes as u64).sum();
-    let (mut remaining, mut has_evicted) = (batches.drain(..).peekable(), false);
-    let incarnation = partition.group.spec().incarnation();
+    let added_bytes = batches.iter().map(|batch| batch.steps_bytes as u64).sum();
+    jobs.extend(batches.extract_if(.., |batch| batch.is_job));
+    let mut remaining = batches.drain(..).peekable();
+    // Only the first entry evicts. Keys are chosen from the current store, and an entry in progress might give
+    // such a key a new value first.
+    let (mut entry, now) = begin_entry(partition);
+    entry.evictions_count = append_evictions(core, partition, &mut entry.bytes, (now, added_bytes));
+    let has_evicted = entry.evictions_count > 0;
+    if !jobs.is_empty() {
+        let Some(evaluated) = evaluation::add_jobs(core, partition, entry, jobs).await else {
+            return false;
+        };
+        entry = evaluated;
+    }
     loop {
-        // Keys are chosen for eviction from the current store. With an entry in progress, such a key may get
-        // a new value first.
-        let added_bytes = pending.is_empty().then_some(batches_bytes);
-        let (entry, senders, skipped) = build_entry(core, partition, added_bytes, &mut remaining);
-        has_evicted |= skipped > 0;
-        if senders.is_empty() && skipped == 0 {
-            // All waiting sessions have cancelled their writes.
-            return has_evicted;
+        // The time of an entry with a long job is too old for other writes.
+        if entry.background.is_none() {
+            add_batches(&mut entry, &mut remaining);
         }
-        failpoints::failpoint(Failpoint::BeforePropose).await;
-        match partition.group.propose(entry).await {
-            Ok(outcome) => {
-                let evicted_from = (skipped > 0).then(|| Arc::clone(&partition.group));
-                let completion = async move {
-                    let outcome = outcome.await;
-                    if let Some(group) = evicted_from {
-                        group.record_eviction();
-                    }
-                    failpoints::failpoint(Failpoint::BeforeReply).await;
-                    send_results(incarnation, outcome, senders, skipped);
-                };
-                pending.push_back(completion.boxed());
-            }
-            Err(error) => send_results(incarnation, Err(error), senders, skipped),
-        }
+        pending.extend(submit(partition, entry).await);
         if remaining.peek().is_none() {
             return has_evicted;
+        }
+        (entry, _) = begin_entry(partition);
+    }
+}
+
+/// Proposes an entry, if it is needed. Returns a future that sends the results.
+async fn submit(partition: &Partition, entry: NewEntry) -> Option<BoxFuture<'static, ()>> {
+    let NewEntry { bytes, evictions_count: skipped, waiters, term, background, .. } = entry;
+    let incarnation = partition.group.spec().incarnation();
+    // Jobs without effects are reads: they need no entry if the lease is valid after their evaluation. There are no
+    // waiters at all if they have cancelled their writes.
+    if skipped == 0 && waiters.iter().all(|it| it.job.is_some() && it.steps_count == 0) {
+        if waiters.is_empty() {
+            return None;
+        }
+        if partition.term(Instant::now()) == term {
+            failpoints::emit(|| TraceEvent::ServedRead { group: incarnation, by_lease: true });
+            send_replies(Ok(Vec::new()), waiters, 0);
+            return None;
+        }
+    }
+    let entry = Bytes::from(bytes);
+    if waiters.iter().any(|waiter| waiter.writer.is_some()) {
+        let writers = waiters.iter().map(|waiter| (waiter.steps_count, waiter.writer)).collect();
+        partition.listener.entry_proposed(ProposedEntry { entry: entry.clone(), skipped, writers });
+    }
+    failpoints::failpoint(Failpoint::BeforePropose).await;
+    match partition.group.propose_in(entry, term).await {
+        Ok(outcome) => {
+            let evicted_from = (skipped > 0).then(|| Arc::clone(&partition.group));
+            let completion = async move {
+                let outcome = outcome.await;
+                if let Some(group) = evicted_from {
+                    group.record_eviction();
+                }
+                failpoints::failpoint(Failpoint::BeforeReply).await;
+                send_results(incarnation, outcome, waiters, skipped);
+                drop(background);
+            };
+            Some(completion.boxed())
+        }
+        Err(error) => {
+            send_results(incarnation, Err(error), waiters, skipped);
+            None
         }
     }
 }
@@ -150,46 +208,34 @@ async fn collect_ready(queue: &mut mpsc::Receiver<WriteBatch>, batches: &mut Vec
     }
 }
 
-/// Proposes an entry that contains only the time, so that replicas may remove expired keys.
-pub(crate) async fn propose_time(partition: &Partition) {
-    let mut bytes = Vec::with_capacity(16);
-    encode_header(&mut bytes, partition.time(Instant::now()));
-    if let Ok(outcome) = partition.group.propose(Bytes::from(bytes)).await {
-        let _ignored = outcome.await;
-    }
+/// Requests an entry, even if it contains only the time, so that replicas may remove expired keys.
+pub(crate) async fn propose_time(partition: &Partition, deadline: Instant) {
+    let _ignored = partition.submit(Vec::new(), (0, 0), None).outcome_by(deadline).await;
 }
 
-/// Builds one entry from as many write batches as fit. Evictions that make room for them come first;
-/// cancelled batches are left out. Also returns the senders of the results, and the number of evictions.
-/// `added_bytes`: bytes that the writes will add, if evictions are possible.
-fn build_entry(
-    core: &PartitionContext,
-    partition: &Partition,
-    added_bytes: Option<u64>,
-    batches: &mut std::iter::Peekable<impl Iterator<Item = WriteBatch>>,
-) -> (Bytes, PendingReplies, usize) {
-    let mut bytes = Vec::with_capacity(1024);
-    let now = partition.time(Instant::now());
+/// An entry without steps, and its time.
+fn begin_entry(partition: &Partition) -> (NewEntry, UnixMillis) {
+    let (mut bytes, now) = (Vec::with_capacity(1024), partition.clock.at(Instant::now()));
     encode_header(&mut bytes, now);
-    let skipped =
-        added_bytes.map_or(0, |added| append_evictions(core, partition, &mut bytes, (now, added)));
-    let (mut senders, mut writers, mut weight) = (Vec::new(), Vec::new(), 0);
+    (NewEntry { bytes, ..NewEntry::default() }, now)
+}
+
+/// Adds as many write batches as fit. Cancelled batches are left out.
+fn add_batches(
+    entry: &mut NewEntry,
+    batches: &mut std::iter::Peekable<impl Iterator<Item = WriteBatch>>,
+) {
     while let Some(batch) = batches.next_if(|batch| {
         let batch_bytes = batch.steps_bytes + batch.weight;
-        senders.is_empty() || bytes.len() + weight + batch_bytes <= ENTRY_BYTES_MAX
+        entry.waiters.is_empty()
+            || entry.bytes.len() + entry.weight + batch_bytes <= ENTRY_BYTES_MAX
     }) {
-        let Some(steps) = batch.take_steps() else { continue };
-        weight += batch.weight;
-        bytes.extend_from_slice(&steps);
-        senders.push((batch.steps_count, batch.result_sender));
-        writers.push((batch.steps_count, batch.writer));
+        let Some(Payload::Steps(steps)) = batch.claim() else { continue };
+        entry.weight += batch.weight;
+        entry.bytes.extend_from_slice(&steps);
+        let WriteBatch { steps_count, writer, result_sender: sender, .. } = batch;
+        entry.waiters.push(Waiter { steps_count, writer, job: None, sender });
     }
-    let entry = Bytes::from(bytes);
-    if writers.iter().any(|(_, writer)| writer.is_some()) {
-        let proposed = ProposedEntry { entry: entry.clone(), skipped, writers };
-        partition.listener.entry_proposed(proposed);
-    }
-    (entry, senders, skipped)
 }
 
 /// Appends the next evictions, if this node or a follower's node lacks memory. Returns the number of steps.
@@ -227,7 +273,7 @@ fn append_evictions(
 fn send_results(
     incarnation: GroupIncarnation,
     outcome: Result<ApplyResult, ProposeError>,
-    senders: PendingReplies,
+    waiters: Vec<Waiter>,
     skipped: usize,
 ) {
     match &outcome {
@@ -242,13 +288,22 @@ fn send_results(
         Err(ProposeError::NotLeader) => Err(WriteError::NotDone),
         Err(ProposeError::InDoubt) => Err(WriteError::InDoubt),
     };
+    send_replies(replies, waiters, skipped);
+}
+
+/// Distributes the replies to the steps of an entry, without the first `skipped`.
+fn send_replies(
+    replies: Result<Vec<Reply<'static>>, WriteError>,
+    waiters: Vec<Waiter>,
+    skipped: usize,
+) {
     let mut replies = replies.map(|replies| replies.into_iter().skip(skipped));
-    for (count, sender) in senders {
+    for Waiter { steps_count, job, sender, .. } in waiters {
         let own = match &mut replies {
             Ok(replies) => {
-                let own: Vec<_> = replies.take(count).collect();
-                assert!(own.len() == count, "each command must have one reply");
-                Ok(own)
+                let own: Vec<_> = replies.take(steps_count).collect();
+                assert!(own.len() == steps_count, "each step must have one reply");
+                Ok(job.map_or(own, Job::complete))
             }
             Err(error) => Err(*error),
         };

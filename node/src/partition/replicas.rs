@@ -150,9 +150,18 @@ pub(crate) async fn open_missing(core: &Arc<PartitionContext>, map: &Arc<Cluster
             }
             GroupId::Partition(_) if !core.wall.is_synced() => {}
             GroupId::Partition(partition) => {
-                if map.partitions.get(&partition).is_some_and(|it| it.initial_replica == replica)
-                    && generation > Generation::new(1)
-                {
+                let initial =
+                    map.partitions.get(&partition).filter(|it| it.initial_replica == replica);
+                if let Some(epoch) = initial.filter(|it| !it.is_open).map(|it| it.placement.epoch) {
+                    // The first replica of a new database.
+                    if let Some(new) =
+                        open_partition(core, map, partition, generation, replica, None).await
+                    {
+                        core.tasks.spawn(async move { new.group.bootstrap(epoch).await });
+                    }
+                    continue;
+                }
+                if initial.is_some() && generation > Generation::new(1) {
                     recover_partition(core, map, partition, generation, replica).await;
                     continue;
                 }

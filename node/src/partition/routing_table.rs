@@ -10,10 +10,13 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use scatterhoard_cluster::View;
 use scatterhoard_replication::RaftReplica;
-use scatterhoard_ring::{ClusterMap, DatabaseSlot, Generation, GroupId, NodeId, PartitionId, Slot};
+use scatterhoard_ring::{
+    ClusterMap, Database, DatabaseSlot, Generation, GroupId, NodeId, PartitionId, Slot,
+};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::origin::Origin;
 use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
 use crate::partition::replicas::{LocalReplica, newest_replica};
@@ -25,13 +28,14 @@ pub(crate) struct RoutingTable {
     controller_leader: Option<KnownLeader>,
     /// Sorted by id.
     partitions: Vec<PartitionRoute>,
-    /// For each slot, the index of its partition. Empty until the node has a cluster map.
+    /// For each slot of the sharded database, the index of its partition. Empty until the node has a cluster map.
     partition_by_slot: Arc<[u16]>,
 }
 
 /// A partition, as this node sees it.
 pub(crate) struct PartitionRoute {
     pub(crate) id: PartitionId,
+    is_open: bool,
     /// The replica on this node that serves requests: of the generation in the cluster map, the leader, or
     /// else the latest one. Replicas of an abandoned generation are kept only for their data.
     local: Option<Arc<Partition>>,
@@ -125,6 +129,7 @@ impl RoutingTable {
         };
         let route = |&id: &PartitionId| PartitionRoute {
             id,
+            is_open: map.partitions[&id].is_open,
             local: serving_replica(
                 map.generation(GroupId::Partition(id)),
                 replicas_of(GroupId::Partition(id)),
@@ -148,12 +153,22 @@ impl RoutingTable {
         self.cluster_map.as_ref()
     }
 
-    /// The partition of a slot. `None` until the node has a cluster map. It has all slots of database 0, the only
-    /// one.
+    /// The database that a client of this port uses after it has selected one.
+    pub(crate) fn database(&self, origin: Origin, selected: Database) -> Database {
+        match (origin, &self.cluster_map) {
+            (Origin::AnyKey, Some(map)) => map.any_key_database(selected),
+            (Origin::Cluster | Origin::Peer, _) | (_, None) => selected,
+        }
+    }
+
+    /// The partition of a slot. `None` until the node has a cluster map in which the database is open.
     pub(crate) fn partition_of(
         &self,
-        DatabaseSlot { database: _, slot }: DatabaseSlot,
+        DatabaseSlot { database, slot }: DatabaseSlot,
     ) -> Option<&PartitionRoute> {
+        if let Some(id) = database.partition() {
+            return self.route(id).filter(|route| route.is_open);
+        }
         let index = self.partition_by_slot.get(usize::from(slot.number()))?;
         self.partitions.get(usize::from(*index))
     }
@@ -183,6 +198,13 @@ impl RoutingTable {
         let mut led: Vec<_> = self.partitions.iter().filter_map(PartitionRoute::led).collect();
         led.sort_by_key(|partition| partition.slots);
         led.into_iter().cloned().collect()
+    }
+
+    /// The partitions of the sharded database that this node leads, sorted by slot: those that cluster clients see.
+    pub(crate) fn led_shards(&self) -> Vec<Arc<Partition>> {
+        let mut led = self.all_led();
+        led.retain(|partition| partition.id.database().is_sharded());
+        led
     }
 
     /// The known leader of a Raft group. Returns this node only if it leads.
@@ -269,7 +291,8 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
 
 fn index_by_slot(map: &ClusterMap) -> Arc<[u16]> {
     let mut indexes = vec![0; usize::from(Slot::COUNT)];
-    for (index, partition) in (0..).zip(map.partitions.values()) {
+    let partitions = (0..).zip(&map.partitions);
+    for (index, (_, partition)) in partitions.filter(|(_, (id, _))| id.database().is_sharded()) {
         for slot in partition.slots.iter() {
             indexes[usize::from(slot.number())] = index;
         }

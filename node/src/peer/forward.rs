@@ -10,7 +10,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use scatterhoard_cluster::{ConnectionClass, RpcError, Target};
+use scatterhoard_cluster::{ConnectionClass, Peers, RpcError, Target};
 use scatterhoard_resp::{Protocol, ReplyLimits, Value};
 use scatterhoard_ring::{Database, NodeId};
 use scatterhoard_store::Reply;
@@ -70,6 +70,15 @@ impl Forwarded {
     }
 }
 
+/// The time until which the sender waits for a response.
+#[derive(Clone, Copy)]
+pub(crate) enum ResponseDeadline {
+    At(Instant),
+    /// The commands are cancelled at this time if they have not started. A script may run longer, so the sender
+    /// keeps waiting while the node is responsive.
+    AfterScripts(Instant),
+}
+
 /// Sends commands to the node that leads their keys.
 pub(crate) fn send(
     core: &Shared,
@@ -77,8 +86,16 @@ pub(crate) fn send(
     protocol: Protocol,
     count: usize,
     requests: Bytes,
-    deadline: Instant,
+    deadline: ResponseDeadline,
 ) -> impl Future<Output = Forwarded> + Send + use<> {
+    let (deadline, respond_by, peers) = match deadline {
+        ResponseDeadline::At(at) => (at, at, None),
+        ResponseDeadline::AfterScripts(at) => (
+            at,
+            at + core.config.script_timeout + core.config.write_timeout,
+            Some(core.peers.clone()),
+        ),
+    };
     let member = core.cluster_map.newest().and_then(|map| Some(map.members.get(&node)?.endpoints));
     let call = member.map(|endpoints| {
         let mut body = BytesMut::with_capacity(requests.len() + 8);
@@ -96,12 +113,17 @@ pub(crate) fn send(
             ConnectionClass::Bulk,
             RequestKind::Forward.number(),
             body.freeze(),
-            deadline,
+            respond_by,
         )
     });
     async move {
         let Some(call) = call else { return Forwarded::NotSent };
-        match call.await {
+        let response = tokio::select! {
+            biased;
+            response = call => response,
+            () = wait_until_unresponsive(peers, node, deadline) => Err(RpcError::NoReply),
+        };
+        match response {
             Ok(mut response) => match decode_replies(&mut response, count) {
                 Some(replies) => Forwarded::Answered(replies),
                 None => Forwarded::InDoubt,
@@ -115,6 +137,16 @@ pub(crate) fn send(
                 Forwarded::InDoubt
             }
         }
+    }
+}
+
+/// Waits until a node is unresponsive at or after this time; without `peers`, forever.
+async fn wait_until_unresponsive(peers: Option<Peers>, node: NodeId, earliest: Instant) {
+    const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+    let Some(peers) = peers else { return std::future::pending().await };
+    tokio::time::sleep_until(earliest).await;
+    while !peers.is_unresponsive(node) {
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
@@ -143,8 +175,6 @@ fn decode_replies(response: &mut Bytes, count: usize) -> Option<Vec<(Outcome, By
 
 /// Decodes a reply to that of the store. `None` for an error, which is passed on unchanged.
 pub(crate) fn reply_of(encoded: &[u8]) -> Option<Reply<'static>> {
-    let limits = ReplyLimits { bulk_bytes_max: usize::MAX, ..ReplyLimits::DEFAULT };
-    let (value, _) = Value::decode(encoded, limits).ok()??;
     fn of(value: Value) -> Option<Reply<'static>> {
         Some(match value {
             Value::Null => Reply::Nil,
@@ -155,5 +185,11 @@ pub(crate) fn reply_of(encoded: &[u8]) -> Option<Reply<'static>> {
             _ => return None,
         })
     }
-    of(value)
+    of(decode_reply(encoded)?)
+}
+
+/// Decodes a reply of this node or a peer.
+pub(crate) fn decode_reply(encoded: &[u8]) -> Option<Value> {
+    let limits = ReplyLimits { bulk_bytes_max: usize::MAX, ..ReplyLimits::DEFAULT };
+    Some(Value::decode(encoded, limits).ok()??.0)
 }

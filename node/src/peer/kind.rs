@@ -39,13 +39,17 @@ pub(crate) enum RequestKind {
     Inspect,
     /// Sends changes of subscriptions, and published messages.
     PubSub,
+    /// Reads the cluster map, creates a database, or changes the function libraries.
+    Metadata,
+    /// Changes the script cache, or kills running scripts.
+    Scripts,
 }
 
 impl RequestKind {
     /// Kinds of this crate are in `[FIRST, FIRST + 32)`.
     const FIRST: u8 = 0x20;
 
-    const ALL: [Self; 18] = [
+    const ALL: [Self; 20] = [
         Self::Discover,
         Self::Join,
         Self::Leave,
@@ -64,6 +68,8 @@ impl RequestKind {
         Self::PollInvalidations,
         Self::Inspect,
         Self::PubSub,
+        Self::Metadata,
+        Self::Scripts,
     ];
 
     pub(crate) const fn number(self) -> u8 {

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use scatterhoard_ring::{Database, PartitionId};
+use scatterhoard_ring::PartitionId;
 use scatterhoard_store::{EventFilter, KeyEvent};
 
 use super::broker::Source;
@@ -33,7 +33,7 @@ impl PubSub {
         if events.is_empty() {
             return;
         }
-        let (filter, database) = (self.event_filter(), database_number(partition));
+        let (filter, database) = (self.event_filter(), partition.database().index());
         let prefix = |letter, word| filter.has(letter).then(|| format!("__{word}@{database}__:"));
         let (keyspace, keyevent) = (prefix('K', "keyspace"), prefix('E', "keyevent"));
         let mut broker = self.broker.lock();
@@ -49,9 +49,4 @@ impl PubSub {
             }
         }
     }
-}
-
-/// The number of a partition's database in the names of channels.
-fn database_number(_partition: PartitionId) -> u8 {
-    Database::ZERO.number()
 }

@@ -9,23 +9,27 @@ mod execute;
 mod near_reads;
 mod remote;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use scatterhoard_command::{
-    Command, CommandError, CommandSpec, CrossSlot, LeaseCommand, encode_error, encode_reply,
-    slot_of_read, slot_of_write,
+    Command, CommandError, CommandSpec, LeaseCommand, encode_error, encode_reply,
 };
 use scatterhoard_replication::LeaderLease;
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
-use scatterhoard_store::{LeaseToken, Read, Reply, SetReply, UnixMillis, Write, encode_step};
+use scatterhoard_store::{
+    LeaseToken, Overlay, Read, Reply, SetReply, UnixMillis, Write, encode_step,
+};
 use tokio::time::{Instant, Sleep};
 
 pub(super) use self::near_reads::value_of;
 use self::near_reads::{NEAR_KEYS_COUNT_MAX, NearRead};
+pub(super) use self::remote::begin_near_write;
 use super::errors::{ErrorReply, put_error_reply};
+use super::plan::{Plan, plan};
 use super::reply_size::{reply_bytes, reply_bytes_max};
 use crate::clock::WallClock as _;
 use crate::invalidation::near_cache::WriteBarrier;
@@ -41,6 +45,10 @@ const READY_BYTES_MAX: usize = 1 << 20;
 
 /// A batch is finished early at this size of its writes.
 const WRITES_BYTES_MAX: usize = 1 << 20;
+
+/// A batch is finished early, and other tasks run, when its reads have scanned this many bytes. Otherwise a
+/// pipeline of `BITCOUNT` or `LCS` would delay heartbeats.
+const READ_WORK_BYTES_MAX: usize = 4 << 20;
 
 /// Maximum number of commands in a batch. It limits the memory for their state; further commands go into the
 /// next batch.
@@ -74,6 +82,8 @@ enum PartKind {
     Read { lease: usize },
     /// The reply is at this index in the results of a local write batch.
     Write { batch: usize, index: usize },
+    /// The reply is at this index in the results of a local job.
+    Evaluated { batch: usize, index: usize },
     /// The reply is at this index in the response of another node.
     Remote { batch: usize, index: usize, effect: Effect },
     /// The reply consists of cached and loaded values.
@@ -95,8 +105,20 @@ pub(crate) enum Effect {
     Writes,
 }
 
+impl Effect {
+    pub(super) fn of(command: &Command<'_>) -> Self {
+        match command {
+            Command::Read(_) => Self::Reads,
+            Command::Atomic(atomic) if atomic.is_read_only() => Self::Reads,
+            _ => Self::Writes,
+        }
+    }
+}
+
 struct PartitionWrites {
     partition: Arc<Partition>,
+    /// True if `steps` has requests for evaluation instead of steps of the log.
+    is_job: bool,
     steps: Vec<u8>,
     steps_count: usize,
     weight: usize,
@@ -109,6 +131,8 @@ struct RemoteRequests {
     count: usize,
     /// Number of requests up to the last write.
     count_to_write: usize,
+    /// True if the node evaluates some of them, which may take long.
+    has_atomic: bool,
 }
 
 /// A batch of pipelined commands.
@@ -116,7 +140,8 @@ pub(crate) struct Batch {
     core: Arc<ServerContext>,
     routes: Arc<RoutingTable>,
     origin: Origin,
-    /// The database that all commands of the batch use.
+    selected: Database,
+    /// The database that all commands of the batch use: the selected one, resolved for the port.
     database: Database,
     protocol: Protocol,
     now: Instant,
@@ -129,6 +154,8 @@ pub(crate) struct Batch {
     reader: Option<TrackingId>,
     ready: Vec<u8>,
     parts: Vec<BatchPart>,
+    /// Requests that are not in the session's buffer, by the index of their part.
+    own_requests: BTreeMap<usize, Vec<u8>>,
     leases: Vec<(Arc<Partition>, LeaderLease)>,
     writes: Vec<PartitionWrites>,
     remotes: Vec<RemoteRequests>,
@@ -145,6 +172,7 @@ pub(crate) struct Batch {
     /// Cached values that are invalidated again when the replies to the forwarded writes arrive.
     write_barriers: Vec<WriteBarrier>,
     writes_bytes: usize,
+    read_work_bytes: usize,
     /// The deadline of the node that sent the commands, if it was a node.
     deadline: Option<Instant>,
     /// Timeout of the writes. Created at the first write.
@@ -157,6 +185,7 @@ impl Batch {
             core: Arc::clone(core),
             routes: core.routing.load(),
             origin,
+            selected: Database::ZERO,
             database: Database::ZERO,
             protocol: Protocol::Resp2,
             now: Instant::now(),
@@ -166,6 +195,7 @@ impl Batch {
             reader: None,
             ready: Vec::new(),
             parts: Vec::new(),
+            own_requests: BTreeMap::new(),
             leases: Vec::new(),
             writes: Vec::new(),
             remotes: Vec::new(),
@@ -176,14 +206,20 @@ impl Batch {
             near_keys_count: 0,
             write_barriers: Vec::new(),
             writes_bytes: 0,
+            read_work_bytes: 0,
             deadline: None,
             timer: None,
         }
     }
 
-    /// Selects the database of the next commands. Initially, it is database 0.
-    pub(crate) fn set_database(&mut self, database: Database) {
-        self.database = database;
+    /// Selects the database from the next [`Self::begin`] on. Initially, it is database 0.
+    pub(crate) fn select(&mut self, database: Database) {
+        self.selected = database;
+    }
+
+    /// The database that a client of this port uses after it has selected this one.
+    pub(crate) fn resolve(&self, selected: Database) -> Database {
+        self.routes.database(self.origin, selected)
     }
 
     /// Cancels commands that still wait at this time, even if the timeout of this node is later.
@@ -195,6 +231,7 @@ impl Batch {
     pub(crate) fn begin(&mut self, protocol: Protocol) {
         debug_assert!(self.parts.is_empty(), "the previous batch must be finished");
         self.routes = self.core.routing.load();
+        self.database = self.resolve(self.selected);
         self.protocol = protocol;
         self.now = Instant::now();
         self.wall = self.core.wall.now();
@@ -233,6 +270,7 @@ impl Batch {
     pub(crate) fn is_full(&self) -> bool {
         self.ready.len() >= READY_BYTES_MAX
             || self.writes_bytes >= WRITES_BYTES_MAX
+            || self.read_work_bytes >= READ_WORK_BYTES_MAX
             || self.parts.len() >= PARTS_COUNT_MAX
             || self.near_keys_count >= NEAR_KEYS_COUNT_MAX
     }
@@ -244,32 +282,45 @@ impl Batch {
         command: &Command<'_>,
         request: Range<usize>,
     ) -> Queued {
-        let slot = match command {
-            Command::Read(read) => slot_of_read(read),
-            Command::Write(write) => slot_of_write(write),
-            Command::Lease(load @ LeaseCommand::Get { .. }) => Ok(Slot::for_key(load.key())),
-            Command::Lease(LeaseCommand::Wait { .. })
-            | Command::Keyspace(_)
-            | Command::Session(_)
-            | Command::Server(_) => {
-                return Queued::FinishFirst;
-            }
-        };
-        let slot = match slot {
-            Ok(slot) => slot,
-            Err(CrossSlot) if self.origin == Origin::AnyKey => return Queued::FinishFirst,
-            Err(CrossSlot) => {
+        let (slot, is_evaluated) = match plan(command, self.database) {
+            Some(Plan::Direct(slot)) => (slot, false),
+            Some(Plan::Evaluated(slot)) => (slot, true),
+            Some(Plan::CrossSlot) if self.origin != Origin::AnyKey => {
                 self.put_ready(request, |out| put_error_reply(out, &ErrorReply::CrossSlot));
                 return Queued::Added;
             }
+            Some(Plan::CrossSlot | Plan::EvaluatedAnywhere) | None => return Queued::FinishFirst,
         };
         self.reader = self.reader.or(self.requester.reader);
         let routes = Arc::clone(&self.routes);
         let location = DatabaseSlot { database: self.database, slot };
-        match routes.led_partition_of(location) {
-            Some(partition) => self.add_local(partition, slot, command, request),
-            None => self.add_nonlocal(args, location, command, request),
+        let Some(partition) = routes.led_partition_of(location) else {
+            return self.add_nonlocal(args, location, command, request);
+        };
+        if self.postponed.contains(&partition.id) {
+            self.push(request, PartKind::Slow);
+            return Queued::Added;
         }
+        if self.forwarded.iter().any(|&(id, _)| id == partition.id) {
+            // This node has just become the leader, but an earlier command is being forwarded to the previous
+            // leader.
+            return Queued::FinishFirst;
+        }
+        // A session has either steps or a job in the queue of a partition, because a job may overtake steps.
+        let earlier = self.writes.iter().find(|writes| writes.partition.id == partition.id);
+        let can_join_job = || matches!(command, Command::Write(write) if Overlay::supports(write));
+        match (earlier.map(|writes| writes.is_job), is_evaluated) {
+            (None | Some(false), false) => self.add_local(partition, slot, command, request),
+            (Some(false), true) => Queued::FinishFirst,
+            (Some(true), false) if !can_join_job() => Queued::FinishFirst,
+            (None | Some(true), _) => self.add_to_job(partition, args, request),
+        }
+    }
+
+    /// Sets the request that is retried for the last command, if that is not in the session's buffer.
+    pub(crate) fn replace_last_request(&mut self, request: Vec<u8>) {
+        self.writes_bytes += request.len();
+        self.own_requests.insert(self.parts.len() - 1, request);
     }
 
     /// Adds a reply that is already known.
@@ -300,19 +351,10 @@ impl Batch {
         command: &Command<'_>,
         request: Range<usize>,
     ) -> Queued {
-        if self.postponed.contains(&partition.id) {
-            self.push(request, PartKind::Slow);
-            return Queued::Added;
-        }
-        if self.forwarded.iter().any(|&(id, _)| id == partition.id) {
-            // This node has just become the leader, but an earlier command is being forwarded to the previous
-            // leader.
-            return Queued::FinishFirst;
-        }
         match command {
             Command::Read(read) => self.add_read(partition, slot, read, request),
             Command::Write(write) => {
-                if let Some(error) = rejection_reason(partition, write, self.now) {
+                if let Some(error) = rejection_reason(&self.core, partition, write, self.now) {
                     self.put_ready(request, |out| put_error_reply(out, &error));
                 } else {
                     self.add_write(partition, slot, write, request);
@@ -320,8 +362,45 @@ impl Batch {
                 Queued::Added
             }
             Command::Lease(load) => self.add_load(partition, slot, *load, request),
-            Command::Keyspace(_) | Command::Session(_) | Command::Server(_) => Queued::FinishFirst,
+            _ => unreachable!("no other command has a direct plan"),
         }
+    }
+
+    fn add_to_job(
+        &mut self,
+        partition: &Arc<Partition>,
+        args: Args<'_>,
+        request: Range<usize>,
+    ) -> Queued {
+        if let Some(error) = unavailability(&self.core, partition, self.now) {
+            self.put_ready(request, |out| put_error_reply(out, &error));
+            return Queued::Added;
+        }
+        let batch = self.writes_of(partition);
+        let writes = &mut self.writes[batch];
+        let (index, before) = (writes.steps_count, writes.steps.len());
+        Encoder::new(&mut writes.steps, Protocol::Resp2).request(args);
+        (writes.is_job, writes.steps_count) = (true, index + 1);
+        self.writes_bytes += writes.steps.len() - before;
+        self.push(request, PartKind::Evaluated { batch, index });
+        Queued::Added
+    }
+
+    /// The index of the writes to a partition.
+    fn writes_of(&mut self, partition: &Arc<Partition>) -> usize {
+        self.writes.iter().position(|batch| batch.partition.id == partition.id).unwrap_or_else(
+            || {
+                self.writes.push(PartitionWrites {
+                    partition: Arc::clone(partition),
+                    is_job: false,
+                    steps: Vec::with_capacity(256),
+                    steps_count: 0,
+                    weight: 0,
+                    writer: self.requester.writer,
+                });
+                self.writes.len() - 1
+            },
+        )
     }
 
     /// Adds a read if the key has a usable value, otherwise a write. After other writes to the partition, it
@@ -375,7 +454,7 @@ impl Batch {
             let ids = (partition.replica(), reader);
             self.core.tracking.register(ids, &store, (slot, read), time);
         }
-        let reply = store.read(slot, read, time);
+        let reply = partition.read(&store, (slot, read), time);
         if !matches!(read, Read::Pending { .. }) {
             self.core.stats.count_hits(&reply);
         }
@@ -386,6 +465,7 @@ impl Batch {
             encode_reply(&mut encoder, &reply);
         }
         drop(reply);
+        self.read_work_bytes += store.read_work_bytes(read);
         drop(store);
         self.push(request, PartKind::Read { lease });
         Queued::Added
@@ -398,21 +478,7 @@ impl Batch {
         write: &Write<'_>,
         request: Range<usize>,
     ) {
-        let batch = match self.writes.iter().position(|batch| batch.partition.id == partition.id) {
-            Some(batch) => batch,
-            None => {
-                let partition = Arc::clone(partition);
-                let (steps, writer) = (Vec::with_capacity(256), self.requester.writer);
-                self.writes.push(PartitionWrites {
-                    partition,
-                    steps,
-                    steps_count: 0,
-                    weight: 0,
-                    writer,
-                });
-                self.writes.len() - 1
-            }
-        };
+        let batch = self.writes_of(partition);
         let writes = &mut self.writes[batch];
         let before = writes.steps.len();
         encode_step(&mut writes.steps, &partition.step(slot, write));
@@ -451,15 +517,30 @@ impl Batch {
     }
 }
 
-/// Reason to reject a write before it is proposed. After the proposal, a write is done or has an unknown
-/// outcome.
-pub(crate) fn rejection_reason(
+/// Reason why a leader cannot process anything in its queue.
+pub(crate) fn unavailability(
+    core: &ServerContext,
     partition: &Partition,
-    write: &Write<'_>,
     now: Instant,
 ) -> Option<ErrorReply> {
     if partition.has_lost_quorum(now) {
         return Some(ErrorReply::ClusterDown);
+    }
+    let script_time = partition.background.elapsed()?;
+    (script_time.as_millis() >= core.settings.busy_threshold_ms().into())
+        .then_some(ErrorReply::Busy)
+}
+
+/// Reason to reject a write before it is proposed. After the proposal, a write is done or has an unknown
+/// outcome.
+pub(crate) fn rejection_reason(
+    core: &ServerContext,
+    partition: &Partition,
+    write: &Write<'_>,
+    now: Instant,
+) -> Option<ErrorReply> {
+    if let Some(error) = unavailability(core, partition, now) {
+        return Some(error);
     }
     if partition.has_too_few_replicas() {
         return Some(ErrorReply::TooFewReplicas);
@@ -471,7 +552,7 @@ pub(crate) fn rejection_reason(
 }
 
 /// Returns true if a write may need more memory: the commands that Redis marks as `denyoom`.
-fn needs_memory(write: &Write<'_>) -> bool {
+pub(super) fn needs_memory(write: &Write<'_>) -> bool {
     match write {
         Write::Set { .. }
         | Write::SetMany { .. }
@@ -480,14 +561,22 @@ fn needs_memory(write: &Write<'_>) -> bool {
         | Write::AddFloat { .. }
         | Write::Append { .. }
         | Write::SetRange { .. }
+        | Write::SetManyWithExpiry { .. }
+        | Write::Restore { .. }
+        | Write::SetBit { .. }
+        | Write::UpdateFields { .. }
+        | Write::CombineBits { .. }
         | Write::Copy { .. }
         | Write::SetWithOptions { .. }
         | Write::AcquireLease { .. }
+        | Write::Replace { .. }
         | Write::Fill { .. }
         | Write::ReserveFilter { .. }
         | Write::AddToFilter { .. } => true,
         Write::GetExpire { .. }
         | Write::GetDelete { .. }
+        | Write::DeleteIfEqual { .. }
+        | Write::DeleteIf { .. }
         | Write::Delete { .. }
         | Write::Expire { .. }
         | Write::Persist { .. }
@@ -530,11 +619,19 @@ fn replied_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
         | Write::Add { .. }
         | Write::Append { .. }
         | Write::SetRange { .. }
+        | Write::DeleteIfEqual { .. }
+        | Write::DeleteIf { .. }
+        | Write::Restore { .. }
+        | Write::SetBit { .. }
+        | Write::UpdateFields { .. }
+        | Write::SetManyWithExpiry { .. }
+        | Write::CombineBits { .. }
         | Write::Delete { .. }
         | Write::Expire { .. }
         | Write::Persist { .. }
         | Write::Rename { .. }
         | Write::Copy { .. }
+        | Write::Replace { .. }
         | Write::Fill { .. }
         | Write::ReleaseLease { .. }
         | Write::ReserveFilter { .. }

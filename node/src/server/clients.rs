@@ -8,13 +8,16 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU16, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{
+    AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU64, AtomicUsize, Ordering,
+};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_cluster::{EvictionQueue, LogLimiter};
 use scatterhoard_command::{
     Command, KeyspaceCommand, LeaseCommand, PauseScope, SessionCommand, TopicKind,
+    TransactionCommand,
 };
 use scatterhoard_resp::Protocol;
 use tokio::sync::watch;
@@ -26,6 +29,7 @@ use crate::invalidation::tracking::{Outbox, TrackingClient, TrackingMode};
 use crate::origin::Origin;
 use crate::pubsub::{Scope, Subscriber};
 use crate::server::buffer::BufferBudget;
+use crate::server::transaction::Transaction;
 use crate::stats::Stats;
 
 /// The maximum number of clients is reached. The new client was not added.
@@ -84,6 +88,9 @@ pub(crate) struct Client {
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
     commands_count: AtomicU64,
+    /// Number of commands after `MULTI`; -1 without a transaction.
+    queued_count: AtomicI64,
+    watched_count: AtomicI64,
     protocol: AtomicU8,
     no_evict: AtomicBool,
     /// True while the client waits for the end of a pause, or for another client that loads a key.
@@ -102,6 +109,8 @@ pub(crate) struct ClientInfo {
     pub(crate) name: String,
     pub(crate) library: String,
     pub(crate) library_version: String,
+    /// Index of the selected database.
+    pub(crate) database: u8,
 }
 
 /// Statistics of a session since its last update.
@@ -171,6 +180,8 @@ impl Clients {
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
             commands_count: AtomicU64::new(0),
+            queued_count: AtomicI64::new(-1),
+            watched_count: AtomicI64::new(0),
             protocol: AtomicU8::new(2),
             no_evict: AtomicBool::new(false),
             blocked: AtomicBool::new(false),
@@ -308,10 +319,17 @@ impl ClientPause {
             return false;
         }
         let writes = match command {
+            Command::Atomic(atomic) => !atomic.is_read_only(),
+            Command::Transaction(command) => *command == TransactionCommand::Exec,
             Command::Write(_)
+            | Command::Database(_)
             | Command::Session(SessionCommand::Publish { .. })
             | Command::Lease(LeaseCommand::Get { .. })
-            | Command::Keyspace(KeyspaceCommand::Flush(_) | KeyspaceCommand::Invalidate(_)) => true,
+            | Command::Keyspace(
+                KeyspaceCommand::Flush(_)
+                | KeyspaceCommand::FlushAll(_)
+                | KeyspaceCommand::Invalidate(_),
+            ) => true,
             Command::Read(_)
             | Command::Lease(LeaseCommand::Wait { .. })
             | Command::Keyspace(
@@ -347,6 +365,12 @@ impl Client {
     /// Records the current command, by its number from [`Stats::number`].
     pub(crate) fn record_command(&self, command: u16) {
         self.last_command.store(command, Ordering::Relaxed);
+    }
+
+    pub(super) fn record_transaction(&self, transaction: &Transaction) {
+        let queued_count = if transaction.is_open { transaction.commands_count as i64 } else { -1 };
+        self.queued_count.store(queued_count, Ordering::Relaxed);
+        self.watched_count.store(transaction.watched_count() as i64, Ordering::Relaxed);
     }
 
     /// Records whether the client is blocked until other clients act.
@@ -409,7 +433,7 @@ impl Client {
     }
 
     fn summary(&self, stats: &Stats, now: Instant) -> ClientSummary {
-        let ClientInfo { name, library, library_version } = self.details();
+        let ClientInfo { name, library, library_version, .. } = self.details();
         ClientSummary {
             addr: self.addr,
             name,
@@ -426,7 +450,9 @@ impl Client {
     /// Its line in `CLIENT LIST`, without a line break. Redis, `catClientInfoString`. Values that are not
     /// recorded are 0; `fd` is -1, as in Redis for connections without a descriptor.
     pub(crate) fn line(&self, stats: &Stats, now: Instant) -> String {
-        let ClientInfo { name, library, library_version } = self.details();
+        let ClientInfo { name, library, library_version, database } = self.details();
+        let [multi, watch] =
+            [&self.queued_count, &self.watched_count].map(|it| it.load(Ordering::Relaxed));
         let command = self.last_command(stats).unwrap_or("NULL");
         let age = now.saturating_duration_since(self.connected).as_secs();
         let tracker = self.tracker.lock().clone();
@@ -436,8 +462,8 @@ impl Client {
         let mut line = String::with_capacity(384);
         write!(
             line,
-            "id={} addr={} laddr={} fd=-1 name={name} age={age} idle={} flags={flags} db=0 sub={sub} \
-             psub={psub} ssub={ssub} multi=-1 watch=0 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 \
+            "id={} addr={} laddr={} fd=-1 name={name} age={age} idle={} flags={flags} db={database} sub={sub} \
+             psub={psub} ssub={ssub} multi={multi} watch={watch} qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 \
              obl=0 oll=0 omem={omem} tot-mem=0 events=r cmd={command} user=default redir={redirect} resp={} \
              lib-name={library} lib-ver={library_version} tot-net-in={} tot-net-out={} tot-cmds={}",
             self.id,

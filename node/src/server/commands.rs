@@ -24,10 +24,13 @@ use scatterhoard_command::{
     encode_error, resolve_name,
 };
 use scatterhoard_resp::{Args, AuthState, Encoder, Limits, Protocol};
+use scatterhoard_ring::Database;
 use tokio::time::Instant;
 
+pub(super) use self::server::put_time;
 use super::retry;
 use super::session::NextAction;
+use super::transaction::Transaction;
 use crate::clock::WallClock as _;
 use crate::invalidation::tracking::TrackingClient;
 use crate::origin::Origin;
@@ -61,9 +64,9 @@ pub(super) struct ConnectionState {
     subscriptions: pubsub::Subscriptions,
     /// The client has a subscription.
     subscribed: bool,
-    /// A `MULTI` was rejected: nothing is executed before `EXEC`, `DISCARD` or `RESET`. Clients send the
-    /// whole transaction at once, and retries would execute parts of it several times.
-    in_refused_transaction: bool,
+    /// The selected database.
+    database: Database,
+    pub(super) transaction: Transaction,
     /// Time when the current batch was read, or its last part was served.
     began: Instant,
     /// Commands of the current batch, by number, in the order of their first call.
@@ -110,7 +113,8 @@ impl ConnectionState {
             near,
             subscriptions: pubsub::Subscriptions::default(),
             subscribed: false,
-            in_refused_transaction: false,
+            database: Database::ZERO,
+            transaction: Transaction::default(),
             began: Instant::now(),
             runs: Vec::with_capacity(RUNS_COUNT_MAX),
             last: None,
@@ -132,6 +136,19 @@ impl ConnectionState {
         self.protocol
     }
 
+    /// The selected database.
+    pub(super) fn database(&self) -> Database {
+        self.database
+    }
+
+    /// The database that `SELECT index` selects on this port.
+    pub(super) fn check_database(&self, index: i32) -> Result<Database, CommandError> {
+        match self.origin {
+            Origin::Cluster if index != 0 => Err(CommandError::SelectInCluster),
+            _ => Database::with_index(index).ok_or(CommandError::DatabaseOutOfRange),
+        }
+    }
+
     /// Starts a batch, after these bytes were read.
     pub(super) fn begin_batch(&mut self, bytes: usize) {
         self.began = Instant::now();
@@ -149,6 +166,7 @@ impl ConnectionState {
         let duration = now.saturating_duration_since(self.began);
         self.began = now;
         self.core.stats.count_bytes_out(bytes as u64);
+        self.client.record_transaction(&self.transaction);
         let batch = self.record_batch(duration);
         self.client.record_batch(BatchStats { bytes_out: bytes as u64, ..batch });
     }
@@ -161,9 +179,6 @@ impl ConnectionState {
         }
         if !(self.authenticated || spec.is_allowed_before_auth() || self.is_authorized()) {
             return Err(CommandError::NoAuth);
-        }
-        if self.in_refused_transaction && !spec.is_allowed_in_refused_transaction() {
-            return Err(CommandError::InTransaction);
         }
         Ok(())
     }
@@ -234,6 +249,7 @@ impl ConnectionState {
 
     pub(super) fn retrying_executor(&self) -> retry::RetryingExecutor {
         retry::RetryingExecutor::new(&self.core, self.origin, self.protocol)
+            .with_database(self.database)
     }
 
     /// Returns true if this command has to wait for the end of `CLIENT PAUSE`, or for a flush that confirms
@@ -278,7 +294,14 @@ impl ConnectionState {
     /// Serves a keyspace command.
     pub(super) async fn serve_keyspace(&mut self, command: KeyspaceCommand<'_>, out: &mut Vec<u8>) {
         let began = Instant::now();
-        keyspace::serve_client(&self.core, self.origin, &command, self.protocol, out).await;
+        keyspace::serve_client(
+            &self.core,
+            (self.origin, self.database),
+            &command,
+            self.protocol,
+            out,
+        )
+        .await;
         self.record_single(began);
     }
 

@@ -2,16 +2,20 @@
 
 use std::net::SocketAddr;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use scatterhoard_ring::{DatabaseSlot, Endpoints, NodeId, Slot};
+use scatterhoard_ring::{Database, DatabaseSlot, Endpoints, NodeId, Slot, SlotRange};
+use scatterhoard_store::Store;
 use tokio::time::Instant;
 
 use super::clients::{Client, Clients, TooMany};
 use super::errors::ErrorReply;
+use super::functions::FunctionCache;
+use super::scripts::ScriptCache;
 use crate::admin::cluster_view::endpoint_of;
 use crate::admin::context::AdminContext;
 use crate::admin::readiness;
+use crate::control::metadata;
 use crate::origin::Origin;
 use crate::partition::Partition;
 
@@ -19,6 +23,8 @@ use crate::partition::Partition;
 pub(crate) struct ServerContext {
     pub(crate) admin: Arc<AdminContext>,
     pub(crate) clients: Arc<Clients>,
+    pub(crate) scripts: ScriptCache,
+    pub(crate) functions: FunctionCache,
 }
 
 /// The route of a slot.
@@ -32,9 +38,32 @@ pub(crate) enum Route {
     Electing,
     /// There is no leader, and none is expected soon: commands are rejected at once.
     Down,
+    /// The database is not open according to this node's cluster map, which may be old.
+    Absent,
 }
 
 impl ServerContext {
+    pub(crate) fn new(admin: Arc<AdminContext>, clients: Arc<Clients>) -> Self {
+        Self {
+            admin,
+            clients,
+            scripts: ScriptCache::default(),
+            functions: FunctionCache::default(),
+        }
+    }
+
+    /// An empty store for reads of a database, if the controller confirms that it has not been created.
+    pub(crate) async fn confirm_absent(
+        &self,
+        database: Database,
+        deadline: Instant,
+    ) -> Option<&'static Store> {
+        static EMPTY: LazyLock<Store> =
+            LazyLock::new(|| Store::new(SlotRange::ALL, 0, u32::MAX as usize));
+        let map = Box::pin(metadata::current_map(self, deadline)).await?;
+        (!map.is_open(database)).then(|| &*EMPTY)
+    }
+
     /// Adds a client. It must authenticate if a password is currently set.
     pub(crate) fn admit_client(
         &self,
@@ -48,8 +77,9 @@ impl ServerContext {
     /// The known route to the node that serves a slot.
     pub(crate) fn route(&self, slot: DatabaseSlot) -> Route {
         let routes = self.routing.load();
-        let Some((partition, map)) = routes.partition_of(slot).zip(routes.cluster_map()) else {
-            return Route::Electing;
+        let Some(map) = routes.cluster_map() else { return Route::Electing };
+        let Some(partition) = routes.partition_of(slot) else {
+            return if readiness::is_cut_off(self, map) { Route::Down } else { Route::Absent };
         };
         let led = partition.led();
         if let Some(partition) = led

@@ -19,6 +19,8 @@ pub(crate) enum ErrorReply {
     ClusterDown,
     /// The keys are in several slots. No effect.
     CrossSlot,
+    /// A long script blocks the writes of the partition. No effect.
+    Busy,
     /// The partition has fewer replicas than the cluster requires. No effect.
     TooFewReplicas,
     /// Memory is full and nothing may be evicted. No effect.
@@ -39,7 +41,14 @@ pub(crate) fn put_error_reply(out: &mut Encoder<'_>, error: &ErrorReply) {
         ErrorReply::Moved { slot, to } => out.error("MOVED", format_args!("{slot} {to}")),
         ErrorReply::ClusterDown => out.error("CLUSTERDOWN", "Hash slot not served"),
         ErrorReply::CrossSlot => {
-            out.error("CROSSSLOT", "Keys in request don't hash to the same slot");
+            out.error("CROSSSLOT", "Keys in request don't hash to the same slot. Give them a common {hash tag}, or SELECT 1 on \
+                 the any-key port");
+        }
+        ErrorReply::Busy => {
+            out.error(
+                "BUSY",
+                "Redis is busy running a script. You can only call SCRIPT KILL or read keys.",
+            );
         }
         ErrorReply::TooFewReplicas => {
             out.error("NOREPLICAS", "Not enough good replicas to write.");

@@ -25,13 +25,14 @@ pub(crate) async fn serve(core: Arc<ServerContext>, mut body: Bytes, responder: 
     let protocol = if protocol == 3 { Protocol::Resp3 } else { Protocol::Resp2 };
     // No limit here: the size of the message was limited already.
     let mut decoder = Decoder::new(Limits {
-        bulk_bytes_max: core.value_bytes_max(),
+        // The payload of `RESTORE` is a little longer than its value.
+        bulk_bytes_max: core.value_bytes_max() + 64,
         request_bytes_max: usize::MAX,
         ..Limits::DEFAULT
     });
     let mut batch = Batch::new(&core, Origin::Peer);
     batch.set_deadline(deadline_after(remaining_ms));
-    batch.set_database(database);
+    batch.select(database);
     let mut replies = ForwardedReplies::default();
     let mut at = 0;
     batch.begin(protocol);
@@ -45,8 +46,10 @@ pub(crate) async fn serve(core: Arc<ServerContext>, mut body: Bytes, responder: 
             if replies.must_stop() {
                 break;
             }
-            // A command with keys that is alone in a batch never has to wait.
-            let _done = batch.add(args, &command, range);
+            // An empty batch accepts every command that this node can execute.
+            if let Queued::FinishFirst = batch.add(args, &command, range) {
+                break;
+            }
         }
         if batch.is_full() {
             replies.finish(&mut batch, &body, protocol).await;

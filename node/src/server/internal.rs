@@ -6,6 +6,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use scatterhoard_command::{Command, encode_error};
 use scatterhoard_resp::{Args, Encoder, Protocol, ReplyLimits, Value};
+use scatterhoard_ring::Database;
 
 use crate::admin::context::CommandExecutor;
 use crate::clock::WallClock as _;
@@ -31,7 +32,7 @@ impl CommandExecutor for InternalExecutor {
             let executor = RetryingExecutor::new(&self.0, Origin::AnyKey, protocol);
             match command {
                 Ok(Command::Keyspace(command)) => {
-                    let origin = Origin::AnyKey;
+                    let origin = (Origin::AnyKey, Database::ZERO);
                     keyspace::serve_client(&self.0, origin, &command, protocol, &mut reply).await;
                 }
                 Ok(command) => {

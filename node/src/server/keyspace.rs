@@ -2,9 +2,10 @@
 //! keys.
 //!
 //! On the cluster port they cover the partitions that this node leads, as in Redis, and clients send them to
-//! every node. On the any-key port they cover the whole cluster: other leaders are queried for each of their
+//! every node. On the any-key port they cover the selected database: other leaders are queried for each of their
 //! partitions. A store is locked at most for one page of keys, so `KEYS` and `SCAN` see concurrent changes.
 
+mod databases;
 mod inspect;
 mod message;
 mod partition;
@@ -19,10 +20,13 @@ use futures_util::stream::{self, StreamExt};
 use scatterhoard_cluster::{ConnectionClass, Responder, RpcError, Target};
 use scatterhoard_command::{Invalidate, KeyspaceCommand};
 use scatterhoard_resp::{Encoder, Protocol};
-use scatterhoard_ring::{Database, DatabaseSlot, Endpoints, NodeId, Slot, SlotRange};
+use scatterhoard_ring::{
+    ClusterMap, Database, DatabaseSlot, Endpoints, NodeId, PartitionId, Slot, SlotRange,
+};
 use scatterhoard_store::Cursor;
 use tokio::time::Instant;
 
+pub(super) use self::databases::database_sizes;
 pub(super) use self::inspect::count_tagged;
 use self::inspect::{Fields, TopKeys, put_fields, put_top_keys};
 use self::queues::put_queues;
@@ -51,6 +55,8 @@ const REQUESTS_COUNT_MAX: usize = 16;
 enum KeyspaceRequest {
     /// Returns the number of keys.
     Count,
+    /// Returns the number of keys with a deadline.
+    CountExpiring,
     /// Returns one page of keys.
     Page { cursor: Cursor, count: u32, pattern: Bytes },
     /// Returns one key, selected by a random number.
@@ -94,6 +100,7 @@ impl KeyspaceRequest {
     fn is_change(&self) -> bool {
         match self {
             Self::Count
+            | Self::CountExpiring
             | Self::Page { .. }
             | Self::Random { .. }
             | Self::Queues { .. }
@@ -145,12 +152,14 @@ enum KeyspaceError {
 /// Serves a client's command and appends the reply.
 pub(crate) async fn serve_client(
     core: &Arc<ServerContext>,
-    origin: Origin,
+    (origin, selected): (Origin, Database),
     command: &KeyspaceCommand<'_>,
     protocol: Protocol,
     out: &mut Vec<u8>,
 ) {
-    let client = KeyspaceClient { core: Arc::clone(core), origin };
+    let Some(client) = KeyspaceClient::new(core, origin, selected) else {
+        return put_keyspace_error(core, KeyspaceError::NotDone, &mut Encoder::new(out, protocol));
+    };
     let start = out.len();
     let result = match command {
         KeyspaceCommand::Count => client.count_all().await.map(|count| {
@@ -158,11 +167,7 @@ pub(crate) async fn serve_client(
         }),
         KeyspaceCommand::Keys { pattern } => client.keys(pattern, protocol, out).await,
         KeyspaceCommand::Scan(scan) => client.scan(scan).await.map(|(next, keys)| {
-            let mut reply = Encoder::new(out, protocol);
-            reply.array(2);
-            reply.bulk(next.to_string().as_bytes());
-            reply.array(keys.len());
-            keys.iter().for_each(|key| reply.bulk(key));
+            put_page(&mut Encoder::new(out, protocol), next, &keys);
         }),
         KeyspaceCommand::RandomKey => client.random_key().await.map(|key| {
             let mut reply = Encoder::new(out, protocol);
@@ -174,23 +179,18 @@ pub(crate) async fn serve_client(
         KeyspaceCommand::Flush(_) => {
             client.flush().await.map(|()| Encoder::new(out, protocol).ok())
         }
-        KeyspaceCommand::Invalidate(scope) => {
-            // Covers all partitions on every port: the command names no key, so a client could not find out
-            // which leaders to query.
-            let client = KeyspaceClient { core: Arc::clone(core), origin: Origin::AnyKey };
-            client
-                .change_all(KeyspaceRequest::Invalidate(InvalidateScope::from_command(scope)))
-                .await
-                .map(|removed| {
-                    let mut reply = Encoder::new(out, protocol);
-                    match scope {
-                        Invalidate::Tags { .. } => reply.ok(),
-                        Invalidate::Prefix { .. } => {
-                            reply.integer(i64::try_from(removed).unwrap_or(i64::MAX));
-                        }
-                    }
-                })
+        KeyspaceCommand::FlushAll(_) => {
+            client.flush_all().await.map(|()| Encoder::new(out, protocol).ok())
         }
+        KeyspaceCommand::Invalidate(scope) => client.invalidate(scope).await.map(|removed| {
+            let mut reply = Encoder::new(out, protocol);
+            match scope {
+                Invalidate::Tags { .. } => reply.ok(),
+                Invalidate::Prefix { .. } => {
+                    reply.integer(i64::try_from(removed).unwrap_or(i64::MAX))
+                }
+            }
+        }),
         KeyspaceCommand::Queues { queue } => client.queues(*queue).await.map(|queues| {
             put_queues(&mut Encoder::new(out, protocol), &queues, core.wall.now());
         }),
@@ -205,6 +205,14 @@ pub(crate) async fn serve_client(
         out.truncate(start);
         put_keyspace_error(core, error, &mut Encoder::new(out, protocol));
     }
+}
+
+/// Writes the reply to `SCAN`.
+pub(super) fn put_page(reply: &mut Encoder<'_>, next: u64, keys: &[impl AsRef<[u8]>]) {
+    reply.array(2);
+    reply.bulk(next.to_string().as_bytes());
+    reply.array(keys.len());
+    keys.iter().for_each(|key| reply.bulk(key.as_ref()));
 }
 
 /// Serves a request from another node to a partition that this node leads.
@@ -286,18 +294,39 @@ fn put_keyspace_error(core: &ServerContext, error: KeyspaceError, reply: &mut En
 struct KeyspaceClient {
     core: Arc<ServerContext>,
     origin: Origin,
+    database: Database,
 }
 
 impl KeyspaceClient {
+    /// `None` on the any-key port until the node has a cluster map, which determines its database 0.
+    fn new(core: &Arc<ServerContext>, origin: Origin, selected: Database) -> Option<Self> {
+        let database = match origin {
+            Origin::AnyKey => core.cluster_map.newest()?.any_key_database(selected),
+            Origin::Cluster | Origin::Peer => selected,
+        };
+        Some(Self { core: Arc::clone(core), origin, database })
+    }
+
+    /// The partition that has this slot.
+    fn partition_of(&self, map: &ClusterMap, slot: Slot) -> PartitionId {
+        self.database.partition().unwrap_or_else(|| map.partition_of(slot))
+    }
+
     /// Slots of the partitions that a command on this port covers, in order.
     fn ranges(&self) -> Result<Vec<SlotRange>, KeyspaceError> {
         let mut ranges: Vec<_> = match self.origin {
-            Origin::Cluster | Origin::Peer => {
-                self.core.routing.load().all_led().iter().map(|partition| partition.slots).collect()
-            }
+            Origin::Cluster | Origin::Peer => self
+                .core
+                .routing
+                .load()
+                .led_shards()
+                .iter()
+                .map(|partition| partition.slots)
+                .collect(),
+            Origin::AnyKey if !self.database.is_sharded() => vec![SlotRange::ALL],
             Origin::AnyKey => {
                 let map = self.core.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
-                map.partitions.values().map(|partition| partition.slots).collect()
+                map.partitions_of(self.database).map(|(_, partition)| partition.slots).collect()
             }
         };
         ranges.sort_unstable();
@@ -325,7 +354,7 @@ impl KeyspaceClient {
     ) -> Result<KeyspaceReply, KeyspaceError> {
         let deadline = Instant::now() + TIMEOUT;
         let mut routes = self.core.routing.subscribe();
-        let first = DatabaseSlot { database: Database::ZERO, slot: range.first() };
+        let first = DatabaseSlot { database: self.database, slot: range.first() };
         loop {
             routes.mark_unchanged();
             let route = match self.origin {
@@ -343,6 +372,12 @@ impl KeyspaceClient {
                 }
                 (Route::Remote { .. }, Origin::Cluster | Origin::Peer) => {
                     Err(KeyspaceError::OtherLeader)
+                }
+                (Route::Absent, _) => {
+                    let empty = self.core.confirm_absent(self.database, deadline).await;
+                    empty
+                        .map(|it| databases::empty_reply(it, request))
+                        .ok_or(KeyspaceError::NotDone)
                 }
                 (Route::Electing, _) => Err(KeyspaceError::NotDone),
                 (Route::Down, _) => Err(KeyspaceError::Down),
@@ -372,7 +407,7 @@ impl KeyspaceClient {
         deadline: Instant,
     ) -> Result<KeyspaceReply, KeyspaceError> {
         let map = self.core.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
-        let id = map.partition_of(range.first());
+        let id = self.partition_of(&map, range.first());
         let body = message::encode_request(id, forward::remaining_ms(deadline), request);
         let target = Target { node, addr: endpoints.peer };
         let call = self.core.peers.call(
@@ -441,25 +476,38 @@ impl KeyspaceClient {
         self.change_all(KeyspaceRequest::Flush).await.map(|_| ())
     }
 
+    /// Covers all partitions on every port: the command names no key, so a client could not find out which leaders
+    /// to query.
+    async fn invalidate(&self, scope: &Invalidate<'_>) -> Result<u64, KeyspaceError> {
+        let client = Self { origin: Origin::AnyKey, ..self.clone() };
+        client.change_all(KeyspaceRequest::Invalidate(InvalidateScope::from_command(scope))).await
+    }
+
     /// Like [`KeyspaceClient::flush`]. Returns the number of removed keys, if the partitions report it.
     async fn change_all(&self, request: KeyspaceRequest) -> Result<u64, KeyspaceError> {
-        self.core.near.invalidate_all();
+        let invalidate_near_cache = || {
+            if self.database.is_sharded() {
+                self.core.near.invalidate_all();
+            }
+        };
+        invalidate_near_cache();
         let responses = self.query_all(request).await;
-        self.core.near.invalidate_all();
-        let responses = responses?;
-        let errors: Vec<_> = responses.iter().filter_map(|(_, it)| it.as_ref().err()).collect();
-        match errors.first() {
-            None => Ok(responses.iter().map(|(_, response)| removed_count(response)).sum()),
-            Some(_) if errors.len() < responses.len() => Err(KeyspaceError::InDoubt),
-            Some(_) if errors.contains(&&KeyspaceError::InDoubt) => Err(KeyspaceError::InDoubt),
-            Some(&&error) => Err(error),
-        }
+        invalidate_near_cache();
+        let counts = responses?.into_iter().map(|(_, response)| match response? {
+            KeyspaceReply::Invalidated(count) => Ok(count),
+            _ => Ok(0),
+        });
+        merge_changes(&counts.collect::<Vec<_>>())
     }
 }
 
-fn removed_count(response: &Result<KeyspaceReply, KeyspaceError>) -> u64 {
-    match response {
-        Ok(KeyspaceReply::Invalidated(count)) => *count,
-        Ok(_) | Err(_) => 0,
+/// The outcome of a change that consists of these parts, and the sum of their counts.
+fn merge_changes(parts: &[Result<u64, KeyspaceError>]) -> Result<u64, KeyspaceError> {
+    let errors: Vec<_> = parts.iter().filter_map(|part| part.err()).collect();
+    match errors.first() {
+        None => Ok(parts.iter().flatten().sum()),
+        Some(_) if errors.len() < parts.len() => Err(KeyspaceError::InDoubt),
+        Some(_) if errors.contains(&KeyspaceError::InDoubt) => Err(KeyspaceError::InDoubt),
+        Some(&error) => Err(error),
     }
 }

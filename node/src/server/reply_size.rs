@@ -36,7 +36,7 @@ pub(super) fn reply_bytes(reply: &Reply<'_>) -> usize {
             HEADER_BYTES_MAX
         }
         Reply::Bulk(value) => HEADER_BYTES_MAX + value.len(),
-        Reply::Map(fields) => {
+        Reply::Map(fields) | Reply::BulkMap(fields) => {
             let bytes = fields.iter().map(|(name, value)| name.len() + reply_bytes(value));
             HEADER_BYTES_MAX * (1 + fields.len()) + bytes.fold(0, usize::saturating_add)
         }

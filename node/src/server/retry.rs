@@ -2,35 +2,36 @@
 //! deadline. Pipelines use the fast path in [`super::batch`]; commands that could not be served there are
 //! served here. Retries only idempotent requests (reads), and writes that certainly had no effect.
 
+mod evaluated;
 mod near_mget;
+mod split;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use parking_lot::Mutex;
-use scatterhoard_command::{
-    Command, CrossSlot, Merge, Split, encode_reply, keys_of_write, slot_of_read, slot_of_write,
-    split_read, split_write,
-};
+use scatterhoard_command::{Command, encode_reply};
 use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
 use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, Slot};
-use scatterhoard_store::{LeaseToken, LookupMode, OpError, Read, Reply, Write, encode_step};
+use scatterhoard_store::{LeaseToken, LookupMode, Read, Reply, Write, encode_step};
 use tokio::time::Instant;
 
-use super::batch::{Effect, register_lease, rejection_reason};
+use self::split::command_words;
+use super::batch::{Effect, begin_near_write, register_lease, rejection_reason};
 use super::buffer::BudgetShare;
 use super::errors::{ErrorReply, put_error_reply};
+use super::plan::{Plan, plan};
 use super::reply_size::{reply_bytes, reply_bytes_max};
 use crate::clock::WallClock as _;
+use crate::control::metadata;
 use crate::invalidation::near_cache::WriteBarrier;
 use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
 use crate::partition::{Partition, WriteError, weight};
-use crate::peer::forward::{self, Forwarded, Outcome, REPLIES_BYTES_MAX};
+use crate::peer::forward::{self, Forwarded, Outcome, REPLIES_BYTES_MAX, ResponseDeadline};
 use crate::server::context::Route;
 use crate::server::context::ServerContext;
 
@@ -47,8 +48,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct RetryingExecutor {
     core: Arc<ServerContext>,
     origin: Origin,
-    /// The database that all commands use.
-    database: Database,
+    selected: Database,
     protocol: Protocol,
     requester: Requester,
     /// End of the wait for leaders.
@@ -67,7 +67,7 @@ pub(crate) struct RetryingExecutor {
 }
 
 /// A decoder for requests that were decoded before.
-fn decoder() -> Decoder {
+pub(super) fn decoder() -> Decoder {
     Decoder::new(Limits {
         bulk_bytes_max: usize::MAX,
         request_bytes_max: usize::MAX,
@@ -75,10 +75,32 @@ fn decoder() -> Decoder {
     })
 }
 
-/// A read or a write with its slot.
+/// An operation of one partition.
 enum Op<'a> {
     Read(Read<'a>),
     Write(Write<'a>),
+    /// A request that the leader evaluates.
+    Evaluated(Args<'a>, Command<'a>),
+}
+
+impl Op<'_> {
+    fn effect(&self) -> Effect {
+        match self {
+            Self::Read(_) => Effect::Reads,
+            Self::Write(_) => Effect::Writes,
+            Self::Evaluated(_, command) => Effect::of(command),
+        }
+    }
+
+    /// The outcome after an error. `None`: the operation is retried, because it is a read or had no effect.
+    fn failure(&self, error: WriteError) -> Option<OpOutcome> {
+        match (error, self.effect()) {
+            (WriteError::NotDone, _) | (WriteError::InDoubt, Effect::Reads) => None,
+            (WriteError::InDoubt, Effect::Writes) => Some(OpOutcome::Refused(ErrorReply::InDoubt)),
+            (WriteError::Cancelled, _) => Some(OpOutcome::Cancelled),
+            (WriteError::Busy, _) => Some(OpOutcome::Refused(ErrorReply::Busy)),
+        }
+    }
 }
 
 /// Result of one operation.
@@ -103,7 +125,7 @@ impl RetryingExecutor {
         Self {
             core: Arc::clone(core),
             origin,
-            database: Database::ZERO,
+            selected: Database::ZERO,
             protocol,
             requester: Requester::default(),
             leader_deadline: now + timeout,
@@ -122,11 +144,16 @@ impl RetryingExecutor {
 
     /// Selects a database other than 0.
     pub(crate) fn with_database(self, database: Database) -> Self {
-        Self { database, ..self }
+        Self { selected: database, ..self }
     }
 
-    fn locate(&self, slot: Slot) -> DatabaseSlot {
-        DatabaseSlot { database: self.database, slot }
+    /// The database that all commands use.
+    fn database(&self) -> Database {
+        self.core.routing.load().database(self.origin, self.selected)
+    }
+
+    pub(super) fn locate(&self, slot: Slot) -> DatabaseSlot {
+        DatabaseSlot { database: self.database(), slot }
     }
 
     /// Sets the deadline, if there is one. Nothing waits longer.
@@ -176,46 +203,45 @@ impl RetryingExecutor {
         command: Command<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        match (command, self.origin) {
-            (Command::Read(read), Origin::Peer) => {
-                self.serve_peer(slot_of_read(&read), &Op::Read(read), out).await
-            }
-            (Command::Write(write), Origin::Peer) => {
-                self.serve_peer(slot_of_write(&write), &Op::Write(write), out).await
-            }
-            (Command::Read(read), Origin::Cluster | Origin::AnyKey) => {
-                self.serve_read(args, read, out).await
-            }
-            (Command::Write(write), Origin::Cluster | Origin::AnyKey) => {
-                self.serve_write(args, write, out).await
-            }
-            (Command::Lease(load), origin) => match (load.write(self.new_lease_token()), origin) {
-                (Some(write), Origin::Peer) => {
-                    self.serve_peer(slot_of_write(&write), &Op::Write(write), out).await
-                }
-                (Some(write), Origin::Cluster | Origin::AnyKey) => {
-                    self.serve_write(args, write, out).await
-                }
-                (None, _) => Outcome::NotDone,
-            },
-            (Command::Keyspace(_) | Command::Session(_) | Command::Server(_), _) => {
-                Outcome::NotDone
-            }
+        if self.origin == Origin::AnyKey && !self.wait_for_map().await {
+            return self.put_outcome(OpOutcome::Refused(ErrorReply::ClusterDown), out);
         }
+        let Some(plan) = plan(&command, self.database()) else { return Outcome::NotDone };
+        let op = match (command, plan) {
+            (Command::Read(read), _) => Op::Read(read),
+            (Command::Write(write), Plan::Direct(_) | Plan::CrossSlot) => Op::Write(write),
+            (Command::Lease(load), _) => match load.write(LeaseToken(self.core.rng.next_u64())) {
+                Some(write) => Op::Write(write),
+                None => return Outcome::NotDone,
+            },
+            (command, _) => Op::Evaluated(args, command),
+        };
+        let served = match (plan, self.origin) {
+            (Plan::Direct(slot) | Plan::Evaluated(slot), Origin::Peer) => {
+                return self.serve_peer(slot, &op, out).await;
+            }
+            (Plan::Direct(slot) | Plan::Evaluated(slot), _) => {
+                self.serve_one(slot, &op, Some(args)).await
+            }
+            (Plan::EvaluatedAnywhere, _) => self.serve_anywhere(&op).await,
+            (Plan::CrossSlot, Origin::AnyKey) => self.serve_split(op).await,
+            (Plan::CrossSlot, Origin::Cluster | Origin::Peer) => {
+                OpOutcome::Refused(ErrorReply::CrossSlot)
+            }
+        };
+        self.put_outcome(served, out)
     }
 
-    fn new_lease_token(&self) -> LeaseToken {
-        LeaseToken(self.core.rng.next_u64())
+    /// Waits for the first cluster map, which determines database 0. Returns false after the timeout.
+    async fn wait_for_map(&self) -> bool {
+        let mut routes = self.core.routing.subscribe();
+        let has_map = routes.wait_for(|_| self.core.routing.load().cluster_map().is_some());
+        tokio::time::timeout_at(self.leader_deadline, has_map).await.is_ok()
     }
 
     /// Serves a peer's command once, if this node leads the slot. There are no retries here, because the
     /// sender knows the route better and retries itself.
-    async fn serve_peer(
-        &self,
-        slot: Result<Slot, CrossSlot>,
-        op: &Op<'_>,
-        out: &mut Vec<u8>,
-    ) -> Outcome {
+    async fn serve_peer(&self, slot: Slot, op: &Op<'_>, out: &mut Vec<u8>) -> Outcome {
         let now = Instant::now();
         if !self.has_rejected.load(Ordering::Relaxed)
             && self.deadline.is_some_and(|deadline| now >= deadline)
@@ -224,13 +250,15 @@ impl RetryingExecutor {
         }
         let is_late = self.has_rejected.load(Ordering::Relaxed) || now >= self.start_deadline;
         let is_full = self.held_bytes.load(Ordering::Relaxed) >= REPLIES_BYTES_MAX;
-        let route = slot.map(|slot| (slot, self.core.route(self.locate(slot))));
-        let served = match route {
-            Ok((slot, Route::Local(partition))) if !is_late && !is_full => {
+        let served = match self.core.route(self.locate(slot)) {
+            Route::Local(partition) if !is_late && !is_full => {
                 self.serve_local(&partition, slot, op).await
             }
-            Ok((_, Route::Local(_) | Route::Remote { .. } | Route::Electing | Route::Down))
-            | Err(CrossSlot) => None,
+            Route::Local(_)
+            | Route::Remote { .. }
+            | Route::Electing
+            | Route::Down
+            | Route::Absent => None,
         };
         match served {
             Some(OpOutcome::Refused(ErrorReply::InDoubt)) => Outcome::InDoubt,
@@ -240,53 +268,6 @@ impl RetryingExecutor {
                 self.has_rejected.store(true, Ordering::Relaxed);
                 Outcome::NotDone
             }
-        }
-    }
-
-    /// Serves a read. It is split over slots if the port allows this.
-    pub(crate) async fn serve_read(
-        &self,
-        args: Args<'_>,
-        read: Read<'_>,
-        out: &mut Vec<u8>,
-    ) -> Outcome {
-        let many = match &read {
-            Read::GetMany { keys } if self.requester.near => Some(keys.clone()),
-            _ => None,
-        };
-        match split_read(read) {
-            Split::Single { slot, op } => {
-                let served = self.serve_one(slot, &Op::Read(op), Some(args)).await;
-                self.put_outcome(served, out)
-            }
-            Split::Parts { parts, merge } => {
-                if let Some(keys) = many {
-                    let served = self.serve_near(&keys).await;
-                    return self.put_outcome(served, out);
-                }
-                let parts = parts.into_iter().map(|(slot, read)| (slot, Op::Read(read)));
-                self.serve_parts(parts.collect(), merge, out).await
-            }
-        }
-    }
-
-    /// Serves a write. It is split over slots if the port allows this.
-    pub(crate) async fn serve_write(
-        &self,
-        args: Args<'_>,
-        write: Write<'_>,
-        out: &mut Vec<u8>,
-    ) -> Outcome {
-        match split_write(write) {
-            Ok(Split::Single { slot, op }) => {
-                let served = self.serve_one(slot, &Op::Write(op), Some(args)).await;
-                self.put_outcome(served, out)
-            }
-            Ok(Split::Parts { parts, merge }) => {
-                let parts = parts.into_iter().map(|(slot, write)| (slot, Op::Write(write)));
-                self.serve_parts(parts.collect(), merge, out).await
-            }
-            Err(_) => self.put_outcome(OpOutcome::Refused(ErrorReply::CrossSlot), out),
         }
     }
 
@@ -317,23 +298,9 @@ impl RetryingExecutor {
         Outcome::Done
     }
 
-    async fn serve_parts(
-        &self,
-        parts: Vec<(Slot, Op<'_>)>,
-        merge: Merge,
-        out: &mut Vec<u8>,
-    ) -> Outcome {
-        let effect = match parts.first() {
-            Some((_, Op::Write(_))) => Effect::Writes,
-            Some((_, Op::Read(_))) | None => Effect::Reads,
-        };
-        let served = join_all(parts.iter().map(|(slot, op)| self.serve_one(*slot, op, None))).await;
-        self.put_outcome(merge_outcomes(served, effect, merge), out)
-    }
-
     /// Serves an operation on one slot. `args` is the whole request, if it contains only this operation.
     async fn serve_one(&self, slot: Slot, op: &Op<'_>, args: Option<Args<'_>>) -> OpOutcome {
-        let mut routes = self.core.routing.subscribe();
+        let (mut routes, mut deadline) = (self.core.routing.subscribe(), self.leader_deadline);
         loop {
             if Instant::now() >= self.start_deadline {
                 return OpOutcome::Refused(ErrorReply::ClusterDown);
@@ -351,18 +318,35 @@ impl RetryingExecutor {
                         self.serve_remote((node, slot), op, args).await
                     }
                 },
+                Route::Absent => {
+                    deadline = self.start_deadline;
+                    self.serve_absent(op).await
+                }
                 Route::Electing => None,
                 Route::Down => Some(OpOutcome::Refused(ErrorReply::ClusterDown)),
             };
             if let Some(served) = result {
                 return served;
             }
-            if Instant::now() >= self.leader_deadline {
+            if Instant::now() >= deadline {
                 return OpOutcome::Refused(ErrorReply::ClusterDown);
             }
-            let retry_at = (Instant::now() + RETRY_INTERVAL).min(self.leader_deadline);
+            let retry_at = (Instant::now() + RETRY_INTERVAL).min(deadline);
             let _changed_or_timeout = tokio::time::timeout_at(retry_at, routes.changed()).await;
         }
+    }
+
+    /// Answers a read of a database that has not been created. Other operations create it, and are retried.
+    async fn serve_absent(&self, op: &Op<'_>) -> Option<OpOutcome> {
+        let Op::Read(read) = op else {
+            Box::pin(metadata::create_database(&self.core, self.database(), self.start_deadline))
+                .await;
+            return None;
+        };
+        let empty = self.core.confirm_absent(self.database(), self.start_deadline).await?;
+        let reply = empty.read_across_slots(read, empty.stamp());
+        self.core.stats.count_hits(&reply);
+        Some(OpOutcome::Reply(reply))
     }
 
     async fn serve_local(
@@ -401,7 +385,8 @@ impl RetryingExecutor {
                     let read = Read::Lookup { key, mode: *mode };
                     register_lease(&self.core, partition, reader, (slot, &read));
                 }
-                if let Some(error) = rejection_reason(partition, write, Instant::now()) {
+                if let Some(error) = rejection_reason(&self.core, partition, write, Instant::now())
+                {
                     return Some(OpOutcome::Refused(error));
                 }
                 if !self.has_room(0) {
@@ -416,11 +401,10 @@ impl RetryingExecutor {
                         Some(reply) => self.count_held(OpOutcome::Reply(reply)),
                         None => OpOutcome::Refused(ErrorReply::InDoubt),
                     }),
-                    Err(WriteError::NotDone) => None,
-                    Err(WriteError::Cancelled) => Some(OpOutcome::Cancelled),
-                    Err(WriteError::InDoubt) => Some(OpOutcome::Refused(ErrorReply::InDoubt)),
+                    Err(error) => op.failure(error),
                 }
             }
+            Op::Evaluated(args, _) => self.evaluate_locally(partition, op, *args).await,
         }
     }
 
@@ -431,7 +415,7 @@ impl RetryingExecutor {
             let reader_ids = (partition.replica(), reader);
             self.core.tracking.register(reader_ids, &store, (slot, read), time);
         }
-        let reply = store.read(slot, read, time);
+        let reply = partition.read(&store, (slot, read), time);
         if !matches!(read, Read::Pending { .. }) {
             self.core.stats.count_hits(&reply);
         }
@@ -460,18 +444,21 @@ impl RetryingExecutor {
         }
         let mut request = Vec::new();
         let mut encoder = Encoder::new(&mut request, Protocol::Resp2);
-        match args {
-            Some(args) => encoder.request(args),
-            None => {
-                let words = command_words(op);
-                encoder.request(Args::from(&words));
+        match (op, args) {
+            (Op::Evaluated(args, command), _) => {
+                self.encode_routed(slot, (*args, command), &mut encoder)
             }
+            (_, Some(args)) => encoder.request(args),
+            (_, None) => encoder.request(Args::from(&command_words(op))),
         }
-        let deadline = self.write_deadline();
+        let deadline = match op {
+            Op::Read(_) | Op::Write(_) => ResponseDeadline::At(self.write_deadline()),
+            Op::Evaluated(..) => ResponseDeadline::AfterScripts(self.write_deadline()),
+        };
         let barrier = self.begin_near_write(slot, op);
         let response = forward::send(
             &self.core,
-            (node, self.database),
+            (node, self.database()),
             self.protocol,
             1,
             Bytes::from(request),
@@ -488,92 +475,27 @@ impl RetryingExecutor {
                     self.add_held_bytes(reply.len());
                     Some(match op {
                         Op::Read(_) if too_big => OpOutcome::Refused(ErrorReply::ReplyTooBig),
-                        Op::Read(_) | Op::Write(_) => OpOutcome::Encoded(reply),
+                        Op::Read(_) | Op::Write(_) | Op::Evaluated(..) => OpOutcome::Encoded(reply),
                     })
                 }
                 Some((Outcome::NotDone, _)) => None,
                 Some((Outcome::Cancelled, _)) => Some(OpOutcome::Cancelled),
-                Some((Outcome::InDoubt, _)) | None => self.response_lost(op),
+                Some((Outcome::InDoubt, _)) | None => op.failure(WriteError::InDoubt),
             },
             Forwarded::NotSent => None,
-            Forwarded::InDoubt => self.response_lost(op),
+            Forwarded::InDoubt => op.failure(WriteError::InDoubt),
         }
     }
 
-    /// Invalidates the cached values of keys that are about to be written on another node.
     fn begin_near_write(&self, slot: Slot, op: &Op<'_>) -> Option<WriteBarrier> {
-        match op {
-            Op::Write(write) if self.core.near.is_enabled() => {
-                let partition = self.core.cluster_map.newest()?.partition_of(slot);
-                Some(self.core.near.begin_write(partition, keys_of_write(write)))
-            }
-            Op::Write(_) | Op::Read(_) => None,
-        }
-    }
-
-    /// The response was lost: a read is retried, a write has an unknown outcome.
-    #[expect(clippy::unused_self, reason = "called like the other methods for outcomes")]
-    fn response_lost(&self, op: &Op<'_>) -> Option<OpOutcome> {
+        let partition = self.core.routing.load().partition_of(self.locate(slot))?.id;
         match op {
             Op::Read(_) => None,
-            Op::Write(_) => Some(OpOutcome::Refused(ErrorReply::InDoubt)),
-        }
-    }
-}
-
-/// Merges the results of a command over several slots. It is done if all parts are done, and not done if no
-/// part is. Otherwise its outcome is unknown. Only a read may return the error of one part.
-fn merge_outcomes(parts: Vec<OpOutcome>, effect: Effect, merge: Merge) -> OpOutcome {
-    let mut replies = Vec::with_capacity(parts.len());
-    let mut in_doubt = false;
-    let mut rejected = None;
-    for part in parts {
-        match part {
-            OpOutcome::Refused(ErrorReply::InDoubt)
-            | OpOutcome::Reply(Reply::Error(OpError::InDoubt)) => {
-                in_doubt = true;
+            Op::Write(write) => {
+                begin_near_write(&self.core, partition, &Command::Write(write.clone()))
             }
-            OpOutcome::Reply(Reply::Error(_)) | OpOutcome::Refused(_) | OpOutcome::Cancelled => {
-                rejected.get_or_insert(part);
-            }
-            OpOutcome::Reply(reply) => replies.push(reply),
-            OpOutcome::Encoded(bytes) => match forward::reply_of(&bytes) {
-                Some(reply) => replies.push(reply),
-                // Without a valid reply or another error, the outcome is unknown.
-                None if !bytes.starts_with(b"-") || bytes.starts_with(b"-INDOUBT") => {
-                    in_doubt = true;
-                }
-                None => {
-                    rejected.get_or_insert(OpOutcome::Encoded(bytes));
-                }
-            },
+            Op::Evaluated(_, command) => begin_near_write(&self.core, partition, command),
         }
-    }
-    match (effect, rejected) {
-        (Effect::Writes, _) if in_doubt => OpOutcome::Refused(ErrorReply::InDoubt),
-        (Effect::Reads, None) if in_doubt => OpOutcome::Refused(ErrorReply::ClusterDown),
-        (_, None) => OpOutcome::Reply(merge.merge(replies)),
-        (Effect::Writes, Some(_)) if !replies.is_empty() => OpOutcome::Refused(ErrorReply::InDoubt),
-        (Effect::Reads | Effect::Writes, Some(rejected)) => rejected,
-    }
-}
-
-/// The command for one part of a split command, or for a lookup by `HOARD.WAIT`.
-fn command_words<'a>(op: &Op<'a>) -> Vec<&'a [u8]> {
-    let listed = |name: &'a [u8], keys: &[&'a [u8]]| {
-        std::iter::once(name).chain(keys.iter().copied()).collect::<Vec<_>>()
-    };
-    match op {
-        Op::Read(Read::Lookup { key, mode: LookupMode::Wait }) => vec![b"HOARD.WAIT", key, b"0"],
-        Op::Read(Read::GetMany { keys }) => listed(b"MGET", keys),
-        Op::Read(Read::Exists { keys }) => listed(b"EXISTS", keys),
-        Op::Read(Read::Touch { keys }) => listed(b"TOUCH", keys),
-        Op::Write(Write::Delete { keys }) => listed(b"DEL", keys),
-        Op::Write(Write::SetMany { pairs }) => {
-            let words = pairs.iter().flat_map(|&(key, value)| [key, value]);
-            std::iter::once(&b"MSET"[..]).chain(words).collect()
-        }
-        Op::Read(_) | Op::Write(_) => unreachable!("no other commands are created here"),
     }
 }
 

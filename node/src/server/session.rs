@@ -1,5 +1,7 @@
 //! Session of one client connection: reads commands, executes them, and writes the replies in order.
 
+mod transactions;
+
 use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -10,8 +12,7 @@ use std::time::Duration;
 
 use scatterhoard_cluster::BoxStream;
 use scatterhoard_command::{
-    Command, CommandError, CrossSlot, LeaseCommand, SessionCommand, resolve, slot_of_read,
-    slot_of_write,
+    Command, CommandError, CommandSpec, LeaseCommand, SessionCommand, resolve,
 };
 use scatterhoard_resp::{Args, AuthState, Decoded, Decoder, Encoder, Limits};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -153,7 +154,7 @@ impl Session {
         // These pushes concern earlier reads. If they are sent first, the client need not drop the values
         // that it reads next.
         self.put_pushes();
-        self.batch.begin(self.control.protocol());
+        self.begin_batch();
         loop {
             decoder.set_limits(self.control.limits());
             let request = match decoder.decode(&buffer[at..]) {
@@ -179,7 +180,7 @@ impl Session {
                 if self.flush().await.is_err() {
                     return (at, READ_BYTES, NextAction::Close);
                 }
-                self.batch.begin(self.control.protocol());
+                self.begin_batch();
             }
         }
     }
@@ -199,7 +200,7 @@ impl Session {
         // the others.
         let next = self.serve_one(args, range, buffer).await;
         self.finish_batch(buffer).await;
-        self.batch.begin(self.control.protocol());
+        self.begin_batch();
         self.control.end_skipped_reply();
         next
     }
@@ -210,20 +211,25 @@ impl Session {
         range: Range<usize>,
         buffer: &[u8],
     ) -> NextAction {
-        let parsed = self.parse(args);
-        let command = match parsed {
-            Ok(command) => command,
+        let spec = match self.resolve(args) {
+            Ok(spec) => spec,
             Err(_) if is_http(args) => {
-                let client = self.control.client();
-                if let Some(suppressed) = self.control.core().clients.http_log_limiter.allow() {
-                    warn!(
-                        client = %client.addr, suppressed,
-                        "client closed: it sent HTTP; a web page may be trying to run commands"
-                    );
-                }
+                self.log_http();
                 return NextAction::Close;
             }
             Err(error) => {
+                self.reject(range, &error);
+                return NextAction::Continue;
+            }
+        };
+        let command = match spec.parse(args, self.batch.wall()) {
+            parsed if self.control.transaction.is_open && spec.is_queued_in_transaction() => {
+                self.queue(args, parsed.as_ref().ok(), range);
+                return NextAction::Continue;
+            }
+            Ok(command) => command,
+            Err(error) => {
+                self.control.count_failed(spec);
                 self.batch.put_error(range, &error);
                 return NextAction::Continue;
             }
@@ -235,50 +241,66 @@ impl Session {
                 return NextAction::Close;
             }
             self.control.pause(&command).await;
-            self.batch.begin(self.control.protocol());
+            self.begin_batch();
+        }
+        if let Command::Transaction(command) = command {
+            return self.serve_transaction(command, range, buffer).await;
         }
         self.batch.set_requester(self.control.requester(&command));
-        if let Queued::Added = self.batch.add(args, &command, range.clone()) {
+        if matches!(self.batch.add(args, &command, range.clone()), Queued::Added)
+            || self.add_to_next_batch(args, &command, range, buffer).await
+        {
             return NextAction::Continue;
         }
         // Commands that must not run concurrently with others: they wait for all earlier commands, and later
         // commands wait for them.
-        self.finish_batch(buffer).await;
         if may_block(&command) && self.flush().await.is_err() {
             // Earlier replies are sent first, so that they do not wait for this command.
             return NextAction::Close;
         }
         let before = self.out.len();
-        let next = self.serve_alone(args, command, range, buffer).await;
+        let next = self.serve_alone(args, command).await;
         self.drop_suppressed(before);
-        self.batch.begin(self.control.protocol());
+        self.begin_batch();
         next
     }
 
-    async fn serve_alone(
+    /// Finishes the batch, and adds a command to the next one. Returns false if it has to be served alone.
+    async fn add_to_next_batch(
         &mut self,
         args: Args<'_>,
-        command: Command<'_>,
+        command: &Command<'_>,
         range: Range<usize>,
         buffer: &[u8],
-    ) -> NextAction {
+    ) -> bool {
+        if self.batch.is_empty() {
+            return false;
+        }
+        self.finish_batch(buffer).await;
+        self.begin_batch();
+        matches!(self.batch.add(args, command, range), Queued::Added)
+    }
+
+    fn begin_batch(&mut self) {
+        self.batch.select(self.control.database());
         self.batch.begin(self.control.protocol());
+    }
+
+    #[cold]
+    fn log_http(&self) {
+        if let Some(suppressed) = self.control.core().clients.http_log_limiter.allow() {
+            warn!(
+                client = %self.control.client().addr, suppressed,
+                "client closed: it sent HTTP; a web page may be trying to run commands"
+            );
+        }
+    }
+
+    /// Serves a command while the batch is empty.
+    async fn serve_alone(&mut self, args: Args<'_>, command: Command<'_>) -> NextAction {
         self.control.publish_command();
         let before = self.out.len();
         let next = match command {
-            Command::Read(read) if slot_of_read(&read) == Err(CrossSlot) => {
-                let executor =
-                    self.control.retrying_executor().with_requester(self.batch.requester());
-                let _served = executor.serve_read(args, read, &mut self.out).await;
-                self.control.count_error_reply(&self.out[before..]);
-                NextAction::Continue
-            }
-            Command::Write(write) if slot_of_write(&write) == Err(CrossSlot) => {
-                let executor = self.control.retrying_executor();
-                let _served = executor.serve_write(args, write, &mut self.out).await;
-                self.control.count_error_reply(&self.out[before..]);
-                NextAction::Continue
-            }
             Command::Lease(LeaseCommand::Wait { key, timeout_ms }) => {
                 let requester = self.batch.requester();
                 let waits = wait::Wait { key, timeout: Duration::from_millis(timeout_ms) };
@@ -289,14 +311,25 @@ impl Session {
                 self.control.count_error_reply(&self.out[before..]);
                 NextAction::Continue
             }
-            command @ (Command::Read(_) | Command::Write(_) | Command::Lease(_)) => {
-                let queued = self.batch.add(args, &command, range);
-                debug_assert!(
-                    matches!(queued, Queued::Added),
-                    "an empty batch accepts every command"
-                );
-                self.finish_batch(buffer).await;
-                return NextAction::Continue;
+            Command::Read(_)
+            | Command::Write(_)
+            | Command::Lease(_)
+            | Command::Atomic(_)
+            | Command::Database(_) => {
+                let executor =
+                    self.control.retrying_executor().with_requester(self.batch.requester());
+                if let Command::Database(command) = command {
+                    Box::pin(executor.serve_database(command, &mut self.out)).await;
+                } else {
+                    Box::pin(executor.serve_command(args, command, &mut self.out)).await;
+                }
+                self.control.count_error_reply(&self.out[before..]);
+                NextAction::Continue
+            }
+            // Only a queued `UNWATCH`, which has nothing left to do.
+            Command::Transaction(_) => {
+                Encoder::new(&mut self.out, self.control.protocol()).ok();
+                NextAction::Continue
             }
             Command::Keyspace(command) => {
                 self.control.serve_keyspace(command, &mut self.out).await;
@@ -309,18 +342,22 @@ impl Session {
         next
     }
 
-    fn parse<'a>(&mut self, args: Args<'a>) -> Result<Command<'a>, CommandError> {
+    /// Finds a command, checks that the client may use it, and counts it.
+    fn resolve(&mut self, args: Args<'_>) -> Result<&'static CommandSpec, CommandError> {
         let allowed =
             resolve(args).and_then(|spec| self.control.check_allowed(spec).map(|()| spec));
         let spec = allowed.inspect_err(|_| self.control.count_rejected(args))?;
         self.control.count_call(spec);
         self.batch.set_spec(spec);
-        spec.parse(args, self.batch.wall()).inspect_err(|_| self.control.count_failed(spec))
+        Ok(spec)
     }
 
     /// Capacity of all buffers of this session.
     fn held_bytes(&self) -> usize {
-        self.input_bytes + self.out.capacity() + self.batch.held_bytes()
+        self.input_bytes
+            + self.out.capacity()
+            + self.batch.held_bytes()
+            + self.control.transaction.held_bytes()
     }
 
     async fn finish_batch(&mut self, buffer: &[u8]) {
@@ -422,6 +459,9 @@ fn may_block(command: &Command<'_>) -> bool {
         Command::Lease(LeaseCommand::Get { .. })
         | Command::Read(_)
         | Command::Write(_)
+        | Command::Atomic(_)
+        | Command::Transaction(_)
+        | Command::Database(_)
         | Command::Keyspace(_)
         | Command::Session(_)
         | Command::Server(_) => false,

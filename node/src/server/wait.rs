@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use scatterhoard_ring::{Database, DatabaseSlot, Slot};
+use scatterhoard_ring::Slot;
 use tokio::time::Instant;
 
 use super::retry::RetryingExecutor;
@@ -35,7 +35,7 @@ impl Wait<'_> {
     ) {
         let deadline = Instant::now() + self.timeout.min(TIMEOUT_MAX);
         let slot = Slot::for_key(self.key);
-        let location = DatabaseSlot { database: Database::ZERO, slot };
+        let location = executor().locate(slot);
         loop {
             // Registered before the lookup, so that no later change is missed.
             let changed = core.tracking.wait_for(self.key);

@@ -9,6 +9,15 @@ use crate::UnixMillis;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Access(pub(crate) u32);
 
+/// Access statistics of a key that `RESTORE` creates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InitialAccess {
+    /// Seconds since the last use.
+    IdleSecs(u64),
+    /// The logarithmic counter of uses.
+    Frequency(u8),
+}
+
 /// Initial counter of a new key, so that it is not evicted first. Redis, `LFU_INIT_VAL`.
 const FREQUENCY_INITIAL: u8 = 5;
 /// Redis, `lfu-log-factor`: about a million uses saturate the counter.
@@ -22,6 +31,18 @@ impl Access {
     /// Access statistics of a key that is created now.
     pub(crate) fn fresh(now: UnixMillis) -> Self {
         Self::from_parts(now, FREQUENCY_INITIAL)
+    }
+
+    /// Access statistics of a key that is restored now. The idle time is limited, so that it does not wrap
+    /// around soon.
+    pub(crate) fn restored(now: UnixMillis, access: InitialAccess) -> Self {
+        match access {
+            InitialAccess::IdleSecs(secs) => {
+                let idle_ms = secs.min(SECS_MASK / 2) * 1000;
+                Self::fresh(UnixMillis::new(now.millis().saturating_sub(idle_ms)))
+            }
+            InitialAccess::Frequency(frequency) => Self::from_parts(now, frequency),
+        }
     }
 
     /// Access statistics after one more use. `random` is a uniformly distributed random number.

@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 use crate::key_hash::KeyHash;
 use crate::write::Writer;
-use crate::{CorruptEntry, Expiry, Reply, SetCondition, Store, Write};
+use crate::{CorruptEntry, Expiry, ReplaceCause, Reply, SetCondition, Store, Write};
 
 /// The letters of `notify-keyspace-events`, in the order of their bits, which are sent to peers.
 const LETTERS: &str = "g$lshzxetdnKEm";
@@ -200,7 +200,9 @@ impl Writer<'_> {
             Write::GetExpire { key, expiry } | Write::Expire { key, expiry, .. } => {
                 vec![(key, EXPIRE, Confirmed.only_if(sets_deadline(expiry))), (key, DEL, Removed)]
             }
-            Write::GetDelete { key } => vec![(key, DEL, Removed)],
+            Write::GetDelete { key }
+            | Write::DeleteIfEqual { key, .. }
+            | Write::DeleteIf { key, .. } => vec![(key, DEL, Removed)],
             Write::Delete { ref keys } => keys.iter().map(|&key| (key, DEL, Removed)).collect(),
             Write::Evict { ref keys } => {
                 keys.iter().map(|&key| (key, ('e', "evicted"), Removed)).collect()
@@ -215,6 +217,20 @@ impl Writer<'_> {
             Write::Copy { from, to, .. } => {
                 vec![(from, DEL, Never), (to, NEW, Confirmed), (to, ('g', "copy_to"), Confirmed)]
             }
+            Write::SetManyWithExpiry { ref pairs, expiry, .. } => {
+                pairs.iter().flat_map(|&(key, _)| set(key, expiry, Confirmed)).collect()
+            }
+            Write::Restore { key, .. } => {
+                vec![(key, ('g', "restore"), Exists), (key, DEL, Removed)]
+            }
+            Write::SetBit { key, .. } | Write::UpdateFields { key, .. } => {
+                vec![(key, ('$', "setbit"), Exists)]
+            }
+            Write::CombineBits { to, ref sources, .. } => {
+                let sources = sources.iter().map(|&key| (key, DEL, Never));
+                sources.chain(set(to, Expiry::Clear, Exists)).collect()
+            }
+            Write::Replace { key, cause, .. } => replaced(key, cause),
             Write::ReserveFilter { key, .. } => vec![(key, ('d', "bf.reserve"), Exists)],
             Write::AddToFilter { key, .. } => vec![(key, ('d', "bf.add"), Exists)],
             Write::AcquireLease { key, .. } => vec![(key, SET, Never)],
@@ -259,6 +275,15 @@ fn renamed<'a>(from: &'a [u8], to: &'a [u8]) -> Vec<Candidate<'a>> {
         (from, ('g', "rename_from"), When::Removed),
         (to, ('g', "rename_to"), when),
     ]
+}
+
+fn replaced(key: &[u8], cause: ReplaceCause) -> Vec<Candidate<'_>> {
+    let (written, removed) = match cause {
+        ReplaceCause::Set => (SET, DEL),
+        ReplaceCause::Rename => (('g', "rename_to"), ('g', "rename_from")),
+        ReplaceCause::Copy => (('g', "copy_to"), DEL),
+    };
+    vec![(key, written, When::Exists), (key, removed, When::Removed)]
 }
 
 fn sets_deadline(expiry: Expiry) -> bool {

@@ -150,8 +150,9 @@ mod tests {
 
     use super::*;
     use crate::{
-        Content, EntryOptions, ExpireCondition, Expiry, FilterArity, FilterLayout, LeaseToken,
-        LookupMode, SetCondition, SetReply, Step, Write,
+        BitField, BitOperator, Content, EntryOptions, ExpireCondition, Expiry, FieldOp,
+        FieldOverflow, FieldType, FilterArity, FilterLayout, InitialAccess, LeaseToken, LookupMode,
+        SetCondition, SetReply, Step, Write,
     };
 
     fn writes() -> Vec<Write<'static>> {
@@ -213,6 +214,37 @@ mod tests {
             },
             Write::AddToFilter { key: b"g", items: vec![b"1"], arity: FilterArity::One },
         ]
+    }
+
+    /// A log entry with conditional writes, a restored value and writes to bitmaps.
+    fn strings_entry() -> Vec<u8> {
+        let (key, expiry) = (&b"a"[..], Expiry::After(5));
+        let field = BitField { offset: 9, kind: FieldType::signed(64).expect("a width") };
+        let payload = b"\x00\x01v\x0e\x00\xe3S\x16\xcdJ\x0b\x9e\xbf";
+        let mut entry = Vec::new();
+        encode_header(&mut entry, UnixMillis::new(50));
+        for write in [
+            Write::SetManyWithExpiry {
+                pairs: vec![(key, b"1")],
+                expiry,
+                when: SetCondition::Absent,
+            },
+            Write::Restore {
+                key,
+                payload,
+                expiry,
+                replace: true,
+                access: InitialAccess::IdleSecs(9),
+            },
+            Write::SetBit { key, offset: 70, bit: true },
+            Write::UpdateFields { key, ops: vec![(field, FieldOp::Add(-1, FieldOverflow::Fail))] },
+            Write::CombineBits { operator: BitOperator::One, to: b"b", sources: vec![key, b"b"] },
+            Write::DeleteIfEqual { key, value: b"v" },
+            Write::DeleteIf { key, when: SetCondition::DigestNotEqual(&[b'0'; 16]) },
+        ] {
+            encode_step(&mut entry, &Step { slot: Slot::new(0).expect("a slot"), write });
+        }
+        entry
     }
 
     /// Requests to a queue, after the other writes.
@@ -290,6 +322,7 @@ mod tests {
         seeds.push(seed(&log[16..]));
         let load: Vec<_> = log[16..].iter().take(5).chain([&log[31]]).cloned().collect();
         seeds.push(seed(&load));
+        seeds.push(seed(&[strings_entry()]));
         run_bounded("entries", &seeds, entries);
     }
 

@@ -186,11 +186,11 @@ impl Item {
         }
     }
 
-    /// Resets the log index at which an item with tags was written to 0, which is before any log index.
-    pub(crate) fn reset_written_index(&mut self) {
+    /// Sets the log index at which an item with tags was written. 0 is before any log index.
+    pub(crate) fn set_written_index(&mut self, index: u64) {
         if let Some(written) = self.meta().written_range() {
             let at = header_bytes(self.flags()) + written.start;
-            self.write(at, &[0; 8]);
+            self.write(at, &index.to_le_bytes());
         }
     }
 

@@ -6,10 +6,14 @@
 //! different times or one of them started from a snapshot of the other.
 
 mod access;
+mod bitfield;
+mod bitmap;
 mod bloom;
 mod bucket;
 mod changes;
 mod codec;
+mod conditional;
+pub mod dump;
 mod entry;
 mod entry_meta;
 mod events;
@@ -21,11 +25,13 @@ mod garbage;
 mod inspect;
 mod item;
 mod key_hash;
+mod lcs;
 mod lease;
 mod long_double;
 mod lookup;
 mod number;
 mod op;
+mod overlay;
 mod pending;
 mod prefetch;
 mod read;
@@ -37,9 +43,14 @@ mod snapshot;
 mod store;
 mod time;
 mod version;
+mod watch;
+mod work;
 mod write;
 mod write_codec;
 
+pub use access::InitialAccess;
+pub use bitfield::{BitField, FieldOp, FieldOverflow, FieldType};
+pub use bitmap::{BitOperator, BitRange, BitUnit};
 pub use entry::{
     CorruptEntry, LogEntry, LoggedStep, SlotPart, Steps, encode_flush, encode_header,
     encode_invalidate_prefix, encode_invalidate_prefix_in, encode_invalidate_tag, encode_step,
@@ -49,13 +60,16 @@ pub use events::{EventFilter, KeyEvent, UnknownEventClass};
 pub use evict::{EvictionSlice, Policy, UnknownPolicy, Victim};
 pub use expire::ExpireStats;
 pub use inspect::KeyInfo;
+pub use lcs::LcsForm;
 pub use long_double::LongDouble;
 pub use lookup::Lookup;
+pub use op::ReplaceCause;
 pub use op::{
     Content, EntryOptions, ExpireCondition, Expiry, FilterArity, FilterField, FilterLayout,
     LeaseToken, LookupMode, OpError, Read, Reply, SetCondition, SetReply, Step, TAGS_COUNT_MAX,
     TtlForm, Write,
 };
+pub use overlay::Overlay;
 pub use pending::PENDING_BUCKET_BYTES_MAX;
 pub use removals::{Removal, RemovalCause};
 pub use scan::{Cursor, Page};
@@ -63,3 +77,4 @@ pub use slot_table::Usage;
 pub use snapshot::{CorruptSnapshot, SnapshotInstall};
 pub use store::Store;
 pub use time::UnixMillis;
+pub use watch::Watch;

@@ -5,7 +5,9 @@ use std::borrow::Cow;
 use scatterhoard_pending::Query;
 use scatterhoard_ring::Slot;
 
-use crate::{LongDouble, UnixMillis};
+use crate::{
+    BitField, BitOperator, BitRange, FieldOp, InitialAccess, LcsForm, LongDouble, UnixMillis,
+};
 
 /// A change to one slot. It is logged, replicated, and applied by every replica.
 ///
@@ -31,6 +33,26 @@ pub enum Write<'a> {
     Append { key: &'a [u8], value: &'a [u8] },
     /// `SETRANGE`: returns the new length. Keeps the deadline.
     SetRange { key: &'a [u8], offset: u32, value: &'a [u8] },
+    /// `DELIFEQ`: returns `Int(1)` if deleted, else `Int(0)`.
+    DeleteIfEqual { key: &'a [u8], value: &'a [u8] },
+    /// `DELEX` with a condition: returns `Int(1)` if deleted, else `Int(0)`.
+    DeleteIf { key: &'a [u8], when: SetCondition<'a> },
+    /// `MSETEX`: sets all if each key meets the condition. Returns `Int(1)` if set, else `Int(0)`.
+    SetManyWithExpiry { pairs: Vec<(&'a [u8], &'a [u8])>, expiry: Expiry, when: SetCondition<'a> },
+    /// `RESTORE`: validates a payload of [`Read::Dump`] and sets its value. Returns `Ok`.
+    Restore {
+        key: &'a [u8],
+        payload: &'a [u8],
+        expiry: Expiry,
+        replace: bool,
+        access: InitialAccess,
+    },
+    /// `SETBIT`: returns the previous bit. Keeps the deadline.
+    SetBit { key: &'a [u8], offset: u64, bit: bool },
+    /// `BITFIELD`: returns a tuple with one reply per operation. Keeps the deadline.
+    UpdateFields { key: &'a [u8], ops: Vec<(BitField, FieldOp)> },
+    /// `BITOP`: returns the length of the result. An empty result deletes the destination.
+    CombineBits { operator: BitOperator, to: &'a [u8], sources: Vec<&'a [u8]> },
     /// `DEL`, `UNLINK`: returns the number of keys that existed.
     Delete { keys: Vec<&'a [u8]> },
     /// `EXPIRE` and related commands: returns `Int(1)` if the deadline was set, else `Int(0)`. A deadline in
@@ -44,6 +66,9 @@ pub enum Write<'a> {
     Copy { from: &'a [u8], to: &'a [u8], replace: bool },
     /// Eviction, decided by the leader: returns the number of keys that existed.
     Evict { keys: Vec<&'a [u8]> },
+    /// The effect of a write with keys in several slots on one of them. `image` is the new content from
+    /// [`crate::Overlay::image_after`]; if it is empty, the key is removed. Returns `Ok`.
+    Replace { key: &'a [u8], image: &'a [u8], cause: ReplaceCause },
     /// `HOARD.SET`.
     SetWithOptions {
         key: &'a [u8],
@@ -78,6 +103,17 @@ pub enum Write<'a> {
 
 /// Maximum number of tags per value.
 pub const TAGS_COUNT_MAX: usize = 32;
+
+/// The command whose effect a [`Write::Replace`] is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplaceCause {
+    /// One that sets values, such as `MSETNX`.
+    Set,
+    /// `RENAME` or `RENAMENX`.
+    Rename,
+    /// `COPY`.
+    Copy,
+}
 
 /// Content to set under a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,6 +213,12 @@ pub enum SetCondition<'a> {
     Present,
     /// Only if the key has exactly this value (`IFEQ`). Redis 8.4 and Valkey 8.1, `SET`.
     Equal(&'a [u8]),
+    /// Only if the key does not exist or has another value (`IFNE`).
+    NotEqual(&'a [u8]),
+    /// Only if the value has this [`Read::Digest`] (`IFDEQ`).
+    DigestEqual(&'a [u8]),
+    /// Only if the key does not exist or its value has another digest (`IFDNE`).
+    DigestNotEqual(&'a [u8]),
 }
 
 /// Condition for a new deadline. Redis, `EXPIRE`: no deadline counts as later than any.
@@ -224,6 +266,20 @@ pub enum Read<'a> {
     Length { key: &'a [u8] },
     /// A part of the value; negative positions count from the end. Redis, `GETRANGE`.
     GetRange { key: &'a [u8], first: i64, last: i64 },
+    /// `DIGEST`: a hash of the value as 16 hexadecimal digits, or `Nil`.
+    Digest { key: &'a [u8] },
+    /// `DUMP`: the value in the format of [`crate::dump`], or `Nil`.
+    Dump { key: &'a [u8] },
+    /// `LCS`: the longest common subsequence of two values. A missing value is empty.
+    Lcs { keys: [&'a [u8]; 2], form: LcsForm },
+    /// `GETBIT`: `Int(0)` or `Int(1)`.
+    GetBit { key: &'a [u8], offset: u64 },
+    /// `BITFIELD_RO`: a tuple with the value of each field.
+    GetFields { key: &'a [u8], fields: Vec<BitField> },
+    /// `BITCOUNT`: the number of set bits.
+    CountBits { key: &'a [u8], range: BitRange },
+    /// `BITPOS`: the position of the first such bit, or `Int(-1)`.
+    FindBit { key: &'a [u8], bit: bool, range: BitRange },
     /// Number of keys that exist; a repeated key counts each time.
     Exists { keys: Vec<&'a [u8]> },
     /// Same as `Exists`, and records a use of the keys.
@@ -285,6 +341,8 @@ pub enum Reply<'a> {
     Tuple(Vec<Reply<'a>>),
     /// One reply with named parts.
     Map(Vec<(&'static str, Reply<'a>)>),
+    /// Same as `Map`, but the names are sent like values, not like a `Status`.
+    BulkMap(Vec<(&'static str, Reply<'a>)>),
     /// A boolean; a number in RESP2.
     Bool(bool),
     /// Rejected; nothing was changed.
@@ -318,6 +376,36 @@ pub enum OpError {
     /// The value has another type.
     #[error("WRONGTYPE Operation against a key holding the wrong kind of value")]
     WrongType,
+    /// `DELEX` with a condition found another type. Text of Redis 8.4.
+    #[error("ERR Key should be of string type if conditions are specified")]
+    DeleteWrongType,
+    /// The expected digest has the wrong length. Text of Redis 8.4.
+    #[error("ERR must be exactly 16 hexadecimal characters")]
+    DigestLength,
+    /// `LCS` found another type.
+    #[error("ERR The specified keys must contain string values")]
+    LcsWrongType,
+    /// The values of `LCS` are too long.
+    #[error("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")]
+    LcsTooLarge,
+    /// The bit is beyond the size limit of values.
+    #[error("ERR bit offset is not an integer or out of range")]
+    BitOffset,
+    /// The sources of `BITOP` together are too long. Our own text.
+    #[error("ERR the sources of BITOP are too large, combine fewer keys at once")]
+    BitSourcesTooLarge,
+    /// `RESTORE` without `REPLACE` found a value.
+    #[error("BUSYKEY Target key name already exists.")]
+    BusyKey,
+    /// The payload of `RESTORE` is truncated or damaged.
+    #[error("ERR DUMP payload version or checksum are wrong")]
+    DumpChecksum,
+    /// The payload of `RESTORE` has a correct checksum, but invalid content.
+    #[error("ERR Bad data format")]
+    DumpFormat,
+    /// The value or the payload is not a string. Our own text.
+    #[error("ERR DUMP and RESTORE support only strings")]
+    DumpType,
     /// The load leases of this slot use all the memory that is reserved for them.
     #[error("ERR too many load leases in this slot, try again later")]
     TooManyLoads,
@@ -357,6 +445,10 @@ impl Reply<'_> {
             Reply::Map(fields) => {
                 let owned = fields.into_iter().map(|(name, it)| (name, it.into_owned()));
                 Reply::Map(owned.collect())
+            }
+            Reply::BulkMap(fields) => {
+                let owned = fields.into_iter().map(|(name, it)| (name, it.into_owned()));
+                Reply::BulkMap(owned.collect())
             }
             Reply::Bool(value) => Reply::Bool(value),
             Reply::Error(error) => Reply::Error(error),

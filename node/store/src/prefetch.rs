@@ -61,17 +61,24 @@ fn first_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
         | Write::AddFloat { key, .. }
         | Write::Append { key, .. }
         | Write::SetRange { key, .. }
+        | Write::DeleteIfEqual { key, .. }
+        | Write::DeleteIf { key, .. }
+        | Write::Restore { key, .. }
+        | Write::SetBit { key, .. }
+        | Write::UpdateFields { key, .. }
+        | Write::CombineBits { to: key, .. }
         | Write::Expire { key, .. }
         | Write::Persist { key }
         | Write::SetWithOptions { key, .. }
         | Write::AcquireLease { key, .. }
         | Write::Fill { key, .. }
+        | Write::Replace { key, .. }
         | Write::ReleaseLease { key, .. }
         | Write::ReserveFilter { key, .. }
         | Write::AddToFilter { key, .. } => Some(key),
-        Write::SetMany { pairs } | Write::SetManyIfAbsent { pairs } => {
-            pairs.first().map(|&(key, _)| key)
-        }
+        Write::SetMany { pairs }
+        | Write::SetManyIfAbsent { pairs }
+        | Write::SetManyWithExpiry { pairs, .. } => pairs.first().map(|&(key, _)| key),
         Write::UpdatePending { .. } => None,
         Write::Delete { keys } | Write::Evict { keys } => keys.first().copied(),
         Write::Rename { from, .. } | Write::Copy { from, .. } => Some(from),

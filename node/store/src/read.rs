@@ -6,7 +6,9 @@ use std::ops::Range;
 use scatterhoard_ring::Slot;
 
 use crate::access::pseudo_random;
+use crate::bitmap;
 use crate::bloom::filter_of;
+use crate::conditional::digest_reply;
 use crate::item::{Item, ValueKind};
 use crate::key_hash::KeyHash;
 use crate::lookup::Lookup;
@@ -14,7 +16,8 @@ use crate::number::parse_integer;
 use crate::pending;
 use crate::slot_table::SlotTable;
 use crate::{
-    FilterArity, FilterField, LookupMode, OpError, Read, Reply, Store, Tag, TtlForm, UnixMillis,
+    FilterArity, FilterField, LookupMode, OpError, Overlay, Read, Reply, Store, Tag, TtlForm,
+    UnixMillis,
 };
 
 /// Redis stores strings up to this length together with their header (`embstr`).
@@ -29,64 +32,27 @@ impl Store {
     /// access statistics matter.
     #[must_use]
     pub fn read(&self, slot: Slot, read: &Read<'_>, now: UnixMillis) -> Reply<'_> {
-        let reader = Reader { table: self.slot_table(slot), seed: self.seed, now };
-        match read {
-            Read::Get { key } => reader.value(key),
-            Read::GetMany { keys } => {
-                // As in Redis, `MGET` returns `Nil` for a value that is not a string.
-                let value = |key: &&[u8]| match reader.value(key) {
-                    Reply::Error(_) => Reply::Nil,
-                    value => value,
-                };
-                Reply::Array(keys.iter().map(value).collect())
-            }
-            Read::Length { key } => {
-                reader.with_string(key, |value| count_reply(value.map_or(0, <[u8]>::len)))
-            }
-            Read::GetRange { key, first, last } => reader.with_string(key, |value| {
-                let value = value.unwrap_or_default();
-                Reply::Bulk(Cow::Borrowed(&value[clip_range(value.len(), *first, *last)]))
-            }),
-            Read::Exists { keys } => {
-                count_reply(keys.iter().filter_map(|key| reader.find(key)).count())
-            }
-            Read::Touch { keys } => {
-                count_reply(keys.iter().filter_map(|key| reader.find_and_touch(key)).count())
-            }
-            Read::Type { key } => Reply::Status(reader.find(key).map_or("none", type_name)),
-            Read::Deadline { key, form } => reader.deadline(key, *form),
-            Read::Encoding { key } => {
-                reader.with_item(key, |item| Reply::Bulk(Cow::Borrowed(encoding(item).as_bytes())))
-            }
-            Read::IdleTime { key } => {
-                reader.with_item(key, |item| Reply::Int(item.access().idle_secs(now) as i64))
-            }
-            Read::Frequency { key } => {
-                reader.with_item(key, |item| Reply::Int(i64::from(item.access().frequency(now))))
-            }
-            Read::RefCount { key } => reader.with_item(key, |_| Reply::Int(1)),
-            Read::MemoryUsage { key } => {
-                reader.with_item(key, |item| count_reply(item.bytes() + TABLE_BYTES_PER_ENTRY))
-            }
-            Read::Lookup { key, mode } => reader.lookup(key, *mode),
-            Read::FilterContains { key, items, arity } => {
-                reader.filter_contains(key, items, *arity)
-            }
-            Read::FilterInfo { key, field } => reader.filter_info(key, *field),
-            Read::Pending { bucket, query } => {
-                Reply::Bulk(Cow::Owned(pending::answer(reader.table.pending(), bucket, query, now)))
-            }
-        }
+        self.reader(Tables::Slot(self.slot_table(slot)), now).read(read)
+    }
+
+    /// As [`Self::read`], for keys in any slots of this store.
+    #[must_use]
+    pub fn read_across_slots(&self, read: &Read<'_>, now: UnixMillis) -> Reply<'_> {
+        self.reader(Tables::Store(self), now).read(read)
+    }
+
+    pub(crate) fn reader<'s>(&self, tables: Tables<'s>, now: UnixMillis) -> Reader<'s> {
+        Reader { tables, seed: self.seed, now, value_bytes_max: self.value_bytes_max }
     }
 
     /// Returns the state of a key and its load lease. The caller uses it to decide whether to log a
     /// [`crate::Write::AcquireLease`] or to wait. Records a use of the value.
     #[must_use]
     pub fn lookup(&self, slot: Slot, key: &[u8], now: UnixMillis) -> Lookup<'_> {
-        let reader = Reader { table: self.slot_table(slot), seed: self.seed, now };
-        reader.find_and_touch(key);
-        let at = reader.table.locate(KeyHash::new(key, self.seed), key);
-        reader.table.lookup(at, key, now)
+        let table = self.slot_table(slot);
+        self.reader(Tables::Slot(table), now).find_and_touch(key);
+        let at = table.locate(KeyHash::new(key, self.seed), key);
+        table.lookup(at, key, now)
     }
 
     /// Returns the conditions that end a value without a write of its key: its deadline and its tags. Both
@@ -105,22 +71,105 @@ impl Store {
     }
 }
 
-struct Reader<'s> {
-    table: &'s SlotTable,
+/// The tables in which a read finds its keys.
+#[derive(Clone, Copy)]
+pub(crate) enum Tables<'s> {
+    /// All keys are in this slot.
+    Slot(&'s SlotTable),
+    Store(&'s Store),
+    Overlay(&'s Overlay, &'s Store),
+}
+
+pub(crate) struct Reader<'s> {
+    tables: Tables<'s>,
+    value_bytes_max: usize,
     seed: u64,
     now: UnixMillis,
 }
 
 impl<'s> Reader<'s> {
-    fn find(&self, key: &[u8]) -> Option<&'s Item> {
-        let item = self.table.find(KeyHash::new(key, self.seed), key)?;
-        self.table.is_visible(item, self.now).then_some(item)
+    pub(crate) fn read(&self, read: &Read<'_>) -> Reply<'s> {
+        match read {
+            Read::Get { key } => self.value(key),
+            Read::GetMany { keys } => {
+                // As in Redis, `MGET` returns `Nil` for a value that is not a string.
+                let value = |key: &&[u8]| match self.value(key) {
+                    Reply::Error(_) => Reply::Nil,
+                    value => value,
+                };
+                Reply::Array(keys.iter().map(value).collect())
+            }
+            Read::Length { key } => {
+                self.with_string(key, |value| count_reply(value.map_or(0, <[u8]>::len)))
+            }
+            Read::GetRange { key, first, last } => self.with_string(key, |value| {
+                let value = value.unwrap_or_default();
+                Reply::Bulk(Cow::Borrowed(&value[clip_range(value.len(), *first, *last)]))
+            }),
+            Read::Digest { key } => self.with_string(key, digest_reply),
+            Read::Dump { key } => self.dump(key),
+            Read::Lcs { keys, form } => self.lcs(*keys, *form, self.value_bytes_max),
+            Read::GetBit { key, offset } => self.get_bit(key, *offset, self.value_bytes_max),
+            Read::GetFields { key, fields } => self.get_fields(key, fields, self.value_bytes_max),
+            Read::CountBits { key, range } => self.with_string(key, |it| bitmap::count(it, *range)),
+            Read::FindBit { key, bit, range } => {
+                self.with_string(key, |it| bitmap::position(it, *bit, *range))
+            }
+            Read::Exists { keys } => {
+                count_reply(keys.iter().filter_map(|key| self.find(key)).count())
+            }
+            Read::Touch { keys } => {
+                count_reply(keys.iter().filter_map(|key| self.find_and_touch(key)).count())
+            }
+            Read::Type { key } => Reply::Status(self.find(key).map_or("none", type_name)),
+            Read::Deadline { key, form } => self.deadline(key, *form),
+            Read::Encoding { key } => {
+                self.with_item(key, |item| Reply::Bulk(Cow::Borrowed(encoding(item).as_bytes())))
+            }
+            Read::IdleTime { key } => {
+                self.with_item(key, |item| Reply::Int(item.access().idle_secs(self.now) as i64))
+            }
+            Read::Frequency { key } => {
+                self.with_item(key, |item| Reply::Int(i64::from(item.access().frequency(self.now))))
+            }
+            Read::RefCount { key } => self.with_item(key, |_| Reply::Int(1)),
+            Read::MemoryUsage { key } => {
+                self.with_item(key, |item| count_reply(item.bytes() + TABLE_BYTES_PER_ENTRY))
+            }
+            Read::Lookup { key, mode } => self.lookup(key, *mode),
+            Read::FilterContains { key, items, arity } => self.filter_contains(key, items, *arity),
+            Read::FilterInfo { key, field } => self.filter_info(key, *field),
+            Read::Pending { bucket, query } => Reply::Bulk(Cow::Owned(pending::answer(
+                self.table(bucket).pending(),
+                bucket,
+                query,
+                self.now,
+            ))),
+        }
     }
 
-    fn find_and_touch(&self, key: &[u8]) -> Option<&'s Item> {
+    fn table(&self, key: &[u8]) -> &'s SlotTable {
+        let in_store = |store: &'s Store| store.slot_table(Slot::for_key(key));
+        match self.tables {
+            Tables::Slot(table) => table,
+            Tables::Store(store) => in_store(store),
+            Tables::Overlay(overlay, store) => {
+                overlay.table_of(key).unwrap_or_else(|| in_store(store))
+            }
+        }
+    }
+
+    pub(crate) fn find(&self, key: &[u8]) -> Option<&'s Item> {
+        let table = self.table(key);
+        let item = table.find(KeyHash::new(key, self.seed), key)?;
+        table.is_visible(item, self.now).then_some(item)
+    }
+
+    pub(crate) fn find_and_touch(&self, key: &[u8]) -> Option<&'s Item> {
         let hash = KeyHash::new(key, self.seed);
-        let item = self.table.find(hash, key)?;
-        if !self.table.is_visible(item, self.now) {
+        let table = self.table(key);
+        let item = table.find(hash, key)?;
+        if !table.is_visible(item, self.now) {
             return None;
         }
         item.set_access(item.access().touched(self.now, pseudo_random(hash.0, self.now)));
@@ -132,7 +181,7 @@ impl<'s> Reader<'s> {
     }
 
     /// Builds a reply from a string value, or from `None` if the key does not exist.
-    fn with_string(
+    pub(crate) fn with_string(
         &self,
         key: &[u8],
         to_reply: impl FnOnce(Option<&'s [u8]>) -> Reply<'s>,
@@ -145,8 +194,9 @@ impl<'s> Reader<'s> {
 
     fn lookup(&self, key: &[u8], mode: LookupMode) -> Reply<'s> {
         self.find_and_touch(key);
-        let at = self.table.locate(KeyHash::new(key, self.seed), key);
-        let reply = |mode| self.table.lookup(at, key, self.now).reply(mode);
+        let table = self.table(key);
+        let at = table.locate(KeyHash::new(key, self.seed), key);
+        let reply = |mode| table.lookup(at, key, self.now).reply(mode);
         let missed = || Lookup::Missing.reply(LookupMode::Peek);
         reply(mode).or_else(missed).expect("the mode Peek always has a reply")
     }

@@ -462,7 +462,7 @@ impl SlotTable {
         self.update_slot_meta(|slot_meta| slot_meta.retain_leases(|_, _| false));
         self.remove_stale_items();
         for bucket in &mut self.buckets {
-            (0..bucket.items().len()).for_each(|at| bucket.item_mut(at).reset_written_index());
+            (0..bucket.items().len()).for_each(|at| bucket.item_mut(at).set_written_index(0));
         }
     }
 

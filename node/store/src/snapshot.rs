@@ -466,7 +466,7 @@ fn encode_range(out: &mut Vec<u8>, range: HashRange, items: &[(u64, &Item)]) {
     }
 }
 
-fn encode_item(out: &mut Vec<u8>, parts: ItemParts<'_>) {
+pub(crate) fn encode_item(out: &mut Vec<u8>, parts: ItemParts<'_>) {
     let kind = match parts.kind {
         ValueKind::Plain => 0,
         ValueKind::Modified => FLAG_GROWN,
@@ -545,7 +545,9 @@ fn decode_tags(fields: &mut FieldReader<'_>) -> Result<InvalidatedTags, CorruptS
     Ok(tags)
 }
 
-fn decode_item<'a>(fields: &mut FieldReader<'a>) -> Result<ItemParts<'a>, CorruptSnapshot> {
+pub(crate) fn decode_item<'a>(
+    fields: &mut FieldReader<'a>,
+) -> Result<ItemParts<'a>, CorruptSnapshot> {
     let flags = fields.byte()?;
     if flags & !(FLAG_DEADLINE | FLAG_META | KIND_FLAGS) != 0 {
         return Err(CorruptSnapshot("unknown kind of value"));

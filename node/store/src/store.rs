@@ -14,8 +14,9 @@ use crate::removals::{Removal, RemovalCause, Removals};
 use crate::slot_table::{SlotTable, Usage};
 use crate::snapshot::SnapshotCursors;
 use crate::version::Versions;
+use crate::watch::Watches;
 use crate::write::Writer;
-use crate::{OpError, Reply, Step, UnixMillis, Write};
+use crate::{OpError, ReplaceCause, Reply, Step, UnixMillis, Write};
 
 /// State machine of a partition, built from its log.
 ///
@@ -35,11 +36,13 @@ pub struct Store {
     pub(crate) expire_from: usize,
     usage: Usage,
     garbage_bytes: u64,
-    value_bytes_max: usize,
+    pub(crate) value_bytes_max: usize,
     pub(crate) versions: Versions,
     /// Slots that the current log entry wrote to. Kept to reuse the allocation.
     touched: Vec<u16>,
     pub(crate) removals: Removals,
+    /// `None` until a key is watched.
+    pub(crate) watches: Option<Box<Watches>>,
 }
 
 /// The current log entry and the slots that it may change.
@@ -80,6 +83,7 @@ impl Store {
             versions: Versions::default(),
             touched: Vec::new(),
             removals: Removals::default(),
+            watches: None,
         }
     }
 
@@ -309,18 +313,20 @@ impl Store {
         self.touched.push(at as u16);
         let EntryScope { index, stamp, version, .. } = scope;
         let (seed, value_bytes_max) = (self.seed, self.value_bytes_max);
-        if self.removals.events.is_enabled() {
-            let mut events = std::mem::take(&mut self.removals.events);
-            let reply = self.update_slot(at, |table| {
-                Writer { table, seed, index, version, stamp, value_bytes_max }
-                    .write_with_events(&step.write, &mut events)
-            });
-            self.removals.events = events;
-            return reply;
-        }
-        self.update_slot(at, |table| {
-            Writer { table, seed, index, version, stamp, value_bytes_max }.write(&step.write)
-        })
+        let (mut events, mut watches) =
+            (std::mem::take(&mut self.removals.events), self.watches.take());
+        let reply = self.update_slot(at, |table| {
+            let on_change =
+                &mut |_: &[u8], hash| watches.iter_mut().for_each(|it| it.record_change(hash));
+            let mut writer =
+                Writer { table, seed, index, version, stamp, value_bytes_max, on_change };
+            match events.is_enabled() {
+                true => writer.write_with_events(&step.write, &mut events),
+                false => writer.write(&step.write),
+            }
+        });
+        (self.removals.events, self.watches) = (events, watches);
+        reply
     }
 
     /// Records the keys that this step has removed.
@@ -328,9 +334,14 @@ impl Store {
         let (keys, cause) = match step {
             LoggedStep::Write(Step { write, .. }) => match write {
                 Write::Delete { keys } => (&keys[..], RemovalCause::Deleted),
-                Write::GetDelete { key } => (slice::from_ref(key), RemovalCause::Deleted),
+                Write::GetDelete { key }
+                | Write::DeleteIf { key, .. }
+                | Write::DeleteIfEqual { key, .. } => (slice::from_ref(key), RemovalCause::Deleted),
                 Write::Evict { keys } => (&keys[..], RemovalCause::Evicted),
                 Write::Rename { from, .. } => (slice::from_ref(from), RemovalCause::Renamed),
+                Write::Replace { key, image: [], cause: ReplaceCause::Rename } => {
+                    (slice::from_ref(key), RemovalCause::Renamed)
+                }
                 _ => return,
             },
             LoggedStep::Flush { slots } => return self.removals.add_bulk(*slots, None, time),

@@ -3,11 +3,14 @@
 use std::borrow::Cow;
 
 use crate::access::{Access, pseudo_random};
+use crate::codec::FieldReader;
+use crate::conditional::has_digest;
 use crate::entry_meta::EntryMeta;
 use crate::item::{Item, ItemParts, ValueKind};
 use crate::key_hash::KeyHash;
 use crate::number::parse_integer;
 use crate::slot_table::{EntryRef, SlotTable};
+use crate::snapshot::decode_item;
 use crate::{
     CorruptEntry, ExpireCondition, Expiry, LongDouble, OpError, Reply, SetCondition, SetReply,
     UnixMillis, Write,
@@ -25,6 +28,8 @@ pub(crate) struct Writer<'s> {
     pub(crate) version: u64,
     pub(crate) stamp: UnixMillis,
     pub(crate) value_bytes_max: usize,
+    /// Is called for each key whose value or deadline changes.
+    pub(crate) on_change: &'s mut dyn FnMut(&[u8], KeyHash),
 }
 
 /// A key, its hash, and its position if it exists.
@@ -48,7 +53,7 @@ pub(crate) struct NewEntry<'a> {
 }
 
 impl<'a> NewEntry<'a> {
-    fn plain(value: &'a [u8], deadline: Option<UnixMillis>) -> Self {
+    pub(crate) fn plain(value: &'a [u8], deadline: Option<UnixMillis>) -> Self {
         Self { value, deadline, kind: ValueKind::Plain, meta: EntryMeta::NONE }
     }
 }
@@ -71,6 +76,21 @@ impl Writer<'_> {
             Write::AddFloat { key, delta } => self.add_float(key, *delta),
             Write::Append { key, value } => self.append(key, value),
             Write::SetRange { key, offset, value } => self.set_range(key, *offset as usize, value),
+            Write::DeleteIfEqual { key, value } => {
+                self.delete_if(key, SetCondition::Equal(value), OpError::WrongType)
+            }
+            Write::DeleteIf { key, when } => self.delete_if(key, *when, OpError::DeleteWrongType),
+            Write::SetManyWithExpiry { pairs, expiry, when } => {
+                self.set_many_with_expiry(pairs, *expiry, *when)
+            }
+            Write::Restore { key, payload, expiry, replace, access } => {
+                self.restore(key, payload, *expiry, *replace, *access)
+            }
+            Write::SetBit { key, offset, bit } => self.set_bit(key, *offset, *bit),
+            Write::UpdateFields { key, ops } => self.update_fields(key, ops).map(Reply::Tuple),
+            Write::CombineBits { operator, to, sources } => {
+                self.combine_bits(*operator, to, sources)
+            }
             Write::Delete { keys } | Write::Evict { keys } => Ok(self.delete(keys)),
             Write::Expire { key, expiry, when } => self.expire(key, *expiry, *when),
             Write::Persist { key } => self.expire(key, Expiry::Clear, ExpireCondition::Always),
@@ -88,6 +108,7 @@ impl Writer<'_> {
             Write::ReleaseLease { key, token } => Ok(self.release_lease(key, *token)),
             Write::ReserveFilter { key, layout } => self.reserve_filter(key, *layout),
             Write::AddToFilter { key, items, arity } => self.add_to_filter(key, items, *arity),
+            Write::Replace { key, image, .. } => return self.replace(key, image),
             Write::UpdatePending { bucket, request, bytes_max } => {
                 return self.update_pending(bucket, request, *bytes_max);
             }
@@ -131,13 +152,15 @@ impl Writer<'_> {
         key_slot: KeySlot<'_>,
         when: SetCondition<'_>,
     ) -> Result<bool, OpError> {
+        let current = || self.string_at(key_slot).map(|at| Some(self.table.item(at?).value()));
         Ok(match when {
             SetCondition::Always => true,
             SetCondition::Absent => key_slot.value_at.is_none(),
             SetCondition::Present => key_slot.value_at.is_some(),
-            SetCondition::Equal(value) => {
-                self.string_at(key_slot)?.is_some_and(|at| self.table.item(at).value() == value)
-            }
+            SetCondition::Equal(value) => current()? == Some(value),
+            SetCondition::NotEqual(value) => current()? != Some(value),
+            SetCondition::DigestEqual(digest) => has_digest(current()?, digest)?,
+            SetCondition::DigestNotEqual(digest) => !has_digest(current()?, digest)?,
         })
     }
 
@@ -263,6 +286,7 @@ impl Writer<'_> {
         let source = self.find_key(from).value_at.ok_or(OpError::NoSuchKey)?;
         if from != to && !(only_if_absent && target_exists) {
             self.table.revoke_lease(from);
+            (self.on_change)(from, KeyHash::new(from, self.seed));
             let source = self.table.remove(source);
             self.put_parts(to, source.parts());
         }
@@ -285,6 +309,21 @@ impl Writer<'_> {
         Ok(Reply::Int(1))
     }
 
+    fn replace(&mut self, key: &[u8], image: &[u8]) -> Result<Reply<'static>, CorruptEntry> {
+        let key_slot = self.find_key(key);
+        if image.is_empty() {
+            self.remove(key_slot);
+            return Ok(Reply::Ok);
+        }
+        let parts = decode_item(&mut FieldReader(image))
+            .map_err(|_| CorruptEntry("invalid image of a key"))?;
+        let mut item = Item::new(ItemParts { key, ..parts });
+        // The value was valid before this entry. A later step of the entry may invalidate one of its tags.
+        item.set_written_index(self.index.saturating_sub(1));
+        self.replace_item(key_slot, item);
+        Ok(Reply::Ok)
+    }
+
     /// Looks up a key. Removes it if it is expired or stale.
     pub(crate) fn find_key<'k>(&mut self, key: &'k [u8]) -> KeySlot<'k> {
         let hash = KeyHash::new(key, self.seed);
@@ -298,7 +337,7 @@ impl Writer<'_> {
     }
 
     /// Position of the value. Returns an error if it is not a string.
-    fn string_at(&self, key_slot: KeySlot<'_>) -> Result<Option<EntryRef>, OpError> {
+    pub(crate) fn string_at(&self, key_slot: KeySlot<'_>) -> Result<Option<EntryRef>, OpError> {
         match key_slot.value_at.map(|at| self.table.item(at).kind()) {
             Some(ValueKind::Filter) => Err(OpError::WrongType),
             Some(ValueKind::Plain | ValueKind::Modified | ValueKind::Negative) | None => {
@@ -386,8 +425,9 @@ impl Writer<'_> {
     }
 
     /// Replaces the item of this key.
-    fn replace_item(&mut self, key_slot: KeySlot<'_>, item: Item) {
+    pub(crate) fn replace_item(&mut self, key_slot: KeySlot<'_>, item: Item) {
         self.remove(key_slot);
+        (self.on_change)(key_slot.key, key_slot.hash);
         self.table.insert(key_slot.hash, item);
     }
 
@@ -399,6 +439,7 @@ impl Writer<'_> {
     ) {
         let stamp = self.stamp;
         self.table.revoke_lease(key_slot.key);
+        (self.on_change)(key_slot.key, key_slot.hash);
         self.table.modify(at, |item| {
             change(item);
             item.set_access(item.access().touched(stamp, pseudo_random(key_slot.hash.0, stamp)));
@@ -407,14 +448,15 @@ impl Writer<'_> {
 
     /// Removes the item. Voids the lease even if there is no item: the value that is being loaded may be the
     /// one from before the removal.
-    fn remove(&mut self, key_slot: KeySlot<'_>) {
+    pub(crate) fn remove(&mut self, key_slot: KeySlot<'_>) {
         self.table.revoke_lease(key_slot.key);
         if let Some(at) = key_slot.item_at {
+            (self.on_change)(key_slot.key, key_slot.hash);
             self.table.remove(at);
         }
     }
 
-    fn new_item(&self, key: &[u8], entry: NewEntry<'_>) -> Item {
+    pub(crate) fn new_item(&self, key: &[u8], entry: NewEntry<'_>) -> Item {
         Item::new(entry.parts(key, Access::fresh(self.stamp)))
     }
 }

@@ -1,9 +1,12 @@
 //! Encoding of the writes in a log entry: a kind, and the fields of that kind.
 
+mod strings;
+
 use crate::codec::{FieldReader, put_bytes, put_count};
 use crate::{
     Content, CorruptEntry, EntryOptions, ExpireCondition, Expiry, FilterArity, FilterLayout,
-    LeaseToken, LongDouble, LookupMode, SetCondition, SetReply, TAGS_COUNT_MAX, UnixMillis, Write,
+    LeaseToken, LongDouble, LookupMode, ReplaceCause, SetCondition, SetReply, TAGS_COUNT_MAX,
+    UnixMillis, Write,
 };
 
 pub(crate) fn kind_of(write: &Write<'_>) -> u8 {
@@ -23,6 +26,7 @@ pub(crate) fn kind_of(write: &Write<'_>) -> u8 {
         Write::Rename { .. } => 13,
         Write::Copy { .. } => 14,
         Write::Evict { .. } => 15,
+        Write::Replace { .. } => 40,
         Write::SetWithOptions { .. } => 19,
         Write::AcquireLease { .. } => 20,
         Write::Fill { .. } => 21,
@@ -30,6 +34,13 @@ pub(crate) fn kind_of(write: &Write<'_>) -> u8 {
         Write::ReserveFilter { .. } => 23,
         Write::AddToFilter { .. } => 24,
         Write::UpdatePending { .. } => 26,
+        Write::DeleteIfEqual { .. } => 27,
+        Write::DeleteIf { .. } => 28,
+        Write::SetManyWithExpiry { .. } => 29,
+        Write::Restore { .. } => 30,
+        Write::SetBit { .. } => 31,
+        Write::UpdateFields { .. } => 32,
+        Write::CombineBits { .. } => 33,
     }
 }
 
@@ -43,13 +54,7 @@ pub(crate) fn encode_write(out: &mut Vec<u8>, write: &Write<'_>) {
             put_bytes(out, key);
             put_bytes(out, value);
         }
-        Write::SetMany { pairs } | Write::SetManyIfAbsent { pairs } => {
-            put_count(out, pairs.len());
-            for (key, value) in pairs {
-                put_bytes(out, key);
-                put_bytes(out, value);
-            }
-        }
+        Write::SetMany { pairs } | Write::SetManyIfAbsent { pairs } => put_pairs(out, pairs),
         Write::GetExpire { key, expiry } => {
             encode_expiry(out, *expiry);
             put_bytes(out, key);
@@ -63,7 +68,7 @@ pub(crate) fn encode_write(out: &mut Vec<u8>, write: &Write<'_>) {
             out.extend_from_slice(&delta.to_bytes());
             put_bytes(out, key);
         }
-        Write::Append { key, value } => {
+        Write::Append { key, value } | Write::DeleteIfEqual { key, value } => {
             put_bytes(out, key);
             put_bytes(out, value);
         }
@@ -72,11 +77,48 @@ pub(crate) fn encode_write(out: &mut Vec<u8>, write: &Write<'_>) {
             put_bytes(out, key);
             put_bytes(out, value);
         }
+        Write::DeleteIf { key, when } => {
+            strings::encode_condition(out, *when);
+            put_bytes(out, key);
+        }
+        Write::SetManyWithExpiry { pairs, expiry, when } => {
+            strings::encode_condition(out, *when);
+            encode_expiry(out, *expiry);
+            put_pairs(out, pairs);
+        }
+        Write::Restore { key, payload, expiry, replace, access } => {
+            out.push(u8::from(*replace));
+            strings::encode_access(out, *access);
+            encode_expiry(out, *expiry);
+            put_bytes(out, key);
+            put_bytes(out, payload);
+        }
+        Write::SetBit { key, offset, bit } => {
+            out.push(u8::from(*bit));
+            out.extend_from_slice(&offset.to_le_bytes());
+            put_bytes(out, key);
+        }
+        Write::UpdateFields { key, ops } => {
+            put_bytes(out, key);
+            put_count(out, ops.len());
+            ops.iter().for_each(|op| strings::encode_field_op(out, *op));
+        }
+        Write::CombineBits { operator, to, sources } => {
+            out.push(*operator as u8);
+            put_bytes(out, to);
+            put_count(out, sources.len());
+            sources.iter().for_each(|key| put_bytes(out, key));
+        }
         Write::Delete { keys } | Write::Evict { keys } => {
             put_count(out, keys.len());
             for key in keys {
                 put_bytes(out, key);
             }
+        }
+        Write::Replace { key, image, cause } => {
+            out.push(*cause as u8);
+            put_bytes(out, key);
+            put_bytes(out, image);
         }
         Write::Expire { key, expiry, when } => {
             out.push(expire_condition_code(*when));
@@ -135,6 +177,14 @@ pub(crate) fn encode_write(out: &mut Vec<u8>, write: &Write<'_>) {
     }
 }
 
+fn put_pairs(out: &mut Vec<u8>, pairs: &[(&[u8], &[u8])]) {
+    put_count(out, pairs.len());
+    for (key, value) in pairs {
+        put_bytes(out, key);
+        put_bytes(out, value);
+    }
+}
+
 fn encode_content(out: &mut Vec<u8>, content: Content<'_>) {
     match content {
         Content::Negative => out.push(0),
@@ -183,12 +233,18 @@ fn condition_code(when: SetCondition<'_>) -> u8 {
         SetCondition::Absent => 1,
         SetCondition::Present => 2,
         SetCondition::Equal(_) => 3,
+        SetCondition::NotEqual(_) => 4,
+        SetCondition::DigestEqual(_) => 5,
+        SetCondition::DigestNotEqual(_) => 6,
     }
 }
 
 fn put_expected(out: &mut Vec<u8>, when: SetCondition<'_>) {
     match when {
-        SetCondition::Equal(value) => put_bytes(out, value),
+        SetCondition::Equal(value)
+        | SetCondition::NotEqual(value)
+        | SetCondition::DigestEqual(value)
+        | SetCondition::DigestNotEqual(value) => put_bytes(out, value),
         SetCondition::Always | SetCondition::Absent | SetCondition::Present => {}
     }
 }
@@ -261,12 +317,14 @@ pub(crate) fn decode_write<'a>(
             let replace = fields.flag()?;
             Write::Copy { from: fields.bytes()?, to: fields.bytes()?, replace }
         }
+        40 => return decode_replace(fields),
         15 => Write::Evict { keys: fields.list(FieldReader::bytes)? },
         19..=24 => return decode_load_or_filter(kind, fields),
         26 => {
             let bytes_max = fields.fixed().map(u32::from_le_bytes)?;
             Write::UpdatePending { bucket: fields.bytes()?, request: fields.bytes()?, bytes_max }
         }
+        27..=33 => return strings::decode(kind, fields),
         _ => return Err(CorruptEntry("unknown write command")),
     })
 }
@@ -310,6 +368,14 @@ fn decode_load_or_filter<'a>(
         }
         _ => return Err(CorruptEntry("unknown write command")),
     })
+}
+
+fn decode_replace<'a>(fields: &mut FieldReader<'a>) -> Result<Write<'a>, CorruptEntry> {
+    let (code, causes) =
+        (fields.byte()?, [ReplaceCause::Set, ReplaceCause::Rename, ReplaceCause::Copy]);
+    let cause = causes.into_iter().find(|&cause| cause as u8 == code);
+    let cause = cause.ok_or(CorruptEntry("unknown cause of a replacement"))?;
+    Ok(Write::Replace { key: fields.bytes()?, image: fields.bytes()?, cause })
 }
 
 fn decode_token(fields: &mut FieldReader<'_>) -> Result<LeaseToken, CorruptEntry> {
@@ -372,6 +438,9 @@ fn decode_condition<'a>(
         1 => Ok(SetCondition::Absent),
         2 => Ok(SetCondition::Present),
         3 => Ok(SetCondition::Equal(fields.bytes()?)),
+        4 => Ok(SetCondition::NotEqual(fields.bytes()?)),
+        5 => Ok(SetCondition::DigestEqual(fields.bytes()?)),
+        6 => Ok(SetCondition::DigestNotEqual(fields.bytes()?)),
         _ => Err(CorruptEntry("unknown condition")),
     }
 }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::PartitionId;
+
 /// One of 16,384 hash slots. Redis Cluster specification, "Key distribution model".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(u16);
@@ -9,6 +11,9 @@ pub struct Slot(u16);
 impl Slot {
     /// Number of slots.
     pub const COUNT: u16 = 16_384;
+
+    /// Slot 0.
+    pub const FIRST: Self = Self(0);
 
     /// The slot with this number; `None` outside `[0, 16384)`.
     #[must_use]
@@ -44,27 +49,69 @@ impl fmt::Debug for Slot {
     }
 }
 
-/// A logical database. Redis, `SELECT`.
+/// A logical database. Redis, `SELECT`. Database 0 is sharded over the cluster; each of the others is one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Database(u8);
 
 impl Database {
-    /// Number of databases.
-    pub const COUNT: u8 = 1;
+    /// Number of databases that a client can select.
+    pub const COUNT: u8 = 16;
 
     /// Database 0: its slots are spread over the cluster.
     pub const ZERO: Self = Self(0);
 
-    /// The database with this number; `None`: there is none.
+    /// The database 0 of the any-key port in a cluster that is configured so. Separate from [`Self::ZERO`].
+    pub const UNSHARDED_ZERO: Self = Self(Self::COUNT);
+
+    /// The partition of the unsharded database with index `n` has the id 2000 + `n`.
+    const FIRST_PARTITION: u16 = 2000;
+
+    /// The database with this [`number`](Self::number); `None`: there is none.
     #[must_use]
     pub const fn new(number: u8) -> Option<Self> {
-        if number < Self::COUNT { Some(Self(number)) } else { None }
+        if number <= Self::COUNT { Some(Self(number)) } else { None }
     }
 
-    /// `[0, COUNT)`.
+    /// The database that `SELECT index` selects; `None` outside `[0, COUNT)`.
+    #[must_use]
+    pub fn with_index(index: i32) -> Option<Self> {
+        u8::try_from(index).ok().filter(|&index| index < Self::COUNT).map(Self)
+    }
+
+    /// A unique number for messages between nodes: `[0, COUNT]`.
     #[must_use]
     pub const fn number(self) -> u8 {
         self.0
+    }
+
+    /// The number that clients use: `[0, COUNT)`.
+    #[must_use]
+    pub const fn index(self) -> u8 {
+        self.0 % Self::COUNT
+    }
+
+    /// Returns true if the slots are spread over several partitions.
+    #[must_use]
+    pub const fn is_sharded(self) -> bool {
+        self.0 == 0
+    }
+
+    /// The only partition of an unsharded database.
+    #[must_use]
+    pub fn partition(self) -> Option<PartitionId> {
+        let id = PartitionId::new(Self::FIRST_PARTITION + u16::from(self.index()));
+        (!self.is_sharded()).then_some(id)
+    }
+}
+
+impl PartitionId {
+    /// The database whose keys this partition stores.
+    #[must_use]
+    pub fn database(self) -> Database {
+        match i32::from(self.number()) - i32::from(Database::FIRST_PARTITION) {
+            0 => Database::UNSHARDED_ZERO,
+            index => Database::with_index(index).unwrap_or(Database::ZERO),
+        }
     }
 }
 

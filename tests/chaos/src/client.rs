@@ -16,7 +16,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Timeout for connecting to a node. On one machine the kernel accepts the connection, even if the node is
 /// paused.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Time for which a node is avoided after a timeout. An election takes less.
 const AVOID_DURATION: Duration = Duration::from_secs(1);

@@ -26,5 +26,6 @@ pub mod stop_guard;
 pub mod target;
 pub mod testbed;
 pub mod throughput;
+pub mod transactions;
 pub mod verdict;
 pub mod workload;

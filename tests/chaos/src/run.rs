@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail};
 use scatterhoard_check::history::{Operation, Outcome, summarize};
 use scatterhoard_check::linear::Rules;
+use scatterhoard_check::serializable::Transaction;
 use scatterhoard_ring::{Slot, SlotRange};
 
 use crate::fault::FaultKind;
@@ -26,7 +27,7 @@ use crate::target::hoard::EVICTED;
 use crate::target::{NodeAddr, Target};
 use crate::testbed::{Testbed, TestbedConfig};
 use crate::workload::{LastWrites, Mix, ProbeTimeout, Workload};
-use crate::{availability, filler, report, throughput, verdict};
+use crate::{availability, filler, report, throughput, transactions, verdict};
 use nemesis::{InjectionLog, Nemesis};
 
 /// Timeout for a cluster without active faults to become fully replicated. Much longer than necessary, so
@@ -97,6 +98,8 @@ pub struct RunOutput {
     pub result: RunResult,
     /// All client operations, with times in nanoseconds.
     pub history: Vec<Operation>,
+    /// All transactions, with times in microseconds.
+    pub transactions: Vec<Transaction>,
 }
 
 /// Injects faults into a cluster and checks the result. `clients` is the network device of the clients, or
@@ -138,17 +141,12 @@ pub fn run(
     let (injection_log, history, partitions) =
         run_workload(target, options, &supported, &mut testbed)?;
     progress::print_line("checking the history");
-    let planned = |&kind: &FaultKind| FaultCoverage {
-        kind: kind.name().to_owned(),
-        happened: injection_log.fault_counts.get(&kind).copied().unwrap_or(0),
-        unable: unsupported_reason(kind),
-    };
-    let planned: Vec<FaultCoverage> = options.kinds.iter().map(planned).collect();
+    let planned = fault_coverage(options, &injection_log, unsupported_reason);
     let outages = throughput::outages(&history, &partitions, injection_log.probed_ms);
     let complaints = complaints(target, options, &testbed, &injection_log, &planned, &outages);
     let port_stats = port_stats(target, &testbed, &history);
     let step = STEP_MS_MIN.max(injection_log.ended_ms / STEPS_MAX);
-    let campaign = RunResult {
+    let mut campaign = RunResult {
         target: target.title(),
         seed: options.seed,
         replay: options.replay.clone(),
@@ -168,7 +166,22 @@ pub fn run(
         leaderships: injection_log.leaderships,
         faults: injection_log.faults,
     };
-    Ok(RunOutput { result: campaign, history })
+    campaign.add_transactions(&injection_log.transactions);
+    Ok(RunOutput { result: campaign, history, transactions: injection_log.transactions.history })
+}
+
+/// Number of occurrences of each planned kind of fault.
+fn fault_coverage(
+    options: &RunOptions,
+    injection_log: &InjectionLog,
+    unsupported_reason: impl Fn(FaultKind) -> Option<String>,
+) -> Vec<FaultCoverage> {
+    let planned = |&kind: &FaultKind| FaultCoverage {
+        kind: kind.name().to_owned(),
+        happened: injection_log.fault_counts.get(&kind).copied().unwrap_or(0),
+        unable: unsupported_reason(kind),
+    };
+    options.kinds.iter().map(planned).collect()
 }
 
 /// Problems outside the history: during the run, in logs, and requested faults that are not possible.
@@ -324,7 +337,14 @@ fn run_clients_and_faults<'t>(
             scope.spawn(move || filler::keep_full(seeds, full_bytes, stop));
             await_evictions(monitor);
         }
-        Nemesis::new(options, kinds, testbed, monitor, workload, listens.clone()).run()
+        let (addrs, begun, stop) = (&any_keys, workload.begun(), stop_guard.stop_flag());
+        let run =
+            move || transactions::blocking::run(options.seed, addrs, begun, options.duration, stop);
+        let transactions = (!addrs.is_empty()).then(|| scope.spawn(run));
+        let log = Nemesis::new(options, kinds, testbed, monitor, workload, listens.clone()).run();
+        drop(stop_guard);
+        let report = transactions.map(|thread| thread.join().expect("clients do not panic"));
+        InjectionLog { transactions: report.unwrap_or_default(), ..log }
     });
     progress::print_line("reading all written keys");
     for key in workload.read_all(&listens) {
@@ -447,8 +467,8 @@ fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).expect("the elapsed time fits into u64")
 }
 
-/// Writes `report.html`, `campaign.json` and `history.txt`. The logs of the nodes are kept only if a problem
-/// was found.
+/// Writes `report.html`, `campaign.json`, `history.txt` and `transactions.txt`. The logs of the nodes are kept
+/// only if a problem was found.
 ///
 /// # Errors
 /// A file could not be written.
@@ -462,6 +482,8 @@ pub fn write_report(options: &RunOptions, output: &RunOutput) -> anyhow::Result<
     file("report.html")?.write_all(report::html(&output.result).as_bytes())?;
     let history = std::io::BufWriter::new(file("history.txt")?);
     scatterhoard_check::history::write_lines(&output.history, history)?;
+    let lines = output.transactions.iter().enumerate().map(|(at, it)| format!("T{at}: {it}\n"));
+    file("transactions.txt")?.write_all(lines.collect::<String>().as_bytes())?;
     if output.result.verdict.is_good() {
         std::fs::remove_dir_all(dir.join("nodes"))?;
     }

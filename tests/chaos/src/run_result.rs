@@ -5,6 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::transactions::TransactionReport;
+
 /// Result of one chaos run against one cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RunResult {
@@ -48,6 +50,16 @@ pub struct RunResult {
     pub other_counters: Vec<(String, u64)>,
     /// The verdict.
     pub verdict: Verdict,
+}
+
+impl RunResult {
+    /// Adds the result of the transaction workload to the verdict and the counters.
+    pub(crate) fn add_transactions(&mut self, report: &TransactionReport) {
+        let violations = self.verdict.violation.take().into_iter().chain(report.violation.clone());
+        self.verdict.violation = violations.reduce(|one, other| format!("{one}\n{other}"));
+        self.verdict.complaints.extend_from_slice(&report.complaints);
+        self.other_counters.extend_from_slice(&report.counters);
+    }
 }
 
 /// An injected fault.
@@ -138,7 +150,8 @@ pub struct Verdict {
     pub objects: u64,
     /// Acknowledged writes that no later read returns although nothing overwrote them.
     pub lost_writes: Vec<String>,
-    /// Explanation of a linearizability violation, if there is one.
+    /// Explanation of a linearizability violation, if there is one. Includes transactions: strict
+    /// serializability is the linearizability of a whole database.
     pub violation: Option<String>,
     /// Objects whose history was too complex to check.
     pub too_hard: Vec<String>,

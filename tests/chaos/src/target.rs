@@ -54,7 +54,8 @@ pub trait Target: Sync {
     /// The reason why the partitions are not known.
     fn partitions(&self, bootstrap_nodes: &[NodeAddr]) -> Result<Vec<(u16, SlotRange)>, String>;
 
-    /// Address at which a node serves all keys without redirections, if it has one.
+    /// Address at which a node serves all keys without redirections, if it has one. It must support databases,
+    /// transactions and scripts.
     fn any_key(&self, addr: &NodeAddr) -> Option<SocketAddr>;
 
     /// Reason why a kind of fault does not apply to this system.

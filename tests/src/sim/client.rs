@@ -13,14 +13,14 @@ use tokio::time::{Instant, timeout_at};
 use super::redis_connection::{RedisConnection, encode_command};
 
 /// Total timeout of one request, including redirections and retries. Longer than a node's own timeout.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for the reply to a read, before another node is tried. Longer than a node takes to detect that a
 /// slot has no leader.
 const READ_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Connect timeout.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Timeout for a configuration change on an idle node.
 const CONFIG_TIMEOUT: Duration = Duration::from_millis(400);

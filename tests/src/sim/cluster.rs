@@ -451,9 +451,15 @@ impl Cluster {
 
     /// Returns all nodes that claim to lead a key, with their terms.
     pub fn leaders_of(&mut self, key: &str) -> Vec<(usize, u64)> {
+        self.leaders_in(0, key)
+    }
+
+    /// The same for a key of any database. Database 0 is the sharded one.
+    pub fn leaders_in(&mut self, database: u8, key: &str) -> Vec<(usize, u64)> {
+        let database = (database > 0).then_some(database.into());
         let slot = Slot::for_key(key.as_bytes()).number().into();
         let leads = |(node, status): (usize, Status)| {
-            let partition = status.partition_of(slot)?;
+            let partition = status.partition_in(database, slot)?;
             (partition.leader.as_deref() == Some(status.name())).then_some((node, partition.term?))
         };
         self.statuses().into_iter().filter_map(leads).collect()
@@ -757,10 +763,10 @@ impl Cluster {
             return Some(format!("nodes have cluster maps of different epochs: {epochs:?}"));
         }
         let slots = statuses.first()?.1.partitions();
-        for ((first, _), _) in slots {
+        for ((first, _), PartitionStatus { database, .. }) in slots {
             let reports: Vec<(usize, PartitionStatus)> = statuses
                 .iter()
-                .filter_map(|(node, status)| Some((*node, status.partition_of(first)?)))
+                .filter_map(|(node, status)| Some((*node, status.partition_in(database, first)?)))
                 .collect();
             let wanted = usize::from(self.config.replicas).min(running.len());
             let full = |(_, partition): &(usize, PartitionStatus)| {

@@ -6,6 +6,7 @@
 
 mod load;
 mod schedule;
+mod transactions;
 mod workload;
 
 use std::time::Duration;
@@ -24,6 +25,7 @@ use load::{LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
 use scatterhoard_check::history::{Action, Answer, Operation, Outcome};
 use scatterhoard_check::linear::Rules;
 use schedule::{FREQUENT, Fault, NODES_COUNT_MAX, Plan, random_duration};
+pub use transactions::run_transactions;
 use workload::{
     APPEND_KEY, COUNTER_KEY, EVICTABLE_TTL_NS, KEYS, Phase, WorkloadState, run_client, run_observer,
 };
@@ -130,16 +132,7 @@ pub fn run_random(seed: u64) -> RandomRunResult {
     if run.plan.starts_with_one {
         run.isolate_bootstrap_node();
     }
-    if let Some(point) = run.plan.pause_point {
-        let seed = run.rng.random();
-        run.cluster.arm_pauses(point, seed);
-    }
-    for fault in run.plan.faults.clone() {
-        run.change_memory_limit();
-        run.inject_fault(fault);
-        run.restart_exited_nodes();
-        run.wait_random(2000);
-    }
+    run.inject_faults();
     run.repair_all();
     run.shared.phase.set(Phase::Stopped);
     for client in &running {
@@ -155,6 +148,20 @@ pub fn run_random(seed: u64) -> RandomRunResult {
 }
 
 impl RandomRun {
+    /// Executes the faults of the plan.
+    fn inject_faults(&mut self) {
+        if let Some(point) = self.plan.pause_point {
+            let seed = self.rng.random();
+            self.cluster.arm_pauses(point, seed);
+        }
+        for fault in self.plan.faults.clone() {
+            self.change_memory_limit();
+            self.inject_fault(fault);
+            self.restart_exited_nodes();
+            self.wait_random(2000);
+        }
+    }
+
     /// Adds the other nodes while the bootstrap node renews its leases late: as the sole voter, it had a
     /// lease without a deadline.
     fn add_nodes(&mut self) {

@@ -21,6 +21,8 @@ pub(super) struct Status(Value);
 /// The state of a partition as reported by one node.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionStatus {
+    /// The number of an unsharded database; `None` for the partitions of the sharded one.
+    pub(super) database: Option<u64>,
     pub(super) leader: Option<String>,
     pub(super) term: Option<u64>,
     pub(super) voters: BTreeSet<String>,
@@ -159,6 +161,7 @@ impl Status {
         let of = |partition: &Value| {
             let slots = &partition["slots"];
             let found = PartitionStatus {
+                database: partition["database"].as_u64(),
                 leader: partition["leader"].as_str().map(str::to_owned),
                 term: partition["term"].as_u64(),
                 voters: names(&partition["voters"]),
@@ -171,11 +174,16 @@ impl Status {
         partitions.map(of).collect()
     }
 
-    /// Returns the partition of a slot.
+    /// Returns the partition of a slot of the sharded database.
     pub(super) fn partition_of(&self, slot: u64) -> Option<PartitionStatus> {
+        self.partition_in(None, slot)
+    }
+
+    /// Returns the partition of a slot of any database.
+    pub(super) fn partition_in(&self, database: Option<u64>, slot: u64) -> Option<PartitionStatus> {
         let mut partitions = self.partitions().into_iter();
         partitions
-            .find(|((first, last), _)| (*first..=*last).contains(&slot))
+            .find(|((first, last), it)| it.database == database && (*first..=*last).contains(&slot))
             .map(|(_, partition)| partition)
     }
 }

@@ -43,6 +43,7 @@ fn a_campaign_ends_with_a_verdict_and_a_report() {
         output.contains("replay: scripts/chaos --seed 5 --minutes 0.2 --faults kill,pause"),
         "{output}"
     );
+    assert!(output.contains("violations of strict serializability: 0"), "{output}");
     let campaign = out.campaign();
     assert_eq!(campaign["verdict"]["complaints"], serde_json::json!([]));
     let kinds: Vec<_> =

@@ -93,9 +93,16 @@ enum Slot {
     Position,
     Pattern,
     Word(&'static str),
+    OneOf(&'static [&'static [u8]]),
+    Bit,
+    /// A payload of `DUMP`.
+    Payload,
 }
 
-use Slot::{Float, Integer, Key, Milli, Near, Pattern, Position, Second, Ttl, Value, Word};
+use Slot::{
+    Bit, Float, Integer, Key, Milli, Near, OneOf, Pattern, Payload, Position, Second, Ttl, Value,
+    Word,
+};
 
 /// Weight of a command, its name, its arguments, and its optional arguments.
 type Shape = (u32, &'static str, &'static [Slot], &'static [&'static [Slot]]);
@@ -122,6 +129,19 @@ const SHAPES: &[Shape] = &[
     (3, "getrange", &[Key, Position, Position], &[]),
     (1, "substr", &[Key, Position, Position], &[]),
     (3, "setrange", &[Key, Position, Value], &[]),
+    (2, "lcs", &[Near, Near], LCS),
+    (2, "dump", &[Key], &[]),
+    (1, "restore", &[Key, Word("0"), Payload], RESTORE),
+    (1, "restore", &[Key, Milli, Payload, Word("absttl")], RESTORE),
+    (2, "setbit", &[Key, Position, Bit], &[]),
+    (1, "getbit", &[Key, Position], &[]),
+    (1, "bitcount", &[Key], &[]),
+    (2, "bitcount", &[Key, Position, Position], BIT_UNITS),
+    (1, "bitpos", &[Key, Bit], &[&[Position]]),
+    (2, "bitpos", &[Key, Bit, Position, Position], BIT_UNITS),
+    (3, "bitop", &[OneOf(&[b"and", b"or", b"xor", b"not"]), Near, Near], &[&[Near]]),
+    (3, "bitfield", &[Key], BITFIELD),
+    (1, "bitfield_ro", &[Key], BITFIELD),
     (3, "del", &[Key], &[&[Key], &[Key]]),
     (1, "unlink", &[Key], &[&[Key], &[Key]]),
     (2, "exists", &[Key], &[&[Key], &[Key]]),
@@ -196,7 +216,6 @@ const SHAPES: &[Shape] = &[
     (1, "time", &[], &[]),
     (1, "nosuchcommand", &[Value], &[&[Value]]),
     (1, "llen", &[Key], &[]),
-    (1, "lcs", &[Key, Key], &[]),
     (1, "object nosuch", &[Key], &[]),
 ];
 
@@ -225,6 +244,19 @@ const SCAN: &[&[Slot]] = &[
     &[Word("count"), Integer],
     &[Word("type"), Word("string")],
     &[Word("type"), Word("list")],
+];
+const LCS: &[&[Slot]] =
+    &[&[Word("len")], &[Word("idx")], &[Word("withmatchlen")], &[Word("minmatchlen"), Integer]];
+const RESTORE: &[&[Slot]] =
+    &[&[Word("replace")], &[Word("idletime"), Integer], &[Word("freq"), Integer]];
+const BIT_UNITS: &[&[Slot]] = &[&[Word("byte")], &[Word("bit")]];
+const FIELD_TYPE: Slot = OneOf(&[b"u1", b"i5", b"u8", b"i16", b"u63", b"i64", b"u64"]);
+const FIELD_OFFSET: Slot = OneOf(&[b"0", b"3", b"100", b"#2", b"-1"]);
+const BITFIELD: &[&[Slot]] = &[
+    &[Word("get"), FIELD_TYPE, FIELD_OFFSET],
+    &[Word("set"), FIELD_TYPE, FIELD_OFFSET, OneOf(&[b"1", b"-1", b"200", b"-70000", b"x"])],
+    &[Word("incrby"), FIELD_TYPE, FIELD_OFFSET, Integer],
+    &[Word("overflow"), OneOf(&[b"wrap", b"sat", b"fail"])],
 ];
 const FLUSH: &[&[Slot]] = &[&[Word("sync")], &[Word("async")]];
 const HELLO: &[&[Slot]] = &[&[Word("setname"), Value], &[Word("auth"), Word("default"), Value]];
@@ -339,6 +371,9 @@ fn word(slot: Slot) -> BoxedStrategy<Vec<u8>> {
             1 => from(KEYS),
         ]
         .boxed(),
+        OneOf(words) => from(words).boxed(),
+        Bit => prop_oneof![9 => number(0..2), 1 => from(VALUES)].boxed(),
+        Payload => from(PAYLOADS).boxed(),
         Key => from(KEYS).boxed(),
         Value => prop_oneof![
             6 => from(VALUES),
@@ -385,6 +420,9 @@ fn word(slot: Slot) -> BoxedStrategy<Vec<u8>> {
         .boxed(),
     }
 }
+
+/// A string, an integer and a compressed string from redis-server 7.0.15, and a wrong checksum.
+const PAYLOADS: &[&[u8]] = &[b"\x00\x01\x76\x0a\x00\x91\x08\xce\xb2\x19\x38\x8a\xce",b"\x00\xc1\x80\x00\x0a\x00\xeb\x7a\xb3\xb5\x10\xcf\x4b\x65",b"\x00\xc3\x0a\x40\x50\x02\x61\x62\x61\xe0\x42\x01\x01\x61\x62\x0a\x00\x94\x9d\x5f\x0e\xb1\xde\xa4\x45",b"\x00\x01\x76\x0a\x00\x91\x08\xce\xb2\x19\x38\x8a\x01",];
 
 const KEYS: &[&[u8]] =
     &[b"k", b"l", b"{t}a", b"{t}b", b"{t}c", b"", b"\0\xff\r\n", b"{}x", b"a{", b"{t", b"long key"];

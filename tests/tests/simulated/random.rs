@@ -16,7 +16,7 @@ use scatterhoard_tests::sim::{Coverage, getrandom, random_run};
 const SEEDS_COUNT: u64 = 60;
 
 /// Environment variable with the seed for the process of a run.
-const RUN_SEED: &str = "RANDOM_RUN_SEED";
+pub(super) const RUN_SEED: &str = "RANDOM_RUN_SEED";
 
 /// Number of parallel runs.
 const WORKERS_COUNT: usize = 2;
@@ -97,35 +97,8 @@ const PLANNED: [&str; 62] = [
 
 #[test]
 fn random_runs_are_linearizable_and_violate_no_invariant() {
-    let (from, count) = match number("SEED") {
-        Some(seed) => (seed, 1),
-        None => (number("FROM").unwrap_or(0), number("SEEDS").unwrap_or(SEEDS_COUNT)),
-    };
-    let next = AtomicU64::new(from);
-    let (failed, counts) = (Mutex::new(Vec::new()), Mutex::new(Coverage::default()));
-    std::thread::scope(|scope| {
-        for _ in 0..WORKERS_COUNT {
-            scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= from + count {
-                        return;
-                    }
-                    match report_result(seed, &run_in_process(seed)) {
-                        Some(counted) => counts.lock().expect("nobody panicked").merge(&counted),
-                        None => failed.lock().expect("nobody panicked").push(seed),
-                    }
-                }
-            });
-        }
-    });
-    let counts = counts.into_inner().expect("nobody panicked");
-    println!("what happened:");
-    for (what, count) in counts.iter() {
-        println!("{count:>9} {what}");
-    }
-    let failed = failed.into_inner().expect("nobody panicked");
-    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+    let (from, count) = seeds("SEEDS", SEEDS_COUNT);
+    let counts = run_seeds("random", from, count);
     let untested: Vec<_> = PLANNED.iter().filter(|what| counts.get(what) == 0).collect();
     let untested_count_max = match count {
         SEEDS_COUNT_FOR_COVERAGE.. => 0,
@@ -164,22 +137,62 @@ fn the_run_of_one_seed_passes() {
     });
 }
 
-fn run_in_process(seed: u64) -> Output {
+/// Returns the first seed and the number of runs, which this environment variable may set.
+pub(super) fn seeds(variable: &str, default_count: u64) -> (u64, u64) {
+    match number("SEED") {
+        Some(seed) => (seed, 1),
+        None => (number("FROM").unwrap_or(0), number(variable).unwrap_or(default_count)),
+    }
+}
+
+/// Executes the runs of a module, which must all pass. Returns the sums of their event counts.
+pub(super) fn run_seeds(module: &str, from: u64, count: u64) -> Coverage {
+    let next = AtomicU64::new(from);
+    let (failed, counts) = (Mutex::new(Vec::new()), Mutex::new(Coverage::default()));
+    std::thread::scope(|scope| {
+        for _ in 0..WORKERS_COUNT {
+            scope.spawn(|| {
+                loop {
+                    let seed = next.fetch_add(1, Ordering::Relaxed);
+                    if seed >= from + count {
+                        return;
+                    }
+                    match report_result(module, seed, &run_in_process(module, seed)) {
+                        Some(counted) => counts.lock().expect("nobody panicked").merge(&counted),
+                        None => failed.lock().expect("nobody panicked").push(seed),
+                    }
+                }
+            });
+        }
+    });
+    let counts = counts.into_inner().expect("nobody panicked");
+    println!("what happened:");
+    for (what, count) in counts.iter() {
+        println!("{count:>9} {what}");
+    }
+    let failed = failed.into_inner().expect("nobody panicked");
+    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+    counts
+}
+
+fn run_in_process(module: &str, seed: u64) -> Output {
     let this = std::env::current_exe().expect("a test knows its binary");
     let mut child = Command::new(this);
     child
-        .args(["--exact", "random::the_run_of_one_seed_passes", "--nocapture"])
+        .args(["--exact", &format!("{module}::the_run_of_one_seed_passes"), "--nocapture"])
         .env(RUN_SEED, seed.to_string());
     child.output().expect("a test binary can be started")
 }
 
 /// Prints the result of a run. Returns its event counts if it succeeded.
-fn report_result(seed: u64, output: &Output) -> Option<Coverage> {
+fn report_result(module: &str, seed: u64, output: &Output) -> Option<Coverage> {
     let (out, errors) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     if !output.status.success() {
         println!("{errors}\n{out}");
-        println!("replay: SEED={seed} cargo test -p scatterhoard-tests --test simulated random::");
+        println!(
+            "replay: SEED={seed} cargo test -p scatterhoard-tests --test simulated {module}::"
+        );
         return None;
     }
     println!("{}", out.lines().find(|line| line.starts_with("seed")).unwrap_or_default());

@@ -1,5 +1,6 @@
 //! Commands for keys with values of any type.
 
+use scatterhoard_ring::Database;
 use scatterhoard_store::{Read, TtlForm, Write};
 
 use super::{
@@ -7,7 +8,10 @@ use super::{
     expiry::{TimeUnit, set_deadline},
     is_option, keyspace, read, session, table, write,
 };
-use crate::{CommandError, Glob, KeyspaceCommand, Scan, ScanKind, SessionCommand, number};
+use crate::{
+    Command, CommandError, DatabaseCommand, Glob, KeyspaceCommand, Scan, ScanKind, SessionCommand,
+    number,
+};
 
 table! { Generic;
     del "key [key ...]" [Write] [RM delete] "1.0.0" "Deletes keys" complexity "O(n) in the number of keys"
@@ -40,6 +44,7 @@ table! { Generic;
         "1.0.0" "Renames a key if the new name does not exist";
     copy "source destination [DB destination-db] [REPLACE]" [Write DenyOom] [RO access] [OW update]
         "6.2.0" "Copies a value to another key" complexity "O(n) in the bytes of the value";
+    "move"(move_to) "key db" [Write Fast] [RW access update] "1.0.0" "Not supported: use COPY with DB, and DEL";
     keys "pattern" [Readonly @Keyspace @Dangerous] "1.0.0" "Returns all keys that match a pattern"
         complexity "O(n) in the number of all keys" tips request_policy:all_shards nondeterministic_output_order;
     scan "cursor [MATCH pattern] [COUNT count] [TYPE type]" [Readonly]
@@ -67,6 +72,7 @@ parsers! { request;
     persist => write(Write::Persist { key: request.word(1) });
     rename => move_key(request, false);
     renamenx => move_key(request, true);
+    move_to => Ok(Command::Database(DatabaseCommand::Move { database: database(request.word(2))? }));
     keys => keyspace(KeyspaceCommand::Keys { pattern: Glob::new(request.word(1)) });
     randomkey => keyspace(KeyspaceCommand::RandomKey);
     wait => session(SessionCommand::Wait { replicas: request.integer(1)?, timeout_ms: request.timeout_ms(2)? });
@@ -80,20 +86,25 @@ fn move_key(request: Request<'_>, only_if_absent: bool) -> Parsed<'_> {
     write(Write::Rename { from: request.word(1), to: request.word(2), only_if_absent })
 }
 
+pub(super) fn database(word: &[u8]) -> Result<Database, CommandError> {
+    Database::with_index(number::int32(word)?).ok_or(CommandError::DatabaseOutOfRange)
+}
+
 fn copy(request: Request<'_>) -> Parsed<'_> {
     let (from, to) = (request.word(1), request.word(2));
-    let mut replace = false;
+    let (mut replace, mut target) = (false, None);
     let mut options = request.options_from(3);
     while let Some(word) = options.next() {
         if is_option(word, "REPLACE") {
             replace = true;
         } else if is_option(word, "DB") {
-            if number::int32(options.value()?)? != 0 {
-                return Err(CommandError::DatabaseOutOfRange);
-            }
+            target = Some(database(options.value()?)?);
         } else {
             return Err(CommandError::Syntax);
         }
+    }
+    if let Some(database) = target {
+        return Ok(Command::Database(DatabaseCommand::Copy { from, to, database, replace }));
     }
     if from == to {
         return Err(CommandError::SameObject);

@@ -1,15 +1,18 @@
 //! Commands for a node or its whole keyspace.
 
-use super::{Parsed, Request, find_option, keyspace, server, table};
-use crate::{CommandError, FlushMode, KeyspaceCommand, ServerCommand};
+use super::{Parsed, Request, find_option, generic::database, keyspace, server, table};
+use crate::{
+    Command, CommandError, DatabaseCommand, FlushMode, KeyspaceCommand, ServerCommand, number,
+};
 
 table! { Server;
     dbsize [Readonly Fast @Keyspace] "1.0.0" "Returns the number of keys"
         tips request_policy:all_shards response_policy:agg_sum;
-    flushall(flush) "[ASYNC|SYNC]" [Write @Keyspace @Dangerous] "1.0.0" "Deletes all keys"
+    flushall "[ASYNC|SYNC]" [Write @Keyspace @Dangerous] "1.0.0" "Deletes all keys"
         complexity "O(n) in the number of all keys" tips request_policy:all_shards response_policy:all_succeeded;
-    flushdb(flush) "[ASYNC|SYNC]" [Write @Keyspace @Dangerous] "1.0.0" "Deletes all keys"
+    flushdb "[ASYNC|SYNC]" [Write @Keyspace @Dangerous] "1.0.0" "Deletes all keys of the selected database"
         complexity "O(n) in the number of all keys" tips request_policy:all_shards response_policy:all_succeeded;
+    swapdb "index1 index2" [Write Fast @Keyspace @Dangerous] "4.0.0" "Not supported for two different databases";
     info "[section [section ...]]" [Loading Stale @Dangerous] "1.0.0" "Returns state and statistics of this node"
         tips nondeterministic_output request_policy:all_shards response_policy:special;
     time [Loading Stale Fast] "2.6.0" "Returns the time of this node" tips nondeterministic_output;
@@ -17,16 +20,25 @@ table! { Server;
 
 parsers! { request;
     dbsize => keyspace(KeyspaceCommand::Count);
+    flushall => keyspace(KeyspaceCommand::FlushAll(flush_mode(request)?));
+    flushdb => keyspace(KeyspaceCommand::Flush(flush_mode(request)?));
     info => server(ServerCommand::Info { sections: request.words_from(1) });
     time => server(ServerCommand::Time);
 }
 
-fn flush(request: Request<'_>) -> Parsed<'_> {
+fn flush_mode(request: Request<'_>) -> Result<FlushMode, CommandError> {
     let modes = [("SYNC", FlushMode::Sync), ("ASYNC", FlushMode::Async)];
-    let mode = match request.len() {
-        1 => FlushMode::Unspecified,
-        2 => find_option(request.word(1), &modes).ok_or(CommandError::Syntax)?,
-        _ => return Err(CommandError::Syntax),
-    };
-    keyspace(KeyspaceCommand::Flush(mode))
+    match request.len() {
+        1 => Ok(FlushMode::Unspecified),
+        2 => find_option(request.word(1), &modes).ok_or(CommandError::Syntax),
+        _ => Err(CommandError::Syntax),
+    }
+}
+
+fn swapdb(request: Request<'_>) -> Parsed<'_> {
+    for (index, name) in [(1, "first"), (2, "second")] {
+        number::int32(request.word(index)).map_err(|_| CommandError::SwapIndex(name))?;
+    }
+    let (one, other) = (database(request.word(1))?, database(request.word(2))?);
+    Ok(Command::Database(DatabaseCommand::Swap { one, other }))
 }

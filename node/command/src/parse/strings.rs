@@ -2,12 +2,14 @@
 
 use scatterhoard_store::{Expiry, LongDouble, Read, SetCondition, SetReply, Write};
 
-use super::{Pair, Parsed, Request, expiry::TimeUnit, is_option, read, table, write};
-use crate::{Command, CommandError};
+use super::{
+    Pair, Parsed, Request, compare::comparison, expiry::TimeUnit, is_option, read, table, write,
+};
+use crate::{Command, CommandError, number};
 
 table! { String;
     get "key" [Readonly Fast] [RO access] "1.0.0" "Returns the value of a key";
-    set "key value [NX|XX] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]"
+    set "key value [NX|XX|IFEQ comparison-value|IFNE other-value|IFDEQ digest|IFDNE other-digest] [GET] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]"
         [Write DenyOom] [RW access update variable_flags]
         "1.0.0" "Sets a key, optionally with a condition and an expiry time";
     getset "key value" [Write DenyOom Fast] [RW access update] "1.0.0" "Sets a key and returns the old value"
@@ -25,6 +27,10 @@ table! { String;
         complexity "O(n) in the number of keys" tips request_policy:multi_shard response_policy:all_succeeded;
     msetnx "key value [key value ...]" [Write DenyOom] [OW insert] "1.0.1" "Sets several keys if none of them exists"
         complexity "O(n) in the number of keys" tips request_policy:multi_shard response_policy:agg_min;
+    // Without the tips of Redis: a client that splits the command would break its condition.
+    msetex "numkeys key value [key value ...] [NX|XX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]"
+        [Write DenyOom] [OW update] "8.4.0" "Sets several keys, optionally with a condition and an expiry time"
+        complexity "O(n) in the number of keys";
     incr "key" [Write DenyOom Fast] [RW access update] "1.0.0" "Increments a number by one";
     decr "key" [Write DenyOom Fast] [RW access update] "1.0.0" "Decrements a number by one";
     incrby "key increment" [Write DenyOom Fast] [RW access update] "1.0.0" "Adds an integer to a number";
@@ -60,10 +66,39 @@ parsers! { request;
 }
 
 fn set(request: Request<'_>) -> Parsed<'_> {
+    let (expiry, when, reply) = set_options(request, 3, SetKeys::One)?;
+    write(Write::Set { key: request.word(1), value: request.word(2), expiry, when, reply })
+}
+
+fn msetex(request: Request<'_>) -> Parsed<'_> {
+    let count = number::int32(request.word(1)).ok().filter(|&count| count > 0);
+    let count = count.ok_or(CommandError::PairsCount)? as usize;
+    let mut pairs = request.pairs_from(2);
+    if pairs.len() < count {
+        return Err(CommandError::PairsMissing);
+    }
+    pairs.truncate(count);
+    let (expiry, when, _) = set_options(request, 2 + 2 * count, SetKeys::Many)?;
+    write(Write::SetManyWithExpiry { pairs, expiry, when })
+}
+
+/// Number of keys of a set. Comparisons and `GET` are only for one key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SetKeys {
+    One,
+    Many,
+}
+
+/// Parses the options of `SET` or `MSETEX`, from this index on.
+fn set_options(
+    request: Request<'_>,
+    first: usize,
+    keys: SetKeys,
+) -> Result<(Expiry, SetCondition<'_>, SetReply), CommandError> {
     let (mut when, mut keep) = (SetCondition::Always, false);
     let mut answer = SetReply::Done;
     let mut deadline = None;
-    let mut options = request.options_from(3);
+    let mut options = request.options_from(first);
     while let Some(word) = options.next() {
         if is_option(word, "NX") && matches!(when, SetCondition::Always | SetCondition::Absent) {
             when = SetCondition::Absent;
@@ -71,9 +106,12 @@ fn set(request: Request<'_>) -> Parsed<'_> {
             && matches!(when, SetCondition::Always | SetCondition::Present)
         {
             when = SetCondition::Present;
-        } else if is_option(word, "IFEQ") && when == SetCondition::Always {
-            when = SetCondition::Equal(options.value()?);
-        } else if is_option(word, "GET") {
+        } else if let Some(compare) = comparison(word)
+            && keys == SetKeys::One
+            && when == SetCondition::Always
+        {
+            when = compare(options.value()?);
+        } else if is_option(word, "GET") && keys == SetKeys::One {
             answer = SetReply::OldValue;
         } else if is_option(word, "KEEPTTL") && deadline.is_none() {
             keep = true;
@@ -87,8 +125,7 @@ fn set(request: Request<'_>) -> Parsed<'_> {
         None if keep => Expiry::Keep,
         None => Expiry::Clear,
     };
-    let (key, value) = (request.word(1), request.word(2));
-    write(Write::Set { key, value, expiry, when, reply: answer })
+    Ok((expiry, when, answer))
 }
 
 /// Sets the deadline option. Like in Redis, the same option may be repeated and the last one applies, but two

@@ -1,5 +1,6 @@
-//! Unsupported subcommands of Redis, and their alternatives.
+//! Unsupported commands and subcommands of Redis, and their alternatives.
 
+use super::is_option;
 use crate::{CommandError, CommandSpec};
 
 /// The error for an unsupported subcommand of Redis; `None` if Redis does not have it either.
@@ -22,3 +23,30 @@ pub(crate) fn unsupported_subcommand(command: &CommandSpec, word: &[u8]) -> Opti
     };
     Some(CommandError::Unsupported(text))
 }
+
+/// The error for a command of Redis that does not apply to a self-managed cluster; `None` for other names.
+pub(crate) fn unsupported_command(name: &[u8]) -> Option<CommandError> {
+    let is_named = |names: &str| names.split(' ').any(|it| is_option(name, it));
+    let (_, text) = ALTERNATIVES.iter().find(|(names, _)| is_named(names))?;
+    Some(CommandError::Unsupported(text))
+}
+
+const ALTERNATIVES: &[(&str, &str)] = &[
+    ("replicaof slaveof", "Scatterhoard places replicas automatically; use `hoard node --join`"),
+    (
+        "sync psync replconf",
+        "Scatterhoard replicates only between its own nodes; copy keys with SCAN, DUMP and RESTORE",
+    ),
+    (
+        "migrate restore-asking",
+        "Scatterhoard moves slots automatically; use `hoard drain`, or DUMP and RESTORE for another server",
+    ),
+    (
+        "save bgsave bgrewriteaof lastsave",
+        "Scatterhoard keeps replicas in memory and writes no files; export keys with SCAN and DUMP",
+    ),
+    ("waitaof", "Scatterhoard keeps replicas in memory and writes no files; use WAIT"),
+    ("failover", "Scatterhoard elects leaders automatically; use `hoard drain` to empty a node"),
+    ("shutdown", "SHUTDOWN is not supported; use `hoard leave`, or send SIGTERM to the node"),
+    ("sentinel", "Scatterhoard needs no Sentinel; connect to the any-key port of any node"),
+];

@@ -42,6 +42,20 @@ const KNOWN: &[&str] = &[
     "PXAT",
     "KEEPTTL",
     "PERSIST",
+    "IFNE",
+    "IFDEQ",
+    "IDX",
+    "MINMATCHLEN",
+    "ABSTTL",
+    "IDLETIME",
+    "FREQ",
+    "BIT",
+    "NOT",
+    "SET",
+    "OVERFLOW",
+    "i64",
+    "#9223372036854775807",
+    "msetex",
     "DB",
     "REPLACE",
     "MATCH",
@@ -124,6 +138,8 @@ proptest! {
             Ok(Command::Lease(load)) => {
                 prop_assert_eq!(keys_of_read(&load.read()).next(), Some(load.key()));
             }
+            Ok(Command::Atomic(atomic)) => drop((atomic.keys(), atomic.programs())),
+            Ok(Command::Transaction(_) | Command::Database(_)) => {}
             Ok(Command::Server(_) | Command::Session(_) | Command::Keyspace(_)) => {}
             Err(error) => {
                 encode_error(&mut encoder, &error);

@@ -171,7 +171,7 @@ fn keys_whatever_their_values() {
     writes("RENAME a b", Write::Rename { from: b"a", to: b"b", only_if_absent: false });
     writes("RENAMENX a b", Write::Rename { from: b"a", to: b"b", only_if_absent: true });
     writes("COPY a b", Write::Copy { from: b"a", to: b"b", replace: false });
-    writes("COPY a b replace DB 0", Write::Copy { from: b"a", to: b"b", replace: true });
+    writes("COPY a b replace", Write::Copy { from: b"a", to: b"b", replace: true });
     reads("OBJECT ENCODING k", Read::Encoding { key: b"k" });
     reads("OBJECT freq k", Read::Frequency { key: b"k" });
     reads("OBJECT IDLETIME k", Read::IdleTime { key: b"k" });
@@ -191,9 +191,9 @@ fn the_whole_key_space() {
     spans("SCAN 007 COUNT 5 MATCH x", scan(7, Some(Glob::new(b"x")), 5, ScanKind::Any));
     spans("SCAN -1 TYPE String", scan(u64::MAX, None, 10, ScanKind::String));
     spans("SCAN 18446744073709551615 TYPE hash", scan(u64::MAX, None, 10, ScanKind::Absent));
-    spans("FLUSHALL", KeyspaceCommand::Flush(FlushMode::Unspecified));
+    spans("FLUSHALL", KeyspaceCommand::FlushAll(FlushMode::Unspecified));
     spans("FLUSHDB async", KeyspaceCommand::Flush(FlushMode::Async));
-    spans("FLUSHALL SYNC", KeyspaceCommand::Flush(FlushMode::Sync));
+    spans("FLUSHALL SYNC", KeyspaceCommand::FlushAll(FlushMode::Sync));
 }
 
 #[test]
@@ -231,9 +231,6 @@ fn the_connection() {
     sessions("SELECT -1", SessionCommand::Select { database: -1 });
     sessions("QUIT now", SessionCommand::Quit);
     sessions("RESET", SessionCommand::Reset);
-    sessions("MULTI", SessionCommand::Multi);
-    sessions("EXEC", SessionCommand::Exec);
-    sessions("DISCARD", SessionCommand::Discard);
     sessions("READONLY", SessionCommand::ReadOnly);
     sessions("READWRITE", SessionCommand::ReadWrite);
     sessions("ASKING", SessionCommand::Asking);

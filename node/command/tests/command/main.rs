@@ -9,4 +9,5 @@ mod queues;
 mod refusals;
 mod replies;
 mod split;
+mod strings;
 mod table;

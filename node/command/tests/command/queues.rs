@@ -42,7 +42,7 @@ fn a_request_belongs_to_the_slot_of_its_bucket_but_has_no_key() {
     assert_eq!(parsed, Ok(Command::Read(read.clone())));
     assert_eq!(slot_of_read(&read), Ok(slot));
     assert_eq!(keys_of_read(&read).count(), 0);
-    assert_eq!(split_read(read.clone()), Split::Single { slot, op: read });
+    assert_eq!(split_read(read.clone()), Ok(Split::Single { slot, op: read }));
 }
 
 #[test]

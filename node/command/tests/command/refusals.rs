@@ -23,6 +23,9 @@ fn the_texts_are_those_of_redis() {
 
 #[test]
 fn what_does_not_fit_here_names_the_way() {
+    for request in ["REPLICAOF no one", "slaveof"] {
+        check(request, "ERR Scatterhoard places replicas automatically; use `hoard node --join`");
+    }
     for request in
         ["cluster addslots 1", "CLUSTER SETSLOT 1 NODE x", "cluster replicate x", "cluster reset"]
     {

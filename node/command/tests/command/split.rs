@@ -15,7 +15,7 @@ fn keys_that_share_a_slot_stay_together() {
     let keys: Vec<&[u8]> = vec![b"{u}1", b"{u}2", b"{u}1"];
     let slot = Slot::for_key(b"u");
     let read = Read::GetMany { keys: keys.clone() };
-    assert_eq!(split_read(read.clone()), Split::Single { slot, op: read });
+    assert_eq!(split_read(read.clone()), Ok(Split::Single { slot, op: read }));
     let write = Write::Delete { keys };
     assert_eq!(split_write(write.clone()), Ok(Split::Single { slot, op: write }));
 }
@@ -24,7 +24,7 @@ fn keys_that_share_a_slot_stay_together() {
 fn mget_over_two_slots() {
     // Slots according to `CLUSTER KEYSLOT`: a: 15495, b: 3300.
     let Split::Parts { parts, merge } =
-        split_read(Read::GetMany { keys: vec![b"a", b"b", b"{a}2"] })
+        split_read(Read::GetMany { keys: vec![b"a", b"b", b"{a}2"] }).expect("MGET can be split")
     else {
         panic!("two slots are two parts")
     };
@@ -117,7 +117,7 @@ fn write(model: &mut Model, write: &Write<'_>) -> Reply<'static> {
 
 /// Splits a read, executes its parts and merges the replies. Checks that every part uses only its slot.
 fn read_in_parts(model: &Model, op: Read<'_>) -> Reply<'static> {
-    match split_read(op) {
+    match split_read(op).expect("these reads can be split") {
         Split::Single { op, .. } => read(model, &op),
         Split::Parts { parts, merge } => {
             assert_distinct(parts.iter().map(|part| part.0));

@@ -54,7 +54,9 @@ fn key_specs(value: &Value) -> String {
         let begin = field(field(spec, "begin_search"), "spec");
         let find = field(field(spec, "find_keys"), "spec");
         let first = text(field(begin, "index"));
-        let (last, step) = (text(field(find, "lastkey")), text(field(find, "keystep")));
+        let kind = text(field(field(spec, "find_keys"), "type"));
+        let last = if kind == "range" { text(field(find, "lastkey")) } else { kind };
+        let step = text(field(find, "keystep"));
         format!("{first}:{last}:{step}:{}", joined(field(spec, "flags")).replace(',', "+"))
     });
     let specs: Vec<_> = specs.collect();
@@ -100,6 +102,10 @@ fn entries_are_those_of_redis() {
             "cluster|myshardid",
             "debug|help",
             "debug|sleep",
+            "delex",
+            "delifeq",
+            "digest",
+            "hoard.exec",
             "hoard.fill",
             "hoard.get",
             "hoard.inspect",
@@ -109,9 +115,12 @@ fn entries_are_those_of_redis() {
             "hoard.probe",
             "hoard.queues",
             "hoard.release",
+            "hoard.route",
             "hoard.set",
             "hoard.topkeys",
             "hoard.wait",
+            "hoard.watch",
+            "msetex",
         ]
     );
 }
@@ -226,8 +235,8 @@ fn names_by_filter() {
         list(CommandFilter::Pattern(Glob::new(b"SLOW*"))),
         "slowlog,slowlog|get,slowlog|help,slowlog|len,slowlog|reset"
     );
-    let strings = "append,decr,decrby,get,getdel,getex,getrange,getset,incr,incrby,incrbyfloat,mget,\
-        mset,msetnx,psetex,set,setex,setnx,setrange,strlen,substr";
+    let strings = "append,decr,decrby,delex,delifeq,digest,get,getdel,getex,getrange,getset,incr,\
+        incrby,incrbyfloat,lcs,mget,mset,msetex,msetnx,psetex,set,setex,setnx,setrange,strlen,substr";
     assert_eq!(list(CommandFilter::Category(b"String")), strings);
     let all = list(CommandFilter::All);
     let subcommands: usize = commands().map(|spec| spec.subcommands.len()).sum();

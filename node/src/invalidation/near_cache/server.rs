@@ -238,6 +238,7 @@ impl ServedLoad<'_> {
                 | Reply::Array(_)
                 | Reply::Tuple(_)
                 | Reply::Map(_)
+                | Reply::BulkMap(_)
                 | Reply::Bool(_)
                 | Reply::Error(_) => LoadedValue::Uncacheable,
             });

@@ -16,7 +16,9 @@ pub(crate) fn changed_keys<'a>(
     let changed = has_changed(write, reply);
     // The source of a copy does not change.
     let unchanged_count = usize::from(matches!(write, Write::Copy { .. }));
-    keys_of_write(write).skip(unchanged_count).filter(move |_| changed)
+    // Neither do the sources of `BITOP`, which follow its destination.
+    let count_max = if matches!(write, Write::CombineBits { .. }) { 1 } else { usize::MAX };
+    keys_of_write(write).skip(unchanged_count).take(count_max).filter(move |_| changed)
 }
 
 fn has_changed(write: &Write<'_>, reply: &Reply<'_>) -> bool {
@@ -36,6 +38,9 @@ fn has_changed(write: &Write<'_>, reply: &Reply<'_>) -> bool {
         | Write::Expire { .. }
         | Write::Persist { .. }
         | Write::Copy { .. }
+        | Write::DeleteIfEqual { .. }
+        | Write::DeleteIf { .. }
+        | Write::SetManyWithExpiry { .. }
         | Write::Rename { only_if_absent: true, .. } => *reply != Reply::Int(0),
         Write::Set { reply: SetReply::OldValue, when, .. }
         | Write::SetWithOptions { reply: SetReply::OldValue, when, .. } => match when {
@@ -43,6 +48,9 @@ fn has_changed(write: &Write<'_>, reply: &Reply<'_>) -> bool {
             SetCondition::Absent => !is_not_nil,
             SetCondition::Present => is_not_nil,
             SetCondition::Equal(value) => matches!(reply, Reply::Bulk(before) if before == value),
+            SetCondition::NotEqual(value) => !matches!(reply, Reply::Bulk(old) if old == value),
+            // An unnecessary invalidation is cheaper than a second digest.
+            SetCondition::DigestEqual(_) | SetCondition::DigestNotEqual(_) => true,
         },
         Write::GetExpire { .. } => is_not_nil,
         Write::SetRange { value, .. } => !value.is_empty(),
@@ -55,9 +63,14 @@ fn has_changed(write: &Write<'_>, reply: &Reply<'_>) -> bool {
         | Write::Delete { .. }
         | Write::GetDelete { .. }
         | Write::Evict { .. }
+        | Write::Replace { .. }
         | Write::Add { .. }
         | Write::AddFloat { .. }
         | Write::Append { .. }
+        | Write::Restore { .. }
+        | Write::SetBit { .. }
+        | Write::UpdateFields { .. }
+        | Write::CombineBits { .. }
         | Write::ReserveFilter { .. }
         | Write::Rename { only_if_absent: false, .. } => true,
     }

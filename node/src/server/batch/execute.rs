@@ -18,8 +18,9 @@ use super::{Batch, Effect, PARTS_KEPT_COUNT_MAX, PartKind, PartitionWrites, Remo
 use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
 use crate::partition::{Partition, PendingWrite, WriteError};
-use crate::peer::forward::{self, Forwarded, Outcome};
+use crate::peer::forward::{self, Forwarded, Outcome, ResponseDeadline};
 use crate::server::errors::{ErrorReply, put_error_reply};
+use crate::server::evaluation::{self, Caller};
 use crate::server::reply_size::reply_bytes;
 use crate::server::retry;
 use crate::server::session::IDLE_BYTES_MAX;
@@ -33,6 +34,9 @@ impl Batch {
         out: &mut Vec<u8>,
         mut each: impl FnMut(Outcome, usize),
     ) {
+        if self.read_work_bytes >= super::READ_WORK_BYTES_MAX {
+            tokio::task::yield_now().await;
+        }
         if !self.leases.is_empty() {
             failpoints::failpoint(Failpoint::AfterRead).await;
         }
@@ -80,23 +84,19 @@ impl Batch {
         let sent = self.send_remotes(write_by);
         let mut timer = self.timer.take().unwrap_or_else(|| Box::pin(sleep_until(write_by)));
         let mut near_reads = std::mem::take(&mut self.near_reads);
-        let (mut written, forwarded, loaded_bytes) = tokio::join!(
+        let (written, forwarded, loaded_bytes) = tokio::join!(
             wait_for_writes(pending, write_by, timer.as_mut()),
             join_all(sent),
             Self::load_near_reads(&self.core, &mut near_reads),
         );
         self.timer = Some(timer);
 
-        let executor = retry::RetryingExecutor::new(&self.core, self.origin, self.protocol);
-        // A client that selects its tracked reads may track a few more here. Each costs it only one
-        // additional invalidation.
-        let executor = executor.with_requester(Requester { reader: self.reader, ..self.requester });
-        let executor = executor.with_deadline(self.deadline).with_database(self.database);
+        let executor = self.retrying_executor();
         let written_bytes = written.iter().flatten().flatten().map(reply_bytes).sum::<usize>();
         let forwarded_bytes = forwarded.iter().map(Forwarded::bytes).sum::<usize>();
         executor.add_held_bytes(self.ready.len() + written_bytes + forwarded_bytes + loaded_bytes);
         let mut ready_start = 0;
-        for part in std::mem::take(&mut self.parts) {
+        for (number, part) in std::mem::take(&mut self.parts).into_iter().enumerate() {
             let before = out.len();
             let ready = ready_start..part.ready_end;
             ready_start = part.ready_end;
@@ -108,21 +108,23 @@ impl Batch {
                 }
                 PartKind::Read { .. } | PartKind::Slow => Outcome::NotDone,
                 PartKind::Write { batch, index } => {
-                    put_written(&mut written[batch], index, self.protocol, out)
+                    put_written(&written[batch], index, self.protocol, out)
                 }
+                PartKind::Evaluated { batch, index } => put_evaluated(&written[batch], index, out),
                 PartKind::Remote { batch, index, effect } => {
                     match put_forwarded(&forwarded[batch], index, out) {
                         Outcome::InDoubt => {
                             lost_outcome(effect, index, counts_to_write[batch], self.protocol, out)
                         }
-                        outcome @ (Outcome::Done | Outcome::NotDone | Outcome::Cancelled) => {
-                            outcome
-                        }
+                        known => known,
                     }
                 }
             };
             let outcome = match outcome {
-                Outcome::NotDone => executor.serve(&buffer[part.request], out).await,
+                Outcome::NotDone => {
+                    let own = self.own_requests.get(&number).map(Vec::as_slice);
+                    Box::pin(executor.serve(own.unwrap_or(&buffer[part.request]), out)).await
+                }
                 Outcome::Done | Outcome::Cancelled | Outcome::InDoubt => {
                     self.put_failure(&outcome, out);
                     outcome
@@ -131,6 +133,18 @@ impl Batch {
             self.count_reply(&out[before..], part.spec);
             each(outcome, out.len() - before);
         }
+    }
+
+    /// A client that selects its tracked reads may track a few more. Each costs it only one additional invalidation.
+    fn caller(&self) -> Caller {
+        let requester = Requester { reader: self.reader, ..self.requester };
+        Caller { origin: self.origin, protocol: self.protocol, requester }
+    }
+
+    fn retrying_executor(&self) -> retry::RetryingExecutor {
+        let executor = retry::RetryingExecutor::new(&self.core, self.origin, self.protocol);
+        let executor = executor.with_requester(self.caller().requester);
+        executor.with_deadline(self.deadline).with_database(self.database)
     }
 
     /// Appends the error reply for a write that was cancelled or has an unknown outcome. Peers get the
@@ -164,11 +178,13 @@ impl Batch {
         let mut delayed = self.postponed.clone();
         let lost = self.leases.iter().zip(valid_leases).filter(|&(_, &is_valid)| !is_valid);
         delayed.extend(lost.map(|((partition, _), _)| partition.id));
-        let submit =
-            |PartitionWrites { partition, steps, steps_count, weight, writer }: PartitionWrites| {
-                let can_submit = !delayed.contains(&partition.id);
-                can_submit.then(|| partition.submit(steps, (steps_count, weight), writer))
-            };
+        let (core, caller) = (&self.core, self.caller());
+        let submit = |PartitionWrites { partition, is_job, steps, steps_count, weight, writer }| {
+            (!delayed.contains(&partition.id)).then(|| match is_job {
+                true => evaluation::submit(core, &partition, caller, steps),
+                false => partition.submit(steps, (steps_count, weight), writer),
+            })
+        };
         self.writes.drain(..).map(submit).collect()
     }
 
@@ -178,7 +194,11 @@ impl Batch {
         deadline: Instant,
     ) -> Vec<impl Future<Output = Forwarded> + Send + use<>> {
         let (core, protocol, database) = (&self.core, self.protocol, self.database);
-        let send = |RemoteRequests { node, requests, count, .. }: RemoteRequests| {
+        let send = |RemoteRequests { node, requests, count, has_atomic, .. }: RemoteRequests| {
+            let deadline = match has_atomic {
+                true => ResponseDeadline::AfterScripts(deadline),
+                false => ResponseDeadline::At(deadline),
+            };
             forward::send(core, (node, database), protocol, count, Bytes::from(requests), deadline)
         };
         self.remotes.drain(..).map(send).collect()
@@ -217,6 +237,7 @@ impl Batch {
         }
         self.parts.clear();
         self.parts.shrink_to(PARTS_KEPT_COUNT_MAX);
+        self.own_requests.clear();
         self.reader = None;
         self.leases.clear();
         self.writes.clear();
@@ -226,6 +247,7 @@ impl Batch {
         self.forwarded_writes.clear();
         self.near_reads.clear();
         self.near_keys_count = 0;
+        self.read_work_bytes = 0;
         for barrier in self.write_barriers.drain(..) {
             self.core.near.end_write(&barrier);
         }
@@ -234,7 +256,7 @@ impl Batch {
 }
 
 fn put_written(
-    written: &mut Result<Vec<Reply<'static>>, WriteError>,
+    written: &Result<Vec<Reply<'static>>, WriteError>,
     index: usize,
     protocol: Protocol,
     out: &mut Vec<u8>,
@@ -244,9 +266,34 @@ fn put_written(
             encode_reply(&mut Encoder::new(out, protocol), &replies[index]);
             Outcome::Done
         }
-        Err(WriteError::NotDone) => Outcome::NotDone,
-        Err(WriteError::Cancelled) => Outcome::Cancelled,
-        Err(WriteError::InDoubt) => Outcome::InDoubt,
+        Err(error) => failed_outcome(*error, out),
+    }
+}
+
+fn put_evaluated(
+    evaluated: &Result<Vec<Reply<'static>>, WriteError>,
+    index: usize,
+    out: &mut Vec<u8>,
+) -> Outcome {
+    match evaluated.as_ref().map(|replies| evaluation::encoded_reply(replies, index)) {
+        Ok(Some(reply)) => {
+            out.extend_from_slice(reply);
+            Outcome::Done
+        }
+        Ok(None) => Outcome::NotDone,
+        Err(error) => failed_outcome(*error, out),
+    }
+}
+
+fn failed_outcome(error: WriteError, out: &mut Vec<u8>) -> Outcome {
+    match error {
+        WriteError::NotDone => Outcome::NotDone,
+        WriteError::Cancelled => Outcome::Cancelled,
+        WriteError::InDoubt => Outcome::InDoubt,
+        WriteError::Busy => {
+            put_error_reply(&mut Encoder::new(out, Protocol::Resp2), &ErrorReply::Busy);
+            Outcome::Done
+        }
     }
 }
 
@@ -308,12 +355,12 @@ async fn wait_for_writes(
     };
     tokio::select! {
         biased;
-        () = all => {}
+        () = all => return written.into_iter().flatten().collect(),
         () = timer => {}
     }
-    let result = |(written, write): (Option<_>, Option<PendingWrite>)| {
-        written
-            .unwrap_or_else(|| write.map_or(Err(WriteError::NotDone), PendingWrite::stop_waiting))
+    let result = |(written, write): (Option<_>, Option<PendingWrite>)| match (written, write) {
+        (None, Some(write)) => write.stop_waiting(),
+        (written, _) => Box::pin(std::future::ready(written.unwrap_or(Err(WriteError::NotDone)))),
     };
-    written.into_iter().zip(pending).map(result).collect()
+    join_all(written.into_iter().zip(pending).map(result)).await
 }

@@ -8,8 +8,9 @@ use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_ring::{DatabaseSlot, NodeId, PartitionId};
 
 use super::{Batch, Effect, PartKind, Queued, RemoteRequests};
+use crate::invalidation::near_cache::WriteBarrier;
 use crate::origin::Origin;
-use crate::server::context::Route;
+use crate::server::context::{Route, ServerContext};
 use crate::server::errors::put_error_reply;
 
 impl Batch {
@@ -21,6 +22,10 @@ impl Batch {
         request: Range<usize>,
     ) -> Queued {
         let Some(partition) = self.routes.partition_of(slot).map(|partition| partition.id) else {
+            if self.routes.cluster_map().is_some() {
+                // The database may be created by this command, and the next ones can then share a batch.
+                return Queued::FinishFirst;
+            }
             self.push(request, PartKind::Slow);
             return Queued::Added;
         };
@@ -37,6 +42,7 @@ impl Batch {
         }
         if let Command::Read(read) = command
             && self.requester.near
+            && slot.database.is_sharded()
             && !self.forwarded_writes.contains(&partition)
             && let Some(queued) = self.add_near(partition, slot, read, request.clone())
         {
@@ -58,7 +64,14 @@ impl Batch {
                 self.add_remote((partition, node), args, command, request);
             }
             // This node has just become the leader, or no leader is known.
-            (Route::Local(_) | Route::Electing | Route::Down | Route::Remote { .. }, _) => {
+            (
+                Route::Local(_)
+                | Route::Electing
+                | Route::Down
+                | Route::Absent
+                | Route::Remote { .. },
+                _,
+            ) => {
                 self.postpone(partition, request);
             }
         }
@@ -72,14 +85,7 @@ impl Batch {
         command: &Command<'_>,
         request: Range<usize>,
     ) {
-        let effect = match command {
-            Command::Read(_) => Effect::Reads,
-            Command::Write(_)
-            | Command::Lease(_)
-            | Command::Keyspace(_)
-            | Command::Session(_)
-            | Command::Server(_) => Effect::Writes,
-        };
+        let effect = Effect::of(command);
         if effect == Effect::Writes
             && self.requester.near
             && !self.forwarded_writes.contains(&partition)
@@ -87,12 +93,12 @@ impl Batch {
             self.forward_near_reads(partition, node);
             self.forwarded_writes.push(partition);
         }
-        if let Command::Write(write) = command
-            && self.core.near.is_enabled()
-        {
-            self.write_barriers.push(self.core.near.begin_write(partition, keys_of_write(write)));
-        }
+        self.write_barriers.extend(begin_near_write(&self.core, partition, command));
         let (batch, index) = self.push_remote(node, args, effect);
+        if let Command::Atomic(atomic) = command {
+            self.core.scripts.load_sources(atomic);
+            self.remotes[batch].has_atomic = true;
+        }
         self.push(request, PartKind::Remote { batch, index, effect });
     }
 
@@ -107,7 +113,13 @@ impl Batch {
             Some(batch) => batch,
             None => {
                 let requests = Vec::new();
-                self.remotes.push(RemoteRequests { node, requests, count: 0, count_to_write: 0 });
+                self.remotes.push(RemoteRequests {
+                    node,
+                    requests,
+                    count: 0,
+                    count_to_write: 0,
+                    has_atomic: false,
+                });
                 self.remotes.len() - 1
             }
         };
@@ -121,6 +133,22 @@ impl Batch {
         }
         self.writes_bytes += remote.requests.len() - before;
         (batch, index)
+    }
+}
+
+/// Invalidates the cached values of keys that are about to be written on another node.
+pub(in crate::server) fn begin_near_write(
+    core: &ServerContext,
+    partition: PartitionId,
+    command: &Command<'_>,
+) -> Option<WriteBarrier> {
+    match command {
+        _ if !core.near.is_enabled() || !partition.database().is_sharded() => None,
+        Command::Write(write) => Some(core.near.begin_write(partition, keys_of_write(write))),
+        Command::Atomic(atomic) if !atomic.is_read_only() => {
+            Some(core.near.begin_write(partition, atomic.keys()))
+        }
+        _ => None,
     }
 }
 

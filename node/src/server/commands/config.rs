@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use scatterhoard_command::{CommandError, ConfigCommand, Glob};
 use scatterhoard_resp::Encoder;
+use scatterhoard_ring::Database;
 
 use super::ConnectionState;
 use crate::admin::events::EventKind;
@@ -117,6 +118,7 @@ impl ConnectionState {
             Setting::ClientsMax(count) => self.core.clients.set_count_max(count),
             Setting::SlowUsec(usec) => settings.set_slow_usec(usec),
             Setting::SlowCountMax(count) => settings.set_slow_count_max(count),
+            Setting::BusyThresholdMs(ms) => settings.set_busy_threshold_ms(ms),
             Setting::LatencyThresholdMs(ms) => settings.set_latency_threshold_ms(ms),
             Setting::TrackedKeysMax(count) => self.core.tracking.set_keys_count_limit(count),
             Setting::Password(password) => settings.set_password(&password),
@@ -163,6 +165,7 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, 
         AnyKeyReads::Near => "near",
     };
     vec![
+        ("any-key-database-0", Cow::Borrowed(timers.any_key_database_0.name())),
         ("any-key-reads", Cow::Borrowed(any_key_reads)),
         ("appendonly", yes(false)),
         ("bind", Cow::Owned(listen.ip().to_string())),
@@ -176,9 +179,11 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, 
         ("cluster-port", number(core.endpoints.peer.port().into())),
         ("cluster-require-full-coverage", yes(false)),
         ("cluster-allow-reads-when-down", yes(false)),
-        ("databases", number(1)),
+        ("databases", number(if cluster { 1 } else { Database::COUNT.into() })),
         ("io-threads", number(1)),
         ("latency-monitor-threshold", number(settings.latency_threshold_ms())),
+        ("busy-reply-threshold", number(settings.busy_threshold_ms())),
+        ("lua-time-limit", number(settings.busy_threshold_ms())),
         ("maxclients", number(core.clients.count_max() as u64)),
         ("maxmemory", number(settings.maxmemory())),
         ("maxmemory-policy", Cow::Borrowed(settings.policy().name())),

@@ -1,7 +1,8 @@
 //! Commands about the connection itself.
 
-use scatterhoard_command::{CommandError, Credentials, Hello, SessionCommand};
+use scatterhoard_command::{Credentials, Hello, SessionCommand};
 use scatterhoard_resp::{Encoder, Protocol};
+use scatterhoard_ring::Database;
 use tokio::time::Instant;
 
 use super::client::uses_near_cache;
@@ -12,10 +13,8 @@ use crate::origin::Origin;
 use crate::runtime_config::DEFAULT_USER;
 use crate::server::context::ServerContext;
 use crate::server::session::NextAction;
+use crate::server::transaction::Transaction;
 use crate::stats::ErrorCode;
-
-pub(super) const NO_TRANSACTIONS: &str = "MULTI is not supported, and nothing is executed until EXEC, DISCARD or \
-    RESET: send the commands without it (in redis-py: pipeline(transaction=False))";
 
 /// Reason why an authentication failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,36 +39,21 @@ impl ConnectionState {
                 Ok(()) => reply.ok(),
                 Err(error) => self.put_auth_error(&mut reply, error),
             },
-            SessionCommand::Select { database: 0 }
-            | SessionCommand::ReadOnly
-            | SessionCommand::ReadWrite
-            | SessionCommand::Asking => reply.ok(),
-            SessionCommand::Select { .. } => match self.origin {
-                Origin::Cluster => self.put_error(&mut reply, &CommandError::SelectInCluster),
-                Origin::AnyKey | Origin::Peer => {
-                    self.put_error(&mut reply, &CommandError::DatabaseOutOfRange);
+            SessionCommand::ReadOnly | SessionCommand::ReadWrite | SessionCommand::Asking => {
+                reply.ok()
+            }
+            SessionCommand::Select { database } => match self.check_database(database) {
+                Ok(database) => {
+                    self.select(database);
+                    reply.ok();
                 }
+                Err(error) => self.put_error(&mut reply, &error),
             },
             SessionCommand::Quit => {
                 reply.ok();
                 return NextAction::Close;
             }
             SessionCommand::Reset => self.reset(out).await,
-            SessionCommand::Multi => {
-                self.in_refused_transaction = true;
-                self.put_error(&mut reply, &CommandError::Unsupported(NO_TRANSACTIONS));
-            }
-            SessionCommand::Exec => {
-                let error = match std::mem::take(&mut self.in_refused_transaction) {
-                    true => CommandError::ExecAborted,
-                    false => CommandError::WithoutMulti("EXEC"),
-                };
-                self.put_error(&mut reply, &error);
-            }
-            SessionCommand::Discard => match std::mem::take(&mut self.in_refused_transaction) {
-                true => reply.ok(),
-                false => self.put_error(&mut reply, &CommandError::WithoutMulti("DISCARD")),
-            },
             // An acknowledged write is already on a majority, so there is nothing to wait for. Waiting would
             // not increase the guaranteed number of replicas.
             SessionCommand::Wait { .. } => {
@@ -220,9 +204,15 @@ impl ConnectionState {
         self.disable_tracking();
         self.near = uses_near_cache(&self.core, self.origin);
         self.reset_subscriptions(out).await;
-        self.in_refused_transaction = false;
+        self.transaction = Transaction::default();
+        self.select(Database::ZERO);
         self.set_protocol(Protocol::Resp2);
         Encoder::new(out, self.protocol).simple("RESET");
+    }
+
+    fn select(&mut self, database: Database) {
+        self.database = database;
+        self.client.update_details(|details| details.database = database.index());
     }
 
     fn set_protocol(&mut self, protocol: Protocol) {
@@ -238,12 +228,13 @@ fn acked_replicas_min(core: &ServerContext, origin: Origin) -> i64 {
     let acked =
         |partition: &crate::partition::Partition| partition.group.members().voters.len() / 2;
     let minimum = match origin {
-        Origin::Cluster | Origin::Peer => routes.all_led().iter().map(|it| acked(it)).min(),
+        Origin::Cluster | Origin::Peer => routes.led_shards().iter().map(|it| acked(it)).min(),
         Origin::AnyKey => core.cluster_map.newest().and_then(|map| {
-            let counts = map.partitions.iter().map(|(&id, partition)| {
-                let placed = partition.placement.replicas.len() / 2;
-                routes.local(id).map_or(placed, |routes| acked(routes).min(placed))
-            });
+            let counts =
+                map.partitions.iter().filter(|(_, it)| it.is_open).map(|(&id, partition)| {
+                    let placed = partition.placement.replicas.len() / 2;
+                    routes.local(id).map_or(placed, |routes| acked(routes).min(placed))
+                });
             counts.min()
         }),
     };

@@ -265,7 +265,9 @@ impl ConnectionState {
                 Route::Local(_) => return Ok(()),
                 Route::Remote { node, .. } => return Err(self.core.moved(location.slot, node)),
                 Route::Electing if timeout_at(deadline, routes.changed()).await.is_ok() => {}
-                Route::Electing | Route::Down => return Err(ErrorReply::ClusterDown),
+                Route::Electing | Route::Down | Route::Absent => {
+                    return Err(ErrorReply::ClusterDown);
+                }
             }
         }
     }

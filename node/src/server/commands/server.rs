@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use scatterhoard_command::{MemoryCommand, ServerCommand, write_help, write_query};
 use scatterhoard_resp::Encoder;
+use scatterhoard_store::UnixMillis;
 
 use super::ConnectionState;
 use crate::admin::info;
 use crate::clock::WallClock as _;
 use crate::control::memory_usage::MemoryUsage;
 use crate::server::session::NextAction;
+use crate::server::{functions, keyspace, scripts};
 
 /// Maximum sleep. A longer one is a mistake, and would block a connection for nothing.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
@@ -23,7 +25,22 @@ impl ConnectionState {
         let mut reply = Encoder::new(out, self.protocol);
         match command {
             ServerCommand::Info { sections } => {
-                reply.verbatim(&info::text(&self.core, self.origin, &sections));
+                let mut text = info::text(&self.core, self.origin, &sections);
+                if info::has_keyspace(&sections) {
+                    let sizes = keyspace::database_sizes(&self.core, self.origin).await;
+                    text = info::put_keyspace(text, &sizes);
+                }
+                reply.verbatim(&text);
+            }
+            ServerCommand::Script(command) => {
+                let served = scripts::serve(&self.core, self.origin, command, &mut reply).await;
+                served.unwrap_or_else(|error| self.put_error(&mut reply, &error));
+            }
+            ServerCommand::Function(command) => {
+                let start = out.len();
+                let mut reply = Encoder::new(out, self.protocol);
+                Box::pin(functions::serve(&self.core, self.origin, command, &mut reply)).await;
+                self.count_error_reply(&out[start..]);
             }
             ServerCommand::Config(command) => self.serve_config(command, &mut reply),
             ServerCommand::Command(query) => write_query(&mut reply, &query),
@@ -35,12 +52,7 @@ impl ConnectionState {
             ServerCommand::Latency(command) => self.serve_latency(command, &mut reply),
             ServerCommand::SlowLog(command) => self.serve_slow_log(command, &mut reply),
             ServerCommand::Memory(command) => self.serve_memory(command, &mut reply),
-            ServerCommand::Time => {
-                let now = self.core.wall.now().millis();
-                reply.array(2);
-                reply.bulk((now / 1000).to_string().as_bytes());
-                reply.bulk((now % 1000 * 1000).to_string().as_bytes());
-            }
+            ServerCommand::Time => put_time(&mut reply, self.core.wall.now()),
             ServerCommand::Help(topic) => write_help(&mut reply, topic),
         }
         NextAction::Continue
@@ -79,4 +91,11 @@ impl ConnectionState {
             }
         }
     }
+}
+
+/// Writes the reply to `TIME`.
+pub(in crate::server) fn put_time(reply: &mut Encoder<'_>, now: UnixMillis) {
+    reply.array(2);
+    reply.bulk((now.millis() / 1000).to_string().as_bytes());
+    reply.bulk((now.millis() % 1000 * 1000).to_string().as_bytes());
 }

@@ -1,16 +1,16 @@
 //! Tests with one node over loopback. The expected replies are those of Redis 7.0.15, except for the
 //! differences that the test names state.
 
+mod atomic;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_cluster::{Network, SystemNet};
-use scatterhoard_command::CommandError;
 use scatterhoard_ring::{Endpoints, Slot};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::handshake::NO_TRANSACTIONS;
 use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::node::{Environment, Node};
@@ -133,47 +133,6 @@ async fn client_reply_suppresses_replies_within_a_pipeline() {
         ],
     )
     .await;
-    node.shutdown().await;
-}
-
-#[tokio::test]
-async fn nothing_is_executed_after_a_rejected_multi() {
-    let node = node(None).await;
-    let addresses = node.addresses().endpoints();
-    let multi = format!("-{}", CommandError::Unsupported(NO_TRANSACTIONS));
-    let rejected = format!("-{}", CommandError::InTransaction);
-    let aborted = "-EXECABORT Transaction discarded because of previous errors.";
-    for addr in [addresses.listen, addresses.any_key] {
-        let exchanges = [
-            ("SET n 0", "+OK"),
-            ("EXEC", "-ERR EXEC without MULTI"),
-            ("DISCARD", "-ERR DISCARD without MULTI"),
-            ("MULTI", &multi),
-            ("INCRBY n 10", &rejected),
-            ("GET n", &rejected),
-            ("FLUSHALL", &rejected),
-            ("CONFIG SET maxmemory 1mb", &rejected),
-            ("CLIENT REPLY OFF", &rejected),
-            ("MULTI", &rejected),
-            ("EXEC", aborted),
-            ("INCRBY n 1", ":1"),
-            ("MULTI", &multi),
-            ("INCRBY n 10", &rejected),
-            ("DISCARD", "+OK"),
-            ("INCRBY n 1", ":2"),
-            ("MULTI", &multi),
-            ("INCRBY n 10", &rejected),
-            ("RESET", "+RESET"),
-            ("EXEC", "-ERR EXEC without MULTI"),
-            ("CLIENT REPLY SKIP", ""),
-            ("MULTI", ""),
-            ("INCRBY n 10", &rejected),
-            ("EXEC", aborted),
-            ("GET n", "$1\r\n2"),
-            ("MULTI", &multi),
-        ];
-        check(addr, &exchanges).await;
-    }
     node.shutdown().await;
 }
 

@@ -66,7 +66,9 @@ impl ConnectionState {
     /// The tracking and near-cache options that apply to the next command.
     pub(in crate::server) fn requester(&mut self, command: &Command<'_>) -> Requester {
         let Some(tracker) = &self.tracker else {
-            return Requester { near: self.near, ..Requester::default() };
+            // The value of a watched key must not be older than its `WATCH`.
+            let near = self.near && self.transaction.watched_count() == 0;
+            return Requester { near, ..Requester::default() };
         };
         let writer = tracker.no_loop.then_some(tracker.id);
         if matches!(command, Command::Session(SessionCommand::Client(_))) {
@@ -101,7 +103,7 @@ impl ConnectionState {
             return self.put_error(&mut Encoder::new(out, self.protocol), &error);
         }
         let now = Instant::now();
-        let partitions = self.core.routing.load().all_led();
+        let partitions = self.core.routing.load().led_shards();
         let confirmed: Vec<_> =
             partitions.iter().filter_map(|it| Some((it, it.term(now)?))).collect();
         // If the client wants no replies, everything written here is dropped. Invalidations are not replies,

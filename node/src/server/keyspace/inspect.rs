@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::{GroupId, Slot, SlotRange};
+use scatterhoard_ring::{Database, GroupId, Slot, SlotRange};
 use scatterhoard_store::{Cursor, KeyInfo, Store, Tag, UnixMillis};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -49,7 +49,7 @@ struct TopKey {
 impl KeyspaceClient {
     /// Information about a key, and its location.
     pub(super) async fn inspect(&self, key: &[u8]) -> Result<Fields, KeyspaceError> {
-        let client = Self { core: self.core.clone(), origin: Origin::AnyKey };
+        let client = Self { origin: Origin::AnyKey, ..self.clone() };
         let slot = Slot::for_key(key);
         let range = SlotRange::new(slot.number(), slot.number() + 1).expect("one slot is a range");
         let request = KeyspaceRequest::Inspect { key: Bytes::copy_from_slice(key) };
@@ -57,7 +57,7 @@ impl KeyspaceClient {
             return Err(KeyspaceError::NotDone);
         };
         let map = self.core.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
-        let id = map.partition_of(slot);
+        let id = self.partition_of(&map, slot);
         let name = |node| map.members.get(&node).map(|member| member.name.clone());
         let leader = self.core.routing.load().leader_of(GroupId::Partition(id)).and_then(name);
         let placement = map.partitions.get(&id).map(|partition| &partition.placement);
@@ -147,13 +147,8 @@ pub(super) async fn top_keys(
 
 /// Number of values with a tag in the whole cluster. `None` if a partition cannot examine all its keys in time.
 pub(crate) async fn count_tagged(core: &Arc<ServerContext>, tag: &[u8]) -> Option<u64> {
-    let client = KeyspaceClient { core: Arc::clone(core), origin: Origin::AnyKey };
-    let request = KeyspaceRequest::CountTagged { tag: Bytes::copy_from_slice(tag) };
-    let count = |(_, response)| match response {
-        Ok(KeyspaceReply::Count(count)) => Some(count),
-        Ok(_) | Err(_) => None,
-    };
-    client.query_all(request).await.ok()?.into_iter().map(count).sum()
+    let client = KeyspaceClient::new(core, Origin::AnyKey, Database::ZERO)?;
+    client.sum(KeyspaceRequest::CountTagged { tag: Bytes::copy_from_slice(tag) }).await
 }
 
 /// Counts the values with a tag in one partition, in slices.

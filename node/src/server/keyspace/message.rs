@@ -45,6 +45,7 @@ enum Command<'a> {
     Inspect(ByteString<'a>),
     TopKeys(u32),
     CountTagged(ByteString<'a>),
+    CountExpiring,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -87,6 +88,7 @@ pub(super) fn encode_request(
 ) -> Bytes {
     let command = match request {
         KeyspaceRequest::Count => Command::Count,
+        KeyspaceRequest::CountExpiring => Command::CountExpiring,
         KeyspaceRequest::Page { cursor, count, pattern } => {
             Command::Page { cursor: cursor.number(), count: *count, pattern: ByteString(pattern) }
         }
@@ -115,6 +117,7 @@ pub(super) fn decode_request(body: Bytes) -> Option<(PartitionId, u32, KeyspaceR
     let owned = |bytes: ByteString<'_>| body.slice_ref(bytes.0);
     let request = match command {
         Command::Count => KeyspaceRequest::Count,
+        Command::CountExpiring => KeyspaceRequest::CountExpiring,
         Command::Page { cursor, count, pattern } => {
             KeyspaceRequest::Page { cursor: Cursor::new(cursor), count, pattern: owned(pattern) }
         }
@@ -188,9 +191,12 @@ pub(super) fn decode_response(
     request: &KeyspaceRequest,
 ) -> Option<Result<KeyspaceReply, KeyspaceError>> {
     Some(match (decode_up_to::<_, MESSAGE_BYTES_MAX>(&body).ok()?, request) {
-        (Response::Count(count), KeyspaceRequest::Count | KeyspaceRequest::CountTagged { .. }) => {
-            Ok(KeyspaceReply::Count(count))
-        }
+        (
+            Response::Count(count),
+            KeyspaceRequest::Count
+            | KeyspaceRequest::CountExpiring
+            | KeyspaceRequest::CountTagged { .. },
+        ) => Ok(KeyspaceReply::Count(count)),
         (Response::Page { next, keys }, KeyspaceRequest::Page { .. }) => {
             let keys = keys.iter().map(|key| key.0.to_vec()).collect();
             Ok(KeyspaceReply::Page { next: Cursor::new(next), keys })

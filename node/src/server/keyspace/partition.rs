@@ -41,6 +41,10 @@ pub(super) async fn execute(
             let count = read(core, partition, deadline, |store, _| store.keys_count() as u64);
             count.await.map(KeyspaceReply::Count)
         }
+        KeyspaceRequest::CountExpiring => {
+            let count = read(core, partition, deadline, |store, _| store.expires_count() as u64);
+            count.await.map(KeyspaceReply::Count)
+        }
         KeyspaceRequest::Page { cursor, count, pattern } => {
             pages(core, partition, deadline, (*cursor, *count), pattern).await
         }
@@ -244,7 +248,7 @@ async fn change(
     match partition.submit(steps, (steps_count, 0), None).outcome_by(deadline).await {
         Ok(replies) => Ok(replies),
         Err(WriteError::NotDone) => Err(KeyspaceError::NotDone),
-        Err(WriteError::Cancelled) => Err(KeyspaceError::Cancelled),
+        Err(WriteError::Cancelled | WriteError::Busy) => Err(KeyspaceError::Cancelled),
         Err(WriteError::InDoubt) => Err(KeyspaceError::InDoubt),
     }
 }

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use scatterhoard_pending::Statistics;
 use scatterhoard_resp::Encoder;
+use scatterhoard_ring::Database;
 use scatterhoard_store::UnixMillis;
 
 use super::{KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest};
@@ -16,7 +17,9 @@ impl KeyspaceClient {
     ) -> Result<QueueStatistics, KeyspaceError> {
         let request = KeyspaceRequest::Queues { queue: queue.map(Bytes::copy_from_slice) };
         let mut all = QueueStatistics::new();
-        for (_, response) in self.query_all(request).await? {
+        // The client library keeps its queues in the sharded database.
+        let client = Self { database: Database::ZERO, ..self.clone() };
+        for (_, response) in client.query_all(request).await? {
             match response {
                 Ok(KeyspaceReply::Queues(queues)) => {
                     queues.into_iter().for_each(|(name, part)| add(&mut all, name, part));

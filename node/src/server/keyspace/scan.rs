@@ -163,7 +163,7 @@ impl KeyspaceClient {
             let routes = self.core.routing.load();
             // A partition that has lost its quorum is ignored. No node answers for it, so the keys of the
             // others are still complete.
-            map.partitions.keys().all(|&id| {
+            map.partitions_of(self.database).all(|(&id, _)| {
                 routes.leader_of(GroupId::Partition(id)).is_some()
                     || readiness::is_leaderless(&self.core, id)
             })

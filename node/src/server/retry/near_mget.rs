@@ -9,7 +9,7 @@ use scatterhoard_ring::Slot;
 use scatterhoard_store::{Read, Reply};
 use tokio::time::Instant;
 
-use super::{Op, OpOutcome, RetryingExecutor, merge_outcomes};
+use super::{Op, OpOutcome, RetryingExecutor, split::merge_outcomes};
 use crate::invalidation::near_cache::{self, CachedValue, KeyToLoad};
 use crate::peer::forward;
 use crate::server::batch::{Effect, value_of};
@@ -71,7 +71,7 @@ impl RetryingExecutor {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let served = match split_read(Read::GetMany { keys }) {
+        let served = match split_read(Read::GetMany { keys }).expect("MGET can be split") {
             Split::Single { slot, op } => self.serve_one(slot, &Op::Read(op), None).await,
             Split::Parts { parts, merge } => {
                 let parts: Vec<_> =

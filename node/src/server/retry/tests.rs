@@ -1,5 +1,9 @@
 //! Tests of the results of single commands.
 
+use scatterhoard_command::Merge;
+use scatterhoard_store::OpError;
+
+use super::split::merge_outcomes;
 use super::*;
 use crate::server::batch::tests::{node, request};
 

@@ -259,6 +259,9 @@ impl World {
             SetCondition::Always => true,
             SetCondition::Absent => self.model.value(k).is_none(),
             SetCondition::Present => self.model.value(k).is_some(),
+            SetCondition::NotEqual(_)
+            | SetCondition::DigestEqual(_)
+            | SetCondition::DigestNotEqual(_) => unreachable!("not among the random changes"),
             SetCondition::Equal(value) => {
                 self.model.value(k).is_some_and(|it| it.value.as_deref() == Some(value))
             }

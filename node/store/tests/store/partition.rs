@@ -135,6 +135,13 @@ pub(crate) fn slot_of(write: &Write<'_>) -> Slot {
         | Write::AddFloat { key, .. }
         | Write::Append { key, .. }
         | Write::SetRange { key, .. }
+        | Write::DeleteIfEqual { key, .. }
+        | Write::DeleteIf { key, .. }
+        | Write::Replace { key, .. }
+        | Write::Restore { key, .. }
+        | Write::SetBit { key, .. }
+        | Write::UpdateFields { key, .. }
+        | Write::CombineBits { to: key, .. }
         | Write::Expire { key, .. }
         | Write::Persist { key }
         | Write::SetWithOptions { key, .. }
@@ -145,7 +152,9 @@ pub(crate) fn slot_of(write: &Write<'_>) -> Slot {
         | Write::AddToFilter { key, .. }
         | Write::UpdatePending { bucket: key, .. } => key,
         Write::Rename { from, .. } | Write::Copy { from, .. } => from,
-        Write::SetMany { pairs } | Write::SetManyIfAbsent { pairs } => pairs[0].0,
+        Write::SetMany { pairs }
+        | Write::SetManyIfAbsent { pairs }
+        | Write::SetManyWithExpiry { pairs, .. } => pairs[0].0,
         Write::Delete { keys } | Write::Evict { keys } => keys[0],
     })
 }

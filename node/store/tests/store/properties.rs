@@ -172,6 +172,14 @@ impl Model {
             }
             Write::GetExpire { .. }
             | Write::AddFloat { .. }
+            | Write::DeleteIfEqual { .. }
+            | Write::DeleteIf { .. }
+            | Write::Replace { .. }
+            | Write::Restore { .. }
+            | Write::SetBit { .. }
+            | Write::UpdateFields { .. }
+            | Write::SetManyWithExpiry { .. }
+            | Write::CombineBits { .. }
             | Write::Evict { .. }
             | Write::SetWithOptions { .. }
             | Write::AcquireLease { .. }
@@ -199,6 +207,11 @@ impl Model {
                     SetCondition::Always => true,
                     SetCondition::Absent => !self.0.contains_key(*key),
                     SetCondition::Present => self.0.contains_key(*key),
+                    SetCondition::NotEqual(_)
+                    | SetCondition::DigestEqual(_)
+                    | SetCondition::DigestNotEqual(_) => {
+                        unreachable!("not among the random changes")
+                    }
                     SetCondition::Equal(value) => {
                         self.0.get(*key).is_some_and(|(held, _)| held == value)
                     }

@@ -20,7 +20,7 @@ use scatterhoard_chaos::target::redis_cluster::{self, RedisCluster};
 /// Clients read and write while nodes are killed, paused, isolated and restarted, packets are lost, delayed
 /// and reordered, and clocks are wrong. Then all faults end, the cluster has to recover completely, all keys
 /// are read, and the history of every key is checked: it must be linearizable, and no acknowledged write may
-/// be lost.
+/// be lost. Transactions and scripts must be strictly serializable.
 ///
 /// Nothing outside the cluster is changed: nodes run in network namespaces that exist only while this program
 /// runs. That needs Linux, the programs `ip`, `nsenter`, `setpriv` and `unshare` (packages iproute2 and

@@ -21,6 +21,7 @@ use crate::resp::Connection;
 use crate::run_result::{self, Leadership};
 use crate::schedule::{ActiveFault, Schedule};
 use crate::testbed::{ExitReason, Testbed};
+use crate::transactions::TransactionReport;
 use crate::workload::Workload;
 
 /// Polling interval.
@@ -51,6 +52,7 @@ pub(super) struct InjectionLog {
     pub(super) counters: Vec<(String, u64)>,
     /// Number of operations sent in pipelines.
     pub(super) pipelined: u64,
+    pub(super) transactions: TransactionReport,
     /// Voters of each partition, periods in which nodes could not serve or open sockets, and network
     /// disturbances.
     pub(super) voters: Vec<Voters>,

@@ -90,6 +90,8 @@ struct Member {
 #[derive(Deserialize)]
 struct Partition {
     id: u16,
+    /// The number of an unsharded database, which has all slots.
+    database: Option<u8>,
     slots: (u16, u16),
     generation: u64,
     leader: Option<String>,
@@ -105,9 +107,12 @@ impl Hoard {
         self.nodes_count.min(3)
     }
 
+    /// Returns the status with only the partitions of the sharded database: the others are not probed.
     fn status(addr: &NodeAddr) -> Result<Status, String> {
         let response = http::get(addr.ports.http(), "/api/status").map_err(|e| e.to_string())?;
-        serde_json::from_str(&response.body).map_err(|error| error.to_string())
+        let mut status: Status = serde_json::from_str(&response.body).map_err(|e| e.to_string())?;
+        status.partitions.retain(|partition| partition.database.is_none());
+        Ok(status)
     }
 }
 

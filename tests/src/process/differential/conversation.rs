@@ -48,7 +48,17 @@ impl Request {
 
     /// Returns true if an intended difference of this command may leave different data on the two servers.
     fn may_diverge(&self) -> bool {
-        const NAMES: [&[u8]; 6] = [b"multi", b"msetnx", b"rename", b"renamenx", b"copy", b"select"];
+        const NAMES: [&[u8]; 9] = [
+            b"multi",
+            b"bitop",
+            b"lcs",
+            b"restore",
+            b"msetnx",
+            b"rename",
+            b"renamenx",
+            b"copy",
+            b"select",
+        ];
         NAMES.contains(&&self.word(0)[..])
     }
 

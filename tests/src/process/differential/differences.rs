@@ -46,7 +46,7 @@ const TABLE: &str = include_str!("../../../../docs/redis-differences.md");
 type Rule = fn(&Exchange<'_>) -> Option<AfterDifference>;
 
 /// In the order of the table. The first matching rule applies.
-const RULES: [(&str, Rule); 28] = [
+const RULES: [(&str, Rule); 31] = [
     ("version", version),
     ("client-id", |it| it.is_command(b"client id").then_some(()).and_then(|()| it.both_integers())),
     ("client-fields", client_fields),
@@ -77,6 +77,9 @@ const RULES: [(&str, Rule); 28] = [
     ("long-words-in-errors", long_words_in_errors),
     ("cursor-with-nul", cursor_with_nul),
     ("expired-counted", expired_counted),
+    ("arguments-first", arguments_first),
+    ("dump-uncompressed", dump_uncompressed),
+    ("restore-overflow", restore_overflow),
 ];
 
 impl Exchange<'_> {
@@ -154,7 +157,7 @@ fn client_fields(it: &Exchange<'_>) -> Option<AfterDifference> {
 
 /// Only read-only commands, which scripts may contain: both servers have the same data after them.
 fn unknown_command(it: &Exchange<'_>) -> Option<AfterDifference> {
-    let known_to_redis = [&b"llen"[..], b"lcs"].into_iter().any(|name| it.is_command(name));
+    let known_to_redis = it.is_command(b"llen");
     continue_if(known_to_redis && it.error_reply()?.starts_with("ERR unknown command"))
 }
 
@@ -218,8 +221,31 @@ fn expired_counted(it: &Exchange<'_>) -> Option<AfterDifference> {
     continue_if(it.is_command(b"dbsize") && redis > hoard)
 }
 
+/// The node reports an invalid argument, and Redis the result of an earlier check.
+fn arguments_first(it: &Exchange<'_>) -> Option<AfterDifference> {
+    let is_earlier_check = match &it.redis.value {
+        Value::Integer(-1 | 0) => it.is_command(b"bitcount") || it.is_command(b"bitpos"),
+        Value::Error(text) => text.starts_with("BUSYKEY") || text.starts_with("ERR bit offset"),
+        _ => false,
+    };
+    let error = it.error_reply()?;
+    let texts = ["syntax error", "not an integer", "Invalid ", "BITFIELD_RO"];
+    continue_if(is_earlier_check && texts.iter().any(|text| error.contains(text)))
+}
+
+fn dump_uncompressed(it: &Exchange<'_>) -> Option<AfterDifference> {
+    const COMPRESSED_STRING: &[u8] = b"\0\xc3";
+    let (Value::Bulk(redis), Value::Bulk(_)) = it.values() else { return None };
+    continue_if(it.is_command(b"dump") && redis.starts_with(COMPRESSED_STRING))
+}
+
+fn restore_overflow(it: &Exchange<'_>) -> Option<AfterDifference> {
+    (it.is_command(b"restore") && it.error_reply()?.starts_with("ERR invalid expire time"))
+        .then_some(AfterDifference::Diverged)
+}
+
 fn cross_slot(it: &Exchange<'_>) -> Option<AfterDifference> {
-    let names = [&b"rename"[..], b"renamenx", b"copy", b"msetnx"];
+    let names = [&b"rename"[..], b"renamenx", b"copy", b"msetnx", b"bitop", b"lcs"];
     let is_one = names.into_iter().any(|name| it.is_command(name));
     (is_one && it.error_reply()?.starts_with("CROSSSLOT ")).then_some(AfterDifference::Diverged)
 }

@@ -23,7 +23,7 @@ impl Coverage {
     }
 
     /// Adds `count` occurrences.
-    pub(in crate::sim) fn add_many(&mut self, what: &str, count: u64) {
+    pub fn add_many(&mut self, what: &str, count: u64) {
         *self.0.entry(what.to_owned()).or_default() += count;
     }
 

@@ -234,6 +234,12 @@ impl Plan {
         }
     }
 
+    /// Adapts the plan to the transaction workload. Its lists must not be evicted. A database that is created
+    /// during a crash loop must not accept writes while it has only one replica.
+    pub(super) fn for_transactions(self) -> Self {
+        Self { load: Load::Light, starts_with_one: false, replicas_min: 2, ..self }
+    }
+
     /// Creates the cluster.
     pub(super) fn create_cluster(
         &self,

@@ -1,0 +1,166 @@
+//! Metadata that commands of clients depend on: the unsharded databases that exist, and function libraries. Both
+//! are in the cluster map, so the requests go to the controller's leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use scatterhoard_cluster::{RpcError, Target};
+use scatterhoard_replication::ProposeError;
+use scatterhoard_ring::codec::{decode, encode};
+use scatterhoard_ring::{ClusterMap, Database, Generation, MapChange, NodeId};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout_at};
+
+use crate::control::context::ControlContext;
+use crate::control::messages::{MetadataAction, MetadataRequest, MetadataResponse};
+use crate::control::{controller_client, maintenance};
+use crate::peer::kind::RequestKind;
+
+/// Time that the controller's leader waits for a quorum to confirm it, and that members get to receive a map.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Pause before a request is repeated, while the controller has no known leader.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Reason why a request failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum MetadataError {
+    /// The controller has no leader that this node reaches. No effect.
+    NotDone,
+    /// Another change came first. No effect.
+    Conflict,
+    /// Unknown outcome.
+    InDoubt,
+}
+
+/// A cluster map with all changes that were committed before this call. `None`: not available until the deadline.
+pub(crate) async fn current_map(
+    core: &Arc<ControlContext>,
+    deadline: Instant,
+) -> Option<Arc<ClusterMap>> {
+    request(core, &MetadataAction::Read, deadline).await.ok()?;
+    core.cluster_map.newest()
+}
+
+/// Starts the creation of an unsharded database, unless it has begun. A later cluster map shows it as open.
+pub(crate) async fn create_database(
+    core: &Arc<ControlContext>,
+    database: Database,
+    deadline: Instant,
+) {
+    let Some((id, map)) = database.partition().zip(core.cluster_map.newest()) else { return };
+    if !map.partitions.contains_key(&id) {
+        let _shown_by_the_map = request(core, &MetadataAction::CreateDatabase(id), deadline).await;
+    }
+}
+
+/// Waits until all responsive members have the cluster map of this node.
+pub(crate) async fn distribute_map(core: &ControlContext) {
+    if let Some(map) = core.cluster_map.newest() {
+        broadcast(core, RequestKind::PushMap, map.encode().into()).await;
+    }
+}
+
+/// Sends a request to all other responsive members. Returns the responses that arrive in time.
+pub(crate) async fn broadcast(core: &ControlContext, kind: RequestKind, body: Bytes) -> Vec<Bytes> {
+    let Some(map) = core.cluster_map.newest() else { return Vec::new() };
+    let is_other = |node| node != core.node && !core.peers.is_unresponsive(node);
+    let calls = map.members.values().filter(|member| is_other(member.node)).map(|member| {
+        let to = Target { node: member.node, addr: member.endpoints.peer };
+        core.call(to, kind, body.clone(), Instant::now() + TIMEOUT)
+    });
+    join_all(calls).await.into_iter().flatten().collect()
+}
+
+/// Sends a request to the controller's leader, with retries, and adopts its cluster map.
+pub(crate) async fn request(
+    core: &Arc<ControlContext>,
+    action: &MetadataAction,
+    deadline: Instant,
+) -> Result<(), MetadataError> {
+    loop {
+        let result = match controller_client::is_leader(core) {
+            true => timeout_at(deadline, Box::pin(execute(core, action.clone())))
+                .await
+                .unwrap_or(Err(MetadataError::InDoubt)),
+            false => send(core, action.clone(), deadline).await,
+        };
+        let may_retry = match result {
+            Ok(()) | Err(MetadataError::Conflict) => false,
+            Err(MetadataError::NotDone) => true,
+            Err(MetadataError::InDoubt) => *action == MetadataAction::Read,
+        };
+        if !may_retry || Instant::now() + RETRY_INTERVAL >= deadline {
+            return result;
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+async fn send(
+    core: &ControlContext,
+    action: MetadataAction,
+    deadline: Instant,
+) -> Result<(), MetadataError> {
+    let map = core.cluster_map.newest().ok_or(MetadataError::NotDone)?;
+    let addr = controller_client::leader_address(core, &map).ok_or(MetadataError::NotDone)?;
+    let node = map.members.values().find(|it| it.endpoints.peer == addr).map(|it| it.node);
+    let to = Target { node: node.unwrap_or(NodeId::new(0)), addr };
+    if to.node == core.node || core.peers.is_unresponsive(to.node) {
+        return Err(MetadataError::NotDone);
+    }
+    let body = encode(&MetadataRequest { known_epoch: map.epoch, action }).into();
+    let response: MetadataResponse =
+        match core.call(to, RequestKind::Metadata, body, deadline).await {
+            Ok(body) => decode(&body).map_err(|_| MetadataError::InDoubt)?,
+            Err(RpcError::NoReply | RpcError::DeadlineExceeded { sent: true }) => {
+                return Err(MetadataError::InDoubt);
+            }
+            Err(
+                RpcError::NotSent(_)
+                | RpcError::Refused(_)
+                | RpcError::DeadlineExceeded { sent: false },
+            ) => return Err(MetadataError::NotDone),
+        };
+    if let Some(map) = response.newer_map {
+        maintenance::receive_map(core, *map);
+    }
+    response.result
+}
+
+/// Handles the request of another node.
+pub(crate) async fn handle_request(
+    core: &Arc<ControlContext>,
+    request: MetadataRequest,
+) -> MetadataResponse {
+    let result = execute(core, request.action).await;
+    let newer_map = core.cluster_map.newest().filter(|map| map.epoch > request.known_epoch);
+    MetadataResponse { result, newer_map: newer_map.map(|map| Box::new(ClusterMap::clone(&map))) }
+}
+
+async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(), MetadataError> {
+    let controller = core.replicas.controller().filter(|_| controller_client::is_leader(core));
+    let controller = controller.ok_or(MetadataError::NotDone)?;
+    let change = match action {
+        // The map is read after this. It only gets newer, so the lease needs no second check.
+        MetadataAction::Read if controller.lease(Instant::now()).is_some() => return Ok(()),
+        MetadataAction::Read => {
+            let confirmed = controller.read_index(Instant::now() + TIMEOUT).await;
+            return confirmed.map_err(|_| MetadataError::NotDone);
+        }
+        MetadataAction::CreateDatabase(partition) => {
+            MapChange::CreateDatabase { partition, generation: Generation::new(1), node: core.node }
+        }
+        MetadataAction::SetLibraries { replaces, sources } => {
+            MapChange::SetLibraries { replaces, sources }
+        }
+    };
+    match controller_client::propose(core, &change).await {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(_)) => Err(MetadataError::Conflict),
+        Err(ProposeError::NotLeader) => Err(MetadataError::NotDone),
+        Err(ProposeError::InDoubt) => Err(MetadataError::InDoubt),
+    }
+}

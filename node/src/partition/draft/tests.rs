@@ -1,0 +1,128 @@
+use proptest::prelude::*;
+use scatterhoard_command::{Command, parse};
+use scatterhoard_resp::Args;
+use scatterhoard_store::{Read, TtlForm, encode_header};
+
+use super::*;
+
+const KEYS: [&str; 3] = ["a", "b", "c"];
+
+/// `1` and `2` stand for keys.
+const WRITES: [&str; 17] = [
+    "SET 1 7",
+    "SET 1 x PX 15",
+    "SET 1 y NX GET",
+    "INCR 1",
+    "APPEND 1 3",
+    "PEXPIRE 1 25",
+    "PERSIST 1",
+    "DEL 1 2",
+    "MSET 1 m 2 n",
+    "MSETNX 1 o 2 p",
+    "RENAME 1 2",
+    "RENAMENX 1 2",
+    "COPY 1 2 REPLACE",
+    "BITOP XOR 1 1 2",
+    "SETBIT 1 9 0",
+    "BF.ADD 1 item",
+    "HOARD.SET 1 tagged",
+];
+
+fn with_write<T>(line: &str, keys: [String; 2], run: impl FnOnce(&Write<'_>) -> T) -> Option<T> {
+    let word = |word| match word {
+        "1" => keys[0].as_bytes(),
+        "2" => keys[1].as_bytes(),
+        other => other.as_bytes(),
+    };
+    let words: Vec<_> = line.split(' ').map(word).collect();
+    let Command::Write(write) = parse(Args::from(&words), UnixMillis::new(1)).ok()? else {
+        unreachable!()
+    };
+    Some(run(&write))
+}
+
+fn header(millis: u64) -> Vec<u8> {
+    let mut entry = Vec::new();
+    encode_header(&mut entry, UnixMillis::new(millis));
+    entry
+}
+
+fn new_store() -> Store {
+    Store::new(SlotRange::ALL, 1, 1 << 20)
+}
+
+fn state_of(store: &Store, key: &str, now: UnixMillis) -> [Reply<'static>; 3] {
+    let key = key.as_bytes();
+    let reads =
+        [Read::Get { key }, Read::Encoding { key }, Read::Deadline { key, form: TtlForm::AtMilli }];
+    reads.map(|read| store.read_across_slots(&read, now).into_owned())
+}
+
+proptest! {
+    #[test]
+    fn effects_across_slots_equal_the_same_writes_in_one_slot(
+        entries in prop::collection::vec(
+            prop::collection::vec((0..WRITES.len(), [0..3_usize, 0..3], prop::bool::weighted(0.2)), 0..8),
+            1..6,
+        ),
+    ) {
+        let (store, mut model, mut model_index) = (Arc::new(Mutex::new(new_store())), new_store(), 0);
+        let tagged = |key: usize| format!("{{t}}{}", KEYS[key]);
+        for (index, writes) in (1..).zip(entries) {
+            let mut draft = Draft::new(Arc::clone(&store), header(10 * index));
+            for (line, keys, is_rolled_back) in writes {
+                let (line, size) = (WRITES[line], draft.size());
+                let reply = with_write(line, keys.map(|it| KEYS[it].to_owned()), |it| draft.write(it, usize::MAX));
+                if is_rolled_back {
+                    draft.roll_back(size);
+                    continue;
+                }
+                let (mut entry, mut replies, slot) = (header(10 * index), Vec::new(), Slot::for_key(b"t"));
+                with_write(line, keys.map(tagged), |it| encode_step(&mut entry, &Step { slot, write: it.clone() }));
+                model_index += 1;
+                model.apply(model_index, &entry, Some(&mut replies)).unwrap();
+                prop_assert_eq!(reply.flatten(), replies.pop(), "{}", line);
+            }
+            let (now, steps_count, mut replies) = (draft.time(), draft.size().steps_count, Vec::new());
+            store.lock().apply(index, &draft.into_entry(), Some(&mut replies)).unwrap();
+            prop_assert_eq!(replies.len(), steps_count);
+            for (number, key) in KEYS.iter().enumerate() {
+                prop_assert_eq!(state_of(&store.lock(), key, now), state_of(&model, &tagged(number), now));
+            }
+        }
+    }
+}
+
+#[test]
+fn a_watched_key_is_changed_by_writes_and_expiry_but_not_by_failed_writes() {
+    let cases = [
+        ("SET 1 x", "SET 1 x", true),
+        ("SET 1 x", "SET 1 y NX", false),
+        ("SET 1 x", "INCR 1", false),
+        ("SET 2 x", "DEL 1 2", false),
+        ("SET 1 x", "COPY 1 2", false),
+        ("SET 1 x", "RENAME 1 2", true),
+        ("SET 1 x PX 5", "SET 2 x", true),
+        ("BF.ADD 1 x", "BF.ADD 1 y", true),
+    ];
+    for (before, after, is_changed) in cases {
+        let store = Arc::new(Mutex::new(new_store()));
+        let draft_at = |millis| Draft::new(Arc::clone(&store), header(millis));
+        let written = |millis, line| {
+            let mut draft = draft_at(millis);
+            with_write(line, ["a", "b"].map(String::from), |it| draft.write(it, usize::MAX))
+                .unwrap();
+            draft
+        };
+        let apply =
+            |index, draft: Draft| store.lock().apply(index, &draft.into_entry(), None).unwrap();
+        apply(1, written(10, before));
+        let watch = draft_at(10).view(|overlay, store| overlay.watch(store, b"a"));
+        let has_changed =
+            |draft: &Draft| !draft.view(|overlay, store| overlay.is_unchanged(store, b"a", watch));
+        let draft = written(20, after);
+        assert_eq!(has_changed(&draft), is_changed, "{after} in the same entry");
+        apply(2, draft);
+        assert_eq!(has_changed(&draft_at(20)), is_changed, "{after} in an earlier entry");
+    }
+}

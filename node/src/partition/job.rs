@@ -1,0 +1,116 @@
+//! Jobs: requests that the leader evaluates before it logs their effects, such as scripts and transactions.
+//!
+//! A job runs on the thread of the proposer for a few milliseconds. If it needs longer, its current request is
+//! rolled back and starts again on another thread. Heartbeats, reads and other partitions are served meanwhile;
+//! writes to this partition wait.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use scatterhoard_store::{Reply, UnixMillis};
+use tokio::time::Instant;
+
+use super::draft::Draft;
+
+/// Time that a job may use the thread of the proposer, which heartbeats share.
+pub(super) const INLINE_TIME: Duration = Duration::from_millis(5);
+
+/// The requests of one session that the proposer evaluates. The server layer implements it.
+pub(crate) trait Job: Send {
+    /// Evaluates requests and adds their effects to the draft, which is only appended in `term`.
+    fn evaluate(&mut self, draft: &mut Draft, term: u64, place: Place) -> Progress;
+
+    /// The effects are committed. Returns the encoded replies as bulk strings. Requests after the last reply were
+    /// not executed.
+    fn complete(self: Box<Self>) -> Vec<Reply<'static>>;
+}
+
+/// The thread on which a job runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// That of the proposer, until this time.
+    Inline { until: Instant },
+    /// One of its own.
+    Background,
+}
+
+/// Result of [`Job::evaluate`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Done,
+    /// The job must continue in the background.
+    Interrupted,
+}
+
+/// State of a partition's background job, from its start until its entry has an outcome.
+#[derive(Default)]
+pub(crate) struct BackgroundJob {
+    /// The time of its entry in milliseconds; 0 without a job. No key expires for readers meanwhile, because the
+    /// job may extend a deadline.
+    frozen_time_ms: AtomicU64,
+    /// Its start, and the time until which the sessions of its entry wait.
+    period: Mutex<Option<(Instant, Instant)>>,
+    /// True while it is evaluated and not killed.
+    may_run: AtomicBool,
+}
+
+/// Ends a [`BackgroundJob`] when it is dropped.
+pub(super) struct BackgroundGuard(Arc<BackgroundJob>);
+
+impl BackgroundJob {
+    pub(super) fn frozen_time(&self) -> Option<UnixMillis> {
+        let millis = self.frozen_time_ms.load(Ordering::Relaxed);
+        (millis != 0).then(|| UnixMillis::new(millis))
+    }
+
+    /// Time since the start of the job, if there is one.
+    pub(crate) fn elapsed(&self) -> Option<Duration> {
+        self.frozen_time()?;
+        self.period.lock().map(|(start, _)| start.elapsed())
+    }
+
+    /// The time until which the sessions of the job's entry wait, if there is a job.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.period.lock().map(|(_, deadline)| deadline)
+    }
+
+    /// Stops the job. Returns false if none is being evaluated.
+    pub(crate) fn kill(&self) -> bool {
+        self.may_run.swap(false, Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_killed(&self) -> bool {
+        !self.may_run.load(Ordering::Relaxed)
+    }
+
+    /// Continues a job on another thread. Its sessions wait until `deadline`. `None`: the runtime has stopped.
+    pub(super) async fn run(
+        self: &Arc<Self>,
+        (mut job, mut draft): (Box<dyn Job>, Draft),
+        term: u64,
+        deadline: Instant,
+    ) -> Option<(Box<dyn Job>, Draft, BackgroundGuard)> {
+        *self.period.lock() = Some((Instant::now(), deadline));
+        self.frozen_time_ms.store(draft.time().millis(), Ordering::Relaxed);
+        self.may_run.store(true, Ordering::Relaxed);
+        let guard = BackgroundGuard(Arc::clone(self));
+        #[expect(clippy::disallowed_methods, reason = "a long script would block heartbeats")]
+        let evaluation = tokio::task::spawn_blocking(move || {
+            job.evaluate(&mut draft, term, Place::Background);
+            (job, draft)
+        });
+        let (job, draft) = evaluation.await.ok()?;
+        self.may_run.store(false, Ordering::Relaxed);
+        Some((job, draft, guard))
+    }
+}
+
+impl Drop for BackgroundGuard {
+    fn drop(&mut self) {
+        self.0.kill();
+        self.0.frozen_time_ms.store(0, Ordering::Relaxed);
+        *self.0.period.lock() = None;
+    }
+}

@@ -1,0 +1,56 @@
+//! Evaluation by the leader: adds the effects of jobs to an entry.
+//!
+//! The effects are valid only if the entry directly follows the state that the jobs have read. So no other entry is
+//! in progress, all entries come from the proposer, and the entry is appended only in the term of the evaluation.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::{ENTRY_BYTES_MAX, NewEntry, Waiter, reject_all};
+use crate::partition::context::PartitionContext;
+use crate::partition::draft::Draft;
+use crate::partition::job::{INLINE_TIME, Place, Progress};
+use crate::partition::{Partition, Payload, WriteBatch};
+
+/// Evaluates the first jobs, as many as fit into the entry and into a few milliseconds. `None`: the runtime has
+/// stopped.
+pub(super) async fn add_jobs(
+    core: &PartitionContext,
+    partition: &Partition,
+    mut entry: NewEntry,
+    jobs: &mut VecDeque<WriteBatch>,
+) -> Option<NewEntry> {
+    // Read before the store: a leader that is ready has applied all entries of earlier terms.
+    let Some(term) = partition.group.leader_term() else {
+        reject_all(jobs.drain(..));
+        return Some(entry);
+    };
+    let mut draft = Draft::new(Arc::clone(&partition.store), std::mem::take(&mut entry.bytes));
+    let mut now = Instant::now();
+    let close_at = now + INLINE_TIME;
+    while let Some(batch) = jobs.pop_front() {
+        let Some(Payload::Job(mut job)) = batch.claim() else { continue };
+        let before = draft.size();
+        let place = Place::Inline { until: now + INLINE_TIME };
+        if job.evaluate(&mut draft, term, place) == Progress::Interrupted {
+            let deadline = now + core.config.script_timeout + core.config.write_timeout;
+            let guard;
+            (job, draft, guard) =
+                Box::pin(partition.background.run((job, draft), term, deadline)).await?;
+            entry.background = Some(guard);
+        }
+        let size = draft.size();
+        let steps_count = size.steps_count - before.steps_count;
+        let (writer, sender) = (batch.writer, batch.result_sender);
+        entry.waiters.push(Waiter { steps_count, writer, job: Some(job), sender });
+        now = Instant::now();
+        let is_full = size.bytes + size.weight + size.copied_bytes >= ENTRY_BYTES_MAX;
+        if is_full || now >= close_at || entry.background.is_some() {
+            break;
+        }
+    }
+    let weight = draft.size().weight;
+    Some(NewEntry { bytes: draft.into_entry(), weight, term: Some(term), ..entry })
+}

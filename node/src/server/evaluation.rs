@@ -1,0 +1,400 @@
+//! Evaluation of scripts, transactions, and writes to several slots of an unsharded database, by the leader.
+//!
+//! The requests of a session are a job of the partition's proposer ([`crate::partition::job`]). Their replies and
+//! messages are kept until the entry with their effects is committed. An aborted request has no effect.
+
+mod commands;
+mod script;
+mod transaction;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use scatterhoard_command::{
+    AtomicCommand, ChannelKind, Command, CommandError, ProgramName, encode_error, parse,
+};
+use scatterhoard_resp::{Args, Decoded, Encoder, Protocol};
+use scatterhoard_ring::Slot;
+use scatterhoard_store::Reply;
+use tokio::time::Instant;
+
+pub(super) use self::commands::check_keyspace_command;
+use super::batch::needs_memory;
+use super::buffer::BudgetShare;
+use super::context::ServerContext;
+use super::errors::{ErrorReply, put_error_reply};
+use super::reply_size::reply_bytes_max;
+use super::retry::decoder;
+use crate::invalidation::tracking::{Requester, TrackingId};
+use crate::origin::Origin;
+use crate::partition::draft::{Draft, DraftSize};
+use crate::partition::job::{Job, Place, Progress};
+use crate::partition::{Partition, PendingWrite};
+
+/// A job starts no further request when its entry or its replies have this size. With one more request, each
+/// still fits into a message to a peer.
+const JOB_BYTES_MAX: usize = 3 << 20;
+
+/// A background job starts no further request after this time, because other sessions wait.
+const JOB_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// Maximum size of the effects of one request, in addition to one value.
+const EFFECTS_EXTRA_BYTES: usize = 8 << 20;
+
+/// Maximum weight of the effects of one request. Replicas apply them without interruption: about 100 ms.
+const EFFECTS_WEIGHT_MAX: usize = 64 << 20;
+
+/// Maximum size of all values that one request changes, in addition to two of the largest. They are copied.
+const COPIES_EXTRA_BYTES: usize = 128 << 20;
+
+/// A request with more words starts in the background: it cannot be interrupted while it is parsed.
+const INLINE_WORDS_MAX: usize = 16_384;
+
+/// Error code of a script without declared keys that needs a slot of another partition. Clients never see it.
+const REDIRECT_CODE: &str = "HOARD.REDIRECT";
+
+/// The slot in which a request has to be evaluated again, if this is such a reply.
+pub(super) fn redirected_slot(reply: &[u8]) -> Option<Slot> {
+    let number = reply.strip_prefix(b"-")?.strip_prefix(REDIRECT_CODE.as_bytes())?;
+    Slot::new(str::from_utf8(number).ok()?.trim().parse().ok()?)
+}
+
+/// The connection whose requests are evaluated.
+#[derive(Clone, Copy)]
+pub(super) struct Caller {
+    pub(super) origin: Origin,
+    pub(super) protocol: Protocol,
+    pub(super) requester: Requester,
+}
+
+/// Queues RESP requests for evaluation. The result has the replies to the first of them: see [`encoded_reply`].
+pub(super) fn submit(
+    core: &Arc<ServerContext>,
+    partition: &Arc<Partition>,
+    caller: Caller,
+    requests: Vec<u8>,
+) -> PendingWrite {
+    // A key is tracked when it is evaluated, and an earlier write of the job ends the tracking when it is applied.
+    // So the client needs the invalidations for its own writes.
+    let writer = caller.requester.writer.filter(|_| caller.requester.reader.is_none());
+    let job = Evaluation {
+        core: Arc::clone(core),
+        partition: Arc::clone(partition),
+        caller,
+        evaluated_bytes: 0,
+        replies: Vec::new(),
+        messages: Vec::new(),
+        held_bytes: 0,
+        share: BudgetShare::new(&core.clients.buffers),
+        requests,
+    };
+    partition.submit_job(job.requests.len(), Box::new(job), writer)
+}
+
+/// The reply to the request with this index; `None` if it was not executed.
+pub(super) fn encoded_reply<'r>(replies: &'r [Reply<'static>], index: usize) -> Option<&'r [u8]> {
+    match replies.get(index)? {
+        Reply::Bulk(encoded) => Some(encoded),
+        _ => unreachable!("a job returns bulk strings"),
+    }
+}
+
+struct Evaluation {
+    core: Arc<ServerContext>,
+    partition: Arc<Partition>,
+    caller: Caller,
+    requests: Vec<u8>,
+    /// Length of the requests that have a reply.
+    evaluated_bytes: usize,
+    replies: Vec<Reply<'static>>,
+    messages: Vec<Message>,
+    /// Size of the replies and the messages.
+    held_bytes: usize,
+    share: BudgetShare,
+}
+
+/// A message to publish after the commit.
+struct Message {
+    kind: ChannelKind,
+    channel: Vec<u8>,
+    payload: Vec<u8>,
+}
+
+/// Reason why a request is rolled back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Abort {
+    Timeout,
+    Killed,
+    /// A script needs too much memory.
+    OutOfMemory,
+    TooManyWrites,
+    ReplyTooBig,
+    /// The first key is in another partition.
+    Redirect(Slot),
+    /// The sender can retry it: with a script that is missing here, or at the next leader.
+    NotDone,
+}
+
+impl Job for Evaluation {
+    fn evaluate(&mut self, draft: &mut Draft, term: u64, place: Place) -> Progress {
+        let background_start = (place == Place::Background).then(Instant::now);
+        let mut decoder = decoder();
+        while let Ok(Decoded::Request(request)) =
+            decoder.decode(&self.requests[self.evaluated_bytes..])
+        {
+            let (start, mut reply) = (draft.size(), Vec::new());
+            let mut evaluator = Evaluator::new(self, draft, term, place);
+            let result = evaluator.evaluate(request.args(), self.caller.protocol, &mut reply);
+            let (messages, bytes) = (evaluator.messages, reply.len() + evaluator.messages_bytes);
+            let has_room = self.share.resize(self.held_bytes + bytes);
+            match result.and(has_room.map_err(|_| Abort::ReplyTooBig)) {
+                Ok(()) => {
+                    self.messages.extend(messages);
+                    self.held_bytes += bytes;
+                }
+                Err(abort) => {
+                    draft.roll_back(start);
+                    match (abort, place) {
+                        (Abort::Timeout | Abort::OutOfMemory, Place::Inline { .. }) => {
+                            return Progress::Interrupted;
+                        }
+                        (Abort::NotDone, _) => break,
+                        _ => reply = abort.reply(),
+                    }
+                }
+            }
+            self.evaluated_bytes += request.bytes_consumed();
+            self.replies.push(Reply::Bulk(Cow::Owned(reply)));
+            let DraftSize { bytes, weight, copied_bytes, .. } = draft.size();
+            if result.is_err()
+                || self.held_bytes.max(bytes) >= JOB_BYTES_MAX
+                || weight >= EFFECTS_WEIGHT_MAX / 4
+                || copied_bytes >= COPIES_EXTRA_BYTES
+                || background_start.is_some_and(|start| start.elapsed() >= JOB_TIME_MAX)
+            {
+                break;
+            }
+        }
+        Progress::Done
+    }
+
+    fn complete(self: Box<Self>) -> Vec<Reply<'static>> {
+        for Message { kind, channel, payload } in &self.messages {
+            self.core.pubsub.publish(*kind, channel, payload);
+        }
+        self.replies
+    }
+}
+
+impl Abort {
+    fn reply(self) -> Vec<u8> {
+        let mut reply = Vec::new();
+        let mut out = Encoder::new(&mut reply, Protocol::Resp2);
+        match self {
+            Self::Timeout => {
+                out.error("ERR", "stopped after --script-timeout; nothing was changed")
+            }
+            Self::Killed => {
+                out.error("ERR", "Script killed by user with SCRIPT KILL... Nothing was changed")
+            }
+            Self::OutOfMemory => {
+                out.error("ERR", "the script needs too much memory; nothing was changed")
+            }
+            Self::TooManyWrites => {
+                out.error(
+                    "ERR",
+                    "too many or too large writes for one atomic operation; nothing was changed",
+                );
+            }
+            Self::ReplyTooBig => put_error_reply(&mut out, &ErrorReply::ReplyTooBig),
+            Self::Redirect(slot) => out.error(REDIRECT_CODE, slot),
+            Self::NotDone => put_error_reply(&mut out, &ErrorReply::ClusterDown),
+        }
+        reply
+    }
+}
+
+/// The state of one request.
+struct Evaluator<'e> {
+    core: &'e ServerContext,
+    partition: &'e Partition,
+    origin: Origin,
+    /// The client, if it tracks the keys that it reads.
+    reader: Option<TrackingId>,
+    draft: &'e mut Draft,
+    /// The size of the draft before the request.
+    start: DraftSize,
+    term: u64,
+    place: Place,
+    deadline: Instant,
+    value_bytes_max: usize,
+    reply_bytes_max: usize,
+    /// In the sharded database: the slot of the first key, which all others must share.
+    slot: Option<Slot>,
+    messages: Vec<Message>,
+    messages_bytes: usize,
+}
+
+impl<'e> Evaluator<'e> {
+    fn new(job: &'e Evaluation, draft: &'e mut Draft, term: u64, place: Place) -> Self {
+        let deadline = match place {
+            Place::Inline { until } => until,
+            Place::Background => Instant::now() + job.core.config.script_timeout,
+        };
+        Self {
+            core: &job.core,
+            partition: &job.partition,
+            origin: job.caller.origin,
+            reader: job.caller.requester.reader,
+            start: draft.size(),
+            draft,
+            term,
+            place,
+            deadline,
+            value_bytes_max: job.core.value_bytes_max(),
+            reply_bytes_max: reply_bytes_max(&job.core, job.caller.origin),
+            slot: None,
+            messages: Vec::new(),
+            messages_bytes: 0,
+        }
+    }
+
+    fn evaluate(
+        &mut self,
+        args: Args<'_>,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Abort> {
+        if self.place != Place::Background && args.len() > INLINE_WORDS_MAX {
+            return Err(Abort::Timeout);
+        }
+        self.check_time()?;
+        match parse(args, self.draft.time()) {
+            Ok(Command::Atomic(AtomicCommand::Routed { scripts, command, .. })) => {
+                for source in scripts {
+                    self.check_time()?;
+                    let _reported_as_missing = self.core.scripts.load(source);
+                }
+                self.execute_request(parse(Args::from(&command), self.draft.time()), protocol, out)
+            }
+            Ok(Command::Atomic(command))
+                if self.origin == Origin::Peer && self.lacks_script(&command) =>
+            {
+                Err(Abort::NotDone)
+            }
+            parsed => self.execute_request(parsed, protocol, out),
+        }?;
+        self.check_size(out.len())
+    }
+
+    fn lacks_script(&self, command: &AtomicCommand<'_>) -> bool {
+        let is_missing =
+            |it| matches!(it, ProgramName::Sha(sha) if self.core.scripts.get(sha).is_none());
+        command.programs().into_iter().any(is_missing)
+    }
+
+    fn execute_request(
+        &mut self,
+        parsed: Result<Command<'_>, CommandError>,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Abort> {
+        match parsed {
+            Ok(Command::Atomic(AtomicCommand::Watch { keys })) => {
+                self.watch(&keys, &mut Encoder::new(out, protocol))
+            }
+            Ok(Command::Atomic(AtomicCommand::Exec { watched, commands })) => {
+                self.exec(&watched, &commands, protocol, out)
+            }
+            Ok(Command::Write(write))
+                if let Some(error) = self.write_rejection(needs_memory(&write)) =>
+            {
+                put_error_reply(&mut Encoder::new(out, protocol), &error);
+                Ok(())
+            }
+            parsed => self.execute_parsed(parsed, protocol, out),
+        }
+    }
+
+    /// Executes a script or a single command.
+    fn execute_parsed(
+        &mut self,
+        parsed: Result<Command<'_>, CommandError>,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Abort> {
+        match parsed {
+            Ok(Command::Atomic(AtomicCommand::Script(call))) => {
+                self.run_script(&call, protocol, out)
+            }
+            Ok(command) => self.execute(&command, &mut Encoder::new(out, protocol)),
+            Err(error) => {
+                encode_error(&mut Encoder::new(out, protocol), &error);
+                Ok(())
+            }
+        }
+    }
+
+    fn check_time(&self) -> Result<(), Abort> {
+        if self.place == Place::Background {
+            if self.partition.background.is_killed() {
+                return Err(Abort::Killed);
+            }
+            if self.partition.group.leader_term() != Some(self.term) {
+                return Err(Abort::NotDone);
+            }
+        }
+        if Instant::now() >= self.deadline { Err(Abort::Timeout) } else { Ok(()) }
+    }
+
+    fn copied_bytes_max(&self) -> usize {
+        self.start.copied_bytes + 2 * self.value_bytes_max + COPIES_EXTRA_BYTES
+    }
+
+    fn check_size(&self, reply_bytes: usize) -> Result<(), Abort> {
+        let (now, start) = (self.draft.size(), self.start);
+        if now.bytes - start.bytes + self.messages_bytes
+            > self.value_bytes_max + EFFECTS_EXTRA_BYTES
+            || now.weight - start.weight > EFFECTS_WEIGHT_MAX
+                && now.steps_count > start.steps_count + 1
+            || now.copied_bytes > self.copied_bytes_max()
+        {
+            return Err(Abort::TooManyWrites);
+        }
+        if reply_bytes > self.reply_bytes_max { Err(Abort::ReplyTooBig) } else { Ok(()) }
+    }
+
+    /// Returns true if the request may use these keys. Otherwise writes the error.
+    fn admit_keys<'k>(
+        &mut self,
+        keys: impl IntoIterator<Item = &'k [u8]>,
+        out: &mut Encoder<'_>,
+    ) -> Result<bool, Abort> {
+        if !self.partition.id.database().is_sharded() {
+            return Ok(true);
+        }
+        for slot in keys.into_iter().map(Slot::for_key) {
+            if self.slot.is_none() && !self.partition.slots.contains(slot) {
+                return Err(Abort::Redirect(slot));
+            }
+            if *self.slot.get_or_insert(slot) != slot {
+                put_error_reply(out, &ErrorReply::CrossSlot);
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Reason to reject a write. As in Redis, a request that has written continues even if memory is full.
+    fn write_rejection(&self, needs_memory: bool) -> Option<ErrorReply> {
+        let has_written = self.draft.size().steps_count > self.start.steps_count;
+        if has_written {
+            return None;
+        }
+        if self.partition.has_too_few_replicas() {
+            return Some(ErrorReply::TooFewReplicas);
+        }
+        (needs_memory && self.partition.is_full()).then_some(ErrorReply::OutOfMemory)
+    }
+}

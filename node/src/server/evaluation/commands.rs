@@ -1,0 +1,213 @@
+//! Single commands inside scripts and transactions.
+
+use scatterhoard_command::{
+    Command, CommandError, Glob, KeyspaceCommand, ScanKind, ServerCommand, SessionCommand,
+    encode_error, encode_reply, keys_of_read, keys_of_write, write_query,
+};
+use scatterhoard_resp::Encoder;
+use scatterhoard_ring::Database;
+use scatterhoard_store::{Cursor, Overlay, Read, Write};
+use tokio::time::Instant;
+
+use super::{Abort, Evaluator, Message};
+use crate::admin::info;
+use crate::server::commands::put_time;
+use crate::server::keyspace::put_page;
+use crate::server::reply_size::reply_bytes;
+
+/// Number of keys that are examined while the store is locked.
+const PAGE_KEYS_COUNT: usize = 2048;
+
+const NOT_ALLOWED: CommandError =
+    CommandError::Unsupported("This Redis command is not allowed from script");
+
+const NOT_ATOMIC: CommandError = CommandError::Unsupported(
+    "this command needs several partitions, so it cannot be a part of an atomic operation. KEYS, SCAN, DBSIZE, \
+     RANDOMKEY and FLUSHDB can after SELECT 1 on the any-key port",
+);
+
+/// Checks that a keyspace command can be a part of a script or a transaction in this database.
+pub(in crate::server) fn check_keyspace_command(
+    command: &KeyspaceCommand<'_>,
+    database: Database,
+) -> Result<(), CommandError> {
+    use KeyspaceCommand::{Count, Flush, Keys, RandomKey, Scan};
+    match command {
+        Count | Keys { .. } | Scan(_) | RandomKey | Flush(_) if !database.is_sharded() => Ok(()),
+        _ => Err(NOT_ATOMIC),
+    }
+}
+
+impl Evaluator<'_> {
+    /// Executes a command that is not a script or a transaction.
+    pub(super) fn execute(
+        &mut self,
+        command: &Command<'_>,
+        out: &mut Encoder<'_>,
+    ) -> Result<(), Abort> {
+        let database = self.partition.id.database();
+        match command {
+            Command::Read(Read::Lookup { .. } | Read::Pending { .. }) => {
+                encode_error(out, &NOT_ALLOWED)
+            }
+            Command::Read(read) => self.read(read, out)?,
+            Command::Write(write) if Overlay::supports(write) => self.write(write, out)?,
+            Command::Database(command) => match command.within(database) {
+                Ok(Some(write)) => self.write(&write, out)?,
+                Ok(None) => out.ok(),
+                Err(error) => encode_error(out, &error),
+            },
+            Command::Keyspace(command) => match check_keyspace_command(command, database) {
+                Ok(()) => self.keyspace(command, out)?,
+                Err(error) => encode_error(out, &error),
+            },
+            Command::Session(command) => self.session(command, out),
+            Command::Server(ServerCommand::Time) => {
+                put_time(out, self.partition.clock.at(Instant::now()))
+            }
+            Command::Server(ServerCommand::Info { sections }) => {
+                out.verbatim(&info::text(self.core, self.origin, sections));
+            }
+            Command::Server(ServerCommand::Command(query)) => write_query(out, query),
+            Command::Write(_)
+            | Command::Lease(_)
+            | Command::Atomic(_)
+            | Command::Transaction(_)
+            | Command::Server(_) => encode_error(out, &NOT_ALLOWED),
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, read: &Read<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
+        if !self.admit_keys(keys_of_read(read), out)? {
+            return Ok(());
+        }
+        self.draft.view(|overlay, store| {
+            if let Some((reader, slot)) = self.reader.zip(self.slot) {
+                let ids = (self.partition.replica(), reader);
+                self.core.tracking.register(ids, store, (slot, read), overlay.stamp());
+            }
+            let reply = overlay.read(store, read);
+            self.core.stats.count_hits(&reply);
+            self.check_size(reply_bytes(&reply))?;
+            encode_reply(out, &reply);
+            Ok(())
+        })
+    }
+
+    fn write(&mut self, write: &Write<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
+        if self.admit_keys(keys_of_write(write), out)? {
+            let reply = self.draft.write(write, self.copied_bytes_max());
+            encode_reply(out, &reply.ok_or(Abort::TooManyWrites)?);
+        }
+        Ok(())
+    }
+
+    fn session(&mut self, command: &SessionCommand<'_>, out: &mut Encoder<'_>) {
+        match *command {
+            SessionCommand::Ping { message: None } => out.simple("PONG"),
+            SessionCommand::Ping { message: Some(message) } | SessionCommand::Echo { message } => {
+                out.bulk(message)
+            }
+            SessionCommand::Select { database }
+                if database == i32::from(self.partition.id.database().index()) =>
+            {
+                out.ok()
+            }
+            SessionCommand::Select { .. } => {
+                out.error(
+                    "ERR",
+                    "a script cannot select another database: databases are replicated separately",
+                );
+            }
+            SessionCommand::Publish { kind, channel, message } => {
+                let receivers_count = self.core.pubsub.receivers_count(kind, channel);
+                out.integer(i64::try_from(receivers_count).unwrap_or(i64::MAX));
+                self.messages_bytes += size_of::<Message>() + channel.len() + message.len();
+                self.messages.push(Message {
+                    kind,
+                    channel: channel.to_vec(),
+                    payload: message.to_vec(),
+                });
+            }
+            _ => encode_error(out, &NOT_ALLOWED),
+        }
+    }
+
+    fn keyspace(
+        &mut self,
+        command: &KeyspaceCommand<'_>,
+        out: &mut Encoder<'_>,
+    ) -> Result<(), Abort> {
+        match command {
+            KeyspaceCommand::Count => {
+                out.integer(self.draft.view(|overlay, store| overlay.keys_count(store)) as i64);
+            }
+            KeyspaceCommand::Keys { pattern } => {
+                let (_, keys) = self.scan(Cursor::START, usize::MAX, Some(*pattern))?;
+                out.array(keys.len());
+                keys.iter().for_each(|key| out.bulk(key));
+            }
+            KeyspaceCommand::Scan(scan) => {
+                let count = usize::try_from(scan.count).unwrap_or(usize::MAX);
+                let (next, keys) = match scan.kind {
+                    ScanKind::Any | ScanKind::String => {
+                        self.scan(Cursor::new(scan.cursor), count, scan.pattern)?
+                    }
+                    ScanKind::Absent => (Cursor::START, Vec::new()),
+                };
+                put_page(out, next.number(), &keys);
+            }
+            KeyspaceCommand::RandomKey => match self.random_key()? {
+                Some(key) => out.bulk(&key),
+                None => out.null(),
+            },
+            KeyspaceCommand::Flush(_) => {
+                self.draft.flush();
+                out.ok();
+            }
+            _ => encode_error(out, &NOT_ATOMIC),
+        }
+        Ok(())
+    }
+
+    /// Examines about `count` keys. Returns the next cursor, and the keys that match.
+    fn scan(
+        &self,
+        mut cursor: Cursor,
+        mut count: usize,
+        pattern: Option<Glob<'_>>,
+    ) -> Result<(Cursor, Vec<Vec<u8>>), Abort> {
+        let matches = |key: &[u8]| pattern.is_none_or(|pattern| pattern.matches(key));
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        loop {
+            self.check_time()?;
+            self.draft.view(|overlay, store| {
+                let page = overlay.scan(store, cursor, count.min(PAGE_KEYS_COUNT), &matches);
+                bytes +=
+                    page.keys.iter().map(|key| key.len() + size_of::<Vec<u8>>()).sum::<usize>();
+                self.check_size(bytes)?;
+                keys.extend(page.keys.into_iter().map(<[u8]>::to_vec));
+                (cursor, count) = (page.next, count.saturating_sub(page.live_count));
+                Ok(())
+            })?;
+            if cursor == Cursor::START || count == 0 {
+                return Ok((cursor, keys));
+            }
+        }
+    }
+
+    /// A random key of the store, or else the first key that exists.
+    fn random_key(&self) -> Result<Option<Vec<u8>>, Abort> {
+        let mut key = self.draft.view(|overlay, store| {
+            let drawn = store.random_key(self.core.rng.next_u64(), overlay.stamp());
+            drawn.filter(|key| overlay.exists(store, key)).map(<[u8]>::to_vec)
+        });
+        let mut next = Some(Cursor::START);
+        while let (None, Some(cursor)) = (&key, next) {
+            let (after, mut keys) = self.scan(cursor, PAGE_KEYS_COUNT, None)?;
+            (key, next) = (keys.pop(), Some(after).filter(|&it| it != Cursor::START));
+        }
+        Ok(key)
+    }
+}

@@ -1,0 +1,193 @@
+//! Runs a script or a function, and executes the commands that it calls.
+
+use std::sync::Arc;
+
+use scatterhoard_command::{
+    Command, CommandError, ProgramName, ScriptCall, SessionCommand, encode_error, resolve_name,
+};
+use scatterhoard_resp::{Args, Encoder, Protocol};
+use scatterhoard_script::{Aborted, Flags, Host, Invocation, Library, LogLevel, Program};
+use tracing::{debug, info, warn};
+
+use super::{Abort, Evaluator};
+use crate::origin::Origin;
+use crate::partition::job::Place;
+use crate::server::errors::put_error_reply;
+use crate::server::scripts::with_engine;
+
+/// Memory of a script on the thread of the proposer. A single Lua instruction can copy that much.
+const INLINE_MEMORY_BYTES: usize = 8 << 20;
+
+/// Memory of a script in the background, in addition to two of the largest values.
+const MEMORY_EXTRA_BYTES: usize = 128 << 20;
+
+/// Maximum length of a message in the log.
+const LOGGED_BYTES_MAX: usize = 1024;
+
+impl Evaluator<'_> {
+    pub(super) fn run_script(
+        &mut self,
+        call: &ScriptCall<'_>,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Abort> {
+        let found = match call.program {
+            ProgramName::Source(source) => self.core.scripts.load(source),
+            ProgramName::Sha(sha) => self.core.scripts.get(sha).ok_or(CommandError::NoScript),
+            ProgramName::Function(name) => match self.find_function(name)? {
+                Some((library, index)) => {
+                    let function = &library.functions()[index];
+                    let program = Program::Function { library: &library, name: &function.name };
+                    return self.run((program, Some(function.flags)), call, protocol, out);
+                }
+                None => Err(CommandError::Scripting("ERR Function not found".to_owned())),
+            },
+        };
+        match found {
+            Ok(script) => {
+                return self.run((Program::Script(&script), script.flags()), call, protocol, out);
+            }
+            Err(error) => encode_error(&mut Encoder::new(out, protocol), &error),
+        }
+        Ok(())
+    }
+
+    fn find_function(&self, name: &[u8]) -> Result<Option<(Arc<Library>, usize)>, Abort> {
+        let map = self.core.cluster_map.newest().ok_or(Abort::NotDone)?;
+        if self.place != Place::Background && !self.core.functions.is_compiled(&map.libraries) {
+            // The compilation of a library cannot be interrupted.
+            return Err(Abort::Timeout);
+        }
+        Ok(self.core.functions.find(&map.libraries, name))
+    }
+
+    /// `flags` is `None` for a script without a shebang, which is checked at its first write instead of its start.
+    fn run(
+        &mut self,
+        (program, flags): (Program<'_>, Option<Flags>),
+        call: &ScriptCall<'_>,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Abort> {
+        let mut reply = Encoder::new(out, protocol);
+        if !self.admit_keys(call.keys().iter().copied(), &mut reply)?
+            || flags.is_some_and(|flags| !self.admit_flags(flags, call, &mut reply))
+        {
+            return Ok(());
+        }
+        let memory_bytes_max = match self.place {
+            Place::Inline { .. } => INLINE_MEMORY_BYTES,
+            Place::Background => 2 * self.value_bytes_max + MEMORY_EXTRA_BYTES,
+        };
+        let (keys, args, random_seed) = (call.keys(), call.args(), self.core.rng.next_u64());
+        let invocation =
+            Invocation { program, keys, args, protocol, random_seed, memory_bytes_max };
+        let is_read_only = call.is_read_only || flags.is_some_and(|flags| flags.no_writes);
+        let mut host = ScriptHost {
+            evaluator: self,
+            is_read_only,
+            is_admitted: flags.is_some(),
+            state: Ok(()),
+        };
+        let result = with_engine(|engine| engine.run(&invocation, &mut host, out));
+        host.state.and(result.map_err(|aborted| match aborted {
+            Aborted::Stopped => Abort::Timeout,
+            Aborted::OutOfMemory => Abort::OutOfMemory,
+        }))
+    }
+
+    /// Returns true if a script with these flags may start. Otherwise writes the error.
+    fn admit_flags(&self, flags: Flags, call: &ScriptCall<'_>, out: &mut Encoder<'_>) -> bool {
+        if flags.no_cluster && self.origin == Origin::Cluster {
+            out.error("ERR", "Can not run script on cluster, 'no-cluster' flag is set.");
+        } else if flags.no_writes {
+            return true;
+        } else if call.is_read_only {
+            out.error("ERR", "Can not execute a script with write flag using *_ro command.");
+        } else if let Some(error) = self.write_rejection(!flags.allow_oom) {
+            put_error_reply(out, &error);
+        } else {
+            return true;
+        }
+        false
+    }
+}
+
+struct ScriptHost<'h, 'e> {
+    evaluator: &'h mut Evaluator<'e>,
+    is_read_only: bool,
+    /// True if memory and replicas were checked at the start.
+    is_admitted: bool,
+    /// The reason to stop the script, once there is one.
+    state: Result<(), Abort>,
+}
+
+impl ScriptHost<'_, '_> {
+    /// Returns the command, and for a write whether it needs memory.
+    fn parse<'a>(&self, args: Args<'a>) -> Result<(Command<'a>, Option<bool>), CommandError> {
+        const READ_ONLY: &str = "Write commands are not allowed from read-only scripts.";
+        let text = match resolve_name(args) {
+            None => "Unknown Redis command called from script",
+            Some(spec) if !spec.accepts(args.len()) => {
+                "Wrong number of args calling Redis command from script"
+            }
+            Some(spec) if !spec.is_allowed_in_scripts() => {
+                "This Redis command is not allowed from script"
+            }
+            Some(spec) if spec.is_write() && self.is_read_only => READ_ONLY,
+            Some(_) if args.iter().any(|word| word.len() > self.evaluator.value_bytes_max) => {
+                return Err(CommandError::TooLong);
+            }
+            Some(spec) => match spec.parse(args, self.evaluator.draft.time())? {
+                Command::Session(SessionCommand::Publish { .. }) if self.is_read_only => READ_ONLY,
+                command => return Ok((command, spec.is_write().then(|| spec.needs_memory()))),
+            },
+        };
+        Err(CommandError::Unsupported(text))
+    }
+}
+
+impl Host for ScriptHost<'_, '_> {
+    fn call(&mut self, args: Args<'_>, protocol: Protocol, reply: &mut Vec<u8>) {
+        let start = reply.len();
+        let mut out = Encoder::new(reply, protocol);
+        let (command, needs_memory) = match self.parse(args) {
+            Ok(parsed) => parsed,
+            Err(error) => return encode_error(&mut out, &error),
+        };
+        let needs_memory = needs_memory.filter(|_| !self.is_admitted);
+        if let Some(error) = needs_memory.and_then(|it| self.evaluator.write_rejection(it)) {
+            return put_error_reply(&mut out, &error);
+        }
+        let executed = self.state.and_then(|()| self.evaluator.execute(&command, &mut out));
+        self.state = executed.and_then(|()| self.evaluator.check_size(0));
+        if self.state.is_err() {
+            reply.truncate(start);
+            Encoder::new(reply, protocol).null();
+        }
+    }
+
+    fn must_stop(&mut self) -> bool {
+        self.state = self.state.and_then(|()| self.evaluator.check_time());
+        self.state.is_err()
+    }
+
+    fn log(&mut self, level: LogLevel, message: &[u8]) {
+        let text = message[..message.len().min(LOGGED_BYTES_MAX)].escape_ascii();
+        let allowed = || self.evaluator.core.scripts.log_limiter.allow();
+        match level {
+            LogLevel::Debug | LogLevel::Verbose => debug!(%text, "message of a script"),
+            LogLevel::Notice | LogLevel::Warning => match (allowed(), level) {
+                (Some(suppressed), LogLevel::Warning) => {
+                    warn!(%text, suppressed, "message of a script")
+                }
+                (Some(suppressed), _) => info!(%text, suppressed, "message of a script"),
+                (None, _) => debug!(%text, "message of a script"),
+            },
+        }
+    }
+
+    fn has_command(&self, args: Args<'_>) -> bool {
+        resolve_name(args).is_some()
+    }
+}

@@ -1,0 +1,107 @@
+//! Keyspace commands that concern all databases, or one that has not been created.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use scatterhoard_ring::{ClusterMap, Database};
+use scatterhoard_store::{Cursor, Store};
+use tokio::time::Instant;
+
+use super::inspect::{TopKeys, key_fields};
+use super::{
+    KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, TIMEOUT, merge_changes,
+};
+use crate::admin::info::DatabaseSize;
+use crate::control::metadata;
+use crate::origin::Origin;
+use crate::partition::Partition;
+use crate::partition::queues::QueueStatistics;
+use crate::server::context::ServerContext;
+
+/// Time that `INFO` waits for other nodes. Clients send it when they connect, also during a failover.
+const SIZE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The sizes of the databases, from database 0 on. On the cluster port: the keys that this node leads.
+pub(crate) async fn database_sizes(core: &Arc<ServerContext>, origin: Origin) -> Vec<DatabaseSize> {
+    let routes = core.routing.load();
+    let Some(map) = routes.cluster_map().filter(|_| origin == Origin::AnyKey) else {
+        return vec![size_of(routes.led_shards().iter())];
+    };
+    let routes = &routes;
+    let sizes = any_key_databases(map).map(|database| async move {
+        if !map.is_open(database) {
+            return DatabaseSize::default();
+        }
+        let client = KeyspaceClient { core: Arc::clone(core), origin, database };
+        let counts =
+            join(client.sum(KeyspaceRequest::Count), client.sum(KeyspaceRequest::CountExpiring));
+        match tokio::time::timeout(SIZE_TIMEOUT, counts).await {
+            Ok((Some(keys_count), Some(expires_count))) => {
+                DatabaseSize { keys_count, expires_count }
+            }
+            Ok(_) | Err(_) => size_of(routes.all_local().filter(|it| it.id.database() == database)),
+        }
+    });
+    join_all(sizes.collect::<Vec<_>>()).await
+}
+
+fn size_of<'a>(replicas: impl Iterator<Item = &'a Arc<Partition>>) -> DatabaseSize {
+    let mut size = DatabaseSize::default();
+    for usage in replicas.map(|replica| replica.store.lock().usage()) {
+        size.keys_count += usage.keys_count as u64;
+        size.expires_count += usage.expires_count as u64;
+    }
+    size
+}
+
+/// The databases that clients of the any-key port can select, from database 0 on.
+fn any_key_databases(map: &ClusterMap) -> impl Iterator<Item = Database> {
+    (0..).map_while(Database::with_index).map(|selected| map.any_key_database(selected))
+}
+
+impl KeyspaceClient {
+    /// Flushes all databases of this port. Each partition is flushed atomically, but not all at the same time.
+    pub(super) async fn flush_all(&self) -> Result<(), KeyspaceError> {
+        if self.origin != Origin::AnyKey {
+            return self.flush().await;
+        }
+        // Another node may have just created a database.
+        let map = Box::pin(metadata::current_map(&self.core, Instant::now() + TIMEOUT)).await;
+        let map = map.ok_or(KeyspaceError::NotDone)?;
+        let open: Vec<_> = any_key_databases(&map).filter(|&it| map.is_open(it)).collect();
+        let flushes = open.into_iter().map(|database| async move {
+            Self { database, ..self.clone() }.change_all(KeyspaceRequest::Flush).await
+        });
+        merge_changes(&join_all(flushes).await).map(|_| ())
+    }
+
+    /// The sum of a count over all partitions; `None` if one does not answer.
+    pub(super) async fn sum(&self, request: KeyspaceRequest) -> Option<u64> {
+        let count = |(_, response)| match response {
+            Ok(KeyspaceReply::Count(count)) => Some(count),
+            Ok(_) | Err(_) => None,
+        };
+        self.query_all(request).await.ok()?.into_iter().map(count).sum()
+    }
+}
+
+/// The reply of a database that has not been created.
+pub(super) fn empty_reply(empty: &Store, request: &KeyspaceRequest) -> KeyspaceReply {
+    match request {
+        KeyspaceRequest::Count
+        | KeyspaceRequest::CountExpiring
+        | KeyspaceRequest::CountTagged { .. } => KeyspaceReply::Count(0),
+        KeyspaceRequest::Page { .. } => {
+            KeyspaceReply::Page { next: Cursor::START, keys: Vec::new() }
+        }
+        KeyspaceRequest::Random { .. } => KeyspaceReply::Random(None),
+        KeyspaceRequest::Flush => KeyspaceReply::Flushed,
+        KeyspaceRequest::Invalidate(_) => KeyspaceReply::Invalidated(0),
+        KeyspaceRequest::Queues { .. } => KeyspaceReply::Queues(QueueStatistics::new()),
+        KeyspaceRequest::Inspect { key } => {
+            KeyspaceReply::Fields(key_fields(empty, key, empty.stamp()))
+        }
+        KeyspaceRequest::TopKeys { .. } => KeyspaceReply::TopKeys(TopKeys::default()),
+    }
+}

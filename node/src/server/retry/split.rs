@@ -1,0 +1,88 @@
+//! Commands with keys in several slots of the sharded database, on the any-key port. Each part is atomic, the whole
+//! command is not.
+
+use futures_util::future::join_all;
+use scatterhoard_command::{CrossSlot, Merge, Split, split_read, split_write};
+use scatterhoard_store::{LookupMode, OpError, Read, Reply, Write};
+
+use super::{Op, OpOutcome, RetryingExecutor};
+use crate::peer::forward;
+use crate::server::batch::Effect;
+use crate::server::errors::ErrorReply;
+
+impl RetryingExecutor {
+    pub(super) async fn serve_split(&self, op: Op<'_>) -> OpOutcome {
+        let effect = op.effect();
+        let split = match op {
+            Op::Read(Read::GetMany { keys }) if self.requester.near => {
+                return self.serve_near(&keys).await;
+            }
+            Op::Read(read) => split_read(read).map(|split| split.map(Op::Read)),
+            Op::Write(write) => split_write(write).map(|split| split.map(Op::Write)),
+            Op::Evaluated(..) => Err(CrossSlot),
+        };
+        let Ok(Split::Parts { parts, merge }) = split else {
+            return OpOutcome::Refused(ErrorReply::CrossSlot);
+        };
+        let served = join_all(parts.iter().map(|(slot, op)| self.serve_one(*slot, op, None))).await;
+        merge_outcomes(served, effect, merge)
+    }
+}
+
+/// Merges the results of a command over several slots. It is done if all parts are done, and not done if no
+/// part is. Otherwise its outcome is unknown. Only a read may return the error of one part.
+pub(super) fn merge_outcomes(parts: Vec<OpOutcome>, effect: Effect, merge: Merge) -> OpOutcome {
+    let mut replies = Vec::with_capacity(parts.len());
+    let mut in_doubt = false;
+    let mut rejected = None;
+    for part in parts {
+        match part {
+            OpOutcome::Refused(ErrorReply::InDoubt)
+            | OpOutcome::Reply(Reply::Error(OpError::InDoubt)) => {
+                in_doubt = true;
+            }
+            OpOutcome::Reply(Reply::Error(_)) | OpOutcome::Refused(_) | OpOutcome::Cancelled => {
+                rejected.get_or_insert(part);
+            }
+            OpOutcome::Reply(reply) => replies.push(reply),
+            OpOutcome::Encoded(bytes) => match forward::reply_of(&bytes) {
+                Some(reply) => replies.push(reply),
+                // Without a valid reply or another error, the outcome is unknown.
+                None if !bytes.starts_with(b"-") || bytes.starts_with(b"-INDOUBT") => {
+                    in_doubt = true;
+                }
+                None => {
+                    rejected.get_or_insert(OpOutcome::Encoded(bytes));
+                }
+            },
+        }
+    }
+    match (effect, rejected) {
+        (Effect::Writes, _) if in_doubt => OpOutcome::Refused(ErrorReply::InDoubt),
+        (Effect::Reads, None) if in_doubt => OpOutcome::Refused(ErrorReply::ClusterDown),
+        (_, None) => OpOutcome::Reply(merge.merge(replies)),
+        (Effect::Writes, Some(_)) if !replies.is_empty() => OpOutcome::Refused(ErrorReply::InDoubt),
+        (Effect::Reads | Effect::Writes, Some(rejected)) => rejected,
+    }
+}
+
+/// The command for one part of a split command, or for a lookup by `HOARD.WAIT`.
+pub(super) fn command_words<'a>(op: &Op<'a>) -> Vec<&'a [u8]> {
+    let listed = |name: &'a [u8], keys: &[&'a [u8]]| {
+        std::iter::once(name).chain(keys.iter().copied()).collect::<Vec<_>>()
+    };
+    match op {
+        Op::Read(Read::Lookup { key, mode: LookupMode::Wait }) => vec![b"HOARD.WAIT", key, b"0"],
+        Op::Read(Read::GetMany { keys }) => listed(b"MGET", keys),
+        Op::Read(Read::Exists { keys }) => listed(b"EXISTS", keys),
+        Op::Read(Read::Touch { keys }) => listed(b"TOUCH", keys),
+        Op::Write(Write::Delete { keys }) => listed(b"DEL", keys),
+        Op::Write(Write::SetMany { pairs }) => {
+            let words = pairs.iter().flat_map(|&(key, value)| [key, value]);
+            std::iter::once(&b"MSET"[..]).chain(words).collect()
+        }
+        Op::Read(_) | Op::Write(_) | Op::Evaluated(..) => {
+            unreachable!("no other commands are created here")
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! The script cache, and `SCRIPT …`.
+//!
+//! As in Redis, each node has its own cache, and clients send a script again after `NOSCRIPT`. On the any-key port,
+//! `SCRIPT LOAD`, `FLUSH` and `KILL` also reach the other nodes: the next connection may go to any of them.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use lru::LruCache;
+use parking_lot::Mutex;
+use scatterhoard_cluster::LogLimiter;
+use scatterhoard_command::{AtomicCommand, CommandError, ProgramName, ScriptCommand};
+use scatterhoard_resp::Encoder;
+use scatterhoard_ring::codec::{Versioned, decode, encode};
+use scatterhoard_script::{Engine, Script, ScriptId};
+use serde::{Deserialize, Serialize};
+
+use super::context::ServerContext;
+use crate::control::metadata;
+use crate::origin::Origin;
+use crate::peer::kind::RequestKind;
+
+/// Maximum size of the cached scripts. Programs that generate scripts would fill any memory.
+const CACHE_BYTES_MAX: usize = 32 << 20;
+
+/// Memory of a cached script in addition to its source code.
+const SCRIPT_EXTRA_BYTES: usize = 256;
+
+/// A compilation cannot be interrupted. A source of this size takes at most a few milliseconds.
+const INLINE_SOURCE_BYTES_MAX: usize = 16 << 10;
+
+/// Passes the Lua engine of this thread to a function. Scripts leave no state in it.
+pub(super) fn with_engine<T>(run: impl FnOnce(&mut Engine) -> T) -> T {
+    thread_local!(static ENGINE: RefCell<Engine> = RefCell::default());
+    ENGINE.with_borrow_mut(run)
+}
+
+/// The scripts that were used last on this node.
+#[derive(Default)]
+pub(crate) struct ScriptCache {
+    cached: Mutex<CachedScripts>,
+    /// Limits the threads for compilations to one.
+    compiler: Arc<tokio::sync::Mutex<()>>,
+    /// Limits the messages of `redis.log`.
+    pub(super) log_limiter: LogLimiter,
+}
+
+struct CachedScripts {
+    by_id: LruCache<ScriptId, Arc<Script>>,
+    bytes: usize,
+}
+
+impl Default for CachedScripts {
+    fn default() -> Self {
+        Self { by_id: LruCache::unbounded(), bytes: 0 }
+    }
+}
+
+impl ScriptCache {
+    /// The script with this SHA-1 in hexadecimal.
+    pub(super) fn get(&self, sha: &[u8]) -> Option<Arc<Script>> {
+        self.cached.lock().by_id.get(&ScriptId::parse(sha)?).cloned()
+    }
+
+    /// Adds the scripts of a command that another node evaluates. The next leader may ask for them.
+    pub(super) fn load_sources(&self, command: &AtomicCommand<'_>) {
+        for program in command.programs() {
+            if let ProgramName::Source(source) = program {
+                let _reported_by_the_leader = self.load(source);
+            }
+        }
+    }
+
+    /// Runs a compilation on another thread, because a malicious source takes seconds.
+    pub(super) async fn compile_in_background<T: Send + 'static>(
+        &self,
+        compile: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let turn = Arc::clone(&self.compiler).lock_owned().await;
+        #[expect(clippy::disallowed_methods, reason = "it would block heartbeats")]
+        match tokio::task::spawn_blocking(move || (compile(), turn).0).await {
+            Ok(compiled) => compiled,
+            // The runtime is stopping.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Adds a script, unless it is cached. The syntax of a large one is checked by its first run.
+    pub(super) fn load(&self, source: &[u8]) -> Result<Arc<Script>, CommandError> {
+        let id = ScriptId::of(source);
+        if let Some(script) = self.cached.lock().by_id.get(&id) {
+            return Ok(Arc::clone(script));
+        }
+        let compiled = match source.len() {
+            ..=INLINE_SOURCE_BYTES_MAX => with_engine(|engine| engine.compile(source)),
+            _ => Script::parse(source),
+        };
+        let script =
+            Arc::new(compiled.map_err(|error| CommandError::Scripting(error.to_string()))?);
+        let mut cached = self.cached.lock();
+        if cached.by_id.put(id, Arc::clone(&script)).is_none() {
+            cached.bytes += source.len() + SCRIPT_EXTRA_BYTES;
+        }
+        while cached.bytes > CACHE_BYTES_MAX
+            && let Some((_, evicted)) = cached.by_id.pop_lru()
+        {
+            cached.bytes -= evicted.source().len() + SCRIPT_EXTRA_BYTES;
+        }
+        Ok(script)
+    }
+}
+
+/// A `SCRIPT` command for all nodes.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum ScriptRequest {
+    Load(Vec<u8>),
+    Flush,
+    Kill,
+}
+
+impl Versioned for ScriptRequest {}
+
+/// Answer to a [`ScriptRequest`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ScriptResponse {
+    has_killed: bool,
+}
+
+impl Versioned for ScriptResponse {}
+
+/// Serves the command of a client.
+pub(super) async fn serve(
+    core: &ServerContext,
+    origin: Origin,
+    command: ScriptCommand<'_>,
+    reply: &mut Encoder<'_>,
+) -> Result<(), CommandError> {
+    match command {
+        ScriptCommand::Load(source) => {
+            if source.len() > INLINE_SOURCE_BYTES_MAX {
+                let source = source.to_vec();
+                let check = move || with_engine(|engine| engine.compile(&source));
+                let checked = core.scripts.compile_in_background(check).await;
+                checked.map_err(|error| CommandError::Scripting(error.to_string()))?;
+            }
+            let id = core.scripts.load(source)?.id();
+            execute(core, origin, &ScriptRequest::Load(source.to_vec())).await;
+            reply.bulk(id.to_string().as_bytes());
+        }
+        ScriptCommand::Exists(shas) => {
+            reply.array(shas.len());
+            shas.iter().for_each(|sha| reply.integer(core.scripts.get(sha).is_some().into()));
+        }
+        ScriptCommand::Flush => {
+            execute(core, origin, &ScriptRequest::Flush).await;
+            reply.ok();
+        }
+        ScriptCommand::Kill => {
+            if !execute(core, origin, &ScriptRequest::Kill).await.has_killed {
+                return Err(CommandError::Scripting(
+                    "NOTBUSY No scripts in execution right now.".to_owned(),
+                ));
+            }
+            reply.ok();
+        }
+        ScriptCommand::NoDebug => reply.ok(),
+    }
+    Ok(())
+}
+
+/// Executes a request on all nodes that this port stands for.
+async fn execute(core: &ServerContext, origin: Origin, request: &ScriptRequest) -> ScriptResponse {
+    let mut merged = handle_request(core, request);
+    if origin == Origin::AnyKey {
+        for body in metadata::broadcast(core, RequestKind::Scripts, encode(request).into()).await {
+            merged.has_killed |= decode(&body).is_ok_and(|it: ScriptResponse| it.has_killed);
+        }
+    }
+    merged
+}
+
+/// Executes a request on this node.
+pub(crate) fn handle_request(core: &ServerContext, request: &ScriptRequest) -> ScriptResponse {
+    let mut has_killed = false;
+    match request {
+        ScriptRequest::Load(source) => drop(core.scripts.load(source)),
+        ScriptRequest::Flush => *core.scripts.cached.lock() = CachedScripts::default(),
+        ScriptRequest::Kill => {
+            core.routing.load().all_local().for_each(|it| has_killed |= it.background.kill());
+        }
+    }
+    ScriptResponse { has_killed }
+}

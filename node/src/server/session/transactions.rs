@@ -1,0 +1,239 @@
+//! `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH` of a session.
+
+use std::ops::Range;
+
+use scatterhoard_command::{
+    AtomicCommand, Command, CommandError, CrossSlot, ScriptCommand, ServerCommand, SessionCommand,
+    TransactionCommand, encode_error, keys_in_transaction, parse, slot_of_keys,
+};
+use scatterhoard_resp::{Args, Decoded, Encoder, Value, reply_length};
+use scatterhoard_ring::{Database, DatabaseSlot};
+
+use super::{NextAction, Session};
+use crate::origin::Origin;
+use crate::server::batch::Queued;
+use crate::server::context::Route;
+use crate::server::errors::{ErrorReply, put_error_reply};
+use crate::server::retry::decoder;
+use crate::server::transaction::Transaction;
+
+impl Session {
+    /// Replies to an unknown or forbidden command, or one with a wrong number of arguments.
+    pub(super) fn reject(&mut self, range: Range<usize>, error: &CommandError) {
+        let transaction = &mut self.control.transaction;
+        match error {
+            CommandError::ExecArity => *transaction = Transaction::default(),
+            _ => transaction.is_aborted = transaction.is_open,
+        }
+        self.batch.put_error(range, error);
+    }
+
+    /// Queues a command after `MULTI`. `command` is `None` if its arguments are invalid.
+    pub(super) fn queue(
+        &mut self,
+        args: Args<'_>,
+        command: Option<&Command<'_>>,
+        range: Range<usize>,
+    ) {
+        let selected = self.control.transaction.selected.unwrap_or(self.control.database());
+        let database = self.batch.resolve(selected);
+        if let Some(error) = command.and_then(|command| self.routing_error(database, command)) {
+            self.control.transaction.is_aborted = true;
+            return self.batch.put_ready(range, |out| put_error_reply(out, &error));
+        }
+        match command {
+            Some(Command::Session(SessionCommand::Select { database })) => {
+                let selected = self.control.check_database(*database).unwrap_or(selected);
+                self.control.transaction.selected = Some(selected);
+            }
+            // Later commands of the transaction may need the script.
+            Some(Command::Server(ServerCommand::Script(ScriptCommand::Load(source)))) => {
+                let _reported_by_exec = self.control.core().scripts.load(source);
+            }
+            Some(_) | None => {}
+        }
+        let bytes_max = self.control.limits().request_bytes_max;
+        match self.control.transaction.queue(database, (args, command), bytes_max) {
+            Ok(()) => self.batch.put_ready(range, |out| out.simple("QUEUED")),
+            Err(error) => self.reject(range, &error),
+        }
+    }
+
+    /// As in Redis Cluster, each command is checked when it is queued, and all together by `EXEC`.
+    fn routing_error(&self, database: Database, command: &Command<'_>) -> Option<ErrorReply> {
+        let keys = database
+            .is_sharded()
+            .then(|| keys_in_transaction(command))
+            .filter(|it| !it.is_empty())?;
+        let core = self.control.core();
+        match slot_of_keys(keys.into_iter()) {
+            Err(CrossSlot) => Some(ErrorReply::CrossSlot),
+            Ok(_) if self.control.client().origin != Origin::Cluster => None,
+            Ok(slot) => match core.route(DatabaseSlot { database, slot }) {
+                Route::Remote { node, .. } => Some(core.moved(slot, node)),
+                Route::Local(_) | Route::Electing | Route::Down | Route::Absent => None,
+            },
+        }
+    }
+
+    pub(super) async fn serve_transaction(
+        &mut self,
+        command: TransactionCommand<'_>,
+        range: Range<usize>,
+        buffer: &[u8],
+    ) -> NextAction {
+        let transaction = &mut self.control.transaction;
+        let result = match (command, transaction.is_open) {
+            (TransactionCommand::Multi, true) => Err(CommandError::NestedMulti),
+            (TransactionCommand::Watch { .. }, true) => Err(CommandError::WatchInMulti),
+            (TransactionCommand::Exec, false) => Err(CommandError::WithoutMulti("EXEC")),
+            (TransactionCommand::Discard, false) => Err(CommandError::WithoutMulti("DISCARD")),
+            (TransactionCommand::Multi, false) => {
+                transaction.is_open = true;
+                Ok(())
+            }
+            (TransactionCommand::Discard | TransactionCommand::Unwatch, _) => {
+                *transaction = Transaction::default();
+                Ok(())
+            }
+            (TransactionCommand::Watch { keys }, false) => {
+                Box::pin(self.watch(keys, buffer)).await;
+                return NextAction::Continue;
+            }
+            (TransactionCommand::Exec, true) => {
+                let transaction = std::mem::take(transaction);
+                return Box::pin(self.exec(transaction, range, buffer)).await;
+            }
+        };
+        self.batch.put_ready(range, |out| match &result {
+            Ok(()) => out.ok(),
+            Err(error) => encode_error(out, error),
+        });
+        NextAction::Continue
+    }
+
+    async fn watch(&mut self, keys: Vec<&[u8]>, buffer: &[u8]) {
+        self.finish_batch(buffer).await;
+        let words: Vec<_> =
+            std::iter::once(&b"HOARD.WATCH"[..]).chain(keys.iter().copied()).collect();
+        let (command, before) = (Command::Atomic(AtomicCommand::Watch { keys }), self.out.len());
+        self.control
+            .retrying_executor()
+            .serve_command(Args::from(&words), command, &mut self.out)
+            .await;
+        self.begin_batch();
+        if let Some(Value::Array(tokens)) = crate::peer::forward::decode_reply(&self.out[before..])
+        {
+            let database = self.batch.resolve(self.control.database());
+            let bytes_max = self.control.limits().request_bytes_max;
+            let added = words[1..].iter().zip(&tokens).try_for_each(|(key, token)| {
+                let token = if let Value::Bulk(token) = token { &token[..] } else { &[] };
+                self.control.transaction.watch(database, (key, token), bytes_max)
+            });
+            self.out.truncate(before);
+            let mut reply = Encoder::new(&mut self.out, self.control.protocol());
+            match added {
+                Ok(()) => reply.ok(),
+                Err(error) => encode_error(&mut reply, &error),
+            }
+        }
+        // After `MOVED`, a client continues on another connection, and uses this one for other transactions.
+        let reply = &self.out[before..];
+        self.control.transaction.has_failed_watch |=
+            reply.starts_with(b"-") && !reply.starts_with(b"-MOVED");
+        self.control.count_error_reply(reply);
+        self.drop_suppressed(before);
+    }
+
+    async fn exec(
+        &mut self,
+        transaction: Transaction,
+        range: Range<usize>,
+        buffer: &[u8],
+    ) -> NextAction {
+        self.batch
+            .set_requester(self.control.requester(&Command::Transaction(TransactionCommand::Exec)));
+        if transaction.is_aborted || transaction.has_failed_watch {
+            self.batch.put_ready(range, |out| match transaction.is_aborted {
+                true => encode_error(out, &CommandError::ExecAborted),
+                false => out.null_array(),
+            });
+            return NextAction::Continue;
+        }
+        let selected = self.batch.resolve(self.control.database());
+        let (mut request, database) =
+            (transaction.request(), transaction.database.unwrap_or(selected));
+        if transaction.local_commands.is_empty()
+            && database == selected
+            && let Some(encoded) = &request
+            && self.add_encoded(encoded, buffer).await
+        {
+            self.batch.replace_last_request(request.take().unwrap_or_default());
+            return NextAction::Continue;
+        }
+        self.finish_batch(buffer).await;
+        self.control.publish_command();
+        let (mut replies, before) = (Vec::new(), self.out.len());
+        match request {
+            Some(request) => {
+                let executor =
+                    self.control.retrying_executor().with_requester(self.batch.requester());
+                executor.with_database(database).serve(&request, &mut replies).await;
+            }
+            None => Encoder::new(&mut replies, self.control.protocol()).array(0),
+        }
+        self.control.count_error_reply(&replies);
+        let next = self.serve_local_commands(&transaction, &replies).await;
+        self.drop_suppressed(before);
+        self.begin_batch();
+        next
+    }
+
+    /// Adds a request to the batch, or to the next one. Returns false if it has to be served alone.
+    async fn add_encoded(&mut self, request: &[u8], buffer: &[u8]) -> bool {
+        let mut decoder = decoder();
+        let Ok(Decoded::Request(request)) = decoder.decode(request) else { return false };
+        let Ok(command) = parse(request.args(), self.batch.wall()) else { return false };
+        matches!(self.batch.add(request.args(), &command, 0..0), Queued::Added)
+            || self.add_to_next_batch(request.args(), &command, 0..0, buffer).await
+    }
+
+    /// Executes the commands for the session, if the leader has executed its part, and merges their replies.
+    async fn serve_local_commands(
+        &mut self,
+        transaction: &Transaction,
+        of_leader: &[u8],
+    ) -> NextAction {
+        let header =
+            format!("*{}\r\n", transaction.commands_count - transaction.local_commands.len());
+        let Some(mut remaining) = of_leader.strip_prefix(header.as_bytes()) else {
+            self.out.extend_from_slice(of_leader);
+            return NextAction::Continue;
+        };
+        Encoder::new(&mut self.out, self.control.protocol()).array(transaction.commands_count);
+        let (mut replied_count, mut next) = (0, NextAction::Continue);
+        for (position, words) in &transaction.local_commands {
+            for _ in replied_count..*position {
+                let Some(length) = reply_length(remaining) else { return NextAction::Close };
+                self.out.extend_from_slice(&remaining[..length]);
+                remaining = &remaining[length..];
+            }
+            replied_count = position + 1;
+            let (args, before) = (Args::from(words), self.out.len());
+            let Ok(command) = parse(args, self.batch.wall()) else { return NextAction::Close };
+            if self.serve_alone(args, command).await == NextAction::Close {
+                next = NextAction::Close;
+            }
+            // `CLIENT REPLY OFF` has no reply, but the array needs one.
+            if self.out.len() == before {
+                Encoder::new(&mut self.out, self.control.protocol()).ok();
+            }
+            if self.share.resize(self.held_bytes()).is_err() {
+                return NextAction::Close;
+            }
+            tokio::task::yield_now().await;
+        }
+        self.out.extend_from_slice(remaining);
+        next
+    }
+}

@@ -1,0 +1,278 @@
+//! Payloads of `DUMP` and `FUNCTION DUMP`, in the RDB format of Redis.
+//!
+//! ```text
+//! payload   (type u8, string)*, RDB version u16, CRC-64 of all previous bytes
+//! string    length, bytes | integer marker, integer | LZF marker, compressed length, length, bytes
+//! ```
+//! Compressed strings are read, but not written: compression of a large value would delay heartbeats.
+
+use std::borrow::Cow;
+
+use crc::{CRC_64_REDIS, Crc, Table};
+
+use crate::access::Access;
+use crate::codec::FieldReader;
+use crate::item::ValueKind;
+use crate::number::parse_integer;
+use crate::read::Reader;
+use crate::write::{NewEntry, Outcome, Writer};
+use crate::{Expiry, InitialAccess, OpError, Reply};
+
+/// The version of Redis 7.0. All versions are read, because they encode strings in the same way.
+const RDB_VERSION: u16 = 10;
+const TYPE_STRING: u8 = 0;
+const TYPE_LIBRARY: u8 = 0xf5;
+
+const LENGTH_14: u8 = 0x40;
+const LENGTH_32: u8 = 0x80;
+const LENGTH_64: u8 = 0x81;
+const INTEGER_8: u8 = 0xc0;
+const INTEGER_16: u8 = 0xc1;
+const INTEGER_32: u8 = 0xc2;
+const LZF: u8 = 0xc3;
+
+/// The best possible compression: a reference of 3 bytes stands for at most 264 bytes.
+const LZF_RATIO_MAX: usize = 88;
+/// The decompressor has positions of 31 bits.
+const LZF_BYTES_MAX: usize = i32::MAX as usize;
+/// An empty library needs two bytes in a payload, but much more memory.
+const LIBRARIES_COUNT_MAX: usize = 1 << 16;
+
+static CHECKSUM: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
+
+/// The reply to `FUNCTION DUMP` for libraries with this source code.
+#[must_use]
+pub fn dump_functions(sources: &[&[u8]]) -> Vec<u8> {
+    encode(TYPE_LIBRARY, sources)
+}
+
+/// The source code of each library in a payload of `FUNCTION DUMP`. Returns `None` if the payload is invalid,
+/// if the sources together are longer than `bytes_max`, or if there are more than 65,536.
+#[must_use]
+pub fn restore_functions(payload: &[u8], bytes_max: usize) -> Option<Vec<Vec<u8>>> {
+    let mut fields = verify(payload)?;
+    let (mut sources, mut bytes_left) = (Vec::new(), bytes_max);
+    while let Ok(kind) = fields.byte() {
+        if kind != TYPE_LIBRARY || sources.len() == LIBRARIES_COUNT_MAX {
+            return None;
+        }
+        let source = RdbString::parse(&mut fields)?;
+        bytes_left = bytes_left.checked_sub(source.len())?;
+        sources.push(source.into_bytes()?.into_owned());
+    }
+    Some(sources)
+}
+
+/// Length of the value that a payload of `DUMP` announces, or 0. Does not verify the payload.
+pub(crate) fn restored_length(payload: &[u8]) -> usize {
+    let mut fields = FieldReader(payload.get(1..).unwrap_or_default());
+    RdbString::parse(&mut fields).map_or(0, |string| string.len())
+}
+
+fn restore_string(payload: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, OpError> {
+    let mut fields = verify(payload).ok_or(OpError::DumpChecksum)?;
+    if fields.byte().map_err(|_| OpError::DumpFormat)? != TYPE_STRING {
+        return Err(OpError::DumpType);
+    }
+    match RdbString::parse(&mut fields).filter(|_| fields.0.is_empty()) {
+        Some(string) if string.len() > bytes_max => Err(OpError::TooLong),
+        string => string.and_then(RdbString::into_bytes).ok_or(OpError::DumpFormat),
+    }
+}
+
+/// The part before the version, if the checksum is correct.
+fn verify(payload: &[u8]) -> Option<FieldReader<'_>> {
+    let (checked, checksum) = payload.split_last_chunk()?;
+    let (body, _version) = checked.split_last_chunk::<2>()?;
+    (CHECKSUM.checksum(checked) == u64::from_le_bytes(*checksum)).then_some(FieldReader(body))
+}
+
+fn encode(kind: u8, strings: &[&[u8]]) -> Vec<u8> {
+    const FRAME_BYTES_MAX: usize = 16;
+    let mut out = Vec::with_capacity(strings.iter().map(|it| it.len() + FRAME_BYTES_MAX).sum());
+    for string in strings {
+        out.push(kind);
+        put_string(&mut out, string);
+    }
+    out.extend(RDB_VERSION.to_le_bytes());
+    out.extend(CHECKSUM.checksum(&out).to_le_bytes());
+    out
+}
+
+fn put_string(out: &mut Vec<u8>, string: &[u8]) {
+    if let Some(number) = parse_integer(string).and_then(|it| i32::try_from(it).ok()) {
+        let (marker, bytes) = match number {
+            _ if i8::try_from(number).is_ok() => (INTEGER_8, 1),
+            _ if i16::try_from(number).is_ok() => (INTEGER_16, 2),
+            _ => (INTEGER_32, 4),
+        };
+        out.push(marker);
+        return out.extend_from_slice(&number.to_le_bytes()[..bytes]);
+    }
+    match u32::try_from(string.len()).expect("values are limited below 4 GiB") {
+        length @ ..0x40 => out.push(length as u8),
+        length @ 0x40..0x4000 => out.extend([LENGTH_14 | (length >> 8) as u8, length as u8]),
+        length => {
+            out.push(LENGTH_32);
+            out.extend(length.to_be_bytes());
+        }
+    }
+    out.extend_from_slice(string);
+}
+
+/// A string whose length can be checked before its memory is allocated.
+enum RdbString<'a> {
+    Plain(Cow<'a, [u8]>),
+    Compressed { bytes: &'a [u8], length: usize },
+}
+
+impl<'a> RdbString<'a> {
+    fn parse(fields: &mut FieldReader<'a>) -> Option<Self> {
+        if *fields.0.first()? < INTEGER_8 {
+            let length = parse_length(fields)?;
+            return Some(Self::Plain(fields.take(length).ok()?.into()));
+        }
+        let number: i32 = match fields.byte().ok()? {
+            INTEGER_8 => i8::from_le_bytes(fields.fixed().ok()?).into(),
+            INTEGER_16 => i16::from_le_bytes(fields.fixed().ok()?).into(),
+            INTEGER_32 => i32::from_le_bytes(fields.fixed().ok()?),
+            LZF => {
+                let (compressed_length, length) = (parse_length(fields)?, parse_length(fields)?);
+                let bytes = fields.take(compressed_length).ok()?;
+                let is_possible = length <= LZF_BYTES_MAX.min(bytes.len() * LZF_RATIO_MAX);
+                return is_possible.then_some(Self::Compressed { bytes, length });
+            }
+            _ => return None,
+        };
+        Some(Self::Plain(number.to_string().into_bytes().into()))
+    }
+
+    fn len(&self) -> usize {
+        match self {
+            Self::Plain(bytes) => bytes.len(),
+            Self::Compressed { length, .. } => *length,
+        }
+    }
+
+    fn into_bytes(self) -> Option<Cow<'a, [u8]>> {
+        match self {
+            Self::Plain(bytes) => Some(bytes),
+            Self::Compressed { bytes, length } => {
+                lzf::decompress(bytes, length).ok().filter(|it| it.len() == length).map(Cow::Owned)
+            }
+        }
+    }
+}
+
+fn parse_length(fields: &mut FieldReader<'_>) -> Option<usize> {
+    match fields.byte().ok()? {
+        length @ ..LENGTH_14 => Some(length.into()),
+        high @ LENGTH_14..LENGTH_32 => {
+            Some(u16::from_be_bytes([high - LENGTH_14, fields.byte().ok()?]).into())
+        }
+        LENGTH_32 => u32::from_be_bytes(fields.fixed().ok()?).try_into().ok(),
+        LENGTH_64 => u64::from_be_bytes(fields.fixed().ok()?).try_into().ok(),
+        _ => None,
+    }
+}
+
+impl<'s> Reader<'s> {
+    pub(crate) fn dump(&self, key: &[u8]) -> Reply<'s> {
+        match self.find_and_touch(key) {
+            None => Reply::Nil,
+            Some(item) if item.kind() == ValueKind::Filter => Reply::Error(OpError::DumpType),
+            Some(item) => Reply::Bulk(encode(TYPE_STRING, &[item.value()]).into()),
+        }
+    }
+}
+
+impl Writer<'_> {
+    pub(crate) fn restore(
+        &mut self,
+        key: &[u8],
+        payload: &[u8],
+        expiry: Expiry,
+        replace: bool,
+        access: InitialAccess,
+    ) -> Outcome {
+        let key_slot = self.find_key(key);
+        if key_slot.value_at.is_some() && !replace {
+            return Err(OpError::BusyKey);
+        }
+        let value = restore_string(payload, self.value_bytes_max)?;
+        let deadline = self.deadline_after(key_slot, expiry)?;
+        if deadline.is_some_and(|deadline| deadline <= self.stamp) {
+            self.remove(key_slot);
+        } else {
+            let item = self.new_item(key, NewEntry::plain(&value, deadline));
+            item.set_access(Access::restored(self.stamp, access));
+            self.replace_item(key_slot, item);
+        }
+        Ok(Reply::Ok)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Recorded from redis-server 7.0.15.
+    const FUNCTIONS: &[u8] =
+        b"\xf5\xc3@D@`\x1f#!lua name=a\nredis.register_func\x08tion('f',\xe0\x00\x0c\n\
+        ) return 'a\xe0\x14\x00\x05' end)\n\x00\x86\x97\xa1\xb9W\x87\xa7\xb1";
+
+    fn with_checksum(body: &[u8]) -> Vec<u8> {
+        let checked = [body, &RDB_VERSION.to_le_bytes()].concat();
+        [&checked[..], &CHECKSUM.checksum(&checked).to_le_bytes()].concat()
+    }
+
+    #[test]
+    fn compressed_functions_of_redis_are_restored() {
+        let text = "a".repeat(30);
+        let source =
+            format!("#!lua name=a\nredis.register_function('f',function() return '{text}' end)");
+        assert_eq!(restore_functions(FUNCTIONS, source.len()), Some(vec![source.into_bytes()]));
+        assert_eq!(restore_string(FUNCTIONS, 1000), Err(OpError::DumpType));
+    }
+
+    #[test]
+    fn strings_of_all_encodings_are_restored_within_the_limit() {
+        let strings = [0, 1, 3, 9, 63, 64, 16_383, 16_384].map(|length| vec![b'7'; length]);
+        let payload = dump_functions(&strings.each_ref().map(Vec::as_slice));
+        let bytes = strings.iter().map(Vec::len).sum();
+        assert_eq!(restore_functions(&payload, bytes), Some(strings.to_vec()));
+        assert_eq!(restore_functions(&payload, bytes - 1), None);
+        assert_eq!(restore_functions(&dump_functions(&[]), 0), Some(Vec::new()));
+    }
+
+    #[test]
+    fn announced_lengths_are_checked_before_decompression() {
+        let impossible = with_checksum(b"\0\xc3\x02\x81\x0f\0\0\0\0\0\0\0\0a");
+        assert_eq!(restore_string(&impossible, usize::MAX), Err(OpError::DumpFormat));
+        let long = with_checksum(b"\0\xc3\x05\x41\x09\0a\xe0\xff\0");
+        assert_eq!(restored_length(&long), 265);
+        assert_eq!(restore_string(&long, 265), Ok(vec![b'a'; 265].into()));
+        assert_eq!(restore_string(&long, 264), Err(OpError::TooLong));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(5_000))]
+
+        /// A fuzzer does not find valid checksums.
+        #[test]
+        fn no_payload_with_a_valid_checksum_panics(
+            bytes in vec(prop_oneof![0..3_u8, any::<u8>()], 0..20),
+            length in 0..64_u8,
+        ) {
+            for head in [&[TYPE_STRING][..], &[TYPE_STRING, LZF, bytes.len() as u8, length]] {
+                let payload = with_checksum(&[head, &bytes].concat());
+                if let Ok(value) = restore_string(&payload, 50) {
+                    prop_assert_eq!(value.len(), restored_length(&payload));
+                }
+            }
+        }
+    }
+}

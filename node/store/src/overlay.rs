@@ -1,0 +1,214 @@
+//! Tentative writes on top of a store, for scripts and transactions. A key is copied before its first write, so the
+//! store does not change: it can serve reads and snapshots meanwhile, and a rollback only drops the overlay.
+//!
+//! All copies are in one table, so a write may have keys in several slots. The overlay has no load leases and no
+//! pending writes to databases. Rejected: writing to the store and undoing it, which needs the store locked for the
+//! whole script.
+
+use std::collections::HashMap;
+
+use scatterhoard_ring::Slot;
+
+use crate::item::{Item, ItemParts};
+use crate::key_hash::KeyHash;
+use crate::read::{Reader, Tables};
+use crate::slot_table::SlotTable;
+use crate::snapshot::encode_item;
+use crate::write::Writer;
+use crate::{Cursor, Page, Read, Reply, Store, UnixMillis, Watch, Write};
+
+/// The state of a store after the first steps of its next log entry. All methods need the same store, which must
+/// not apply an entry in between, and keys of its slots.
+pub struct Overlay {
+    table: SlotTable,
+    /// The keys for which `table` replaces the store, each with the last step that has changed it.
+    keys: HashMap<Box<[u8]>, Option<usize>>,
+    /// True if `table` replaces the store for all keys.
+    is_flushed: bool,
+    stamp: UnixMillis,
+    first_version: u64,
+    seed: u64,
+    value_bytes_max: usize,
+}
+
+impl Overlay {
+    /// Creates an empty overlay for a log entry with this timestamp.
+    #[must_use]
+    pub fn new(store: &Store, timestamp: UnixMillis) -> Self {
+        let stamp = store.stamp.max(timestamp);
+        Self {
+            table: SlotTable::new(store.seed),
+            keys: HashMap::new(),
+            is_flushed: false,
+            stamp,
+            first_version: store.versions.next(stamp),
+            seed: store.seed,
+            value_bytes_max: store.value_bytes_max,
+        }
+    }
+
+    /// Returns true if [`Self::write`] accepts this write.
+    #[must_use]
+    pub const fn supports(write: &Write<'_>) -> bool {
+        !matches!(
+            write,
+            Write::AcquireLease { .. }
+                | Write::Fill { .. }
+                | Write::ReleaseLease { .. }
+                | Write::UpdatePending { .. }
+        )
+    }
+
+    /// The time of all reads and writes.
+    #[must_use]
+    pub const fn stamp(&self) -> UnixMillis {
+        self.stamp
+    }
+
+    /// Memory of the copies, in bytes.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.table.usage().bytes
+    }
+
+    /// Length of the copy of a key's value.
+    #[must_use]
+    pub fn copied_bytes_of(&self, key: &[u8]) -> usize {
+        self.table.find(KeyHash::new(key, self.seed), key).map_or(0, Item::value_len)
+    }
+
+    /// Executes a read, whose keys may be in several slots.
+    #[must_use]
+    pub fn read<'s>(&'s self, store: &'s Store, read: &Read<'_>) -> Reply<'s> {
+        self.reader(store).read(read)
+    }
+
+    /// Copies a key from the store. Must be called for each key of a write, directly before [`Self::write`].
+    pub fn prepare(&mut self, store: &Store, key: &[u8], write: &Write<'_>) {
+        if self.keys.contains_key(key) {
+            return;
+        }
+        let needs_value = !matches!(
+            write,
+            Write::Delete { .. }
+                | Write::Evict { .. }
+                | Write::SetMany { .. }
+                | Write::Replace { .. }
+        );
+        let copy = self.reader(store).find(key).map(|item| {
+            let value = if needs_value { item.value() } else { b"" };
+            Item::new(ItemParts { value, ..item.parts() })
+        });
+        if let Some(copy) = copy {
+            self.table.insert(KeyHash::new(key, self.seed), copy);
+        }
+        self.keys.insert(key.into(), None);
+    }
+
+    /// Executes a write as the step with this index, and returns the reply that it will have in the store.
+    ///
+    /// # Panics
+    /// If the write is not [supported](Self::supports), or has an image that no overlay has made.
+    pub fn write(&mut self, write: &Write<'_>, step: usize) -> Reply<'static> {
+        assert!(Self::supports(write), "callers reject other writes");
+        let mut on_change = |key: &[u8], _| {
+            *self.keys.get_mut(key).expect("each key of a write is prepared") = Some(step);
+        };
+        let mut writer = Writer {
+            table: &mut self.table,
+            seed: self.seed,
+            index: 0,
+            version: self.first_version + step as u64,
+            stamp: self.stamp,
+            value_bytes_max: self.value_bytes_max,
+            on_change: &mut on_change,
+        };
+        writer.write(write).expect("images of an overlay are valid")
+    }
+
+    /// The new content of a key for [`Write::Replace`], if this step has changed it.
+    #[must_use]
+    pub fn image_after(&self, key: &[u8], step: usize) -> Option<Vec<u8>> {
+        self.keys.get(key)?.filter(|&changed_by| changed_by == step)?;
+        let mut image = Vec::new();
+        if let Some(item) = self.table.find(KeyHash::new(key, self.seed), key) {
+            encode_item(&mut image, ItemParts { key: b"", ..item.parts() });
+        }
+        Some(image)
+    }
+
+    /// Removes all keys.
+    pub fn flush(&mut self) {
+        self.table = SlotTable::new(self.seed);
+        self.is_flushed = true;
+    }
+
+    /// Starts to watch a key, in its state before the writes of the overlay.
+    pub fn watch(&self, store: &mut Store, key: &[u8]) -> Watch {
+        let existed = self.is_in_store(store, key);
+        Watch {
+            number: store.watches.get_or_insert_default().watch(KeyHash::new(key, self.seed)),
+            existed,
+        }
+    }
+
+    /// Returns true if the key was not written and has not expired since it was watched.
+    #[must_use]
+    pub fn is_unchanged(&self, store: &Store, key: &[u8], watch: Watch) -> bool {
+        store.watches.as_ref().and_then(|it| it.number_of(KeyHash::new(key, self.seed)))
+            == Some(watch.number)
+            && self.keys.get(key).is_none_or(Option::is_none)
+            && self.exists(store, key) == watch.existed
+    }
+
+    /// As [`Store::keys_count`].
+    #[must_use]
+    pub fn keys_count(&self, store: &Store) -> usize {
+        let is_counted = |key: &[u8]| {
+            let item = store.slot_table(Slot::for_key(key)).find(KeyHash::new(key, self.seed), key);
+            item.is_some_and(|item| !item.is_negative())
+        };
+        let others_count = match self.is_flushed {
+            true => 0,
+            false => store.keys_count() - self.keys.keys().filter(|key| is_counted(key)).count(),
+        };
+        others_count + self.table.usage().keys_count
+    }
+
+    /// As [`Store::scan`]. Keys that only the overlay has are on the last page.
+    #[must_use]
+    pub fn scan<'s>(
+        &'s self,
+        store: &'s Store,
+        cursor: Cursor,
+        count: usize,
+        matches: &dyn Fn(&[u8]) -> bool,
+    ) -> Page<'s> {
+        let is_wanted = |key: &[u8]| matches(key) && self.exists(store, key);
+        let mut page = store.scan(cursor, count, &is_wanted, self.stamp);
+        if page.next == Cursor::START {
+            let copied = self.table.buckets_from(0).flat_map(|(_, items)| items).map(Item::key);
+            page.keys.extend(copied.filter(|key| is_wanted(key) && !self.is_in_store(store, key)));
+        }
+        page
+    }
+
+    /// Returns true if the key has a value.
+    #[must_use]
+    pub fn exists(&self, store: &Store, key: &[u8]) -> bool {
+        self.reader(store).find(key).is_some()
+    }
+
+    /// The table of the copies, if it replaces the store for this key.
+    pub(crate) fn table_of(&self, key: &[u8]) -> Option<&SlotTable> {
+        (self.is_flushed || self.keys.contains_key(key)).then_some(&self.table)
+    }
+
+    fn is_in_store(&self, store: &Store, key: &[u8]) -> bool {
+        store.reader(Tables::Store(store), self.stamp).find(key).is_some()
+    }
+
+    fn reader<'s>(&'s self, store: &'s Store) -> Reader<'s> {
+        store.reader(Tables::Overlay(self, store), self.stamp)
+    }
+}

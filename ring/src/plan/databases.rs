@@ -1,0 +1,36 @@
+//! New unsharded databases. A database starts with one replica, and is opened for clients when it has all of them:
+//! a write to the first replica alone would not survive the loss of its node.
+
+use super::cluster_load::ClusterLoad;
+use crate::{Generation, GroupId, MapChange, Partition, PartitionId};
+
+/// Creates a database again if one of its nodes has failed before it was opened. It has no data yet, so a timeout is
+/// reason enough.
+pub(super) fn restart_creation(load: &ClusterLoad<'_>) -> Option<MapChange> {
+    unopened(load).find_map(|(id, Partition { generation, initial_replica, placement, .. })| {
+        let is_intact = placement.nodes().all(|node| load.eligible.contains(&node))
+            && placement.node_of(*initial_replica).is_some();
+        if is_intact {
+            return None;
+        }
+        let group = GroupId::Partition(id);
+        let hosts = load.eligible.iter().copied().filter(|&node| load.can_host(group, node));
+        let node = hosts.min_by_key(|&node| (load.is_slow(node), load.load(group, node)))?;
+        let generation = Generation::new(generation.number().checked_add(1)?);
+        Some(MapChange::CreateDatabase { partition: id, generation, node })
+    })
+}
+
+/// Opens a database whose planned replicas are all voters.
+pub(super) fn open_database(load: &ClusterLoad<'_>) -> Option<MapChange> {
+    let majority = usize::from(load.cluster_map.settings.replicas) / 2 + 1;
+    unopened(load).find_map(|(id, Partition { generation, placement, .. })| {
+        let is_complete = placement.replicas.len() >= majority.min(load.eligible.len())
+            && load.is_settled(GroupId::Partition(id), placement);
+        is_complete.then_some(MapChange::OpenDatabase { partition: id, generation: *generation })
+    })
+}
+
+fn unopened<'a>(load: &ClusterLoad<'a>) -> impl Iterator<Item = (PartitionId, &'a Partition)> {
+    load.cluster_map.partitions.iter().filter(|(_, it)| !it.is_open).map(|(&id, it)| (id, it))
+}

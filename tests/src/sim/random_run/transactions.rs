@@ -1,0 +1,171 @@
+//! Random runs with the transaction workload: the usual faults, then proposers that are suspended between the
+//! evaluation of requests and their proposal.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use scatterhoard_chaos::transactions::{
+    DATABASES_COUNT, TransactionClient, TransactionReport, TransactionWorkload, list_key,
+};
+use scatterhoard_replication::failpoints::Failpoint;
+
+use super::schedule::{Plan, random_duration};
+use super::workload::{Phase, WorkloadState};
+use super::{CLIENTS_FIRST, RandomRun, RandomRunResult};
+use crate::sim::transaction_transport::SimTransport;
+
+/// Number of clients: about two per database. They share one host.
+const CLIENTS_COUNT: u32 = 6;
+
+/// Maximum pause of a client between two rounds.
+const PAUSE_MS_MAX: u64 = 150;
+
+/// Latest first use of databases 1 and 2, in milliseconds after the start of the first fault.
+const FIRST_USES_MS_MAX: [u64; 2] = [1000, 8000];
+
+/// Longer than the write timeout, after which queued requests are cancelled.
+const CANCELLATION_WAIT: Duration = Duration::from_secs(3);
+
+/// Timeout for an election and the writes after it. Shorter than the time after which a member is removed.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Maximum number of elections until a former leader leads again. It is one of two candidates in each.
+const ELECTIONS_COUNT_MAX: usize = 4;
+
+/// Number of writes after which most lists in use have changed.
+const WRITES_COUNT: u64 = 4;
+
+/// Executes a random run with transactions. Its other history has only the requests of the final checks.
+///
+/// # Panics
+/// As [`super::run_random`].
+#[must_use]
+pub fn run_transactions(seed: u64) -> (RandomRunResult, TransactionReport) {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let plan = Plan::draw(&mut rng, seed).for_transactions();
+    let cluster = plan.create_cluster(1, seed, &mut rng);
+    let first_uses = FIRST_USES_MS_MAX.map(|ms| cluster.elapsed() + random_duration(&mut rng, ms));
+    let workload = Rc::new(TransactionWorkload::new(seed, first_uses));
+    let shared = WorkloadState::new(&plan);
+    let mut run = RandomRun { cluster, rng, plan, shared, faults_ended_at: Duration::ZERO };
+    let mut clients = Vec::new();
+    for number in 0..CLIENTS_COUNT {
+        let transport = SimTransport::new(&run.cluster);
+        let client = run_client(Rc::clone(&workload), number, transport, run.shared.clone());
+        clients.push(run.cluster.spawn(CLIENTS_FIRST, client));
+    }
+    run.inject_faults();
+    run.repair_all();
+    run.hold_proposer_past_deadlines(&workload);
+    run.hold_proposer_across_terms(&workload);
+    run.repair_all();
+    run.shared.phase.set(Phase::Stopped);
+    for client in &clients {
+        run.cluster.wait_task(client);
+    }
+    let transport = SimTransport::new(&run.cluster);
+    let report = run.cluster.run(CLIENTS_FIRST, async move {
+        TransactionClient::new(&workload, CLIENTS_COUNT, transport).read_all().await;
+        workload.finish()
+    });
+    (run.finish(), report)
+}
+
+async fn run_client(
+    workload: Rc<TransactionWorkload>,
+    number: u32,
+    transport: SimTransport,
+    shared: WorkloadState,
+) {
+    let mut client = TransactionClient::new(&workload, number, transport);
+    while shared.phase.get() != Phase::Stopped {
+        if shared.phase.get() == Phase::Running {
+            shared.active_count.set(shared.active_count.get() + 1);
+            client.run_round().await;
+            shared.active_count.set(shared.active_count.get() - 1);
+        }
+        client.pause(PAUSE_MS_MAX).await;
+    }
+}
+
+impl RandomRun {
+    /// Suspends a proposer until the requests in its queue are cancelled. Its node still leads afterwards.
+    fn hold_proposer_past_deadlines(&mut self, workload: &TransactionWorkload) {
+        let Some((_, node)) = self.hold_proposer(workload) else { return };
+        self.cluster.wait(CANCELLATION_WAIT);
+        self.cluster.resume(node);
+        self.cluster.count("proposers held past deadlines");
+    }
+
+    /// Suspends a proposer while another node leads and accepts writes, until its own node leads again. Effects
+    /// that it has evaluated before would overwrite these writes.
+    fn hold_proposer_across_terms(&mut self, workload: &TransactionWorkload) {
+        let Some((database, node)) = self.hold_proposer(workload) else { return };
+        let writes_count = workload.writes_count(database);
+        self.cluster.hold(node);
+        self.await_election(|_| workload.writes_count(database) >= writes_count + WRITES_COUNT);
+        self.cluster.heal();
+        if self.return_leadership(database, node) && workload.writes_count(database) > writes_count
+        {
+            self.cluster.count("proposers held across terms");
+        }
+        self.cluster.resume(node);
+        self.cluster.wait(Duration::from_secs(1));
+    }
+
+    /// Suspends the proposers of the leader of a random database, while clients write to it. Returns the
+    /// database and the node.
+    fn hold_proposer(&mut self, workload: &TransactionWorkload) -> Option<(u8, usize)> {
+        for database in 0..DATABASES_COUNT {
+            self.await_writes(workload, database);
+        }
+        let database = self.rng.random_range(0..DATABASES_COUNT);
+        self.cluster.wait_stable();
+        self.await_writes(workload, database);
+        let node = self.leader_of_lists(database)?;
+        self.cluster.hold_tasks_at(node, Failpoint::BeforePropose);
+        self.cluster.wait(Duration::from_millis(4 * PAUSE_MS_MAX));
+        Some((database, node))
+    }
+
+    fn await_writes(&mut self, workload: &TransactionWorkload, database: u8) {
+        let before = workload.writes_count(database);
+        let what = format!("database {database} accepts transactions");
+        self.cluster.wait_until(&what, |_| workload.writes_count(database) > before);
+    }
+
+    /// Waits until the controller returns a leadership to this node, or else causes elections. Returns true if
+    /// the node leads.
+    fn return_leadership(&mut self, database: u8, node: usize) -> bool {
+        let leads = |run: &mut Self| run.leader_of_lists(database) == Some(node);
+        for _ in 0..ELECTIONS_COUNT_MAX {
+            if self.await_election(leads) {
+                return true;
+            }
+            let Some(other) = self.leader_of_lists(database) else { continue };
+            self.cluster.hold(other);
+            self.await_election(|run| run.leader_of_lists(database).is_some_and(|it| it != other));
+            self.cluster.heal();
+        }
+        leads(self)
+    }
+
+    /// Waits for a result of an election. Returns false after the timeout.
+    fn await_election(&mut self, condition: impl Fn(&mut Self) -> bool) -> bool {
+        let deadline = self.cluster.elapsed() + ELECTION_TIMEOUT;
+        while self.cluster.elapsed() < deadline {
+            if condition(self) {
+                return true;
+            }
+            self.cluster.wait(Duration::from_millis(100));
+        }
+        false
+    }
+
+    fn leader_of_lists(&mut self, database: u8) -> Option<usize> {
+        let leaders = self.cluster.leaders_in(database, &list_key(database, 0).name);
+        leaders.into_iter().max_by_key(|&(_, term)| term).map(|(node, _)| node)
+    }
+}

@@ -1,0 +1,44 @@
+//! Random runs with transactions and scripts in several databases: the history is strictly serializable, and
+//! `EXEC` fails after a watched key has expired.
+//!
+//! `TRANSACTION_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
+
+use scatterhoard_tests::sim::{getrandom, random_run};
+
+use super::random::{RUN_SEED, number, run_seeds, seeds};
+
+/// Default number of runs. `scripts/test --long` executes more.
+const SEEDS_COUNT: u64 = 6;
+
+/// Events that must occur within the default number of runs.
+const PLANNED: [&str; 4] = [
+    "proposers held past deadlines",
+    "proposers held across terms",
+    "transactions refused",
+    "transactions in doubt",
+];
+
+#[test]
+fn random_runs_are_strictly_serializable() {
+    let (from, count) = seeds("TRANSACTION_SEEDS", SEEDS_COUNT);
+    let counts = run_seeds("transactions", from, count);
+    let untested: Vec<_> = PLANNED.iter().filter(|what| counts.get(what) == 0).collect();
+    assert!(count < SEEDS_COUNT || untested.is_empty(), "not tested: {untested:?}");
+}
+
+/// The test above and `scripts/mutants` run this in separate processes.
+#[test]
+fn the_run_of_one_seed_passes() {
+    let Some(seed) = number(RUN_SEED).or_else(|| number("SEED")) else { return };
+    getrandom::run_seeded(seed, move || {
+        let (mut result, report) = random_run::run_transactions(seed);
+        println!("seed {seed}: {} transactions in {:?}", report.history.len(), result.elapsed);
+        println!("{}", result.events.join("\n"));
+        for (name, count) in &report.counters {
+            result.counts.add_many(name, *count);
+        }
+        println!("counts: {}", result.counts);
+        let problems: Vec<_> = report.violation.into_iter().chain(report.complaints).collect();
+        assert!(problems.is_empty(), "seed {seed}: {}", problems.join("\n"));
+    });
+}
