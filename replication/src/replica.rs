@@ -467,6 +467,7 @@ impl RaftReplica {
                 index: last.index,
             }),
             configurations,
+            is_partial: self.state_machine.installed_index() > metrics.last_log_index.unwrap_or(0),
         }
     }
 

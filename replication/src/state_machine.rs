@@ -44,6 +44,11 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Starts to update this state from another replica's snapshot.
     fn begin_install(self: Arc<Self>, missing: MissingPart) -> Box<dyn SnapshotInstaller>;
 
+    /// The highest index of a snapshot piece that has changed the state, even if its snapshot was not completed.
+    fn installed_index(&self) -> u64 {
+        0
+    }
+
     /// The memory that this replica's node lacks. It is reported to the leader.
     fn pressure(&self) -> MemoryPressure {
         MemoryPressure::default()

@@ -346,6 +346,7 @@ mod tests {
             generation: Generation::new(2),
             replica: ReplicaId::new(9),
             votes: true,
+            is_partial: false,
             position: Some(LogPosition { term: 4, leader: ReplicaId::new(8), index: 300 }),
             configurations: vec![Configuration {
                 epoch: Epoch { generation: Generation::new(1), index: 7 },

@@ -181,6 +181,7 @@ mod tests {
             generation: Generation::new(1),
             replica: ReplicaId::new(2),
             votes: true,
+            is_partial: false,
             position: Some(LogPosition { term: 3, leader: ReplicaId::new(2), index: 9 }),
             configurations: vec![Configuration { epoch: Epoch::default(), halves }],
         }]

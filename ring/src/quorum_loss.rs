@@ -25,6 +25,8 @@ pub struct ReplicaInfo {
     pub position: Option<LogPosition>,
     /// The latest memberships in its log: the last committed one, and a newer uncommitted one, if any.
     pub configurations: Vec<Configuration>,
+    /// True if an incomplete snapshot has made some slots newer than its log. It may have parts of transactions.
+    pub is_partial: bool,
 }
 
 /// Position in a log. Of two logs, the one with the later end contains every entry that was committed in
@@ -186,11 +188,12 @@ impl<'a> GroupReports<'a> {
         configurations.flat_map(|it| &it.halves).flat_map(|half| half.values().copied())
     }
 
-    /// The node with the most advanced log in the latest generation that has data.
+    /// The node with the most advanced log in the latest generation that has data. A partial replica only if
+    /// there is no complete one.
     fn most_advanced(&self) -> Option<NodeId> {
         let with_data = self.reports.iter().filter(|(_, it)| it.position.is_some());
         let best = with_data.max_by_key(|(node, it)| {
-            (it.generation, it.position, it.votes, std::cmp::Reverse(*node))
+            (it.generation, !it.is_partial, it.position, it.votes, std::cmp::Reverse(*node))
         });
         best.map(|&(node, _)| node)
     }
@@ -223,6 +226,7 @@ mod tests {
             generation: map.generation(p0()).unwrap(),
             replica: placement.replica_on(node(number)).unwrap(),
             votes: true,
+            is_partial: false,
             position: Some(LogPosition { term: 1, leader, index }),
             configurations: vec![Configuration { epoch: placement.epoch, halves: vec![half] }],
         };
@@ -260,6 +264,18 @@ mod tests {
         let two = evidence([replica_on(&map, 2, 7), replica_on(&map, 3, 9)]);
         assert_eq!(status_of(&map, &two), QuorumStatus::Available);
         assert_eq!(quorum_status(&map, partition(9), &two), None);
+    }
+
+    #[test]
+    fn a_complete_replica_is_preferred_to_a_newer_one_with_a_part_of_a_snapshot() {
+        let mut map = cluster_map(5, 1);
+        apply_change(&mut map, set_placement(p0(), &[1, 2, 3, 4, 5], Some(1)));
+        let mut partial = replica_on(&map, 4, 100);
+        partial.1[0].is_partial = true;
+        let terminated = [1, 2, 3].map(node).into();
+        let info =
+            ClusterReplicaInfo { terminated, ..evidence([partial, replica_on(&map, 5, 90)]) };
+        assert_eq!(status_of(&map, &info), lost(Some(5)));
     }
 
     #[test]

@@ -221,7 +221,12 @@ fn execute(
 ) -> Result {
     let handler = stack.push_stored(Stored::ErrorHandler)?;
     // With a margin, because an accepted program needs a different amount in another state.
-    cache.push(stack, invocation.program, 2 * LOAD_BYTES_MAX)?;
+    cache.push(stack, invocation.program, 2 * LOAD_BYTES_MAX).map_err(|fault| match fault {
+        Fault::Raised | Fault::Text(_) if matches!(invocation.program, Program::Script(_)) => {
+            Fault::text(load_error(stack, "compiling script (new function)", fault).0)
+        }
+        other => other,
+    })?;
     stack.budget().start(invocation.memory_bytes_max);
     let mut function = stack.top();
     match invocation.program {

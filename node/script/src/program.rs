@@ -82,7 +82,7 @@ impl Flags {
 /// A rejected source text. It is displayed as the complete error, with its code and without line breaks.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ERR {0}")]
-pub struct LoadError(String);
+pub struct LoadError(pub(crate) String);
 
 impl LoadError {
     pub(crate) fn new(text: impl AsRef<str>) -> Self {

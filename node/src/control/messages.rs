@@ -140,7 +140,9 @@ pub(crate) struct ReplicaInfoResponse {
     pub(crate) replicas: Vec<ReplicaInfo>,
 }
 
-impl Versioned for ReplicaInfoResponse {}
+impl Versioned for ReplicaInfoResponse {
+    const VERSION: u8 = 2;
+}
 
 /// The last contact of one node with a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use scatterhoard_near::{KeyHash, MonotonicNanos};
-use scatterhoard_ring::{ClusterMap, PartitionId};
+use scatterhoard_ring::{ClusterMap, PartitionId, Slot};
 use tokio::time::Instant;
 
 use poller::{CachedPartition, PollSchedule};
@@ -92,6 +92,7 @@ pub(crate) struct NearCacheStats {
 /// the reply to its write, a client never reads an older value through the same node.
 pub(crate) enum WriteBarrier {
     Keys(Arc<CachedPartition>, Vec<KeyHash>),
+    Slot(Arc<CachedPartition>, Slot),
     /// The partition had no cached values before the write; it may have some when the reply arrives.
     All(PartitionId),
 }
@@ -153,12 +154,29 @@ impl NearCache {
         WriteBarrier::Keys(cached, keys)
     }
 
+    /// As [`Self::begin_write`], for a script or a transaction, which may write any key of its slot. Without
+    /// `slot`: any key of the partition.
+    pub(crate) fn begin_slot_write(
+        &self,
+        partition: PartitionId,
+        slot: Option<Slot>,
+    ) -> WriteBarrier {
+        let cached = self.state.get().and_then(|cache| cache.schedule.cached(partition));
+        let barrier = match cached.zip(slot) {
+            Some((cached, slot)) => WriteBarrier::Slot(cached, slot),
+            None => WriteBarrier::All(partition),
+        };
+        self.end_write(&barrier);
+        barrier
+    }
+
     /// Invalidates them again after the write succeeded, failed, or had an unknown outcome.
     pub(crate) fn end_write(&self, barrier: &WriteBarrier) {
         match barrier {
             WriteBarrier::Keys(cached, keys) => {
                 keys.iter().for_each(|&key| cached.freshness.invalidate_key(key));
             }
+            WriteBarrier::Slot(cached, slot) => cached.freshness.invalidate_slot(*slot),
             WriteBarrier::All(partition) => self.invalidate_partition(*partition),
         }
     }

@@ -18,8 +18,8 @@ use scatterhoard_store::{
 
 use super::weight;
 
-/// The time to apply a step, as a [`weight`].
-const STEP_WEIGHT: usize = 256;
+/// The time to apply a write to one key, as a [`weight`].
+const KEY_WEIGHT: usize = 256;
 
 /// The time to apply a flush, which visits every slot.
 const FLUSH_WEIGHT: usize = 1 << 20;
@@ -27,7 +27,7 @@ const FLUSH_WEIGHT: usize = 1 << 20;
 /// Bytes of values that a write reads or creates in one unit of weight.
 const BYTES_PER_WEIGHT: usize = 4;
 
-/// Values below this size are covered by [`STEP_WEIGHT`].
+/// Values below this size are covered by [`KEY_WEIGHT`].
 const SMALL_BYTES: usize = 4096;
 
 /// A log entry under construction.
@@ -66,7 +66,7 @@ impl Draft {
             }
             draft.steps_count += 1;
         }
-        Self { entry, ..draft }
+        Self { entry, weight: 0, ..draft }
     }
 
     pub(crate) fn into_entry(self) -> Vec<u8> {
@@ -165,8 +165,9 @@ impl Draft {
 
     fn log(&mut self, slot: Slot, write: Write<'_>) {
         self.steps_count += 1;
+        self.weight += KEY_WEIGHT * keys_of_write(&write).count();
         // Without the estimate for the worst case: the values are known.
-        self.weight += STEP_WEIGHT + if write.work_bytes() == 0 { weight(&write) } else { 0 };
+        self.weight += if write.work_bytes() == 0 { weight(&write) } else { 0 };
         encode_step(&mut self.entry, &Step { slot, write });
     }
 }

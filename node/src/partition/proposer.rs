@@ -3,7 +3,6 @@
 
 mod evaluation;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,6 +18,7 @@ use scatterhoard_store::{
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use self::evaluation::Jobs;
 use crate::partition::context::PartitionContext;
 use crate::partition::job::{BackgroundGuard, Job};
 use crate::partition::listener::{ProposedEntry, TrackingId};
@@ -80,7 +80,7 @@ pub(crate) async fn serve(
 ) {
     let mut pending = FuturesOrdered::<BoxFuture<'static, ()>>::new();
     let mut batches = Vec::with_capacity(BATCHES_COUNT_MAX);
-    let mut jobs = VecDeque::new();
+    let mut jobs = Jobs::default();
     // Created once for the whole loop: a new future in each round would register and deregister each time.
     let group = Arc::clone(&partition.group);
     let mut closed = std::pin::pin!(group.wait_stopped());
@@ -94,17 +94,17 @@ pub(crate) async fn serve(
             Some(()) = pending.next() => continue,
             count = queue.recv_many(&mut batches, BATCHES_COUNT_MAX),
                 if pending.is_empty() => if count == 0 { break },
-            () = std::future::ready(()), if pending.is_empty() && !jobs.is_empty() => {}
+            () = std::future::ready(()), if pending.is_empty() && !jobs.queue.is_empty() => {}
             () = partition.over_limit.notified(), if pending.is_empty() && !is_over_limit => {}
             () = tokio::time::sleep(EVICT_PAUSE), if pending.is_empty() && is_over_limit => {}
         }
-        if batches_count_before.max(batches.len()) > 1 || !jobs.is_empty() {
+        if batches_count_before.max(batches.len()) > 1 || !jobs.queue.is_empty() {
             collect_ready(&mut queue, &mut batches).await;
         }
         batches_count_before = batches.len();
         // Rejected before submission: the only error after which the writes certainly have no effect.
         if !partition.leads() {
-            reject_all(batches.drain(..).chain(jobs.drain(..)));
+            reject_all(batches.drain(..).chain(jobs.queue.drain(..)));
             is_over_limit = false;
             continue;
         }
@@ -122,18 +122,21 @@ pub(crate) async fn serve(
 async fn propose(
     core: &PartitionContext,
     partition: &Partition,
-    (batches, jobs): (&mut Vec<WriteBatch>, &mut VecDeque<WriteBatch>),
+    (batches, jobs): (&mut Vec<WriteBatch>, &mut Jobs),
     pending: &mut FuturesOrdered<BoxFuture<'static, ()>>,
 ) -> bool {
-    let added_bytes = batches.iter().map(|batch| batch.steps_bytes as u64).sum();
-    jobs.extend(batches.extract_if(.., |batch| batch.is_job));
+    let added_bytes =
+        jobs.added_bytes + batches.iter().map(|batch| batch.steps_bytes as u64).sum::<u64>();
+    jobs.queue.extend(batches.extract_if(.., |batch| batch.is_job));
     let mut remaining = batches.drain(..).peekable();
     // Only the first entry evicts. Keys are chosen from the current store, and an entry in progress might give
     // such a key a new value first.
     let (mut entry, now) = begin_entry(partition);
     entry.evictions_count = append_evictions(core, partition, &mut entry.bytes, (now, added_bytes));
     let has_evicted = entry.evictions_count > 0;
-    if !jobs.is_empty() {
+    jobs.added_bytes =
+        if has_evicted { jobs.added_bytes.saturating_sub(ENTRY_BYTES_MAX as u64) } else { 0 };
+    if !jobs.queue.is_empty() && jobs.added_bytes == 0 {
         let Some(evaluated) = evaluation::add_jobs(core, partition, entry, jobs).await else {
             return false;
         };

@@ -76,7 +76,8 @@ impl Replicas {
         });
         let infos = earlier.map(|local| (local.group.replica_info(), local));
         let with_data = infos.filter(|(info, _)| info.position.is_some());
-        let best = with_data.max_by_key(|(info, _)| (info.generation, info.position));
+        let best =
+            with_data.max_by_key(|(info, _)| (info.generation, !info.is_partial, info.position));
         best.map(|(_, local)| local.clone())
     }
 
@@ -270,6 +271,7 @@ pub(crate) async fn open_partition(
         pubsub: Arc::clone(&core.pubsub),
         listener: Arc::clone(&listener),
         memory: Arc::clone(&memory),
+        installed_index: 0.into(),
     });
     let spec = spec_of(core, map, GroupId::Partition(id), generation, replica);
     let state: Arc<dyn Any + Send + Sync> = Arc::<Mutex<Store>>::clone(&store);

@@ -1,6 +1,7 @@
 //! State machine of a partition's Raft group: applies log entries to the store.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use scatterhoard_replication::{
@@ -30,6 +31,7 @@ pub(crate) struct PartitionStateMachine {
     pub(crate) pubsub: Arc<PubSub>,
     pub(crate) listener: Arc<dyn ReplicaListener>,
     pub(crate) memory: Arc<ReplicaMemory>,
+    pub(crate) installed_index: AtomicU64,
 }
 
 impl StateMachine for PartitionStateMachine {
@@ -98,6 +100,10 @@ impl StateMachine for PartitionStateMachine {
         Box::new(ReceivedSnapshot { state_machine: self, install })
     }
 
+    fn installed_index(&self) -> u64 {
+        self.installed_index.load(Ordering::Relaxed)
+    }
+
     fn pressure(&self) -> MemoryPressure {
         self.memory.pressure()
     }
@@ -116,6 +122,7 @@ struct ReceivedSnapshot {
 impl SnapshotInstaller for ReceivedSnapshot {
     fn install_piece(&mut self, index: u64, piece: &[u8]) -> Result<(), Corrupt> {
         let mut store = self.state_machine.store.lock();
+        self.state_machine.installed_index.fetch_max(index, Ordering::Relaxed);
         let installed = store.install_piece(&mut self.install, index, piece);
         self.state_machine.memory.update(&store);
         if store.may_reclaim() {

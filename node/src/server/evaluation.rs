@@ -150,6 +150,10 @@ impl Job for Evaluation {
             let has_room = self.share.resize(self.held_bytes + bytes);
             match result.and(has_room.map_err(|_| Abort::ReplyTooBig)) {
                 Ok(()) => {
+                    if redirected_slot(&reply).is_some() {
+                        // The error of a script, which may have effects. It must not run again.
+                        reply.splice(1..1, *b"ERR ");
+                    }
                     self.messages.extend(messages);
                     self.held_bytes += bytes;
                 }
@@ -274,7 +278,7 @@ impl<'e> Evaluator<'e> {
             Ok(Command::Atomic(AtomicCommand::Routed { scripts, command, .. })) => {
                 for source in scripts {
                     self.check_time()?;
-                    let _reported_as_missing = self.core.scripts.load(source);
+                    self.core.scripts.load_unchecked(source);
                 }
                 self.execute_request(parse(Args::from(&command), self.draft.time()), protocol, out)
             }

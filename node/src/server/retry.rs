@@ -161,6 +161,19 @@ impl RetryingExecutor {
         Self { deadline, ..self }
     }
 
+    /// Gives the next commands their full time, after one was served. A pipeline of scripts may take long.
+    pub(crate) fn renew_deadlines(&mut self) {
+        let now = Instant::now();
+        self.leader_deadline = now + LEADER_TIMEOUT;
+        self.start_deadline = now + self.core.config.write_timeout.max(LEADER_TIMEOUT);
+    }
+
+    /// Records that a command of a peer was not executed.
+    pub(crate) fn reject_remaining(&self) -> Outcome {
+        self.has_rejected.store(true, Ordering::Relaxed);
+        Outcome::NotDone
+    }
+
     /// Deadline of a write that is submitted now.
     fn write_deadline(&self) -> Instant {
         let write_by = Instant::now() + self.core.config.write_timeout;
@@ -264,10 +277,7 @@ impl RetryingExecutor {
             Some(OpOutcome::Refused(ErrorReply::InDoubt)) => Outcome::InDoubt,
             Some(OpOutcome::Cancelled) => Outcome::Cancelled,
             Some(served) => self.put_outcome(served, out),
-            None => {
-                self.has_rejected.store(true, Ordering::Relaxed);
-                Outcome::NotDone
-            }
+            None => self.reject_remaining(),
         }
     }
 

@@ -12,7 +12,7 @@ use scatterhoard_cluster::LogLimiter;
 use scatterhoard_command::{AtomicCommand, CommandError, ProgramName, ScriptCommand};
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::codec::{Versioned, decode, encode};
-use scatterhoard_script::{Engine, Script, ScriptId};
+use scatterhoard_script::{Engine, LoadError, Script, ScriptId};
 use serde::{Deserialize, Serialize};
 
 use super::context::ServerContext;
@@ -27,7 +27,7 @@ const CACHE_BYTES_MAX: usize = 32 << 20;
 const SCRIPT_EXTRA_BYTES: usize = 256;
 
 /// A compilation cannot be interrupted. A source of this size takes at most a few milliseconds.
-const INLINE_SOURCE_BYTES_MAX: usize = 16 << 10;
+const INLINE_SOURCE_BYTES_MAX: usize = 4 << 10;
 
 /// Passes the Lua engine of this thread to a function. Scripts leave no state in it.
 pub(super) fn with_engine<T>(run: impl FnOnce(&mut Engine) -> T) -> T {
@@ -66,7 +66,7 @@ impl ScriptCache {
     pub(super) fn load_sources(&self, command: &AtomicCommand<'_>) {
         for program in command.programs() {
             if let ProgramName::Source(source) = program {
-                let _reported_by_the_leader = self.load(source);
+                self.load_unchecked(source);
             }
         }
     }
@@ -87,16 +87,28 @@ impl ScriptCache {
 
     /// Adds a script, unless it is cached. The syntax of a large one is checked by its first run.
     pub(super) fn load(&self, source: &[u8]) -> Result<Arc<Script>, CommandError> {
+        let added = self.add(source, |source| match source.len() {
+            ..=INLINE_SOURCE_BYTES_MAX => with_engine(|engine| engine.compile(source)),
+            _ => Script::parse(source),
+        });
+        added.map_err(|error| CommandError::Scripting(error.to_string()))
+    }
+
+    /// Adds a script without compiling it. Errors are reported when it runs.
+    pub(super) fn load_unchecked(&self, source: &[u8]) {
+        let _reported_later = self.add(source, Script::parse);
+    }
+
+    fn add(
+        &self,
+        source: &[u8],
+        create: impl FnOnce(&[u8]) -> Result<Script, LoadError>,
+    ) -> Result<Arc<Script>, LoadError> {
         let id = ScriptId::of(source);
         if let Some(script) = self.cached.lock().by_id.get(&id) {
             return Ok(Arc::clone(script));
         }
-        let compiled = match source.len() {
-            ..=INLINE_SOURCE_BYTES_MAX => with_engine(|engine| engine.compile(source)),
-            _ => Script::parse(source),
-        };
-        let script =
-            Arc::new(compiled.map_err(|error| CommandError::Scripting(error.to_string()))?);
+        let script = Arc::new(create(source)?);
         let mut cached = self.cached.lock();
         if cached.by_id.put(id, Arc::clone(&script)).is_none() {
             cached.bytes += source.len() + SCRIPT_EXTRA_BYTES;
@@ -137,13 +149,15 @@ pub(super) async fn serve(
 ) -> Result<(), CommandError> {
     match command {
         ScriptCommand::Load(source) => {
-            if source.len() > INLINE_SOURCE_BYTES_MAX {
-                let source = source.to_vec();
-                let check = move || with_engine(|engine| engine.compile(&source));
-                let checked = core.scripts.compile_in_background(check).await;
-                checked.map_err(|error| CommandError::Scripting(error.to_string()))?;
-            }
-            let id = core.scripts.load(source)?.id();
+            let copy = source.to_vec();
+            let check = move || with_engine(|engine| engine.compile(&copy));
+            let checked = match source.len() {
+                ..=INLINE_SOURCE_BYTES_MAX => check(),
+                _ => core.scripts.compile_in_background(check).await,
+            };
+            // A pipeline may have many of them.
+            tokio::task::yield_now().await;
+            let id = checked.map_err(|error| CommandError::Scripting(error.to_string()))?.id();
             execute(core, origin, &ScriptRequest::Load(source.to_vec())).await;
             reply.bulk(id.to_string().as_bytes());
         }
@@ -183,7 +197,7 @@ async fn execute(core: &ServerContext, origin: Origin, request: &ScriptRequest) 
 pub(crate) fn handle_request(core: &ServerContext, request: &ScriptRequest) -> ScriptResponse {
     let mut has_killed = false;
     match request {
-        ScriptRequest::Load(source) => drop(core.scripts.load(source)),
+        ScriptRequest::Load(source) => core.scripts.load_unchecked(source),
         ScriptRequest::Flush => *core.scripts.cached.lock() = CachedScripts::default(),
         ScriptRequest::Kill => {
             core.routing.load().all_local().for_each(|it| has_killed |= it.background.kill());

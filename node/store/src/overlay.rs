@@ -9,7 +9,7 @@ use std::collections::HashMap;
 
 use scatterhoard_ring::Slot;
 
-use crate::item::{Item, ItemParts};
+use crate::item::{Item, ItemParts, size_class};
 use crate::key_hash::KeyHash;
 use crate::read::{Reader, Tables};
 use crate::slot_table::SlotTable;
@@ -25,6 +25,8 @@ pub struct Overlay {
     keys: HashMap<Box<[u8]>, Option<usize>>,
     /// True if `table` replaces the store for all keys.
     is_flushed: bool,
+    /// Memory of `keys`.
+    keys_bytes: usize,
     stamp: UnixMillis,
     first_version: u64,
     seed: u64,
@@ -40,6 +42,7 @@ impl Overlay {
             table: SlotTable::new(store.seed),
             keys: HashMap::new(),
             is_flushed: false,
+            keys_bytes: 0,
             stamp,
             first_version: store.versions.next(stamp),
             seed: store.seed,
@@ -68,7 +71,7 @@ impl Overlay {
     /// Memory of the copies, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.table.usage().bytes
+        self.table.usage().bytes + self.keys_bytes
     }
 
     /// Length of the copy of a key's value.
@@ -103,6 +106,7 @@ impl Overlay {
             self.table.insert(KeyHash::new(key, self.seed), copy);
         }
         self.keys.insert(key.into(), None);
+        self.keys_bytes += size_class(key.len()) + size_of::<(Box<[u8]>, Option<usize>)>();
     }
 
     /// Executes a write as the step with this index, and returns the reply that it will have in the store.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use scatterhoard_store::Policy;
 use scatterhoard_tests::sim::{Cluster, Connection, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -125,4 +126,27 @@ fn a_script_without_declared_keys_runs_in_the_slot_of_its_first_key() {
     let reply =
         send(&mut cluster, (1, 0), "EVAL return{redis.call('get','a'),redis.call('get','b')} 0");
     assert!(reply.contains("CROSSSLOT") && reply.contains("SELECT 1"), "{reply}");
+}
+
+#[test]
+fn scripts_do_not_write_faster_than_keys_are_evicted() {
+    let mut cluster = Cluster::builder(3).maxmemory(2 << 20, Policy::AllKeysLru).build(1674);
+    let connection = connect(&mut cluster, 1, 1);
+    let fill = "for--[[]]i=1,(2000)do(redis.call)('setrange',ARGV[1]..i,999,'x')end;return(redis.call('dbsize'))";
+    for round in 0..12 {
+        let keys_count = cluster.send_command(&connection, &format!("EVAL {fill} 0 {round}:"));
+        assert!(keys_count.parse::<u64>().is_ok_and(|count| count < 7000), "{keys_count}");
+    }
+}
+
+#[test]
+fn the_near_cache_does_not_hide_what_a_script_of_its_client_has_written() {
+    let mut cluster = Cluster::builder(3).near_reads().build(1675);
+    let node = cluster.leader_of("k") % 3 + 1;
+    let connection = connect(&mut cluster, node, 0);
+    for value in 1..=20 {
+        let keys = if value % 2 == 0 { "0" } else { "1 {k}other" };
+        let commands = format!("EVAL return(redis.call('incr','k')) {keys}\nGET k");
+        assert_eq!(cluster.send_command(&connection, &commands), format!("{value}\n{value}"));
+    }
 }

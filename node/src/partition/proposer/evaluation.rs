@@ -10,9 +10,18 @@ use tokio::time::Instant;
 
 use super::{ENTRY_BYTES_MAX, NewEntry, Waiter, reject_all};
 use crate::partition::context::PartitionContext;
-use crate::partition::draft::Draft;
+use crate::partition::draft::{Draft, DraftSize};
 use crate::partition::job::{INLINE_TIME, Place, Progress};
 use crate::partition::{Partition, Payload, WriteBatch};
+
+/// The jobs that wait for their evaluation.
+#[derive(Default)]
+pub(super) struct Jobs {
+    pub(super) queue: VecDeque<WriteBatch>,
+    /// Memory that the last jobs may have added. A short script can write more than one entry evicts, so while
+    /// memory is over its limit, the next jobs wait until as much was evicted.
+    pub(super) added_bytes: u64,
+}
 
 /// Evaluates the first jobs, as many as fit into the entry and into a few milliseconds. `None`: the runtime has
 /// stopped.
@@ -20,17 +29,18 @@ pub(super) async fn add_jobs(
     core: &PartitionContext,
     partition: &Partition,
     mut entry: NewEntry,
-    jobs: &mut VecDeque<WriteBatch>,
+    jobs: &mut Jobs,
 ) -> Option<NewEntry> {
     // Read before the store: a leader that is ready has applied all entries of earlier terms.
     let Some(term) = partition.group.leader_term() else {
-        reject_all(jobs.drain(..));
+        reject_all(jobs.queue.drain(..));
         return Some(entry);
     };
     let mut draft = Draft::new(Arc::clone(&partition.store), std::mem::take(&mut entry.bytes));
+    let evicted_keys_bytes = draft.size().copied_bytes;
     let mut now = Instant::now();
     let close_at = now + INLINE_TIME;
-    while let Some(batch) = jobs.pop_front() {
+    while let Some(batch) = jobs.queue.pop_front() {
         let Some(Payload::Job(mut job)) = batch.claim() else { continue };
         let before = draft.size();
         let place = Place::Inline { until: now + INLINE_TIME };
@@ -46,11 +56,12 @@ pub(super) async fn add_jobs(
         let (writer, sender) = (batch.writer, batch.result_sender);
         entry.waiters.push(Waiter { steps_count, writer, job: Some(job), sender });
         now = Instant::now();
-        let is_full = size.bytes + size.weight + size.copied_bytes >= ENTRY_BYTES_MAX;
+        let is_full = (size.bytes + size.weight).max(size.copied_bytes) >= ENTRY_BYTES_MAX;
         if is_full || now >= close_at || entry.background.is_some() {
             break;
         }
     }
-    let weight = draft.size().weight;
+    let DraftSize { weight, copied_bytes, .. } = draft.size();
+    jobs.added_bytes = copied_bytes.saturating_sub(evicted_keys_bytes) as u64;
     Some(NewEntry { bytes: draft.into_entry(), weight, term: Some(term), ..entry })
 }

@@ -91,7 +91,7 @@ impl Batch {
         );
         self.timer = Some(timer);
 
-        let executor = self.retrying_executor();
+        let mut executor = self.retrying_executor();
         let written_bytes = written.iter().flatten().flatten().map(reply_bytes).sum::<usize>();
         let forwarded_bytes = forwarded.iter().map(Forwarded::bytes).sum::<usize>();
         executor.add_held_bytes(self.ready.len() + written_bytes + forwarded_bytes + loaded_bytes);
@@ -123,7 +123,8 @@ impl Batch {
             let outcome = match outcome {
                 Outcome::NotDone => {
                     let own = self.own_requests.get(&number).map(Vec::as_slice);
-                    Box::pin(executor.serve(own.unwrap_or(&buffer[part.request]), out)).await
+                    let request = own.unwrap_or(&buffer[part.request]);
+                    Box::pin(self.retry(&mut executor, (&part.kind, request), out)).await
                 }
                 Outcome::Done | Outcome::Cancelled | Outcome::InDoubt => {
                     self.put_failure(&outcome, out);
@@ -133,6 +134,28 @@ impl Batch {
             self.count_reply(&out[before..], part.spec);
             each(outcome, out.len() - before);
         }
+    }
+
+    /// Serves a request that the batch has not executed.
+    async fn retry(
+        &self,
+        executor: &mut retry::RetryingExecutor,
+        (kind, request): (&PartKind, &[u8]),
+        out: &mut Vec<u8>,
+    ) -> Outcome {
+        if self.origin == Origin::Peer && matches!(kind, PartKind::Evaluated { .. }) {
+            // The job has ended early. The sender retries the rest, with its scripts and with new deadlines.
+            return executor.reject_remaining();
+        }
+        let before = out.len();
+        let outcome = executor.serve(request, out).await;
+        let is_late = ["-CLUSTERDOWN", "-INDOUBT", "-BUSY "]
+            .iter()
+            .any(|code| out[before..].starts_with(code.as_bytes()));
+        if self.origin != Origin::Peer && !is_late {
+            executor.renew_deadlines();
+        }
+        outcome
     }
 
     /// A client that selects its tracked reads may track a few more. Each costs it only one additional invalidation.

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use scatterhoard_command::{Command, keys_of_write};
 use scatterhoard_resp::{Args, Encoder, Protocol};
-use scatterhoard_ring::{DatabaseSlot, NodeId, PartitionId};
+use scatterhoard_ring::{DatabaseSlot, NodeId, PartitionId, Slot};
 
 use super::{Batch, Effect, PartKind, Queued, RemoteRequests};
 use crate::invalidation::near_cache::WriteBarrier;
@@ -145,9 +145,10 @@ pub(in crate::server) fn begin_near_write(
     match command {
         _ if !core.near.is_enabled() || !partition.database().is_sharded() => None,
         Command::Write(write) => Some(core.near.begin_write(partition, keys_of_write(write))),
-        Command::Atomic(atomic) if !atomic.is_read_only() => {
-            Some(core.near.begin_write(partition, atomic.keys()))
-        }
+        Command::Atomic(atomic) if !atomic.is_read_only() => Some(
+            core.near
+                .begin_slot_write(partition, atomic.keys().first().map(|key| Slot::for_key(key))),
+        ),
         _ => None,
     }
 }

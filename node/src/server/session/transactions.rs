@@ -48,7 +48,7 @@ impl Session {
             }
             // Later commands of the transaction may need the script.
             Some(Command::Server(ServerCommand::Script(ScriptCommand::Load(source)))) => {
-                let _reported_by_exec = self.control.core().scripts.load(source);
+                self.control.core().scripts.load_unchecked(source);
             }
             Some(_) | None => {}
         }

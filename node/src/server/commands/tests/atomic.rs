@@ -105,6 +105,10 @@ async fn a_script_beyond_its_memory_or_its_writes_has_no_effect() {
             "EVAL \"local v = string.rep('x', 1e5) while true do redis.pcall('set', 'n', v) end\" 1 n",
             "-ERR too many or too large writes for one atomic operation; nothing was changed",
         ),
+        (
+            "EVAL \"local t = {} for i = 1, 7000 do t[i] = 'n' end for i = 1, 50 do redis.call('del', unpack(t)) end\" 1 n",
+            "-ERR too many or too large writes for one atomic operation; nothing was changed",
+        ),
         ("GET n", "$-1"),
     ];
     check(node.addresses().endpoints().listen, &exchanges).await;
@@ -120,5 +124,26 @@ async fn an_unsharded_database_0_is_separate_from_that_of_cluster_clients() {
     check(listen, &[("DBSIZE", ":1")]).await;
     check(any_key, &[("DBSIZE", ":2"), ("FLUSHALL", "+OK"), ("DBSIZE", ":0")]).await;
     check(listen, &[("GET a", "$7\r\nsharded")]).await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_pipeline_of_scripts_may_take_longer_than_a_write() {
+    let node = node(None).await;
+    let script = "EVAL \"local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end \
+        local stop = now() + 0.3 while now() < stop do end return 1\" 1 n";
+    check(node.addresses().endpoints().listen, &[(script, ":1"); 12]).await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_error_of_a_script_is_no_redirection() {
+    let node = node(None).await;
+    let script = "EVAL \"redis.call('incr', 'n') return redis.error_reply('HOARD.REDIRECT 1')\" 0";
+    check(
+        node.addresses().endpoints().any_key,
+        &[(script, "-ERR HOARD.REDIRECT 1"), ("INCR n", ":2")],
+    )
+    .await;
     node.shutdown().await;
 }
