@@ -30,6 +30,8 @@ pub enum Suite {
     Unreplicated,
     /// Three nodes compared with three nodes of each other system.
     Replicated,
+    /// A compare-and-delete script in database 1: one node compared with Valkey, and three nodes.
+    Scripts,
     /// Bytes per entry, one node compared with one `redis-server`.
     Memory,
 }
@@ -43,6 +45,8 @@ pub struct Setup {
     pub generator: PathBuf,
     /// Measures Scatterhoard too; otherwise only the other systems.
     pub with_scatterhoard: bool,
+    /// Path of `valkey-server`; `None`: scripts are compared with `redis-server`.
+    pub valkey: Option<PathBuf>,
     /// Measures etcd too.
     pub with_etcd: bool,
     /// Number of different keys.
@@ -75,6 +79,13 @@ const REPLICATED: [Case; 4] = [
     Case { command: "set", connections: 256, pipeline: 1 },
 ];
 
+const UNLOCK: &str = "unlock";
+
+const SCRIPTS: [Case; 2] = [
+    Case { command: UNLOCK, connections: 50, pipeline: 1 },
+    Case { command: UNLOCK, connections: 50, pipeline: 16 },
+];
+
 /// Runs these suites and adds their measurements to the report, case by case.
 ///
 /// # Errors
@@ -84,6 +95,10 @@ pub fn run(setup: &Setup, parts: &[Suite], report: &mut Report) -> anyhow::Resul
         match part {
             Suite::Unreplicated => run_unreplicated(setup, report)?,
             Suite::Replicated => run_replicated(setup, report)?,
+            Suite::Scripts => {
+                run_unreplicated_scripts(setup, report)?;
+                run_replicated_scripts(setup, report)?;
+            }
             Suite::Memory => run_memory(setup, report)?,
         }
     }
@@ -99,7 +114,7 @@ fn run_unreplicated(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     systems.push(RunningSystem::start_redis_single(&setup.workspace, pins.server)?);
     for system in &systems {
         print_progress(&format!("filling {}", system.kind().name()));
-        run_load(setup, system, &fill_args(setup, 100), "set", pins.generator)?;
+        run_load(setup, system, &fill_args(setup.keys, 100), "set", pins.generator)?;
     }
     report.sections.push(Section::new(
         "Unreplicated",
@@ -124,6 +139,40 @@ fn run_replicated(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
             .into(),
     ));
     run_cases(setup, &systems, &REPLICATED, CpuPin::Anywhere, report)
+}
+
+fn run_unreplicated_scripts(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
+    let (pins, workspace) = (Pins::new(), &setup.workspace);
+    let mut systems = Vec::new();
+    if setup.with_scatterhoard {
+        systems.push(RunningSystem::start_hoard_node(workspace, pins.server)?.in_database_1());
+    }
+    let (other, name) = match &setup.valkey {
+        Some(program) => (RunningSystem::start_valkey(workspace, program, pins.server)?, "Valkey"),
+        None => (
+            RunningSystem::start_redis_single(workspace, pins.server)?,
+            "redis-server (Valkey is not available)",
+        ),
+    };
+    systems.push(other.in_database_1());
+    let note = format!(
+        "EVALSHA of a compare-and-delete script in database 1. Every call finds its token and deletes the key; \
+         the keys are written before each round. One node against {name}. 50 connections; {}.",
+        pins.description()
+    );
+    report.sections.push(Section::new("Scripts, unreplicated", note));
+    run_cases(setup, &systems, &SCRIPTS, pins.generator, report)
+}
+
+fn run_replicated_scripts(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
+    if !setup.with_scatterhoard {
+        return Ok(());
+    }
+    let systems = [RunningSystem::start_hoard_cluster(&setup.workspace)?.in_database_1()];
+    let note = "The same script on three nodes. 50 connections are spread over their any-key ports, so two \
+                thirds of the calls are forwarded. All processes share all CPUs.";
+    report.sections.push(Section::new("Scripts, replicated", note.into()));
+    run_cases(setup, &systems, &SCRIPTS, CpuPin::Anywhere, report)
 }
 
 /// Measures all systems in alternating rounds, so that disturbances of the machine affect all of them.
@@ -188,12 +237,12 @@ fn bytes_per_entry(
 ) -> anyhow::Result<f64> {
     let system = match kind {
         System::Scatterhoard => RunningSystem::start_hoard_node(&setup.workspace, pins.server)?,
-        System::Redis | System::Etcd => {
+        System::Redis | System::Valkey | System::Etcd => {
             RunningSystem::start_redis_single(&setup.workspace, pins.server)?
         }
     };
     let before = system.rss_bytes()?;
-    run_load(setup, &system, &fill_args(setup, value_bytes), "set", pins.generator)?;
+    run_load(setup, &system, &fill_args(setup.keys, value_bytes), "set", pins.generator)?;
     thread::sleep(SETTLE_TIME);
     let grown = system.rss_bytes()?.saturating_sub(before);
     Ok(grown as f64 / setup.keys as f64)
@@ -205,12 +254,15 @@ fn measure(
     case: &Case,
     pin: CpuPin,
 ) -> anyhow::Result<Measured> {
-    let words = format!(
-        "--connections {} --seconds {} --keys {} --value-bytes 100",
-        case.connections,
-        setup.round_duration.as_secs_f64(),
-        setup.keys,
-    );
+    let amount = if case.command == UNLOCK {
+        // Each key is deleted once. With a fifth of the keys, a round takes about as long as the others.
+        let keys = setup.keys / 5;
+        run_load(setup, system, &fill_args(keys, 100), "set", pin)?;
+        format!("--order sequential --requests {keys} --keys {keys}")
+    } else {
+        format!("--seconds {} --keys {}", setup.round_duration.as_secs_f64(), setup.keys)
+    };
+    let words = format!("--connections {} {amount} --value-bytes 100", case.connections);
     let mut words: Vec<_> = words.split(' ').map(str::to_owned).collect();
     if case.pipeline > 1 {
         words.extend(["--pipeline".into(), case.pipeline.to_string()]);
@@ -241,8 +293,7 @@ fn run_load(
 
 /// Arguments for writing every key once. Uses few connections, so that their buffers do not distort the
 /// memory per entry.
-fn fill_args(setup: &Setup, value_bytes: usize) -> Vec<String> {
-    let keys = setup.keys;
+fn fill_args(keys: u64, value_bytes: usize) -> Vec<String> {
     let words = format!(
         "--connections 8 --pipeline 64 --order sequential --requests {keys} --keys {keys} --value-bytes {value_bytes}"
     );

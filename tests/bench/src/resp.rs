@@ -8,15 +8,18 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Registry, Token};
+use scatterhoard_chaos::resp::{Connection, Value, encode_command};
 
 use crate::outcome::{Outcome, Tally};
 use crate::process;
 use crate::reply::{Reply, Scanner};
-use crate::topology::{NODES_MAX, NodeIndex, Topology};
-use crate::workload::{Command, KeyNumber, Keys, Load, Request, StopWhen};
+use crate::topology::{CONTROL_TIMEOUT, NODES_MAX, NodeIndex, Topology};
+use crate::workload::{
+    Command, KeyNumber, Keys, Load, Request, StopWhen, UNLOCK_SCRIPT, UNLOCK_SHA,
+};
 
 /// Timeout without answers from any node, which aborts the run. Longer than a failover should take.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -33,6 +36,9 @@ const READ_BYTES: usize = 256 << 10;
 /// If a node cannot be reached, closes a connection, or sends an invalid reply, or if all nodes time out.
 /// Error replies do not abort the run: they are counted in the outcome.
 pub fn run(load: &Load, topology: Topology) -> anyhow::Result<Outcome> {
+    if load.workload.command == Command::Unlock {
+        topology.nodes().iter().copied().try_for_each(load_script)?;
+    }
     let mut engine = Engine::new(load, topology)?;
     engine.connect()?;
     let cpu_before = process::own_cpu_time()?;
@@ -40,6 +46,22 @@ pub fn run(load: &Load, topology: Topology) -> anyhow::Result<Outcome> {
     let ended = engine.run_clients(started)?;
     let cpu = process::own_cpu_time()?.saturating_sub(cpu_before);
     Ok(engine.tally.close(ended - started, cpu))
+}
+
+fn load_script(address: SocketAddr) -> anyhow::Result<()> {
+    let mut connection = Connection::open(address, CONTROL_TIMEOUT)?;
+    let reply = connection.call(&[b"SCRIPT", b"LOAD", UNLOCK_SCRIPT.as_bytes()])?;
+    ensure!(reply == Value::bulk(UNLOCK_SHA), "unexpected reply to SCRIPT LOAD: {reply:?}");
+    Ok(())
+}
+
+fn select_database(stream: &mut std::net::TcpStream, database: u8) -> anyhow::Result<()> {
+    stream.set_read_timeout(Some(CONTROL_TIMEOUT))?;
+    stream.write_all(&encode_command(&[b"SELECT", database.to_string().as_bytes()]))?;
+    let mut reply = [0_u8; 5];
+    stream.read_exact(&mut reply)?;
+    ensure!(&reply == b"+OK\r\n", "SELECT {database} was rejected");
+    Ok(())
 }
 
 struct Engine<'a> {
@@ -106,11 +128,13 @@ impl<'a> Engine<'a> {
         })
     }
 
-    /// Connects every client to every node, so that connection times are not measured.
+    /// Connects every client to its nodes, so that connection times are not measured.
     fn connect(&mut self) -> anyhow::Result<()> {
         for client in 0..self.clients.len() {
-            for node in 0..self.topology.nodes().len() {
-                self.link(client, NodeIndex::new(node))?;
+            for node in (0..self.topology.nodes().len()).map(NodeIndex::new) {
+                if self.topology.node_of_client(client).is_none_or(|own| own == node) {
+                    self.link(client, node)?;
+                }
             }
         }
         Ok(())
@@ -150,9 +174,10 @@ impl<'a> Engine<'a> {
         }
         let batch = u64::try_from(self.load.pipeline)?.min(self.requests_left);
         self.requests_left -= batch;
+        let own_node = self.topology.node_of_client(client);
         for _ in 0..batch {
             let key = self.keys.next_key();
-            let node = self.topology.node_of(&key.bytes());
+            let node = own_node.unwrap_or_else(|| self.topology.node_of(&key.bytes()));
             self.send(client, node, key)?;
         }
         self.clients_busy += 1;
@@ -244,17 +269,30 @@ impl<'a> Engine<'a> {
         if link.is_none() {
             let token = Token(client * NODES_MAX + node.number());
             let address = self.topology.nodes()[node.number()];
-            *link = Some(Link::connect(address, self.poll.registry(), token)?);
+            *link = Some(Link::connect(
+                address,
+                self.topology.database(),
+                self.poll.registry(),
+                token,
+            )?);
         }
         Ok(link.as_mut().expect("connected above"))
     }
 }
 
 impl Link {
-    fn connect(address: SocketAddr, registry: &Registry, token: Token) -> anyhow::Result<Self> {
-        let stream = std::net::TcpStream::connect_timeout(&address, STALL_TIMEOUT)
+    fn connect(
+        address: SocketAddr,
+        database: u8,
+        registry: &Registry,
+        token: Token,
+    ) -> anyhow::Result<Self> {
+        let mut stream = std::net::TcpStream::connect_timeout(&address, STALL_TIMEOUT)
             .with_context(|| format!("connecting to {address}"))?;
         stream.set_nodelay(true)?;
+        if database != 0 {
+            select_database(&mut stream, database)?;
+        }
         stream.set_nonblocking(true)?;
         let mut stream = TcpStream::from_std(stream);
         registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
@@ -342,7 +380,9 @@ fn classify_reply<'a>(load: &Load, is_first_half: bool, reply: Reply<'a>) -> Ver
         (Command::SetWait1, Reply::Simple) if is_first_half => Verdict::Success,
         (Command::SetWait1, Reply::Int(0)) if !is_first_half => Verdict::Refused("NOT-REPLICATED"),
         (Command::SetWait1, Reply::Int(_)) if !is_first_half => Verdict::Success,
-        (Command::Get | Command::Set | Command::SetWait1, _) => {
+        (Command::Unlock, Reply::Int(0)) => Verdict::Missed,
+        (Command::Unlock, Reply::Int(1)) => Verdict::Success,
+        (Command::Get | Command::Set | Command::SetWait1 | Command::Unlock, _) => {
             Verdict::Refused("UNEXPECTED-REPLY")
         }
     }

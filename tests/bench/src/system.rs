@@ -23,6 +23,9 @@ const READY_TIMEOUT: Duration = Duration::from_secs(30);
 /// acknowledge it.
 const NODES: u16 = 3;
 
+/// Distance from the cluster port of a Scatterhoard node to its any-key port.
+const ANY_KEY_OFFSET: u16 = 1000;
+
 /// A compared system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum System {
@@ -30,6 +33,8 @@ pub enum System {
     Scatterhoard,
     /// `redis-server`.
     Redis,
+    /// `valkey-server`.
+    Valkey,
     /// `etcd`.
     Etcd,
 }
@@ -41,6 +46,7 @@ impl System {
         match self {
             Self::Scatterhoard => "scatterhoard",
             Self::Redis => "redis",
+            Self::Valkey => "valkey",
             Self::Etcd => "etcd",
         }
     }
@@ -76,6 +82,7 @@ pub struct RunningSystem {
 enum Target {
     Single(SocketAddr),
     Cluster(Vec<SocketAddr>),
+    Database1(Vec<SocketAddr>),
     Primary(SocketAddr),
     EtcdLeader(SocketAddr),
 }
@@ -111,6 +118,24 @@ impl RunningSystem {
         let mut servers = vec![Server::start(&redis_args(workspace, address, None), pin, &log)?];
         wait_until_ready(&mut servers, &log, || check_writable(address))?;
         Ok(Self::new(System::Redis, Target::Single(address), servers))
+    }
+
+    /// Starts one `valkey-server` without persistence.
+    ///
+    /// # Errors
+    /// If it does not become ready.
+    pub fn start_valkey(
+        workspace: &Workspace,
+        program: &Path,
+        pin: CpuPin,
+    ) -> anyhow::Result<Self> {
+        let address = loopback(workspace.port + 1);
+        let mut words = redis_args(workspace, address, None);
+        words[0] = program.display().to_string();
+        let log = workspace.work_dir.join("valkey.log");
+        let mut servers = vec![Server::start(&words, pin, &log)?];
+        wait_until_ready(&mut servers, &log, || check_writable(address))?;
+        Ok(Self::new(System::Valkey, Target::Single(address), servers))
     }
 
     /// Starts three Scatterhoard nodes, with every value on all three.
@@ -175,25 +200,42 @@ impl RunningSystem {
         Self { kind, pids, target, _servers: servers, _cluster: None }
     }
 
+    /// Sends the load of a single server or a cluster to database 1; for Scatterhoard, through all any-key ports.
+    #[must_use]
+    pub fn in_database_1(mut self) -> Self {
+        let nodes = match &self.target {
+            Target::Single(address) => vec![*address],
+            Target::Cluster(nodes) => nodes.clone(),
+            Target::Database1(_) | Target::Primary(_) | Target::EtcdLeader(_) => return self,
+        };
+        let offset = if self.kind == System::Scatterhoard { ANY_KEY_OFFSET } else { 0 };
+        self.target =
+            Target::Database1(nodes.iter().map(|it| loopback(it.port() + offset)).collect());
+        self
+    }
+
     /// Returns the type of the system.
     #[must_use]
     pub fn kind(&self) -> System {
         self.kind
     }
 
-    /// Returns the `hoard-load` arguments for this system. `command` is `get` or `set`. A set uses the
+    /// Returns the `hoard-load` arguments for this system. `command` is `get`, `set` or `unlock`. A set uses the
     /// command with which this system acknowledges a write on a majority of its nodes.
     #[must_use]
     pub fn load_args(&self, command: &str) -> Vec<String> {
+        let flags = |nodes: &[SocketAddr]| -> String {
+            nodes.iter().map(|node| format!(" --address {node}")).collect()
+        };
         let words = match &self.target {
             Target::Single(address) => format!("resp --address {address} --command {command}"),
             Target::Primary(address) => {
                 format!("resp --address {address} --command {command}-wait1")
             }
             Target::EtcdLeader(address) => format!("etcd --address {address}"),
-            Target::Cluster(nodes) => {
-                let nodes: String = nodes.iter().map(|node| format!(" --address {node}")).collect();
-                format!("resp --cluster{nodes} --command {command}")
+            Target::Cluster(nodes) => format!("resp --cluster{} --command {command}", flags(nodes)),
+            Target::Database1(nodes) => {
+                format!("resp --database 1{} --command {command}", flags(nodes))
             }
         };
         words.split(' ').map(str::to_owned).collect()

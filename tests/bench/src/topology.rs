@@ -38,15 +38,34 @@ impl NodeIndex {
 pub struct Topology {
     seeds: Vec<SocketAddr>,
     nodes: Vec<SocketAddr>,
-    /// Empty if one node serves all keys, so that no slots are computed.
+    /// Empty if every node serves all keys, so that no slots are computed.
     owners: Vec<u16>,
+    database: u8,
 }
 
 impl Topology {
     /// A single server for all keys.
     #[must_use]
     pub fn single(address: SocketAddr) -> Self {
-        Self { seeds: Vec::new(), nodes: vec![address], owners: Vec::new() }
+        Self::any_key(vec![address], 0)
+    }
+
+    /// Servers that each serve all keys of a database. The clients are spread evenly over them.
+    #[must_use]
+    pub fn any_key(nodes: Vec<SocketAddr>, database: u8) -> Self {
+        Self { seeds: Vec::new(), nodes, owners: Vec::new(), database }
+    }
+
+    /// The database that each connection selects.
+    #[must_use]
+    pub fn database(&self) -> u8 {
+        self.database
+    }
+
+    /// The only node that a client uses; `None` in a cluster, where the key decides.
+    #[must_use]
+    pub fn node_of_client(&self, client: usize) -> Option<NodeIndex> {
+        self.owners.is_empty().then(|| NodeIndex(client % self.nodes.len()))
     }
 
     /// Reads `CLUSTER SLOTS` from the first seed that answers.
@@ -55,7 +74,7 @@ impl Topology {
     /// If no seed answers, or a slot has no owner.
     pub fn discover(seeds: &[SocketAddr]) -> anyhow::Result<Self> {
         let seeds = seeds.to_vec();
-        let mut topology = Self { seeds, nodes: Vec::new(), owners: Vec::new() };
+        let mut topology = Self { seeds, nodes: Vec::new(), owners: Vec::new(), database: 0 };
         topology.refresh()?;
         Ok(topology)
     }
@@ -185,7 +204,8 @@ mod tests {
     }
 
     fn of_two() -> Topology {
-        let mut topology = Topology { seeds: Vec::new(), nodes: Vec::new(), owners: Vec::new() };
+        let mut topology =
+            Topology { seeds: Vec::new(), nodes: Vec::new(), owners: Vec::new(), database: 0 };
         let rows = [
             Row { first: 0, last: 8191, address: node(7001) },
             Row { first: 8192, last: 16383, address: node(7002) },

@@ -12,6 +12,13 @@ pub const KEY_BYTES: usize = 16;
 /// Maximum number of distinct keys: all twelve-digit numbers.
 pub const KEYS_MAX: u64 = 1_000_000_000_000;
 
+/// The script that releases a lock: compare and delete.
+pub const UNLOCK_SCRIPT: &str =
+    "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0";
+
+/// SHA-1 of [`UNLOCK_SCRIPT`].
+pub const UNLOCK_SHA: &str = "2e47b373b4dbd63ee966d2eb9fe24ed6a138ad4e";
+
 /// Command of each request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Command {
@@ -21,6 +28,8 @@ pub enum Command {
     Set,
     /// `SET key value` and `WAIT 1 0`, sent together; complete when both replies have arrived.
     SetWait1,
+    /// `EVALSHA` of a script that deletes the key if it has the value that `set` writes.
+    Unlock,
 }
 
 /// Order of the keys.
@@ -148,6 +157,9 @@ impl Request {
         let mut template = match workload.command {
             Command::Get => encode_command(&[b"GET", &key]),
             Command::Set | Command::SetWait1 => encode_command(&[b"SET", &key, &value(workload)]),
+            Command::Unlock => {
+                encode_command(&[b"EVALSHA", UNLOCK_SHA.as_bytes(), b"1", &key, &value(workload)])
+            }
         };
         if workload.command == Command::SetWait1 {
             template.extend(encode_command(&[b"WAIT", b"1", b"0"]));

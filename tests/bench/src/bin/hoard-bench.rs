@@ -20,6 +20,9 @@ struct Args {
     /// Path of the hoard binary. Without it, only the other systems are measured.
     #[arg(long)]
     hoard: Option<PathBuf>,
+    /// Path of valkey-server. Without it, scripts are compared with redis-server.
+    #[arg(long)]
+    valkey: Option<PathBuf>,
     /// Script that starts and stops a Scatterhoard cluster.
     #[arg(long, default_value = "scripts/cluster")]
     cluster_script: PathBuf,
@@ -57,8 +60,12 @@ fn main() -> ExitCode {
 }
 
 fn run(args: Args) -> anyhow::Result<()> {
-    let programs =
-        [args.hoard.as_ref().and_then(|hoard| hoard.to_str()), Some("redis-server"), Some("etcd")];
+    let programs = [
+        args.hoard.as_ref().and_then(|hoard| hoard.to_str()),
+        Some("redis-server"),
+        args.valkey.as_ref().and_then(|valkey| valkey.to_str()),
+        Some("etcd"),
+    ];
     let versions = programs.into_iter().flatten().filter_map(comparison::version_of).collect();
     let mut report = Report {
         date: args.date,
@@ -73,6 +80,7 @@ fn run(args: Args) -> anyhow::Result<()> {
     let setup = Setup {
         generator: std::env::current_exe()?.with_file_name("hoard-load"),
         with_scatterhoard: args.hoard.is_some(),
+        valkey: args.valkey,
         with_etcd: comparison::version_of("etcd").is_some(),
         keys: 1_000_000 / less,
         round_duration: Duration::from_secs(4) / u32::try_from(less)?,

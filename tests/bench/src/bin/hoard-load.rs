@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::ensure;
 use clap::{Args, Parser};
 use scatterhoard_bench::outcome::Outcome;
-use scatterhoard_bench::topology::Topology;
+use scatterhoard_bench::topology::{NODES_MAX, Topology};
 use scatterhoard_bench::workload::{Command, KEYS_MAX, KeyOrder, Load, StopWhen, Workload};
 use scatterhoard_bench::{etcd, resp};
 
@@ -19,12 +19,15 @@ use scatterhoard_bench::{etcd, resp};
 enum Mode {
     /// Uses the Redis protocol.
     Resp {
-        /// Address of the server; with --cluster, nodes to query for the slots.
+        /// Servers for all keys, over which the clients are spread; with --cluster, nodes to query for the slots.
         #[arg(long, required = true)]
         address: Vec<SocketAddr>,
         /// Sends each key to the node of its slot and follows MOVED.
         #[arg(long)]
         cluster: bool,
+        /// Database to select.
+        #[arg(long, default_value_t = 0, conflicts_with = "cluster")]
+        database: u8,
         /// Command to send.
         #[arg(long, value_enum, default_value = "set")]
         command: Command,
@@ -104,10 +107,13 @@ fn main() -> ExitCode {
 
 fn run(mode: &Mode) -> anyhow::Result<Outcome> {
     let outcome = match mode {
-        Mode::Resp { address, cluster, command, pipeline, load } => {
-            ensure!(*cluster || address.len() == 1, "several addresses require --cluster");
-            let topology =
-                if *cluster { Topology::discover(address)? } else { Topology::single(address[0]) };
+        Mode::Resp { address, cluster, database, command, pipeline, load } => {
+            ensure!(address.len() <= NODES_MAX, "more than {NODES_MAX} addresses");
+            let topology = if *cluster {
+                Topology::discover(address)?
+            } else {
+                Topology::any_key(address.clone(), *database)
+            };
             resp::run(&load.load(*command, *pipeline)?, topology)?
         }
         Mode::Etcd { address, load } => etcd::run(&load.load(Command::Set, 1)?, *address)?,

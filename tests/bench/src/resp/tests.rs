@@ -110,3 +110,13 @@ fn redirections_in_a_cluster_are_followed() {
     old.join().unwrap();
     new.join().unwrap();
 }
+
+#[test]
+fn the_reply_to_select_is_not_counted() {
+    let server = Scripted::new();
+    let topology = Topology::any_key(vec![server.address()], 1);
+    let server = server.replies_with(vec!["+OK\r\n".into(), "$-1\r\n".into()]);
+    let outcome = run(&load(Command::Get, 1, 1), topology).unwrap();
+    server.join().unwrap();
+    assert_eq!((outcome.requests, outcome.misses), (1, 1));
+}
