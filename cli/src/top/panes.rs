@@ -14,7 +14,7 @@ pub(super) fn load(pane: Pane, admin: &AdminArgs, now_ms: u64) -> anyhow::Result
     Ok(match pane {
         Pane::Events => events(&get("/api/events")?, now_ms),
         Pane::Partitions => partitions(&get("/api/status?cluster")?),
-        Pane::Keys => keys(&get("/api/top-keys")?),
+        Pane::Keys => keys(admin)?,
         Pane::SlowCommands => slow_commands(&get("/api/slow-commands")?, now_ms),
         Pane::Clients => clients(&get("/api/clients")?),
         Pane::Queues => queues(&get("/api/queues")?),
@@ -38,7 +38,7 @@ fn partitions(status: &Value) -> String {
             format!("{} ({} copied)", text(&copy["member"]), number(&copy["bytes"], format_bytes))
         });
         vec![
-            text(&it["id"]),
+            it["database"].as_u64().map_or_else(|| text(&it["id"]), |index| format!("db {index}")),
             number(&it["keys"], format_count),
             number(&it["bytes"], format_bytes),
             text(&it["leader"]),
@@ -49,17 +49,22 @@ fn partitions(status: &Value) -> String {
     format_table(&["PARTITION", "KEYS", "MEMORY", "LEADER", "FOLLOWERS", "CATCHING UP"], rows)
 }
 
-fn keys(top: &Value) -> String {
+/// The keys of each database that exists.
+fn keys(admin: &AdminArgs) -> anyhow::Result<String> {
+    let status = get_json(admin, "/api/status")?;
+    let unsharded = elements(&status["partitions"]).filter_map(|it| it["database"].as_u64());
     let key = |it: &Value| format!("{:.48}", text(&it["key"]));
-    let rows = elements(&top["hottest"]).zip(elements(&top["largest"])).map(|(hot, big)| {
-        vec![
-            key(hot),
-            text(&hot["frequency"]),
-            key(big),
-            number(&big["memory_bytes"], format_bytes),
-        ]
-    });
-    format_table(&["HOT KEY", "FREQUENCY", "BIG KEY", "MEMORY"], rows)
+    let mut rows = Vec::new();
+    for database in std::iter::once("sharded".to_owned()).chain(unsharded.map(|it| it.to_string()))
+    {
+        let top = get_json(admin, &format!("/api/top-keys?db={database}"))?;
+        for (hot, big) in elements(&top["hottest"]).zip(elements(&top["largest"])) {
+            let memory = number(&big["memory_bytes"], format_bytes);
+            rows.push(vec![database.clone(), key(hot), text(&hot["frequency"]), key(big), memory]);
+        }
+    }
+    let head = ["DATABASE", "HOT KEY", "FREQUENCY", "BIG KEY", "MEMORY"];
+    Ok(format_table(&head, rows.into_iter()))
 }
 
 fn slow_commands(response: &Value, now_ms: u64) -> String {

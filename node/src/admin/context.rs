@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use scatterhoard_cluster::LogLimiter;
 use scatterhoard_resp::Value;
+use scatterhoard_ring::Database;
 use serde::Serialize;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
@@ -47,13 +48,30 @@ pub(crate) trait ClientRegistry: Send + Sync {
     fn summaries(&self, stats: &Stats, count_max: usize) -> Vec<ClientSummary>;
 }
 
+/// The database of an HTTP request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DatabaseChoice {
+    /// As after `SELECT` on the any-key port.
+    Selected(Database),
+    /// The database of the cluster port, even if the any-key port has another database 0.
+    Sharded,
+}
+
 /// Executes commands, which the server layer does.
 pub(crate) trait CommandExecutor: Send + Sync {
     /// Executes a command on keys in the whole cluster, as for a client of the any-key port. Returns its reply.
-    fn execute<'a>(&'a self, words: &'a [&'a [u8]]) -> BoxFuture<'a, Value>;
+    fn execute<'a>(
+        &'a self,
+        database: DatabaseChoice,
+        words: &'a [&'a [u8]],
+    ) -> BoxFuture<'a, Value>;
 
     /// Number of values with a tag in the whole cluster; `None` if they cannot be counted within a second.
-    fn count_tagged<'a>(&'a self, tag: &'a [u8]) -> BoxFuture<'a, Option<u64>>;
+    fn count_tagged<'a>(
+        &'a self,
+        database: DatabaseChoice,
+        tag: &'a [u8],
+    ) -> BoxFuture<'a, Option<u64>>;
 }
 
 /// A client in the HTTP interface.

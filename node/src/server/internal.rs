@@ -6,9 +6,8 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use scatterhoard_command::{Command, encode_error};
 use scatterhoard_resp::{Args, Encoder, Protocol, ReplyLimits, Value};
-use scatterhoard_ring::Database;
 
-use crate::admin::context::CommandExecutor;
+use crate::admin::context::{CommandExecutor, DatabaseChoice};
 use crate::clock::WallClock as _;
 use crate::origin::Origin;
 use crate::server::context::ServerContext;
@@ -19,7 +18,11 @@ use crate::server::retry::RetryingExecutor;
 pub(crate) struct InternalExecutor(pub(crate) Arc<ServerContext>);
 
 impl CommandExecutor for InternalExecutor {
-    fn execute<'a>(&'a self, words: &'a [&'a [u8]]) -> BoxFuture<'a, Value> {
+    fn execute<'a>(
+        &'a self,
+        database: DatabaseChoice,
+        words: &'a [&'a [u8]],
+    ) -> BoxFuture<'a, Value> {
         async move {
             let (args, protocol, mut reply) = (Args::from(words), Protocol::Resp3, Vec::new());
             if words.iter().any(|word| word.len() > self.0.value_bytes_max()) {
@@ -30,10 +33,13 @@ impl CommandExecutor for InternalExecutor {
                 self.0.clients.wait_until_unpaused(command).await;
             }
             let executor = RetryingExecutor::new(&self.0, Origin::AnyKey, protocol);
+            let executor = match database {
+                DatabaseChoice::Selected(selected) => executor.with_database(selected),
+                DatabaseChoice::Sharded => executor.with_sharded_database(),
+            };
             match command {
                 Ok(Command::Keyspace(command)) => {
-                    let origin = (Origin::AnyKey, Database::ZERO);
-                    keyspace::serve_client(&self.0, origin, &command, protocol, &mut reply).await;
+                    keyspace::serve_admin(&self.0, database, &command, protocol, &mut reply).await;
                 }
                 Ok(command) => {
                     executor.serve_command(args, command, &mut reply).await;
@@ -48,7 +54,11 @@ impl CommandExecutor for InternalExecutor {
         .boxed()
     }
 
-    fn count_tagged<'a>(&'a self, tag: &'a [u8]) -> BoxFuture<'a, Option<u64>> {
-        keyspace::count_tagged(&self.0, tag).boxed()
+    fn count_tagged<'a>(
+        &'a self,
+        database: DatabaseChoice,
+        tag: &'a [u8],
+    ) -> BoxFuture<'a, Option<u64>> {
+        keyspace::count_tagged(&self.0, database, tag).boxed()
     }
 }

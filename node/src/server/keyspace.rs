@@ -30,6 +30,7 @@ pub(super) use self::databases::database_sizes;
 pub(super) use self::inspect::count_tagged;
 use self::inspect::{Fields, TopKeys, put_fields, put_top_keys};
 use self::queues::put_queues;
+use crate::admin::context::DatabaseChoice;
 use crate::clock::WallClock as _;
 use crate::origin::Origin;
 use crate::partition::queues::QueueStatistics;
@@ -157,7 +158,28 @@ pub(crate) async fn serve_client(
     protocol: Protocol,
     out: &mut Vec<u8>,
 ) {
-    let Some(client) = KeyspaceClient::new(core, origin, selected) else {
+    serve_with(core, KeyspaceClient::new(core, origin, selected), command, protocol, out).await;
+}
+
+/// Serves a command of the HTTP interface and appends the reply.
+pub(super) async fn serve_admin(
+    core: &Arc<ServerContext>,
+    database: DatabaseChoice,
+    command: &KeyspaceCommand<'_>,
+    protocol: Protocol,
+    out: &mut Vec<u8>,
+) {
+    serve_with(core, KeyspaceClient::for_admin(core, database), command, protocol, out).await;
+}
+
+async fn serve_with(
+    core: &ServerContext,
+    client: Option<KeyspaceClient>,
+    command: &KeyspaceCommand<'_>,
+    protocol: Protocol,
+    out: &mut Vec<u8>,
+) {
+    let Some(client) = client else {
         return put_keyspace_error(core, KeyspaceError::NotDone, &mut Encoder::new(out, protocol));
     };
     let start = out.len();
@@ -305,6 +327,16 @@ impl KeyspaceClient {
             Origin::Cluster | Origin::Peer => selected,
         };
         Some(Self { core: Arc::clone(core), origin, database })
+    }
+
+    fn for_admin(core: &Arc<ServerContext>, database: DatabaseChoice) -> Option<Self> {
+        let origin = Origin::AnyKey;
+        match database {
+            DatabaseChoice::Selected(selected) => Self::new(core, origin, selected),
+            DatabaseChoice::Sharded => {
+                Some(Self { core: Arc::clone(core), origin, database: Database::ZERO })
+            }
+        }
     }
 
     /// The partition that has this slot.

@@ -49,6 +49,8 @@ pub(crate) struct RetryingExecutor {
     core: Arc<ServerContext>,
     origin: Origin,
     selected: Database,
+    /// True if the sharded database is used, whichever database 0 the port has.
+    uses_sharded: bool,
     protocol: Protocol,
     requester: Requester,
     /// End of the wait for leaders.
@@ -126,6 +128,7 @@ impl RetryingExecutor {
             core: Arc::clone(core),
             origin,
             selected: Database::ZERO,
+            uses_sharded: false,
             protocol,
             requester: Requester::default(),
             leader_deadline: now + timeout,
@@ -147,8 +150,16 @@ impl RetryingExecutor {
         Self { selected: database, ..self }
     }
 
+    /// Selects the database of the cluster port.
+    pub(crate) fn with_sharded_database(self) -> Self {
+        Self { uses_sharded: true, ..self }
+    }
+
     /// The database that all commands use.
     fn database(&self) -> Database {
+        if self.uses_sharded {
+            return Database::ZERO;
+        }
         self.core.routing.load().database(self.origin, self.selected)
     }
 

@@ -143,6 +143,44 @@ fn keys_are_described_changed_and_invalidated() {
 }
 
 #[test]
+fn requests_about_keys_use_only_their_database() {
+    let cluster = Cluster::with_flags(3, &["--any-key-database-0", "unsharded"]);
+    let send = |node: usize, method: &str, path: &str, body: &str| {
+        let response = http_request(cluster.ports(node).http(), method, path, body);
+        response.expect("the node answers").body
+    };
+    let (addr, databases) = (cluster.ports(0).http(), ["sharded", "0", "1"]);
+    for db in databases {
+        for key in ["k", db] {
+            assert_eq!(send(0, "PUT", &format!("/api/value?key={key}&db={db}"), db), "ok\n");
+        }
+    }
+    assert_eq!(send(0, "GET", "/api/value?key=k", ""), "0");
+    assert_eq!(cluster.client().execute_with_retries(&[b"GET", b"k"]), Reply::bulk("sharded"));
+    assert_eq!(get(addr, "/api/key?key=k&db=2")["type"], "none");
+    let http = addr.to_string();
+    for (table, row) in [("keys", "1 "), ("keys", "sharded "), ("partitions", "db 1 ")] {
+        let args = ["top", "--once", "--show", table, "--http", &http];
+        let output = run(hoard_path(), args).expect_success();
+        assert!(output.lines().any(|line| line.starts_with(row)), "{output}");
+    }
+    for db in databases {
+        for node in 0..3 {
+            assert_eq!(send(node, "GET", &format!("/api/value?key=k&db={db}"), ""), db);
+        }
+        assert_eq!(get(addr, &format!("/api/key?key={db}&db={db}"))["type"], "string");
+        assert_eq!(send(1, "DELETE", &format!("/api/value?key=k&db={db}"), ""), "deleted\n");
+        assert_eq!(get(addr, &format!("/api/top-keys?db={db}"))["largest"][0]["key"], db);
+        let removed = send(2, "POST", &format!("/api/invalidate?prefix={db}&db={db}"), "");
+        assert_eq!(removed, r#"{"removed_count":1}"#);
+    }
+    for db in ["16", "-1", "x", ""] {
+        let response = http_get(addr, &format!("/api/key?key=k&db={db}"));
+        assert_eq!(response.expect("it answers").status, 400, "{db}");
+    }
+}
+
+#[test]
 fn a_cluster_is_scaled_and_a_node_releases_its_leaderships() {
     let name = |node, _| vec!["--name".to_owned(), format!("hoard-{}", 7 + node)];
     let mut cluster = Cluster::at_ip(Ipv4Addr::LOCALHOST.into(), 4, name);
@@ -254,6 +292,10 @@ fn every_documented_operation_is_protected_and_has_a_documented_response() {
         );
         if !request.starts_with("GET") {
             assert_eq!(status(&[host, token]), "403", "{request}");
+        }
+        if operation["parameters"].to_string().contains("#/components/parameters/Database") {
+            let request = format!("{request}&db=16");
+            assert_eq!(send_raw(addr, &request, &[host, change, token]).0, "400", "{request}");
         }
         if !request.starts_with("GET") || operation["security"].is_array() {
             assert_eq!(status(&[host, change]), "401", "{request}");

@@ -9,11 +9,12 @@ use hyper::StatusCode;
 use hyper::body::Incoming;
 use percent_encoding::percent_decode;
 use scatterhoard_resp::Value as Reply;
+use scatterhoard_ring::Database;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Body, json_response, text_response, typed_response};
-use crate::admin::context::{AdminContext, CommandExecutor};
+use crate::admin::context::{AdminContext, CommandExecutor, DatabaseChoice};
 
 type Response = hyper::Response<Body>;
 
@@ -25,19 +26,21 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Type, size, time to live and location of a key, or why it is missing.
 pub(super) async fn inspect(commands: &dyn CommandExecutor, query: &str) -> Response {
+    let Some(database) = query_database(query) else { return invalid_database() };
     let Some(key) = query_bytes(query, "key") else { return missing_key() };
-    json_reply(&commands.execute(&[b"HOARD.INSPECT", &key]).await)
+    json_reply(&commands.execute(database, &[b"HOARD.INSPECT", &key]).await)
 }
 
 /// The largest and the most used keys.
 pub(super) async fn top_keys(commands: &dyn CommandExecutor, query: &str) -> Response {
+    let Some(database) = query_database(query) else { return invalid_database() };
     let count = query_bytes(query, "count").unwrap_or_else(|| b"20".to_vec());
-    json_reply(&commands.execute(&[b"HOARD.TOPKEYS", &count]).await)
+    json_reply(&commands.execute(database, &[b"HOARD.TOPKEYS", &count]).await)
 }
 
 /// Statistics of the queues of pending writes to databases.
 pub(super) async fn queues(commands: &dyn CommandExecutor) -> Response {
-    json_reply(&commands.execute(&[b"HOARD.QUEUES"]).await)
+    json_reply(&commands.execute(DatabaseChoice::Sharded, &[b"HOARD.QUEUES"]).await)
 }
 
 /// The body of a response, which keeps its permit until it is sent.
@@ -67,9 +70,10 @@ pub(super) async fn value(
     commands: &dyn CommandExecutor,
     query: &str,
 ) -> Response {
+    let Some(database) = query_database(query) else { return invalid_database() };
     let Some(key) = query_bytes(query, "key") else { return missing_key() };
     let Some(permit) = value_permit(core).await else { return too_many_values() };
-    match commands.execute(&[b"GET", &key]).await {
+    match commands.execute(database, &[b"GET", &key]).await {
         Reply::Bulk(value) => {
             let body = Bytes::from_owner(SentValue { value, _permit: permit });
             typed_response(StatusCode::OK, "application/octet-stream", body)
@@ -85,6 +89,7 @@ pub(super) async fn set_value(
     query: &str,
     body: Incoming,
 ) -> Response {
+    let Some(database) = query_database(query) else { return invalid_database() };
     let Some(key) = query_bytes(query, "key") else { return missing_key() };
     let Some(_permit) = value_permit(core).await else { return too_many_values() };
     let bytes_max = VALUE_BYTES_MAX.min(core.value_bytes_max());
@@ -97,15 +102,16 @@ pub(super) async fn set_value(
     if let Some(ttl_ms) = &ttl_ms {
         words.extend([&b"PX"[..], ttl_ms]);
     }
-    match commands.execute(&words).await {
+    match commands.execute(database, &words).await {
         Reply::Simple(_) => text_response(StatusCode::OK, "ok\n".to_owned()),
         other => json_reply(&other),
     }
 }
 
 pub(super) async fn delete_value(commands: &dyn CommandExecutor, query: &str) -> Response {
+    let Some(database) = query_database(query) else { return invalid_database() };
     let Some(key) = query_bytes(query, "key") else { return missing_key() };
-    match commands.execute(&[b"DEL", &key]).await {
+    match commands.execute(database, &[b"DEL", &key]).await {
         Reply::Integer(0) => no_such_key(),
         Reply::Integer(_) => text_response(StatusCode::OK, "deleted\n".to_owned()),
         other => json_reply(&other),
@@ -115,16 +121,17 @@ pub(super) async fn delete_value(commands: &dyn CommandExecutor, query: &str) ->
 /// Invalidates a key, all keys with a prefix, or all values with a tag. Values with a tag are counted before, because
 /// their invalidation does not examine them.
 pub(super) async fn invalidate(commands: &dyn CommandExecutor, query: &str) -> Response {
+    let Some(database) = query_database(query) else { return invalid_database() };
     let parameters = ["key", "prefix", "tag"].map(|name| query_bytes(query, name));
     let mut tagged_count = None;
     let reply = match &parameters {
-        [Some(key), None, None] => commands.execute(&[b"DEL", key]).await,
+        [Some(key), None, None] => commands.execute(database, &[b"DEL", key]).await,
         [None, Some(prefix), None] if !prefix.is_empty() => {
-            commands.execute(&[b"HOARD.INVALIDATE", b"PREFIX", prefix]).await
+            commands.execute(database, &[b"HOARD.INVALIDATE", b"PREFIX", prefix]).await
         }
         [None, None, Some(tag)] => {
-            tagged_count = commands.count_tagged(tag).await;
-            commands.execute(&[b"HOARD.INVALIDATE", b"TAG", tag]).await
+            tagged_count = commands.count_tagged(database, tag).await;
+            commands.execute(database, &[b"HOARD.INVALIDATE", b"TAG", tag]).await
         }
         _ => {
             let text = "expected one parameter: ?key=KEY, ?prefix=PREFIX or ?tag=TAG\n";
@@ -136,6 +143,19 @@ pub(super) async fn invalidate(commands: &dyn CommandExecutor, query: &str) -> R
         Reply::Simple(_) => json_response(&json!({ "removed_count": tagged_count })),
         other => json_reply(&other),
     }
+}
+
+/// The parameter `db`; `None` if it is invalid.
+fn query_database(query: &str) -> Option<DatabaseChoice> {
+    match super::query_value(query, "db").as_deref().unwrap_or("0") {
+        "sharded" => Some(DatabaseChoice::Sharded),
+        index => Database::with_index(index.parse().ok()?).map(DatabaseChoice::Selected),
+    }
+}
+
+fn invalid_database() -> Response {
+    let text = format!("db must be a number from 0 to {}, or sharded\n", Database::COUNT - 1);
+    text_response(StatusCode::BAD_REQUEST, text)
 }
 
 fn missing_key() -> Response {

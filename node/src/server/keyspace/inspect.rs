@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::{Database, GroupId, Slot, SlotRange};
+use scatterhoard_ring::{GroupId, Slot, SlotRange};
 use scatterhoard_store::{Cursor, KeyInfo, Store, Tag, UnixMillis};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::partition::{PAGE_KEYS_MAX, read};
 use super::{KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest};
+use crate::admin::context::DatabaseChoice;
 use crate::origin::Origin;
 use crate::partition::Partition;
 use crate::server::context::ServerContext;
@@ -146,8 +147,12 @@ pub(super) async fn top_keys(
 }
 
 /// Number of values with a tag in the whole cluster. `None` if a partition cannot examine all its keys in time.
-pub(crate) async fn count_tagged(core: &Arc<ServerContext>, tag: &[u8]) -> Option<u64> {
-    let client = KeyspaceClient::new(core, Origin::AnyKey, Database::ZERO)?;
+pub(crate) async fn count_tagged(
+    core: &Arc<ServerContext>,
+    database: DatabaseChoice,
+    tag: &[u8],
+) -> Option<u64> {
+    let client = KeyspaceClient::for_admin(core, database)?;
     client.sum(KeyspaceRequest::CountTagged { tag: Bytes::copy_from_slice(tag) }).await
 }
 
