@@ -17,6 +17,7 @@ pub use server::RedisServer;
 
 use super::Cluster;
 use super::resp::Connection;
+use conversation::Answer;
 use differences::{AfterDifference, Exchange};
 
 /// A `redis-server` and a node under comparison.
@@ -92,17 +93,20 @@ impl Pair {
         let lasted = began.elapsed();
         let (answered, parts) = script.answered_requests();
         let mut needed = Vec::new();
-        for (number, (redis, hoard)) in redis.iter().zip(&hoard).enumerate() {
-            if parts && number == answered.len() {
-                return Ok(needed);
-            }
+        let compared_count = if parts { answered.len().min(redis.len()) } else { redis.len() };
+        for (request, redis, hoard) in &pair_replies(&answered, &redis[..compared_count], &hoard) {
             if redis.bytes == hoard.bytes {
                 continue;
             }
-            // If a reply has no matching request, as after a protocol error, no row allows a difference.
-            let nothing = Request::default();
-            let request = answered.get(number).copied().unwrap_or(&nothing);
-            let exchange = Exchange { words: &request.words, redis, hoard, duration: lasted };
+            let in_lua = request.words_in_lua();
+            let exchange = Exchange {
+                words: in_lua.unwrap_or(&request.words[..]),
+                is_nested: in_lua.is_some() || redis.is_queued(),
+                is_unsharded: script.is_unsharded(),
+                redis,
+                hoard,
+                duration: lasted,
+            };
             match self.differences.find_rule(&exchange) {
                 Some((name, then)) => {
                     needed.push(name);
@@ -120,11 +124,11 @@ impl Pair {
                 }
             }
         }
-        let rest = |answers: &[conversation::Answer]| {
+        let rest = |answers: &[Answer]| {
             let shown = answers.iter().skip(redis.len().min(hoard.len())).take(3);
             shown.map(ToString::to_string).collect::<Vec<_>>().join(", ")
         };
-        if redis.len() != hoard.len() {
+        if !parts && redis.len() != hoard.len() {
             return Err(Mismatch::Length { redis: rest(&redis), hoard: rest(&hoard) });
         }
         Ok(needed)
@@ -153,10 +157,37 @@ impl Pair {
         server: &'static str,
         addr: SocketAddr,
         script: &Script,
-    ) -> Result<Vec<conversation::Answer>, Mismatch> {
+    ) -> Result<Vec<Answer>, Mismatch> {
         let answers = flush_all(addr).and_then(|()| conversation::run_script(addr, script));
         answers.map_err(|error| Mismatch::Disconnected { server, error })
     }
+}
+
+/// Pairs each request with both replies. The result of a transaction is split into the replies to its commands.
+fn pair_replies(
+    requests: &[&Request],
+    redis: &[Answer],
+    hoard: &[Answer],
+) -> Vec<(Request, Answer, Answer)> {
+    let (mut paired, mut queued) = (Vec::new(), Vec::<Request>::new());
+    for (number, (redis, hoard)) in redis.iter().zip(hoard).enumerate() {
+        // If a reply has no matching request, as after a protocol error, no row allows a difference.
+        let request = requests.get(number).copied().cloned().unwrap_or_default();
+        if redis.is_queued() {
+            queued.push(request.clone());
+        }
+        if request.is_command("exec") {
+            let (redis, hoard) = (redis.elements(), hoard.elements());
+            if !redis.is_empty() && redis.len() == hoard.len() {
+                let executed = queued.split_off(queued.len() - redis.len());
+                let replies = executed.into_iter().zip(redis).zip(hoard);
+                paired.extend(replies.map(|((request, redis), hoard)| (request, redis, hoard)));
+                continue;
+            }
+        }
+        paired.push((request, redis.clone(), hoard.clone()));
+    }
+    paired
 }
 
 fn flush_all(addr: SocketAddr) -> std::io::Result<()> {

@@ -32,6 +32,26 @@ fn random_commands_get_the_same_replies_as_from_redis() {
     }
 }
 
+/// Each line of the file is a list of commands. Backticks enclose a word with spaces.
+#[test]
+fn transactions_scripts_and_databases_get_the_same_replies_as_from_redis() {
+    const LIBRARY: &str = "`#!lua name=l\n\
+        redis.register_function('f', function(k, a) return redis.call('incrby', k[1], a[1]) end)`";
+    let pair = Pair::start();
+    for case in include_str!("differential/cases.txt").lines().filter(|it| !it.starts_with('#')) {
+        let expanded = case.replace("$LIBRARY", LIBRARY);
+        let parts = expanded.split('`').zip([" ", "\\x20"].into_iter().cycle());
+        let escaped: String = parts.map(|(part, space)| part.replace(' ', space)).collect();
+        for hello in ["HELLO 2", "HELLO 3"] {
+            let setup = [hello, "SELECT 1", "SCRIPT FLUSH", "FUNCTION FLUSH"];
+            let requests = setup.into_iter().chain(escaped.split(" ; ")).map(Request::parse);
+            let script = Script { requests: requests.collect(), write_sizes: Vec::new() };
+            let needed = pair.compare(&script).unwrap_or_else(|it| panic!("{it}\n{script}"));
+            assert_eq!(needed, ["version"], "{case}");
+        }
+    }
+}
+
 #[test]
 fn every_documented_difference_exists() {
     let pair = Pair::start();
@@ -60,18 +80,33 @@ fn config() -> ProptestConfig {
 }
 
 fn script() -> impl Strategy<Value = Script> {
-    let hello = prop_oneof![
-        1 => Just(None),
-        1 => Just(Some(Request::parse("HELLO 3"))),
-    ];
+    let optional = |line: &str| prop::option::of(Just(Request::parse(line)));
     let pieces = prop_oneof![Just(Vec::new()), vec(1..40_usize, 1..6)];
-    (hello, vec(request(), 1..25), pieces).prop_map(|(hello, mut requests, pieces)| {
+    let parts = (optional("HELLO 3"), optional("SELECT 1"), vec(step(), 1..25), pieces);
+    parts.prop_map(|(hello, select, steps, write_sizes)| {
+        let mut requests: Vec<Request> =
+            hello.into_iter().chain(select).chain(steps.into_iter().flatten()).collect();
         if requests.iter().any(|request| request.is_command("client reply")) {
-            // If replies are off, Redis does not close the connection on `QUIT`.
-            requests.retain(|request| !request.is_command("quit"));
+            // If replies are off, Redis does not close the connection on `QUIT`, and truncates the array of `EXEC`.
+            requests.retain(|request| !request.is_command("quit") && !request.is_command("multi"));
         }
-        Script { requests: hello.into_iter().chain(requests).collect(), write_sizes: pieces }
+        Script { requests, write_sizes }
     })
+}
+
+/// A command, a command in a Lua script, or a transaction.
+fn step() -> impl Strategy<Value = Vec<Request>> {
+    fn uses_key(shape: &Shape) -> bool {
+        shape.1 != "llen" && shape.2.iter().any(|slot| matches!(slot, Key | Near))
+    }
+    let transaction = vec(request(|_| true), 0..5).prop_map(|queued| {
+        [vec![Request::parse("MULTI")], queued, vec![Request::parse("EXEC")]].concat()
+    });
+    prop_oneof![
+        12 => request(|_| true).prop_map(|it| vec![it]),
+        2 => request(uses_key).prop_map(|it| vec![it.in_lua()]),
+        1 => transaction,
+    ]
 }
 
 /// Type of an argument.
@@ -173,8 +208,9 @@ const SHAPES: &[Shape] = &[
     (1, "memory usage", &[Key], &[&[Word("samples"), Integer]]),
     (1, "ping", &[], &[&[Value]]),
     (1, "echo", &[Value], &[]),
-    (1, "select", &[Word("0")], &[]),
-    (1, "select", &[Word("x")], &[]),
+    (3, "select", &[DATABASE], &[]),
+    (1, "move", &[Key, DATABASE], &[]),
+    (1, "swapdb", &[DATABASE, DATABASE], &[]),
     (1, "hello", &[], HELLO),
     (1, "hello", &[Integer], HELLO),
     (1, "auth", &[Value], &[&[Value]]),
@@ -182,6 +218,11 @@ const SHAPES: &[Shape] = &[
     (1, "multi", &[], &[]),
     (1, "exec", &[], &[]),
     (1, "discard", &[], &[]),
+    (4, "watch", &[Near], &[&[Near]]),
+    (1, "unwatch", &[], &[]),
+    (1, "script exists", &[Value], &[&[Value]]),
+    (1, "script help", &[], &[]),
+    (1, "function help", &[], &[]),
     (1, "quit", &[], &[]),
     (1, "client getname", &[], &[]),
     (1, "client setname", &[Value], &[]),
@@ -219,6 +260,7 @@ const SHAPES: &[Shape] = &[
     (1, "object nosuch", &[Key], &[]),
 ];
 
+const DATABASE: Slot = OneOf(&[b"0", b"1", b"2", b"16", b"x"]);
 const SET: &[&[Slot]] = &[
     &[Word("nx")],
     &[Word("xx")],
@@ -237,7 +279,7 @@ const GETEX: &[&[Slot]] = &[
     &[Word("pxat"), Milli],
 ];
 const EXPIRE: &[&[Slot]] = &[&[Word("nx")], &[Word("xx")], &[Word("gt")], &[Word("lt")]];
-const COPY: &[&[Slot]] = &[&[Word("replace")], &[Word("db"), Word("0")], &[Word("db"), Value]];
+const COPY: &[&[Slot]] = &[&[Word("replace")], &[Word("db"), DATABASE], &[Word("db"), Value]];
 const SCAN: &[&[Slot]] = &[
     &[Word("match"), Pattern],
     &[Word("count"), Word("1000")],
@@ -264,8 +306,9 @@ const CLIENT_LIST: &[&[Slot]] = &[&[Word("type"), Word("normal")], &[Word("id"),
 
 /// Generates a valid command with some optional arguments, ignoring case; or one with an additional, missing
 /// or wrong word.
-fn request() -> impl Strategy<Value = Request> {
-    let shapes = SHAPES.iter().map(|shape| (shape.0, Just(shape).boxed()));
+fn request(is_wanted: fn(&Shape) -> bool) -> impl Strategy<Value = Request> {
+    let shapes =
+        SHAPES.iter().filter(|shape| is_wanted(shape)).map(|shape| (shape.0, Just(shape).boxed()));
     let shape = prop::strategy::Union::new_weighted(shapes.collect());
     let damage = prop_oneof![
         12 => Just(None),

@@ -22,4 +22,5 @@ mod pubsub;
 mod recovery;
 mod security;
 mod tracking;
+mod transactions;
 mod write_behind;

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use scatterhoard_resp::{ReplyDecoder, ReplyLimits, Value};
+use scatterhoard_resp::{ReplyDecoder, ReplyLimits, Value, reply_length};
 
 use crate::process::resp::encode_command;
 
@@ -15,6 +15,9 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Echoed by the last command: its reply marks the end of the replies.
 const END_MARKER: &[u8] = b"this is the end of the script";
+
+/// Words before a command that make a Lua script execute it.
+const LUA_PREFIX: [&[u8]; 3] = [b"EVAL", b"return redis.pcall(unpack(ARGV))", b"0"];
 
 /// One command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,12 +30,24 @@ pub struct Request {
 
 impl Request {
     /// Parses a line of words separated by single spaces. Within a word, `\x20` and the like stand for bytes;
-    /// `""` is an empty word.
+    /// `""` is an empty word, and `n…(9)` is `n` nine times.
     #[must_use]
     pub fn parse(line: &str) -> Self {
         let words =
             line.split(' ').map(|word| if word == "\"\"" { Vec::new() } else { unescape(word) });
         Self { words: words.collect(), inline: false }
+    }
+
+    /// The same command, executed by a Lua script.
+    #[must_use]
+    pub fn in_lua(self) -> Self {
+        let words = LUA_PREFIX.into_iter().map(<[u8]>::to_vec).chain(self.words).collect();
+        Self { words, inline: self.inline }
+    }
+
+    /// The words of the original command, if this is a result of [`Self::in_lua`].
+    pub(super) fn words_in_lua(&self) -> Option<&[Vec<u8>]> {
+        self.words.strip_prefix(&LUA_PREFIX.map(<[u8]>::to_vec)[..])
     }
 
     /// Returns true if the command begins with these words, ignoring case.
@@ -48,18 +63,8 @@ impl Request {
 
     /// Returns true if an intended difference of this command may leave different data on the two servers.
     fn may_diverge(&self) -> bool {
-        const NAMES: [&[u8]; 9] = [
-            b"multi",
-            b"bitop",
-            b"lcs",
-            b"restore",
-            b"msetnx",
-            b"rename",
-            b"renamenx",
-            b"copy",
-            b"select",
-        ];
-        NAMES.contains(&&self.word(0)[..])
+        let names = "bitop lcs restore msetnx rename renamenx copy move swapdb watch eval";
+        names.split(' ').any(|name| self.is_command(name))
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
@@ -93,6 +98,13 @@ impl fmt::Display for Request {
 }
 
 fn unescape(word: &str) -> Vec<u8> {
+    if let Some((start, length)) = word.strip_suffix(')').and_then(|it| it.split_once("…(")) {
+        return unescape(start)
+            .into_iter()
+            .cycle()
+            .take(length.parse().expect("a length"))
+            .collect();
+    }
     let mut parts = word.split("\\x");
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
@@ -113,6 +125,13 @@ pub struct Script {
 }
 
 impl Script {
+    /// Returns true if all commands use database 1.
+    pub(super) fn is_unsharded(&self) -> bool {
+        let mut requests = self.requests.iter().skip_while(|it| it.is_command("hello"));
+        requests.next() == Some(&Request::parse("SELECT 1"))
+            && !requests.any(|it| it.is_command("select") || it.is_command("reset"))
+    }
+
     /// Returns the requests that are answered, in order, according to `CLIENT REPLY`.
     ///
     /// The flag is true if the script cannot be compared beyond these: an unanswered command may have left
@@ -156,6 +175,25 @@ pub(super) struct Answer {
     pub(super) bytes: Vec<u8>,
     /// The decoded reply.
     pub(super) value: Value,
+}
+
+impl Answer {
+    /// The elements of an array; none for any other reply.
+    pub(super) fn elements(&self) -> Vec<Self> {
+        let Value::Array(values) = &self.value else { return Vec::new() };
+        let mut rest = &self.bytes[format!("*{}\r\n", values.len()).len()..];
+        let mut elements = Vec::new();
+        for value in values {
+            let (bytes, after) = rest.split_at(reply_length(rest).expect("it was decoded"));
+            elements.push(Self { bytes: bytes.to_vec(), value: value.clone() });
+            rest = after;
+        }
+        elements
+    }
+
+    pub(super) fn is_queued(&self) -> bool {
+        self.bytes == b"+QUEUED\r\n"
+    }
 }
 
 impl fmt::Display for Answer {

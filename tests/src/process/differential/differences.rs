@@ -10,6 +10,10 @@ use super::conversation::{Answer, Request};
 /// A command and both replies.
 pub(super) struct Exchange<'a> {
     pub(super) words: &'a [Vec<u8>],
+    /// True if a Lua script executes the command, or a transaction queues it.
+    pub(super) is_nested: bool,
+    /// True if the command certainly uses an unsharded database.
+    pub(super) is_unsharded: bool,
     pub(super) redis: &'a Answer,
     pub(super) hoard: &'a Answer,
     /// Duration of the whole script on both servers, one after the other.
@@ -46,7 +50,7 @@ const TABLE: &str = include_str!("../../../../docs/redis-differences.md");
 type Rule = fn(&Exchange<'_>) -> Option<AfterDifference>;
 
 /// In the order of the table. The first matching rule applies.
-const RULES: [(&str, Rule); 31] = [
+const RULES: [(&str, Rule); 34] = [
     ("version", version),
     ("client-id", |it| it.is_command(b"client id").then_some(()).and_then(|()| it.both_integers())),
     ("client-fields", client_fields),
@@ -60,9 +64,10 @@ const RULES: [(&str, Rule); 31] = [
     ("time", |it| it.is_command(b"time").then_some(AfterDifference::Continue)),
     ("odd-bytes-in-errors", odd_bytes_in_errors),
     ("cross-slot", cross_slot),
-    ("one-database", one_database),
+    ("move-swapdb", move_swapdb),
+    ("two-databases", two_databases),
     ("bad-expiry", bad_expiry),
-    ("transactions", transactions),
+    ("several-partitions", several_partitions),
     ("config-names", config_names),
     ("config-twice", config_twice),
     ("random-key", random_key),
@@ -80,6 +85,8 @@ const RULES: [(&str, Rule); 31] = [
     ("arguments-first", arguments_first),
     ("dump-uncompressed", dump_uncompressed),
     ("restore-overflow", restore_overflow),
+    ("long-name", long_name),
+    ("late-oom", late_oom),
 ];
 
 impl Exchange<'_> {
@@ -119,6 +126,10 @@ fn continue_if(condition: bool) -> Option<AfterDifference> {
     condition.then_some(AfterDifference::Continue)
 }
 
+fn diverged_if(condition: bool) -> Option<AfterDifference> {
+    condition.then_some(AfterDifference::Diverged)
+}
+
 /// The pairs of a map. RESP2 encodes a map as a flat array.
 fn pairs(value: &Value) -> Vec<(Value, Value)> {
     match value {
@@ -155,10 +166,12 @@ fn client_fields(it: &Exchange<'_>) -> Option<AfterDifference> {
     continue_if(is_asked && !redis.is_empty() && redis.is_subset(&hoard))
 }
 
-/// Only read-only commands, which scripts may contain: both servers have the same data after them.
+/// Only read-only commands, which scripts may contain: both servers have the same data after them, unless
+/// they abort a transaction.
 fn unknown_command(it: &Exchange<'_>) -> Option<AfterDifference> {
     let known_to_redis = it.is_command(b"llen");
-    continue_if(known_to_redis && it.error_reply()?.starts_with("ERR unknown command"))
+    let after = if it.is_nested { AfterDifference::Diverged } else { AfterDifference::Continue };
+    (known_to_redis && it.error_reply()?.starts_with("ERR unknown command")).then_some(after)
 }
 
 fn command_table(it: &Exchange<'_>) -> Option<AfterDifference> {
@@ -245,16 +258,22 @@ fn restore_overflow(it: &Exchange<'_>) -> Option<AfterDifference> {
 }
 
 fn cross_slot(it: &Exchange<'_>) -> Option<AfterDifference> {
-    let names = [&b"rename"[..], b"renamenx", b"copy", b"msetnx", b"bitop", b"lcs"];
-    let is_one = names.into_iter().any(|name| it.is_command(name));
-    (is_one && it.error_reply()?.starts_with("CROSSSLOT ")).then_some(AfterDifference::Diverged)
+    const TEXT: &str = "CROSSSLOT Keys in request don't hash to the same slot. ";
+    let mut names = "rename renamenx copy msetnx bitop lcs watch exec".split(' ');
+    let is_atomic = it.is_nested || names.any(|name| it.is_command(name.as_bytes()));
+    let hint = it.error_reply()?.strip_prefix(TEXT)?;
+    diverged_if(is_atomic && !it.is_unsharded && hint.contains("SELECT 1"))
 }
 
-fn one_database(it: &Exchange<'_>) -> Option<AfterDifference> {
-    let refused = it.error_reply()?;
-    let is_copy = it.is_command(b"copy") && refused == "ERR DB index is out of range";
-    let is_select = it.is_command(b"select") && refused == "ERR DB index is out of range";
-    (is_copy || is_select).then_some(AfterDifference::Diverged)
+fn move_swapdb(it: &Exchange<'_>) -> Option<AfterDifference> {
+    let is_one = it.is_command(b"move") || it.is_command(b"swapdb");
+    diverged_if(is_one && it.error_reply()?.contains("cannot be atomic"))
+}
+
+fn two_databases(it: &Exchange<'_>) -> Option<AfterDifference> {
+    let error = it.error_reply()?;
+    let is_copy = it.is_command(b"copy") && error.starts_with("ERR COPY to another database");
+    diverged_if(is_copy || (!it.is_unsharded && error.contains("keys of two databases")))
 }
 
 fn bad_expiry(it: &Exchange<'_>) -> Option<AfterDifference> {
@@ -264,11 +283,17 @@ fn bad_expiry(it: &Exchange<'_>) -> Option<AfterDifference> {
     continue_if(it.is_command(b"getex") && is_expiry && it.redis.value == Value::Null)
 }
 
-/// Redis queues the following commands and executes them.
-fn transactions(it: &Exchange<'_>) -> Option<AfterDifference> {
-    let is_begun = it.redis.value == Value::Simple("OK".to_owned());
-    (it.is_command(b"multi") && is_begun && it.error_reply()?.starts_with("ERR MULTI "))
-        .then_some(AfterDifference::Diverged)
+fn several_partitions(it: &Exchange<'_>) -> Option<AfterDifference> {
+    diverged_if(it.is_nested && it.error_reply()?.contains("needs several partitions"))
+}
+
+fn long_name(it: &Exchange<'_>) -> Option<AfterDifference> {
+    let is_long = it.words.iter().any(|word| word.len() > 1024);
+    diverged_if(is_long && it.error_reply()?.starts_with("ERR Names cannot be longer"))
+}
+
+fn late_oom(it: &Exchange<'_>) -> Option<AfterDifference> {
+    diverged_if(it.redis.bytes.starts_with(b"-OOM ") && it.hoard.is_queued())
 }
 
 /// The same settings, in any order and ignoring case.
