@@ -211,11 +211,17 @@ impl<'a> Stack<'a> {
         Ok(function)
     }
 
-    pub(crate) fn entries_count(&mut self, table: Index) -> Result<usize> {
+    /// Visits all entries as (key, value), and returns their number. It cannot be known earlier, because the
+    /// garbage collector may remove entries of a weak table in the meantime.
+    pub(crate) fn each_counted(
+        &mut self,
+        table: Index,
+        mut visit: impl FnMut(&mut Self, Index, Index) -> Result,
+    ) -> Result<usize> {
         let mut count = 0;
-        self.each(table, |_, _, _| {
+        self.each(table, |stack, key, value| {
             count += 1;
-            Ok(true)
+            visit(stack, key, value).map(|()| true)
         })?;
         Ok(count)
     }

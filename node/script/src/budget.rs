@@ -1,7 +1,7 @@
 //! Accounting of the memory and the work of a run.
 
 use std::cell::Cell;
-use std::ops::Deref;
+use std::ops::{Deref, DerefMut};
 
 use crate::vm::HostSlot;
 
@@ -180,6 +180,12 @@ impl Deref for Buffer<'_> {
 
     fn deref(&self) -> &[u8] {
         &self.bytes
+    }
+}
+
+impl DerefMut for Buffer<'_> {
+    fn deref_mut(&mut self) -> &mut [u8] {
+        &mut self.bytes
     }
 }
 

@@ -4,6 +4,7 @@ use lru::LruCache;
 use scatterhoard_resp::Protocol;
 
 use crate::arguments::{Fault, Index, Kind, Result, Return, one, until_nul};
+use crate::host::LoadHost;
 use crate::sandbox::{self, Stored};
 use crate::vm::{Stack, Vm};
 use crate::{
@@ -82,22 +83,36 @@ impl Engine {
     }
 
     /// Compiles a library, and runs its top level to find its functions. The result depends only on the
-    /// source. Work is limited, but not time: a malicious source can take seconds.
+    /// source. Work is limited, but not time, so a new source needs [`Engine::load_library_until`].
     ///
     /// # Errors
     /// As [`Engine::compile`], and if the top level fails, exceeds a limit or registers no function.
     pub fn load_library(&mut self, source: &[u8]) -> std::result::Result<Library, LoadError> {
+        self.load_library_until(source, || false)
+    }
+
+    /// Like [`Engine::load_library`], and polls `must_stop` like [`Host::must_stop`].
+    ///
+    /// # Errors
+    /// As [`Engine::load_library`], and if it was stopped.
+    pub fn load_library_until(
+        &mut self,
+        source: &[u8],
+        must_stop: impl FnMut() -> bool,
+    ) -> std::result::Result<Library, LoadError> {
         let mut library = Library::parse(source)?;
         // In a used state, work and memory would depend on earlier programs.
         let mut fresh = Self::default();
         let stack = &mut fresh.vm.stack();
         stack.budget().start(LOAD_BYTES_MAX);
-        let chunk = stack
-            .load(program::code(source), c"@user_function")
-            .map_err(|fault| load_error(stack, "compiling function", fault))?;
-        stack.budget().stop_after(LOAD_POLLS_COUNT_MAX);
-        library.functions = register(stack, chunk)
-            .map_err(|fault| load_error(stack, "registering functions", fault))?;
+        library.functions = stack.budget().host.lend(&mut LoadHost(must_stop), || {
+            let chunk = stack
+                .load(program::code(source), c"@user_function")
+                .map_err(|fault| load_error(stack, "compiling function", fault))?;
+            stack.budget().stop_after(LOAD_POLLS_COUNT_MAX);
+            register(stack, chunk)
+                .map_err(|fault| load_error(stack, "registering functions", fault))
+        })?;
         if library.functions.is_empty() {
             return Err(LoadError::new("No functions registered"));
         }

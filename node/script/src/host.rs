@@ -1,6 +1,6 @@
 //! The interface from a running program to the server.
 
-use scatterhoard_resp::{Args, Protocol};
+use scatterhoard_resp::{Args, Encoder, Protocol};
 
 /// The server, as seen by a running program. A panic in one of the methods aborts the process.
 pub trait Host {
@@ -16,6 +16,25 @@ pub trait Host {
 
     /// Returns true if the command exists, for `redis.acl_check_cmd`. `args` is not empty.
     fn has_command(&self, args: Args<'_>) -> bool;
+}
+
+/// The host of the top level of a library. It has no commands and no log.
+pub(crate) struct LoadHost<F>(pub(crate) F);
+
+impl<F: FnMut() -> bool> Host for LoadHost<F> {
+    fn call(&mut self, _: Args<'_>, protocol: Protocol, reply: &mut Vec<u8>) {
+        Encoder::new(reply, protocol).error("ERR", "no commands while a library is loaded");
+    }
+
+    fn must_stop(&mut self) -> bool {
+        self.0()
+    }
+
+    fn log(&mut self, _: LogLevel, _: &[u8]) {}
+
+    fn has_command(&self, _: Args<'_>) -> bool {
+        false
+    }
 }
 
 /// Level of a message of `redis.log`.

@@ -22,6 +22,7 @@ mod sandbox;
 mod to_resp;
 mod vm;
 
+pub use api::redis::REDIS_VERSION;
 pub use budget::Aborted;
 pub use engine::{Engine, Invocation};
 pub use host::{Host, LogLevel};

@@ -131,19 +131,33 @@ impl Writer<'_> {
         Ok(true)
     }
 
+    /// Writes a header before the entries that begin at `start`.
+    fn insert_header(
+        &mut self,
+        stack: &Stack<'_>,
+        start: usize,
+        write: impl FnOnce(&mut Encoder<'_>),
+    ) -> Result {
+        let entries_bytes = self.out.len() - start;
+        write(&mut self.encoder());
+        self.out[start..].rotate_left(entries_bytes);
+        Ok(stack.budget().charge_bytes(entries_bytes)?)
+    }
+
     fn aggregate(&mut self, stack: &mut Stack<'_>, table: Index, depth: usize) -> Result {
+        let start = self.out.len();
         let map = stack.push_field(table, "map")?;
         if stack.kind(map) == Kind::Table {
-            self.encoder().map(stack.entries_count(map)?);
-            return stack.each(map, |stack, key, value| {
+            let count = stack.each_counted(map, |stack, key, value| {
                 self.value(stack, key, depth)?;
-                self.value(stack, value, depth).map(|()| true)
-            });
+                self.value(stack, value, depth)
+            })?;
+            return self.insert_header(stack, start, |out| out.map(count));
         }
         let set = stack.push_field(table, "set")?;
         if stack.kind(set) == Kind::Table {
-            self.encoder().set(stack.entries_count(set)?);
-            return stack.each(set, |stack, key, _| self.value(stack, key, depth).map(|()| true));
+            let count = stack.each_counted(set, |stack, key, _| self.value(stack, key, depth))?;
+            return self.insert_header(stack, start, |out| out.set(count));
         }
         let mut count = 0;
         while !stack.is_absent(stack.push_item(table, count + 1)?) {

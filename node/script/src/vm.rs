@@ -30,6 +30,8 @@ use crate::budget::Budget;
 const REFUSED_BYTES_MIN: usize = 1024;
 /// The parser gets its input in pieces, so that it can be stopped.
 const SOURCE_PIECE_BYTES: usize = 256;
+/// More than the registers of any Lua function (`MAXSTACK`).
+const FRAME_SLOTS_MAX: c_int = 256;
 
 /// The host of the current run.
 #[derive(Default)]
@@ -505,6 +507,9 @@ unsafe fn set_hook(thread: *mut lua_State, budget: &Budget) {
 
 unsafe extern "C-unwind" fn hook(state: *mut lua_State, _: *mut ffi::lua_Debug) {
     let poll: Native = |stack| {
+        // During a hook, Lua ends the frame shortly after the last value, so any step of the garbage collector
+        // could free registers of the function. This call fails only if the values already cover them all.
+        unsafe { ffi::lua_checkstack(stack.state, FRAME_SLOTS_MAX) };
         stack.budget().poll()?;
         if stack.budget().is_collection_due() {
             stack.collect_garbage();

@@ -7,6 +7,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use scatterhoard_script::REDIS_VERSION;
 use tokio::time::Instant;
 
 use crate::admin::cluster_view::hex_of;
@@ -17,9 +18,6 @@ use crate::origin::Origin;
 use crate::partition::Partition;
 use crate::shared::VERSION;
 use crate::stats::{CommandCount, Rates};
-
-/// The Redis version that the commands and replies follow.
-pub(crate) const REDIS_VERSION: &str = "7.4.2";
 
 /// A section: its name, whether `INFO` without arguments includes it, and the function that writes its
 /// fields.

@@ -1,5 +1,6 @@
 //! Queue of the messages for one client until its session has sent them, and its output buffer limit.
 
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -21,6 +22,9 @@ const FRAME_EXTRA_BYTES: usize = 80;
 
 /// Memory of a place in a queue whose capacity doubles.
 const PLACE_BYTES: usize = 2 * size_of::<Arc<Frame>>();
+
+/// Bytes that a session copies from the shared frames before it writes them, and lets other tasks run.
+pub(super) const SLICE_BYTES_MAX: usize = 64 << 10;
 
 /// A message in RESP2. All subscribers of a topic share it. It counts its own memory.
 pub(super) struct Frame {
@@ -58,18 +62,27 @@ impl Drop for Frame {
 
 /// Queued frames. Counts the memory of their places.
 #[derive(Default)]
-struct Frames(Vec<Arc<Frame>>);
+struct Frames(VecDeque<Arc<Frame>>);
 
 impl Frames {
     fn push(&mut self, frame: &Arc<Frame>) {
         frame.total_bytes.fetch_add(PLACE_BYTES, Ordering::Relaxed);
-        self.0.push(Arc::clone(frame));
+        self.0.push_back(Arc::clone(frame));
+    }
+
+    fn remove_first(&mut self) {
+        if let Some(frame) = self.0.pop_front() {
+            frame.total_bytes.fetch_sub(PLACE_BYTES, Ordering::Relaxed);
+        }
+        if self.0.capacity() > 4 * self.0.len() {
+            self.0.shrink_to(2 * self.0.len());
+        }
     }
 }
 
 impl Drop for Frames {
     fn drop(&mut self) {
-        if let Some(frame) = self.0.first() {
+        if let Some(frame) = self.0.front() {
             frame.total_bytes.fetch_sub(self.0.len() * PLACE_BYTES, Ordering::Relaxed);
         }
     }
@@ -94,6 +107,9 @@ pub(crate) struct Subscriber {
 #[derive(Default)]
 struct Queue {
     frames: Frames,
+    /// Bytes of the first frame that the session has taken.
+    offset: usize,
+    /// Bytes that the session has not taken.
     bytes: usize,
     above_soft_limit_since: Option<Instant>,
     is_closed: bool,
@@ -152,26 +168,64 @@ impl Subscriber {
     pub(crate) fn close(&self) -> bool {
         let closed = Queue { is_closed: true, ..Queue::default() };
         let queue = std::mem::replace(&mut *self.queue.lock(), closed);
+        self.has_frames.store(false, Ordering::Release);
         self.killed.cancel();
         !queue.is_closed
     }
 
-    /// Appends all queued messages to `out`. Costs one atomic load if there are none.
-    pub(crate) fn drain(&self, protocol: Protocol, out: &mut Vec<u8>) {
-        if !self.has_frames.load(Ordering::Acquire) {
-            return;
+    /// Size of the queued messages. Costs one atomic load if there are none.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        if self.has_frames.load(Ordering::Acquire) { self.queue.lock().bytes } else { 0 }
+    }
+
+    /// Appends all queued messages to `out`, or none if the subscriber is closed in the meantime.
+    pub(crate) async fn drain(&self, protocol: Protocol, out: &mut Vec<u8>) {
+        let (start, mut left_bytes) = (out.len(), self.queued_bytes());
+        out.reserve(left_bytes);
+        while let Some(bytes) = self.drain_slice(left_bytes, protocol, out) {
+            left_bytes -= bytes;
+            if left_bytes == 0 {
+                return;
+            }
+            tokio::task::yield_now().await;
         }
-        let mut queue = self.queue.lock();
-        self.has_frames.store(false, Ordering::Release);
-        let (frames, bytes) = (std::mem::take(&mut queue.frames), std::mem::take(&mut queue.bytes));
-        self.sending_bytes.fetch_add(bytes, Ordering::Relaxed);
-        drop(queue);
+        out.truncate(start);
+    }
+
+    /// Appends a slice of the next `left_bytes` to `out`, and returns its size, or `None` if they were dropped.
+    /// A slice may end inside a message: nothing else may be sent until all [`Self::queued_bytes`] are taken.
+    pub(crate) fn drain_slice(
+        &self,
+        left_bytes: usize,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Option<usize> {
+        let bytes = left_bytes.min(SLICE_BYTES_MAX);
+        if bytes == 0 {
+            return Some(0);
+        }
         out.reserve(bytes);
-        for frame in &frames.0 {
+        let (mut queue, end) = (self.queue.lock(), out.len() + bytes);
+        while out.len() < end {
+            let (start, offset) = (out.len(), queue.offset);
+            let rest = &queue.frames.0.front()?.encoded[offset..];
+            let (part, rest) = rest.split_at(rest.len().min(end - start));
+            out.extend_from_slice(part);
             // A push differs from an array only in its first byte.
-            out.push(if protocol == Protocol::Resp3 { b'>' } else { b'*' });
-            out.extend_from_slice(&frame.encoded[1..]);
+            if offset == 0 && protocol == Protocol::Resp3 {
+                out[start] = b'>';
+            }
+            if rest.is_empty() {
+                queue.offset = 0;
+                queue.frames.remove_first();
+            } else {
+                queue.offset += end - start;
+            }
         }
+        queue.bytes -= bytes;
+        self.sending_bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.has_frames.store(queue.bytes > 0, Ordering::Release);
+        Some(bytes)
     }
 
     /// Records that the session has written all drained messages.

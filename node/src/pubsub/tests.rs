@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 use super::broker::{Broker, Source, TOMBSTONES_BYTES_MAX};
 use super::link::QUEUE_BYTES_MAX;
 use super::local::OUTPUT_BYTES_MAX;
+use super::subscriber::SLICE_BYTES_MAX;
 use super::wire::{Message, MessageKind, RECORDS_COUNT_MAX};
 use super::{Matcher, Scope, Subscriber, Version};
 use crate::runtime_config::OutputLimit;
@@ -55,7 +56,9 @@ fn transfer(from: &mut Broker, to: &mut Broker) -> Option<Vec<u8>> {
 
 fn payloads(subscriber: &Subscriber) -> Vec<String> {
     let mut out = Vec::new();
-    subscriber.drain(Protocol::Resp2, &mut out);
+    while let bytes @ 1.. = subscriber.queued_bytes() {
+        subscriber.drain_slice(bytes, Protocol::Resp2, &mut out).unwrap();
+    }
     subscriber.record_written();
     String::from_utf8(out).unwrap().lines().skip(6).step_by(7).map(str::to_owned).collect()
 }
@@ -171,6 +174,30 @@ fn an_expensive_pattern_is_skipped() {
     let (mut matcher, channel) = (Matcher::default(), vec![b'a'; 1 << 20]);
     assert!(!matcher.matches(&[b"*", &channel[..1000], b"b"].concat(), &channel));
     assert!(matcher.has_skipped && matcher.matches(b"a*", &channel));
+}
+
+#[test]
+fn a_cheap_pattern_matches_after_expensive_ones() {
+    let mut matcher = Matcher { work: usize::MAX / 2, has_skipped: false };
+    assert!(matcher.matches(b"news.*", b"news.sport") && matcher.matches(b"*.s*", b"news.sport"));
+    assert!(!matcher.has_skipped);
+    assert!(!matcher.matches(&[b'a'; 5000], &[b'a'; 5000]) && matcher.has_skipped);
+}
+
+#[tokio::test]
+async fn a_large_message_stays_shared_while_it_is_taken_in_slices() {
+    let (mut one, client, mut out) = (broker(), subscriber(1), Vec::new());
+    subscribe(&mut one, &client, "c");
+    let payload = "x".repeat(200_000);
+    publish(&mut one, "c", &payload);
+    publish(&mut one, "c", &payload);
+    client.drain_slice(client.queued_bytes(), Protocol::Resp3, &mut out).unwrap();
+    assert_eq!(out.len(), SLICE_BYTES_MAX);
+    assert!(one.local.output_bytes() > 2 * payload.len());
+    client.drain(Protocol::Resp3, &mut out).await;
+    let expected = format!(">3\r\n$7\r\nmessage\r\n$1\r\nc\r\n$200000\r\n{payload}\r\n");
+    assert!(out == expected.repeat(2).as_bytes());
+    assert_eq!((client.queued_bytes(), one.local.output_bytes()), (0, 0));
 }
 
 proptest! {

@@ -18,6 +18,10 @@ pub(crate) const SLICE_WORK_MAX: usize = 2_000_000;
 /// case is the product of their lengths.
 const MATCH_WORK_MAX: usize = 16_000_000;
 
+/// Work that each pattern may use even after that, so that the expensive patterns of one client do not hide
+/// the cheap ones of others. For the maximum number of patterns, this doubles the total.
+const CHEAP_WORK_MAX: usize = 1024;
+
 /// Work for a pattern in addition to its bytes.
 const PATTERN_WORK: usize = 10;
 
@@ -43,20 +47,17 @@ pub(crate) struct Matcher {
 impl Matcher {
     pub(crate) fn matches(&mut self, pattern: &[u8], channel: &[u8]) -> bool {
         let is_literal = |byte: &u8| !matches!(byte, b'*' | b'?' | b'[' | b'\\');
-        if self.work > MATCH_WORK_MAX {
-            self.has_skipped = true;
-            return false;
-        }
-        let common =
-            pattern.iter().zip(channel).take_while(|(a, b)| a == b && is_literal(a)).count();
+        let work_max = MATCH_WORK_MAX.saturating_sub(self.work).max(CHEAP_WORK_MAX);
+        let pairs = pattern.iter().zip(channel).take(work_max + 1);
+        let common = pairs.take_while(|(a, b)| a == b && is_literal(a)).count();
         let (pattern, channel) = (&pattern[common..], &channel[common..]);
         self.work += PATTERN_WORK + common;
-        if pattern.first().is_some_and(is_literal) {
+        if common <= work_max && pattern.first().is_some_and(is_literal) {
             return false;
         }
         let work =
             if pattern == b"*" { 0 } else { pattern.len().saturating_mul(channel.len() + 1) };
-        if work > MATCH_WORK_MAX.saturating_sub(self.work) {
+        if work.saturating_add(common) > work_max {
             self.has_skipped = true;
             return false;
         }

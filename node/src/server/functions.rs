@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_command::{CommandError, FunctionCommand, LoadPolicy, encode_error};
@@ -18,6 +19,9 @@ use super::scripts::with_engine;
 use crate::control::messages::MetadataAction;
 use crate::control::metadata::{self, MetadataError};
 use crate::origin::Origin;
+
+/// Maximum time to compile a new library and to run its top level, as in Redis.
+const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The compiled libraries of the cluster map that was used last.
 #[derive(Clone, Default)]
@@ -50,8 +54,9 @@ impl FunctionCache {
         let mut compiled = Compiled { epoch: libraries.epoch, ..Compiled::default() };
         for source in &libraries.sources {
             let same = known.libraries.iter().find(|library| library.source() == source).cloned();
-            // It was checked before it was added.
-            let Some(library) = same.or_else(|| load(source).ok()) else { continue };
+            // It was checked before it was added. With a time limit, a busy node would lose it.
+            let reload = || with_engine(|engine| engine.load_library(source)).ok().map(Arc::new);
+            let Some(library) = same.or_else(reload) else { continue };
             for (index, function) in library.functions().iter().enumerate() {
                 let name = function.name.to_ascii_lowercase().into_bytes();
                 compiled.functions.insert(name, (Arc::clone(&library), index));
@@ -145,7 +150,9 @@ async fn execute(
 }
 
 fn load(source: &[u8]) -> Result<Arc<Library>, FunctionError> {
-    let loaded = with_engine(|engine| engine.load_library(source)).map(Arc::new);
+    let deadline = Instant::now() + LOAD_TIMEOUT;
+    let must_stop = || Instant::now() >= deadline;
+    let loaded = with_engine(|engine| engine.load_library_until(source, must_stop)).map(Arc::new);
     loaded.map_err(|error| FunctionError::Compilation(CommandError::Scripting(error.to_string())))
 }
 

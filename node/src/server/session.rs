@@ -92,6 +92,10 @@ impl Session {
         let mut decoder = Decoder::new(self.control.limits());
         let mut buffer: Vec<u8> = Vec::new();
         loop {
+            // Messages that were published before a command arrived precede its reply.
+            if self.control.client().subscriber.queued_bytes() > 0 && self.flush().await.is_err() {
+                return;
+            }
             let (consumed, needed, next) = self.serve_buffered(&mut decoder, &buffer).await;
             buffer.drain(..consumed);
             if self.flush().await.is_err() || next == NextAction::Close {
@@ -379,8 +383,10 @@ impl Session {
 
     /// Drops the replies after this position, if the client does not want them.
     fn drop_suppressed(&mut self, before: usize) {
+        let pushes = self.control.take_kept_pushes();
         if self.control.suppresses_replies() {
             self.out.truncate(before);
+            self.out.extend_from_slice(&pushes);
         }
     }
 
@@ -389,7 +395,6 @@ impl Session {
     fn put_pushes(&mut self) {
         debug_assert!(self.batch.is_empty(), "all commands of the batch have replies");
         self.control.client().outbox.drain(self.control.protocol(), &mut self.out);
-        self.control.client().subscriber.drain(self.control.protocol(), &mut self.out);
     }
 
     /// Sends the replies and the pending pushes.
@@ -399,6 +404,24 @@ impl Session {
             Box::pin(self.control.sync_subscriptions(&mut self.out)).await;
         }
         self.put_pushes();
+        let mut left_bytes = self.control.client().subscriber.queued_bytes();
+        loop {
+            let subscriber = &self.control.client().subscriber;
+            let taken = subscriber.drain_slice(left_bytes, self.control.protocol(), &mut self.out);
+            left_bytes -= taken.ok_or(ErrorKind::OutOfMemory)?;
+            if let Err(error) = self.write_out().await {
+                // A later flush must not continue after the lost slice.
+                self.control.client().subscriber.close();
+                return Err(error);
+            }
+            if left_bytes == 0 {
+                return Ok(());
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    async fn write_out(&mut self) -> std::io::Result<()> {
         self.control.end_batch(self.out.len());
         if self.out.is_empty() {
             return Ok(());

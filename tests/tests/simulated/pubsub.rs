@@ -179,3 +179,22 @@ fn a_subscriber_that_does_not_read_is_closed_and_others_continue() {
     assert_eq!(cluster.metric(1, "hoard_pubsub_subscribers_closed_total"), 1);
     assert_eq!(cluster.metric(1, "hoard_pubsub_queued_bytes"), 0);
 }
+
+#[test]
+fn confirmations_and_messages_are_sent_while_replies_are_off() {
+    let mut cluster = Cluster::builder(3).build(1690);
+    let client = cluster.open_connection(1, Port::AnyKey);
+    for command in ["CLIENT REPLY OFF", "SUBSCRIBE c", "PUBLISH c m", "UNSUBSCRIBE c", "PING"] {
+        cluster.send_without_reply(&client, command);
+    }
+    assert_eq!(payloads(&mut cluster, &client), ["1", "m", "0"]);
+}
+
+#[test]
+fn messages_that_are_sent_in_slices_arrive_complete() {
+    let mut cluster = Cluster::builder(3).build(1691);
+    let client = subscribe(&mut cluster, 1, Port::AnyKey, "subscribe c");
+    let large = "x".repeat(200_000);
+    assert_eq!(send(&mut cluster, 1, &format!("PUBLISH c {large}\nPUBLISH c m")), "1\n1");
+    assert!(payloads(&mut cluster, &client) == [large.as_str(), "m"]);
+}

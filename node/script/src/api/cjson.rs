@@ -8,8 +8,7 @@ mod encode;
 use std::ops::RangeInclusive;
 
 use super::{DEPTH_MAX, Functions};
-use crate::arguments::{Index, Kind, Result, Return, one};
-use crate::sandbox::Stored;
+use crate::arguments::{Index, Kind, Result, Return};
 use crate::vm::Stack;
 
 const OFF: i64 = 0;
@@ -42,10 +41,7 @@ pub(super) const FUNCTIONS: Functions = &[
             ]
         })
     }),
-    ("new", |stack| {
-        let globals = stack.push_stored(Stored::Globals)?;
-        one(stack.push_field(globals, "cjson"))
-    }),
+    ("new", new_module),
 ];
 
 #[derive(Clone, Copy)]
@@ -75,6 +71,65 @@ impl Default for Settings {
             sparse_safe: 10,
         }
     }
+}
+
+impl Settings {
+    /// The settings of the running function. A function from `cjson.new` has captured a table with them.
+    fn load(stack: &mut Stack<'_>) -> Result<Self> {
+        let (mut settings, table) = (stack.session().json.get(), stack.push_captured()?);
+        if stack.kind(table) == Kind::Table {
+            for (position, field) in (1..).zip(settings.fields()) {
+                *field = stack.integer_argument(stack.push_item(table, position)?)?;
+            }
+        }
+        stack.truncate(table - 1);
+        Ok(settings)
+    }
+
+    fn store(self, stack: &mut Stack<'_>) -> Result {
+        let table = stack.push_captured()?;
+        match stack.kind(table) {
+            Kind::Table => self.write(stack, table)?,
+            _ => stack.session().json.set(self),
+        }
+        stack.truncate(table - 1);
+        Ok(())
+    }
+
+    fn write(mut self, stack: &mut Stack<'_>, table: Index) -> Result {
+        for (position, field) in (1..).zip(self.fields()) {
+            stack.push_number(*field as f64)?;
+            stack.set_item(table, position);
+        }
+        Ok(())
+    }
+
+    fn fields(&mut self) -> [&mut i64; 9] {
+        [
+            &mut self.decode_invalid,
+            &mut self.decode_depth,
+            &mut self.encode_invalid,
+            &mut self.encode_depth,
+            &mut self.keep_buffer,
+            &mut self.precision,
+            &mut self.sparse_convert,
+            &mut self.sparse_ratio,
+            &mut self.sparse_safe,
+        ]
+    }
+}
+
+/// Creates a module with its own settings.
+fn new_module(stack: &mut Stack<'_>) -> Result<Return> {
+    let (settings, module) = (stack.push_table(0)?, stack.push_table(0)?);
+    Settings::default().write(stack, settings)?;
+    for &(name, native) in FUNCTIONS {
+        stack.push_copy(settings)?;
+        stack.capture(native)?;
+        stack.set_field(module, name)?;
+    }
+    set_constants(stack, module)?;
+    Ok(Return::Values(1))
 }
 
 /// The valid values of a setting.
@@ -114,10 +169,10 @@ impl Values {
 
 /// Changes the selected settings for which there is an argument, and returns them all.
 fn configure<const COUNT: usize>(
-    stack: &Stack<'_>,
+    stack: &mut Stack<'_>,
     select: fn(&mut Settings) -> [(&mut i64, Values); COUNT],
 ) -> Result<Return> {
-    let (mut settings, given) = (stack.session().json.get(), stack.top());
+    let (mut settings, given) = (Settings::load(stack)?, stack.top());
     if given > COUNT as i32 {
         return Err(stack.bad_argument(COUNT as i32 + 1, "found too many arguments"));
     }
@@ -131,7 +186,7 @@ fn configure<const COUNT: usize>(
             (Values::Integers(_), value) => stack.push_number(value as f64)?,
         };
     }
-    stack.session().json.set(settings);
+    settings.store(stack)?;
     Ok(Return::Values(COUNT as i32))
 }
 

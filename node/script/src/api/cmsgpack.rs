@@ -65,12 +65,15 @@ fn write(stack: &mut Stack<'_>, value: Index, depth: usize, out: &mut Buffer<'_>
 
 fn write_table(stack: &mut Stack<'_>, table: Index, depth: usize, out: &mut Buffer<'_>) -> Result {
     let Some((count, _)) = stack.array_shape(table)?.filter(|(count, last)| count == last) else {
-        let count = stack.entries_count(table)?;
-        header(out, |to| encode::write_map_len(to, count as u32))?;
-        return stack.each(table, |stack, key, value| {
+        let start = out.len();
+        let count = stack.each_counted(table, |stack, key, value| {
             write(stack, key, depth, out)?;
-            write(stack, value, depth, out).map(|()| true)
-        });
+            write(stack, value, depth, out)
+        })?;
+        let entries_bytes = out.len() - start;
+        header(out, |to| encode::write_map_len(to, count as u32))?;
+        out[start..].rotate_left(entries_bytes);
+        return Ok(stack.budget().charge_bytes(entries_bytes)?);
     };
     header(out, |to| encode::write_array_len(to, count as u32))?;
     for position in 1..=count {

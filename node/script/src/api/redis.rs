@@ -8,8 +8,8 @@ use crate::budget::Buffer;
 use crate::vm::Stack;
 use crate::{LogLevel, from_resp, number, to_resp};
 
-/// The version that `INFO` reports.
-const REDIS_VERSION: [u8; 3] = [7, 4, 2];
+/// The Redis version that the commands and replies follow.
+pub const REDIS_VERSION: &str = "7.4.2";
 /// A larger buffer for replies is not kept.
 const KEPT_REPLY_BYTES_MAX: usize = 64 << 10;
 /// Bytes that are hashed between two polls.
@@ -31,7 +31,7 @@ pub(super) const FUNCTIONS: Functions = &[
 ];
 
 pub(super) fn set_constants(stack: &mut Stack<'_>, module: Index) -> Result {
-    let [major, minor, patch] = REDIS_VERSION;
+    let parts = REDIS_VERSION.split('.').flat_map(str::parse::<u32>);
     for (name, value) in [
         ("LOG_DEBUG", 0),
         ("LOG_VERBOSE", 1),
@@ -42,12 +42,12 @@ pub(super) fn set_constants(stack: &mut Stack<'_>, module: Index) -> Result {
         ("REPL_SLAVE", 2),
         ("REPL_REPLICA", 2),
         ("REPL_ALL", 3),
-        ("REDIS_VERSION_NUM", u32::from_be_bytes([0, major, minor, patch])),
+        ("REDIS_VERSION_NUM", parts.fold(0, |number, part| number << 8 | part)),
     ] {
         stack.push_number(value.into())?;
         stack.set_field(module, name)?;
     }
-    stack.push_bytes(format!("{major}.{minor}.{patch}").as_bytes())?;
+    stack.push_bytes(REDIS_VERSION.as_bytes())?;
     stack.set_field(module, "REDIS_VERSION")
 }
 

@@ -1,8 +1,8 @@
 //! Programs that try to block, exhaust, crash or change the engine. Test threads have stacks of 2 MiB.
 
-use scatterhoard_script::{Aborted, Engine, Program};
+use scatterhoard_script::{Aborted, Engine, Invocation, Program};
 
-use crate::{Server, eval, invocation};
+use crate::{Server, eval, invocation, run};
 
 /// Ways to catch the failure of the function `f`.
 const CATCHERS: [&str; 6] = [
@@ -129,7 +129,7 @@ fn no_reachable_table_can_be_changed() {
             visit(select(2, pairs(t)))
             for _, value in pairs(t) do visit(value) end
         end
-        visit(_G) visit(getmetatable('')) visit(cjson.new())
+        visit(_G) visit(getmetatable(''))
         for name in ('os io debug require dofile loadfile print getfenv setfenv newproxy'):gmatch('%a+') do
             assert(rawget(_G, name) == nil)
         end
@@ -158,4 +158,53 @@ fn no_arguments_crash_a_native_function() {
             end
         end";
     assert_eq!(eval(&mut Engine::default(), source).unwrap(), r"$-1\r\n");
+}
+
+#[test]
+fn a_collection_in_the_hook_keeps_the_registers_of_the_function() {
+    // Each coroutine needs a collection, and has few values on its stack when the hook runs.
+    let source = format!(
+        "local big = ARGV[1]
+         for i = 1, 20 do
+             collectgarbage()
+             coroutine.wrap(function()
+                 type(big:sub(9e5))
+                 local {} last
+                 last = 1.5 type(1) assert(last == 1.5)
+             end)()
+         end",
+        "a, ".repeat(196)
+    );
+    let mut engine = Engine::default();
+    let script = engine.compile(source.as_bytes()).unwrap();
+    let invocation =
+        Invocation { args: &[&vec![b'x'; 2 << 20]], ..invocation(Program::Script(&script)) };
+    assert_eq!(run(&mut engine, &invocation).unwrap(), r"$-1\r\n");
+}
+
+#[test]
+fn the_count_of_a_weak_table_matches_its_written_entries() {
+    for kind in ["map", "set"] {
+        // The large string starts a cycle of the garbage collector, which ends during the traversal.
+        let source = format!(
+            "local kept, weak = {{}}, setmetatable({{}}, {{__mode = 'kv'}})
+             for i = 1, 2000 do kept[i] = {{}} weak[kept[i]] = kept[i] end
+             local result = {{{kind} = weak}}
+             collectgarbage() kept = nil string.rep('x', 9e5)
+             return result"
+        );
+        let reply = eval(&mut Engine::default(), &source).unwrap();
+        let (header, entries) = reply.split_once(r"\r\n").unwrap();
+        assert_eq!(header, format!("*{}", entries.matches('*').count()), "{kind}");
+    }
+}
+
+#[test]
+fn arguments_with_equal_hashes_can_be_stopped() {
+    let texts: Vec<_> = (0..2000).map(|n| format!("{n:06}{}", "x".repeat(1000))).collect();
+    let args: Vec<_> = texts.iter().map(String::as_bytes).collect();
+    let mut engine = Engine::default();
+    let script = engine.compile(b"return 1").unwrap();
+    let invocation = Invocation { args: &args, ..invocation(Program::Script(&script)) };
+    assert_eq!(Server::with_polls(200).run(&mut engine, &invocation), Err(Aborted::Stopped));
 }

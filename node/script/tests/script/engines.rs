@@ -85,3 +85,32 @@ fn the_host_gets_log_messages() {
     server.run(&mut engine, &invocation(Program::Script(&script))).unwrap();
     assert_eq!(server.log, [(LogLevel::Notice, b"a 1".to_vec())]);
 }
+
+#[test]
+fn a_new_json_module_has_its_own_settings() {
+    let source = "cjson.encode_number_precision(2)
+        local one, other = cjson.new(), cjson.new()
+        one.encode_number_precision(3) one.decode_max_depth(1) other.decode('[[]]')
+        assert(not pcall(one.decode, '[[]]') and one.null == cjson.null)
+        return {ok = cjson.encode(1.234) .. ' ' .. one.encode(1.234) .. ' ' .. other.encode(1.234)}";
+    assert_eq!(eval(&mut Engine::default(), source).unwrap(), r"+1.2 1.23 1.234\r\n");
+}
+
+#[test]
+fn the_load_of_a_library_can_be_stopped() {
+    let source = br"#!lua name=slow
+        local s = ('\0'):rep(2^21 - 99) for i = 1, 5 do local _ = s <= s end
+        redis.register_function('f', function() end)";
+    let (mut engine, mut polls_count) = (Engine::default(), 0);
+    let count = || {
+        polls_count += 1;
+        false
+    };
+    engine.load_library_until(source, count).unwrap();
+    let stop_early = || {
+        polls_count -= 1;
+        polls_count == 15
+    };
+    let error = engine.load_library_until(source, stop_early).unwrap_err();
+    assert!(error.to_string().ends_with("FUNCTION LOAD timeout"), "{error}");
+}

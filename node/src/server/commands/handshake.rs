@@ -3,12 +3,12 @@
 use scatterhoard_command::{Credentials, Hello, SessionCommand};
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_ring::Database;
+use scatterhoard_script::REDIS_VERSION;
 use tokio::time::Instant;
 
 use super::client::uses_near_cache;
 use super::{ConnectionState, SuppressedReplies};
 use crate::admin::auth_throttle::Attempt;
-use crate::admin::info::REDIS_VERSION;
 use crate::origin::Origin;
 use crate::runtime_config::DEFAULT_USER;
 use crate::server::context::ServerContext;

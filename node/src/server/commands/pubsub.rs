@@ -31,6 +31,8 @@ pub(super) struct Subscriptions {
     /// A change that the peers must know before the client gets a reply, or executes another kind of command.
     /// So a pipeline of subscriptions waits only once.
     pub(super) unconfirmed: Option<Version>,
+    /// Copy of the confirmations and messages of the current command, if its reply is suppressed.
+    kept_pushes: Vec<u8>,
 }
 
 impl Subscriptions {
@@ -126,7 +128,9 @@ impl ConnectionState {
         if let Some(name) = self.subscriptions.names[kind as usize].take(name) {
             let version = self.core.pubsub.unsubscribe(&self.client.subscriber, kind, &name);
             self.subscriptions.unconfirmed = Some(version);
-            self.client.subscriber.drain(self.protocol, out);
+            let before = out.len();
+            self.client.subscriber.drain(self.protocol, out).await;
+            self.keep_pushes(&out[before..]);
             self.update_subscribed();
         }
         consume_budget().await;
@@ -240,6 +244,8 @@ impl ConnectionState {
                 }
                 consume_budget().await;
             }
+            // They belong to no command, so they stay in `out`.
+            self.subscriptions.kept_pushes = Vec::new();
         }
         self.subscriptions.unconfirmed = None;
     }
@@ -279,13 +285,14 @@ impl ConnectionState {
 
     /// Writes the change of a subscription, and the number of subscriptions. Shard channels count separately.
     fn put_confirmation(
-        &self,
+        &mut self,
         words: [&str; 3],
         kind: TopicKind,
         name: Option<&[u8]>,
         out: &mut Vec<u8>,
     ) {
         let [channels, patterns, shards] = self.subscriptions.names.each_ref().map(BTreeSet::len);
+        let before = out.len();
         let mut reply = Encoder::new(out, self.protocol);
         reply.push(3);
         reply.bulk(words[kind as usize].as_bytes());
@@ -294,6 +301,18 @@ impl ConnectionState {
             None => reply.null(),
         }
         reply.integer(if kind == TopicKind::Shard { shards } else { channels + patterns } as i64);
+        self.keep_pushes(&out[before..]);
+    }
+
+    fn keep_pushes(&mut self, pushes: &[u8]) {
+        if self.suppresses_replies() {
+            self.subscriptions.kept_pushes.extend_from_slice(pushes);
+        }
+    }
+
+    /// The part of a suppressed reply that is sent nevertheless: `CLIENT REPLY` does not apply to pushes.
+    pub(in crate::server) fn take_kept_pushes(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.subscriptions.kept_pushes)
     }
 
     fn reject(&self, error: &ErrorReply, out: &mut Vec<u8>) {

@@ -14,7 +14,7 @@ pub(super) fn decode(stack: &mut Stack<'_>) -> Result<Return> {
     if matches!(text, [0, _, ..] | [_, 0, ..]) {
         return Err(Fault::text("JSON parser does not support UTF-16 or UTF-32"));
     }
-    let settings = stack.session().json.get();
+    let settings = Settings::load(stack)?;
     let mut parser =
         Parser { stack, settings, text: until_nul(text), at: 0, token: Token::End, token_at: 0 };
     parser.advance()?;

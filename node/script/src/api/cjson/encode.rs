@@ -10,8 +10,7 @@ pub(super) fn encode(stack: &mut Stack<'_>) -> Result<Return> {
     if stack.top() != 1 {
         return Err(stack.bad_argument(1, "expected 1 argument"));
     }
-    let mut writer =
-        Writer { out: Buffer::new(stack.budget()), settings: stack.session().json.get() };
+    let mut writer = Writer { out: Buffer::new(stack.budget()), settings: Settings::load(stack)? };
     writer.value(stack, 1, 0)?;
     one(stack.push_bytes(&writer.out))
 }
