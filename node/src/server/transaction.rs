@@ -22,6 +22,10 @@ const TWO_DATABASES: CommandError = CommandError::Unsupported(
     "a transaction cannot use keys of two databases: they are replicated separately",
 );
 
+const AFTER_LOCAL_CHANGE: CommandError = CommandError::Unsupported(
+    "commands with keys cannot follow HELLO or FUNCTION in a transaction; send those before MULTI",
+);
+
 /// Watched keys and queued commands.
 #[derive(Default)]
 pub(super) struct Transaction {
@@ -35,7 +39,7 @@ pub(super) struct Transaction {
     pub(super) selected: Option<Database>,
     /// The database of the keys.
     pub(super) database: Option<Database>,
-    /// The error for commands with keys, after one that needs several partitions.
+    /// The error for commands with keys, after a command that the session would have to execute before them.
     conflict: Option<CommandError>,
     watched: Words,
     /// The commands for the leader, each after its number of words.
@@ -136,12 +140,14 @@ impl Transaction {
             Command::Lease(_) | Command::Atomic(_) => Err(CommandError::NotInTransaction),
             Command::Keyspace(command) => match check_keyspace_command(command, database) {
                 Ok(()) => self.use_database(database).map(|()| Executor::Leader),
-                Err(error) if self.database.is_some() => Err(error),
-                Err(error) => {
-                    self.conflict = Some(error);
-                    Ok(Executor::Session)
-                }
+                Err(error) => self.exclude_keys(error),
             },
+            Command::Session(SessionCommand::Hello(_))
+            | Command::Server(ServerCommand::Function(_)) => {
+                // Executed after the commands with keys, so only earlier ones are in the right order.
+                self.conflict = Some(AFTER_LOCAL_CHANGE);
+                Ok(Executor::Session)
+            }
             // Either could execute these. Without commands for the session, transactions can be pipelined.
             Command::Session(SessionCommand::Ping { .. } | SessionCommand::Echo { .. })
             | Command::Server(ServerCommand::Time)
@@ -155,6 +161,15 @@ impl Transaction {
                 Ok(Executor::Session)
             }
         }
+    }
+
+    /// Admits a command only if the transaction has no keys.
+    fn exclude_keys(&mut self, error: CommandError) -> Result<Executor, CommandError> {
+        if self.database.is_some() {
+            return Err(error);
+        }
+        self.conflict = Some(error);
+        Ok(Executor::Session)
     }
 
     fn use_database(&mut self, database: Database) -> Result<(), CommandError> {

@@ -16,7 +16,7 @@ use crate::server::errors::put_error_reply;
 use crate::server::scripts::with_engine;
 
 /// Memory of a script on the thread of the proposer. A single Lua instruction can copy that much.
-const INLINE_MEMORY_BYTES: usize = 8 << 20;
+const INLINE_MEMORY_BYTES: usize = 4 << 20;
 
 /// Memory of a script in the background, in addition to two of the largest values.
 const MEMORY_EXTRA_BYTES: usize = 128 << 20;
