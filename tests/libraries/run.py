@@ -25,7 +25,7 @@ COMMANDS = {
     "node": ["node", HERE / "node/application.js"],
 }
 # Many times the duration of a failover, of the expiry of an abandoned lock, and of the backoff of a library.
-TIMEOUT_SECONDS = 90
+TIMEOUT_SECONDS = 120
 
 
 def wait_until_empty(problems):

@@ -134,11 +134,17 @@ def laravel_lock():
     return hold
 
 
-@workload("Django incr", "counter", "default")
-@workload("django-redis incr", "counter", "django-redis")
-def cache_incr(alias):
-    caches[alias].add(alias, 0)
-    return lambda: [caches[alias].incr(alias)]
+@workload("Django incr", "counter")
+def django_incr():
+    caches["default"].add("incr", 0)
+    return lambda: [caches["default"].incr("incr")]
+
+
+# A shared counter loses increments: after INDOUBT, django-redis uses GET and SET (docs/migration.md, "Libraries").
+@workload("django-redis incr", "session")
+def django_redis_incr():
+    caches["django-redis"].add(f"incr:{NODE}", 0)
+    return lambda: caches["django-redis"].incr(f"incr:{NODE}")
 
 
 @workload("Django set_many", "session", "default")
