@@ -38,7 +38,9 @@ async function listen(server) {
 
 // Starts an Express application. Returns a function that sends a request with some headers.
 async function serve(...handlers) {
-  const fail = (error, _request, response, _next) => response.status(500).send(`${error.constructor.name}: ${error}`);
+  // express-session extends a session after it has sent the headers.
+  const fail = (error, _request, response, _next) =>
+    response.headersSent ? log(error) : response.status(500).send(`${error.constructor.name}: ${error}`);
   const url = await listen(createServer(express().use(...handlers, fail)));
   return async (headers) => {
     const response = await fetch(url, { headers });
