@@ -295,7 +295,7 @@ mod tests {
     fn golden_table() {
         assert_eq!(
             hex(&example().encode()),
-            "01070106030164fb2c01fbc201fb3075fa00fc000000040201026e310000fc0100000afbfb3f00fc0100000afbeb1800fc0100000afbd31c00fc0100000afbbb200105302e312e30010100fdbc9a7856341200000f6e3230303135393938333433383638017a01fe010000000000000000000000000080fe09000700fc2e00000afbeb1800fc2e00000afbd31c00fc2e00000afbbb200005302e312e300102000103026e3300fc0300000afbfb3f020000fb002001020102010102010101fb0020fb0040010302030104fdbc9a7856341200000103010301010100010105"
+            "02070106030164fb2c01fbc201fb3075fa00fc00000004000201026e310000fc0100000afbfb3f00fc0100000afbeb1800fc0100000afbd31c00fc0100000afbbb200105302e312e30010100fdbc9a7856341200000f6e3230303135393938333433383638017a01fe010000000000000000000000000080fe09000700fc2e00000afbeb1800fc2e00000afbd31c00fc2e00000afbbb200005302e312e300102000103026e3300fc0300000afbfb3f020000fb00200102010201010201010101fb0020fb0040010302030104fdbc9a785634120000010301030101010100010100000005"
         );
     }
 
@@ -354,16 +354,16 @@ mod tests {
             }],
         }];
         let bytes = encode(&infos);
-        assert_eq!(hex(&bytes), "01010103020901010408fb2c010101070101".to_owned() + "0902");
+        assert_eq!(hex(&bytes), "01010103020901010408fb2c010101070101".to_owned() + "090200");
         assert_eq!(decode(&bytes), Ok(infos));
     }
 
     #[test]
     fn what_is_not_ours_is_refused() {
         let bytes = example().encode();
-        let version = |found| Err(DecodeError::Version { found, expected: 1 });
+        let version = |found| Err(DecodeError::Version { found, expected: 2 });
         assert_eq!(ClusterMap::decode(&[]), version(None));
-        assert_eq!(ClusterMap::decode(&[2, 0, 0]), version(Some(2)));
+        assert_eq!(ClusterMap::decode(&[1, 0, 0]), version(Some(1)));
         let long = vec![1; ENCODED_BYTES_MAX + 1];
         assert_eq!(ClusterMap::decode(&long), Err(DecodeError::TooLong(long.len())));
         let trailing = [&*bytes, &[0]].concat();

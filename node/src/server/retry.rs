@@ -247,11 +247,12 @@ impl RetryingExecutor {
             (Plan::Direct(slot) | Plan::Evaluated(slot), _) => {
                 self.serve_one(slot, &op, Some(args)).await
             }
+            (Plan::CrossSlot | Plan::EvaluatedAnywhere, Origin::Peer) => {
+                return self.reject_remaining();
+            }
             (Plan::EvaluatedAnywhere, _) => self.serve_anywhere(&op).await,
             (Plan::CrossSlot, Origin::AnyKey) => self.serve_split(op).await,
-            (Plan::CrossSlot, Origin::Cluster | Origin::Peer) => {
-                OpOutcome::Refused(ErrorReply::CrossSlot)
-            }
+            (Plan::CrossSlot, Origin::Cluster) => OpOutcome::Refused(ErrorReply::CrossSlot),
         };
         self.put_outcome(served, out)
     }

@@ -34,3 +34,30 @@ pub(super) fn open_database(load: &ClusterLoad<'_>) -> Option<MapChange> {
 fn unopened<'a>(load: &ClusterLoad<'a>) -> impl Iterator<Item = (PartitionId, &'a Partition)> {
     load.cluster_map.partitions.iter().filter(|(_, it)| !it.is_open).map(|(&id, it)| (id, it))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{apply_change, cluster_map, node};
+    use crate::{ChangeError, Database};
+
+    #[test]
+    fn a_database_can_be_created_again_only_until_it_is_open() {
+        let (mut map, database) = (cluster_map(3, 2), Database::with_index(1).unwrap());
+        let partition = database.partition().unwrap();
+        let create = |number| MapChange::CreateDatabase {
+            partition,
+            generation: Generation::new(number),
+            node: node(1),
+        };
+        let open =
+            |number| MapChange::OpenDatabase { partition, generation: Generation::new(number) };
+        apply_change(&mut map, create(1));
+        apply_change(&mut map, create(2));
+        assert_eq!(map.apply_change(100, &open(1)), Err(ChangeError::Outdated));
+        assert!(!map.is_open(database));
+        apply_change(&mut map, open(2));
+        assert_eq!(map.apply_change(100, &create(3)), Err(ChangeError::Outdated));
+        assert!(map.is_open(database));
+    }
+}

@@ -69,7 +69,8 @@ fn a_function_survives_the_controller_leader_and_reaches_a_new_node() {
     call_function(&cluster, (leader + 2) % 3);
 
     cluster.start(leader);
-    let added = cluster.add_node(&[]);
+    let seed = cluster.ports(0).peer().to_string();
+    let added = cluster.add_node(&["--join", &seed]);
     cluster.wait_ready();
     for node in [leader, added] {
         call_function(&cluster, node);

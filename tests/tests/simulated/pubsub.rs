@@ -85,7 +85,7 @@ fn a_crashed_node_is_neither_counted_nor_waited_for() {
 
 #[test]
 fn joined_restarted_and_reconnected_nodes_learn_subscriptions_and_settings() {
-    let mut cluster = Cluster::builder(3).build(1603);
+    let mut cluster = Cluster::builder(3).replace_after(60 * SECOND).build(1603);
     cluster.isolate(3);
     assert_eq!(send(&mut cluster, 2, "CONFIG SET notify-keyspace-events Ex"), "OK");
     let subscriber = subscribe(&mut cluster, 1, Port::AnyKey, "subscribe c");

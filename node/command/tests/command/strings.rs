@@ -21,7 +21,7 @@ impl Server {
     fn new(value_bytes_max: usize) -> Self {
         Self {
             store: Store::new(SlotRange::ALL, 1, value_bytes_max),
-            slot: Slot::for_key(b""),
+            slot: Slot::for_key(b"t"),
             index: 0,
         }
     }
@@ -118,23 +118,29 @@ fn a_filter_is_not_a_string() {
 fn the_work_of_a_short_request_is_limited_and_estimated() {
     let mut server = Server::new(32 << 20);
     server.check(
-        "setrange a 2046 x => :2047
-         lcs a a len => :2047
-         append a x => :2048
-         lcs a a => -ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len
-         setbit b 268435455 1 => :0
-         bitfield b set u2 268435455 1 => -ERR string exceeds maximum allowed size (proto-max-bulk-len)
-         bitop or c b b a => -ERR the sources of BITOP are too large, combine fewer keys at once",
+        "setrange {t}a 2046 x => :2047
+         lcs {t}a {t}a len => :2047
+         append {t}a x => :2048
+         lcs {t}a {t}a => -ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len
+         setbit {t}b 268435455 1 => :0
+         bitfield {t}b set u2 268435455 1 => -ERR string exceeds maximum allowed size (proto-max-bulk-len)
+         bitop or {t}c {t}b {t}b {t}a => -ERR the sources of BITOP are too large, combine fewer keys at once",
     );
     let work = |request| match parse(Args::from(&words(request)), NOW) {
         Ok(Command::Read(read)) => server.store.read_work_bytes(&read),
         Ok(Command::Write(write)) => write.work_bytes(),
         other => panic!("{other:?}"),
     };
-    for request in ["lcs a a", "bitcount b", "digest b", "bitop not c b", "setbit c 99999999 1"] {
+    for request in [
+        "lcs {t}a {t}a",
+        "bitcount {t}b",
+        "digest {t}b",
+        "bitop not {t}c {t}b",
+        "setbit {t}c 99999999 1",
+    ] {
         assert!(work(request) > 10 << 20, "{request}");
     }
-    assert_eq!(["set a b", "setbit c 1 1", "bitcount c"].map(work), [0; 3]);
+    assert_eq!(["set {t}a {t}b", "setbit {t}c 1 1", "bitcount {t}c"].map(work), [0; 3]);
 }
 
 #[test]

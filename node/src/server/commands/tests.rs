@@ -64,6 +64,9 @@ const NO_HELLO: &str = "-NOAUTH HELLO must be called with the client already aut
     the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP \
     protocol version at the same time";
 
+pub(super) const CROSS_SLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot. Give them a common {hash tag}, \
+    or SELECT 1 on the any-key port";
+
 const WRONG: &str = "-WRONGPASS invalid username-password pair or user is disabled.";
 
 #[tokio::test]
@@ -220,7 +223,7 @@ async fn connection_commands_reply_as_in_redis() {
         addresses.any_key,
         &[
             ("HELLO 3", &hello(3, 2, "standalone")),
-            ("SELECT 1", "-ERR DB index is out of range"),
+            ("SELECT 16", "-ERR DB index is out of range"),
             ("CLUSTER SLOTS", "-ERR This instance has cluster support disabled"),
             ("READWRITE", "+OK"),
         ],
@@ -351,13 +354,12 @@ async fn cluster_commands_return_the_slot_map() {
 #[tokio::test]
 async fn every_error_reply_is_counted() {
     const FEW: &str = "-NOREPLICAS Not enough good replicas to write.";
-    const CROSS: &str = "-CROSSSLOT Keys in request don't hash to the same slot";
     let alone = started(Config { replicas_min: 2, ..config() }).await;
     let addresses = alone.addresses().endpoints();
     // Rejected before a proposal, both alone and in the middle of a pipeline.
     check(addresses.listen, &[("SET k 1", FEW)]).await;
-    check(addresses.listen, &[("GET k", "$-1"), ("SET k 2", FEW), ("MGET a b", CROSS)]).await;
-    check(addresses.any_key, &[("MSET a 1 b 2", FEW), ("MSETNX a 1 b 2", CROSS)]).await;
+    check(addresses.listen, &[("GET k", "$-1"), ("SET k 2", FEW), ("MGET a b", CROSS_SLOT)]).await;
+    check(addresses.any_key, &[("MSET a 1 b 2", FEW), ("MSETNX a 1 b 2", CROSS_SLOT)]).await;
     assert_eq!(errors(addresses.listen).await, ["CROSSSLOT:count=2", "NOREPLICAS:count=3"]);
     alone.shutdown().await;
 

@@ -6,8 +6,6 @@ use super::*;
 
 const QUEUED: &str = "+QUEUED";
 const ABORTED: &str = "-EXECABORT Transaction discarded because of previous errors.";
-const CROSS_SLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot. Give them a common {hash tag}, \
-    or SELECT 1 on the any-key port";
 const ENDLESS: &str = "EVAL \"redis.call('incr', KEYS[1]) while true do end\" 1 n";
 
 #[tokio::test]

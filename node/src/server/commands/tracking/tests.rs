@@ -114,9 +114,7 @@ async fn a_reader_gets_one_invalidation_for_each_read_key() {
         .check(&[("CLIENT TRACKING ON NOLOOP", "+OK"), ("GET k", "$1 4"), ("SET k 5", "+OK")])
         .await;
     reader.check(&[("EXISTS k", ":1"), ("DBSIZE", ":3")]).await;
-    writer
-        .check(&[("DEL k nosuch", "-CROSSSLOT Keys in request don't hash to the same slot")])
-        .await;
+    writer.check(&[("DEL k nosuch", crate::server::commands::tests::CROSS_SLOT)]).await;
     writer.check(&[("DEL k", ":1")]).await;
     assert_eq!(reader.invalidated_keys().await, "k");
     writer.check(&[("FLUSHALL", "+OK")]).await;
