@@ -159,6 +159,8 @@ pub struct RaftReplica {
     /// another voter, and the metrics may show that late.
     sole_lease_revoked_term: AtomicU64,
     leadership: watch::Sender<LeaderState>,
+    /// A copy of `leadership.ready` that needs no lock: every command reads it.
+    is_ready: AtomicBool,
     /// The followers' fitness to lead, tracked while this replica leads.
     followers: Mutex<FollowerStates>,
     /// The nodes that are too slow to lead.
@@ -219,6 +221,7 @@ impl RaftReplica {
             voters_count: AtomicUsize::new(0),
             sole_lease_revoked_term: AtomicU64::new(0),
             leadership: watch::Sender::new(LeaderState::default()),
+            is_ready: AtomicBool::new(false),
             followers: Mutex::default(),
             slow_nodes,
             impaired: watch::Sender::new(false),
@@ -377,7 +380,7 @@ impl RaftReplica {
     /// Returns true if this replica leads and is ready.
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        self.leadership.borrow().ready
+        self.is_ready.load(Ordering::Acquire)
     }
 
     /// The term in which this replica leads and is ready.

@@ -66,6 +66,7 @@ impl RaftReplica {
             }
         }
         self.lease.revoke();
+        self.is_ready.store(false, Ordering::Release);
         self.state_machine.on_leadership_lost();
         self.leadership.send_replace(LeaderState::default());
         self.stop_token.cancel();
@@ -121,6 +122,10 @@ impl RaftReplica {
         let leads = observed.leadership.leader.is_some_and(|it| it.replica == self.spec.replica);
         self.leadership.send_if_modified(|before| {
             let changed = *before != observed.leadership;
+            if changed {
+                // Nothing is served while the state machine is notified.
+                self.is_ready.store(false, Ordering::Release);
+            }
             if changed && observed.leadership.ready {
                 let (replica, term) = (self.spec.replica, observed.leadership.term);
                 self.state_machine.on_leadership_gained(term);
@@ -138,6 +143,7 @@ impl RaftReplica {
                 info!(group = %self.spec.group, term = observed.leadership.term, "leadership {event}");
             }
             *before = observed.leadership;
+            self.is_ready.store(before.ready, Ordering::Release);
             changed
         });
         self.renew_lease(&observed);

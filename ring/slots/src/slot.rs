@@ -208,22 +208,39 @@ fn hash_tag(key: &[u8]) -> Option<&[u8]> {
 }
 
 /// CRC-16/XMODEM: polynomial 0x1021, initial value 0. Redis Cluster specification, appendix A.
+///
+/// Takes eight bytes at a time, whose table lookups do not wait for each other ("slicing by 8").
 fn crc16(bytes: &[u8]) -> u16 {
-    bytes.iter().fold(0, |crc: u16, &byte| {
-        let index = usize::from((crc >> 8) ^ u16::from(byte)) & 0xff;
-        (crc << 8) ^ CRC16_TABLE[index]
-    })
+    let (chunks, rest) = bytes.as_chunks::<8>();
+    let crc = chunks.iter().fold(0, |crc: u16, &chunk| {
+        let last_first = (u64::from_be_bytes(chunk) ^ (u64::from(crc) << 48)).to_le_bytes();
+        CRC16_TABLES
+            .iter()
+            .zip(last_first)
+            .fold(0, |crc, (table, byte)| crc ^ table[usize::from(byte)])
+    });
+    rest.iter()
+        .fold(crc, |crc, &byte| (crc << 8) ^ CRC16_TABLES[0][usize::from((crc >> 8) as u8 ^ byte)])
 }
 
-const CRC16_TABLE: [u16; 256] = crc16_table();
+/// Table `n` has the CRC of each byte followed by `n` zeros.
+static CRC16_TABLES: [[u16; 256]; 8] = {
+    let mut tables = [[0; 256]; 8];
+    let mut zeros_count = 0;
+    while zeros_count < tables.len() {
+        tables[zeros_count] = crc16_table(zeros_count);
+        zeros_count += 1;
+    }
+    tables
+};
 
-const fn crc16_table() -> [u16; 256] {
+const fn crc16_table(zeros_count: usize) -> [u16; 256] {
     let mut map = [0; 256];
     let mut byte = 0;
     while byte < 256 {
         let mut crc = (byte as u16) << 8;
         let mut bit = 0;
-        while bit < 8 {
+        while bit < 8 * (1 + zeros_count) {
             crc = if crc & 0x8000 == 0 { crc << 1 } else { (crc << 1) ^ 0x1021 };
             bit += 1;
         }
