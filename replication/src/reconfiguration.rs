@@ -199,7 +199,8 @@ pub(crate) async fn run_reconfiguration(
     let mut led = (0, Instant::now());
     let mut leader = None;
     loop {
-        let mut pause = CHECK_INTERVAL_SETTLED;
+        let mut pause =
+            if group.is_bootstrapping() { CHECK_INTERVAL } else { CHECK_INTERVAL_SETTLED };
         impaired.mark_unchanged();
         let map = maps.borrow_and_update().clone();
         let placement = map.as_ref().and_then(|map| {

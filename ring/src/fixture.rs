@@ -203,7 +203,7 @@ impl FakeCluster {
             (self.alive.clone(), self.slow.clone(), self.free_bytes.clone());
         let slow_for_long = &self.slow_for_long & &slow;
         let departing = self.departing.clone();
-        Observed { alive, known, slow, slow_for_long, free_bytes, departing }
+        Observed { alive, known, slow, slow_for_long, free_bytes, departing, ..Observed::default() }
     }
 
     /// Moves every group to its placement immediately, and updates its report.

@@ -56,6 +56,9 @@ pub struct Observed {
     pub alive: BTreeSet<NodeId>,
     /// Members that all others have in their map, see [`known_to_all`].
     pub known: BTreeSet<NodeId>,
+    /// Members without a working connection. This is known seconds before they are no longer `alive`, but is too
+    /// unreliable to move data.
+    pub disconnected: BTreeSet<NodeId>,
     /// Members that are slow.
     pub slow: BTreeSet<NodeId>,
     /// Slow members that are not expected to recover soon.

@@ -111,7 +111,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             () = core.shutdown.cancelled() => return,
             changed = maps.changed() => if changed.is_err() { return },
             () = core.leader_reports.changed.notified() => {}
-            () = tokio::time::sleep(PLAN_INTERVAL) => {}
+            () = tokio::time::sleep(interval(&core, PLAN_INTERVAL)) => {}
         }
         if !controller_client::is_leader(&core) {
             unseen = UnseenMembers::default();
@@ -119,6 +119,13 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         }
         run_planning_round(&core, &mut unseen).await;
     }
+}
+
+/// The interval of a periodic task. It is shorter while clients wait for a new database.
+fn interval(core: &ControlContext, normal: Duration) -> Duration {
+    let is_creating =
+        core.cluster_map.newest().is_some_and(|map| map.partitions.values().any(|it| !it.is_open));
+    if is_creating { normal / 5 } else { normal }
 }
 
 async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembers) {
@@ -144,8 +151,13 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
         let slow_for_long = health::members_slow_for(core, health::RELIEVE_AFTER);
         let free_bytes = memory::free_bytes_by_node(&view);
         let departing = core.leader_reports.departing(&map);
+        let is_connected =
+            |node| core.peers.is_connected(node) && !core.peers.is_unresponsive(node);
+        let disconnected =
+            alive.iter().copied().filter(|&it| it != core.node && !is_connected(it)).collect();
         let alive = alive.clone();
-        let observed = Observed { alive, known, slow, slow_for_long, free_bytes, departing };
+        let observed =
+            Observed { alive, known, disconnected, slow, slow_for_long, free_bytes, departing };
         let planned = || plan(&map, &reports, &observed).filter(|_| sees_majority);
         let change = to_remove.map(|node| MapChange::RemoveMember { node }).or_else(planned);
         let Some(change) = change else { return };
@@ -203,7 +215,7 @@ pub(crate) async fn send_reports(core: Arc<ControlContext>) {
         tokio::select! {
             biased;
             () = core.shutdown.cancelled() => return,
-            () = tokio::time::sleep(REPORT_INTERVAL) => {}
+            () = tokio::time::sleep(interval(&core, REPORT_INTERVAL)) => {}
         }
         let Some(map) = core.cluster_map.newest() else { continue };
         let mut reports = Vec::new();

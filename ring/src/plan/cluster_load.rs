@@ -85,7 +85,11 @@ impl<'a> ClusterLoad<'a> {
     /// Returns true if the node may get a replica of the group.
     pub(super) fn can_host(&self, group: GroupId, node: NodeId) -> bool {
         let bytes = self.report(group).map_or(0, |report| report.bytes);
+        // Clients wait for all replicas of a new database.
+        let is_new =
+            || matches!(group, GroupId::Partition(id) if !self.cluster_map.is_open(id.database()));
         self.candidates.contains(&node)
+            && !(self.observed.disconnected.contains(&node) && is_new())
             && self.free_bytes.get(&node).is_none_or(|&free_bytes| free_bytes >= bytes)
     }
 

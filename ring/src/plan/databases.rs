@@ -8,8 +8,9 @@ use crate::{Generation, GroupId, MapChange, Partition, PartitionId};
 /// reason enough.
 pub(super) fn restart_creation(load: &ClusterLoad<'_>) -> Option<MapChange> {
     unopened(load).find_map(|(id, Partition { generation, initial_replica, placement, .. })| {
-        let is_intact = placement.nodes().all(|node| load.eligible.contains(&node))
-            && placement.node_of(*initial_replica).is_some();
+        let is_intact = placement.nodes().all(|node| {
+            load.eligible.contains(&node) && !load.observed.disconnected.contains(&node)
+        }) && placement.node_of(*initial_replica).is_some();
         if is_intact {
             return None;
         }

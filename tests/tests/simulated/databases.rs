@@ -58,6 +58,16 @@ fn a_database_is_created_again_if_its_first_node_crashes() {
 }
 
 #[test]
+fn a_new_database_does_not_wait_for_a_node_that_was_just_killed() {
+    let mut cluster = Cluster::builder(3).build(1669);
+    let survivor = cluster.controller_leader();
+    cluster.kill(survivor % 3 + 1);
+    let start = cluster.elapsed();
+    assert_eq!(send(&mut cluster, (survivor, 1), "SET k v"), "OK");
+    assert!(cluster.elapsed() - start < SECOND, "simulated time");
+}
+
+#[test]
 fn a_node_with_an_old_cluster_map_does_not_report_a_new_database_as_empty() {
     let mut cluster = Cluster::builder(3).build(1670);
     let writer = cluster.controller_leader();

@@ -23,7 +23,7 @@ const NOT_ALLOWED: CommandError =
 
 const NOT_ATOMIC: CommandError = CommandError::Unsupported(
     "this command needs several partitions, so it cannot be a part of an atomic operation. KEYS, SCAN, DBSIZE, \
-     RANDOMKEY and FLUSHDB can after SELECT 1 on the any-key port",
+     RANDOMKEY and FLUSHDB can in databases 1 to 15",
 );
 
 /// Checks that a keyspace command can be a part of a script or a transaction in this database.
