@@ -5,6 +5,7 @@
 //! and writes the replies in the order of the requests. Commands that could not be served this way, because a
 //! lease expired or leadership moved, are served one by one in [`super::retry`].
 
+mod admission;
 mod execute;
 mod near_reads;
 mod remote;
@@ -25,6 +26,7 @@ use scatterhoard_store::{
 };
 use tokio::time::{Instant, Sleep};
 
+pub(super) use self::admission::{needs_memory, rejection_reason, unavailability};
 pub(super) use self::near_reads::value_of;
 use self::near_reads::{NEAR_KEYS_COUNT_MAX, NearRead};
 pub(super) use self::remote::begin_near_write;
@@ -514,76 +516,6 @@ impl Batch {
             self.leases.push((Arc::clone(partition), partition.lease(self.now)?));
             Some(self.leases.len() - 1)
         })
-    }
-}
-
-/// Reason why a leader cannot process anything in its queue.
-pub(crate) fn unavailability(
-    core: &ServerContext,
-    partition: &Partition,
-    now: Instant,
-) -> Option<ErrorReply> {
-    if partition.has_lost_quorum(now) {
-        return Some(ErrorReply::ClusterDown);
-    }
-    let script_time = partition.background.elapsed()?;
-    (script_time.as_millis() >= core.settings.busy_threshold_ms().into())
-        .then_some(ErrorReply::Busy)
-}
-
-/// Reason to reject a write before it is proposed. After the proposal, a write is done or has an unknown
-/// outcome.
-pub(crate) fn rejection_reason(
-    core: &ServerContext,
-    partition: &Partition,
-    write: &Write<'_>,
-    now: Instant,
-) -> Option<ErrorReply> {
-    if let Some(error) = unavailability(core, partition, now) {
-        return Some(error);
-    }
-    if partition.has_too_few_replicas() {
-        return Some(ErrorReply::TooFewReplicas);
-    }
-    if needs_memory(write) && partition.is_full() {
-        return Some(ErrorReply::OutOfMemory);
-    }
-    None
-}
-
-/// Returns true if a write may need more memory: the commands that Redis marks as `denyoom`.
-pub(super) fn needs_memory(write: &Write<'_>) -> bool {
-    match write {
-        Write::Set { .. }
-        | Write::SetMany { .. }
-        | Write::SetManyIfAbsent { .. }
-        | Write::Add { .. }
-        | Write::AddFloat { .. }
-        | Write::Append { .. }
-        | Write::SetRange { .. }
-        | Write::SetManyWithExpiry { .. }
-        | Write::Restore { .. }
-        | Write::SetBit { .. }
-        | Write::UpdateFields { .. }
-        | Write::CombineBits { .. }
-        | Write::Copy { .. }
-        | Write::SetWithOptions { .. }
-        | Write::AcquireLease { .. }
-        | Write::Replace { .. }
-        | Write::Fill { .. }
-        | Write::ReserveFilter { .. }
-        | Write::AddToFilter { .. } => true,
-        Write::GetExpire { .. }
-        | Write::GetDelete { .. }
-        | Write::DeleteIfEqual { .. }
-        | Write::DeleteIf { .. }
-        | Write::Delete { .. }
-        | Write::Expire { .. }
-        | Write::Persist { .. }
-        | Write::Rename { .. }
-        | Write::ReleaseLease { .. }
-        | Write::UpdatePending { .. }
-        | Write::Evict { .. } => false,
     }
 }
 

@@ -1,0 +1,78 @@
+//! Admission of writes: errors about resources come before the proposal.
+
+use scatterhoard_store::Write;
+use tokio::time::Instant;
+
+use crate::partition::Partition;
+use crate::server::context::ServerContext;
+use crate::server::errors::ErrorReply;
+
+/// Reason why a leader cannot process anything in its queue.
+pub(crate) fn unavailability(
+    core: &ServerContext,
+    partition: &Partition,
+    now: Instant,
+) -> Option<ErrorReply> {
+    if partition.has_lost_quorum(now) {
+        return Some(ErrorReply::ClusterDown);
+    }
+    let script_time = partition.background.elapsed()?;
+    (script_time.as_millis() >= core.settings.busy_threshold_ms().into())
+        .then_some(ErrorReply::Busy)
+}
+
+/// Reason to reject a write before it is proposed. After the proposal, a write is done or has an unknown
+/// outcome.
+pub(crate) fn rejection_reason(
+    core: &ServerContext,
+    partition: &Partition,
+    write: &Write<'_>,
+    now: Instant,
+) -> Option<ErrorReply> {
+    if let Some(error) = unavailability(core, partition, now) {
+        return Some(error);
+    }
+    if partition.has_too_few_replicas() {
+        return Some(ErrorReply::TooFewReplicas);
+    }
+    if needs_memory(write) && partition.is_full() {
+        return Some(ErrorReply::OutOfMemory);
+    }
+    None
+}
+
+/// Returns true if a write may need more memory: the commands that Redis marks as `denyoom`.
+pub(crate) fn needs_memory(write: &Write<'_>) -> bool {
+    match write {
+        Write::Set { .. }
+        | Write::SetMany { .. }
+        | Write::SetManyIfAbsent { .. }
+        | Write::Add { .. }
+        | Write::AddFloat { .. }
+        | Write::Append { .. }
+        | Write::SetRange { .. }
+        | Write::SetManyWithExpiry { .. }
+        | Write::Restore { .. }
+        | Write::SetBit { .. }
+        | Write::UpdateFields { .. }
+        | Write::CombineBits { .. }
+        | Write::Copy { .. }
+        | Write::SetWithOptions { .. }
+        | Write::AcquireLease { .. }
+        | Write::Replace { .. }
+        | Write::Fill { .. }
+        | Write::ReserveFilter { .. }
+        | Write::AddToFilter { .. } => true,
+        Write::GetExpire { .. }
+        | Write::GetDelete { .. }
+        | Write::DeleteIfEqual { .. }
+        | Write::DeleteIf { .. }
+        | Write::Delete { .. }
+        | Write::Expire { .. }
+        | Write::Persist { .. }
+        | Write::Rename { .. }
+        | Write::ReleaseLease { .. }
+        | Write::UpdatePending { .. }
+        | Write::Evict { .. } => false,
+    }
+}
