@@ -51,7 +51,7 @@ const COPIES_EXTRA_BYTES: usize = 128 << 20;
 /// A request with more words starts in the background: it cannot be interrupted while it is parsed.
 const INLINE_WORDS_MAX: usize = 16_384;
 
-/// Error code of a script without declared keys that needs a slot of another partition. Clients never see it.
+/// Error code of a script without declared keys that needs a slot of another partition.
 const REDIRECT_CODE: &str = "HOARD.REDIRECT";
 
 /// The slot in which a request has to be evaluated again, if this is such a reply.
