@@ -78,10 +78,12 @@ struct Filter {
     multi_raft: MultiRaft,
     isolated: Arc<Mutex<BTreeSet<NodeId>>>,
     unanswered: Mutex<Vec<Responder>>,
+    message_sizes: Arc<Mutex<Vec<usize>>>,
 }
 
 impl Service for Filter {
     fn handle(&self, caller: Caller, kind: u8, body: Bytes, reply: Responder) {
+        self.message_sizes.lock().push(body.len());
         let is_lost = [caller.node, self.node].iter().any(|it| self.isolated.lock().contains(it));
         if is_lost {
             self.unanswered.lock().push(reply);
@@ -111,13 +113,15 @@ impl StateMachine for Stateless {
 struct TestGroup {
     nodes: Vec<(MultiRaft, Arc<RaftReplica>)>,
     isolated: Arc<Mutex<BTreeSet<NodeId>>>,
+    /// The size of each request that any node has received.
+    message_sizes: Arc<Mutex<Vec<usize>>>,
 }
 
 impl TestGroup {
     /// Starts the group and waits until replica 1 leads.
     async fn start(voters_count: u64) -> Self {
         let (net, isolated) = (MemoryNet::default(), Arc::default());
-        let mut group = Self { nodes: Vec::new(), isolated };
+        let mut group = Self { nodes: Vec::new(), isolated, message_sizes: Arc::default() };
         for node in 1..=voters_count {
             group.open(&net, NodeId::new(node)).await;
         }
@@ -148,6 +152,7 @@ impl TestGroup {
             multi_raft: multi_raft.clone(),
             isolated: Arc::clone(&self.isolated),
             unanswered: Mutex::default(),
+            message_sizes: Arc::clone(&self.message_sizes),
         });
         tokio::spawn(async move { peers.serve(listener, service).await });
         let spec = ReplicaSpec {
@@ -311,4 +316,18 @@ async fn one_follower_of_two_cannot_replace_a_leader_with_a_slow_link() {
     group.isolate(&[3]);
     tokio::time::sleep(3500 * MS).await;
     assert!(!group.replica(1).can_others_elect());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_does_not_send_entries_that_its_followers_have() {
+    let group = TestGroup::start(3).await;
+    for _ in 0..1000 {
+        let outcome = group.replica(1).propose(vec![0; 1000].into()).await.expect("it leads");
+        outcome.await.expect("the entry is committed");
+    }
+    tokio::time::sleep(100 * MS).await;
+    group.message_sizes.lock().clear();
+    group.transfer(2).await;
+    let sizes = group.message_sizes.lock();
+    assert!(sizes.len() <= 14 && sizes.iter().all(|&size| size < 1000), "{sizes:?}");
 }
