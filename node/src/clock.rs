@@ -149,6 +149,9 @@ const SLEW_MS: u64 = 16;
 const FAR_AHEAD_MS_MIN: u64 = 300;
 const SLEW_FAR_AHEAD_MS: u64 = 100;
 
+/// Flag in [`PartitionClock::latest`]. As the highest bit, it makes every later time look smaller.
+const HELD: u64 = 1 << 63;
+
 /// Time of one partition on its leader. From its start on, it follows the monotonic clock, so that a jump of
 /// the wall clock does not expire keys.
 #[derive(Debug)]
@@ -156,7 +159,7 @@ pub(crate) struct PartitionClock {
     origin: Instant,
     /// Partition time at `origin`, in milliseconds. May be negative in theory.
     at_origin: AtomicI64,
-    /// The latest returned time.
+    /// The latest returned time, and the flag [`HELD`].
     latest: AtomicU64,
 }
 
@@ -169,9 +172,23 @@ impl PartitionClock {
 
     /// Restarts the clock: at `now` it shows `start`, or the latest returned time if that is later.
     pub(crate) fn start(&self, now: Instant, start: UnixMillis) {
-        let start = start.millis().max(self.latest.fetch_max(start.millis(), Ordering::SeqCst));
-        let start = i64::try_from(start).unwrap_or(i64::MAX);
-        self.at_origin.store(start.saturating_sub(self.elapsed(now)), Ordering::SeqCst);
+        let raise = |latest: u64| latest.max(start.millis() | latest & HELD);
+        let before = self.latest.update(Ordering::SeqCst, Ordering::SeqCst, raise);
+        self.set(now, UnixMillis::new(raise(before) & !HELD));
+    }
+
+    /// Stops the time of [`Self::at`] until [`Self::release`], and returns it.
+    ///
+    /// An entry with this time may extend a deadline. If reads used a later time before it is applied, a key could
+    /// expire and then return.
+    pub(crate) fn hold(&self, now: Instant) -> UnixMillis {
+        self.at(now);
+        UnixMillis::new(self.latest.fetch_or(HELD, Ordering::SeqCst) & !HELD)
+    }
+
+    /// Ends [`Self::hold`].
+    pub(crate) fn release(&self) {
+        self.latest.fetch_and(!HELD, Ordering::SeqCst);
     }
 
     /// Corrects the clock towards `correct_time` at `now`. Must be called every [`CORRECTION_INTERVAL`].
@@ -180,9 +197,10 @@ impl PartitionClock {
     /// A clock that is ahead, as after a change of leader, runs slower until it is right: each call holds it
     /// back by a small amount.
     pub(crate) fn correct(&self, now: Instant, correct_time: UnixMillis) {
-        let ahead_ms = self.at(now).millis().saturating_sub(correct_time.millis());
+        self.at(now);
+        let ahead_ms = self.running_at(now).millis().saturating_sub(correct_time.millis());
         if ahead_ms == 0 {
-            return self.start(now, correct_time);
+            return self.set(now, correct_time);
         }
         let slew_ms = if ahead_ms > FAR_AHEAD_MS_MIN { SLEW_FAR_AHEAD_MS } else { SLEW_MS };
         let slew_ms = i64::try_from(ahead_ms.min(slew_ms)).unwrap_or(0);
@@ -191,9 +209,23 @@ impl PartitionClock {
 
     /// The time at `now`; never earlier than a time returned before.
     pub(crate) fn at(&self, now: Instant) -> UnixMillis {
+        let (millis, mut latest) =
+            (self.running_at(now).millis(), self.latest.load(Ordering::SeqCst));
+        if latest < millis {
+            latest = self.latest.fetch_max(millis, Ordering::SeqCst).max(millis);
+        }
+        UnixMillis::new(latest & !HELD)
+    }
+
+    /// The time at `now`, even while the clock is held.
+    pub(crate) fn running_at(&self, now: Instant) -> UnixMillis {
         let millis = self.at_origin.load(Ordering::Relaxed).saturating_add(self.elapsed(now));
-        let millis = u64::try_from(millis).unwrap_or(0);
-        UnixMillis::new(self.latest.fetch_max(millis, Ordering::SeqCst).max(millis))
+        let latest = self.latest.load(Ordering::SeqCst) & !HELD;
+        UnixMillis::new(u64::try_from(millis).unwrap_or(0).max(latest))
+    }
+
+    fn set(&self, now: Instant, time: UnixMillis) {
+        self.at_origin.store(signed(time).saturating_sub(self.elapsed(now)), Ordering::SeqCst);
     }
 
     fn elapsed(&self, now: Instant) -> i64 {

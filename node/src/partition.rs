@@ -337,7 +337,7 @@ impl Partition {
 
     /// The time of reads, while this replica leads.
     pub(crate) fn time(&self, now: Instant) -> UnixMillis {
-        self.background.frozen_time().unwrap_or_else(|| self.clock.at(now))
+        self.clock.at(now)
     }
 
     /// Returns true if writes that need more memory have to be rejected, because this node or a follower's

@@ -5,11 +5,11 @@
 //! writes to this partition wait.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_store::{Reply, UnixMillis};
+use scatterhoard_store::Reply;
 use tokio::time::Instant;
 
 use super::draft::Draft;
@@ -47,9 +47,8 @@ pub(crate) enum Progress {
 /// State of a partition's background job, from its start until its entry has an outcome.
 #[derive(Default)]
 pub(crate) struct BackgroundJob {
-    /// The time of its entry in milliseconds; 0 without a job. No key expires for readers meanwhile, because the
-    /// job may extend a deadline.
-    frozen_time_ms: AtomicU64,
+    /// True if `period` is set. Every write checks this.
+    exists: AtomicBool,
     /// Its start, and the time until which the sessions of its entry wait.
     period: Mutex<Option<(Instant, Instant)>>,
     /// True while it is evaluated and not killed.
@@ -60,14 +59,11 @@ pub(crate) struct BackgroundJob {
 pub(super) struct BackgroundGuard(Arc<BackgroundJob>);
 
 impl BackgroundJob {
-    pub(super) fn frozen_time(&self) -> Option<UnixMillis> {
-        let millis = self.frozen_time_ms.load(Ordering::Relaxed);
-        (millis != 0).then(|| UnixMillis::new(millis))
-    }
-
     /// Time since the start of the job, if there is one.
     pub(crate) fn elapsed(&self) -> Option<Duration> {
-        self.frozen_time()?;
+        if !self.exists.load(Ordering::Relaxed) {
+            return None;
+        }
         self.period.lock().map(|(start, _)| start.elapsed())
     }
 
@@ -93,7 +89,7 @@ impl BackgroundJob {
         deadline: Instant,
     ) -> Option<(Box<dyn Job>, Draft, BackgroundGuard)> {
         *self.period.lock() = Some((Instant::now(), deadline));
-        self.frozen_time_ms.store(draft.time().millis(), Ordering::Relaxed);
+        self.exists.store(true, Ordering::Relaxed);
         self.may_run.store(true, Ordering::Relaxed);
         let guard = BackgroundGuard(Arc::clone(self));
         #[expect(clippy::disallowed_methods, reason = "a long script would block heartbeats")]
@@ -110,7 +106,7 @@ impl BackgroundJob {
 impl Drop for BackgroundGuard {
     fn drop(&mut self) {
         self.0.kill();
-        self.0.frozen_time_ms.store(0, Ordering::Relaxed);
+        self.0.exists.store(false, Ordering::Relaxed);
         *self.0.period.lock() = None;
     }
 }

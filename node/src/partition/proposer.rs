@@ -88,13 +88,17 @@ pub(crate) async fn serve(
     // True while memory exceeds its limit: then there are evictions to propose even without writes.
     let mut is_over_limit = false;
     loop {
+        if pending.is_empty() {
+            partition.clock.release();
+        }
+        let has_leftovers = !jobs.queue.is_empty() || !batches.is_empty();
         tokio::select! {
             biased;
             () = &mut closed => break,
             Some(()) = pending.next() => continue,
             count = queue.recv_many(&mut batches, BATCHES_COUNT_MAX),
                 if pending.is_empty() => if count == 0 { break },
-            () = std::future::ready(()), if pending.is_empty() && !jobs.queue.is_empty() => {}
+            () = std::future::ready(()), if pending.is_empty() && has_leftovers => {}
             () = partition.over_limit.notified(), if pending.is_empty() && !is_over_limit => {}
             () = tokio::time::sleep(EVICT_PAUSE), if pending.is_empty() && is_over_limit => {}
         }
@@ -128,7 +132,6 @@ async fn propose(
     let added_bytes =
         jobs.added_bytes + batches.iter().map(|batch| batch.steps_bytes as u64).sum::<u64>();
     jobs.queue.extend(batches.extract_if(.., |batch| batch.is_job));
-    let mut remaining = batches.drain(..).peekable();
     // Only the first entry evicts. Keys are chosen from the current store, and an entry in progress might give
     // such a key a new value first.
     let (mut entry, now) = begin_entry(partition);
@@ -136,17 +139,18 @@ async fn propose(
     let has_evicted = entry.evictions_count > 0;
     jobs.added_bytes =
         if has_evicted { jobs.added_bytes.saturating_sub(ENTRY_BYTES_MAX as u64) } else { 0 };
-    if !jobs.queue.is_empty() && jobs.added_bytes == 0 {
+    if !jobs.queue.is_empty() && jobs.added_bytes == 0 && !jobs.must_yield {
         let Some(evaluated) = evaluation::add_jobs(core, partition, entry, jobs).await else {
             return false;
         };
         entry = evaluated;
     }
+    // The time of an entry with a long job is too old for other writes. They get the next entry.
+    jobs.must_yield = entry.background.is_some() && !batches.is_empty();
+    let count = if jobs.must_yield { 0 } else { batches.len() };
+    let mut remaining = batches.drain(..count).peekable();
     loop {
-        // The time of an entry with a long job is too old for other writes.
-        if entry.background.is_none() {
-            add_batches(&mut entry, &mut remaining);
-        }
+        add_batches(&mut entry, &mut remaining);
         pending.extend(submit(partition, entry).await);
         if remaining.peek().is_none() {
             return has_evicted;
@@ -216,9 +220,9 @@ pub(crate) async fn propose_time(partition: &Partition, deadline: Instant) {
     let _ignored = partition.submit(Vec::new(), (0, 0), None).outcome_by(deadline).await;
 }
 
-/// An entry without steps, and its time.
+/// An entry without steps, and its time. Reads use that time, too, until no entry is in progress.
 fn begin_entry(partition: &Partition) -> (NewEntry, UnixMillis) {
-    let (mut bytes, now) = (Vec::with_capacity(1024), partition.clock.at(Instant::now()));
+    let (mut bytes, now) = (Vec::with_capacity(1024), partition.clock.hold(Instant::now()));
     encode_header(&mut bytes, now);
     (NewEntry { bytes, ..NewEntry::default() }, now)
 }

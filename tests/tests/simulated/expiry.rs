@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_tests::sim::{Cluster, Connection, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -62,4 +63,21 @@ fn keys_with_an_invalidated_tag_are_freed_on_every_replica() {
     assert_eq!(cluster.send_command(&connection, "SCAN 0"), "[0 [live]]");
     cluster.wait(5 * SECOND);
     assert_eq!(keys_counts(&mut cluster), [1; 3]);
+}
+
+#[test]
+fn a_key_does_not_expire_while_a_write_that_extends_it_is_replicated() {
+    for extend in ["PERSIST k", "EVAL return(redis.call('persist',KEYS[1])) 1 k"] {
+        let mut cluster = Cluster::builder(3).partitions(1).build(502);
+        let leader = cluster.leader_of("k");
+        let [writer, reader] = [(); 2].map(|()| cluster.open_connection(leader, Port::Cluster));
+        assert_eq!(cluster.send_command(&writer, "SET k v PX 200"), "OK");
+        cluster.hold_tasks_at(leader, Failpoint::BeforePropose);
+        let extending = cluster.spawn_command(&writer, extend);
+        cluster.wait(SECOND / 2);
+        assert_eq!(cluster.send_command(&reader, "GET k"), "v");
+        cluster.resume(leader);
+        assert_eq!(cluster.wait_task(&extending), "1");
+        assert_eq!(cluster.send_command(&reader, "GET k"), "v");
+    }
 }

@@ -21,6 +21,8 @@ pub(super) struct Jobs {
     /// Memory that the last jobs may have added. A short script can write more than one entry evicts, so while
     /// memory is over its limit, the next jobs wait until as much was evicted.
     pub(super) added_bytes: u64,
+    /// True if other writes have waited for a long job. The next entry is theirs.
+    pub(super) must_yield: bool,
 }
 
 /// Evaluates the first jobs, as many as fit into the entry and into a few milliseconds. `None`: the runtime has

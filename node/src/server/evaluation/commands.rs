@@ -63,7 +63,7 @@ impl Evaluator<'_> {
             },
             Command::Session(command) => self.session(command, out),
             Command::Server(ServerCommand::Time) => {
-                put_time(out, self.partition.clock.at(Instant::now()))
+                put_time(out, self.partition.clock.running_at(Instant::now()))
             }
             Command::Server(ServerCommand::Info { sections }) => {
                 out.verbatim(&info::text(self.core, self.origin, sections));
