@@ -26,4 +26,6 @@ pub use api::redis::REDIS_VERSION;
 pub use budget::Aborted;
 pub use engine::{Engine, Invocation};
 pub use host::{Host, LogLevel};
-pub use program::{Flags, FunctionInfo, Library, LoadError, Program, Script, ScriptId};
+pub use program::{
+    Flags, FunctionInfo, Library, LoadError, Program, SOURCE_BYTES_MAX, Script, ScriptId,
+};

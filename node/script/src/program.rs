@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// Bounds the time and memory of the parser, and keeps its counters from overflowing (CVE-2025-46819).
-const SOURCE_BYTES_MAX: usize = 1 << 20;
+pub const SOURCE_BYTES_MAX: usize = 1 << 20;
 /// The parser needs quadratic time for a chain of `and`, `or` or `elseif`.
 const BRANCH_WORDS_COUNT_MAX: usize = 5000;
 

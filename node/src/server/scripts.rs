@@ -12,7 +12,7 @@ use scatterhoard_cluster::LogLimiter;
 use scatterhoard_command::{AtomicCommand, CommandError, ProgramName, ScriptCommand};
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::codec::{Versioned, decode, encode};
-use scatterhoard_script::{Engine, LoadError, Script, ScriptId};
+use scatterhoard_script::{Engine, LoadError, SOURCE_BYTES_MAX, Script, ScriptId};
 use serde::{Deserialize, Serialize};
 
 use super::context::ServerContext;
@@ -104,13 +104,16 @@ impl ScriptCache {
         source: &[u8],
         create: impl FnOnce(&[u8]) -> Result<Script, LoadError>,
     ) -> Result<Arc<Script>, LoadError> {
-        let id = ScriptId::of(source);
-        if let Some(script) = self.cached.lock().by_id.get(&id) {
+        // A larger source is rejected, and its hash would take long.
+        let id = (source.len() <= SOURCE_BYTES_MAX).then(|| ScriptId::of(source));
+        if let Some(id) = id
+            && let Some(script) = self.cached.lock().by_id.get(&id)
+        {
             return Ok(Arc::clone(script));
         }
         let script = Arc::new(create(source)?);
         let mut cached = self.cached.lock();
-        if cached.by_id.put(id, Arc::clone(&script)).is_none() {
+        if cached.by_id.put(script.id(), Arc::clone(&script)).is_none() {
             cached.bytes += source.len() + SCRIPT_EXTRA_BYTES;
         }
         while cached.bytes > CACHE_BYTES_MAX
