@@ -24,10 +24,7 @@ fn transactions_in_database_1_stay_atomic_when_its_leader_is_killed() {
     let mut cluster = Cluster::new(3);
     assert_eq!(increment_in_pipe(&mut connect(&cluster, 0)).unwrap(), (1, 1));
     cluster.wait_ready();
-    let leader = find_node(&cluster, |status| {
-        let mut partitions = status["partitions"].as_array().into_iter().flatten();
-        partitions.any(|it| it["database"] == 1 && it["leader"] == status["name"])
-    });
+    let leader = database_leader(&cluster);
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     let counts = Counts { done: AtomicU64::new(1), in_doubt: AtomicU64::new(0) };
     let increments: [Increment; 2] = [increment_in_pipe, increment_watched];
@@ -50,6 +47,41 @@ fn transactions_in_database_1_stay_atomic_when_its_leader_is_killed() {
     let (done, in_doubt) = (counts.done.into_inner(), counts.in_doubt.into_inner());
     assert_eq!(a, b);
     assert!((done..=done + in_doubt).contains(&a), "{a}: {done} done, {in_doubt} in doubt");
+}
+
+#[test]
+fn a_long_script_has_no_effect_after_its_leader_was_replaced() {
+    const SCRIPT: &str = "redis.call('incr', 'a') redis.log(redis.LOG_WARNING, 'looping')
+        while not redis.call('get', 'stop') do end
+        return redis.call('incr', 'b')";
+    for is_killed in [true, false] {
+        let mut cluster = Cluster::with_flags(3, &["--script-timeout", "60s"]);
+        increment_in_pipe(&mut connect(&cluster, 0)).unwrap();
+        cluster.wait_ready();
+        let leader = database_leader(&cluster);
+        let mut caller = connect(&cluster, leader);
+        let mut other = connect(&cluster, (leader + 1) % 3);
+        let reply: RedisResult<u64> = thread::scope(|scope| {
+            let call = scope.spawn(|| redis::cmd("EVAL").arg(SCRIPT).arg(0).query(&mut caller));
+            wait_until("the script runs", TIMEOUT, || cluster.log(leader).contains("looping"));
+            if is_killed {
+                cluster.kill(leader)
+            } else {
+                cluster.pause(leader)
+            }
+            wait_until("another leader accepts a write", TIMEOUT, || {
+                redis::cmd("SET").arg("stop").arg(1).exec(&mut other).is_ok()
+            });
+            if !is_killed {
+                cluster.resume(leader);
+            }
+            call.join().unwrap()
+        });
+        // A resumed node may run the script again at the new leader.
+        let expected = reply.unwrap_or(1);
+        let counters: (u64, u64) = redis::cmd("MGET").arg(KEYS).query(&mut other).unwrap();
+        assert!(expected <= 2 && counters == (expected, expected), "{counters:?}, {expected}");
+    }
 }
 
 #[test]
@@ -134,6 +166,14 @@ fn connect(cluster: &Cluster, node: usize) -> Connection {
     let connection = client.get_connection().expect("the port is open");
     connection.set_read_timeout(Some(TIMEOUT)).expect("a valid timeout");
     connection
+}
+
+/// The node that leads database 1.
+fn database_leader(cluster: &Cluster) -> usize {
+    find_node(cluster, |status| {
+        let mut partitions = status["partitions"].as_array().into_iter().flatten();
+        partitions.any(|it| it["database"] == 1 && it["leader"] == status["name"])
+    })
 }
 
 /// Waits for a node whose status meets the condition.
