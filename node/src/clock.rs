@@ -186,6 +186,10 @@ impl PartitionClock {
         UnixMillis::new(self.latest.fetch_or(HELD, Ordering::SeqCst) & !HELD)
     }
 
+    pub(crate) fn is_held(&self) -> bool {
+        self.latest.load(Ordering::SeqCst) & HELD != 0
+    }
+
     /// Ends [`Self::hold`].
     pub(crate) fn release(&self) {
         self.latest.fetch_and(!HELD, Ordering::SeqCst);

@@ -11,6 +11,7 @@ pub(crate) mod replicas;
 pub(crate) mod routing_table;
 pub(crate) mod state_machine;
 pub(crate) mod sweeper;
+mod unlogged;
 
 use std::sync::Arc;
 
@@ -26,6 +27,7 @@ use crate::clock::PartitionClock;
 use crate::partition::job::{BackgroundJob, Job};
 use crate::partition::listener::{ReplicaListener, TrackingId};
 use crate::partition::memory::ReplicaMemory;
+use crate::partition::state_machine::PartitionStateMachine;
 
 /// Maximum number of queued write batches of one partition. A session has at most one in progress per
 /// partition, so this limits sessions, not commands. Further sessions wait until there is room.
@@ -197,35 +199,32 @@ pub(crate) struct Partition {
     /// Minimum number of voters. With fewer, writes are rejected as not done.
     replicas_min: usize,
     queue: mpsc::Sender<WriteBatch>,
+    state_machine: Arc<PartitionStateMachine>,
 }
 
 impl Partition {
     /// Creates a partition and the receiver of its queue, for [`crate::partition::proposer::serve`].
-    #[expect(clippy::too_many_arguments, reason = "one argument per component")]
     pub(crate) fn new(
         slots: SlotRange,
-        id: PartitionId,
         group: Arc<RaftReplica>,
-        store: Arc<Mutex<Store>>,
-        clock: Arc<PartitionClock>,
-        listener: Arc<dyn ReplicaListener>,
-        memory: Arc<ReplicaMemory>,
+        state_machine: Arc<PartitionStateMachine>,
         replicas_min: usize,
     ) -> (Arc<Self>, mpsc::Receiver<WriteBatch>) {
         let (queue, receiver) = mpsc::channel(QUEUE_COUNT_MAX);
         let over_limit = Notify::new();
         let partition = Self {
-            id,
+            id: state_machine.partition,
             slots,
             group,
-            store,
-            clock,
-            listener,
-            memory,
+            store: Arc::clone(&state_machine.store),
+            clock: Arc::clone(&state_machine.clock),
+            listener: Arc::clone(&state_machine.listener),
+            memory: Arc::clone(&state_machine.memory),
             background: Arc::default(),
             over_limit,
             replicas_min,
             queue,
+            state_machine,
         };
         (Arc::new(partition), receiver)
     }

@@ -94,6 +94,15 @@ impl GroupView {
             && self.voters.difference(voters).filter(is_fit).any(|id| !self.draining.contains(id))
     }
 
+    /// Returns true if the local replica is the only one, and no change is in progress. The view may be out of date,
+    /// but every later change needs a placement with a newer epoch.
+    fn is_sole_as_planned(&self, placement: &Placement) -> bool {
+        self.committed
+            && self.epoch == placement.epoch
+            && placement.replicas.len() == 1
+            && self.voters.iter().chain(&self.learners).eq([&self.local_replica])
+    }
+
     fn can_lead(&self, replica: ReplicaId) -> bool {
         replica != self.local_replica
             && self.voters.contains(&replica)
@@ -216,6 +225,8 @@ pub(crate) async fn run_reconfiguration(
             let step = next_step(&view, &placement);
             if step != MembershipStep::Settled {
                 pause = CHECK_INTERVAL;
+            } else if view.is_sole_as_planned(&placement) {
+                group.begin_sole();
             }
             let is_transfer = matches!(step, MembershipStep::TransferLeadership(_));
             let term = leadership.borrow().term;
@@ -362,6 +373,7 @@ async fn change_membership(
     guard: Option<LogId>,
 ) -> bool {
     let spec = group.spec();
+    group.end_sole();
     let sole_voter_guard = group.expect_second_voter();
     let guard = Precondition::<Types>::LastMembershipLogId { last_membership_log_id: guard };
     let changed = group.raft().change_membership_if(changes, false, [guard]).await;

@@ -35,6 +35,7 @@ use crate::{RaftTimers, compaction};
 
 mod elections;
 mod leadership;
+mod sole;
 #[cfg(test)]
 mod tests;
 mod transfer;
@@ -158,6 +159,8 @@ pub struct RaftReplica {
     /// No lease without a deadline is granted in this term or an earlier one: the sole voter has requested
     /// another voter, and the metrics may show that late.
     sole_lease_revoked_term: AtomicU64,
+    /// See [`Self::sole_after`]; `u64::MAX` for `None`.
+    sole_after: AtomicU64,
     leadership: watch::Sender<LeaderState>,
     /// A copy of `leadership.ready` that needs no lock: every command reads it.
     is_ready: AtomicBool,
@@ -220,6 +223,7 @@ impl RaftReplica {
             lease_revoked_term: AtomicU64::new(0),
             voters_count: AtomicUsize::new(0),
             sole_lease_revoked_term: AtomicU64::new(0),
+            sole_after: AtomicU64::new(u64::MAX),
             leadership: watch::Sender::new(LeaderState::default()),
             is_ready: AtomicBool::new(false),
             followers: Mutex::default(),
@@ -543,6 +547,7 @@ impl RaftReplica {
     pub fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.lease.revoke();
+            self.end_sole();
             self.stop_token.cancel();
             if self.raft.shutdown().await.is_err() {
                 warn!(group = %self.spec.group, "Raft core had already failed");
@@ -565,13 +570,6 @@ impl RaftReplica {
 
     pub(crate) fn raft(&self) -> &Raft {
         &self.raft
-    }
-
-    /// Returns true if no other replica receives the log.
-    pub(crate) fn is_sole_replica(&self) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().nodes().count() < 2
     }
 
     pub(crate) fn state_machine(&self) -> &dyn StateMachine {

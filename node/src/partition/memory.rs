@@ -196,6 +196,9 @@ impl Drop for ReplicaMemory {
 
 /// Sets a part, and changes the total by the difference. Each part has one writer at a time.
 fn update_with_total(part: &AtomicU64, total: &AtomicU64, now: u64) {
-    let before = part.swap(now, Ordering::Relaxed);
-    total.fetch_add(now.wrapping_sub(before), Ordering::Relaxed);
+    let before = part.load(Ordering::Relaxed);
+    if before != now {
+        part.store(now, Ordering::Relaxed);
+        total.fetch_add(now.wrapping_sub(before), Ordering::Relaxed);
+    }
 }

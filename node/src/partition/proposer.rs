@@ -151,10 +151,18 @@ async fn propose(
     let mut remaining = batches.drain(..count).peekable();
     loop {
         add_batches(&mut entry, &mut remaining);
-        pending.extend(submit(partition, entry).await);
+        if pending.is_empty()
+            && entry.term.is_none_or(|term| partition.group.leader_term() == Some(term))
+            && let Some(replies) = partition.apply_unlogged(&entry.bytes)
+        {
+            send_replies(replies, entry.waiters, entry.evictions_count);
+        } else {
+            pending.extend(submit(partition, entry).await);
+        }
         if remaining.peek().is_none() {
             return has_evicted;
         }
+        tokio::task::yield_now().await;
         (entry, _) = begin_entry(partition);
     }
 }

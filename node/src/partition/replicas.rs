@@ -262,15 +262,15 @@ pub(crate) async fn open_partition(
     let listener = (core.new_listener)(&new);
     let state_machine = Arc::new(PartitionStateMachine {
         store: Arc::clone(&store),
-        clock: Arc::clone(&clock),
+        clock,
         skew_ms_max: map.settings.clock_skew_ms_max.into(),
         wall: core.wall.clone(),
         stats: Arc::clone(&core.stats),
         sweeper: Arc::clone(&core.sweeper),
         partition: id,
         pubsub: Arc::clone(&core.pubsub),
-        listener: Arc::clone(&listener),
-        memory: Arc::clone(&memory),
+        listener,
+        memory,
         installed_index: 0.into(),
     });
     let spec = spec_of(core, map, GroupId::Partition(id), generation, replica);
@@ -280,17 +280,9 @@ pub(crate) async fn open_partition(
         replica,
         state: &state,
     });
-    let group = core.groups.open(spec, state_machine, &core.cluster_map).await;
-    let (partition, queue) = Partition::new(
-        slots,
-        id,
-        Arc::clone(&group),
-        store,
-        clock,
-        listener,
-        memory,
-        usize::from(map.settings.replicas_min),
-    );
+    let group = core.groups.open(spec, state_machine.clone(), &core.cluster_map).await;
+    let replicas_min = usize::from(map.settings.replicas_min);
+    let (partition, queue) = Partition::new(slots, Arc::clone(&group), state_machine, replicas_min);
     core.tasks.spawn(proposer::serve(Arc::clone(core), Arc::clone(&partition), queue));
     info!(partition = %id, %replica, "replica opened");
     add_replica(core, LocalReplica { group, partition: Some(Arc::clone(&partition)) });

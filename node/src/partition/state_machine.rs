@@ -34,6 +34,17 @@ pub(crate) struct PartitionStateMachine {
     pub(crate) installed_index: AtomicU64,
 }
 
+impl PartitionStateMachine {
+    /// Reports writes to active expiry, memory accounting and keyspace notifications.
+    pub(super) fn finish_change(&self, store: &mut Store) {
+        if store.may_reclaim() {
+            self.sweeper.wake();
+        }
+        self.memory.update(store);
+        self.pubsub.notify(self.partition, &store.take_events());
+    }
+}
+
 impl StateMachine for PartitionStateMachine {
     fn apply(
         &self,
@@ -60,11 +71,7 @@ impl StateMachine for PartitionStateMachine {
         store
             .apply_with(index, payload, each)
             .map_err(|_| Corrupt("entry of a partition's log"))?;
-        if store.may_reclaim() {
-            self.sweeper.wake();
-        }
-        self.memory.update(&store);
-        self.pubsub.notify(self.partition, &store.take_events());
+        self.finish_change(&mut store);
         drop(store);
         if has_listener {
             let entry = AppliedEntry { index, bytes: payload, steps: &steps, replies: &replies };

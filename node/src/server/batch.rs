@@ -358,6 +358,8 @@ impl Batch {
             Command::Write(write) => {
                 if let Some(error) = rejection_reason(&self.core, partition, write, self.now) {
                     self.put_ready(request, |out| put_error_reply(out, &error));
+                } else if let Some(reply) = self.write_unlogged(partition, slot, write) {
+                    self.put_ready(request, |out| encode_reply(out, &reply));
                 } else {
                     self.add_write(partition, slot, write, request);
                 }
@@ -365,6 +367,23 @@ impl Batch {
             }
             Command::Lease(load) => self.add_load(partition, slot, *load, request),
             _ => unreachable!("no other command has a direct plan"),
+        }
+    }
+
+    /// Executes a short write at once, if that is possible.
+    fn write_unlogged(
+        &self,
+        partition: &Partition,
+        slot: Slot,
+        write: &Write<'_>,
+    ) -> Option<Reply<'static>> {
+        // It must not overtake a queued write, or a read that may have to be repeated.
+        let must_wait = self.writes.iter().any(|writes| writes.partition.id == partition.id)
+            || self.leases.iter().any(|(leased, _)| leased.id == partition.id);
+        if must_wait || weight(write) > 0 {
+            None
+        } else {
+            partition.write_unlogged(slot, write, self.now)
         }
     }
 
@@ -446,12 +465,16 @@ impl Batch {
         if self.writes.iter().any(|writes| writes.partition.id == partition.id) {
             return Queued::FinishFirst;
         }
-        let Some(lease) = self.lease(partition) else {
+        let store = partition.store.lock();
+        let kind = if partition.is_sole_replica(&store) {
+            PartKind::Ready
+        } else if let Some(lease) = self.lease(partition) {
+            PartKind::Read { lease }
+        } else {
             self.postpone(partition.id, request);
             return Queued::Added;
         };
         let time = partition.time(self.now);
-        let store = partition.store.lock();
         if let Some(reader) = self.requester.reader {
             let ids = (partition.replica(), reader);
             self.core.tracking.register(ids, &store, (slot, read), time);
@@ -469,7 +492,7 @@ impl Batch {
         drop(reply);
         self.read_work_bytes += store.read_work_bytes(read);
         drop(store);
-        self.push(request, PartKind::Read { lease });
+        self.push(request, kind);
         Queued::Added
     }
 

@@ -144,6 +144,17 @@ impl<'a> LogEntry<'a> {
         self.timestamp
     }
 
+    /// Returns true if the entry invalidates a tag. That affects the values with a lower log index.
+    #[must_use]
+    pub fn needs_index(&self) -> bool {
+        let mut fields = FieldReader(self.steps);
+        let mut kinds = std::iter::from_fn(|| {
+            let length = fields.fixed().map(u32::from_le_bytes).ok()?;
+            fields.take(length as usize).ok()?.first().copied()
+        });
+        kinds.any(|kind| kind == KIND_INVALIDATE_TAG)
+    }
+
     /// The steps in order, up to the first corrupt one.
     #[must_use]
     pub fn steps(&self) -> Steps<'a> {

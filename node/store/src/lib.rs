@@ -42,6 +42,7 @@ mod slot_table;
 mod snapshot;
 mod store;
 mod time;
+mod unlogged;
 mod version;
 mod watch;
 mod work;

@@ -278,7 +278,7 @@ impl Store {
         let (stamp, slots_count) = (install.stamp, install.slots_arrived);
         let version = install.versions.next(stamp);
         let steps_count = self.execute_steps(
-            EntryScope { index, stamp, version, slots_count },
+            EntryScope { index, stamp, version, slots_count, is_logged: true },
             &entry,
             |_, _| {},
         )?;

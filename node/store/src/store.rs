@@ -57,6 +57,15 @@ pub(crate) struct EntryScope {
     /// Number of slots, from the first on, that may change: during a snapshot installation, those that have
     /// arrived.
     pub(crate) slots_count: usize,
+    /// False for writes between the entry at `index` and the next one: see [`crate::unlogged`].
+    pub(crate) is_logged: bool,
+}
+
+impl EntryScope {
+    /// A number that orders values and load leases relative to invalidations of tags. It is even for a log entry.
+    fn order(self) -> u64 {
+        self.index << 1 | u64::from(!self.is_logged)
+    }
 }
 
 impl Store {
@@ -119,15 +128,19 @@ impl Store {
         each: impl FnMut(LoggedStep<'a>, Reply<'static>),
     ) -> Result<(), CorruptEntry> {
         let entry = LogEntry::parse(entry)?;
-        // Not only the timestamp of the entry: if that went back, replicas before and after a run of active
-        // expiry would have different keys.
-        self.stamp = self.stamp.max(entry.timestamp());
-        let version = self.versions.next(self.stamp);
-        let scope = EntryScope { index, stamp: self.stamp, version, slots_count: self.slots.len() };
+        let scope = self.begin_entry(index, entry.timestamp());
         let steps_count = self.execute_steps(scope, &entry, each)?;
-        self.versions.advance(index, version, steps_count);
+        self.versions.advance(index, scope.version, steps_count);
         self.applied_index = self.applied_index.max(index);
         Ok(())
+    }
+
+    pub(crate) fn begin_entry(&mut self, index: u64, timestamp: UnixMillis) -> EntryScope {
+        // Not only the timestamp of the entry: if that went back, replicas before and after a run of active
+        // expiry would have different keys.
+        self.stamp = self.stamp.max(timestamp);
+        let (version, slots_count) = (self.versions.next(self.stamp), self.slots.len());
+        EntryScope { index, stamp: self.stamp, version, slots_count, is_logged: true }
     }
 
     /// Executes the steps of a log entry that are in scope. Returns the number of all its steps.
@@ -165,10 +178,15 @@ impl Store {
             }
         }
         // Only after all steps, so that a second step on the same slot is not skipped as already applied.
+        self.mark_touched(scope);
+        Ok(steps_count)
+    }
+
+    /// Records that the changed slots contain the current entry.
+    pub(crate) fn mark_touched(&mut self, scope: EntryScope) {
         for at in self.touched.drain(..) {
             self.slots[usize::from(at)].applied_index = scope.index;
         }
-        Ok(steps_count)
     }
 
     /// Switches to a new log, whose indexes start again. Values, access statistics, the timestamp and the
@@ -298,10 +316,13 @@ impl Store {
     /// Index of the slot, and whether the current log entry still has to change it.
     fn target(&self, scope: EntryScope, slot: Slot) -> Result<(usize, bool), CorruptEntry> {
         let at = self.slot_index(slot).ok_or(CorruptEntry("a slot of another partition"))?;
+        if !scope.is_logged {
+            return Ok((at, true));
+        }
         Ok((at, at < scope.slots_count && self.slots[at].applied_index < scope.index))
     }
 
-    fn apply_step(
+    pub(crate) fn apply_step(
         &mut self,
         scope: EntryScope,
         step: &Step<'_>,
@@ -311,7 +332,7 @@ impl Store {
             return Ok(Reply::Error(OpError::InDoubt));
         }
         self.touched.push(at as u16);
-        let EntryScope { index, stamp, version, .. } = scope;
+        let (index, EntryScope { stamp, version, .. }) = (scope.order(), scope);
         let (seed, value_bytes_max) = (self.seed, self.value_bytes_max);
         let (mut events, mut watches) =
             (std::mem::take(&mut self.removals.events), self.watches.take());
@@ -331,24 +352,33 @@ impl Store {
 
     /// Records the keys that this step has removed.
     fn record_removals(&mut self, time: UnixMillis, step: &LoggedStep<'_>, reply: &Reply<'_>) {
-        let (keys, cause) = match step {
-            LoggedStep::Write(Step { write, .. }) => match write {
-                Write::Delete { keys } => (&keys[..], RemovalCause::Deleted),
-                Write::GetDelete { key }
-                | Write::DeleteIf { key, .. }
-                | Write::DeleteIfEqual { key, .. } => (slice::from_ref(key), RemovalCause::Deleted),
-                Write::Evict { keys } => (&keys[..], RemovalCause::Evicted),
-                Write::Rename { from, .. } => (slice::from_ref(from), RemovalCause::Renamed),
-                Write::Replace { key, image: [], cause: ReplaceCause::Rename } => {
-                    (slice::from_ref(key), RemovalCause::Renamed)
-                }
-                _ => return,
-            },
-            LoggedStep::Flush { slots } => return self.removals.add_bulk(*slots, None, time),
+        match step {
+            LoggedStep::Write(step) => self.record_removed_keys(time, &step.write, reply),
+            LoggedStep::Flush { slots } => self.removals.add_bulk(*slots, None, time),
             LoggedStep::InvalidatePrefix { slots, prefix, .. } => {
-                return self.removals.add_bulk(*slots, Some(prefix), time);
+                self.removals.add_bulk(*slots, Some(prefix), time);
             }
-            LoggedStep::InvalidateTag { .. } => return,
+            LoggedStep::InvalidateTag { .. } => {}
+        }
+    }
+
+    pub(crate) fn record_removed_keys(
+        &mut self,
+        time: UnixMillis,
+        write: &Write<'_>,
+        reply: &Reply<'_>,
+    ) {
+        let (keys, cause) = match write {
+            Write::Delete { keys } => (&keys[..], RemovalCause::Deleted),
+            Write::GetDelete { key }
+            | Write::DeleteIf { key, .. }
+            | Write::DeleteIfEqual { key, .. } => (slice::from_ref(key), RemovalCause::Deleted),
+            Write::Evict { keys } => (&keys[..], RemovalCause::Evicted),
+            Write::Rename { from, .. } => (slice::from_ref(from), RemovalCause::Renamed),
+            Write::Replace { key, image: [], cause: ReplaceCause::Rename } => {
+                (slice::from_ref(key), RemovalCause::Renamed)
+            }
+            _ => return,
         };
         if !matches!(reply, Reply::Int(0) | Reply::Nil | Reply::Error(_)) {
             for key in keys {
@@ -364,7 +394,7 @@ impl Store {
         slots: SlotRange,
         tag: &[u8],
     ) -> Result<Reply<'static>, CorruptEntry> {
-        let (tag, EntryScope { index, stamp, .. }) = (Tag::from_name(tag), scope);
+        let (tag, index, stamp) = (Tag::from_name(tag), scope.order(), scope.stamp);
         for slot in slots.iter() {
             let (at, is_due) = self.target(scope, slot)?;
             if is_due && self.slots[at].slot_meta().is_some() {

@@ -22,7 +22,7 @@ use crate::{
 pub(crate) struct Writer<'s> {
     pub(crate) table: &'s mut SlotTable,
     pub(crate) seed: u64,
-    /// Index of the log entry.
+    /// Position of the write relative to invalidations of tags, derived from the log index.
     pub(crate) index: u64,
     /// Version of the write, for the reply.
     pub(crate) version: u64,

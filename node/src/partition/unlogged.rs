@@ -1,0 +1,64 @@
+//! Writes of a sole replica: it is its own majority, so they need no log entry and no Raft round.
+//!
+//! The mode is checked while the store is locked, and ends before another replica is added. That replica starts from
+//! a snapshot, which needs the same lock, so it gets all these writes. The log is still used while a tracking client
+//! or a near cache listens, and to invalidate tags: they depend on log indexes.
+
+use scatterhoard_replication::failpoints::{self, TraceEvent};
+use scatterhoard_ring::Slot;
+use scatterhoard_store::{LogEntry, OpError, Reply, Store, Write};
+use tokio::time::Instant;
+
+use super::{Partition, WriteError};
+
+impl Partition {
+    /// Returns true if no other replica can get the state of this locked store, or lead.
+    pub(crate) fn is_sole_replica(&self, store: &Store) -> bool {
+        self.group.sole_after().is_some_and(|index| store.applied_index() > index)
+    }
+
+    /// Executes a write at once. `None`: it was not executed, and must be queued.
+    pub(crate) fn write_unlogged(
+        &self,
+        slot: Slot,
+        write: &Write<'_>,
+        now: Instant,
+    ) -> Option<Reply<'static>> {
+        self.group.sole_after()?;
+        let mut store = self.store.lock();
+        // The proposer holds the clock while it depends on the state, and only the proposer evicts.
+        let needs_proposer = self.clock.is_held() || self.memory.pressure().excess_bytes > 0;
+        if needs_proposer || !self.may_skip_log(&store) {
+            return None;
+        }
+        let (step, time) = (self.step(slot, write), self.time(now));
+        let reply = self.change(&mut store, |store| store.write_unlogged(&step, time));
+        Some(reply.unwrap_or(Reply::Error(OpError::InDoubt)))
+    }
+
+    /// Applies an entry at once, while no other one is in progress. `None`: it must be proposed.
+    pub(super) fn apply_unlogged(
+        &self,
+        entry: &[u8],
+    ) -> Option<Result<Vec<Reply<'static>>, WriteError>> {
+        self.group.sole_after()?;
+        let entry = LogEntry::parse(entry).ok().filter(|entry| !entry.needs_index())?;
+        let mut store = self.store.lock();
+        self.may_skip_log(&store).then(|| {
+            let replies = self.change(&mut store, |store| store.apply_unlogged(&entry));
+            replies.map_err(|_| WriteError::InDoubt)
+        })
+    }
+
+    fn may_skip_log(&self, store: &Store) -> bool {
+        self.is_sole_replica(store) && !self.listener.is_active()
+    }
+
+    fn change<T>(&self, store: &mut Store, change: impl FnOnce(&mut Store) -> T) -> T {
+        store.record_events(self.state_machine.pubsub.event_filter());
+        let result = change(store);
+        self.state_machine.finish_change(store);
+        failpoints::emit(|| TraceEvent::Acknowledged { group: self.group.spec().incarnation() });
+        result
+    }
+}

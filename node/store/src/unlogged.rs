@@ -1,0 +1,51 @@
+//! Writes without a log entry, for a store that has no other replica.
+//!
+//! They count as part of the last applied entry: a later snapshot contains them, and a replay of the log skips
+//! their slots. No snapshot may be in progress, and the store must have applied at least one entry.
+
+use crate::store::EntryScope;
+use crate::{CorruptEntry, LogEntry, Reply, Step, Store, UnixMillis};
+
+impl Store {
+    /// Index of the last applied log entry.
+    #[must_use]
+    pub fn applied_index(&self) -> u64 {
+        self.applied_index
+    }
+
+    /// Applies an entry that is not in the log, and returns the replies to its steps. It must not
+    /// [need an index](LogEntry::needs_index).
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    pub fn apply_unlogged(
+        &mut self,
+        entry: &LogEntry<'_>,
+    ) -> Result<Vec<Reply<'static>>, CorruptEntry> {
+        let (scope, mut replies) = (self.unlogged_scope(entry.timestamp()), Vec::new());
+        let steps_count = self.execute_steps(scope, entry, |_, reply| replies.push(reply))?;
+        self.versions.last = scope.version + steps_count - 1;
+        Ok(replies)
+    }
+
+    /// As [`Self::apply_unlogged`], for one step.
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    pub fn write_unlogged(
+        &mut self,
+        step: &Step<'_>,
+        now: UnixMillis,
+    ) -> Result<Reply<'static>, CorruptEntry> {
+        let scope = self.unlogged_scope(now);
+        self.versions.last = scope.version;
+        let reply = self.apply_step(scope, step)?;
+        self.record_removed_keys(scope.stamp, &step.write, &reply);
+        self.mark_touched(scope);
+        Ok(reply)
+    }
+
+    fn unlogged_scope(&mut self, now: UnixMillis) -> EntryScope {
+        EntryScope { is_logged: false, ..self.begin_entry(self.applied_index, now) }
+    }
+}
