@@ -8,6 +8,7 @@
 mod admission;
 mod execute;
 mod near_reads;
+mod prefetch;
 mod remote;
 
 use std::collections::BTreeMap;

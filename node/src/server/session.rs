@@ -154,7 +154,7 @@ impl Session {
         decoder: &mut Decoder,
         buffer: &[u8],
     ) -> (usize, usize, NextAction) {
-        let mut at = 0;
+        let (mut at, mut prefetched) = (0, 0);
         // These pushes concern earlier reads. If they are sent first, the client need not drop the values
         // that it reads next.
         self.put_pushes();
@@ -174,6 +174,9 @@ impl Session {
                 }
             };
             let range = at..at + request.bytes_consumed();
+            if at >= prefetched && range.end < buffer.len() {
+                prefetched = at + self.batch.prefetch(&buffer[at..]);
+            }
             at = range.end;
             if self.serve(request.args(), range, buffer).await == NextAction::Close {
                 self.finish_batch(buffer).await;

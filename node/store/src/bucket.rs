@@ -1,7 +1,7 @@
 //! Bucket: a few dozen items whose hashes have the same first bits. A slot grows, is scanned and is sent in
 //! units of buckets.
 
-use crate::item::Item;
+use crate::item::{Item, prefetch};
 use crate::key_hash::KeyHash;
 
 /// Unsorted items, found by one byte of their hash.
@@ -36,9 +36,9 @@ impl Bucket {
         memchr::memchr_iter(hash.tag(), &self.tags).find(|&at| self.items[at].key() == key)
     }
 
-    /// Probable index of the item of a key: the first item with its tag.
-    pub(crate) fn find_likely(&self, hash: KeyHash) -> Option<usize> {
-        memchr::memchr(hash.tag(), &self.tags)
+    #[inline]
+    pub(crate) fn prefetch_tags(&self) {
+        prefetch(self.tags.as_slice());
     }
 
     /// The items with this tag.

@@ -57,6 +57,7 @@ unsafe impl Send for Item {}
 // SAFETY: through `&Item` only the access word changes, and it is atomic.
 unsafe impl Sync for Item {}
 
+const CACHE_LINE_BYTES: usize = 64;
 const ALIGN: usize = 4;
 const VALUE_LEN_AT: usize = 4;
 const FLAGS_AT: usize = 8;
@@ -97,6 +98,13 @@ impl Item {
         item.write(key_at, parts.key);
         item.write(key_at + parts.key.len(), parts.value);
         item
+    }
+
+    /// Starts to load the header, the key and a short value into the processor's caches.
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        prefetch_line(self.0.as_ptr());
+        prefetch_line(self.0.as_ptr().wrapping_add(CACHE_LINE_BYTES));
     }
 
     pub(crate) fn key(&self) -> &[u8] {
@@ -327,6 +335,31 @@ impl Drop for Item {
         // SAFETY: allocated with this layout (invariant), and not used afterwards.
         unsafe { dealloc(self.0.as_ptr(), layout) }
     }
+}
+
+/// Starts to load the first and the last byte of a value into the processor's caches.
+#[inline]
+pub(crate) fn prefetch<T: ?Sized>(value: &T) {
+    let start = std::ptr::from_ref(value).cast::<u8>();
+    prefetch_line(start);
+    prefetch_line(start.wrapping_add(size_of_val(value).saturating_sub(1)));
+}
+
+#[inline]
+fn prefetch_line(address: *const u8) {
+    #[cfg(target_arch = "x86_64")]
+    // SAFETY: a prefetch is a hint that accepts any address, and every x86-64 processor has SSE.
+    unsafe {
+        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+        _mm_prefetch::<_MM_HINT_T0>(address.cast());
+    }
+    #[cfg(target_arch = "aarch64")]
+    // SAFETY: a prefetch is a hint that accepts any address.
+    unsafe {
+        std::arch::asm!("prfm pldl1keep, [{}]", in(reg) address, options(nostack, readonly, preserves_flags));
+    }
+    #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+    let _unused = address;
 }
 
 const fn flag_of(kind: ValueKind) -> u8 {

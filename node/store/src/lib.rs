@@ -72,6 +72,7 @@ pub use op::{
 };
 pub use overlay::Overlay;
 pub use pending::PENDING_BUCKET_BYTES_MAX;
+pub use prefetch::{PREFETCH_KEYS_MAX, prefetch_keys};
 pub use removals::{Removal, RemovalCause};
 pub use scan::{Cursor, Page};
 pub use slot_table::Usage;

@@ -1,55 +1,55 @@
-//! Memory prefetch: loads the data that the next steps of a log entry need into the processor's caches, for
-//! several steps at once.
+//! Memory prefetch: loads the data that the next commands or steps need into the processor's caches, for
+//! several keys at once.
 //!
 //! A key lookup needs five dependent reads. In a store that is larger than the caches, each read takes longer
 //! than all the computation of a step. If the steps run one by one, the processor waits for each read. Here
 //! the reads of the same depth are issued together for all steps, so their latencies overlap. The prefetch
 //! changes no state and returns nothing: it only affects speed.
 
-use std::hint::black_box;
+use scatterhoard_ring::Slot;
 
+use crate::item::prefetch;
 use crate::key_hash::KeyHash;
 use crate::{LoggedStep, Store, Write};
 
-/// Number of steps that are prefetched together. About the number of reads that a processor has in flight.
-pub(crate) const PREFETCH_STEPS_MAX: usize = 16;
+/// Number of keys that are prefetched together. About the number of reads that a processor has in flight.
+pub const PREFETCH_KEYS_MAX: usize = 16;
+
+/// Loads the items of the first [`PREFETCH_KEYS_MAX`] keys into the processor's caches.
+pub fn prefetch_keys<'a>(keys: impl Iterator<Item = (&'a Store, Slot, &'a [u8])>) {
+    let mut tables = [None; PREFETCH_KEYS_MAX];
+    for (found, (store, slot, key)) in tables.iter_mut().zip(keys) {
+        let table = store.slot_index(slot).map(|at| &store.slots[at]).inspect(|it| prefetch(*it));
+        *found = table.map(|table| (table, KeyHash::new(key, store.seed)));
+    }
+    let mut buckets = [None; PREFETCH_KEYS_MAX];
+    for (found, &(table, hash)) in buckets.iter_mut().zip(tables.iter().flatten()) {
+        *found = table.bucket_for(hash).inspect(|it| prefetch(*it)).zip(Some(hash));
+    }
+    for (bucket, _) in buckets.iter().flatten() {
+        bucket.prefetch_tags();
+    }
+    // With a second candidate, because a tag is only one byte.
+    let mut items = [[None; 2]; PREFETCH_KEYS_MAX];
+    for (found, (bucket, hash)) in items.iter_mut().zip(buckets.iter().flatten()) {
+        for (found, item) in found.iter_mut().zip(bucket.tagged(hash.tag())) {
+            prefetch(item);
+            *found = Some(item);
+        }
+    }
+    items.as_flattened().iter().flatten().for_each(|item| item.prefetch());
+}
 
 impl Store {
-    /// Does the first reads of these steps. Handles at most [`PREFETCH_STEPS_MAX`] steps.
+    /// Prefetches the first key of each step.
     pub(crate) fn prefetch(&self, steps: &[LoggedStep<'_>]) {
-        let mut keys = [None; PREFETCH_STEPS_MAX];
-        for (key, step) in keys.iter_mut().zip(steps) {
-            *key = self.locate_step(step);
-        }
-        let tables = read_level(keys, |(at, hash)| Some((&self.slots[at], hash)));
-        let buckets = read_level(tables, |(table, hash)| Some((table.bucket_for(hash)?, hash)));
-        let entries =
-            read_level(buckets, |(bucket, hash)| Some((bucket, bucket.find_likely(hash)?)));
-        let items = read_level(entries, |(bucket, at)| bucket.items().get(at));
-        read_level(items, |item| Some(item.value_len()));
-    }
-
-    /// The slot of a step and the hash of its key (of the first key if it has several).
-    fn locate_step(&self, step: &LoggedStep<'_>) -> Option<(usize, KeyHash)> {
-        match step {
-            LoggedStep::Write(step) => Some((
-                self.slot_index(step.slot)?,
-                KeyHash::new(first_key(&step.write)?, self.seed),
-            )),
+        prefetch_keys(steps.iter().filter_map(|step| match step {
+            LoggedStep::Write(step) => Some((self, step.slot, first_key(&step.write)?)),
             LoggedStep::Flush { .. }
             | LoggedStep::InvalidateTag { .. }
             | LoggedStep::InvalidatePrefix { .. } => None,
-        }
+        }));
     }
-}
-
-/// Does the reads of one depth for all steps.
-fn read_level<S: Copy, T: Copy>(
-    refs: [Option<S>; PREFETCH_STEPS_MAX],
-    read: impl Fn(S) -> Option<T>,
-) -> [Option<T>; PREFETCH_STEPS_MAX] {
-    // Without the black box the compiler would delay each read until its value is needed, one by one.
-    black_box(refs.map(|item| item.and_then(&read)))
 }
 
 fn first_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
@@ -94,7 +94,7 @@ mod tests {
         Expiry, SetCondition, SetReply, Step, UnixMillis, encode_flush, encode_header, encode_step,
     };
 
-    const STEPS_COUNT: u16 = 3 * PREFETCH_STEPS_MAX as u16 + 1;
+    const STEPS_COUNT: u16 = 3 * PREFETCH_KEYS_MAX as u16 + 1;
 
     fn range() -> SlotRange {
         SlotRange::new(0, 10).unwrap()

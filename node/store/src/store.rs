@@ -9,7 +9,7 @@ use crate::bucket::NEVER;
 use crate::entry::{CorruptEntry, LogEntry, LoggedStep, SlotPart};
 use crate::entry_meta::Tag;
 use crate::key_hash::KeyHash;
-use crate::prefetch::PREFETCH_STEPS_MAX;
+use crate::prefetch::PREFETCH_KEYS_MAX;
 use crate::removals::{Removal, RemovalCause, Removals};
 use crate::slot_table::{SlotTable, Usage};
 use crate::snapshot::SnapshotCursors;
@@ -151,10 +151,10 @@ impl Store {
         mut each: impl FnMut(LoggedStep<'a>, Reply<'static>),
     ) -> Result<u64, CorruptEntry> {
         let (mut steps, mut steps_count) = (entry.steps(), 0);
-        let mut next = Vec::with_capacity(PREFETCH_STEPS_MAX);
+        let mut next = Vec::with_capacity(PREFETCH_KEYS_MAX);
         while let Some(step) = steps.next() {
             next.push(step?);
-            for step in steps.by_ref().take(PREFETCH_STEPS_MAX - 1) {
+            for step in steps.by_ref().take(PREFETCH_KEYS_MAX - 1) {
                 next.push(step?);
             }
             if next.len() > 1 {
