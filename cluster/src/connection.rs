@@ -19,9 +19,9 @@ use crate::frame::{Decoder, Encoder, FrameError, FrameType, Message};
 /// Buffer space for each read.
 const READ_BYTES: usize = 64 * 1024;
 
-/// Number of keep-alive ticks without received data after which a ping is sent. A tick is a quarter of that
+/// Number of keep-alive ticks without received data after which a ping is sent. A tick is a fifth of that
 /// time.
-pub(crate) const PING_TICKS: u32 = 4;
+pub(crate) const PING_TICKS: u32 = 5;
 
 /// Number of ticks without received data after which a connection, or a node, counts as unresponsive: twice
 /// the time until a ping.

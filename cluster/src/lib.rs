@@ -24,6 +24,7 @@ mod pending;
 mod registry;
 mod rpc;
 mod tasks;
+mod ticker;
 
 pub use auth::{Secret, SecretError};
 pub use connection_limit::{Admission, ConnectionLimit, EvictionQueue, client_network};
@@ -35,3 +36,4 @@ pub use node_meta::{LeaderHint, LiveNode, MemoryAdvert, NodeMeta, View};
 pub use peers::{Identity, PeerLimits, Peers};
 pub use rpc::{Caller, ConnectionClass, Responder, RpcError, Service, Target};
 pub use tasks::Tasks;
+pub use ticker::Ticker;

@@ -21,6 +21,7 @@ use crate::outbound::Outbound;
 use crate::registry::{LinkKey, Registry};
 use crate::{
     BoxStream, Caller, ConnectionClass, Listener, Network, RpcError, Secret, Service, Target,
+    Ticker,
 };
 
 /// Identity of this node towards its peers.
@@ -225,6 +226,12 @@ impl Peers {
     #[must_use]
     pub fn is_connected(&self, node: NodeId) -> bool {
         self.0.is_connected(node)
+    }
+
+    /// The ticker of the keep-alive timer, for the other periodic tasks of this node.
+    #[must_use]
+    pub fn ticker(&self) -> Ticker {
+        self.0.ticker
     }
 
     /// Returns true if the node was contacted, but sent nothing for twice [`PeerLimits::ping_after`], counted

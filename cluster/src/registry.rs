@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::{Mutex, RwLock};
 use scatterhoard_ring::{ClusterId, NodeId};
 use tokio::runtime::Handle;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
@@ -19,7 +19,9 @@ use crate::handshake::Hello;
 use crate::log_limiter::LogLimiter;
 use crate::outbound::Outbound;
 use crate::tasks::Tasks;
-use crate::{ConnectionClass, Identity, Network, PeerLimits, RpcError, Secret, Target, auth};
+use crate::{
+    ConnectionClass, Identity, Network, PeerLimits, RpcError, Secret, Target, Ticker, auth,
+};
 
 /// Maximum number of outbound connections. Each may hold queues; more peers than that indicate an error.
 const OUTBOUND_COUNT_MAX: usize = 4096;
@@ -43,6 +45,7 @@ pub(crate) struct Registry {
     pub(crate) log_limiter: LogLimiter,
     pub(crate) shutdown: CancellationToken,
     pub(crate) tasks: Tasks,
+    pub(crate) ticker: Ticker,
     node: NodeId,
     build: String,
     /// Cluster and timers, which are known only some time after the start.
@@ -93,6 +96,7 @@ impl Registry {
             log_limiter: LogLimiter::default(),
             shutdown,
             tasks: Tasks::default(),
+            ticker: Ticker::new(Instant::now()),
             node: identity.node,
             build: identity.build,
             cluster_and_timers: RwLock::new((identity.cluster, String::new())),
@@ -259,13 +263,11 @@ impl Registry {
         let every = self.limits.ping_after / PING_TICKS;
         let ticks_max = self.limits.keep_alive_timeout.as_nanos().div_ceil(every.as_nanos().max(1));
         let missed_ticks_max = u32::try_from(ticks_max).unwrap_or(u32::MAX);
-        let mut timer = interval(every);
-        timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for count in 1_u64.. {
             tokio::select! {
                 biased;
                 () = self.shutdown.cancelled() => return,
-                _ = timer.tick() => {}
+                () = self.ticker.tick(every) => {}
             }
             self.tick(missed_ticks_max);
             if count.is_multiple_of(CLEANUP_TICKS) {

@@ -9,11 +9,12 @@
 //! signature of a function names the highest layer that it uses, and a lower layer cannot use a higher one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use scatterhoard_cluster::{Network, Peers, Tasks};
 use scatterhoard_replication::ClusterMapWatch;
 use scatterhoard_ring::{Endpoints, NodeId};
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::SyncedClock;
@@ -51,6 +52,11 @@ impl Shared {
     /// The name of this node, if no other process can have it at the same time.
     pub(crate) fn exclusive_name(&self) -> Option<&str> {
         self.config.exclusive_name.then_some(&self.name)
+    }
+
+    /// Sleeps for at most `interval`, and wakes up together with other periodic tasks.
+    pub(crate) fn tick(&self, interval: Duration) -> Sleep {
+        self.peers.ticker().tick(interval)
     }
 
     /// Maximum size of a value in bytes, from the cluster settings.

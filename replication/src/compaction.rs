@@ -12,7 +12,7 @@ use crate::raft::Raft;
 use crate::replica::RaftReplica;
 
 /// Interval between checks of a log's size.
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A purge keeps the maximum log size divided by this, so that a follower that was offline for a moment needs
 /// no snapshot.
@@ -34,13 +34,11 @@ const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Purges the log as needed until the replica stops.
 pub(crate) async fn run_compaction(group: Arc<RaftReplica>) {
-    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             biased;
             () = group.stop_token().cancelled() => return,
-            _ = ticks.tick() => {}
+            () = group.ticker.tick(CHECK_INTERVAL) => {}
         }
         let (bytes, bytes_max) = (group.log().size().bytes, group.spec().log_bytes_max);
         let is_held = group.log().held_after().is_some();

@@ -104,6 +104,7 @@ impl MultiRaft {
             .await;
             self.0.tasks.spawn(Arc::clone(&group).track_leadership());
             self.0.tasks.spawn(Arc::clone(&group).control_elections());
+            self.0.tasks.spawn(Arc::clone(&group).send_heartbeats());
             self.0.tasks.spawn(compaction::run_compaction(Arc::clone(&group)));
             self.0
                 .tasks

@@ -256,7 +256,7 @@ pub(crate) async fn run_reconfiguration(
             changed = maps.changed() => if changed.is_err() { return },
             changed = leadership.changed() => if changed.is_err() { return },
             changed = impaired.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(pause) => {}
+            () = group.ticker.tick(pause) => {}
         }
     }
 }

@@ -13,6 +13,7 @@ use openraft::error::{ClientWriteError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::{EntryPayload, Instant as _, LinearizerOption, ReadPolicy, ServerState};
 use parking_lot::{Mutex, MutexGuard};
+use scatterhoard_cluster::Ticker;
 use scatterhoard_ring::{
     ClusterId, Configuration, Epoch, Generation, GroupId, LeaderReport, LogPosition, NodeId,
     ReplicaId, ReplicaInfo,
@@ -150,6 +151,7 @@ pub struct RaftReplica {
     raft: Raft,
     state_machine: Arc<dyn StateMachine>,
     log: Log,
+    pub(crate) ticker: Ticker,
     pressure: pressure::FollowerPressure,
     lease: AtomicLease,
     /// No lease is granted in this term or an earlier one, because leadership was or is being transferred.
@@ -194,6 +196,7 @@ impl RaftReplica {
         stop_token: CancellationToken,
     ) -> Arc<Self> {
         let (log, pressure) = (Log::default(), pressure::FollowerPressure::default());
+        let ticker = transport.peers.ticker();
         let senders = RaftClients {
             transport,
             header: Header {
@@ -218,6 +221,7 @@ impl RaftReplica {
             raft,
             state_machine,
             log,
+            ticker,
             pressure,
             lease: AtomicLease::new(Instant::now()),
             lease_revoked_term: AtomicU64::new(0),

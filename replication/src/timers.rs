@@ -30,11 +30,14 @@ impl RaftTimers {
         }
     }
 
+    pub(crate) fn heartbeat(&self) -> Duration {
+        Duration::from_millis(self.heartbeat_ms.into())
+    }
+
     /// Maximum round trip time to a majority with which a leader can renew its lease in time.
     #[must_use]
     pub fn round_trip_max(&self) -> Duration {
-        let heartbeat = Duration::from_millis(self.heartbeat_ms.into());
-        lease_duration(self.election_ms_max).saturating_sub(heartbeat)
+        lease_duration(self.election_ms_max).saturating_sub(self.heartbeat())
     }
 
     /// Maximum safe delay of an event loop for the lease: both the leader and its followers may be late in

@@ -29,7 +29,7 @@ pub(crate) async fn serve(core: Arc<AdminContext>) {
         tokio::select! {
             biased;
             () = core.shutdown.cancelled() => return,
-            () = tokio::time::sleep(INTERVAL) => {}
+            () = core.tick(INTERVAL) => {}
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::control::membership;
 use crate::peer::kind::RequestKind;
 
 /// Interval between announcements. A node without state waits for one second, and an attempt may be lost.
-const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(250);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Timeout of an attempt. Attempts overlap.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             biased;
             () = core.shutdown.cancelled() => return,
             () = core.groups_closed.cancelled() => return,
-            () = tokio::time::sleep(ANNOUNCE_INTERVAL) => {}
+            () = core.tick(ANNOUNCE_INTERVAL) => {}
         }
         let Some(map) = core.cluster_map.newest() else { continue };
         addresses.lock().update(&map, Instant::now());

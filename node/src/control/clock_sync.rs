@@ -86,7 +86,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         tokio::select! {
             biased;
             () = core.shutdown.cancelled() => return,
-            () = tokio::time::sleep(pause) => {}
+            () = core.tick(pause) => {}
         }
     }
 }

@@ -111,7 +111,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             () = core.shutdown.cancelled() => return,
             changed = maps.changed() => if changed.is_err() { return },
             () = core.leader_reports.changed.notified() => {}
-            () = tokio::time::sleep(interval(&core, PLAN_INTERVAL)) => {}
+            () = core.tick(interval(&core, PLAN_INTERVAL)) => {}
         }
         if !controller_client::is_leader(&core) {
             unseen = UnseenMembers::default();
@@ -215,7 +215,7 @@ pub(crate) async fn send_reports(core: Arc<ControlContext>) {
         tokio::select! {
             biased;
             () = core.shutdown.cancelled() => return,
-            () = tokio::time::sleep(interval(&core, REPORT_INTERVAL)) => {}
+            () = core.tick(interval(&core, REPORT_INTERVAL)) => {}
         }
         let Some(map) = core.cluster_map.newest() else { continue };
         let mut reports = Vec::new();

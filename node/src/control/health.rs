@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
-use scatterhoard_cluster::Target;
+use scatterhoard_cluster::{Target, Ticker};
 use scatterhoard_replication::RaftTimers;
 use scatterhoard_replication::failpoints::{self, TraceEvent};
 use scatterhoard_ring::codec::decode;
@@ -35,6 +35,11 @@ use detector::Detector;
 /// Length of the timer that measures the delay of the event loop.
 const TIMER: Duration = Duration::from_millis(20);
 
+/// That timer runs for this time after such a delay. Otherwise only the node's ticks are measured, which need no
+/// additional wake-ups.
+const SUSPECT_FOR: Duration = Duration::from_secs(1);
+const SUSPECT_DELAY: Duration = Duration::from_millis(10);
+
 /// Time for which delays are kept, for display to users.
 const DELAYS_KEPT_FOR: Duration = Duration::from_secs(10);
 
@@ -45,7 +50,7 @@ const ROUND_TRIP_INTERVAL: Duration = Duration::from_secs(1);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The same while this node is degraded: it may soon need a member that is not, to take over its leaderships.
-const ROUND_TRIP_INTERVAL_DEGRADED: Duration = Duration::from_millis(250);
+const ROUND_TRIP_INTERVAL_DEGRADED: Duration = Duration::from_millis(200);
 
 /// Time that a member must be slow before its leaderships are assigned to others. If all members have a
 /// common problem, they become slow shortly after each other, and the first one must not be treated as the only one.
@@ -187,8 +192,13 @@ fn unfit_leaders(core: &ControlContext, map: &ClusterMap) -> BTreeSet<NodeId> {
 
 /// Measures the delay of the event loop until shutdown, and passes the slow members on to the local replicas.
 pub(crate) async fn watch_event_loop(core: Arc<ControlContext>) {
+    let mut suspect_until = Instant::now();
     loop {
-        let due = Instant::now() + TIMER;
+        let now = Instant::now();
+        let due = match now < suspect_until {
+            true => now + TIMER,
+            false => core.peers.ticker().next(Ticker::BASE_INTERVAL, now),
+        };
         tokio::select! {
             biased;
             () = core.shutdown.cancelled() => return,
@@ -198,6 +208,9 @@ pub(crate) async fn watch_event_loop(core: Arc<ControlContext>) {
         let Some(map) = core.cluster_map.newest() else { continue };
         let now = Instant::now();
         let delay = now.saturating_duration_since(due);
+        if delay > SUSPECT_DELAY {
+            suspect_until = now + SUSPECT_FOR;
+        }
         let limit = RaftTimers::from_cluster_map(&map).loop_delay_max();
         {
             let mut state = core.health.0.lock();
@@ -224,9 +237,11 @@ pub(crate) async fn watch_round_trips(core: Arc<ControlContext>) {
         tokio::select! {
             biased;
             () = core.shutdown.cancelled() => return,
-            () = tokio::time::sleep(ROUND_TRIP_INTERVAL_DEGRADED) => {}
+            () = core.tick(ROUND_TRIP_INTERVAL_DEGRADED) => {}
         }
-        if !core.health.is_degraded() && sent_at.elapsed() < ROUND_TRIP_INTERVAL {
+        if !core.health.is_degraded()
+            && Instant::now() < core.peers.ticker().next(ROUND_TRIP_INTERVAL, sent_at)
+        {
             continue;
         }
         let Some(map) = core.cluster_map.newest() else { continue };

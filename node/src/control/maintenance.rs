@@ -35,7 +35,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         tokio::select! {
             biased;
             () = core.shutdown.cancelled() => return,
-            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            () = core.tick(CHECK_INTERVAL) => {}
         }
         fetch_newer_map(&core).await;
         let Some(map) = core.cluster_map.newest() else { continue };

@@ -135,7 +135,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             () = core.shutdown.cancelled() => return,
             () = core.groups_closed.cancelled() => return,
             () = core.recovery.recovery_requested.notified() => true,
-            () = tokio::time::sleep(CHECK_INTERVAL) => false,
+            () = core.tick(CHECK_INTERVAL) => false,
         };
         let Some(map) = core.cluster_map.newest() else { continue };
         record_connections(&core, &map);

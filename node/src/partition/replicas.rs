@@ -130,7 +130,7 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
             () = core.groups_closed.cancelled() => return,
             () = core.wall.synced(), if !is_synced => {}
             changed = maps.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            () = core.tick(CHECK_INTERVAL) => {}
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Election timer: a follower starts an election as soon as the lease of its leader has expired.
+//! Heartbeat and election timers: a follower starts an election as soon as the lease of its leader has expired.
 //!
 //! openraft's own timer waits for another election timeout after that, although the old leader already rejects
-//! writes. It is still used to repeat elections without a winner. Safety does not depend on either timer: a
-//! voter rejects candidates until its own lease has expired.
+//! writes. It wakes up 50 times per second, so it runs only without a leader, to repeat elections without a
+//! winner. Safety does not depend on either timer: a voter rejects candidates until its own lease has expired.
 //!
 //! A replica on a slow node leaves elections to the other voters. A slow leader delays all writes and soon
 //! loses the leadership again, but it is better than none. So after a time without a leader, or once another
@@ -44,11 +44,28 @@ impl RaftReplica {
         self.outdated_candidate.notify_one();
     }
 
+    /// Sends heartbeats while this replica leads others. Runs until the replica stops.
+    pub(crate) async fn send_heartbeats(self: Arc<Self>) {
+        let mut changes = self.raft.server_metrics();
+        let has_followers = |metrics: &RaftServerMetrics<Types>| {
+            metrics.state == ServerState::Leader && metrics.membership_config.nodes().count() > 1
+        };
+        let heartbeats = async {
+            while changes.wait_until(has_followers).await.is_ok() {
+                self.ticker.tick(self.spec.timers.heartbeat()).await;
+                if self.raft.trigger().heartbeat().await.is_err() {
+                    return;
+                }
+            }
+        };
+        self.stop_token.run_until_cancelled(heartbeats).await;
+    }
+
     /// Starts and defers elections by this replica. Runs until the replica stops.
     pub(crate) async fn control_elections(self: Arc<Self>) {
         let (mut changes, mut slow_nodes) = (self.raft.server_metrics(), self.slow_nodes.clone());
         let lease = Duration::from_millis(self.spec.timers.election_ms_max.into());
-        let retry_interval = Duration::from_millis(self.spec.timers.heartbeat_ms.into());
+        let retry_interval = self.spec.timers.heartbeat();
         let (mut was_leader, mut last_leader) = (false, None);
         // Time when a candidate without all entries was rejected.
         let mut rejected_at = None;
@@ -72,6 +89,10 @@ impl RaftReplica {
             let deferred_until = Some(contact + DEFERRED_TIMEOUTS_COUNT * lease)
                 .filter(|&until| defers && !is_needed && now < until);
             self.raft.runtime_config().elect(deferred_until.is_none());
+            let has_leader = was_leader || delay.is_some() && now < contact + lease;
+            self.raft.runtime_config().tick(!has_leader);
+            // A candidate that cannot win has used its turn.
+            let delay = delay.map(|delay| if is_needed { FIRST_CANDIDATE_DELAY } else { delay });
             let election_at = delay.map(|delay| retry_at.max(contact + lease + delay));
             let wake_at = deferred_until.or(election_at);
             if wake_at.is_some_and(|at| at <= now) {
@@ -82,6 +103,11 @@ impl RaftReplica {
                 retry_at = Instant::now() + retry_interval;
                 continue;
             }
+            // First at the last tick before that time, when the leader has usually sent another message.
+            let wake_at = wake_at.map(|at| {
+                let tick = self.ticker.next(retry_interval, at) - retry_interval;
+                if tick > now { tick } else { at }
+            });
             tokio::select! {
                 biased;
                 () = self.stop_token.cancelled() => return,
@@ -92,6 +118,7 @@ impl RaftReplica {
             }
         }
         self.raft.runtime_config().elect(true);
+        self.raft.runtime_config().tick(true);
     }
 
     /// Returns true if the local node is slow, and a voter on another node can replace the last leader.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use openraft::alias::SerdeInstantOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::{Instant as _, ServerState};
@@ -18,8 +19,7 @@ use crate::lease::lease_duration;
 use crate::lease_monitor::LeaseMonitor;
 use crate::raft::{self, LogId};
 
-/// Interval between checks for a newer quorum acknowledgement. A lease lasts 360 ms at default settings, and
-/// an acknowledgement is at most 120 ms old.
+/// Interval between checks of a leader whose last heartbeat is not acknowledged yet.
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 
 /// Interval between checks whether openraft has published all metrics of a change.
@@ -115,7 +115,7 @@ impl RaftReplica {
     }
 
     /// Updates the state once, and returns a future that completes when the next update is due.
-    fn update_leadership(&self, now: Instant) -> impl Future<Output = ()> + use<> {
+    fn update_leadership(&self, now: Instant) -> impl Future<Output = ()> {
         let observed = self.observe_leadership();
         self.voters_count.store(observed.voters_count, Ordering::Relaxed);
         self.pressure.remove_expired_reports(now);
@@ -147,17 +147,35 @@ impl RaftReplica {
             changed
         });
         self.renew_lease(&observed);
-        let interval = match (leads, observed.leadership.ready) {
-            (true, false) => Some(READY_CHECK_INTERVAL),
-            (true, true) => Some(LEASE_CHECK_INTERVAL),
-            (false, _) => None,
-        };
         async move {
-            match interval {
-                Some(pause) => tokio::time::sleep_until(now + pause).await,
-                None => std::future::pending().await,
+            match (leads, observed.leadership.ready) {
+                (true, false) => tokio::time::sleep_until(now + READY_CHECK_INTERVAL).await,
+                (true, true) => self.wait_for_renewal(observed, now).await,
+                (false, _) => std::future::pending().await,
             }
         }
+    }
+
+    /// Waits until a quorum has acknowledged the next heartbeat, or that takes long.
+    async fn wait_for_renewal(&self, observed: ObservedLeadership, now: Instant) {
+        let heartbeat = self.spec.timers.heartbeat();
+        let next_heartbeat = self.ticker.next(heartbeat, now);
+        match observed.lease {
+            // It was revoked for a change of the membership, which usually ends at once.
+            ObservedLease::Unlimited if self.lease(now).is_none() => {}
+            ObservedLease::Unlimited => return tokio::time::sleep_until(next_heartbeat).await,
+            ObservedLease::Acknowledged(at) if at + heartbeat >= next_heartbeat => {
+                tokio::time::sleep_until(next_heartbeat).await;
+            }
+            ObservedLease::Acknowledged(_) | ObservedLease::None => {}
+        }
+        let mut metrics = self.raft.metrics();
+        let acknowledged = async {
+            while metrics.borrow_and_update().last_quorum_acked == observed.acked
+                && metrics.changed().await.is_ok()
+            {}
+        };
+        let _late = tokio::time::timeout(LEASE_CHECK_INTERVAL, acknowledged).await;
     }
 
     fn renew_lease(&self, observed: &ObservedLeadership) {
@@ -212,7 +230,7 @@ impl RaftReplica {
         let halves = membership.get_joint_config().iter().map(BTreeSet::len);
         let voters_count = halves.min().unwrap_or(0);
         let leadership = LeaderState { term: metrics.current_term, leader, ready };
-        ObservedLeadership { leadership, lease, voters_count }
+        ObservedLeadership { leadership, lease, acked: metrics.last_quorum_acked, voters_count }
     }
 }
 
@@ -253,6 +271,7 @@ impl SoleVoterGuard<'_> {
 struct ObservedLeadership {
     leadership: LeaderState,
     lease: ObservedLease,
+    acked: Option<SerdeInstantOf<raft::Types>>,
     voters_count: usize,
 }
 
