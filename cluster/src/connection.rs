@@ -19,6 +19,9 @@ use crate::frame::{Decoder, Encoder, FrameError, FrameType, Message};
 /// Buffer space for each read.
 const READ_BYTES: usize = 64 * 1024;
 
+/// Reads and writes for large messages after which other tasks run: at most 2 MiB.
+const LARGE_STEPS_COUNT: usize = 8;
+
 /// Number of keep-alive ticks without received data after which a ping is sent. A tick is a fifth of that
 /// time.
 pub(crate) const PING_TICKS: u32 = 5;
@@ -144,7 +147,14 @@ pub(crate) async fn run_connection(
     // One pong answers all earlier pings: a peer that sends pings but does not read must not fill our memory.
     let mut pong_due = false;
     let mut closed = pin!(keep_alive.closed.cancelled());
+    let mut large_steps_count = 0_usize;
     loop {
+        if decoder.unfinished_bytes > 0 || encoder.has_unfinished() {
+            large_steps_count += 1;
+            if large_steps_count.is_multiple_of(LARGE_STEPS_COUNT) {
+                tokio::task::yield_now().await;
+            }
+        }
         if !encoder.is_filled() {
             if keep_alive.ping_due.swap(false, Ordering::Relaxed) {
                 encoder.put(Message::empty(FrameType::Ping));

@@ -150,6 +150,11 @@ impl Encoder {
         !self.chunks.is_empty()
     }
 
+    /// Returns true if a message is being sent in fragments.
+    pub(crate) fn has_unfinished(&self) -> bool {
+        !self.large.is_empty()
+    }
+
     /// Returns true if there are messages that are not prepared yet.
     #[cfg(test)]
     pub(crate) fn has_waiting(&self) -> bool {

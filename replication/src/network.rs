@@ -18,7 +18,7 @@ use openraft::raft::{
     StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
-use scatterhoard_cluster::{ConnectionClass, Peers, RpcError, Target};
+use scatterhoard_cluster::{ConnectionClass, Peers, RpcError, Target, prefault};
 use scatterhoard_ring::{NodeId, ReplicaId};
 use tokio::time::{Instant, Sleep};
 
@@ -215,6 +215,7 @@ impl RaftClient {
         let size = codec::append_size(request);
         let class =
             if size > CONTROL_BYTES_MAX { ConnectionClass::Bulk } else { ConnectionClass::Control };
+        prefault(size).await;
         let mut body = BytesMut::with_capacity(size);
         self.header.encode(&mut body);
         codec::encode_append(&mut body, request);

@@ -7,6 +7,7 @@ use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use parking_lot::Mutex;
+use scatterhoard_cluster::prefault;
 use scatterhoard_ring::ReplicaId;
 
 use crate::failpoints::{self, GroupIncarnation, TraceEvent};
@@ -153,6 +154,7 @@ impl RaftStateMachine<Types> for Applier {
         while let Some((entry, responder)) = entries.try_next().await? {
             let mut result = ApplyResult::NONE;
             if let EntryPayload::Normal(payload) = &entry.payload {
+                prefault(payload.0.len()).await;
                 result = self
                     .state_machine
                     .apply(entry.log_id.index, &payload.0, responder.is_some())

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt};
+use scatterhoard_cluster::prefault;
 use scatterhoard_replication::failpoints::{self, Failpoint, GroupIncarnation, TraceEvent};
 use scatterhoard_replication::{ApplyResult, ProposeError};
 use scatterhoard_store::{
@@ -150,6 +151,7 @@ async fn propose(
     let count = if jobs.must_yield { 0 } else { batches.len() };
     let mut remaining = batches.drain(..count).peekable();
     loop {
+        prefault(remaining.peek().map_or(0, |batch| batch.steps_bytes)).await;
         add_batches(&mut entry, &mut remaining);
         if pending.is_empty()
             && entry.term.is_none_or(|term| partition.group.leader_term() == Some(term))

@@ -16,6 +16,7 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use scatterhoard_cluster::PREFAULT_BYTES_MIN;
 use scatterhoard_command::{
     Command, CommandError, CommandSpec, LeaseCommand, encode_error, encode_reply,
 };
@@ -176,6 +177,10 @@ pub(crate) struct Batch {
     write_barriers: Vec<WriteBarrier>,
     writes_bytes: usize,
     read_work_bytes: usize,
+    /// Memory to prepare for the next command, when the batch is finished.
+    prefault_bytes: usize,
+    /// Calls of [`Self::add`] for the current command. The second one must not fail.
+    attempts_count: u32,
     /// The deadline of the node that sent the commands, if it was a node.
     deadline: Option<Instant>,
     /// Timeout of the writes. Created at the first write.
@@ -210,6 +215,8 @@ impl Batch {
             write_barriers: Vec::new(),
             writes_bytes: 0,
             read_work_bytes: 0,
+            prefault_bytes: 0,
+            attempts_count: 0,
             deadline: None,
             timer: None,
         }
@@ -266,7 +273,7 @@ impl Batch {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.parts.is_empty()
+        self.parts.is_empty() && self.prefault_bytes == 0
     }
 
     /// Returns true if the batch should be finished before more commands are added.
@@ -294,6 +301,10 @@ impl Batch {
             }
             Some(Plan::CrossSlot | Plan::EvaluatedAnywhere) | None => return Queued::FinishFirst,
         };
+        self.attempts_count += 1;
+        if self.request_prefault(request.len()) {
+            return Queued::FinishFirst;
+        }
         self.reader = self.reader.or(self.requester.reader);
         let routes = Arc::clone(&self.routes);
         let location = DatabaseSlot { database: self.database, slot };
@@ -342,7 +353,17 @@ impl Batch {
         self.put_ready(request, |out| encode_error(out, error));
     }
 
+    /// Returns true if memory has to be prepared before the current command copies this many bytes.
+    fn request_prefault(&mut self, bytes: usize) -> bool {
+        let is_needed = bytes >= PREFAULT_BYTES_MIN && self.attempts_count == 1;
+        if is_needed {
+            self.prefault_bytes = bytes;
+        }
+        is_needed
+    }
+
     fn push(&mut self, request: Range<usize>, kind: PartKind) {
+        self.attempts_count = 0;
         let ready_end = self.ready.len();
         self.parts.push(BatchPart { request, ready_end, spec: self.spec, kind });
     }
@@ -481,11 +502,16 @@ impl Batch {
             self.core.tracking.register(ids, &store, (slot, read), time);
         }
         let reply = partition.read(&store, (slot, read), time);
+        let bytes = reply_bytes(&reply);
+        let is_too_big = bytes > reply_bytes_max(&self.core, self.origin);
+        if !is_too_big && self.request_prefault(bytes) {
+            return Queued::FinishFirst;
+        }
         if !matches!(read, Read::Pending { .. }) {
             self.core.stats.count_hits(&reply);
         }
         let mut encoder = Encoder::new(&mut self.ready, self.protocol);
-        if reply_bytes(&reply) > reply_bytes_max(&self.core, self.origin) {
+        if is_too_big {
             put_error_reply(&mut encoder, &ErrorReply::ReplyTooBig);
         } else {
             encode_reply(&mut encoder, &reply);
@@ -507,6 +533,7 @@ impl Batch {
         let batch = self.writes_of(partition);
         let writes = &mut self.writes[batch];
         let before = writes.steps.len();
+        writes.steps.reserve(request.len());
         encode_step(&mut writes.steps, &partition.step(slot, write));
         let index = writes.steps_count;
         writes.steps_count += 1;

@@ -35,6 +35,8 @@ pub(crate) struct BufferBudget {
     held_bytes: AtomicUsize,
     stalled: Mutex<StalledClients>,
     evicted_count: AtomicU64,
+    /// Held during a prefault, whose memory is not counted.
+    prefaulting: tokio::sync::Mutex<()>,
 }
 
 /// Clients that do not read their replies.
@@ -140,6 +142,12 @@ impl BufferBudget {
     /// Number of clients that were closed to free memory for others.
     pub(crate) fn evicted_count(&self) -> u64 {
         self.evicted_count.load(Ordering::Relaxed)
+    }
+
+    /// Prepares memory for a large allocation that follows at once, for one client at a time.
+    pub(super) async fn prefault(&self, bytes: usize) {
+        let _turn = self.prefaulting.lock().await;
+        scatterhoard_cluster::prefault(bytes).await;
     }
 
     fn reserve(&self, more: usize) -> Result<(), BudgetExceeded> {

@@ -5,12 +5,12 @@ mod transactions;
 use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::ops::Range;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use scatterhoard_cluster::BoxStream;
+use scatterhoard_cluster::{BoxStream, PREFAULT_BYTES_MIN};
 use scatterhoard_command::{
     Command, CommandError, CommandSpec, LeaseCommand, SessionCommand, resolve,
 };
@@ -105,9 +105,8 @@ impl Session {
             if buffer.is_empty() && buffer.capacity() > IDLE_BYTES_MAX {
                 buffer = Vec::new();
             }
-            // Small at first, and then at most as much as has already arrived. A client can announce any
-            // length, so the announcement alone must not allocate memory.
-            let more = needed.clamp(READ_BYTES, READ_BYTES_MAX.max(buffer.len()));
+            // A client can announce any length, so the announcement alone must not allocate memory.
+            let more = needed.clamp(READ_BYTES, READ_BYTES_MAX);
             if !self.make_room(&mut buffer, more).await {
                 return;
             }
@@ -142,6 +141,12 @@ impl Session {
                 let _ignored = self.stream.shutdown().await;
             }
             return false;
+        }
+        if capacity >= PREFAULT_BYTES_MIN {
+            tokio::task::yield_now().await;
+            if capacity > buffer.capacity() {
+                self.control.core().clients.buffers.prefault(capacity).await;
+            }
         }
         buffer.reserve_exact(capacity - buffer.len());
         true
@@ -494,20 +499,26 @@ fn may_block(command: &Command<'_>) -> bool {
     }
 }
 
-/// Writes the rest of `out`, without the first `written` bytes.
+/// Writes the rest of `out`, without the first `written` bytes. Other tasks run after each megabyte.
 fn poll_write_all(
     cx: &mut Context<'_>,
     stream: &mut BoxStream,
     out: &[u8],
     written: &mut usize,
 ) -> Poll<std::io::Result<()>> {
-    while *written < out.len() {
-        match ready!(Pin::new(&mut *stream).poll_write(cx, &out[*written..]))? {
+    let end = out.len().min(*written + OUT_BYTES_MAX);
+    while *written < end {
+        match ready!(Pin::new(&mut *stream).poll_write(cx, &out[*written..end]))? {
             0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
             count => *written += count,
         }
     }
-    Poll::Ready(Ok(()))
+    if end == out.len() {
+        return Poll::Ready(Ok(()));
+    }
+    // Its first poll schedules this task after the next turn of the event loop.
+    let _pending = pin!(tokio::task::yield_now()).poll(cx);
+    Poll::Pending
 }
 
 /// Limits for a client's requests. They are higher after authentication.

@@ -54,11 +54,13 @@ impl Batch {
             } else {
                 out.extend_from_slice(&self.ready);
             }
-            self.clear();
-            return;
+        } else {
+            self.finish_and_wait(buffer, &valid_leases, out, &mut each).await;
         }
-        self.finish_and_wait(buffer, &valid_leases, out, &mut each).await;
         self.clear();
+        if self.prefault_bytes > 0 {
+            self.core.clients.buffers.prefault(std::mem::take(&mut self.prefault_bytes)).await;
+        }
     }
 
     /// Returns true if it is already known that the batch has to wait.
