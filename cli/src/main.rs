@@ -6,6 +6,7 @@
 mod address;
 mod admin;
 mod args;
+mod bench;
 mod fd_limit;
 #[cfg(test)]
 mod fuzz;
@@ -68,6 +69,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Node(args) => node::run(*args),
         Command::Status(args) => status::run(&args),
         Command::Top(args) => top::run(&args),
+        Command::Bench(args) => bench::run(&args),
         Command::Ready(args) => admin::ready(&args),
         Command::Drain(args) => admin::drain(&args),
         Command::Leave(args) => admin::leave(&args),

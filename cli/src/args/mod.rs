@@ -7,6 +7,7 @@
 //! it.
 
 mod admin;
+mod bench;
 mod generated;
 mod node;
 mod queues;
@@ -19,6 +20,7 @@ use clap::{Parser, Subcommand};
 pub(crate) use self::admin::{
     AdminArgs, DrainArgs, HttpAddr, LeaveArgs, Pane, ReadyArgs, RecoverArgs, StatusArgs, TopArgs,
 };
+pub(crate) use self::bench::{BenchArgs, BenchCommand};
 pub(crate) use self::generated::{CompletionsArgs, ManArgs};
 pub(crate) use self::node::{NodeArgs, NodeSettings};
 pub(crate) use self::queues::{DeadLetterName, QueuesArgs, QueuesCommand, SelectionArgs};
@@ -67,6 +69,17 @@ pub(crate) enum Command {
     /// Keys: the left and right arrows select the column to sort by, p pauses, q quits. Tab selects the table
     /// below the members; the up and down arrows scroll it.
     Top(TopArgs),
+    /// Measure throughput and latency of any Redis-compatible server or cluster; writes keys
+    ///
+    /// Writes keys that start with --prefix, and deletes them at the end. The load slows down other clients, and a
+    /// full server may evict their keys.
+    ///
+    /// A cluster is detected automatically: each request goes to the node of its key, and is sent again after a
+    /// redirection or a failed connection.
+    ///
+    /// Ctrl-C prints the results so far and deletes the keys; a second one stops immediately. Exits with 1 if a
+    /// request failed, and with 130 after Ctrl-C.
+    Bench(BenchArgs),
     /// Exit with 0 once the cluster is ready: writable, fully replicated and balanced
     ///
     /// Exits with 1 and the reasons if it is not ready, or not within --wait.

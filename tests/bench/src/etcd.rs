@@ -11,13 +11,10 @@ use anyhow::{Context, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
 use h2::client::SendRequest;
 use http::{HeaderMap, Request};
+use scatterhoard_load::{Command, Keys, Load, Outcome, Pacing, StopWhen, Tally, Workload};
 use tokio::net::TcpStream;
 use tokio::task::LocalSet;
 use tokio::time::timeout;
-
-use crate::outcome::{Outcome, Tally};
-use crate::process;
-use crate::workload::{self, Command, Keys, Load, StopWhen};
 
 /// Timeout for an answer. A timeout aborts the run.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -25,17 +22,19 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// Runs a load of puts, with all clients connected to one member.
 ///
 /// # Errors
-/// If the command is not a set, the pipeline is not 1, or a connection fails or times out. Error replies do
+/// If the command is not a set, the load is pipelined or paced, or a connection fails or times out. Error replies do
 /// not abort the run: they are counted in the outcome.
-pub fn run(load: &Load, address: SocketAddr) -> anyhow::Result<Outcome> {
+pub(crate) fn run(load: &Load, address: SocketAddr) -> anyhow::Result<Outcome> {
     ensure!(load.workload.command == Command::Set, "the etcd load supports only SET");
     ensure!(load.pipeline == 1, "the etcd load does not support pipelining");
+    ensure!(load.pacing == Pacing::ClosedLoop, "the etcd load supports only a closed loop");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     LocalSet::new().block_on(&runtime, run_clients(load, address))
 }
 
 /// State shared by the clients.
 struct Shared {
+    workload: Workload,
     keys: Keys,
     requests_left: u64,
     tally: Tally,
@@ -43,7 +42,7 @@ struct Shared {
 
 async fn run_clients(load: &Load, address: SocketAddr) -> anyhow::Result<Outcome> {
     let mut senders = Vec::new();
-    for _ in 0..load.connections {
+    for _ in 0..load.clients {
         senders.push(timeout(STALL_TIMEOUT, connect(address)).await.context("connecting")??);
     }
     let requests_left = match load.until {
@@ -51,14 +50,18 @@ async fn run_clients(load: &Load, address: SocketAddr) -> anyhow::Result<Outcome
         StopWhen::Elapsed(_) => u64::MAX,
     };
     let keys = Keys::new(&load.workload);
-    let shared = Rc::new(RefCell::new(Shared { keys, requests_left, tally: Tally::new() }));
-    let cpu_before = process::own_cpu_time()?;
+    let shared = Rc::new(RefCell::new(Shared {
+        workload: load.workload.clone(),
+        keys,
+        requests_left,
+        tally: Tally::start(),
+    }));
     let started = Instant::now();
     let deadline = match load.until {
         StopWhen::Requests(_) => None,
         StopWhen::Elapsed(time) => Some(started + time),
     };
-    let value = Bytes::from(workload::value(&load.workload));
+    let value = Bytes::from(load.workload.value());
     let client = |sender| {
         let client = Client { sender, address, value: value.clone(), shared: shared.clone() };
         tokio::task::spawn_local(client.put_until(deadline))
@@ -67,9 +70,7 @@ async fn run_clients(load: &Load, address: SocketAddr) -> anyhow::Result<Outcome
     for client in clients {
         client.await??;
     }
-    let ended = Instant::now();
-    let cpu = process::own_cpu_time()?.saturating_sub(cpu_before);
-    Ok(shared.borrow().tally.close(ended - started, cpu))
+    Ok(shared.borrow().tally.outcome())
 }
 
 async fn connect(address: SocketAddr) -> anyhow::Result<SendRequest<Bytes>> {
@@ -98,7 +99,8 @@ impl Client {
                     return Ok(());
                 }
                 shared.requests_left -= 1;
-                shared.keys.next_key().bytes()
+                let number = shared.keys.next_key();
+                shared.workload.key(number)
             };
             let message = put_request(&key, &self.value);
             let refusal =

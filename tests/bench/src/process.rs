@@ -4,137 +4,146 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
+use std::{env, thread};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
+use rustix::thread::{CpuSet, sched_setaffinity};
+use tempfile::TempDir;
 
-/// Clock ticks per second in `/proc/PID/stat`. Linux uses this value in user space on every supported
-/// platform (`getconf CLK_TCK`).
-const TICKS_PER_SECOND: u64 = 100;
-
-/// CPU affinity of a process.
+/// CPU affinity of a process or thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CpuPin {
-    /// No restriction.
+pub(crate) enum CpuPin {
     Anywhere,
-    /// Only this CPU.
     Cpu(usize),
 }
 
-/// Returns a command that starts `words` with this CPU affinity. The kernel kills the process when this one
-/// exits, even after a crash.
-#[must_use]
-pub fn command(words: &[String], pin: CpuPin) -> Command {
-    let mut command = Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "--"]);
-    if let CpuPin::Cpu(cpu) = pin {
-        command.args(["taskset", "-c", &cpu.to_string()]);
+impl CpuPin {
+    /// Runs `work` on a new thread with this affinity, and waits for it. Servers would inherit the affinity and the
+    /// timer settings of the main thread.
+    pub(crate) fn run<T: Send>(
+        self,
+        work: impl FnOnce() -> anyhow::Result<T> + Send,
+    ) -> anyhow::Result<T> {
+        let pinned = move || {
+            if let Self::Cpu(cpu) = self {
+                let mut cpus = CpuSet::new();
+                cpus.set(cpu);
+                sched_setaffinity(None, &cpus)?;
+            }
+            work()
+        };
+        thread::scope(|scope| join(scope.spawn(pinned)))
     }
-    command.args(words).stdin(Stdio::null());
-    command
+
+    /// Returns a command for a program with this affinity. The kernel kills the process when the thread that
+    /// started it exits, even after a crash.
+    pub(crate) fn command(self, program: &Path) -> anyhow::Result<Command> {
+        let mut command = Command::new("setpriv");
+        command.args(["--pdeathsig", "KILL", "--"]);
+        if let Self::Cpu(cpu) = self {
+            command.args(["taskset", "-c", &cpu.to_string()]);
+        }
+        // A server runs in its own directory. A plain name is searched in PATH.
+        let is_name = program.components().count() == 1;
+        command.arg(if is_name { program.into() } else { std::path::absolute(program)? });
+        // These variables are meant for other nodes.
+        for (name, _) in
+            env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"HOARD_"))
+        {
+            command.env_remove(name);
+        }
+        Ok(command)
+    }
 }
 
-/// A server process. Killed when this is dropped.
-#[derive(Debug)]
-pub struct Server(Child);
+/// Waits for a thread, and propagates its panic.
+pub(crate) fn join<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// A server process in a temporary directory. Killed when this is dropped.
+pub(crate) struct Server {
+    command: Command,
+    child: Child,
+    dir: TempDir,
+}
+
+/// Resource usage of a process. The counters are sums over its current threads.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Usage {
+    /// User and system time, in nanosecond resolution.
+    pub(crate) cpu: Duration,
+    /// Voluntary context switches.
+    pub(crate) wakeups: u64,
+    pub(crate) rss_bytes: u64,
+}
 
 impl Server {
-    /// Starts a server with its output redirected to `log`.
-    ///
-    /// # Errors
-    /// If it cannot be started.
-    pub fn start(words: &[String], pin: CpuPin, log: &Path) -> anyhow::Result<Self> {
-        let log = File::create(log).with_context(|| format!("creating {}", log.display()))?;
-        let child = command(words, pin)
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .with_context(|| format!("starting {}", words.join(" ")))?;
-        Ok(Self(child))
+    pub(crate) fn start(mut command: Command, parent_dir: &Path) -> anyhow::Result<Self> {
+        let dir = TempDir::with_prefix_in("hoard-bench.", parent_dir)?;
+        let log = File::create(dir.path().join("log"))?;
+        command.current_dir(&dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let child = command.spawn().with_context(|| format!("starting {command:?}"))?;
+        Ok(Self { command, child, dir })
     }
 
-    /// Returns its process id.
-    #[must_use]
-    pub fn pid(&self) -> Pid {
-        Pid(self.0.id())
+    /// Sends SIGKILL, and waits until the process has exited.
+    pub(crate) fn kill(&mut self) {
+        // Both fail only if the process has already exited.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
     }
 
-    /// Checks that the server is running.
-    ///
-    /// # Errors
-    /// If it has exited.
-    pub fn check_running(&mut self) -> anyhow::Result<()> {
-        let ended = self.0.try_wait()?;
-        ensure!(ended.is_none(), "exited unexpectedly: {}", ended.expect("checked above"));
+    /// Starts a killed server again, with the same arguments and directory.
+    pub(crate) fn restart(&mut self) -> anyhow::Result<()> {
+        self.child = self.command.spawn()?;
         Ok(())
+    }
+
+    pub(crate) fn check_running(&mut self) -> anyhow::Result<()> {
+        let Some(status) = self.child.try_wait()? else { return Ok(()) };
+        let log = fs::read_to_string(self.dir.path().join("log"))?;
+        bail!("a server stopped ({status}): {}", log.lines().last().unwrap_or_default())
+    }
+
+    pub(crate) fn usage(&self) -> anyhow::Result<Usage> {
+        read_usage(self.child.id())
+    }
+
+    pub(crate) fn has_library(&self, name: &str) -> anyhow::Result<bool> {
+        Ok(fs::read_to_string(format!("/proc/{}/maps", self.child.id()))?.contains(name))
     }
 }
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Both fail only if the process has already exited.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        self.kill();
     }
 }
 
-/// Id of a process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pid(u32);
-
-impl Pid {
-    /// Reads a process id from a file.
-    ///
-    /// # Errors
-    /// If the file cannot be read or does not contain one.
-    pub fn read(file: &Path) -> anyhow::Result<Self> {
-        let text =
-            fs::read_to_string(file).with_context(|| format!("reading {}", file.display()))?;
-        Ok(Self(text.trim().parse()?))
+fn read_usage(pid: u32) -> anyhow::Result<Usage> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let rss_kib = field(&status, "VmRSS:").context("a server has exited")?;
+    let mut usage = Usage { rss_bytes: rss_kib * 1024, ..Usage::default() };
+    for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
+        let dir = thread?.path();
+        // Fails if the thread has just exited.
+        let [Ok(schedstat), Ok(status)] =
+            ["schedstat", "status"].map(|file| fs::read_to_string(dir.join(file)))
+        else {
+            continue;
+        };
+        usage.cpu += Duration::from_nanos(field(&schedstat, "").context("invalid schedstat")?);
+        usage.wakeups += field(&status, "voluntary_ctxt_switches:").context("invalid status")?;
     }
-
-    /// User and system time of all threads since the start of the process.
-    ///
-    /// # Errors
-    /// If it is not running.
-    pub fn cpu_time(self) -> anyhow::Result<Duration> {
-        read_cpu_time(&format!("/proc/{}/stat", self.0))
-    }
-
-    /// Current resident memory.
-    ///
-    /// # Errors
-    /// If it is not running.
-    pub fn rss_bytes(self) -> anyhow::Result<u64> {
-        let path = format!("/proc/{}/status", self.0);
-        let status = fs::read_to_string(&path).with_context(|| format!("reading {path}"))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let kib = line
-            .and_then(|line| line.trim().strip_suffix(" kB"))
-            .context("no VmRSS in the process status")?;
-        Ok(kib.trim().parse::<u64>()? * 1024)
-    }
+    ensure!(!usage.cpu.is_zero(), "this kernel reports no CPU time in /proc/PID/schedstat");
+    Ok(usage)
 }
 
-/// User and system time of this process.
-///
-/// # Errors
-/// If there is no `/proc`.
-pub fn own_cpu_time() -> anyhow::Result<Duration> {
-    read_cpu_time("/proc/self/stat")
-}
-
-fn read_cpu_time(path: &str) -> anyhow::Result<Duration> {
-    let stat = fs::read_to_string(path).with_context(|| format!("reading {path}"))?;
-    let ticks = cpu_ticks(&stat).with_context(|| format!("no CPU times in {path}"))?;
-    Ok(Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
-}
-
-/// `proc(5)`: utime and stime are fields 14 and 15. Field 2, the name, may contain any characters.
-fn cpu_ticks(stat: &str) -> Option<u64> {
-    let (_, after_name) = stat.rsplit_once(')')?;
-    let mut times = after_name.split_ascii_whitespace().skip(11);
-    let mut ticks = || times.next()?.parse::<u64>().ok();
-    Some(ticks()? + ticks()?)
+/// Returns the first number in the line that starts with `name`.
+fn field(text: &str, name: &str) -> Option<u64> {
+    let rest = text.lines().find_map(|line| line.strip_prefix(name))?;
+    rest.split_ascii_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]
@@ -142,16 +151,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cpu_times_are_parsed_for_any_process_name() {
-        let stat = "7 (a) b) S 1 7 7 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 1 0";
-        assert_eq!(cpu_ticks(stat), Some(300));
-        assert_eq!(cpu_ticks("7 (a"), None);
+    fn involuntary_switches_are_not_wakeups() {
+        let status = "nonvoluntary_ctxt_switches:\t9\nvoluntary_ctxt_switches:\t4\n";
+        assert_eq!(field(status, "voluntary_ctxt_switches:"), Some(4));
     }
 
     #[test]
-    fn memory_and_cpu_time_of_this_process_are_available() {
-        let me = Pid(std::process::id());
-        assert!(me.rss_bytes().unwrap() > 100_000);
-        assert!(me.cpu_time().is_ok() && own_cpu_time().is_ok());
+    fn the_usage_of_this_process_is_available() {
+        // The kernel updates the counters of a thread when it blocks.
+        thread::sleep(Duration::from_millis(1));
+        assert!(read_usage(std::process::id()).unwrap().rss_bytes > 100_000);
     }
 }

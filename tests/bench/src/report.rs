@@ -1,132 +1,171 @@
-//! Benchmark report with medians and ratios, as Markdown and JSON.
+//! Benchmark report with medians and ratios, as Markdown, JSON and a chart.
 
-use std::fs;
+mod chart;
+
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::thread;
-use std::time::Duration;
+use std::{fs, thread};
 
 use serde::Serialize;
 
-use crate::outcome::Outcome;
-use crate::system::System;
+use crate::parts::Part;
 
 /// All measurements, with a description of the environment.
 #[derive(Debug, Serialize)]
-pub struct Report {
+pub(crate) struct Report {
     /// Date of the run.
-    pub date: String,
+    pub(crate) date: String,
     /// Source revision of Scatterhoard.
-    pub revision: String,
+    pub(crate) revision: String,
     /// The machine.
-    pub machine: HostInfo,
+    pub(crate) machine: HostInfo,
     /// Versions of the systems.
-    pub versions: Vec<String>,
+    pub(crate) versions: Vec<String>,
     /// True for a run with a tenth of the normal load.
-    pub quick: bool,
-    /// Throughput and latency.
-    pub sections: Vec<Section>,
-    /// Memory usage.
-    pub memory: Vec<MemoryRow>,
+    pub(crate) quick: bool,
+    /// Number of rounds for each case and system.
+    pub(crate) rounds: u32,
+    /// The measured parts.
+    pub(crate) sections: Vec<Section>,
+    /// Errors of the parts that are incomplete.
+    pub(crate) failures: Vec<String>,
 }
 
 /// Properties of the machine that affect the results.
 #[derive(Debug, Serialize)]
-pub struct HostInfo {
+pub(crate) struct HostInfo {
     /// CPU model.
-    pub cpu: String,
+    pub(crate) cpu: String,
     /// Number of available CPUs.
-    pub cpus_count: usize,
+    pub(crate) cpus_count: usize,
     /// Kernel version.
-    pub kernel: String,
+    pub(crate) kernel: String,
     /// Load average over 1, 5 and 15 minutes before the start.
-    pub load_average: String,
+    pub(crate) load_average: String,
 }
 
-/// A group of comparable cases.
+/// The results of one part.
 #[derive(Debug, Serialize)]
-pub struct Section {
+pub(crate) struct Section {
+    pub(crate) part: Part,
+    pub(crate) title: &'static str,
+    pub(crate) note: String,
+    pub(crate) cases: Vec<Case>,
+}
+
+/// The results of several systems under the same conditions. The first one is compared with the others.
+#[derive(Debug, Serialize)]
+pub(crate) struct Case {
     title: String,
-    note: String,
-    /// Ordered by case; within a case, Scatterhoard first.
-    pub rows: Vec<Row>,
+    pub(crate) rows: Vec<Row>,
 }
 
 /// Results of one system in one case.
 #[derive(Debug, Serialize)]
-pub struct Row {
-    case: String,
-    server: &'static str,
-    median: Measured,
-    turns: Vec<Measured>,
+pub(crate) struct Row {
+    server: String,
+    median: Sample,
+    /// The medians of the first row, divided by those of this one. Empty in the first row.
+    ratio: Sample,
+    rounds: Vec<Sample>,
 }
 
-/// Results of one round.
-#[derive(Clone, Debug, Serialize)]
-pub struct Measured {
-    requests_per_second: f64,
-    p50_us: f64,
-    p99_us: f64,
-    server_cpu_seconds_per_million: f64,
-    generator_cpu_seconds_per_million: f64,
-    misses_per_request: f64,
+/// Results of one round. All samples of a section have the same metrics.
+pub(crate) type Sample = BTreeMap<Metric, f64>;
+
+/// A measured quantity, in the order of the columns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Metric {
+    RequestsPerSecond,
+    ServerCpuUs,
+    P50Us,
+    P99Us,
+    P999Us,
+    Unsent,
+    GeneratorCpuUs,
+    CpuPercent,
+    WakeupsPerSecond,
+    RssMb,
+    BytesPerEntry,
+    MedianMs,
+    WorstMs,
+    LargeSetMs,
+    LargeGetMs,
+    AcknowledgedWrites,
+    LostWrites,
 }
 
-/// Memory usage of one system with one value size.
-#[derive(Debug, Serialize)]
-pub struct MemoryRow {
-    value_bytes: usize,
-    entries: u64,
-    server: &'static str,
-    bytes_per_entry: f64,
-    turns: Vec<f64>,
+impl Metric {
+    /// Returns the heading and the number of decimals.
+    fn column(self) -> (&'static str, usize) {
+        match self {
+            Self::RequestsPerSecond => ("ops/s", 0),
+            Self::ServerCpuUs => ("CPU µs/op", 2),
+            Self::P50Us => ("p50 µs", 0),
+            Self::P99Us => ("p99 µs", 0),
+            Self::P999Us => ("p99.9 µs", 0),
+            Self::Unsent => ("unsent", 0),
+            Self::GeneratorCpuUs => ("generator µs/op", 2),
+            Self::CpuPercent => ("% of a core", 2),
+            Self::WakeupsPerSecond => ("wake-ups/s", 0),
+            Self::RssMb => ("RSS MB", 1),
+            Self::BytesPerEntry => ("bytes per entry", 1),
+            Self::MedianMs => ("median ms", 1),
+            Self::WorstMs => ("worst ms", 1),
+            Self::LargeSetMs => ("large SET ms", 0),
+            Self::LargeGetMs => ("large GET ms", 0),
+            Self::AcknowledgedWrites => ("acknowledged writes", 0),
+            Self::LostWrites => ("lost", 0),
+        }
+    }
+
+    fn format(self, value: f64) -> String {
+        match self.column() {
+            (_, 0) => format_thousands(value),
+            (_, decimals) => format!("{value:.decimals$}"),
+        }
+    }
 }
 
 impl Report {
-    /// Writes `STEM.md` and `STEM.json`.
-    ///
-    /// # Errors
-    /// If a file cannot be written.
-    pub fn write(&self, stem: &Path) -> anyhow::Result<()> {
+    /// Writes `STEM.md`, `STEM.json` and, if a charted part was measured, `STEM.svg`.
+    pub(crate) fn write(&self, stem: &Path) -> anyhow::Result<()> {
         if let Some(folder) = stem.parent() {
             fs::create_dir_all(folder)?;
         }
         fs::write(stem.with_extension("md"), self.markdown())?;
         fs::write(stem.with_extension("json"), serde_json::to_string_pretty(self)?)?;
+        if let Some(chart) = chart::render(self) {
+            fs::write(stem.with_extension("svg"), chart)?;
+        }
         Ok(())
     }
 
     /// Formats the report as Markdown that is also readable as plain text.
-    #[must_use]
-    pub fn markdown(&self) -> String {
-        let machine = &self.machine;
+    pub(crate) fn markdown(&self) -> String {
+        let Self { date, revision, rounds, .. } = self;
+        let HostInfo { cpu, cpus_count, kernel, load_average } = &self.machine;
         let mut text = format!(
-            "# Benchmark comparison, {}\n\nRevision {}. {} × {}, Linux {}, load average before: {}. {}.\n\
-             Keys of 16 bytes, values of 100 bytes unless noted. Medians of three interleaved runs{}.\n\
-             CPU s/M: CPU seconds of all server processes per million operations. Ours ÷ other: above 1 is \
-             better for operations per second, below 1 for everything else.\n",
-            self.date,
-            self.revision,
-            machine.cpus_count,
-            machine.cpu,
-            machine.kernel,
-            machine.load_average,
-            self.versions.join("; "),
-            if self.quick { "; **quick run: a tenth of the load, rough figures**" } else { "" },
+            "# Benchmark comparison, {date}\n\n\
+             Revision {revision}. {cpus_count} × {cpu}, Linux {kernel}, load average before: {load_average}. {}.\n\
+             Unless noted: 50 connections, a million keys of 16 bytes, values of 100 bytes, medians of {rounds} \
+             interleaved rounds.\nCPU is the time of all server processes. A ratio is the first row of its case \
+             divided by the row above it: above 1 is better for ops/s, below 1 for everything else.\n",
+            self.versions.join(", "),
         );
-        for section in &self.sections {
-            text.push_str(&section.markdown());
+        if self.quick {
+            text.push_str("\n**Quick run: a tenth of the time and of the keys, rough figures.**\n");
         }
-        if !self.memory.is_empty() {
-            text.push_str(&memory_markdown(&self.memory));
-        }
+        text.extend(self.failures.iter().map(|failure| format!("\n**Failed:** {failure}\n")));
+        text.extend(self.sections.iter().map(Section::markdown));
         text
     }
 }
 
 impl HostInfo {
     /// Describes the current machine.
-    #[must_use]
-    pub fn detect() -> Self {
+    pub(crate) fn detect() -> Self {
         let read = |path| fs::read_to_string(path).unwrap_or_default();
         let info = read("/proc/cpuinfo");
         let model = info.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
@@ -141,149 +180,67 @@ impl HostInfo {
 }
 
 impl Section {
-    /// Creates a section without rows.
-    #[must_use]
-    pub fn new(title: &str, note: String) -> Self {
-        Self { title: title.to_owned(), note, rows: Vec::new() }
+    fn markdown(&self) -> String {
+        let first = self.cases.iter().flat_map(|case| &case.rows).take(1);
+        let headings = first.flat_map(|row| row.median.keys()).map(|metric| metric.column().0);
+        let mut table =
+            vec![["case", "server"].into_iter().chain(headings).map(String::from).collect()];
+        table.extend(self.cases.iter().flat_map(Case::table_rows));
+        format!("\n## {}\n\n{}\n\n{}", self.title, self.note, format_table(&table))
+    }
+}
+
+impl Case {
+    pub(crate) fn new(title: String, mut rows: Vec<Row>) -> Self {
+        if let Some((first, others)) = rows.split_first_mut() {
+            for row in others {
+                let divisors = row.median.iter().filter(|(_, value)| **value > 0.0);
+                row.ratio = divisors
+                    .map(|(metric, value)| (*metric, first.median[metric] / value))
+                    .collect();
+            }
+        }
+        Self { title, rows }
     }
 
-    fn markdown(&self) -> String {
-        let mut table = vec![
-            [
-                "case",
-                "server",
-                "ops/s",
-                "p50 µs",
-                "p99 µs",
-                "CPU s/M",
-                "generator CPU s/M",
-                "ours ÷ other: ops/s",
-                "p50",
-                "p99",
-                "CPU",
-            ]
-            .map(str::to_owned)
-            .to_vec(),
-        ];
+    fn table_rows(&self) -> Vec<Vec<String>> {
+        let (mut table, mut title) = (Vec::new(), self.title.clone());
         for row in &self.rows {
-            let (its, ours) = (&row.median, scatterhoard_result(&self.rows, row));
-            let mut cells = vec![
-                row.case.clone(),
-                row.server.to_owned(),
-                format_thousands(its.requests_per_second),
-                format_thousands(its.p50_us),
-                format_thousands(its.p99_us),
-                format!("{:.2}", its.server_cpu_seconds_per_million),
-                format!("{:.2}", its.generator_cpu_seconds_per_million),
-            ];
-            let figures: [fn(&Measured) -> f64; 4] = [
-                |measured| measured.requests_per_second,
-                |measured| measured.p50_us,
-                |measured| measured.p99_us,
-                |measured| measured.server_cpu_seconds_per_million,
-            ];
-            cells.extend(figures.map(|figure| ratio(ours.map(figure), figure(its))));
-            table.push(cells);
+            let values = row.median.iter().map(|(metric, value)| metric.format(*value));
+            table.push(
+                [std::mem::take(&mut title), row.server.clone()]
+                    .into_iter()
+                    .chain(values)
+                    .collect(),
+            );
+            if !row.ratio.is_empty() {
+                let ratio =
+                    |metric| row.ratio.get(metric).map_or(String::new(), |it| format!("{it:.2}"));
+                let ratios = row.median.keys().map(ratio);
+                table.push([String::new(), "*ratio*".into()].into_iter().chain(ratios).collect());
+            }
         }
-        let mut text = format!("\n## {}\n\n{}\n\n{}", self.title, self.note, format_table(&table));
-        for row in self.rows.iter().filter(|row| row.median.misses_per_request > 0.0) {
-            let percent = row.median.misses_per_request * 100.0;
-            text.push_str(&format!(
-                "\n{}, {}: {percent:.1} % of reads were misses.\n",
-                row.case, row.server
-            ));
-        }
-        text
+        table
     }
 }
 
 impl Row {
-    /// Creates a row with the median of each value over all rounds.
-    #[must_use]
-    pub fn new(case: String, kind: System, turns: Vec<Measured>) -> Self {
-        let of = |figure: fn(&Measured) -> f64| median(turns.iter().map(figure).collect());
-        let median = Measured {
-            requests_per_second: of(|turn| turn.requests_per_second),
-            p50_us: of(|turn| turn.p50_us),
-            p99_us: of(|turn| turn.p99_us),
-            server_cpu_seconds_per_million: of(|turn| turn.server_cpu_seconds_per_million),
-            generator_cpu_seconds_per_million: of(|turn| turn.generator_cpu_seconds_per_million),
-            misses_per_request: of(|turn| turn.misses_per_request),
-        };
-        Self { case, server: kind.name(), median, turns }
+    /// Creates a row with the median of each metric over at least one round.
+    pub(crate) fn new(server: &str, rounds: Vec<Sample>) -> Self {
+        let of = |metric| median(rounds.iter().map(|round| round[metric]).collect());
+        let median = rounds[0].keys().map(|metric| (*metric, of(metric))).collect();
+        Self { server: server.into(), median, ratio: Sample::new(), rounds }
     }
 }
 
-impl Measured {
-    /// Combines the results of the load generator with the CPU time of all server processes.
-    #[must_use]
-    pub fn new(outcome: &Outcome, server_cpu: Duration) -> Self {
-        let requests = outcome.requests as f64;
-        Self {
-            requests_per_second: outcome.requests_per_second,
-            p50_us: outcome.p50_us,
-            p99_us: outcome.p99_us,
-            server_cpu_seconds_per_million: server_cpu.as_secs_f64() / requests * 1e6,
-            generator_cpu_seconds_per_million: outcome.generator_cpu_seconds / requests * 1e6,
-            misses_per_request: outcome.misses as f64 / requests,
-        }
-    }
-}
-
-impl MemoryRow {
-    /// Creates a row with the median over all rounds.
-    #[must_use]
-    pub fn new(value_bytes: usize, entries: u64, kind: System, turns: Vec<f64>) -> Self {
-        let bytes_per_entry = median(turns.clone());
-        Self { value_bytes, entries, server: kind.name(), bytes_per_entry, turns }
-    }
-}
-
-fn memory_markdown(rows: &[MemoryRow]) -> String {
-    let mut table =
-        vec![["values", "server", "bytes per entry", "ours ÷ other"].map(str::to_owned).to_vec()];
-    for row in rows {
-        let ours = rows.iter().find(|ours| {
-            ours.server == System::Scatterhoard.name()
-                && ours.value_bytes == row.value_bytes
-                && row.server != ours.server
-        });
-        table.push(vec![
-            format!("{} B", row.value_bytes),
-            row.server.to_owned(),
-            format!("{:.0}", row.bytes_per_entry),
-            ratio(ours.map(|ours| ours.bytes_per_entry), row.bytes_per_entry),
-        ]);
-    }
-    let entries = rows.first().map_or(0.0, |row| row.entries as f64);
-    let entries = format_thousands(entries);
-    format!(
-        "\n## Memory\n\nGrowth of resident memory over {entries} entries of one node, keys of 16 bytes included.\n\n{}",
-        format_table(&table)
-    )
-}
-
-/// Returns the result of Scatterhoard in the same case; `None` if `row` is the one of Scatterhoard.
-fn scatterhoard_result<'a>(rows: &'a [Row], row: &Row) -> Option<&'a Measured> {
-    let name = System::Scatterhoard.name();
-    let ours = rows.iter().find(|ours| ours.server == name && ours.case == row.case);
-    ours.filter(|_| row.server != name).map(|ours| &ours.median)
-}
-
-fn ratio(ours: Option<f64>, its: f64) -> String {
-    match ours {
-        Some(ours) if its > 0.0 => format!("{:.2}", ours / its),
-        Some(_) | None => String::new(),
-    }
-}
-
-fn median(mut figures: Vec<f64>) -> f64 {
+/// Returns the median of at least one figure.
+pub(crate) fn median(mut figures: Vec<f64>) -> f64 {
     figures.sort_by(f64::total_cmp);
-    figures.get(figures.len() / 2).copied().unwrap_or(f64::NAN)
+    f64::midpoint(figures[(figures.len() - 1) / 2], figures[figures.len() / 2])
 }
 
 /// Formats a rounded number with thousands separators.
-fn format_thousands(figure: f64) -> String {
+pub(crate) fn format_thousands(figure: f64) -> String {
     let digits = format!("{figure:.0}");
     let mut text = String::new();
     for (index, digit) in digits.chars().enumerate() {
@@ -329,29 +286,48 @@ fn format_table(table: &[Vec<String>]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::system::SCATTERHOARD;
 
-    fn turn(requests_per_second: f64, cpu: f64) -> Measured {
-        Measured {
-            requests_per_second,
-            p50_us: 100.0,
-            p99_us: 200.0,
-            server_cpu_seconds_per_million: cpu,
-            generator_cpu_seconds_per_million: 0.5,
-            misses_per_request: 0.0,
+    fn report(rows: &[(&str, [f64; 3])]) -> Report {
+        let sample = |value| Sample::from([(Metric::ServerCpuUs, value)]);
+        let rows = rows.iter().map(|(name, rounds)| Row::new(name, rounds.map(sample).into()));
+        let cases = vec![Case::new("GET".into(), rows.collect())];
+        Report {
+            date: String::new(),
+            revision: String::new(),
+            machine: HostInfo::detect(),
+            versions: vec!["a<b".into()],
+            quick: false,
+            rounds: 3,
+            sections: vec![Section {
+                part: Part::Unreplicated,
+                title: "One node",
+                note: String::new(),
+                cases,
+            }],
+            failures: Vec::new(),
         }
     }
 
     #[test]
-    fn other_systems_are_shown_with_the_ratio_of_medians() {
-        let mut section = Section::new("Speed", "Note.".into());
-        let ours = vec![turn(9e9, 1.0), turn(3000.0, 1.0), turn(1.0, 1.0)];
-        section.rows.push(Row::new("GET".into(), System::Scatterhoard, ours));
-        section.rows.push(Row::new("GET".into(), System::Redis, vec![turn(1500.0, 4.0)]));
-        let text = section.markdown();
-        let rows: Vec<_> = text.lines().filter(|line| line.starts_with("| GET")).collect();
-        assert!(rows[0].contains("| scatterhoard | 3,000 |"), "{text}");
-        let cells: Vec<_> = rows[1].split('|').map(str::trim).collect();
-        assert_eq!(cells[8..12], ["2.00", "1.00", "1.00", "0.25"], "{text}");
+    fn all_formats_show_the_ratio_of_medians() {
+        let report = report(&[(SCATTERHOARD, [90.0, 3.0, 1.0]), ("Valkey", [4.0; 3])]);
+        assert!(report.markdown().replace(' ', "").contains("|Valkey|4.00|\n||*ratio*|0.75|"));
+        assert!(
+            serde_json::to_string(&report).unwrap().contains(r#""ratio":{"server_cpu_us":0.75}"#)
+        );
+        let chart = chart::render(&report).unwrap();
+        assert!(chart.contains(">0.75<") && chart.contains("a&lt;b"), "{chart}");
+    }
+
+    #[test]
+    fn there_is_no_chart_without_scatterhoard() {
+        assert_eq!(chart::render(&report(&[("Redis", [1.0; 3]), ("etcd", [4.0; 3])])), None);
+    }
+
+    #[test]
+    fn the_median_of_an_even_number_is_between_the_middle_figures() {
+        assert_eq!(median(vec![9.0, 1.0, 4.0, 2.0]), 3.0);
     }
 
     #[test]

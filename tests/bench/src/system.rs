@@ -1,401 +1,317 @@
 //! The compared systems: start, readiness check, load target and resource usage.
 //!
-//! All run on loopback, without disk access if possible, and stop when their owner is dropped.
+//! All run on loopback, and stop when their owner is dropped. They stay in the session of this process, because
+//! Linux schedules each session as a group, which would change their share of the CPUs.
 
-use std::fs;
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::cell::Cell;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{Command as Process, Stdio};
+use std::process::Command as Process;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail, ensure};
-use scatterhoard_chaos::resp::{Connection, Value};
+use anyhow::{Context, ensure};
+use scatterhoard_load::{Command, Connection, Control, Load, Outcome, Session, Topology};
+use scatterhoard_resp::Value;
 
-use crate::process::{CpuPin, Pid, Server};
-use crate::topology::CONTROL_TIMEOUT;
+use crate::etcd;
+use crate::process::{CpuPin, Server, Usage};
 
-/// Timeout for a system to become ready.
-const READY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Name of Scatterhoard in the report.
+pub(crate) const SCATTERHOARD: &str = "Scatterhoard";
 
-/// Number of nodes of every replicated system. Each value is stored on three nodes, and two of them must
-/// acknowledge it.
-const NODES: u16 = 3;
+/// The allocator of regular builds of Valkey. The build on PyPI uses that of libc.
+pub(crate) const JEMALLOC: &str = "libjemalloc.so.2";
 
-/// Distance from the cluster port of a Scatterhoard node to its any-key port.
+/// Number of nodes of every replicated system. Two of them must acknowledge a write.
+const NODES: usize = 3;
+
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Number of ports that are used in turn.
+const PORTS_COUNT: u16 = 300;
+
+/// Distances from the cluster port of a Scatterhoard node to its other ports.
 const ANY_KEY_OFFSET: u16 = 1000;
+const HTTP_OFFSET: u16 = 2000;
+const PEER_OFFSET: u16 = 10_000;
 
-/// A compared system.
+/// The server programs. A missing one is not measured.
+pub(crate) struct Programs {
+    pub(crate) hoard: Option<PathBuf>,
+    pub(crate) valkey: Option<PathBuf>,
+    pub(crate) redis: PathBuf,
+    pub(crate) etcd: Option<PathBuf>,
+}
+
+impl Programs {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Path> {
+        let all = self.hoard.iter().chain(&self.valkey).chain([&self.redis]).chain(&self.etcd);
+        all.map(PathBuf::as_path)
+    }
+}
+
+/// Starts systems, and waits until they are ready. Returns `None` for a system without a program.
+pub(crate) struct Launcher {
+    programs: Programs,
+    work_dir: PathBuf,
+    first_port: u16,
+    next_offset: Cell<u16>,
+}
+
+impl Launcher {
+    pub(crate) fn new(programs: Programs, work_dir: PathBuf, first_port: u16) -> Self {
+        Self { programs, work_dir, first_port, next_offset: Cell::new(0) }
+    }
+
+    /// One Scatterhoard node.
+    pub(crate) fn hoard_node(&self, pin: CpuPin, flags: &[&str]) -> anyhow::Result<Option<System>> {
+        self.hoard(self.addresses(1)?, pin, flags)
+    }
+
+    /// Three Scatterhoard nodes with default settings.
+    pub(crate) fn hoard_cluster(&self) -> anyhow::Result<Option<System>> {
+        let nodes = self.addresses(NODES)?;
+        let peers: Vec<_> =
+            nodes.iter().map(|node| shift(*node, PEER_OFFSET).to_string()).collect();
+        self.hoard(nodes, CpuPin::Anywhere, &["--join", &peers.join(",")])
+    }
+
+    /// One Valkey server with these environment variables; Redis if Valkey is missing.
+    pub(crate) fn valkey(&self, pin: CpuPin, variables: &[(&str, &str)]) -> anyhow::Result<System> {
+        let valkey = self.programs.valkey.as_ref().map(|program| ("Valkey", program));
+        let (name, program) = valkey.unwrap_or(("Redis", &self.programs.redis));
+        self.start(name, Kind::Standalone, self.addresses(1)?, |_, node| {
+            let mut command = redis_command(program, node, pin)?;
+            command.envs(variables.iter().copied());
+            Ok(command)
+        })
+    }
+
+    /// A Redis primary with two replicas.
+    pub(crate) fn redis_replicated(&self) -> anyhow::Result<System> {
+        let nodes = self.addresses(NODES)?;
+        let primary = nodes[0];
+        self.start("Redis", Kind::Replicated, nodes, |_, node| {
+            let mut command = redis_command(&self.programs.redis, node, CpuPin::Anywhere)?;
+            if node != primary {
+                command.args([
+                    "--replicaof",
+                    &primary.ip().to_string(),
+                    &primary.port().to_string(),
+                ]);
+            }
+            Ok(command)
+        })
+    }
+
+    /// Three etcd members.
+    pub(crate) fn etcd_cluster(&self) -> anyhow::Result<Option<System>> {
+        let Some(program) = &self.programs.etcd else { return Ok(None) };
+        let peers = self.addresses(NODES)?;
+        let all: Vec<_> =
+            (0..NODES).map(|index| format!("e{index}=http://{}", peers[index])).collect();
+        let system = self.start("etcd", Kind::Etcd, self.addresses(NODES)?, |index, node| {
+            let mut command = CpuPin::Anywhere.command(program)?;
+            command.arg("--log-level=error").args([
+                format!("--name=e{index}"),
+                format!("--listen-client-urls=http://{node}"),
+                format!("--advertise-client-urls=http://{node}"),
+                format!("--listen-peer-urls=http://{}", peers[index]),
+                format!("--initial-advertise-peer-urls=http://{}", peers[index]),
+                format!("--initial-cluster={}", all.join(",")),
+            ]);
+            Ok(command)
+        });
+        system.map(Some)
+    }
+
+    fn hoard(
+        &self,
+        nodes: Vec<SocketAddr>,
+        pin: CpuPin,
+        flags: &[&str],
+    ) -> anyhow::Result<Option<System>> {
+        let Some(program) = &self.programs.hoard else { return Ok(None) };
+        let system = self.start(SCATTERHOARD, Kind::Hoard, nodes, |_, node| {
+            let mut command = pin.command(program)?;
+            command.args(["node", "--listen", &node.to_string(), "--state-dir", "."]).args(flags);
+            Ok(command)
+        });
+        system.map(Some)
+    }
+
+    fn start(
+        &self,
+        name: &str,
+        kind: Kind,
+        nodes: Vec<SocketAddr>,
+        command: impl Fn(usize, SocketAddr) -> anyhow::Result<Process>,
+    ) -> anyhow::Result<System> {
+        let start = |index| Server::start(command(index, nodes[index])?, &self.work_dir);
+        let servers = (0..nodes.len()).map(start).collect::<Result<_, _>>()?;
+        let mut system = System { name: name.into(), kind, nodes, servers, database: 0 };
+        system.wait_until_ready().with_context(|| format!("starting {name}"))?;
+        Ok(system)
+    }
+
+    /// Returns free addresses, so that the load never reaches a server of someone else.
+    fn addresses(&self, count: usize) -> anyhow::Result<Vec<SocketAddr>> {
+        let candidates = (0..PORTS_COUNT).map(|_| {
+            let offset = self.next_offset.replace((self.next_offset.get() + 1) % PORTS_COUNT);
+            SocketAddr::from(([127, 0, 0, 1], self.first_port + offset))
+        });
+        let is_free = |node: &SocketAddr| {
+            let offsets = [0, ANY_KEY_OFFSET, HTTP_OFFSET, PEER_OFFSET];
+            offsets.iter().all(|offset| TcpListener::bind(shift(*node, *offset)).is_ok())
+        };
+        let free: Vec<_> = candidates.filter(is_free).take(count).collect();
+        ensure!(free.len() == count, "no free ports: choose another --port");
+        Ok(free)
+    }
+}
+
+/// The way in which a system is checked and receives load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum System {
-    /// Scatterhoard.
-    Scatterhoard,
-    /// `redis-server`.
-    Redis,
-    /// `valkey-server`.
-    Valkey,
-    /// `etcd`.
+pub(crate) enum Kind {
+    Hoard,
+    Standalone,
+    /// The first node is a Redis primary. `WAIT 1` follows every `SET`.
+    Replicated,
+    /// The leader receives the load, which is the fastest configuration for etcd.
     Etcd,
 }
 
-impl System {
-    /// Name in the report.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Scatterhoard => "scatterhoard",
-            Self::Redis => "redis",
-            Self::Valkey => "valkey",
-            Self::Etcd => "etcd",
-        }
-    }
-}
-
-/// Directories, ports and programs of the systems.
-#[derive(Clone, Debug)]
-pub struct Workspace {
-    /// Directory for temporary data and logs. Should be on tmpfs, so that etcd does not wait for a disk.
-    pub work_dir: PathBuf,
-    /// First port. The systems use ports up to 300 above it, and Scatterhoard also 1,000, 2,000 and 10,000
-    /// above those.
-    pub port: u16,
-    /// Path of the `hoard` binary.
-    pub hoard: PathBuf,
-    /// Script that starts and stops a Scatterhoard cluster.
-    pub cluster_script: PathBuf,
-}
-
 /// A running system that is ready for load.
-#[derive(Debug)]
-pub struct RunningSystem {
-    kind: System,
-    pids: Vec<Pid>,
-    target: Target,
-    /// Stops the processes when dropped.
-    _servers: Vec<Server>,
-    _cluster: Option<Cluster>,
+pub(crate) struct System {
+    /// Name in the report.
+    pub(crate) name: String,
+    pub(crate) kind: Kind,
+    /// Client addresses of the servers, in the same order.
+    pub(crate) nodes: Vec<SocketAddr>,
+    pub(crate) servers: Vec<Server>,
+    /// Database of the load. Scatterhoard serves those above 0 on its any-key ports.
+    pub(crate) database: u32,
 }
 
-/// Load target, which determines the arguments of `hoard-load`.
-#[derive(Debug)]
-enum Target {
-    Single(SocketAddr),
-    Cluster(Vec<SocketAddr>),
-    Database1(Vec<SocketAddr>),
-    Primary(SocketAddr),
-    EtcdLeader(SocketAddr),
-}
-
-impl RunningSystem {
-    /// Starts one Scatterhoard node without replication.
-    ///
-    /// # Errors
-    /// If it does not become ready.
-    pub fn start_hoard_node(workspace: &Workspace, pin: CpuPin) -> anyhow::Result<Self> {
-        let address = loopback(workspace.port + 100);
-        let words = [
-            workspace.hoard.display().to_string(),
-            "node".into(),
-            "--listen".into(),
-            address.to_string(),
-            "--state-dir".into(),
-            workspace.work_dir.display().to_string(),
-        ];
-        let log = workspace.work_dir.join("hoard.log");
-        let mut servers = vec![Server::start(&words, pin, &log)?];
-        wait_until_ready(&mut servers, &log, || check_writable(address))?;
-        Ok(Self::new(System::Scatterhoard, Target::Single(address), servers))
+impl System {
+    pub(crate) fn named(self, name: String) -> Self {
+        Self { name, ..self }
     }
 
-    /// Starts one `redis-server` without persistence.
-    ///
-    /// # Errors
-    /// If it does not become ready.
-    pub fn start_redis_single(workspace: &Workspace, pin: CpuPin) -> anyhow::Result<Self> {
-        let address = loopback(workspace.port);
-        let log = workspace.work_dir.join("redis.log");
-        let mut servers = vec![Server::start(&redis_args(workspace, address, None), pin, &log)?];
-        wait_until_ready(&mut servers, &log, || check_writable(address))?;
-        Ok(Self::new(System::Redis, Target::Single(address), servers))
+    pub(crate) fn topology(&self) -> anyhow::Result<Topology> {
+        let session = Session { database: self.database, ..Session::default() };
+        Ok(if self.kind == Kind::Hoard && self.database != 0 {
+            Topology::any_key(
+                self.nodes.iter().map(|node| shift(*node, ANY_KEY_OFFSET)).collect(),
+                session,
+            )
+        } else if self.kind == Kind::Hoard && self.nodes.len() > 1 {
+            Topology::discover(self.nodes[0], session)?
+        } else {
+            Topology::any_key(vec![self.nodes[0]], session)
+        })
     }
 
-    /// Starts one `valkey-server` without persistence.
-    ///
-    /// # Errors
-    /// If it does not become ready.
-    pub fn start_valkey(
-        workspace: &Workspace,
-        program: &Path,
-        pin: CpuPin,
-    ) -> anyhow::Result<Self> {
-        let address = loopback(workspace.port + 1);
-        let mut words = redis_args(workspace, address, None);
-        words[0] = program.display().to_string();
-        let log = workspace.work_dir.join("valkey.log");
-        let mut servers = vec![Server::start(&words, pin, &log)?];
-        wait_until_ready(&mut servers, &log, || check_writable(address))?;
-        Ok(Self::new(System::Valkey, Target::Single(address), servers))
-    }
-
-    /// Starts three Scatterhoard nodes, with every value on all three.
-    ///
-    /// # Errors
-    /// If they do not become ready.
-    pub fn start_hoard_cluster(workspace: &Workspace) -> anyhow::Result<Self> {
-        let (cluster, port) = (Cluster::start(workspace)?, workspace.port + 200);
-        let pids = (1..=NODES).map(|node| cluster.pid(node)).collect::<Result<_, _>>()?;
-        let target = Target::Cluster((0..NODES).map(|node| loopback(port + node)).collect());
-        let kind = System::Scatterhoard;
-        Ok(Self { kind, pids, target, _servers: Vec::new(), _cluster: Some(cluster) })
-    }
-
-    /// Starts a Redis primary with two replicas.
-    ///
-    /// # Errors
-    /// If they do not become ready.
-    pub fn start_redis_replicated(workspace: &Workspace) -> anyhow::Result<Self> {
-        let primary = loopback(workspace.port + 10);
-        let mut servers = Vec::new();
-        for node in 0..NODES {
-            let address = loopback(workspace.port + 10 + node);
-            let of = (node > 0).then_some(primary);
-            let log = workspace.work_dir.join(format!("redis-{node}.log"));
-            servers.push(Server::start(
-                &redis_args(workspace, address, of),
-                CpuPin::Anywhere,
-                &log,
-            )?);
+    /// Returns a function that runs a load once. The queries for its target are already done, so that their cost
+    /// is not measured.
+    pub(crate) fn prepare(
+        &self,
+        load: &Load,
+    ) -> anyhow::Result<impl FnOnce() -> anyhow::Result<Outcome> + Send + use<>> {
+        let (mut load, topology) = (load.clone(), self.topology()?);
+        if self.kind == Kind::Replicated && load.workload.command == Command::Set {
+            load.workload.command = Command::SetWait1;
         }
-        let log = workspace.work_dir.join("redis-0.log");
-        wait_until_ready(&mut servers, &log, || check_replicas(primary, i64::from(NODES) - 1))?;
-        Ok(Self::new(System::Redis, Target::Primary(primary), servers))
+        let leader = (self.kind == Kind::Etcd).then(|| etcd_leader(&self.nodes)).transpose()?;
+        Ok(move || {
+            check_outcome(match leader {
+                Some(leader) => etcd::run(&load, leader)?,
+                None => scatterhoard_load::run(&load, &topology, |_| Control::Continue)?,
+            })
+        })
     }
 
-    /// Starts three etcd members. The load is sent to the leader, which is the fastest configuration for
-    /// etcd.
-    ///
-    /// # Errors
-    /// If they do not become ready.
-    pub fn start_etcd_cluster(workspace: &Workspace) -> anyhow::Result<Self> {
-        let mut servers = Vec::new();
-        for node in 0..NODES {
-            let log = workspace.work_dir.join(format!("etcd-{node}.log"));
-            servers.push(Server::start(&etcd_args(workspace, node), CpuPin::Anywhere, &log)?);
+    /// Resource usage of all its processes together.
+    pub(crate) fn usage(&self) -> anyhow::Result<Usage> {
+        let mut sum = Usage::default();
+        for server in &self.servers {
+            let usage = server.usage()?;
+            sum.cpu += usage.cpu;
+            sum.wakeups += usage.wakeups;
+            sum.rss_bytes += usage.rss_bytes;
         }
-        let members: Vec<_> = (0..NODES).map(|node| loopback(workspace.port + 20 + node)).collect();
-        let mut leader = None;
-        let log = workspace.work_dir.join("etcd-0.log");
-        wait_until_ready(&mut servers, &log, || {
-            leader = members.iter().copied().find(|member| is_leader(*member).unwrap_or(false));
-            ensure!(leader.is_some(), "no member leads");
-            Ok(())
-        })?;
-        let target = Target::EtcdLeader(leader.context("checked above")?);
-        Ok(Self::new(System::Etcd, target, servers))
+        Ok(sum)
     }
 
-    fn new(kind: System, target: Target, servers: Vec<Server>) -> Self {
-        let pids = servers.iter().map(Server::pid).collect();
-        Self { kind, pids, target, _servers: servers, _cluster: None }
-    }
-
-    /// Sends the load of a single server or a cluster to database 1; for Scatterhoard, through all any-key ports.
-    #[must_use]
-    pub fn in_database_1(mut self) -> Self {
-        let nodes = match &self.target {
-            Target::Single(address) => vec![*address],
-            Target::Cluster(nodes) => nodes.clone(),
-            Target::Database1(_) | Target::Primary(_) | Target::EtcdLeader(_) => return self,
-        };
-        let offset = if self.kind == System::Scatterhoard { ANY_KEY_OFFSET } else { 0 };
-        self.target =
-            Target::Database1(nodes.iter().map(|it| loopback(it.port() + offset)).collect());
-        self
-    }
-
-    /// Returns the type of the system.
-    #[must_use]
-    pub fn kind(&self) -> System {
-        self.kind
-    }
-
-    /// Returns the `hoard-load` arguments for this system. `command` is `get`, `set` or `unlock`. A set uses the
-    /// command with which this system acknowledges a write on a majority of its nodes.
-    #[must_use]
-    pub fn load_args(&self, command: &str) -> Vec<String> {
-        let flags = |nodes: &[SocketAddr]| -> String {
-            nodes.iter().map(|node| format!(" --address {node}")).collect()
-        };
-        let words = match &self.target {
-            Target::Single(address) => format!("resp --address {address} --command {command}"),
-            Target::Primary(address) => {
-                format!("resp --address {address} --command {command}-wait1")
+    /// Waits for two successful checks in a row: during a join, some nodes may not know the new one yet.
+    pub(crate) fn wait_until_ready(&mut self) -> anyhow::Result<()> {
+        let (deadline, mut was_ready) = (Instant::now() + READY_TIMEOUT, false);
+        loop {
+            self.servers.iter_mut().try_for_each(Server::check_running)?;
+            match self.check_ready() {
+                Ok(()) if was_ready => return Ok(()),
+                Err(error) if Instant::now() > deadline => return Err(error.context("not ready")),
+                result => was_ready = result.is_ok(),
             }
-            Target::EtcdLeader(address) => format!("etcd --address {address}"),
-            Target::Cluster(nodes) => format!("resp --cluster{} --command {command}", flags(nodes)),
-            Target::Database1(nodes) => {
-                format!("resp --database 1{} --command {command}", flags(nodes))
+            thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    fn check_ready(&self) -> anyhow::Result<()> {
+        match self.kind {
+            Kind::Hoard => self.nodes.iter().try_for_each(|node| {
+                http_get(shift(*node, HTTP_OFFSET), "/ready?cluster").map(drop)
+            }),
+            Kind::Standalone | Kind::Replicated => {
+                check_replicas(self.nodes[0], self.nodes.len() - 1)
             }
-        };
-        words.split(' ').map(str::to_owned).collect()
-    }
-
-    /// User and system time of all its processes since their start.
-    ///
-    /// # Errors
-    /// If a process has exited.
-    pub fn cpu_time(&self) -> anyhow::Result<Duration> {
-        let times: anyhow::Result<Vec<_>> = self.pids.iter().map(|pid| pid.cpu_time()).collect();
-        times
-            .map(|times| times.iter().sum())
-            .with_context(|| format!("{} has exited", self.kind.name()))
-    }
-
-    /// Resident memory of all its processes.
-    ///
-    /// # Errors
-    /// If a process has exited.
-    pub fn rss_bytes(&self) -> anyhow::Result<u64> {
-        let sizes: anyhow::Result<Vec<_>> = self.pids.iter().map(|pid| pid.rss_bytes()).collect();
-        sizes
-            .map(|sizes| sizes.iter().sum())
-            .with_context(|| format!("{} has exited", self.kind.name()))
-    }
-}
-
-/// A cluster started by `scripts/cluster`. Stops when it is dropped.
-#[derive(Debug)]
-struct Cluster {
-    script: PathBuf,
-    dir: PathBuf,
-}
-
-impl Cluster {
-    fn start(workspace: &Workspace) -> anyhow::Result<Self> {
-        let (script, dir) = (workspace.cluster_script.clone(), workspace.work_dir.join("cluster"));
-        // Created before the call, so that a partially started cluster is stopped too.
-        let cluster = Self { script, dir };
-        let port = (workspace.port + 200).to_string();
-        let output = Process::new(&cluster.script)
-            .args(["up", &NODES.to_string(), "--port", &port, "--dir"])
-            .arg(&cluster.dir)
-            .env("HOARD_BIN", &workspace.hoard)
-            .stdin(Stdio::null())
-            .output()
-            .with_context(|| format!("running {}", cluster.script.display()))?;
-        if !output.status.success() {
-            let text = [output.stdout, output.stderr].concat();
-            bail!("cluster up failed: {}", String::from_utf8_lossy(&text).trim());
-        }
-        Ok(cluster)
-    }
-
-    fn pid(&self, node: u16) -> anyhow::Result<Pid> {
-        Pid::read(&self.dir.join(node.to_string()).join("pid"))
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        let down = Process::new(&self.script)
-            .args(["down", "--dir"])
-            .arg(&self.dir)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .status();
-        if !down.is_ok_and(|status| status.success()) {
-            eprintln!("could not stop the cluster in {}", self.dir.display());
+            Kind::Etcd => etcd_leader(&self.nodes).map(drop),
         }
     }
 }
 
-fn loopback(port: u16) -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], port))
+/// Rejects an outcome whose requests did not all do the intended work.
+pub(crate) fn check_outcome(outcome: Outcome) -> anyhow::Result<Outcome> {
+    ensure!(outcome.errors.is_empty(), "error replies: {:?}", outcome.errors);
+    ensure!(outcome.misses == 0, "{} keys were missing", outcome.misses);
+    ensure!(outcome.disconnects == 0, "{} connections failed", outcome.disconnects);
+    ensure!(outcome.requests > 0, "no request was answered");
+    Ok(outcome)
 }
 
-fn redis_args(
-    workspace: &Workspace,
-    address: SocketAddr,
-    primary: Option<SocketAddr>,
-) -> Vec<String> {
-    let mut words: Vec<String> = ["redis-server", "--save", "", "--appendonly", "no"]
-        .into_iter()
-        .map(str::to_owned)
-        .collect();
-    let (ip, port, dir) = (address.ip(), address.port(), workspace.work_dir.display());
-    let options = format!("--bind {ip} --port {port} --dir {dir} --repl-diskless-sync-delay 0");
-    words.extend(options.split(' ').map(str::to_owned));
-    if let Some(primary) = primary {
-        words.extend(["--replicaof".into(), primary.ip().to_string(), primary.port().to_string()]);
-    }
-    words
+fn shift(node: SocketAddr, offset: u16) -> SocketAddr {
+    SocketAddr::new(node.ip(), node.port() + offset)
 }
 
-fn etcd_args(workspace: &Workspace, node: u16) -> Vec<String> {
-    let client = loopback(workspace.port + 20 + node);
-    let peer = |node| format!("http://{}", loopback(workspace.port + 30 + node));
-    let all: Vec<_> = (0..NODES).map(|node| format!("e{node}={}", peer(node))).collect();
-    vec![
-        "etcd".into(),
-        format!("--name=e{node}"),
-        format!("--data-dir={}", workspace.work_dir.join(format!("etcd-{node}")).display()),
-        format!("--listen-client-urls=http://{client}"),
-        format!("--advertise-client-urls=http://{client}"),
-        format!("--listen-peer-urls={}", peer(node)),
-        format!("--initial-advertise-peer-urls={}", peer(node)),
-        format!("--initial-cluster={}", all.join(",")),
-        // The default of 2 GiB would abort a long run.
-        "--quota-backend-bytes=8589934592".into(),
-        "--log-level=error".into(),
-    ]
+fn redis_command(program: &Path, node: SocketAddr, pin: CpuPin) -> anyhow::Result<Process> {
+    let mut command = pin.command(program)?;
+    command.args(["--save", "", "--appendonly", "no", "--repl-diskless-sync-delay", "0"]);
+    command.args(["--bind", &node.ip().to_string(), "--port", &node.port().to_string()]);
+    Ok(command)
 }
 
-/// Waits until `is_ready` returns no error.
-fn wait_until_ready(
-    servers: &mut [Server],
-    log: &Path,
-    mut is_ready: impl FnMut() -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    let started = Instant::now();
-    loop {
-        let error = match is_ready() {
-            Ok(()) => return Ok(()),
-            Err(error) => error,
-        };
-        let ended = servers.iter_mut().find_map(|server| server.check_running().err());
-        if ended.is_none() && started.elapsed() < READY_TIMEOUT {
-            thread::sleep(Duration::from_millis(20));
-            continue;
-        }
-        let log_text = fs::read_to_string(log).unwrap_or_default();
-        return Err(ended.unwrap_or(error).context(format!("not ready; log: {log_text}")));
-    }
-}
-
-fn check_writable(address: SocketAddr) -> anyhow::Result<()> {
-    let mut connection = Connection::open(address, CONTROL_TIMEOUT)?;
-    match connection.call(&[b"SET", b"ready", b"yes"])? {
-        Value::Simple(_) => Ok(connection.call(&[b"DEL", b"ready"]).map(drop)?),
-        other => bail!("unexpected reply to SET: {other:?}"),
-    }
-}
-
-fn check_replicas(primary: SocketAddr, replicas: i64) -> anyhow::Result<()> {
-    let mut connection = Connection::open(primary, CONTROL_TIMEOUT)?;
+fn check_replicas(primary: SocketAddr, replicas: usize) -> anyhow::Result<()> {
+    let mut connection = Connection::open(primary, &Session::default())?;
     connection.call(&[b"SET", b"ready", b"yes"])?;
-    match connection.call(&[b"WAIT", replicas.to_string().as_bytes(), b"1000"])? {
-        Value::Integer(count) if count >= replicas => Ok(()),
-        other => bail!("unexpected reply to WAIT: {other:?}"),
-    }
+    let reply = connection.call(&[b"WAIT", replicas.to_string().as_bytes(), b"1000"])?;
+    ensure!(reply == Value::Integer(replicas.try_into()?), "unexpected reply to WAIT: {reply:?}");
+    Ok(())
 }
 
-/// Returns true if this etcd member is the leader. Uses its metrics, the only source without gRPC.
-fn is_leader(member: SocketAddr) -> anyhow::Result<bool> {
-    let mut stream = TcpStream::connect_timeout(&member, READY_TIMEOUT)?;
-    stream.set_read_timeout(Some(CONTROL_TIMEOUT))?;
-    stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-    let mut metrics = String::new();
-    stream.read_to_string(&mut metrics)?;
-    Ok(metrics.lines().any(|line| line == "etcd_server_is_leader 1"))
+/// Uses the metrics of the members, the only source without gRPC.
+fn etcd_leader(members: &[SocketAddr]) -> anyhow::Result<SocketAddr> {
+    let is_leader = |member: &SocketAddr| {
+        http_get(*member, "/metrics").is_ok_and(|text| text.contains("\netcd_server_is_leader 1"))
+    };
+    members.iter().copied().find(is_leader).context("no member leads")
+}
+
+fn http_get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
+    let config = ureq::get(format!("http://{address}{path}")).config().proxy(None);
+    let config = config.http_status_as_error(false).timeout_global(Some(Duration::from_secs(5)));
+    let mut response = config.build().call()?;
+    let text = response.body_mut().read_to_string()?;
+    ensure!(response.status().is_success(), "{address}: {}", text.trim());
+    Ok(text)
 }

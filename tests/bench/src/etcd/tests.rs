@@ -3,9 +3,9 @@ use std::thread;
 
 use h2::server::SendResponse;
 use http::Response;
+use scatterhoard_load::KeyOrder;
 
 use super::*;
-use crate::workload::{KeyOrder, Workload};
 
 #[test]
 fn a_put_request_is_one_frame_with_key_and_value() {
@@ -53,8 +53,21 @@ fn rejected_puts_are_counted_as_errors() {
         runtime.block_on(serve(listener)).unwrap();
     });
     let command = Command::Set;
-    let workload = Workload { command, keys: 9, order: KeyOrder::Random, value_bytes: 3, seed: 1 };
-    let load = Load { workload, connections: 1, pipeline: 1, until: StopWhen::Requests(3) };
+    let workload = Workload {
+        command,
+        key_prefix: "key:".into(),
+        keys: 9,
+        order: KeyOrder::Random,
+        value_bytes: 3,
+        seed: 1,
+    };
+    let load = Load {
+        workload,
+        clients: 1,
+        pipeline: 1,
+        pacing: Pacing::ClosedLoop,
+        until: StopWhen::Requests(3),
+    };
     let outcome = run(&load, address).unwrap();
     server.join().unwrap();
     assert_eq!((outcome.requests, outcome.errors["GRPC-8"]), (3, 2));

@@ -4,14 +4,14 @@
 //! A decoder that copies the values needs several times as long for a reply, and would slow down the load
 //! generator instead of the server.
 
-use std::fmt;
+use crate::LoadError;
 
 /// Maximum length of a line. Error messages of Redis are much shorter.
 const LINE_BYTES_MAX: usize = 4096;
 
 /// A reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reply<'a> {
+pub(crate) enum Reply<'a> {
     /// `+…`
     Simple,
     /// `:…`
@@ -24,21 +24,9 @@ pub enum Reply<'a> {
     Error(&'a str),
 }
 
-/// Protocol error: the data is not a valid reply. The connection must not be used afterwards.
-#[derive(Debug, PartialEq, Eq)]
-pub struct ProtocolError(String);
-
-impl fmt::Display for ProtocolError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "malformed reply: {}", self.0)
-    }
-}
-
-impl std::error::Error for ProtocolError {}
-
 /// Parser state.
 #[derive(Debug, Default)]
-pub struct Scanner {
+pub(crate) struct Scanner {
     /// Start of an incomplete line.
     line: Vec<u8>,
     /// The current bulk string.
@@ -56,12 +44,12 @@ impl Scanner {
     /// Calls `reply` for each reply that these bytes complete, in order.
     ///
     /// # Errors
-    /// [`ProtocolError`] if the data is invalid. `reply` has been called for all replies before the error.
-    pub fn feed(
+    /// [`LoadError`] if the data is invalid. `reply` has been called for all replies before the error.
+    pub(crate) fn feed(
         &mut self,
         mut bytes: &[u8],
         mut reply: impl FnMut(Reply<'_>),
-    ) -> Result<(), ProtocolError> {
+    ) -> Result<(), LoadError> {
         loop {
             if let Some(body) = &mut self.body {
                 let skipped = body.bytes_left.min(bytes.len());
@@ -95,10 +83,7 @@ impl Scanner {
 }
 
 /// Parses a line with its line ending: a complete reply, or the header of a bulk string.
-fn read_line(
-    line: &[u8],
-    reply: &mut impl FnMut(Reply<'_>),
-) -> Result<Option<Body>, ProtocolError> {
+fn read_line(line: &[u8], reply: &mut impl FnMut(Reply<'_>)) -> Result<Option<Body>, LoadError> {
     let text = line.strip_suffix(b"\r\n").ok_or_else(|| protocol_error(line))?;
     let (kind, rest) = text.split_first().ok_or_else(|| protocol_error(line))?;
     match kind {
@@ -123,9 +108,9 @@ fn parse_integer(digits: &[u8]) -> Option<i64> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
-fn protocol_error(line: &[u8]) -> ProtocolError {
+fn protocol_error(line: &[u8]) -> LoadError {
     let shown = &line[..line.len().min(40)];
-    ProtocolError(String::from_utf8_lossy(shown).into_owned())
+    LoadError::Protocol(shown.escape_ascii().to_string())
 }
 
 #[cfg(test)]

@@ -1,31 +1,48 @@
-//! Result of a load run: counters, latencies and errors. Printed as one JSON object.
+//! Result of a load run: counters, latencies and errors.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use serde::{Deserialize, Serialize};
+use rustix::time::{ClockId, clock_gettime};
+use serde::Serialize;
 
-/// Maximum recorded latency. Higher values are recorded as this one.
-const LATENCY_NS_MAX: u64 = 60_000_000_000;
+/// Maximum recorded latency, one hour. Higher values are recorded as this one.
+const LATENCY_NS_MAX: u64 = 3_600_000_000_000;
 
 /// Counters of an active run.
 #[derive(Debug)]
 pub struct Tally {
+    started: Instant,
+    cpu_at_start: Duration,
     latency_ns: Histogram<u64>,
     requests: u64,
     misses: u64,
     moved: u64,
+    disconnects: u64,
     errors: BTreeMap<String, u64>,
 }
 
 impl Tally {
-    /// Creates empty counters.
+    /// Creates empty counters, and starts the clocks. The CPU time is that of the calling thread.
     #[must_use]
-    pub fn new() -> Self {
+    pub fn start() -> Self {
         let latency_ns = Histogram::new_with_bounds(1, LATENCY_NS_MAX, 3)
             .expect("three digits and these bounds are valid for the histogram");
-        Self { latency_ns, requests: 0, misses: 0, moved: 0, errors: BTreeMap::new() }
+        Self {
+            started: Instant::now(),
+            cpu_at_start: thread_cpu_time(),
+            latency_ns,
+            requests: 0,
+            misses: 0,
+            moved: 0,
+            disconnects: 0,
+            errors: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.started.elapsed()
     }
 
     /// Records `count` answered requests with this latency.
@@ -36,13 +53,18 @@ impl Tally {
     }
 
     /// Records a read of a missing key. It also counts as answered.
-    pub fn missed(&mut self) {
+    pub(crate) fn missed(&mut self) {
         self.misses += 1;
     }
 
     /// Records a redirected request.
-    pub fn moved(&mut self) {
+    pub(crate) fn moved(&mut self) {
         self.moved += 1;
+    }
+
+    /// Records a failed connection.
+    pub(crate) fn disconnected(&mut self) {
+        self.disconnects += 1;
     }
 
     /// Records an error reply. Errors are counted by their first word.
@@ -54,9 +76,13 @@ impl Tally {
         }
     }
 
-    /// Returns the result for this duration and CPU time of the load generator.
+    /// Returns the result so far.
     #[must_use]
-    pub fn close(&self, elapsed: Duration, cpu: Duration) -> Outcome {
+    pub fn outcome(&self) -> Outcome {
+        self.summarize(self.elapsed(), thread_cpu_time().saturating_sub(self.cpu_at_start))
+    }
+
+    fn summarize(&self, elapsed: Duration, cpu: Duration) -> Outcome {
         let us = |quantile| self.latency_ns.value_at_quantile(quantile) as f64 / 1e3;
         Outcome {
             requests: self.requests,
@@ -68,28 +94,28 @@ impl Tally {
             max_us: self.latency_ns.max() as f64 / 1e3,
             misses: self.misses,
             moved: self.moved,
+            disconnects: self.disconnects,
+            unsent: 0,
             errors: self.errors.clone(),
             generator_cpu_seconds: cpu.as_secs_f64(),
         }
     }
 }
 
-impl Default for Tally {
-    fn default() -> Self {
-        Self::new()
-    }
+fn thread_cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().expect("CPU time is not negative")
 }
 
-/// The output of `hoard-load`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// The result of a run.
+#[derive(Clone, Debug, Serialize)]
 pub struct Outcome {
     /// Number of answered requests, including errors. `SET` + `WAIT` is one request.
     pub requests: u64,
-    /// Time from the first request to the last answer.
+    /// Duration of the run, without the time to connect.
     pub seconds: f64,
     /// Throughput: `requests` divided by `seconds`.
     pub requests_per_second: f64,
-    /// Median latency, measured from the time when the batch was sent.
+    /// Median latency, measured from the time when the batch was sent; in an open loop, when it was due.
     pub p50_us: f64,
     /// 99th percentile of the latency.
     pub p99_us: f64,
@@ -101,6 +127,10 @@ pub struct Outcome {
     pub misses: u64,
     /// Number of redirections. A redirected request counts once, when it is answered.
     pub moved: u64,
+    /// Number of connections to a cluster that failed. Their requests were sent again.
+    pub disconnects: u64,
+    /// Number of requests of an open loop that were due but not sent at the end. They have no latency.
+    pub unsent: u64,
     /// Number of error replies, by their first word.
     pub errors: BTreeMap<String, u64>,
     /// CPU time of the load generator.
@@ -113,12 +143,12 @@ mod tests {
 
     #[test]
     fn a_tally_is_summarized_in_rates_and_percentiles() {
-        let mut tally = Tally::new();
+        let mut tally = Tally::start();
         tally.answered(98, Duration::from_micros(100));
         tally.answered(2, Duration::from_micros(900));
         tally.refused("OOM command not allowed");
         tally.refused("OOM again");
-        let outcome = tally.close(Duration::from_millis(500), Duration::from_millis(20));
+        let outcome = tally.summarize(Duration::from_millis(500), Duration::from_millis(20));
         assert_eq!(outcome.requests, 100);
         assert_eq!(outcome.requests_per_second, 200.0);
         assert!((99.0..101.0).contains(&outcome.p50_us), "{outcome:?}");

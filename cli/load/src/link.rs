@@ -1,0 +1,150 @@
+//! Non-blocking connection of one client to one node: sends requests, and matches replies to them.
+
+use std::collections::VecDeque;
+use std::io::{ErrorKind, Read, Write};
+use std::net::SocketAddr;
+
+use mio::net::TcpStream;
+use mio::{Interest, Registry, Token};
+
+use crate::reply::{Reply, Scanner};
+use crate::workload::{Command, KeyNumber, Workload};
+use crate::{Connection, LoadError, Session};
+
+pub(crate) struct Link {
+    address: SocketAddr,
+    stream: TcpStream,
+    out: Vec<u8>,
+    out_bytes_sent: usize,
+    scanner: Scanner,
+    in_flight: VecDeque<KeyNumber>,
+    /// The result of the `SET` of a `SET` + `WAIT`, until the `WAIT` is answered.
+    first_half: Option<Verdict>,
+}
+
+/// The result of a request.
+pub(crate) enum Verdict {
+    Success,
+    Missed,
+    Refused(String),
+}
+
+impl Link {
+    pub(crate) fn connect(
+        address: SocketAddr,
+        session: &Session,
+        registry: &Registry,
+        token: Token,
+    ) -> Result<Self, LoadError> {
+        let stream = Connection::open(address, session)?.into_stream();
+        stream.set_nonblocking(true)?;
+        let mut stream = TcpStream::from_std(stream);
+        registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
+        Ok(Self {
+            address,
+            stream,
+            out: Vec::new(),
+            out_bytes_sent: 0,
+            scanner: Scanner::default(),
+            in_flight: VecDeque::new(),
+            first_half: None,
+        })
+    }
+
+    /// Adds a request to the send buffer. The next flush sends it.
+    pub(crate) fn push(&mut self, key: KeyNumber, request: &[u8]) {
+        self.out.extend_from_slice(request);
+        self.in_flight.push_back(key);
+    }
+
+    /// Writes until the socket buffer is full. The rest is sent when the socket is writable again.
+    pub(crate) fn flush(&mut self) -> Result<(), LoadError> {
+        while self.out_bytes_sent < self.out.len() {
+            match self.stream.write(&self.out[self.out_bytes_sent..]) {
+                Ok(bytes) => self.out_bytes_sent += bytes,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                Err(error) => return Err(LoadError::Connection(self.address, error)),
+            }
+        }
+        self.out.clear();
+        self.out_bytes_sent = 0;
+        Ok(())
+    }
+
+    /// Reads the available replies, and calls `answered` for each complete request.
+    pub(crate) fn read(
+        &mut self,
+        buffer: &mut [u8],
+        workload: &Workload,
+        mut answered: impl FnMut(KeyNumber, Verdict),
+    ) -> Result<(), LoadError> {
+        loop {
+            let bytes = match self.stream.read(buffer) {
+                Ok(0) => return Err(LoadError::closed(self.address)),
+                Ok(bytes) => bytes,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) => return Err(LoadError::Connection(self.address, error)),
+            };
+            self.parse(&buffer[..bytes], workload, &mut answered)?;
+            // A short read has emptied the socket; new data triggers another event (edge-triggered).
+            if bytes < buffer.len() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Closes the connection. Returns the keys of the unanswered requests.
+    pub(crate) fn close(self) -> VecDeque<KeyNumber> {
+        self.in_flight
+    }
+
+    fn parse(
+        &mut self,
+        bytes: &[u8],
+        workload: &Workload,
+        answered: &mut impl FnMut(KeyNumber, Verdict),
+    ) -> Result<(), LoadError> {
+        let mut unexpected = None;
+        self.scanner.feed(bytes, |reply| {
+            let verdict = match self.first_half.take() {
+                None if workload.command == Command::SetWait1 => {
+                    return self.first_half = Some(classify(workload, reply));
+                }
+                None => classify(workload, reply),
+                Some(Verdict::Success) => classify_wait(reply),
+                Some(failure) => failure,
+            };
+            match self.in_flight.pop_front() {
+                Some(key) => answered(key, verdict),
+                None => unexpected = Some(format!("{reply:?} without a request")),
+            }
+        })?;
+        unexpected.map_or(Ok(()), |reply| Err(LoadError::Protocol(reply)))
+    }
+}
+
+fn classify(workload: &Workload, reply: Reply<'_>) -> Verdict {
+    match (workload.command, reply) {
+        (_, Reply::Error(error)) => Verdict::Refused(error.into()),
+        (Command::Get, Reply::Bulk(bytes)) if bytes != workload.value_bytes => {
+            Verdict::Refused("WRONG-LENGTH".into())
+        }
+        (Command::Get, Reply::Nil) | (Command::Delete | Command::Unlock, Reply::Int(0)) => {
+            Verdict::Missed
+        }
+        (Command::Get, Reply::Bulk(_))
+        | (Command::Set | Command::SetWait1, Reply::Simple)
+        | (Command::Delete | Command::Unlock, Reply::Int(1)) => Verdict::Success,
+        _ => Verdict::Refused("UNEXPECTED-REPLY".into()),
+    }
+}
+
+fn classify_wait(reply: Reply<'_>) -> Verdict {
+    match reply {
+        Reply::Int(1..) => Verdict::Success,
+        Reply::Error(error) => Verdict::Refused(error.into()),
+        _ => Verdict::Refused("NOT-REPLICATED".into()),
+    }
+}

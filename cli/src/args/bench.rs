@@ -1,0 +1,105 @@
+//! Arguments of `hoard bench`.
+
+use std::num::NonZeroU64;
+
+use clap::{Args, ValueEnum};
+
+use super::BoundedInt;
+use crate::address::{AddressError, RemoteAddr};
+use crate::units::{ByteSize, HumanDuration};
+
+/// The largest value that Redis accepts.
+const VALUE_SIZE_MAX: ByteSize = ByteSize(512 << 20);
+
+#[derive(Args)]
+#[command(after_help = "Examples:
+  hoard bench 7001                                  SET and GET, as fast as possible
+  hoard bench cache:6379 --command get -P 16        pipelined reads
+  hoard bench 7001 --rate 20000 --duration 1m       latency at a fixed rate")]
+pub(crate) struct BenchArgs {
+    /// Redis port of a server, or of any node of a cluster
+    #[arg(value_name = "[HOST:]PORT", default_value = "127.0.0.1:6379", value_parser = parse_server)]
+    pub(crate) server: RemoteAddr,
+
+    /// Password for AUTH. Use a variable rather than the flag, which other users of the machine can see
+    #[arg(long, env = "HOARD_REQUIREPASS", value_name = "PASSWORD", hide_env_values = true)]
+    pub(crate) password: Option<String>,
+
+    /// User for AUTH
+    #[arg(long, value_name = "NAME", requires = "password")]
+    pub(crate) user: Option<String>,
+
+    /// Database to select. In Scatterhoard, databases above 0 need the any-key port
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub(crate) database: u32,
+
+    /// Print the results as JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+
+    /// Commands to measure, one after the other. Before get, every key is written once
+    #[arg(long = "command", value_name = "LIST", value_delimiter = ',', default_value = "set,get")]
+    #[arg(help_heading = "Load")]
+    pub(crate) commands: Vec<BenchCommand>,
+
+    /// Number of clients. In a cluster, each has a connection to every node that serves keys
+    #[arg(long, short, value_name = "N", default_value = "50", help_heading = "Load")]
+    pub(crate) clients: BoundedInt<1, 10_000>,
+
+    /// Requests that a client sends together, before it waits for their replies
+    #[arg(long, short = 'P', value_name = "N", default_value = "1", help_heading = "Load")]
+    pub(crate) pipeline: BoundedInt<1, 10_000>,
+
+    /// Requests per second of all clients together (open loop). Latency is then measured from the intended send
+    /// time [default: as fast as the server answers (closed loop)]
+    #[arg(long, value_name = "N", help_heading = "Load")]
+    pub(crate) rate: Option<BoundedInt<1, 100_000_000>>,
+
+    /// Time for each command
+    #[arg(long, value_name = "TIME", default_value = "5s", help_heading = "Load")]
+    pub(crate) duration: HumanDuration,
+
+    /// Number of requests for each command, instead of --duration
+    #[arg(long, short = 'n', value_name = "N", conflicts_with = "duration", help_heading = "Load")]
+    pub(crate) requests: Option<NonZeroU64>,
+
+    /// Number of different keys. Each request uses a random one
+    #[arg(long, value_name = "N", default_value = "100000", help_heading = "Data")]
+    pub(crate) keys: BoundedInt<1, 1_000_000_000>,
+
+    /// Size of each value
+    #[arg(long, value_name = "SIZE", default_value = "100b", value_parser = parse_value_size)]
+    #[arg(help_heading = "Data")]
+    pub(crate) value_size: ByteSize,
+
+    /// Start of every key; twelve digits follow. Existing keys with such names are overwritten and deleted
+    #[arg(long, value_name = "TEXT", default_value = "hoard-bench:", help_heading = "Data")]
+    pub(crate) prefix: String,
+
+    /// Do not delete the keys at the end
+    #[arg(long, help_heading = "Data")]
+    pub(crate) keep_keys: bool,
+}
+
+/// A command that `hoard bench` measures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum BenchCommand {
+    Set,
+    Get,
+}
+
+fn parse_server(text: &str) -> Result<RemoteAddr, &'static str> {
+    let address: Result<_, AddressError> = match text.parse::<u16>() {
+        Ok(port) => format!("127.0.0.1:{port}").parse(),
+        Err(_) => text.parse(),
+    };
+    address.map_err(|_| "expected HOST:PORT, such as 10.0.0.5:6379, or a port")
+}
+
+fn parse_value_size(text: &str) -> Result<ByteSize, String> {
+    match text.parse::<ByteSize>() {
+        Ok(size) if size <= VALUE_SIZE_MAX => Ok(size),
+        Ok(_) => Err(format!("expected at most {VALUE_SIZE_MAX}")),
+        Err(error) => Err(error.to_string()),
+    }
+}

@@ -1,0 +1,143 @@
+//! Tests of `hoard bench` as a process, against a node and against `redis-server`.
+#![cfg(test)]
+#![expect(clippy::disallowed_methods, reason = "runs real processes in real time")]
+
+use std::net::SocketAddr;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use scatterhoard_load::{Connection, Session};
+use scatterhoard_resp::Value;
+
+const HOARD: &str = env!("CARGO_BIN_EXE_hoard");
+
+/// A server with the password `secret`. Killed when this is dropped.
+struct Server {
+    process: Child,
+    address: SocketAddr,
+}
+
+/// Each test process has its own loopback address, so that fixed ports are free.
+fn own_address(port: u16) -> SocketAddr {
+    let [_, high, middle, low] = std::process::id().to_be_bytes();
+    SocketAddr::from(([127, 128 | high, middle, low], port))
+}
+
+fn wait_until(condition: impl Fn() -> bool) {
+    for _ in 0..3000 {
+        if condition() {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    panic!("timed out");
+}
+
+impl Server {
+    fn hoard(port: u16) -> Self {
+        let (address, mut command) = (own_address(port), Command::new(HOARD));
+        command.env_clear().args(["node", "--log", "error", "--listen", &address.to_string()]);
+        Self::start(command.args(["--state-dir", env!("CARGO_TARGET_TMPDIR")]), address)
+    }
+
+    fn redis(port: u16) -> Self {
+        let (address, mut command) = (own_address(port), Command::new("redis-server"));
+        command.args(["--bind", &address.ip().to_string(), "--port", &port.to_string()]);
+        Self::start(command.args(["--save", ""]), address)
+    }
+
+    fn start(command: &mut Command, address: SocketAddr) -> Self {
+        command.args(["--requirepass", "secret"]).stdout(Stdio::null());
+        let server = Self { process: command.spawn().unwrap(), address };
+        wait_until(|| server.call(0, "DEL ready").is_some());
+        server
+    }
+
+    fn call(&self, database: u32, line: &str) -> Option<Value> {
+        let session = Session { user: None, password: Some("secret".into()), database };
+        let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
+        Connection::open(self.address, &session).ok()?.call(&words).ok()
+    }
+
+    fn bench(&self, flags: &str) -> Child {
+        let mut command = Command::new(HOARD);
+        command.env_clear().args(["bench", &self.address.to_string(), "--keys", "100", "-c", "3"]);
+        command.args(flags.split_whitespace()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command.spawn().unwrap()
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // Both fail only if the process has already exited.
+        let _ended = self.process.kill();
+        let _ended = self.process.wait();
+    }
+}
+
+/// Checks the exit code, and returns stdout and stderr.
+fn output(bench: Child, code: i32) -> [String; 2] {
+    let output = bench.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(code), "{output:?}");
+    [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap())
+}
+
+#[test]
+fn a_node_and_redis_are_measured_and_keep_only_their_own_keys() {
+    for (server, is_cluster) in [(Server::hoard(21_900), true), (Server::redis(21_901), false)] {
+        server.call(0, "SET own 1").unwrap();
+        for flags in ["--pipeline 7", "--rate 5000"] {
+            let [out, err] =
+                output(server.bench(&format!("--password secret --json -n 200 {flags}")), 0);
+            assert!(err.contains("hoard-bench:*"), "{err}");
+            let report: serde_json::Value = serde_json::from_str(&out).unwrap();
+            assert_eq!(report["cluster"], is_cluster);
+            for (index, command) in ["SET", "GET"].into_iter().enumerate() {
+                let result = &report["results"][index];
+                assert_eq!(result["command"], command);
+                assert!(result["requests"] == 200 && result["misses"] == 0, "{result}");
+            }
+            assert_eq!(
+                server.call(0, "KEYS *"),
+                Some(Value::Array(vec![Value::Bulk("own".into())]))
+            );
+        }
+    }
+}
+
+#[test]
+fn kept_keys_are_in_the_selected_database() {
+    let server = Server::redis(21_902);
+    output(
+        server.bench("--user default --password secret -n 1 --database 2 --keep-keys --prefix p:"),
+        0,
+    );
+    assert_eq!(server.call(2, "STRLEN p:000000000099"), Some(Value::Integer(100)));
+}
+
+#[test]
+fn failures_are_explained() {
+    let server = Server::redis(21_903);
+    server.call(0, "CONFIG SET maxmemory 1").unwrap();
+    for (flags, reason) in [
+        ("", "needs a password"),
+        ("--password wrong", "rejected AUTH: WRONGPASS"),
+        ("--password secret --database 99", "rejected SELECT"),
+        ("--password secret --command set -n 5", "requests failed: 5 × OOM"),
+    ] {
+        let [_, err] = output(server.bench(flags), 1);
+        assert!(err.contains(reason), "{err}");
+    }
+}
+
+#[test]
+fn ctrl_c_prints_the_results_so_far() {
+    let server = Server::redis(21_904);
+    let bench = server.bench("--password secret --duration 1h --rate 100");
+    wait_until(|| matches!(server.call(0, "DBSIZE"), Some(Value::Integer(1..))));
+    kill_process(Pid::from_child(&bench), Signal::INT).unwrap();
+    let [out, _] = output(bench, 130);
+    assert!(out.contains("\nSET ") && out.contains("Interrupted") && !out.contains("GET"), "{out}");
+    assert_eq!(server.call(0, "DBSIZE"), Some(Value::Integer(0)));
+}

@@ -1,0 +1,116 @@
+//! Comparison of Scatterhoard with Valkey, Redis and etcd: starts each system, measures them in interleaved rounds,
+//! and writes a report. Normally started by `scripts/bench`.
+#![expect(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    reason = "a benchmark outside the cluster: real sockets, real time"
+)]
+
+mod etcd;
+mod measure;
+mod parts;
+mod process;
+mod report;
+mod system;
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+
+use anyhow::{Context, ensure};
+use clap::{Parser, ValueEnum};
+
+use crate::measure::{Pins, Setup};
+use crate::parts::Part;
+use crate::report::{HostInfo, Report};
+use crate::system::{Launcher, Programs};
+
+/// Compares Scatterhoard with Valkey, Redis and etcd.
+#[derive(Parser)]
+#[command(version)]
+struct Args {
+    /// Path of the hoard binary. Without it, only the other systems are measured.
+    #[arg(long)]
+    hoard: Option<PathBuf>,
+    /// Path of valkey-server. Without it, redis-server replaces Valkey.
+    #[arg(long)]
+    valkey: Option<PathBuf>,
+    /// Directory for temporary data and logs. On tmpfs, etcd does not wait for a disk.
+    #[arg(long, default_value = "/dev/shm")]
+    work: PathBuf,
+    /// Path of the report. Its extension is replaced by .md, .json and .svg.
+    #[arg(long)]
+    out: PathBuf,
+    /// Source revision in the report.
+    #[arg(long, default_value = "unknown")]
+    revision: String,
+    /// Runs only these parts.
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "PARTS")]
+    only: Vec<Part>,
+    /// Number of rounds for each case and system.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    rounds: u32,
+    /// Reduces times, keys, the large value and the number of failovers by a factor of ten.
+    #[arg(long)]
+    quick: bool,
+    /// First port on loopback.
+    #[arg(long, default_value_t = 21_000, value_parser = clap::value_parser!(u16).range(1024..=22_000))]
+    port: u16,
+}
+
+fn main() -> ExitCode {
+    match run(Args::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("bench: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(args: Args) -> anyhow::Result<()> {
+    let etcd = Some(PathBuf::from("etcd")).filter(|etcd| first_line(etcd, &["--version"]).is_ok());
+    let programs =
+        Programs { hoard: args.hoard, valkey: args.valkey, redis: "redis-server".into(), etcd };
+    let mut report = Report {
+        date: first_line(Path::new("date"), &["-u", "+%Y-%m-%d %H:%M UTC"])?,
+        revision: args.revision,
+        machine: HostInfo::detect(),
+        versions: programs.all().map(version_of).collect::<Result<_, _>>()?,
+        rounds: args.rounds,
+        quick: args.quick,
+        sections: Vec::new(),
+        failures: Vec::new(),
+    };
+    let setup = Setup {
+        launcher: Launcher::new(programs, args.work, args.port),
+        pins: Pins::detect()?,
+        rounds: args.rounds,
+        divisor: if args.quick { 10 } else { 1 },
+    };
+    for part in if args.only.is_empty() { Part::value_variants() } else { &args.only } {
+        if let Err(error) = part.run(&setup, &mut report.sections) {
+            report.failures.push(format!("{part:?}: {error:#}"));
+        }
+        // After every part, so that an interrupted run keeps its measurements.
+        report.write(&args.out).with_context(|| format!("writing {}", args.out.display()))?;
+    }
+    // Ends the progress line.
+    eprintln!();
+    println!("{}", report.markdown());
+    eprintln!("bench: report written to {}", args.out.with_extension("md").display());
+    ensure!(report.failures.is_empty(), "{}", report.failures.join("\n"));
+    Ok(())
+}
+
+fn version_of(program: &Path) -> anyhow::Result<String> {
+    let line = first_line(program, &["--version"])?;
+    let without_build = line.split(" sha=").next().unwrap_or_default();
+    Ok(without_build.replace("server v=", "").replace("Version: ", ""))
+}
+
+fn first_line(program: &Path, args: &[&str]) -> anyhow::Result<String> {
+    let output = Command::new(program).args(args).output();
+    let output = output.with_context(|| format!("running {}", program.display()))?;
+    ensure!(output.status.success(), "{} failed", program.display());
+    Ok(String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or_default().to_owned())
+}

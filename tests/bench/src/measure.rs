@@ -1,0 +1,146 @@
+//! Method of measurement for all parts: interleaved rounds, CPU affinity, and the figures of one round.
+
+use std::io::IsTerminal;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use anyhow::Context;
+use rustix::thread::{CpuSet, sched_getaffinity};
+use scatterhoard_load::{Command, KeyOrder, Load, Pacing, StopWhen, Workload};
+
+use crate::process::CpuPin;
+use crate::report::{Case, Metric, Row, Sample};
+use crate::system::{Launcher, System};
+
+/// Settings of a run.
+pub(crate) struct Setup {
+    pub(crate) launcher: Launcher,
+    pub(crate) pins: Pins,
+    pub(crate) rounds: u32,
+    /// Divides all times and amounts.
+    pub(crate) divisor: u32,
+}
+
+impl Setup {
+    pub(crate) fn amount(&self, full: u64) -> u64 {
+        full / u64::from(self.divisor)
+    }
+
+    pub(crate) fn seconds(&self, full: u64) -> Duration {
+        Duration::from_secs(full) / self.divisor
+    }
+
+    /// The standard load of one round.
+    pub(crate) fn load(&self, command: Command) -> Load {
+        let workload = Workload {
+            command,
+            key_prefix: "key:".into(),
+            keys: self.amount(1_000_000),
+            order: KeyOrder::Random,
+            value_bytes: 100,
+            seed: 1,
+        };
+        let until = StopWhen::Elapsed(self.seconds(1));
+        Load { workload, clients: 50, pipeline: 1, pacing: Pacing::ClosedLoop, until }
+    }
+
+    /// Starts one Scatterhoard node and one Valkey server, on the CPU for servers.
+    pub(crate) fn single_servers(&self) -> anyhow::Result<Vec<System>> {
+        let hoard = self.launcher.hoard_node(self.pins.server, &[])?;
+        Ok(hoard.into_iter().chain([self.launcher.valkey(self.pins.server, &[])?]).collect())
+    }
+
+    /// Starts three Scatterhoard nodes and three Redis servers.
+    pub(crate) fn replicated_servers(&self) -> anyhow::Result<Vec<System>> {
+        let hoard = self.launcher.hoard_cluster()?;
+        Ok(hoard.into_iter().chain([self.launcher.redis_replicated()?]).collect())
+    }
+
+    /// Writes every key of a workload once.
+    pub(crate) fn fill(&self, system: &System, workload: &Workload) -> anyhow::Result<()> {
+        let run = system.prepare(&Load::for_each_key(Command::Set, workload))?;
+        self.pins.generator.run(run).map(drop).with_context(|| format!("filling {}", system.name))
+    }
+
+    /// Measures the systems in turn, so that disturbances of the machine affect all of them. Each round starts
+    /// with another system.
+    pub(crate) fn interleave(
+        &self,
+        title: String,
+        systems: &[System],
+        mut measure: impl FnMut(&System) -> anyhow::Result<Sample>,
+    ) -> anyhow::Result<Case> {
+        let mut samples = vec![Vec::new(); systems.len()];
+        for round in 0..self.rounds as usize {
+            print_progress(&format!("{title}: round {} of {}", round + 1, self.rounds));
+            for index in (0..systems.len()).map(|turn| (turn + round) % systems.len()) {
+                let system = &systems[index];
+                samples[index]
+                    .push(measure(system).with_context(|| format!("{title}, {}", system.name))?);
+            }
+        }
+        let rows =
+            systems.iter().zip(samples).map(|(system, rounds)| Row::new(&system.name, rounds));
+        Ok(Case::new(title, rows.collect()))
+    }
+}
+
+/// Runs a load once, with the generator on `pin`.
+pub(crate) fn measure_load(system: &System, load: &Load, pin: CpuPin) -> anyhow::Result<Sample> {
+    static NEXT_SEED: AtomicU64 = AtomicU64::new(1);
+    let mut load = load.clone();
+    // A repeated sequence of keys would still be in the CPU caches.
+    load.workload.seed = NEXT_SEED.fetch_add(1, Ordering::Relaxed);
+    let run = system.prepare(&load)?;
+    let before = system.usage()?;
+    let outcome = pin.run(run)?;
+    let cpu = system.usage()?.cpu.checked_sub(before.cpu).context("a server thread has exited")?;
+    let us_per_request = |seconds: f64| seconds * 1e6 / outcome.requests as f64;
+    let mut sample = Sample::from([
+        (Metric::RequestsPerSecond, outcome.requests_per_second),
+        (Metric::ServerCpuUs, us_per_request(cpu.as_secs_f64())),
+        (Metric::P50Us, outcome.p50_us),
+        (Metric::P99Us, outcome.p99_us),
+    ]);
+    match load.pacing {
+        Pacing::ClosedLoop => {
+            sample.extend([(Metric::GeneratorCpuUs, us_per_request(outcome.generator_cpu_seconds))])
+        }
+        Pacing::OpenLoop(_) => sample
+            .extend([(Metric::P999Us, outcome.p999_us), (Metric::Unsent, outcome.unsent as f64)]),
+    }
+    Ok(sample)
+}
+
+/// Prints the current step: overwrites the previous one on a terminal, and prints a separate line otherwise.
+pub(crate) fn print_progress(step: &str) {
+    if std::io::stderr().is_terminal() {
+        eprint!("\r\x1b[Kbench: {step}");
+    } else {
+        eprintln!("bench: {step}");
+    }
+}
+
+/// CPU affinity for single servers. With two or more CPUs, server and load generator have separate ones, so that
+/// they do not distort each other's measurements.
+pub(crate) struct Pins {
+    pub(crate) server: CpuPin,
+    pub(crate) generator: CpuPin,
+}
+
+impl Pins {
+    pub(crate) fn detect() -> anyhow::Result<Self> {
+        let allowed = sched_getaffinity(None)?;
+        let mut cpus = (0..CpuSet::MAX_CPU).filter(|cpu| allowed.is_set(*cpu)).map(CpuPin::Cpu);
+        let (server, generator) =
+            cpus.next().zip(cpus.next_back()).unwrap_or((CpuPin::Anywhere, CpuPin::Anywhere));
+        Ok(Self { server, generator })
+    }
+
+    pub(crate) fn description(&self) -> &'static str {
+        match self.server {
+            CpuPin::Cpu(_) => "Server and load generator have one CPU each.",
+            CpuPin::Anywhere => "Server and load generator share the only CPU.",
+        }
+    }
+}

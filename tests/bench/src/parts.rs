@@ -1,0 +1,56 @@
+//! The parts of the benchmark. Each starts its own systems and adds a section to the report.
+
+mod failover;
+mod footprint;
+mod large_value;
+mod throughput;
+
+use scatterhoard_load::Command;
+
+use crate::measure::{Setup, print_progress};
+use crate::report::Section;
+
+const GET_AND_SET: [(&str, Command); 2] = [("GET", Command::Get), ("SET", Command::Set)];
+
+/// A part of the benchmark; `scripts/bench --help` describes them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Part {
+    Unreplicated,
+    Replicated,
+    OpenLoop,
+    Idle,
+    Growth,
+    LargeValue,
+    Failover,
+    Threads,
+    Memory,
+    Scripts,
+}
+
+impl Part {
+    /// Measures this part. After an error, the report keeps the completed cases.
+    pub(crate) fn run(self, setup: &Setup, sections: &mut Vec<Section>) -> anyhow::Result<()> {
+        type Measure = fn(&Setup, &mut Section) -> anyhow::Result<()>;
+        let (title, measure): (_, Measure) = match self {
+            Self::Unreplicated => ("One node", throughput::unreplicated),
+            Self::Replicated => ("Three nodes", throughput::replicated),
+            Self::OpenLoop => ("Open loop", throughput::open_loop),
+            Self::Idle => ("Idle", footprint::idle),
+            Self::Growth => ("Growth", throughput::growth),
+            Self::LargeValue => ("Large value", large_value::run),
+            Self::Failover => ("Failover", failover::run),
+            Self::Threads => ("Threads", throughput::threads),
+            Self::Memory => ("Memory", footprint::memory),
+            Self::Scripts => ("Scripts", throughput::scripts),
+        };
+        print_progress(&format!("{title}: preparing"));
+        let mut section = Section { part: self, title, note: String::new(), cases: Vec::new() };
+        let result = measure(setup, &mut section);
+        section.cases.retain(|case| !case.rows.is_empty());
+        if !section.cases.is_empty() {
+            sections.push(section);
+        }
+        result
+    }
+}
