@@ -207,7 +207,9 @@ impl ServedLoad<'_> {
     }
 
     fn read_now(&self, partition: &Partition, indexes: &[usize]) -> (Vec<LoadedValue>, usize) {
-        let time = partition.time(Instant::now());
+        let now = Instant::now();
+        // The time of reads stops during a long entry, but the subscriber's clock does not.
+        let (time, running_time) = (partition.time(now), partition.clock.running_at(now));
         let store = partition.store.lock();
         let (mut loaded, mut bytes) = (Vec::with_capacity(indexes.len()), 0);
         for &at in indexes {
@@ -224,7 +226,7 @@ impl ServedLoad<'_> {
                 Reply::Bulk(value) if value.len() <= self.load.value_bytes_max as usize => {
                     bytes += value.len();
                     let (deadline, _tags) = store.deadline_and_tags(slot, key, time);
-                    let ttl = deadline.map(|at| at.millis().saturating_sub(time.millis()));
+                    let ttl = deadline.map(|at| at.millis().saturating_sub(running_time.millis()));
                     // Expiry sends no invalidation, and the subscriber's clock may run slower by this ratio.
                     let ttl = ttl.map(|ttl| ttl - ttl / CLOCK_DRIFT_DIVISOR);
                     let value = Bytes::from(value.into_owned());
