@@ -1,7 +1,7 @@
 //! Bucket: a few dozen items whose hashes have the same first bits. A slot grows, is scanned and is sent in
 //! units of buckets.
 
-use crate::item::{Item, prefetch};
+use crate::item::{Item, prefetch, size_class};
 use crate::key_hash::KeyHash;
 
 /// Unsorted items, found by one byte of their hash.
@@ -48,8 +48,9 @@ impl Bucket {
 
     pub(crate) fn push(&mut self, tag: u8, item: Item) {
         if self.items.len() == self.items.capacity() {
-            // Grows by a quarter, not by half: every bucket pays for unused capacity.
-            let more = (self.items.len() / 4).next_multiple_of(4).max(4);
+            // Grows only to the next size class: every bucket pays for unused capacity.
+            let bytes = size_class((self.items.len() + 4) * size_of::<Item>());
+            let more = bytes / size_of::<Item>() - self.items.len();
             self.items.reserve_exact(more);
             self.tags.reserve_exact(more);
         }
