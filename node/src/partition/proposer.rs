@@ -153,6 +153,7 @@ async fn propose(
     loop {
         prefault(remaining.peek().map_or(0, |batch| batch.steps_bytes)).await;
         add_batches(&mut entry, &mut remaining);
+        prefault(entry.bytes.len()).await;
         if pending.is_empty()
             && entry.term.is_none_or(|term| partition.group.leader_term() == Some(term))
             && let Some(replies) = partition.apply_unlogged(&entry.bytes)

@@ -499,14 +499,15 @@ fn may_block(command: &Command<'_>) -> bool {
     }
 }
 
-/// Writes the rest of `out`, without the first `written` bytes. Other tasks run after each megabyte.
+/// Writes the rest of `out`, without the first `written` bytes. Other tasks run between the slices of a large
+/// reply.
 fn poll_write_all(
     cx: &mut Context<'_>,
     stream: &mut BoxStream,
     out: &[u8],
     written: &mut usize,
 ) -> Poll<std::io::Result<()>> {
-    let end = out.len().min(*written + OUT_BYTES_MAX);
+    let end = out.len().min(*written + 2 * OUT_BYTES_MAX);
     while *written < end {
         match ready!(Pin::new(&mut *stream).poll_write(cx, &out[*written..end]))? {
             0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
