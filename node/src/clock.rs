@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use arc_swap::ArcSwapOption;
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -40,7 +40,7 @@ impl WallClock for SystemClock {
 pub(crate) struct SyncedClock {
     own: Arc<dyn WallClock>,
     /// Time of the last synchronization and the cluster time at that moment.
-    sync: Mutex<Option<(Instant, UnixMillis)>>,
+    sync: ArcSwapOption<(Instant, UnixMillis)>,
     synced: CancellationToken,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct ClockReading {
 
 impl SyncedClock {
     pub(crate) fn new(own: Arc<dyn WallClock>) -> Self {
-        Self { own, sync: Mutex::new(None), synced: CancellationToken::new() }
+        Self { own, sync: ArcSwapOption::empty(), synced: CancellationToken::new() }
     }
 
     /// This node's own clock, right or wrong, and the cluster time if it is synchronized.
@@ -113,13 +113,18 @@ impl SyncedClock {
         Some(signed(agreed) - signed(own))
     }
 
+    /// As [`WallClock::now`], for a caller that has just read the monotonic clock.
+    pub(crate) fn time_at(&self, now: Instant) -> UnixMillis {
+        self.at(now).unwrap_or_else(|| self.own.now())
+    }
+
     fn set_cluster_time(&self, now: Instant, time: UnixMillis) {
-        *self.sync.lock() = Some((now, time));
+        self.sync.store(Some(Arc::new((now, time))));
         self.synced.cancel();
     }
 
     fn at(&self, now: Instant) -> Option<UnixMillis> {
-        let (measured_at, time) = (*self.sync.lock())?;
+        let (measured_at, time) = *self.sync.load().as_deref()?;
         let since = now.saturating_duration_since(measured_at).as_millis();
         Some(time.plus(u64::try_from(since).unwrap_or(u64::MAX)))
     }
@@ -130,7 +135,7 @@ const MEDIAN_COUNT_MIN: usize = 3;
 
 impl WallClock for SyncedClock {
     fn now(&self) -> UnixMillis {
-        self.at(Instant::now()).unwrap_or_else(|| self.own.now())
+        self.time_at(Instant::now())
     }
 }
 

@@ -246,6 +246,20 @@ impl Routing {
         self.current.load_full()
     }
 
+    /// Replaces `table` by the current version, if that is another one. Unlike [`Self::load`], it usually writes no
+    /// memory that threads share.
+    pub(crate) fn refresh(&self, table: &mut Arc<RoutingTable>) {
+        let current = self.current.load();
+        if !Arc::ptr_eq(&current, table) {
+            *table = Arc::clone(&current);
+        }
+    }
+
+    /// The cluster's limit for a value, without the lock of the cluster map.
+    pub(crate) fn value_bytes_max(&self) -> Option<usize> {
+        Some(self.current.load().cluster_map.as_ref()?.settings.value_bytes_max as usize)
+    }
+
     /// Notifies of each new version.
     pub(crate) fn subscribe(&self) -> watch::Receiver<u64> {
         self.version.subscribe()

@@ -240,11 +240,11 @@ impl Batch {
     /// Starts a new batch: reads the clock and the local partitions again.
     pub(crate) fn begin(&mut self, protocol: Protocol) {
         debug_assert!(self.parts.is_empty(), "the previous batch must be finished");
-        self.routes = self.core.routing.load();
+        self.core.routing.refresh(&mut self.routes);
         self.database = self.resolve(self.selected);
         self.protocol = protocol;
         self.now = Instant::now();
-        self.wall = self.core.wall.now();
+        self.wall = self.core.wall.time_at(self.now);
     }
 
     /// Sets the tracking and near-cache options of the next commands. Initially, nothing is tracked.
@@ -488,7 +488,8 @@ impl Batch {
             return Queued::FinishFirst;
         }
         let store = partition.store.lock();
-        let kind = if partition.is_sole_replica(&store) {
+        // After a read that may have to be repeated, later ones have to be repeated, too.
+        let kind = if self.leases.is_empty() && partition.is_sole_replica(&store) {
             PartKind::Ready
         } else if let Some(lease) = self.lease(partition) {
             PartKind::Read { lease }

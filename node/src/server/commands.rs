@@ -152,7 +152,7 @@ impl ConnectionState {
     /// Starts a batch, after these bytes were read.
     pub(super) fn begin_batch(&mut self, bytes: usize) {
         self.began = Instant::now();
-        self.value_bytes_max = self.core.value_bytes_max();
+        self.value_bytes_max = self.core.routing.value_bytes_max().unwrap_or(self.value_bytes_max);
         self.client.record_received(bytes, self.began);
         self.core.stats.count_bytes_in(bytes as u64);
     }
