@@ -98,6 +98,12 @@ impl Session {
             }
             let (consumed, needed, next) = self.serve_buffered(&mut decoder, &buffer).await;
             buffer.drain(..consumed);
+            if next == NextAction::Continue && (1..=IDLE_BYTES_MAX).contains(&self.out.len()) {
+                // All ready sessions execute first, and then all write. So a client with many connections is woken
+                // less often.
+                self.control.end_batch(0);
+                yield_to_ready_tasks().await;
+            }
             if self.flush().await.is_err() || next == NextAction::Close {
                 let _ignored = self.stream.shutdown().await;
                 return;
@@ -497,6 +503,19 @@ fn may_block(command: &Command<'_>) -> bool {
         | Command::Session(_)
         | Command::Server(_) => false,
     }
+}
+
+/// Moves this task to the end of the run queue. `tokio::task::yield_now` would also poll the sockets, a system call.
+async fn yield_to_ready_tasks() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// Writes the rest of `out`, without the first `written` bytes. Other tasks run between the slices of a large
