@@ -3,6 +3,9 @@
 //! A load lease ends by the time of the partition or by any write of its key; it needs no item. An
 //! invalidated tag is kept as long as an item with this tag exists that was written before the invalidation.
 //! Active expiry removes these items and then the tag.
+//!
+//! The log indexes of leases, tags and items are doubled. Odd numbers are for the writes between two entries
+//! ([`crate::unlogged`]).
 
 use std::collections::BTreeMap;
 

@@ -132,6 +132,32 @@ fn a_joining_node_gets_replicas_while_writes_continue_and_no_data_is_lost() {
 }
 
 #[test]
+fn unlogged_writes_of_a_sole_replica_survive_joins_and_leaves() {
+    let mut cluster = Cluster::builder(1).partitions(1).clients(1).build(13);
+    let mut sole = 1;
+    for _ in 0..3 {
+        let mut client = cluster.client_for_node(2, sole, Port::AnyKey);
+        let writes = cluster.spawn(2, async move {
+            let until = tokio::time::Instant::now() + 4 * SECOND;
+            while tokio::time::Instant::now() < until {
+                let _result = client.execute(Action::incr("k", 1)).await;
+            }
+        });
+        cluster.wait(SECOND);
+        cluster.update_join_lists();
+        let joined = cluster.join();
+        cluster.wait_task(&writes);
+        cluster.wait_stable();
+        cluster.wait_converged();
+        cluster.leave(sole);
+        cluster.wait_until("it has left", |it| it.process_state(sole) == ProcessState::Left);
+        sole = joined;
+        cluster.execute_on(sole, Port::AnyKey, Action::get("k")).acked();
+    }
+    assert_linearizable(&cluster);
+}
+
+#[test]
 fn a_leaving_node_loses_no_data() {
     let mut cluster = Cluster::builder(4).build(12);
     cluster.set("k", "v1").acked();

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_check::history::{Action, Answer};
+use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_tests::sim::{Cluster, CommandResult, Port, ProcessState};
 
 const MS: Duration = Duration::from_millis(1);
@@ -132,6 +133,25 @@ fn a_cached_value_expires_in_time_on_a_node_with_a_slow_clock() {
     cluster.wait_until("it is gone", |cluster| {
         let _loaded_or_found = read_near(cluster, reader, "k");
         cluster.execute_on(leader, Port::Cluster, Action::get("k")).acked() == Answer::Value(None)
+    });
+    cluster.wait(BOUND);
+    assert_eq!(read_near(&mut cluster, reader, "k"), None);
+}
+
+#[test]
+fn a_value_that_is_cached_during_a_slow_entry_expires_in_time() {
+    let (mut cluster, leader, reader) = create_cluster(61);
+    let writer = cluster.open_connection(leader, Port::Cluster);
+    assert_eq!(cluster.send_command(&writer, "SET k v PX 1500"), "OK");
+    cluster.hold_tasks_at(leader, Failpoint::BeforePropose);
+    let slow_write = cluster.spawn_command(&writer, "SET other v");
+    cluster.wait(SECOND);
+    fill_near_cache(&mut cluster, reader, "k");
+    cluster.resume(leader);
+    cluster.wait_task(&slow_write);
+    cluster.wait_until("the key has expired", |cluster| {
+        let _loaded_or_found = read_near(cluster, reader, "k");
+        cluster.send_command(&writer, "EXISTS k") == "0"
     });
     cluster.wait(BOUND);
     assert_eq!(read_near(&mut cluster, reader, "k"), None);

@@ -40,16 +40,21 @@ pub(in crate::server) fn request(args: &[&[u8]]) -> Vec<u8> {
     out
 }
 
-/// Adds all requests of a buffer to a new batch.
+/// Adds all requests of a buffer to a new batch, with a lease for the key `k`: as if it had several replicas.
 fn new_batch(core: &Arc<ServerContext>, origin: Origin, buffer: &[u8]) -> Batch {
     let mut batch = Batch::new(core, origin);
     batch.begin(Protocol::Resp2);
+    let location = DatabaseSlot { database: batch.database, slot: Slot::for_key(b"k") };
+    batch.lease(core.routing.load().led_partition_of(location).unwrap()).unwrap();
     let (mut decoder, mut at) = (Decoder::new(Limits::DEFAULT), 0);
     while let Ok(Decoded::Request(request)) = decoder.decode(&buffer[at..]) {
         let range = at..at + request.bytes_consumed();
         at = range.end;
         let command = scatterhoard_command::parse(request.args(), batch.wall()).unwrap();
-        assert!(matches!(batch.add(request.args(), &command, range), Queued::Added));
+        // The first attempt for a large value only requests memory.
+        let mut add =
+            || matches!(batch.add(request.args(), &command, range.clone()), Queued::Added);
+        assert!(add() || add());
     }
     batch
 }

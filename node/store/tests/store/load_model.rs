@@ -431,4 +431,15 @@ proptest! {
             world.check();
         }
     }
+
+    #[test]
+    fn the_same_holds_for_unlogged_writes(events in events()) {
+        let p = Partition::of(slots_around(b"k"));
+        let mut world = World { p, model: Model::default(), receiver: None, tokens: 0 };
+        for event in events {
+            world.p.is_sole = world.receiver.is_none() && world.p.store.applied_index() > 0;
+            world.happen(event);
+            world.check();
+        }
+    }
 }

@@ -2,8 +2,8 @@
 
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
-    Cursor, Expiry, LongDouble, Read, Reply, SetCondition, SetReply, SlotPart, Step, Store,
-    UnixMillis, Write, encode_flush, encode_header, encode_invalidate_prefix,
+    Cursor, Expiry, LogEntry, LongDouble, Read, Reply, SetCondition, SetReply, SlotPart, Step,
+    Store, UnixMillis, Write, encode_flush, encode_header, encode_invalidate_prefix,
     encode_invalidate_prefix_in, encode_invalidate_tag, encode_step,
 };
 
@@ -20,6 +20,8 @@ pub(crate) struct Partition {
     /// All log entries; the first has index 1.
     pub(crate) log: Vec<Vec<u8>>,
     pub(crate) now: UnixMillis,
+    /// True if entries are logged only if they have to be.
+    pub(crate) is_sole: bool,
 }
 
 impl Partition {
@@ -29,7 +31,13 @@ impl Partition {
 
     pub(crate) fn of(slots: SlotRange) -> Self {
         let store = Store::new(slots, SEED, VALUE_BYTES_MAX);
-        Self { slots, store, log: Vec::new(), now: UnixMillis::new(1_700_000_000_000) }
+        Self {
+            slots,
+            store,
+            log: Vec::new(),
+            now: UnixMillis::new(1_700_000_000_000),
+            is_sole: false,
+        }
     }
 
     pub(crate) fn wait(&mut self, millis: u64) {
@@ -37,6 +45,10 @@ impl Partition {
     }
 
     pub(crate) fn write(&mut self, write: Write<'_>) -> Reply<'static> {
+        if self.is_sole {
+            let step = Step { slot: slot_of(&write), write };
+            return self.store.write_unlogged(&step, self.now).expect("the slot is ours");
+        }
         self.write_all(vec![write]).remove(0)
     }
 
@@ -107,6 +119,10 @@ impl Partition {
     }
 
     fn log(&mut self, entry: Vec<u8>) -> Vec<Reply<'static>> {
+        let parsed = LogEntry::parse(&entry).expect("we wrote it");
+        if self.is_sole && !parsed.needs_index() {
+            return self.store.apply_unlogged(&parsed).expect("we wrote it");
+        }
         let mut replies = Vec::new();
         let index = self.log.len() as u64 + 1;
         self.store.apply(index, &entry, Some(&mut replies)).expect("we wrote it");

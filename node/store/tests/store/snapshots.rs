@@ -353,6 +353,24 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
     #[test]
+    fn unlogged_writes_have_the_effect_of_logged_ones_and_are_in_snapshots(
+        changes in prop::collection::vec((changes(8, 50), any::<bool>(), 0..500_u64), 1..60),
+    ) {
+        let [mut sole, mut logged] = [(); 2].map(|()| Partition::of(slots_around(b"tag")));
+        let keys: Vec<_> = (0..8).map(tagged).collect();
+        sole.stamp();
+        for (change, is_sole, millis) in changes {
+            sole.is_sole = is_sole;
+            sole.wait(millis);
+            logged.wait(millis);
+            prop_assert_eq!(sole.write(change.with(&keys)), logged.write(change.with(&keys)));
+        }
+        check_same(&mut sole.store, &logged);
+        sole.is_sole = false;
+        finish(Receiver::of(&sole), &mut sole);
+    }
+
+    #[test]
     fn a_snapshot_sent_while_the_store_changes_makes_the_same_store_and_half_of_one_does_no_harm(
         events in events(),
     ) {
