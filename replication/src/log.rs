@@ -40,7 +40,6 @@ struct Inner {
     entries: VecDeque<LogEntry>,
     purged: Option<LogId>,
     vote: Option<Vote>,
-    committed_index: u64,
     bytes: usize,
     /// Tasks that wait for new entries.
     append_waiters: Vec<Waker>,
@@ -179,20 +178,6 @@ impl Log {
         self.wait_until(has_grown, |inner| &mut inner.append_waiters).await;
     }
 
-    /// Waits until the entries after this index have `bytes`, or nearly fill a message.
-    pub(crate) async fn wait_for_batch_after(&self, index: u64, bytes: usize) {
-        let is_full = |inner: &Inner| {
-            let entries = inner.entries.iter().skip(inner.offset(index + 1));
-            entries.len() as u64 >= MESSAGE_ENTRIES_MAX * 3 / 4
-                || entries.map(entry_bytes).sum::<usize>() >= bytes
-        };
-        self.wait_until(is_full, |inner| &mut inner.append_waiters).await;
-    }
-
-    pub(crate) fn is_committed(&self, index: u64) -> bool {
-        self.0.lock().committed_index >= index
-    }
-
     async fn wait_until(
         &self,
         condition: impl Fn(&Inner) -> bool,
@@ -311,11 +296,6 @@ impl RaftLogStorage<Types> for Log {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.0.lock().vote = Some(*vote);
-        Ok(())
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        self.0.lock().committed_index = committed.map_or(0, |log_id| log_id.index);
         Ok(())
     }
 

@@ -34,12 +34,6 @@ use crate::state_machine::SnapshotHandle;
 /// as one with an entry. The delay affects only followers, which serve no requests.
 const COMMIT_DELAY_MAX: Duration = Duration::from_millis(10);
 
-/// A follower that was not needed for the last commit gets the next entries together: after this time, or when they
-/// have this size. If a faster follower stalls, one commit is delayed by this time, and the two change roles. Moraru
-/// et al., "There Is More Consensus in Egalitarian Parliaments", 2013, call such a leader *thrifty*.
-const BATCH_DELAY_MAX: Duration = Duration::from_millis(5);
-const BATCH_BYTES: usize = 32 * 1024;
-
 /// Number of requests at the start of a session that do not wait for entries. A probe is a single request,
 /// and its session must end at once; the second request sends the commit index from before the session.
 const PROMPT_REQUESTS_COUNT: u64 = 2;
@@ -244,8 +238,6 @@ struct Session<'s, S> {
     requests_count: u64,
     /// Index of the last entry that was sent to the follower.
     sent_index: u64,
-    /// True if the entries of the last request were committed before this follower responded.
-    is_spare: bool,
     commit_timer: Pin<Box<Sleep>>,
 }
 
@@ -274,10 +266,6 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Session<'_, S> {
             // openraft does not purge entries while it sends them to a follower, so the session must end.
             () = log.wait_released_after(before), if has_entries => None,
         };
-        // Evictions for a follower wait for its responses.
-        self.is_spare = has_entries
-            && log.is_committed(self.sent_index)
-            && !self.sender.pressure.has_excess(self.sender.header.target);
         let too_far_behind = || {
             let error =
                 AnyError::error("the log no longer has the entries that the follower needs");
@@ -288,12 +276,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Session<'_, S> {
 
     /// Waits for an entry to send, but not longer than a new commit index may wait.
     async fn wait_for_entries(&mut self) {
-        let now = Instant::now();
-        if self.is_spare {
-            let batch = self.sender.log.wait_for_batch_after(self.sent_index, BATCH_BYTES);
-            let _late = tokio::time::timeout_at(now + BATCH_DELAY_MAX, batch).await;
-        }
-        self.commit_timer.as_mut().reset(now + COMMIT_DELAY_MAX);
+        self.commit_timer.as_mut().reset(Instant::now() + COMMIT_DELAY_MAX);
         tokio::select! {
             biased;
             () = self.sender.log.wait_for_entry_after(self.sent_index) => {}
@@ -330,7 +313,6 @@ impl RaftNetworkV2<Types> for RaftClient {
             input,
             requests_count: 0,
             sent_index: 0,
-            is_spare: false,
             commit_timer: Box::pin(tokio::time::sleep(COMMIT_DELAY_MAX)),
         };
         let results = futures_util::stream::unfold(session, Session::next).boxed();

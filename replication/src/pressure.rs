@@ -84,11 +84,6 @@ impl FollowerPressure {
         self.0.is_full.load(Ordering::Relaxed)
     }
 
-    /// Returns true if this follower has reported a shortage.
-    pub(crate) fn has_excess(&self, follower: ReplicaId) -> bool {
-        self.0.reports.lock().get(&follower).is_some_and(|(_, it)| it.pressure.excess_bytes > 0)
-    }
-
     /// The largest shortage of all followers.
     pub(crate) fn excess_bytes(&self) -> u64 {
         let evicted_at = self.0.evicted_index.load(Ordering::Relaxed);
