@@ -337,7 +337,7 @@ mod tests {
         let (_, hello) = tokio::join!(connect(&mut left, &own, target, None), reading);
         let numbers = [0, 0, 0, 0, 0, 0, 0, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5];
         let golden = [
-            &b"Hrdp\x00\x02\x00\x52"[..],
+            &b"Hrdp\x00\x03\x00\x52"[..],
             &numbers,
             &[0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0x10, 0, 0],
             &[9; 32],
@@ -429,7 +429,7 @@ mod tests {
             accepted
         };
         let (rejection, accepted) = tokio::join!(old, accepting);
-        assert!(rejection.contains("wire version 99 does not talk to 2"), "{rejection}");
+        assert!(rejection.contains("wire version 99 does not talk to 3"), "{rejection}");
         assert!(accepted.is_err());
     }
 

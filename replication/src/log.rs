@@ -16,13 +16,10 @@ use parking_lot::Mutex;
 use scatterhoard_ring::ReplicaId;
 use tokio::time::Instant;
 
-use crate::raft::{LeaderId, LogEntry, LogId, Payload, Types, Vote};
+use crate::raft::{LogEntry, LogId, Payload, Types, Vote};
 
 /// Maximum size of the entries in one message to a follower. A single larger entry is sent alone.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
-
-/// Maximum number of entries in one message to a follower. An entry is a batch of up to hundreds of commands.
-const MESSAGE_ENTRIES_MAX: u64 = 32;
 
 /// How long entries are kept for a snapshot that makes no progress: the timeout of one snapshot message, plus
 /// some time for the next snapshot to start.
@@ -81,13 +78,6 @@ impl Log {
     /// The id of the last entry, even if it is purged.
     pub(crate) fn last_log_id(&self) -> Option<LogId> {
         self.0.lock().last_log_id()
-    }
-
-    /// The id of the entry that is `distance` entries before the first one of this leader.
-    pub(crate) fn id_before_leader(&self, leader: LeaderId, distance: usize) -> Option<LogId> {
-        let entries = &self.0.lock().entries;
-        let first = entries.partition_point(|entry| entry.log_id.leader_id < leader);
-        Some(entries.get(first.checked_sub(distance)?)?.log_id)
     }
 
     /// All entries that are not released, in order.
@@ -274,7 +264,7 @@ impl RaftLogReader<Types> for Log {
         start: u64,
         end: u64,
     ) -> Result<Vec<LogEntry>, io::Error> {
-        Ok(self.0.lock().range(start, end.min(start + MESSAGE_ENTRIES_MAX), MESSAGE_BYTES_MAX))
+        Ok(self.0.lock().range(start, end, MESSAGE_BYTES_MAX))
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

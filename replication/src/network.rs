@@ -4,7 +4,6 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -26,7 +25,7 @@ use crate::codec::{self, Header};
 use crate::log::Log;
 use crate::message_kind::RaftMessageKind;
 use crate::pressure::{self, PressureReport};
-use crate::raft::{LogId, ReplicaNode, Snapshot, Types, Vote};
+use crate::raft::{LogEntry, ReplicaNode, Snapshot, Types, Vote};
 use crate::snapshot;
 use crate::state_machine::SnapshotHandle;
 
@@ -37,9 +36,6 @@ const COMMIT_DELAY_MAX: Duration = Duration::from_millis(10);
 /// Number of requests at the start of a session that do not wait for entries. A probe is a single request,
 /// and its session must end at once; the second request sends the commit index from before the session.
 const PROMPT_REQUESTS_COUNT: u64 = 2;
-
-/// A new leader first looks for the end of a follower's log at these distances before its own first entry.
-const MATCH_DISTANCES: [usize; 3] = [1, 3, 15];
 
 /// Larger messages use the bulk connection, so that they do not delay heartbeats.
 const CONTROL_BYTES_MAX: usize = 64 * 1024;
@@ -85,8 +81,6 @@ pub(crate) struct RaftClient {
     log: Log,
     pressure: pressure::FollowerPressure,
     node: NodeId,
-    /// True after [`Self::find_match`] has had a result.
-    has_searched: AtomicBool,
 }
 
 impl RaftNetworkFactory<Types> for RaftClients {
@@ -99,7 +93,6 @@ impl RaftNetworkFactory<Types> for RaftClients {
             log: self.log.clone(),
             pressure: self.pressure.clone(),
             node: target_node.node,
-            has_searched: AtomicBool::new(false),
         }
     }
 }
@@ -169,37 +162,22 @@ impl RaftClient {
         async move { response.await.map_err(|error| to_raft_error(&error)) }
     }
 
-    /// Sends a request of a replication session, unless the follower turns out to have later entries.
-    async fn replicate(
-        &self,
-        request: &AppendEntriesRequest<Types>,
-    ) -> Rpc<StreamAppendResult<Types>> {
-        if !request.entries.is_empty() && !self.has_searched.load(Ordering::Relaxed) {
-            let matched = Box::pin(self.find_match(request)).await?;
-            self.has_searched.store(true, Ordering::Relaxed);
-            if matched.is_some() {
-                return Ok(Ok(matched));
+    /// Sends the first request of a session, if possible without the entries of earlier leaders.
+    ///
+    /// A new leader serves nothing before it has found the end of a follower's log. openraft uses a binary search with
+    /// entries in each probe: megabytes that the follower usually has, and that take seconds on a slow link.
+    async fn probe(&self, request: &AppendEntriesRequest<Types>) -> Rpc<StreamAppendResult<Types>> {
+        let is_earlier = |entry: &LogEntry| entry.log_id.leader_id < request.vote.leader_id;
+        let (earlier, own) = request.entries.split_at(request.entries.partition_point(is_earlier));
+        if let Some(last) = earlier.last() {
+            let (prev_log_id, entries) = (Some(last.log_id), own.to_vec());
+            let result =
+                self.append(&AppendEntriesRequest { prev_log_id, entries, ..*request }).await?;
+            if !matches!(result, Err(StreamAppendError::Conflict(_))) {
+                return Ok(result);
             }
         }
         self.append(request).await
-    }
-
-    /// Looks for an entry near the end of the log that the follower has, and that makes `probe` unnecessary.
-    ///
-    /// A new leader serves nothing before it knows this. openraft uses a binary search over the whole log, with
-    /// entries in each probe: ten round trips and megabytes, which take seconds on a slow link.
-    async fn find_match(&self, probe: &AppendEntriesRequest<Types>) -> Rpc<Option<LogId>> {
-        for distance in MATCH_DISTANCES {
-            let prev_log_id = self.log.id_before_leader(probe.vote.leader_id, distance);
-            if prev_log_id < probe.entries.last().map(|entry| entry.log_id) {
-                break;
-            }
-            let request = AppendEntriesRequest { prev_log_id, entries: Vec::new(), ..*probe };
-            if self.append(&request).await?.is_ok() {
-                return Ok(prev_log_id);
-            }
-        }
-        Ok(None)
     }
 
     async fn append(
@@ -256,8 +234,10 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Session<'_, S> {
             // Released entries have lost their payload.
             if has_entries && !log.is_kept_after(before) {
                 None
+            } else if self.requests_count == 1 {
+                Some(Box::pin(self.sender.probe(&request)).await)
             } else {
-                Some(self.sender.replicate(&request).await)
+                Some(self.sender.append(&request).await)
             }
         };
         let result = tokio::select! {
@@ -424,7 +404,7 @@ mod tests {
         let link = RaftTransport { peers, address_of: Arc::new(|_| None) };
         let pressure = pressure::FollowerPressure::default();
         let (log, node) = (Log::default(), NodeId::new(2));
-        RaftClient { transport: link, header, log, pressure, node, has_searched: false.into() }
+        RaftClient { transport: link, header, log, pressure, node }
     }
 
     fn log_id(index: u64) -> LogId {

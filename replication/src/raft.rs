@@ -111,9 +111,8 @@ pub(crate) fn config(timers: crate::RaftTimers) -> Arc<openraft::Config> {
         heartbeat_interval: timers.heartbeat_ms.into(),
         election_timeout_min: timers.election_ms_min.into(),
         election_timeout_max: timers.election_ms_max.into(),
-        // The log limits messages. Without a limit here, the response to a probe may report any later entry as
-        // matched: see `RaftClient::find_match`.
-        max_payload_entries: u64::from(u32::MAX),
+        // An entry is a batch of up to 512 commands, so a few entries make a large message.
+        max_payload_entries: 32,
         replication_lag_threshold: u64::MAX,
         // This crate controls snapshots and purging, because their limits are in bytes, which openraft does
         // not count.

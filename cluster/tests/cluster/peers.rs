@@ -313,7 +313,7 @@ async fn garbage_and_half_frames_harm_nobody() {
     let limits = PeerLimits { unauthenticated_max: 4, ..PeerLimits::default() };
     let addr = SocketAddr::from(([127, 0, 0, 1], 0));
     let (a, b) = (node(1).await, start(identity(2), limits, addr).await);
-    for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"Hrdp", b"Hrdp\x00\x02\xff\xff", b"\0"] {
+    for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"Hrdp", b"Hrdp\x00\x03\xff\xff", b"\0"] {
         let mut stream = SystemNet.connect(b.addr).await.unwrap();
         stream.write_all(garbage).await.unwrap();
         stream.shutdown().await.unwrap();

@@ -144,6 +144,8 @@ fn a_node_whose_log_is_not_read_serves_clients() {
         http_get(ports.http(), "/ready").is_ok_and(|response| response.status == 200)
     });
     let mut client = client(ports.listen());
+    // With a tracking client, the writes of a sole replica go through openraft.
+    client.call(&[b"CLIENT", b"TRACKING", b"ON", b"BCAST"]).expect("it is answered");
     for _ in 0..COMMANDS_COUNT {
         assert_eq!(client.call(&[b"SET", b"k", b"v"]).expect("it is answered"), Value::ok());
     }

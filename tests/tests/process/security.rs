@@ -33,7 +33,7 @@ fn a_web_page_cannot_run_commands() {
             assert_eq!(stolen, Value::Integer(0), "{request}");
         }
     }
-    assert!(cluster.log(0).contains("it sent HTTP"), "{}", cluster.log(0));
+    wait_until("the attempt is logged", TIMEOUT, || cluster.log(0).contains("it sent HTTP"));
     cluster.assert_alive();
 }
 

@@ -436,7 +436,8 @@ proptest! {
     fn the_same_holds_for_unlogged_writes(events in events()) {
         let p = Partition::of(slots_around(b"k"));
         let mut world = World { p, model: Model::default(), receiver: None, tokens: 0 };
-        for event in events {
+        // A new replica of such a store always starts from a snapshot.
+        for event in events.into_iter().filter(|event| !matches!(event, Event::Replay)) {
             world.p.is_sole = world.receiver.is_none() && world.p.store.applied_index() > 0;
             world.happen(event);
             world.check();
