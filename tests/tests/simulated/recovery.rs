@@ -151,6 +151,8 @@ fn a_removed_node_that_is_unaware_of_its_removal_creates_no_generation() {
             .filter(|(node, _)| *node != 3)
             .all(|(_, voters)| voters.len() == 3 && !voters.contains(&"n3".to_owned()))
     });
+    // A removed voter loses its name before it is replaced.
+    cluster.wait(2 * SECOND);
     cluster.execute_on(4, Port::AnyKey, Action::set("k", "new")).acked();
     // The network partition changes: node 3 detects that nodes 1 and 2 have ended, and has no other members
     // in its cluster map.
