@@ -14,7 +14,7 @@ use scatterhoard_load::{
     Command, Control, KeyOrder, Load, LoadError, Outcome, Pacing, Session, StopWhen, Topology,
     Workload,
 };
-use signal_hook::consts::SIGINT;
+use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
 use self::report::{Measurement, Report};
@@ -79,17 +79,24 @@ fn discover(args: &BenchArgs) -> anyhow::Result<Topology> {
             Err(LoadError::Rejected { reply, .. }) if reply.starts_with("NOAUTH") => {
                 bail!("{server} needs a password: use --password or HOARD_REQUIREPASS");
             }
+            Err(LoadError::Rejected { reply, .. }) if reply.ends_with("in cluster mode") => {
+                bail!(
+                    "{server} is a cluster port: --database needs the any-key port, by default 1000 higher"
+                );
+            }
+            Err(error @ LoadError::Protocol(_)) => bail!("{server} is not a Redis port: {error}"),
             result => return result.with_context(|| format!("cannot use {server}")),
         }
     }
     Err(failure)
 }
 
-/// Returns a flag that the first Ctrl-C sets. The second one stops the process.
+/// Returns a flag that SIGTERM or the first Ctrl-C sets. A further Ctrl-C stops the process.
 fn watch_ctrl_c() -> std::io::Result<Arc<AtomicBool>> {
     let interrupted = Arc::new(AtomicBool::new(false));
     flag::register_conditional_shutdown(SIGINT, EXIT_INTERRUPTED.into(), interrupted.clone())?;
     flag::register(SIGINT, interrupted.clone())?;
+    flag::register(SIGTERM, interrupted.clone())?;
     Ok(interrupted)
 }
 

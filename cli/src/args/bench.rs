@@ -39,7 +39,7 @@ pub(crate) struct BenchArgs {
 
     /// Commands to measure, one after the other. Before get, every key is written once
     #[arg(long = "command", value_name = "LIST", value_delimiter = ',', default_value = "set,get")]
-    #[arg(help_heading = "Load")]
+    #[arg(ignore_case = true, help_heading = "Load")]
     pub(crate) commands: Vec<BenchCommand>,
 
     /// Number of clients. In a cluster, each has a connection to every node that serves keys
@@ -57,6 +57,7 @@ pub(crate) struct BenchArgs {
 
     /// Time for each command
     #[arg(long, value_name = "TIME", default_value = "5s", help_heading = "Load")]
+    #[arg(value_parser = parse_duration)]
     pub(crate) duration: HumanDuration,
 
     /// Number of requests for each command, instead of --duration
@@ -94,6 +95,13 @@ fn parse_server(text: &str) -> Result<RemoteAddr, &'static str> {
         Err(_) => text.parse(),
     };
     address.map_err(|_| "expected HOST:PORT, such as 10.0.0.5:6379, or a port")
+}
+
+fn parse_duration(text: &str) -> Result<HumanDuration, String> {
+    match text.parse::<HumanDuration>() {
+        Ok(duration) if duration.0.is_zero() => Err("expected more than 0s".to_owned()),
+        result => result.map_err(|error| error.to_string()),
+    }
 }
 
 fn parse_value_size(text: &str) -> Result<ByteSize, String> {
