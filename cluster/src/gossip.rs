@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use scatterhoard_ring::{ClusterId, NodeId};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{debug, info};
 
@@ -23,7 +23,7 @@ use crate::auth::Seal;
 use crate::failure_detector::FailureDetector;
 use crate::gossip_transport::{GossipTransport, Known};
 use crate::node_meta::MetaKey;
-use crate::{LiveNode, Network, NodeMeta, Secret, View};
+use crate::{LeaderHint, LiveNode, Network, NodeMeta, Secret, View};
 
 /// Timeout after which chitchat declares a node dead, in mean intervals between heartbeats.
 const PHI: f64 = 8.0;
@@ -39,6 +39,12 @@ const DELETED_GRACE: Duration = Duration::from_secs(20 * 60);
 
 /// Key that a leaving node sets.
 const LEFT_KEY: &str = "left";
+
+/// Maximum number of peers to which a new leadership is pushed. The others learn of it in the next round.
+const PUSH_PEERS_COUNT_MAX: usize = 16;
+
+/// Maximum number of such pushes in one gossip interval.
+const PUSHES_COUNT_MAX: u32 = 4;
 
 /// Timeout for the shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -71,7 +77,7 @@ impl GossipConfig {
 
 /// Running gossip. If dropped, it stops without notifying the others.
 pub struct Gossip {
-    handle: ChitchatHandle,
+    handle: Arc<ChitchatHandle>,
     published: Arc<Published>,
     views: watch::Receiver<Arc<View>>,
     watcher_task: JoinHandle<()>,
@@ -115,21 +121,23 @@ impl Gossip {
         let handle = spawn_chitchat(chitchat_config(&config, id, local_addr), values, &transport)
             .await
             .map_err(io::Error::other)?;
+        let handle = Arc::new(handle);
         let _ = known.set(handle.chitchat());
 
         let published = Arc::new(Published { meta: Mutex::new(None), changed: Notify::new() });
         let stop_token = CancellationToken::new();
         let (views_sender, views) = watch::channel(Arc::new(View::default()));
         let mut watcher = Watcher {
-            chitchat: handle.chitchat(),
+            handle: Arc::clone(&handle),
             published: Arc::clone(&published),
+            leaderships: node_meta.leaderships,
             failure_detector: FailureDetector::new(config.interval),
             last_meta: BTreeMap::new(),
             views: views_sender,
         };
         let changed = Arc::clone(&published);
-        let subscription = watcher
-            .chitchat
+        let subscription = handle
+            .chitchat()
             .lock()
             .await
             .subscribe_event("", move |_| changed.changed.notify_one());
@@ -142,6 +150,8 @@ impl Gossip {
     }
 
     /// Publishes new metadata of this node. Only the latest version is sent, at most one per interval.
+    ///
+    /// A new leadership is pushed to the peers at once: those without a replica would send clients to the old leader.
     pub fn publish(&self, meta: &NodeMeta) {
         *self.published.meta.lock() = Some(meta.clone());
         self.published.changed.notify_one();
@@ -166,20 +176,28 @@ impl Gossip {
             let chitchat = handle.chitchat();
             let mut chitchat = chitchat.lock().await;
             chitchat.self_node_state().set(LEFT_KEY, "yes");
-            let own = chitchat.self_chitchat_id().gossip_advertise_addr;
-            let peers = chitchat.live_nodes().map(|id| id.gossip_advertise_addr);
-            for peer in peers.filter(|peer| *peer != own) {
-                if let Err(error) = handle.gossip(peer) {
-                    debug!(%peer, %error, "leave notification not sent");
-                }
-            }
+            push_state(&handle, &chitchat, usize::MAX);
         }
         // Long enough for the requests of the others and the replies.
         sleep(interval).await;
         drop(_stop_guard);
         let _ = watcher_task.await;
-        if timeout(SHUTDOWN_TIMEOUT, handle.shutdown()).await.is_err() {
+        // The watcher has released the handle.
+        if let Some(handle) = Arc::into_inner(handle)
+            && timeout(SHUTDOWN_TIMEOUT, handle.shutdown()).await.is_err()
+        {
             info!("gossip shutdown timed out");
+        }
+    }
+}
+
+/// Starts an exchange with live peers, outside of the regular rounds.
+fn push_state(handle: &ChitchatHandle, chitchat: &Chitchat, peers_count_max: usize) {
+    let own = chitchat.self_chitchat_id().gossip_advertise_addr;
+    let peers = chitchat.live_nodes().map(|id| id.gossip_advertise_addr);
+    for peer in peers.filter(|peer| *peer != own).take(peers_count_max) {
+        if let Err(error) = handle.gossip(peer) {
+            debug!(%peer, %error, "gossip not sent");
         }
     }
 }
@@ -206,8 +224,10 @@ fn chitchat_config(config: &GossipConfig, id: ChitchatId, listen: SocketAddr) ->
 
 /// Converts chitchat's state into views.
 struct Watcher {
-    chitchat: Arc<tokio::sync::Mutex<Chitchat>>,
+    handle: Arc<ChitchatHandle>,
     published: Arc<Published>,
+    /// The leaderships that were last passed to chitchat.
+    leaderships: Vec<LeaderHint>,
     failure_detector: FailureDetector<ChitchatId>,
     /// Latest valid metadata of each process, and the time of its last change.
     last_meta: BTreeMap<ChitchatId, (NodeMeta, Instant)>,
@@ -219,42 +239,61 @@ impl Watcher {
         let mut ticks = interval(every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let published = Arc::clone(&self.published);
-        let mut last_published = Instant::now();
+        let (mut last_published, mut next_push) = (Instant::now(), Instant::now());
         loop {
             let is_tick = tokio::select! {
                 biased;
                 () = stop_token.cancelled() => return,
                 _ = ticks.tick() => true,
                 () = published.changed.notified() => false,
+                () = sleep_until(next_push), if self.has_new_leadership() => false,
             };
             let now = Instant::now();
             if is_tick {
                 self.failure_detector.tick(now);
             }
-            if (is_tick || now.duration_since(last_published) >= every) && self.publish_meta().await
-            {
+            let is_push = self.has_new_leadership();
+            let is_due = match is_push {
+                true => now >= next_push,
+                false => is_tick || now.duration_since(last_published) >= every,
+            };
+            if is_due && self.publish_meta().await {
                 last_published = now;
+            }
+            if is_due && is_push {
+                push_state(
+                    &self.handle,
+                    &*self.handle.chitchat().lock().await,
+                    PUSH_PEERS_COUNT_MAX,
+                );
+                next_push = now + every / PUSHES_COUNT_MAX;
             }
             self.update_view().await;
         }
     }
 
+    /// Returns true if the metadata that chitchat lacks has a new leadership.
+    fn has_new_leadership(&self) -> bool {
+        let meta = self.published.meta.lock();
+        meta.iter().flat_map(|meta| &meta.leaderships).any(|it| !self.leaderships.contains(it))
+    }
+
     /// Passes new metadata of this node to chitchat, if there is any. Unchanged texts cost nothing.
-    async fn publish_meta(&self) -> bool {
+    async fn publish_meta(&mut self) -> bool {
         let meta = self.published.meta.lock().take();
         let Some(meta) = meta else { return false };
-        let mut chitchat = self.chitchat.lock().await;
+        let mut chitchat = self.handle.chitchat().lock_owned().await;
         let state = chitchat.self_node_state();
         for key in MetaKey::ALL {
             state.set(key.name(), meta.text(key));
         }
+        self.leaderships = meta.leaderships;
         true
     }
 
     async fn update_view(&mut self) {
         let now = Instant::now();
-        let chitchat = Arc::clone(&self.chitchat);
-        let chitchat = chitchat.lock().await;
+        let chitchat = self.handle.chitchat().lock_owned().await;
         let detected: BTreeSet<&ChitchatId> = chitchat.live_nodes().collect();
         let mut view = View::default();
         for (id, state) in chitchat.node_states() {

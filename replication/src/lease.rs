@@ -62,6 +62,12 @@ impl AtomicLease {
         (lease.0 & DEADLINE_MASK > self.micros(now)).then_some(lease)
     }
 
+    /// Returns true if a lease was granted and not revoked, and its deadline has passed.
+    pub(crate) fn has_expired(&self, now: Instant) -> bool {
+        let word = self.word.load(Ordering::SeqCst);
+        word != 0 && word & DEADLINE_MASK <= self.micros(now)
+    }
+
     /// Returns true if a lease taken earlier is still valid at `now`: same term, and the deadline is in the
     /// future. It may have been renewed in between.
     pub(crate) fn is_valid(&self, lease: LeaderLease, now: Instant) -> bool {
@@ -110,6 +116,9 @@ mod tests {
         assert!(word.is_valid(lease, t0 + 299 * MS));
         assert!(!word.is_valid(lease, t0 + 300 * MS));
         assert_eq!(word.current(t0 + 300 * MS), None);
+        assert!(!word.has_expired(t0 + 299 * MS) && word.has_expired(t0 + 300 * MS));
+        word.revoke();
+        assert!(!word.has_expired(t0 + 300 * MS));
     }
 
     #[test]

@@ -22,6 +22,7 @@ mod reconfiguration;
 mod replica;
 mod snapshot;
 mod snapshot_receiver;
+mod starvation;
 mod state_machine;
 mod timers;
 
@@ -38,5 +39,6 @@ pub use replica::{
     CommittedMembers, Leader, LeaderState, ProposeError, RaftReplica, ReadError, ReplicaLag,
     ReplicaSpec,
 };
+pub use starvation::NodeHealth;
 pub use state_machine::{Corrupt, MissingPart, SnapshotInstaller, StateMachine};
 pub use timers::RaftTimers;

@@ -22,6 +22,8 @@ pub(crate) enum RaftMessageKind {
     Membership,
     /// Entries that were applied while a snapshot was sent.
     SnapshotEntries,
+    /// An append from a leader that asks to be replaced: see [`crate::starvation`].
+    StarvedAppend,
 }
 
 impl RaftMessageKind {
@@ -33,7 +35,7 @@ impl RaftMessageKind {
     }
 
     pub(crate) fn from_number(number: u8) -> Option<Self> {
-        const ALL: [RaftMessageKind; 9] = [
+        const ALL: [RaftMessageKind; 10] = [
             RaftMessageKind::Append,
             RaftMessageKind::Vote,
             RaftMessageKind::PreVote,
@@ -43,6 +45,7 @@ impl RaftMessageKind {
             RaftMessageKind::SnapshotClose,
             RaftMessageKind::Membership,
             RaftMessageKind::SnapshotEntries,
+            RaftMessageKind::StarvedAppend,
         ];
         ALL.get(usize::from(number.checked_sub(Self::FIRST)?)).copied()
     }

@@ -27,6 +27,7 @@ use crate::raft::{Snapshot, SnapshotMeta, Types, Vote};
 use crate::reconfiguration::{self, CommittedMembership};
 use crate::replica::{RaftReplica, ReplicaSpec};
 use crate::snapshot_receiver::{IncomingSnapshot, SnapshotReceiver};
+use crate::starvation::NodeHealth;
 use crate::state_machine::{Corrupt, MissingPart, SnapshotHandle, StateMachine};
 
 /// Maximum number of queued appends from one leader to one local replica. The sender has at most 8 in flight.
@@ -59,6 +60,7 @@ struct RunningReplica {
 
 struct Append {
     request: AppendEntriesRequest<Types>,
+    is_starved: bool,
     reply: Responder,
 }
 
@@ -68,7 +70,7 @@ impl MultiRaft {
     #[must_use]
     pub fn new(peers: Peers, address_of: AddressResolver, shutdown: CancellationToken) -> Self {
         Self(Arc::new(Inner {
-            transport: RaftTransport { peers, address_of },
+            transport: RaftTransport { peers, address_of, health: Arc::default() },
             replicas: RwLock::default(),
             inboxes: Mutex::default(),
             snapshot_receiver: SnapshotReceiver::default(),
@@ -123,6 +125,11 @@ impl MultiRaft {
             *before = slow;
             changed
         });
+    }
+
+    /// Sets the health of this node. A starved leader without a lease is replaced by healthy followers.
+    pub fn set_health(&self, health: NodeHealth) {
+        *self.0.transport.health.lock() = health;
     }
 
     /// Stops and removes a replica.
@@ -240,9 +247,11 @@ impl MultiRaft {
     ) -> Result<(), Malformed> {
         let group = Arc::clone(&to.replica);
         match kind {
-            RaftMessageKind::Append => {
+            RaftMessageKind::Append | RaftMessageKind::StarvedAppend => {
                 let request = codec::decode_append(&mut body)?;
-                self.enqueue_append(caller.connection, &to.replica, Append { request, reply });
+                let append =
+                    Append { request, is_starved: kind == RaftMessageKind::StarvedAppend, reply };
+                self.enqueue_append(caller.connection, &to.replica, append);
             }
             RaftMessageKind::Vote | RaftMessageKind::PreVote => {
                 let request = codec::decode_vote_request(&mut body)?;
@@ -410,6 +419,11 @@ async fn process_appends(group: Arc<RaftReplica>, mut appends: mpsc::Receiver<Ap
             Some(()) = pending.next() => {}
             append = appends.recv() => {
                 let Some(append) = append else { break };
+                if append.is_starved {
+                    // Earlier appends get their responses first. Later ones of this connection wait, too.
+                    while pending.next().await.is_some() {}
+                    group.hold_starved_append().await;
+                }
                 let mut response = handle_append(Arc::clone(&group), append).boxed();
                 // The first poll puts the append into the core's queue; the order of later polls does not
                 // matter.
@@ -422,7 +436,7 @@ async fn process_appends(group: Arc<RaftReplica>, mut appends: mpsc::Receiver<Ap
     while pending.next().await.is_some() {}
 }
 
-async fn handle_append(group: Arc<RaftReplica>, Append { request, reply }: Append) {
+async fn handle_append(group: Arc<RaftReplica>, Append { request, reply, .. }: Append) {
     let (before, last) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
     let Ok(response) = group.raft().append_entries(request).await else { return };
     if response.is_conflict() && before.is_none() {

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -17,16 +18,19 @@ use openraft::raft::{
     StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use parking_lot::Mutex;
 use scatterhoard_cluster::{ConnectionClass, Peers, RpcError, Target, prefault};
 use scatterhoard_ring::{NodeId, ReplicaId};
 use tokio::time::{Instant, Sleep};
 
 use crate::codec::{self, Header};
+use crate::lease::AtomicLease;
 use crate::log::Log;
 use crate::message_kind::RaftMessageKind;
 use crate::pressure::{self, PressureReport};
 use crate::raft::{LogEntry, ReplicaNode, Snapshot, Types, Vote};
 use crate::snapshot;
+use crate::starvation::NodeHealth;
 use crate::state_machine::SnapshotHandle;
 
 /// Maximum delay of a new commit index that waits for the next entry. A message without entries costs as much
@@ -60,6 +64,7 @@ pub(crate) type Rpc<T> = Result<T, RPCError<Types>>;
 pub(crate) struct RaftTransport {
     pub(crate) peers: Peers,
     pub(crate) address_of: AddressResolver,
+    pub(crate) health: Arc<Mutex<NodeHealth>>,
 }
 
 /// Creates a [`RaftClient`] for each follower.
@@ -70,6 +75,10 @@ pub(crate) struct RaftClients {
     pub(crate) header: Header,
     /// The log of the local replica.
     pub(crate) log: Log,
+    /// The lease of the local replica.
+    pub(crate) lease: Arc<AtomicLease>,
+    /// True if the other voters can elect a leader without the local replica.
+    pub(crate) is_replaceable: Arc<AtomicBool>,
     /// Memory that followers' nodes lack.
     pub(crate) pressure: pressure::FollowerPressure,
 }
@@ -79,6 +88,8 @@ pub(crate) struct RaftClient {
     transport: RaftTransport,
     header: Header,
     log: Log,
+    lease: Arc<AtomicLease>,
+    is_replaceable: Arc<AtomicBool>,
     pressure: pressure::FollowerPressure,
     node: NodeId,
 }
@@ -91,6 +102,8 @@ impl RaftNetworkFactory<Types> for RaftClients {
             transport: self.transport.clone(),
             header: Header { target, ..self.header },
             log: self.log.clone(),
+            lease: Arc::clone(&self.lease),
+            is_replaceable: Arc::clone(&self.is_replaceable),
             pressure: self.pressure.clone(),
             node: target_node.node,
         }
@@ -191,7 +204,12 @@ impl RaftClient {
         let mut body = BytesMut::with_capacity(size);
         self.header.encode(&mut body);
         codec::encode_append(&mut body, request);
-        let call = self.transport.call(self.node, class, RaftMessageKind::Append, body.freeze());
+        let is_starved = *self.transport.health.lock() == NodeHealth::Starved
+            && self.is_replaceable.load(Ordering::Relaxed)
+            && self.lease.has_expired(Instant::now());
+        let kind =
+            if is_starved { RaftMessageKind::StarvedAppend } else { RaftMessageKind::Append };
+        let call = self.transport.call(self.node, class, kind, body.freeze());
         let mut reply = call.await.map_err(|error| to_raft_error(&error))?;
         let result = codec::decode_append_result(&mut reply).map_err(|error| malformed(&error))?;
         let report = PressureReport::decode(&mut reply).map_err(|error| malformed(&error))?;
@@ -401,10 +419,19 @@ mod tests {
             source: ReplicaId::new(1),
             target: ReplicaId::new(2),
         };
-        let link = RaftTransport { peers, address_of: Arc::new(|_| None) };
+        let link = RaftTransport { peers, address_of: Arc::new(|_| None), health: Arc::default() };
         let pressure = pressure::FollowerPressure::default();
         let (log, node) = (Log::default(), NodeId::new(2));
-        RaftClient { transport: link, header, log, pressure, node }
+        let lease = Arc::new(AtomicLease::new(Instant::now()));
+        RaftClient {
+            transport: link,
+            header,
+            log,
+            lease,
+            is_replaceable: Arc::default(),
+            pressure,
+            node,
+        }
     }
 
     fn log_id(index: u64) -> LogId {

@@ -31,6 +31,7 @@ use crate::log::Log;
 use crate::network::{RaftClients, RaftTransport};
 use crate::pressure;
 use crate::raft::{self, ApplyResult, Payload, Raft, ReplicaNode, epoch_of};
+use crate::starvation::{NodeHealth, StarvedLeader};
 use crate::state_machine::{Applier, Corrupt, StateMachine};
 use crate::{RaftTimers, compaction};
 
@@ -153,7 +154,7 @@ pub struct RaftReplica {
     log: Log,
     pub(crate) ticker: Ticker,
     pressure: pressure::FollowerPressure,
-    lease: AtomicLease,
+    lease: Arc<AtomicLease>,
     /// No lease is granted in this term or an earlier one, because leadership was or is being transferred.
     lease_revoked_term: AtomicU64,
     /// Voters of the membership in force.
@@ -170,6 +171,11 @@ pub struct RaftReplica {
     followers: Mutex<FollowerStates>,
     /// The nodes that are too slow to lead.
     slow_nodes: watch::Receiver<BTreeSet<NodeId>>,
+    /// The health of the local node.
+    health: Arc<Mutex<NodeHealth>>,
+    starved_leader: Mutex<StarvedLeader>,
+    /// True while this replica leads, and the other voters could elect a leader without it.
+    is_replaceable: Arc<AtomicBool>,
     /// True while this replica leads, but another one would serve better.
     impaired: watch::Sender<bool>,
     /// Time when this replica last had a leader, as far as it knows.
@@ -196,7 +202,8 @@ impl RaftReplica {
         stop_token: CancellationToken,
     ) -> Arc<Self> {
         let (log, pressure) = (Log::default(), pressure::FollowerPressure::default());
-        let ticker = transport.peers.ticker();
+        let (ticker, health) = (transport.peers.ticker(), Arc::clone(&transport.health));
+        let (lease, is_replaceable) = (Arc::new(AtomicLease::new(Instant::now())), Arc::default());
         let senders = RaftClients {
             transport,
             header: Header {
@@ -207,6 +214,8 @@ impl RaftReplica {
                 target: ReplicaId::default(),
             },
             log: log.clone(),
+            lease: Arc::clone(&lease),
+            is_replaceable: Arc::clone(&is_replaceable),
             pressure: pressure.clone(),
         };
         let (incarnation, replica) = (spec.incarnation(), spec.replica);
@@ -223,7 +232,7 @@ impl RaftReplica {
             log,
             ticker,
             pressure,
-            lease: AtomicLease::new(Instant::now()),
+            lease,
             lease_revoked_term: AtomicU64::new(0),
             voters_count: AtomicUsize::new(0),
             sole_lease_revoked_term: AtomicU64::new(0),
@@ -232,6 +241,9 @@ impl RaftReplica {
             is_ready: AtomicBool::new(false),
             followers: Mutex::default(),
             slow_nodes,
+            health,
+            starved_leader: Mutex::default(),
+            is_replaceable,
             impaired: watch::Sender::new(false),
             leader_contact: Mutex::new(Instant::now()),
             outdated_candidate: Notify::new(),

@@ -306,6 +306,7 @@ fn observe(
     {
         let mut state = core.health.0.lock();
         let is_slow = detect(&mut state.detector);
+        core.groups.set_health(state.detector.health());
         state.degraded_since =
             state.detector.is_degraded().then(|| state.degraded_since.unwrap_or_else(Instant::now));
         if is_slow == state.slow_since.is_some() {

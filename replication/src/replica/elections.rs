@@ -18,6 +18,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use scatterhoard_ring::{NodeId, ReplicaId};
 use tokio::time::Instant;
+use tracing::info;
 
 use super::RaftReplica;
 use crate::raft::Types;
@@ -42,6 +43,20 @@ impl RaftReplica {
     /// Records that this replica has rejected a candidate because its log is behind.
     pub(crate) fn record_outdated_candidate(&self) {
         self.outdated_candidate.notify_one();
+    }
+
+    /// Waits before an append of a starved leader is processed, so that another leader can be elected. Only a voter
+    /// that follows a leader waits.
+    pub(crate) async fn hold_starved_append(&self) {
+        if candidate_delay(&self.raft.server_metrics().borrow_watched()).is_none() {
+            return;
+        }
+        let health = *self.health.lock();
+        let until = self.starved_leader.lock().hold_until(Instant::now(), health, self.spec.timers);
+        if let Some(until) = until {
+            info!(group = %self.spec.group, "the leader lacks CPU time, waiting for an election");
+            self.stop_token.run_until_cancelled(tokio::time::sleep_until(until)).await;
+        }
     }
 
     /// Sends heartbeats while this replica leads others. Runs until the replica stops.

@@ -84,8 +84,10 @@ impl RaftReplica {
                 false
             }
         };
+        let is_replaceable = leader.ready && self.can_others_elect();
+        self.is_replaceable.store(is_replaceable, Ordering::Relaxed);
         let is_impaired =
-            has_late_responses && self.can_others_elect() || leader.ready && self.is_on_slow_node();
+            has_late_responses && is_replaceable || leader.ready && self.is_on_slow_node();
         self.impaired
             .send_if_modified(|before| std::mem::replace(before, is_impaired) != is_impaired);
     }

@@ -10,6 +10,7 @@ use scatterhoard_ring::ClusterSettings;
 use scatterhoard_tests::sim::{Cluster, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
+const MILLISECOND: Duration = Duration::from_millis(1);
 
 /// Number of times that a replica became leader of a partition.
 fn leaders_count(cluster: &Cluster) -> u64 {
@@ -43,6 +44,56 @@ fn a_node_without_cpu_time_loses_its_leaderships_until_it_has_recovered() {
     cluster.wait_stable();
     assert_eq!(cluster.metric(starved, "hoard_slow"), 0);
     assert!(!leads_nothing(&mut cluster, starved), "it leads its share again");
+}
+
+#[test]
+fn followers_replace_a_starved_leader_that_sends_only_heartbeats() {
+    let mut cluster = Cluster::builder(3).partitions(1).build(56);
+    let starved = cluster.leader_of("a");
+    cluster.set("a", "old").acked();
+    // A real node needs several turns of its event loop to renew a lease or to start a transfer. A simulated one would
+    // do all of that in one turn.
+    cluster.hold_tasks_at(starved, Failpoint::BeforeLeaseRenewal);
+    cluster.starve(starved, Duration::from_millis(100));
+    let before = leaders_count(&cluster);
+    cluster.wait(1500 * MILLISECOND);
+    assert_eq!(leaders_count(&cluster), before + 1);
+    assert!(cluster.execute_on(1 + starved % 3, Port::AnyKey, Action::set("a", "new")).is_acked());
+    cluster.resume(starved);
+    cluster.heal();
+    cluster.wait_stable();
+    assert_eq!(cluster.get("a").as_deref(), Some("new"));
+}
+
+#[test]
+fn nodes_without_a_replica_learn_of_a_new_leader_at_once() {
+    const NODES_COUNT: usize = 8;
+    for step in 0..4 {
+        let mut cluster =
+            Cluster::builder(NODES_COUNT).partitions(1).clients(1).build(57 + u64::from(step));
+        // With an open connection to the old leader, a forwarded write would have an unknown outcome.
+        for node in 1..=NODES_COUNT {
+            cluster.execute_on(node, Port::AnyKey, Action::set("a", "v")).acked();
+        }
+        // The failure has different distances to the regular rounds of gossip.
+        cluster.wait(step * 70 * MILLISECOND);
+        let (old, before) = (cluster.leader_of("a"), leaders_count(&cluster));
+        cluster.pause(old);
+        while leaders_count(&cluster) == before {
+            assert!(cluster.elapsed() < 300 * SECOND, "no new leader");
+            cluster.wait(5 * MILLISECOND);
+        }
+        cluster.wait(40 * MILLISECOND);
+        let mut writes = Vec::new();
+        for node in (1..=NODES_COUNT).filter(|&node| node != old) {
+            let mut client = cluster.client_for_node(node, node, Port::AnyKey);
+            writes
+                .push(cluster.spawn(0, async move { client.execute(Action::set("a", "v")).await }));
+        }
+        for write in writes {
+            cluster.wait_task(&write).acked();
+        }
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use scatterhoard_replication::Probation;
+use scatterhoard_replication::{NodeHealth, Probation};
 use tokio::time::Instant;
 
 /// Maximum contribution of one delay beyond its limit.
@@ -39,6 +39,9 @@ const BUSY: Bucket = Bucket {
 
 /// A node is degraded, which precedes slow, from this fraction of a slow level on.
 const DEGRADED_PARTS: u32 = 4;
+
+/// Number of successive delays of the event loop after which a degraded node is starved. One may be a pause.
+const STARVED_DELAYS_COUNT: u32 = 2;
 
 /// Time without delays after which a node is healthy again: after the first relapse, and the maximum.
 const PROBATION_MIN: Duration = Duration::from_secs(5);
@@ -74,6 +77,8 @@ impl Bucket {
 pub(super) struct Detector {
     late: Bucket,
     busy: Bucket,
+    /// Number of delays of the event loop since the last harmless one.
+    loop_delays_count: u32,
     observed: Instant,
     healthy_since: Instant,
     is_slow: bool,
@@ -85,6 +90,7 @@ impl Detector {
         Self {
             late: LATE,
             busy: BUSY,
+            loop_delays_count: 0,
             observed: now,
             healthy_since: now,
             is_slow: false,
@@ -95,6 +101,8 @@ impl Detector {
     /// Adds a delay of the event loop. Delays up to `limit` do not endanger a lease. Returns true if the node
     /// is slow.
     pub(super) fn observe_loop(&mut self, now: Instant, delay: Duration, limit: Duration) -> bool {
+        self.loop_delays_count =
+            if delay > LOOP_DELAY_HARMLESS { self.loop_delays_count.saturating_add(1) } else { 0 };
         self.busy.fill(delay.saturating_sub(LOOP_DELAY_HARMLESS).min(LOOP_DELAY_COUNTED_MAX));
         self.observe(now, delay, limit)
     }
@@ -125,6 +133,17 @@ impl Detector {
     /// Returns true if the node is slow, or will be soon if the delays persist.
     pub(super) fn is_degraded(&self) -> bool {
         self.is_slow || self.late.is_degraded() || self.busy.is_degraded()
+    }
+
+    /// The current health. Unlike slowness, starvation begins and ends within a few turns of the event loop.
+    pub(super) fn health(&self) -> NodeHealth {
+        if self.busy.is_degraded() && self.loop_delays_count >= STARVED_DELAYS_COUNT {
+            NodeHealth::Starved
+        } else if self.is_degraded() {
+            NodeHealth::Degraded
+        } else {
+            NodeHealth::Healthy
+        }
     }
 
     /// The healthy time required after the last relapse.
@@ -178,6 +197,17 @@ mod tests {
             let ms = Observed::new().ms_until(true, delay_ms * MS);
             assert!((400..2000).contains(&ms), "after {ms} ms with delays of {delay_ms} ms");
         }
+    }
+
+    #[test]
+    fn a_node_is_starved_from_its_second_delay_until_a_timer_is_on_time() {
+        let mut observed = Observed::new();
+        let health = [0, 400, 100, 100, 0].map(|delay_ms| {
+            observed.timer(delay_ms * MS);
+            observed.detector.health()
+        });
+        use NodeHealth::{Degraded, Healthy, Starved};
+        assert_eq!(health, [Healthy, Degraded, Starved, Starved, Degraded]);
     }
 
     #[test]
