@@ -59,6 +59,8 @@ enum Growth {
     /// Only `Get` and `Append`: each value is a prefix of all later ones. Contains the longest value that was
     /// read.
     Text(Bytes),
+    /// Only `Get`, `Append` and `Flush`: the same holds between two flushes. Contains the positions of the flushes.
+    FlushedText(Vec<u32>),
     /// Only `Get` and `Incr` with positive numbers.
     Number,
 }
@@ -189,6 +191,7 @@ impl Object {
                 value[..common] != longest[..common]
                     || self.length_before(front).is_some_and(|needed| value.len() > needed)
             }
+            Growth::FlushedText(flushes) => self.contradicts_next_answers(value, front, flushes),
             Growth::Number => {
                 let op = self.op(front);
                 let needed = match (&op.action, &op.answer) {
@@ -204,6 +207,25 @@ impl Object {
                     .is_some_and(|needed| model::parse_number(value).is_some_and(|is| is > needed))
             }
         }
+    }
+
+    /// Returns true if `value` cannot grow into the value that `front` or the next read has seen, and no flush can
+    /// come first. Flushes that were answered before `front` are placed already, and later reads are not.
+    fn contradicts_next_answers(&self, value: &Bytes, front: u32, flushes: &[u32]) -> bool {
+        let now = self.op(front).returned;
+        let is_kept_for = |op: &Op| {
+            let mut flushes = flushes.iter().map(|&index| self.op(index));
+            flushes.all(|flush| flush.returned < now || flush.invoked > op.returned)
+        };
+        let contradicts = |read: &Op| {
+            matches!(&read.answer, Some(Answer::Value(seen))
+                if seen.as_ref().is_none_or(|seen| !seen.starts_with(value)))
+        };
+        let later = &self.ops[self.ops.partition_point(|op| op.invoked <= now)..];
+        let next_read = later.iter().find(|op| op.action.is_read());
+        let is_too_long = self.length_before(front).is_some_and(|needed| value.len() > needed);
+        (is_too_long || contradicts(self.op(front))) && is_kept_for(self.op(front))
+            || next_read.is_some_and(|read| contradicts(read) && is_kept_for(read))
     }
 
     /// Returns the length of the value before the operation, if the answer reveals it.
@@ -384,6 +406,9 @@ fn growth(ops: &[Op]) -> Growth {
     } else if only(|action| matches!(action, Action::Append { .. })) {
         let read = ops.iter().flat_map(values_observed);
         Growth::Text(read.max_by_key(Bytes::len).unwrap_or_default())
+    } else if only(|action| matches!(action, Action::Append { .. } | Action::Flush { .. })) {
+        let flushes = (0..).zip(ops).filter(|(_, op)| matches!(op.action, Action::Flush { .. }));
+        Growth::FlushedText(flushes.map(|(index, _)| index).collect())
     } else {
         Growth::None
     }

@@ -388,6 +388,23 @@ fn flush_rename_and_copy_are_checked() {
 }
 
 #[test]
+fn many_appends_in_doubt_between_flushes_are_checked() {
+    let history = |seen| {
+        let flushed = builder().done((0, 1), Action::flush("k"), Answer::Done);
+        let append = |it: HistoryBuilder, letter: char| {
+            it.doubtful(2, Action::append("k", letter.to_string()))
+        };
+        let appended = ('a'..='p').fold(flushed, append);
+        appended
+            .done((3, 4), Action::append("k", "z"), Answer::Number(13))
+            .reads((5, 6), seen)
+            .history
+    };
+    assert!(check(&history("lkjihgfedcbaz")).is_linearizable());
+    assert!(matches!(check(&history("lkjihgfedcblz")), Verdict::Violation(_)));
+}
+
+#[test]
 fn an_answer_of_the_wrong_type_is_detected() {
     builder().done((0, 1), Action::set("k", "a"), Answer::Number(1)).assert_violation_at(0);
 }
@@ -506,6 +523,11 @@ pub(super) fn some_plans(count: usize) -> impl Strategy<Value = Vec<Plan>> {
         0 => Action::get("a"),
         _ => Action::append("a", value),
     });
+    let flushed_list = (0..6u8, a_value()).prop_map(|(kind, value)| match kind {
+        0 | 1 => Action::get("a"),
+        2 => Action::flush("a"),
+        _ => Action::append("a", value),
+    });
     // Without deadlines: the expiry events for stateright do not follow a moved value.
     let moved = (an_action(false), 0..4u8, any::<bool>()).prop_map(|(action, kind, swapped)| {
         let (source, target) = if swapped { ("b", "a") } else { ("a", "b") };
@@ -525,6 +547,7 @@ pub(super) fn some_plans(count: usize) -> impl Strategy<Value = Vec<Plan>> {
         plans(plain, count),
         plans(counter, count),
         plans(list, count),
+        plans(flushed_list, count),
     ]
 }
 
