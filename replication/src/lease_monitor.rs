@@ -1,4 +1,4 @@
-//! Detects a leader that is without a lease for most of the time because responses arrive late, as behind a slow link.
+//! Detects a leader that is without a lease for most of the time because responses are late or lost.
 //! It cannot serve, but its followers still receive its messages and elect no other leader. Pure.
 
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::RaftTimers;
+use crate::impairment::hold_duration;
 use crate::lease::lease_duration;
 
 /// Observations of one leader, since it became ready.
@@ -16,6 +17,8 @@ pub(crate) struct LeaseMonitor {
     /// Time without a lease minus time with one. A lease that returns for a moment does not reset it.
     deficit: Duration,
     late_response_at: Option<Instant>,
+    /// End of the time in which the leader asks its followers to replace it.
+    lacks_lease_until: Option<Instant>,
 }
 
 impl LeaseMonitor {
@@ -34,12 +37,21 @@ impl LeaseMonitor {
         } else {
             self.deficit.saturating_sub(elapsed)
         };
+        if self.deficit == deficit_max {
+            self.lacks_lease_until = Some(now + hold_duration(timers));
+        }
         // With a margin, because `now` and `age` are not measured at exactly the same time.
         let has_response = age + Duration::from_millis(5) < last_age + elapsed;
         if has_response {
             self.late_response_at = (age > timers.round_trip_max()).then_some(now);
         }
         self.deficit == deficit_max && self.late_response_at.is_some_and(|at| now < at + lease)
+    }
+
+    /// Returns true if the lease was recently missing for most of the time, with or without responses. This lasts as long
+    /// as a follower holds appends back, so that all followers do so at the same time.
+    pub(crate) fn lacks_lease(&self, now: Instant) -> bool {
+        self.lacks_lease_until.is_some_and(|until| now < until)
     }
 }
 

@@ -8,6 +8,7 @@ pub mod failpoints;
 mod followers;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+mod impairment;
 mod lease;
 mod lease_monitor;
 mod log;
@@ -22,11 +23,11 @@ mod reconfiguration;
 mod replica;
 mod snapshot;
 mod snapshot_receiver;
-mod starvation;
 mod state_machine;
 mod timers;
 
 pub use controller_state::{ChangeResult, ControllerStateMachine};
+pub use impairment::NodeHealth;
 pub use lease::LeaderLease;
 pub use map_watch::ClusterMapWatch;
 pub use multi_raft::MultiRaft;
@@ -39,6 +40,5 @@ pub use replica::{
     CommittedMembers, Leader, LeaderState, ProposeError, RaftReplica, ReadError, ReplicaLag,
     ReplicaSpec,
 };
-pub use starvation::NodeHealth;
 pub use state_machine::{Corrupt, MissingPart, SnapshotInstaller, StateMachine};
 pub use timers::RaftTimers;

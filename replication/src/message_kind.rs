@@ -22,8 +22,8 @@ pub(crate) enum RaftMessageKind {
     Membership,
     /// Entries that were applied while a snapshot was sent.
     SnapshotEntries,
-    /// An append from a leader that asks to be replaced: see [`crate::starvation`].
-    StarvedAppend,
+    /// An append from a leader that asks to be replaced: see [`crate::impairment`].
+    ImpairedAppend,
 }
 
 impl RaftMessageKind {
@@ -45,7 +45,7 @@ impl RaftMessageKind {
             RaftMessageKind::SnapshotClose,
             RaftMessageKind::Membership,
             RaftMessageKind::SnapshotEntries,
-            RaftMessageKind::StarvedAppend,
+            RaftMessageKind::ImpairedAppend,
         ];
         ALL.get(usize::from(number.checked_sub(Self::FIRST)?)).copied()
     }

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 use parking_lot::{Mutex, RwLock};
-use scatterhoard_cluster::{Caller, ConnectionClass, Peers, Responder, Tasks};
+use scatterhoard_cluster::{Caller, Peers, Responder, Tasks};
 use scatterhoard_ring::{NodeId, ReplicaId};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -19,6 +19,7 @@ use tracing::{debug, info, warn};
 
 use crate::codec::{self, Header, Malformed};
 use crate::compaction;
+use crate::impairment::NodeHealth;
 use crate::map_watch::ClusterMapWatch;
 use crate::message_kind::RaftMessageKind;
 use crate::network::{AddressResolver, RaftTransport};
@@ -27,7 +28,6 @@ use crate::raft::{Snapshot, SnapshotMeta, Types, Vote};
 use crate::reconfiguration::{self, CommittedMembership};
 use crate::replica::{RaftReplica, ReplicaSpec};
 use crate::snapshot_receiver::{IncomingSnapshot, SnapshotReceiver};
-use crate::starvation::NodeHealth;
 use crate::state_machine::{Corrupt, MissingPart, SnapshotHandle, StateMachine};
 
 /// Maximum number of queued appends from one leader to one local replica. The sender has at most 8 in flight.
@@ -60,7 +60,7 @@ struct RunningReplica {
 
 struct Append {
     request: AppendEntriesRequest<Types>,
-    is_starved: bool,
+    is_impaired: bool,
     reply: Responder,
 }
 
@@ -127,7 +127,7 @@ impl MultiRaft {
         });
     }
 
-    /// Sets the health of this node. A starved leader without a lease is replaced by healthy followers.
+    /// Sets the health of this node. Only healthy followers replace a leader without a lease.
     pub fn set_health(&self, health: NodeHealth) {
         *self.0.transport.health.lock() = health;
     }
@@ -197,22 +197,8 @@ impl MultiRaft {
         spec: &ReplicaSpec,
         target: ReplicaId,
     ) -> Option<CommittedMembership> {
-        let header = Header {
-            cluster: spec.cluster,
-            group: spec.group,
-            generation: spec.generation,
-            source: spec.replica,
-            target,
-        };
-        let mut body = BytesMut::new();
-        header.encode(&mut body);
-        let response = self.0.transport.call(
-            node,
-            ConnectionClass::Control,
-            RaftMessageKind::Membership,
-            body.freeze(),
-        );
-        let mut response = response.await.ok()?;
+        let mut response =
+            self.0.transport.request_membership(node, spec.header(target)).await.ok()?;
         let epoch = codec::decode_epoch(&mut response).ok()?;
         let voters_count = usize::from(response.try_get_u8().ok()?);
         let mut replicas = BTreeSet::new();
@@ -247,10 +233,10 @@ impl MultiRaft {
     ) -> Result<(), Malformed> {
         let group = Arc::clone(&to.replica);
         match kind {
-            RaftMessageKind::Append | RaftMessageKind::StarvedAppend => {
+            RaftMessageKind::Append | RaftMessageKind::ImpairedAppend => {
                 let request = codec::decode_append(&mut body)?;
                 let append =
-                    Append { request, is_starved: kind == RaftMessageKind::StarvedAppend, reply };
+                    Append { request, is_impaired: kind == RaftMessageKind::ImpairedAppend, reply };
                 self.enqueue_append(caller.connection, &to.replica, append);
             }
             RaftMessageKind::Vote | RaftMessageKind::PreVote => {
@@ -419,10 +405,10 @@ async fn process_appends(group: Arc<RaftReplica>, mut appends: mpsc::Receiver<Ap
             Some(()) = pending.next() => {}
             append = appends.recv() => {
                 let Some(append) = append else { break };
-                if append.is_starved {
+                if append.is_impaired {
                     // Earlier appends get their responses first. Later ones of this connection wait, too.
                     while pending.next().await.is_some() {}
-                    group.hold_starved_append().await;
+                    group.hold_impaired_append(append.request.vote).await;
                 }
                 let mut response = handle_append(Arc::clone(&group), append).boxed();
                 // The first poll puts the append into the core's queue; the order of later polls does not
@@ -526,7 +512,12 @@ mod tests {
             codec::encode_vote_request(&mut body, &request);
         }
         let addr = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
-        let caller = Caller { node, addr, class: ConnectionClass::Control, connection: 1 };
+        let caller = Caller {
+            node,
+            addr,
+            class: scatterhoard_cluster::ConnectionClass::Control,
+            connection: 1,
+        };
         let (reply, response) = Responder::local();
         groups.handle(caller, kind.number(), body.freeze(), reply);
         match response.await.expect("every request gets a reply") {

@@ -4,7 +4,6 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -24,13 +23,13 @@ use scatterhoard_ring::{NodeId, ReplicaId};
 use tokio::time::{Instant, Sleep};
 
 use crate::codec::{self, Header};
+use crate::impairment::{LeaderCondition, NodeHealth};
 use crate::lease::AtomicLease;
 use crate::log::Log;
 use crate::message_kind::RaftMessageKind;
 use crate::pressure::{self, PressureReport};
 use crate::raft::{LogEntry, ReplicaNode, Snapshot, Types, Vote};
 use crate::snapshot;
-use crate::starvation::NodeHealth;
 use crate::state_machine::SnapshotHandle;
 
 /// Maximum delay of a new commit index that waits for the next entry. A message without entries costs as much
@@ -77,8 +76,8 @@ pub(crate) struct RaftClients {
     pub(crate) log: Log,
     /// The lease of the local replica.
     pub(crate) lease: Arc<AtomicLease>,
-    /// True if the other voters can elect a leader without the local replica.
-    pub(crate) is_replaceable: Arc<AtomicBool>,
+    /// Tells whether the local replica should be replaced as the leader.
+    pub(crate) condition: Arc<LeaderCondition>,
     /// Memory that followers' nodes lack.
     pub(crate) pressure: pressure::FollowerPressure,
 }
@@ -89,7 +88,7 @@ pub(crate) struct RaftClient {
     header: Header,
     log: Log,
     lease: Arc<AtomicLease>,
-    is_replaceable: Arc<AtomicBool>,
+    condition: Arc<LeaderCondition>,
     pressure: pressure::FollowerPressure,
     node: NodeId,
 }
@@ -103,7 +102,7 @@ impl RaftNetworkFactory<Types> for RaftClients {
             header: Header { target, ..self.header },
             log: self.log.clone(),
             lease: Arc::clone(&self.lease),
-            is_replaceable: Arc::clone(&self.is_replaceable),
+            condition: Arc::clone(&self.condition),
             pressure: self.pressure.clone(),
             node: target_node.node,
         }
@@ -111,6 +110,17 @@ impl RaftNetworkFactory<Types> for RaftClients {
 }
 
 impl RaftTransport {
+    /// Requests the committed membership from the replica that the header addresses.
+    pub(crate) fn request_membership(
+        &self,
+        node: NodeId,
+        header: Header,
+    ) -> impl Future<Output = Result<Bytes, RpcError>> + Send + use<> {
+        let mut body = BytesMut::new();
+        header.encode(&mut body);
+        self.call(node, ConnectionClass::Control, RaftMessageKind::Membership, body.freeze())
+    }
+
     /// Queues a message at once. The returned future waits for the response.
     pub(crate) fn call(
         &self,
@@ -204,11 +214,9 @@ impl RaftClient {
         let mut body = BytesMut::with_capacity(size);
         self.header.encode(&mut body);
         codec::encode_append(&mut body, request);
-        let is_starved = *self.transport.health.lock() == NodeHealth::Starved
-            && self.is_replaceable.load(Ordering::Relaxed)
-            && self.lease.has_expired(Instant::now());
+        let is_impaired = self.condition.is_impaired(*self.transport.health.lock(), &self.lease);
         let kind =
-            if is_starved { RaftMessageKind::StarvedAppend } else { RaftMessageKind::Append };
+            if is_impaired { RaftMessageKind::ImpairedAppend } else { RaftMessageKind::Append };
         let call = self.transport.call(self.node, class, kind, body.freeze());
         let mut reply = call.await.map_err(|error| to_raft_error(&error))?;
         let result = codec::decode_append_result(&mut reply).map_err(|error| malformed(&error))?;
@@ -428,7 +436,7 @@ mod tests {
             header,
             log,
             lease,
-            is_replaceable: Arc::default(),
+            condition: Arc::default(),
             pressure,
             node,
         }

@@ -26,12 +26,12 @@ use tracing::warn;
 use crate::codec::Header;
 use crate::failpoints::{self, GroupIncarnation, TraceEvent};
 use crate::followers::FollowerStates;
+use crate::impairment::{LeaderCondition, Replacement};
 use crate::lease::{AtomicLease, LeaderLease};
 use crate::log::Log;
 use crate::network::{RaftClients, RaftTransport};
 use crate::pressure;
 use crate::raft::{self, ApplyResult, Payload, Raft, ReplicaNode, epoch_of};
-use crate::starvation::{NodeHealth, StarvedLeader};
 use crate::state_machine::{Applier, Corrupt, StateMachine};
 use crate::{RaftTimers, compaction};
 
@@ -70,6 +70,12 @@ pub struct ReplicaSpec {
 }
 
 impl ReplicaSpec {
+    /// The header of messages from this replica to another one of its Raft group.
+    pub(crate) fn header(&self, target: ReplicaId) -> Header {
+        let Self { cluster, group, generation, replica: source, .. } = *self;
+        Header { cluster, group, generation, source, target }
+    }
+
     /// The Raft group and its generation.
     #[must_use]
     pub const fn incarnation(&self) -> GroupIncarnation {
@@ -171,11 +177,9 @@ pub struct RaftReplica {
     followers: Mutex<FollowerStates>,
     /// The nodes that are too slow to lead.
     slow_nodes: watch::Receiver<BTreeSet<NodeId>>,
-    /// The health of the local node.
-    health: Arc<Mutex<NodeHealth>>,
-    starved_leader: Mutex<StarvedLeader>,
-    /// True while this replica leads, and the other voters could elect a leader without it.
-    is_replaceable: Arc<AtomicBool>,
+    transport: RaftTransport,
+    replacement: Replacement,
+    condition: Arc<LeaderCondition>,
     /// True while this replica leads, but another one would serve better.
     impaired: watch::Sender<bool>,
     /// Time when this replica last had a leader, as far as it knows.
@@ -202,20 +206,14 @@ impl RaftReplica {
         stop_token: CancellationToken,
     ) -> Arc<Self> {
         let (log, pressure) = (Log::default(), pressure::FollowerPressure::default());
-        let (ticker, health) = (transport.peers.ticker(), Arc::clone(&transport.health));
-        let (lease, is_replaceable) = (Arc::new(AtomicLease::new(Instant::now())), Arc::default());
+        let ticker = transport.peers.ticker();
+        let (lease, condition) = (Arc::new(AtomicLease::new(Instant::now())), Arc::default());
         let senders = RaftClients {
-            transport,
-            header: Header {
-                cluster: spec.cluster,
-                group: spec.group,
-                generation: spec.generation,
-                source: spec.replica,
-                target: ReplicaId::default(),
-            },
+            transport: transport.clone(),
+            header: spec.header(ReplicaId::default()),
             log: log.clone(),
             lease: Arc::clone(&lease),
-            is_replaceable: Arc::clone(&is_replaceable),
+            condition: Arc::clone(&condition),
             pressure: pressure.clone(),
         };
         let (incarnation, replica) = (spec.incarnation(), spec.replica);
@@ -241,9 +239,9 @@ impl RaftReplica {
             is_ready: AtomicBool::new(false),
             followers: Mutex::default(),
             slow_nodes,
-            health,
-            starved_leader: Mutex::default(),
-            is_replaceable,
+            transport,
+            replacement: Replacement::default(),
+            condition,
             impaired: watch::Sender::new(false),
             leader_contact: Mutex::new(Instant::now()),
             outdated_candidate: Notify::new(),

@@ -13,6 +13,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
@@ -21,7 +24,8 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::RaftReplica;
-use crate::raft::Types;
+use super::transfer::is_quorum;
+use crate::raft::{Types, Vote};
 
 /// Time without a leader after which a replica on a slow node starts elections, in maximum election timeouts.
 /// The other voters have had several attempts by then.
@@ -45,18 +49,43 @@ impl RaftReplica {
         self.outdated_candidate.notify_one();
     }
 
-    /// Waits before an append of a starved leader is processed, so that another leader can be elected. Only a voter
-    /// that follows a leader waits.
-    pub(crate) async fn hold_starved_append(&self) {
-        if candidate_delay(&self.raft.server_metrics().borrow_watched()).is_none() {
+    /// Waits before a marked append is processed, so that another leader can be elected. Only a voter that follows the
+    /// sender waits.
+    pub(crate) async fn hold_impaired_append(&self, vote: Vote) {
+        let metrics = self.raft.server_metrics().borrow_watched().clone();
+        if metrics.vote != vote || candidate_delay(&metrics).is_none() {
             return;
         }
-        let health = *self.health.lock();
-        let until = self.starved_leader.lock().hold_until(Instant::now(), health, self.spec.timers);
-        if let Some(until) = until {
-            info!(group = %self.spec.group, "the leader lacks CPU time, waiting for an election");
-            self.stop_token.run_until_cancelled(tokio::time::sleep_until(until)).await;
-        }
+        let health = *self.transport.health.lock();
+        let on_hold =
+            || info!(group = %self.spec.group, "the leader has no lease, waiting for an election");
+        let round_trip = || self.reach_electorate(&metrics);
+        let term = vote.leader_id.term;
+        let hold = self.replacement.hold(term, health, self.spec.timers, round_trip, on_hold);
+        self.stop_token.run_until_cancelled(hold).await;
+    }
+
+    /// Sends a request to the other followers that vote. Completes with true when those that have responded could elect
+    /// a leader together with this replica.
+    fn reach_electorate(&self, metrics: &RaftServerMetrics<Types>) -> BoxFuture<'static, bool> {
+        let membership = metrics.membership_config.membership();
+        let others = membership.voter_ids();
+        let others = others.filter(|&id| id != metrics.id && Some(id) != metrics.current_leader);
+        let request = |id| {
+            let node = membership.get_node(&id)?.node;
+            let response = self.transport.request_membership(node, self.spec.header(id));
+            Some(response.map(move |response| response.ok().map(|_| id)))
+        };
+        let mut responses: FuturesUnordered<_> = others.filter_map(request).collect();
+        let configurations = membership.get_joint_config().clone();
+        let mut reached = BTreeSet::from([metrics.id]);
+        Box::pin(async move {
+            while !is_quorum(&configurations, &reached) {
+                let Some(response) = responses.next().await else { return false };
+                reached.extend(response);
+            }
+            true
+        })
     }
 
     /// Sends heartbeats while this replica leads others. Runs until the replica stops.

@@ -77,7 +77,10 @@ impl RaftReplica {
         let leader = *self.leadership.borrow();
         let is_revoked = self.lease_revoked_term.load(Ordering::SeqCst) >= leader.term;
         let acked = self.raft.metrics().borrow_watched().last_quorum_acked;
-        let has_late_responses = match acked.filter(|_| leader.ready && !is_revoked) {
+        // A sole voter needs no acknowledgements, so its last one may be old.
+        let is_monitored =
+            leader.ready && !is_revoked && self.voters_count.load(Ordering::Relaxed) > 1;
+        let has_late_responses = match acked.filter(|_| is_monitored) {
             Some(at) => monitor.observe(Instant::now(), at.elapsed(), self.spec.timers),
             None => {
                 *monitor = LeaseMonitor::default();
@@ -85,7 +88,7 @@ impl RaftReplica {
             }
         };
         let is_replaceable = leader.ready && self.can_others_elect();
-        self.is_replaceable.store(is_replaceable, Ordering::Relaxed);
+        self.condition.update(is_replaceable, monitor.lacks_lease(Instant::now()));
         let is_impaired =
             has_late_responses && is_replaceable || leader.ready && self.is_on_slow_node();
         self.impaired

@@ -25,6 +25,8 @@ use crate::state_machine::{Corrupt, MissingPart, SnapshotInstaller, StateMachine
 use crate::{ClusterMapWatch, MultiRaft, RaftTimers};
 
 const MS: Duration = Duration::from_millis(1);
+/// Too long for a lease, but shorter than an election timeout.
+const SLOW_LINK_DELAY: Duration = Duration::from_millis(380);
 const EPOCH: Epoch = Epoch { generation: Generation::new(1), index: 0 };
 
 type Accepted = (BoxStream, SocketAddr);
@@ -72,11 +74,13 @@ impl Listener for MemoryListener {
     }
 }
 
-/// Drops the messages from and to isolated nodes. Their senders get no reply.
+/// Drops the messages from and to isolated nodes. Their senders get no reply. Delays those of nodes with a slow
+/// link.
 struct Filter {
     node: NodeId,
     multi_raft: MultiRaft,
     isolated: Arc<Mutex<BTreeSet<NodeId>>>,
+    delayed: Arc<Mutex<BTreeSet<NodeId>>>,
     unanswered: Mutex<Vec<Responder>>,
     message_sizes: Arc<Mutex<Vec<usize>>>,
 }
@@ -87,6 +91,12 @@ impl Service for Filter {
         let is_lost = [caller.node, self.node].iter().any(|it| self.isolated.lock().contains(it));
         if is_lost {
             self.unanswered.lock().push(reply);
+        } else if self.delayed.lock().contains(&caller.node) {
+            let multi_raft = self.multi_raft.clone();
+            tokio::spawn(async move {
+                tokio::time::sleep(SLOW_LINK_DELAY).await;
+                multi_raft.handle(caller, kind, body, reply);
+            });
         } else {
             self.multi_raft.handle(caller, kind, body, reply);
         }
@@ -113,6 +123,7 @@ impl StateMachine for Stateless {
 struct TestGroup {
     nodes: Vec<(MultiRaft, Arc<RaftReplica>)>,
     isolated: Arc<Mutex<BTreeSet<NodeId>>>,
+    delayed: Arc<Mutex<BTreeSet<NodeId>>>,
     /// The size of each request that any node has received.
     message_sizes: Arc<Mutex<Vec<usize>>>,
 }
@@ -120,8 +131,9 @@ struct TestGroup {
 impl TestGroup {
     /// Starts the group and waits until replica 1 leads.
     async fn start(voters_count: u64) -> Self {
-        let (net, isolated) = (MemoryNet::default(), Arc::default());
-        let mut group = Self { nodes: Vec::new(), isolated, message_sizes: Arc::default() };
+        let (net, isolated, delayed) = (MemoryNet::default(), Arc::default(), Arc::default());
+        let mut group =
+            Self { nodes: Vec::new(), isolated, delayed, message_sizes: Arc::default() };
         for node in 1..=voters_count {
             group.open(&net, NodeId::new(node)).await;
         }
@@ -151,6 +163,7 @@ impl TestGroup {
             node,
             multi_raft: multi_raft.clone(),
             isolated: Arc::clone(&self.isolated),
+            delayed: Arc::clone(&self.delayed),
             unanswered: Mutex::default(),
             message_sizes: Arc::clone(&self.message_sizes),
         });
@@ -180,6 +193,17 @@ impl TestGroup {
 
     fn isolate(&self, nodes: &[u64]) {
         *self.isolated.lock() = nodes.iter().copied().map(NodeId::new).collect();
+    }
+
+    /// Slows down the links of these nodes, and writes to replica 1 for two seconds. Returns the replicas that lead then.
+    /// Without a cluster map, no leadership is transferred.
+    async fn leaders_with_slow_links(&self, nodes: &[u64]) -> Vec<u64> {
+        *self.delayed.lock() = nodes.iter().copied().map(NodeId::new).collect();
+        for _ in 0..100 {
+            let _outcome = self.replica(1).propose(Bytes::from_static(b"write")).await;
+            tokio::time::sleep(20 * MS).await;
+        }
+        (1..=self.nodes.len() as u64).filter(|&id| self.replica(id).is_leader()).collect()
     }
 
     /// Waits until a replica that is not isolated leads.
@@ -307,6 +331,17 @@ async fn a_leader_without_responses_keeps_the_leadership_until_another_one_is_el
         tokio::time::sleep(100 * MS).await;
         assert!(!*group.replica(1).impaired().borrow(), "a transfer would fail");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn followers_replace_a_leader_whose_messages_are_too_late_for_a_lease() {
+    let leaders = TestGroup::start(3).await.leaders_with_slow_links(&[1]).await;
+    assert!(leaders.iter().any(|&id| id != 1), "{leaders:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_without_a_lease_stays_if_all_links_are_slow() {
+    assert_eq!(TestGroup::start(3).await.leaders_with_slow_links(&[1, 2, 3]).await, [1]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -86,12 +86,12 @@ impl RaftReplica {
     pub(super) fn can_others_elect(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        let voters = || metrics.membership_config.voter_ids();
         let responds = |&id: &ReplicaId| {
             id != self.spec.replica
                 && response_age(&metrics, id).is_some_and(|age| age < RESPONSE_AGE_MAX)
         };
-        2 * voters().filter(responds).count() > voters().count()
+        let membership = metrics.membership_config.membership();
+        is_quorum(membership.get_joint_config(), &membership.voter_ids().filter(responds).collect())
     }
 
     /// Returns true if the local node is too slow to lead.
@@ -122,6 +122,14 @@ impl RaftReplica {
             .filter(|&id| is_slow(id) || followers.is_on_probation(id) || is_silent(id))
             .collect()
     }
+}
+
+/// Returns true if these replicas are a majority of the voters; during a change, of the old and of the new ones.
+pub(super) fn is_quorum(
+    configurations: &[BTreeSet<ReplicaId>],
+    replicas: &BTreeSet<ReplicaId>,
+) -> bool {
+    configurations.iter().all(|voters| 2 * voters.intersection(replicas).count() > voters.len())
 }
 
 /// Time since the last message was sent that a replica has acknowledged.
