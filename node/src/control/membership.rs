@@ -426,8 +426,10 @@ pub(crate) async fn leave(core: &Arc<ControlContext>, timeout: Duration) -> Leav
     }
     let remaining = local_groups(core);
     // All at once: a transfer to an unresponsive node takes until its timeout.
-    let led = core.replicas.all().into_iter().filter(|replica| replica.group.is_leader());
-    join_all(led.map(async |replica| replica.group.transfer_leadership(None).await)).await;
+    let mut led = core.replicas.all();
+    led.retain(|replica| replica.group.is_leader());
+    let transfers: Vec<_> = led.iter().map(|it| it.group.transfer_leadership(None)).collect();
+    join_all(transfers).await;
     let reduced = dropped.into_iter().filter(|group| !remaining.contains(group)).collect();
     LeaveProgress { remaining, reduced }
 }
