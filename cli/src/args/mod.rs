@@ -80,7 +80,7 @@ pub(crate) enum Command {
     /// Ctrl-C prints the results so far and deletes the keys; a second one stops immediately. Exits with 1 if a
     /// request failed, and with 130 after Ctrl-C.
     Bench(BenchArgs),
-    /// Exit with 0 once the cluster is ready: writable, fully replicated and balanced
+    /// Exit with 0 once the cluster is ready: all partitions have a leader, are fully replicated and balanced
     ///
     /// Exits with 1 and the reasons if it is not ready, or not within --wait.
     Ready(ReadyArgs),

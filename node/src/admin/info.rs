@@ -112,9 +112,12 @@ pub(crate) fn memory_advice(core: &AdminContext) -> String {
                 "The largest partition here is {id}, slots {first} to {last}, with {bytes}. "
             );
         }
-        advice.push_str(match core.settings.refuses_when_full() {
-            true => "The policy is noeviction: writes that need memory are refused.\n",
-            false => "Keys are evicted.\n",
+        advice.push_str(match (core.settings.refuses_when_full(), core.memory.can_evict()) {
+            (true, _) => "The policy is noeviction: writes that need memory are refused.\n",
+            (false, false) => {
+                "The policy evicts only keys with a TTL, and there are none: writes that need memory are refused.\n"
+            }
+            (false, true) => "Keys are evicted.\n",
         });
     }
     let (pending, pending_max) = (core.memory.pending_bytes(), core.settings.pending_max());

@@ -115,10 +115,12 @@ impl NodeMemory {
     pub(crate) fn metadata(&self) -> MemoryAdvert {
         let limit_bytes = self.settings.maxmemory();
         let step = (limit_bytes / 64).max(1 << 20);
+        // Below the limit, a volatile policy needs no key with a deadline yet: new replicas may bring some.
+        let has_room = self.used_bytes() < limit_bytes && !self.settings.refuses_when_full();
         MemoryAdvert {
             used_bytes: self.used_bytes().next_multiple_of(step),
             limit_bytes,
-            evicts: self.settings.policy() != Policy::NoEviction,
+            evicts: has_room || self.can_evict(),
         }
     }
 
@@ -131,7 +133,8 @@ impl NodeMemory {
         }
     }
 
-    fn can_evict(&self) -> bool {
+    /// Returns true if the policy allows the eviction of some key on this node.
+    pub(crate) fn can_evict(&self) -> bool {
         match self.settings.policy() {
             Policy::NoEviction => false,
             Policy::AllKeysLru | Policy::AllKeysLfu | Policy::AllKeysRandom => true,

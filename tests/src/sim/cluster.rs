@@ -522,6 +522,12 @@ impl Cluster {
         result.map(|(_, status)| status.slow_members()).unwrap_or_default()
     }
 
+    /// The sentence with which a node describes the health of the cluster.
+    pub fn summary_of(&mut self, node: usize) -> String {
+        let status = self.statuses().into_iter().find(|(it, _)| *it == node);
+        status.map(|(_, status)| status.summary().to_owned()).unwrap_or_default()
+    }
+
     /// Number of members in a node's cluster map.
     pub fn members_known_to(&mut self, node: usize) -> usize {
         let mut statuses = self.statuses().into_iter();

@@ -148,6 +148,11 @@ impl Status {
         members.filter_map(|member| member["node"].as_str().map(str::to_owned)).collect()
     }
 
+    /// The sentence that describes the health of the cluster.
+    pub(super) fn summary(&self) -> &str {
+        self.0["summary"]["text"].as_str().unwrap_or_default()
+    }
+
     /// Names of the members that are too slow to lead.
     pub(super) fn slow_members(&self) -> Vec<String> {
         let members = self.0["members"].as_array().into_iter().flatten();

@@ -89,6 +89,9 @@ fn policies_for_volatile_keys_refuse_writes_when_no_key_has_a_ttl() {
     assert!(failed.iter().all(|reply| reply.contains("OOM")), "{:?}", failed.first());
     assert!(!failed.is_empty());
     assert!(used_bytes(&mut cluster, 1) < 3 * MIB);
+    let advice = cluster.send_command(&connection, "MEMORY DOCTOR");
+    assert!(advice.contains("only keys with a TTL"), "{advice}");
+    cluster.wait_until("it is reported", |cluster| cluster.summary_of(1).contains("memory limit"));
 }
 
 #[test]
