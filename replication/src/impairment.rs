@@ -28,15 +28,15 @@ const CHECK_HEARTBEATS_COUNT: u32 = 2;
 /// Number of successive round trips in a check. A single one often succeeds on a link that loses packets.
 const ROUND_TRIPS_COUNT: usize = 3;
 
-/// The health of the local node, as measured by itself.
+/// The health of the local node's event loop, as measured by itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NodeHealth {
     /// No recent delays.
     #[default]
     Healthy,
-    /// The node or its link is slow, or was recently.
+    /// It was late in the last seconds.
     Degraded,
-    /// The event loop is late again and again.
+    /// It is late again and again.
     Starved,
 }
 

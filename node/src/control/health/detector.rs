@@ -135,14 +135,16 @@ impl Detector {
         self.is_slow || self.late.is_degraded() || self.busy.is_degraded()
     }
 
-    /// The current health. Unlike slowness, starvation begins and ends within a few turns of the event loop.
+    /// The current health of the event loop. Unlike slowness, starvation begins and ends within a few turns of it.
+    ///
+    /// Late responses and the probation do not count: they are remembered long after the network has recovered.
     pub(super) fn health(&self) -> NodeHealth {
-        if self.busy.is_degraded() && self.loop_delays_count >= STARVED_DELAYS_COUNT {
-            NodeHealth::Starved
-        } else if self.is_degraded() {
-            NodeHealth::Degraded
-        } else {
+        if !self.busy.is_degraded() {
             NodeHealth::Healthy
+        } else if self.loop_delays_count >= STARVED_DELAYS_COUNT {
+            NodeHealth::Starved
+        } else {
+            NodeHealth::Degraded
         }
     }
 
@@ -208,6 +210,13 @@ mod tests {
         });
         use NodeHealth::{Degraded, Healthy, Starved};
         assert_eq!(health, [Healthy, Degraded, Starved, Starved, Degraded]);
+    }
+
+    #[test]
+    fn a_node_whose_link_was_slow_can_replace_a_leader() {
+        let Observed { mut detector, now } = Observed::new();
+        assert!((0..3).any(|_| detector.observe(now, 1000 * MS, LIMIT)));
+        assert_eq!(detector.health(), NodeHealth::Healthy);
     }
 
     #[test]
