@@ -3,7 +3,7 @@
 //! Its late messages still prevent an election. A leadership transfer takes it seconds, because each of the steps waits
 //! for a turn of its event loop or for a retransmission. So it only marks its appends, and healthy followers that reach
 //! each other quickly hold them back until they have elected another leader. That is as safe as any delay in the network.
-//! If all nodes or links have the same problem, no follower does so, and the leader stays.
+//! If all nodes or links are slow, the leader stays. If all links lose packets, the followers may still replace it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,7 +18,8 @@ use crate::lease::AtomicLease;
 /// for the elections.
 const HOLD_TIMEOUTS_COUNT: u32 = 2;
 
-/// Minimum time between two attempts in one term. If no other replica can be elected, an impaired leader is better than none.
+/// Minimum time between two attempts in one term. If no other replica can be elected, an impaired leader is better than
+/// none.
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Minimum time between two checks of the links to the other voters, in heartbeat intervals. A failed check delays the
@@ -45,7 +46,7 @@ pub(crate) fn hold_duration(timers: RaftTimers) -> Duration {
     HOLD_TIMEOUTS_COUNT * Duration::from_millis(timers.election_ms_max.into())
 }
 
-/// What a leader knows about its own ability to serve.
+/// The conditions under which a leader marks its appends.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderCondition {
     is_replaceable: AtomicBool,
@@ -77,8 +78,8 @@ pub(crate) struct Replacement {
 }
 
 impl Replacement {
-    /// Waits until a marked append of this term may be processed. `round_trip` completes with true when enough other voters for an
-    /// election have responded; `on_hold` is called if an attempt starts.
+    /// Waits until a marked append of this term may be processed. `round_trip` completes with true when enough
+    /// other voters for an election have responded; `on_hold` is called if an attempt starts.
     pub(crate) async fn hold(
         &self,
         term: u64,

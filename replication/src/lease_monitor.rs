@@ -49,7 +49,7 @@ impl LeaseMonitor {
     }
 
     /// Returns true if the lease was recently missing for most of the time, with or without responses. This lasts as long
-    /// as a follower holds appends back, so that all followers do so at the same time.
+    /// as a follower holds appends back, so that every follower receives a marked one.
     pub(crate) fn lacks_lease(&self, now: Instant) -> bool {
         self.lacks_lease_until.is_some_and(|until| now < until)
     }
