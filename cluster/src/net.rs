@@ -164,14 +164,26 @@ mod tests {
 
     const LOCAL: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-    #[tokio::test]
-    async fn a_connection_does_not_block_a_listener_on_its_port() {
+    /// Returns true if the port of a new connection can be bound while it is open, and after it was closed.
+    async fn can_bind_the_port_of_a_connection() -> bool {
         let mut listener = SystemNet.bind_tcp(LOCAL).await.unwrap();
         let outgoing = SystemNet.connect(listener.local_addr().unwrap()).await.unwrap();
         let (_incoming, port) = listener.accept().await.unwrap();
-        SystemNet.bind_tcp(port).await.expect("an open connection does not block the port");
+        let while_open = SystemNet.bind_tcp(port).await.is_ok();
         drop(outgoing);
-        SystemNet.bind_tcp(port).await.expect("a closed connection does not block the port");
+        while_open && SystemNet.bind_tcp(port).await.is_ok()
+    }
+
+    #[tokio::test]
+    async fn a_connection_does_not_block_a_listener_on_its_port() {
+        // Connections to different addresses share ports, so one of another process may block this port. If ours
+        // blocked it, every attempt would fail.
+        for _ in 0..1000 {
+            if can_bind_the_port_of_a_connection().await {
+                return;
+            }
+        }
+        panic!("the port of every connection was blocked");
     }
 
     #[tokio::test]
