@@ -101,13 +101,6 @@ impl Client {
         self
     }
 
-    /// Sets the reply timeout of all connections, including the open ones.
-    pub fn set_timeout(&mut self, timeout: Duration) {
-        if std::mem::replace(&mut self.timeout, timeout) != timeout {
-            self.connections.retain(|_, connection| connection.set_timeout(timeout).is_ok());
-        }
-    }
-
     /// Sends a command whose first key is its second word.
     pub fn execute(&mut self, words: &[&[u8]]) -> CallOutcome {
         let slot = Slot::for_key(words.get(1).copied().unwrap_or_default());

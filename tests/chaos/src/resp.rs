@@ -86,14 +86,6 @@ impl Connection {
         Ok(Self { stream, parser: Parser::new(), pushed: VecDeque::new() })
     }
 
-    /// Changes the timeout of reads.
-    ///
-    /// # Errors
-    /// The timeout is zero.
-    pub fn set_timeout(&self, timeout: Duration) -> io::Result<()> {
-        self.stream.set_read_timeout(Some(timeout))
-    }
-
     /// Sends a command and waits for its reply.
     ///
     /// # Errors

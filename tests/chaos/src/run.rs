@@ -26,7 +26,7 @@ use crate::stop_guard::StopGuard;
 use crate::target::hoard::EVICTED;
 use crate::target::{NodeAddr, Target};
 use crate::testbed::{Testbed, TestbedConfig};
-use crate::workload::{LastWrites, Mix, ProbeTimeout, Workload};
+use crate::workload::{LastWrites, Mix, PROBE_TIMEOUTS, Workload};
 use crate::{availability, filler, report, throughput, transactions, verdict};
 use nemesis::{InjectionLog, Nemesis};
 
@@ -323,7 +323,7 @@ fn run_clients_and_faults<'t>(
         }
         let probes = probes(partitions, [&listens, &any_keys]);
         let with = |timeout| probes.clone().into_iter().map(move |probe| (probe, timeout));
-        let probes = [ProbeTimeout::Adaptive, ProbeTimeout::Short].into_iter().flat_map(with);
+        let probes = PROBE_TIMEOUTS.into_iter().flat_map(with);
         for (((slot, seeds), timeout), number) in
             probes.zip(CLUSTER_CLIENTS_COUNT + ANY_KEY_CLIENTS_COUNT..)
         {

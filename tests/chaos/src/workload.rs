@@ -31,10 +31,11 @@ const ORDERS_COUNT: u32 = 4;
 const PIPELINE_AFTER: u32 = 12;
 const PIPELINED_COUNT: Range<u32> = 2..5;
 
-/// Minimum and maximum timeout of a probe. After a timeout the probe uses another node, as an application
-/// might. See [`next_probe_timeout`].
-const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(300);
-const PROBE_TIMEOUT_MAX: Duration = Duration::from_millis(1500);
+/// Timeouts of the probes of a partition. Neither alone measures an outage: the short one misses slow replies, and
+/// with the long one, a probe still waits for a failed leader while the next one accepts writes.
+///
+/// They are constant. After a timeout a client avoids the node, so a timeout that grows would come too late.
+pub const PROBE_TIMEOUTS: [Duration; 2] = [Duration::from_millis(1500), Duration::from_millis(300)];
 
 /// Pause between two probes of a partition with the same kinds of port and timeout.
 const PROBE_PAUSE: Duration = Duration::from_millis(120);
@@ -188,23 +189,16 @@ impl Workload {
     }
 
     /// Writes to one slot repeatedly until the workload stops, to measure its availability.
-    pub fn probe(&self, number: u32, slot: Slot, seeds: Vec<SocketAddr>, kind: ProbeTimeout) {
+    pub fn probe(&self, number: u32, slot: Slot, seeds: Vec<SocketAddr>, timeout: Duration) {
         let tag = (0_u64..)
             .map(|tag| tag.to_string())
             .find(|tag| Slot::for_key(tag.as_bytes()) == slot)
             .expect("every slot has keys");
-        let mut client =
-            Client::new(seeds).with_first_seed(number as usize).with_timeout(PROBE_TIMEOUT_MIN);
-        let (mut count, mut timeout) = (0, PROBE_TIMEOUT_MIN);
+        let mut client = Client::new(seeds).with_first_seed(number as usize).with_timeout(timeout);
+        let mut count = 0;
         while !self.stop.load(Ordering::Relaxed) {
             let key = format!("{{{tag}}}:probe{}", self.key_suffix());
-            let started = Instant::now();
-            let action = Action::set(key, format!("{number}.{count}"));
-            let answered = self.execute(number, &mut client, action);
-            if kind == ProbeTimeout::Adaptive {
-                timeout = next_probe_timeout(timeout, started.elapsed(), answered);
-                client.set_timeout(timeout);
-            }
+            self.execute(number, &mut client, Action::set(key, format!("{number}.{count}")));
             count += 1;
             thread::sleep(PROBE_PAUSE);
         }
@@ -353,23 +347,6 @@ impl Workload {
     }
 }
 
-/// Timeout of the writes of a probe. Neither kind alone measures an outage: a short timeout misses slow replies, and
-/// with a long one, the probe still waits for a failed leader while the next one accepts writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProbeTimeout {
-    /// Always the minimum.
-    Short,
-    /// Depends on the duration of the last write.
-    Adaptive,
-}
-
-/// Returns the timeout of the next probe: twice the duration of the last one. Only a successful probe shortens
-/// it. Otherwise a quick refusal between two timeouts would keep it too short for a slow cluster.
-fn next_probe_timeout(last: Duration, took: Duration, answered: bool) -> Duration {
-    let timeout = (2 * took).clamp(PROBE_TIMEOUT_MIN, PROBE_TIMEOUT_MAX);
-    if answered { timeout } else { timeout.max(last) }
-}
-
 /// Selects the next operation on a key with a TTL.
 fn draw_expiring_key(rng: &mut StdRng, suffix: &str, value: String) -> Action {
     const NS_PER_MS: u64 = 1_000_000;
@@ -468,19 +445,4 @@ fn parse_answer(action: &Action, value: Value) -> Result<Answer, Value> {
         (Action::Delete { .. }, Value::Integer(count @ (0 | 1))) => Answer::Bool(count == 1),
         (_, value) => return Err(value),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_successful_probe_shortens_the_timeout() {
-        let [quick, slow] = [1, 400].map(Duration::from_millis);
-        let grown = next_probe_timeout(PROBE_TIMEOUT_MIN, slow, false);
-        assert_eq!(grown, 2 * slow);
-        assert_eq!(next_probe_timeout(grown, quick, false), grown, "refused");
-        assert_eq!(next_probe_timeout(grown, grown, false), PROBE_TIMEOUT_MAX);
-        assert_eq!(next_probe_timeout(grown, quick, true), PROBE_TIMEOUT_MIN);
-    }
 }
