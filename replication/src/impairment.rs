@@ -1,4 +1,5 @@
-//! Failover from a leader that cannot renew its lease, because its node lacks CPU time or its link loses packets.
+//! Failover from a leader that cannot renew its lease, because its node lacks CPU time or its link loses packets, or
+//! whose link is too slow for its log ([`crate::stall`]).
 //!
 //! Its late messages still prevent an election. A leadership transfer takes it seconds, because each of the steps waits
 //! for a turn of its event loop or for a retransmission. So it only marks its appends, and healthy followers that reach
@@ -50,21 +51,21 @@ pub(crate) fn hold_duration(timers: RaftTimers) -> Duration {
 #[derive(Debug, Default)]
 pub(crate) struct LeaderCondition {
     is_replaceable: AtomicBool,
-    lacks_lease: AtomicBool,
+    cannot_serve: AtomicBool,
 }
 
 impl LeaderCondition {
     /// Records whether the other voters could elect a leader without this one, and whether it has recently been
-    /// without a lease for most of the time.
-    pub(crate) fn update(&self, is_replaceable: bool, lacks_lease: bool) {
+    /// stalled, or without a lease for most of the time.
+    pub(crate) fn update(&self, is_replaceable: bool, cannot_serve: bool) {
         self.is_replaceable.store(is_replaceable, Ordering::Relaxed);
-        self.lacks_lease.store(lacks_lease, Ordering::Relaxed);
+        self.cannot_serve.store(cannot_serve, Ordering::Relaxed);
     }
 
     /// Returns true if the leader marks its appends. A starved one does not wait for the next update, which is late, too.
     pub(crate) fn is_impaired(&self, health: NodeHealth, lease: &AtomicLease) -> bool {
         self.is_replaceable.load(Ordering::Relaxed)
-            && (self.lacks_lease.load(Ordering::Relaxed)
+            && (self.cannot_serve.load(Ordering::Relaxed)
                 || health == NodeHealth::Starved && lease.has_expired(Instant::now()))
     }
 }

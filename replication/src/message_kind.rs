@@ -24,6 +24,10 @@ pub(crate) enum RaftMessageKind {
     SnapshotEntries,
     /// An append from a leader that asks to be replaced: see [`crate::impairment`].
     ImpairedAppend,
+    /// Asks a follower whether it can send its samples in this many milliseconds: see [`crate::stall`].
+    Measure,
+    /// Padding, sent between followers for such a measurement.
+    Sample,
 }
 
 impl RaftMessageKind {
@@ -35,7 +39,7 @@ impl RaftMessageKind {
     }
 
     pub(crate) fn from_number(number: u8) -> Option<Self> {
-        const ALL: [RaftMessageKind; 10] = [
+        const ALL: [RaftMessageKind; 12] = [
             RaftMessageKind::Append,
             RaftMessageKind::Vote,
             RaftMessageKind::PreVote,
@@ -46,6 +50,8 @@ impl RaftMessageKind {
             RaftMessageKind::Membership,
             RaftMessageKind::SnapshotEntries,
             RaftMessageKind::ImpairedAppend,
+            RaftMessageKind::Measure,
+            RaftMessageKind::Sample,
         ];
         ALL.get(usize::from(number.checked_sub(Self::FIRST)?)).copied()
     }

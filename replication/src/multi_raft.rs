@@ -70,7 +70,7 @@ impl MultiRaft {
     #[must_use]
     pub fn new(peers: Peers, address_of: AddressResolver, shutdown: CancellationToken) -> Self {
         Self(Arc::new(Inner {
-            transport: RaftTransport { peers, address_of, health: Arc::default() },
+            transport: RaftTransport::new(peers, address_of),
             replicas: RwLock::default(),
             inboxes: Mutex::default(),
             snapshot_receiver: SnapshotReceiver::default(),
@@ -269,6 +269,14 @@ impl MultiRaft {
             | RaftMessageKind::SnapshotPiece
             | RaftMessageKind::SnapshotEntries
             | RaftMessageKind::SnapshotClose => self.receive_snapshot(kind, to, body, reply)?,
+            RaftMessageKind::Measure => {
+                let time = Duration::from_millis(body.try_get_u32()?.into());
+                self.0.tasks.spawn(async move {
+                    let is_fast = group.measure_throughput(time).await;
+                    reply.send(vec![u8::from(is_fast)].into());
+                });
+            }
+            RaftMessageKind::Sample => reply.send(Bytes::new()),
             RaftMessageKind::Membership => {
                 let membership = reconfiguration::committed_membership(&group);
                 let mut out = BytesMut::new();

@@ -30,6 +30,7 @@ use crate::message_kind::RaftMessageKind;
 use crate::pressure::{self, PressureReport};
 use crate::raft::{LogEntry, ReplicaNode, Snapshot, Types, Vote};
 use crate::snapshot;
+use crate::stall::BulkTraffic;
 use crate::state_machine::SnapshotHandle;
 
 /// Maximum delay of a new commit index that waits for the next entry. A message without entries costs as much
@@ -41,7 +42,7 @@ const COMMIT_DELAY_MAX: Duration = Duration::from_millis(10);
 const PROMPT_REQUESTS_COUNT: u64 = 2;
 
 /// Larger messages use the bulk connection, so that they do not delay heartbeats.
-const CONTROL_BYTES_MAX: usize = 64 * 1024;
+pub(crate) const CONTROL_BYTES_MAX: usize = 64 * 1024;
 
 /// Timeout of a snapshot message or a large append. At 2 Mbit/s, the snapshot messages in flight take 6 s.
 const BULK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -64,6 +65,9 @@ pub(crate) struct RaftTransport {
     pub(crate) peers: Peers,
     pub(crate) address_of: AddressResolver,
     pub(crate) health: Arc<Mutex<NodeHealth>>,
+    pub(crate) bulk_traffic: Arc<BulkTraffic>,
+    /// Locked while a replica measures the throughput of this node.
+    pub(crate) measurement: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Creates a [`RaftClient`] for each follower.
@@ -110,6 +114,11 @@ impl RaftNetworkFactory<Types> for RaftClients {
 }
 
 impl RaftTransport {
+    pub(crate) fn new(peers: Peers, address_of: AddressResolver) -> Self {
+        let (health, bulk_traffic, measurement) = Default::default();
+        Self { peers, address_of, health, bulk_traffic, measurement }
+    }
+
     /// Requests the committed membership from the replica that the header addresses.
     pub(crate) fn request_membership(
         &self,
@@ -133,6 +142,8 @@ impl RaftTransport {
             ConnectionClass::Control => CONTROL_TIMEOUT,
             ConnectionClass::Bulk => BULK_TIMEOUT,
         };
+        let in_flight =
+            (class == ConnectionClass::Bulk).then(|| self.bulk_traffic.start(body.len()));
         let call = (self.address_of)(node).map(|addr| {
             self.peers.call(
                 Target { node, addr },
@@ -143,6 +154,7 @@ impl RaftTransport {
             )
         });
         async move {
+            let _in_flight = in_flight;
             match call {
                 Some(call) => call.await,
                 None => Err(RpcError::NotSent("unknown address".to_owned())),
@@ -427,7 +439,7 @@ mod tests {
             source: ReplicaId::new(1),
             target: ReplicaId::new(2),
         };
-        let link = RaftTransport { peers, address_of: Arc::new(|_| None), health: Arc::default() };
+        let link = RaftTransport::new(peers, Arc::new(|_| None));
         let pressure = pressure::FollowerPressure::default();
         let (log, node) = (Log::default(), NodeId::new(2));
         let lease = Arc::new(AtomicLease::new(Instant::now()));

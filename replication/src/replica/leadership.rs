@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use openraft::alias::SerdeInstantOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
@@ -18,6 +20,7 @@ use crate::failpoints::{self, Failpoint, TraceEvent};
 use crate::lease::lease_duration;
 use crate::lease_monitor::LeaseMonitor;
 use crate::raft::{self, LogId};
+use crate::stall::StallMonitor;
 
 /// Interval between checks of a leader whose last heartbeat is not acknowledged yet.
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(40);
@@ -48,11 +51,17 @@ impl RaftReplica {
     /// Updates the lease and the leader state from openraft's metrics. Runs until the replica stops.
     pub(crate) async fn track_leadership(self: Arc<Self>) {
         let mut changes = self.raft.server_metrics();
-        let mut monitor = LeaseMonitor::default();
+        let (mut monitor, mut stalls) = (LeaseMonitor::default(), StallMonitor::default());
+        let mut measurements = FuturesUnordered::new();
+        let mut stalled_at = None;
         loop {
             failpoints::failpoint(Failpoint::BeforeLeaseRenewal).await;
             let next_update = self.update_leadership(Instant::now());
-            self.update_impaired(&mut monitor);
+            measurements.extend(self.observe_commits(&mut stalls));
+            if let Some(commit_index) = stalled_at.take() {
+                stalls.confirm(Instant::now(), commit_index, self.spec.timers);
+            }
+            self.update_impaired(&mut monitor, &stalls);
             let lags = self.are_metrics_behind(&changes.borrow_watched());
             tokio::select! {
                 biased;
@@ -62,6 +71,7 @@ impl RaftReplica {
                     break;
                 },
                 () = next_update => {}
+                Some(result) = measurements.next() => stalled_at = result,
                 () = tokio::time::sleep(METRICS_CHECK_INTERVAL), if lags => {}
             }
         }
@@ -72,8 +82,9 @@ impl RaftReplica {
         self.stop_token.cancel();
     }
 
-    /// Determines whether this leader should be replaced: its node is slow, or responses arrive too late for a lease.
-    fn update_impaired(&self, monitor: &mut LeaseMonitor) {
+    /// Determines whether this leader should be replaced: its node is slow, responses arrive too late for a lease, or
+    /// its link is too slow for its log.
+    fn update_impaired(&self, monitor: &mut LeaseMonitor, stalls: &StallMonitor) {
         let leader = *self.leadership.borrow();
         let is_revoked = self.lease_revoked_term.load(Ordering::SeqCst) >= leader.term;
         let acked = self.raft.metrics().borrow_watched().last_quorum_acked;
@@ -88,7 +99,8 @@ impl RaftReplica {
             }
         };
         let is_replaceable = leader.ready && self.can_others_elect();
-        self.condition.update(is_replaceable, monitor.lacks_lease(Instant::now()));
+        let now = Instant::now();
+        self.condition.update(is_replaceable, monitor.lacks_lease(now) || stalls.is_confirmed(now));
         let is_impaired =
             has_late_responses && is_replaceable || leader.ready && self.is_on_slow_node();
         self.impaired

@@ -75,12 +75,13 @@ impl Listener for MemoryListener {
 }
 
 /// Drops the messages from and to isolated nodes. Their senders get no reply. Delays those of nodes with a slow
-/// link.
+/// link, and of nodes with a limited bandwidth by their size.
 struct Filter {
     node: NodeId,
     multi_raft: MultiRaft,
     isolated: Arc<Mutex<BTreeSet<NodeId>>>,
     delayed: Arc<Mutex<BTreeSet<NodeId>>>,
+    bytes_per_ms: Arc<Mutex<BTreeMap<NodeId, usize>>>,
     unanswered: Mutex<Vec<Responder>>,
     message_sizes: Arc<Mutex<Vec<usize>>>,
 }
@@ -89,12 +90,14 @@ impl Service for Filter {
     fn handle(&self, caller: Caller, kind: u8, body: Bytes, reply: Responder) {
         self.message_sizes.lock().push(body.len());
         let is_lost = [caller.node, self.node].iter().any(|it| self.isolated.lock().contains(it));
+        let transfer_ms = self.bytes_per_ms.lock().get(&caller.node).map(|rate| body.len() / rate);
+        let delay = self.delayed.lock().contains(&caller.node).then_some(SLOW_LINK_DELAY);
         if is_lost {
             self.unanswered.lock().push(reply);
-        } else if self.delayed.lock().contains(&caller.node) {
+        } else if let Some(delay) = delay.or(transfer_ms.map(|ms| ms as u32 * MS)) {
             let multi_raft = self.multi_raft.clone();
             tokio::spawn(async move {
-                tokio::time::sleep(SLOW_LINK_DELAY).await;
+                tokio::time::sleep(delay).await;
                 multi_raft.handle(caller, kind, body, reply);
             });
         } else {
@@ -124,6 +127,7 @@ struct TestGroup {
     nodes: Vec<(MultiRaft, Arc<RaftReplica>)>,
     isolated: Arc<Mutex<BTreeSet<NodeId>>>,
     delayed: Arc<Mutex<BTreeSet<NodeId>>>,
+    bytes_per_ms: Arc<Mutex<BTreeMap<NodeId, usize>>>,
     /// The size of each request that any node has received.
     message_sizes: Arc<Mutex<Vec<usize>>>,
 }
@@ -132,8 +136,8 @@ impl TestGroup {
     /// Starts the group and waits until replica 1 leads.
     async fn start(voters_count: u64) -> Self {
         let (net, isolated, delayed) = (MemoryNet::default(), Arc::default(), Arc::default());
-        let mut group =
-            Self { nodes: Vec::new(), isolated, delayed, message_sizes: Arc::default() };
+        let (bytes_per_ms, message_sizes) = Default::default();
+        let mut group = Self { nodes: Vec::new(), isolated, delayed, bytes_per_ms, message_sizes };
         for node in 1..=voters_count {
             group.open(&net, NodeId::new(node)).await;
         }
@@ -164,6 +168,7 @@ impl TestGroup {
             multi_raft: multi_raft.clone(),
             isolated: Arc::clone(&self.isolated),
             delayed: Arc::clone(&self.delayed),
+            bytes_per_ms: Arc::clone(&self.bytes_per_ms),
             unanswered: Mutex::default(),
             message_sizes: Arc::clone(&self.message_sizes),
         });
@@ -203,6 +208,18 @@ impl TestGroup {
             let _outcome = self.replica(1).propose(Bytes::from_static(b"write")).await;
             tokio::time::sleep(20 * MS).await;
         }
+        self.leaders()
+    }
+
+    /// Limits the bandwidth of the first nodes, and writes 4 MiB to replica 1. Returns the replicas that lead afterwards.
+    async fn leaders_after_large_write(&self, bytes_per_ms: &[usize], wait: Duration) -> Vec<u64> {
+        *self.bytes_per_ms.lock() = (1..).map(NodeId::new).zip(bytes_per_ms.to_vec()).collect();
+        let _outcome = self.replica(1).propose(vec![0; 4 << 20].into()).await.expect("it leads");
+        tokio::time::sleep(wait).await;
+        self.leaders()
+    }
+
+    fn leaders(&self) -> Vec<u64> {
         (1..=self.nodes.len() as u64).filter(|&id| self.replica(id).is_leader()).collect()
     }
 
@@ -342,6 +359,43 @@ async fn followers_replace_a_leader_whose_messages_are_too_late_for_a_lease() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_without_a_lease_stays_if_all_links_are_slow() {
     assert_eq!(TestGroup::start(3).await.leaders_with_slow_links(&[1, 2, 3]).await, [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn followers_replace_a_leader_whose_link_is_too_slow_for_its_log() {
+    for voters_count in [3, 5] {
+        let group = TestGroup::start(voters_count).await;
+        let leaders = group.leaders_after_large_write(&[1000], 1800 * MS).await;
+        assert!(leaders.iter().any(|&id| id != 1), "{leaders:?} of {voters_count}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_write_causes_no_election_if_all_links_have_the_same_bandwidth() {
+    for rate in [500, 5000, 20_000] {
+        let group = TestGroup::start(3).await;
+        assert_eq!(group.leaders_after_large_write(&[rate; 3], 10_000 * MS).await, [1], "{rate}");
+        assert_eq!(group.replica(2).applied_index(), group.replica(1).applied_index());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_write_succeeds_when_it_is_retried_after_wrong_measurements() {
+    let group = TestGroup::start(3).await;
+    let mut failures_count = 0;
+    loop {
+        // Whichever node leads is slow, as if all links allowed only short bursts.
+        let leader = group.wait_for_leader().await;
+        *group.bytes_per_ms.lock() = [(NodeId::new(leader), 1000)].into();
+        let outcome = group.replica(leader).propose(vec![0; 4 << 20].into()).await;
+        if outcome.expect("it leads").await.is_ok() {
+            break;
+        }
+        failures_count += 1;
+        assert!(failures_count <= 3, "each replica reports one measurement");
+        tokio::time::sleep(500 * MS).await;
+    }
+    assert!(failures_count > 0);
 }
 
 #[tokio::test(start_paused = true)]
