@@ -6,7 +6,8 @@
 //! to be replaced ([`crate::impairment`]) only if one of them would be at least twice as fast. Rejected: a comparison of
 //! round trip times, which the large entry itself increases.
 //!
-//! A measurement can be wrong, for example on links that allow short bursts. So it succeeds at most once a minute.
+//! A measurement can be wrong, for example on links that allow short bursts. So each replica reports a success
+//! at most once a minute.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,16 +20,17 @@ use crate::impairment::hold_duration;
 use crate::network::CONTROL_BYTES_MAX;
 
 /// Sizes of the successive messages of a measurement. Each is at least twice as large as all earlier ones together. A
-/// measurement ends when it can no longer succeed, so a slow link carries only the first.
+/// measurement ends after half of its time, unless the last one has started. This limits the load on a slow link.
 pub(crate) const SAMPLE_BYTES: [usize; 4] = [16 << 10, 64 << 10, 256 << 10, 688 << 10];
 
-/// Time after a successful measurement in which a replica makes no other. A retry of the large write succeeds meanwhile.
+/// Time after a successful measurement in which a replica makes no other. So wrong measurements cause at most
+/// one election per replica in this time.
 pub(crate) const MEASUREMENT_PAUSE: Duration = Duration::from_mins(1);
 
 /// Minimum ratio of a follower's throughput to that of the leader.
 const SPEEDUP_MIN: f64 = 2.0;
 
-/// Shorter measurements are not made. At such rates the leader is limited by its CPU rather than by its link.
+/// Shorter measurements are not made, so a leader with a high throughput stays: its CPU may be the limit, not its link.
 const SAMPLE_TIME_MIN: Duration = Duration::from_millis(25);
 
 /// Bytes of the requests that all Raft groups of a node have sent on bulk connections. They share its link.
@@ -73,8 +75,8 @@ struct Stall {
 }
 
 impl StallMonitor {
-    /// Adds an observation: the commit index, if later entries exist. If a measurement is due, returns a
-    /// throughput that this node has not exceeded during the stall, in bytes per second.
+    /// Adds an observation: the commit index, if later entries exist. If a measurement is due, returns an
+    /// upper bound of the [`BulkTraffic`] during the stall, in bytes per second.
     pub(crate) fn observe(
         &mut self,
         now: Instant,

@@ -75,7 +75,7 @@ impl Listener for MemoryListener {
 }
 
 /// Drops the messages from and to isolated nodes. Their senders get no reply. Delays those of nodes with a slow
-/// link, and of nodes with a limited bandwidth by their size.
+/// link. With a limited bandwidth, the delay depends on the size of the message; messages do not delay each other.
 struct Filter {
     node: NodeId,
     multi_raft: MultiRaft,
