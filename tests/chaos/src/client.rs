@@ -60,6 +60,7 @@ pub struct Client {
     unresponsive: Option<(SocketAddr, Instant)>,
     connections: BTreeMap<SocketAddr, Connection>,
     leaders: BTreeMap<Slot, SocketAddr>,
+    contacted: Vec<SocketAddr>,
 }
 
 impl Client {
@@ -77,6 +78,7 @@ impl Client {
             unresponsive: None,
             connections,
             leaders,
+            contacted: Vec::new(),
         }
     }
 
@@ -106,8 +108,10 @@ impl Client {
         let slot = Slot::for_key(words.get(1).copied().unwrap_or_default());
         let mut unreached = 0;
         let mut redirects = 0;
+        self.contacted.clear();
         loop {
             let addr = self.leaders.get(&slot).copied().unwrap_or(self.seeds[self.seed]);
+            self.contacted.push(addr);
             let Some(connection) = self.connection(addr) else {
                 self.remove_connection(addr);
                 unreached += 1;
@@ -141,6 +145,12 @@ impl Client {
                 _ => return self.error_outcome(addr, text),
             }
         }
+    }
+
+    /// The nodes that the last [`Self::execute`] has contacted, in order.
+    #[must_use]
+    pub fn contacted(&self) -> &[SocketAddr] {
+        &self.contacted
     }
 
     /// Sends several commands, each with its first key as its second word. All commands for one node are sent

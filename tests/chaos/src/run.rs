@@ -100,6 +100,8 @@ pub struct RunOutput {
     pub history: Vec<Operation>,
     /// All transactions, with times in microseconds.
     pub transactions: Vec<Transaction>,
+    /// See [`Workload::probe_log`].
+    pub probe_log: String,
 }
 
 /// Injects faults into a cluster and checks the result. `clients` is the network device of the clients, or
@@ -167,7 +169,8 @@ pub fn run(
         faults: injection_log.faults,
     };
     campaign.add_transactions(&injection_log.transactions);
-    Ok(RunOutput { result: campaign, history, transactions: injection_log.transactions.history })
+    let (transactions, probe_log) = (injection_log.transactions.history, injection_log.probe_log);
+    Ok(RunOutput { result: campaign, history, transactions, probe_log })
 }
 
 /// Number of occurrences of each planned kind of fault.
@@ -353,6 +356,7 @@ fn run_clients_and_faults<'t>(
     injection_log.complaints.extend(workload.invalid_replies());
     injection_log.ended_ms = milliseconds(workload.begun().elapsed());
     injection_log.pipelined = workload.pipelined();
+    injection_log.probe_log = workload.probe_log();
     injection_log.counters = monitor.counters();
     injection_log.leaderships = monitor.leaderships();
     injection_log.voters = monitor.voters();
@@ -467,8 +471,8 @@ fn milliseconds(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).expect("the elapsed time fits into u64")
 }
 
-/// Writes `report.html`, `campaign.json`, `history.txt` and `transactions.txt`. The logs of the nodes are kept
-/// only if a problem was found.
+/// Writes `report.html`, `campaign.json`, `history.txt`, `transactions.txt` and `probes.txt`. The logs of the nodes are
+/// kept only if a problem was found.
 ///
 /// # Errors
 /// A file could not be written.
@@ -484,6 +488,7 @@ pub fn write_report(options: &RunOptions, output: &RunOutput) -> anyhow::Result<
     scatterhoard_check::history::write_lines(&output.history, history)?;
     let lines = output.transactions.iter().enumerate().map(|(at, it)| format!("T{at}: {it}\n"));
     file("transactions.txt")?.write_all(lines.collect::<String>().as_bytes())?;
+    file("probes.txt")?.write_all(output.probe_log.as_bytes())?;
     if output.result.verdict.is_good() {
         std::fs::remove_dir_all(dir.join("nodes"))?;
     }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -84,6 +84,7 @@ pub struct Workload {
     done_count: AtomicU64,
     pipelined: AtomicU64,
     invalid_replies: Mutex<Vec<String>>,
+    probe_log: Mutex<String>,
     last_writes: Option<LastWrites>,
 }
 
@@ -100,6 +101,7 @@ impl Workload {
             done_count: AtomicU64::new(0),
             pipelined: AtomicU64::new(0),
             invalid_replies: Mutex::default(),
+            probe_log: Mutex::default(),
             last_writes: None,
         }
     }
@@ -198,10 +200,29 @@ impl Workload {
         let mut count = 0;
         while !self.stop.load(Ordering::Relaxed) {
             let key = format!("{{{tag}}}:probe{}", self.key_suffix());
-            self.execute(number, &mut client, Action::set(key, format!("{number}.{count}")));
+            let (action, start) =
+                (Action::set(key, format!("{number}.{count}")), self.begun.elapsed());
+            let (pending, outcome) = self.send(number, &mut client, &action);
+            let end = self.begun.elapsed();
+            if !matches!(outcome, CallOutcome::Answered(_)) || end - start > PROBE_PAUSE {
+                let (start, end, nodes) = (start.as_millis(), end.as_millis(), client.contacted());
+                let line =
+                    format!("{start} {end} client {number} slot {slot} {nodes:?} {outcome:?}\n");
+                self.probe_log.lock().push_str(&line);
+            }
+            self.record_outcome(&action, pending, outcome);
             count += 1;
             thread::sleep(PROBE_PAUSE);
         }
+    }
+
+    /// A line for each probe that failed or was slow: its start and end in milliseconds, the nodes that it contacted, and
+    /// the outcome. The first line has the start of the workload, for a comparison with the logs of the nodes.
+    #[must_use]
+    pub fn probe_log(&self) -> String {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let begun_ms = now.saturating_sub(self.begun.elapsed()).as_millis();
+        format!("started at {begun_ms} ms Unix time\n{}", self.probe_log.lock())
     }
 
     /// Reads all written keys with several parallel clients. Each read is attempted up to ten times. Returns
@@ -231,11 +252,15 @@ impl Workload {
 
     /// Executes an operation. Returns true if it was answered.
     fn execute(&self, number: u32, client: &mut Client, action: Action) -> bool {
-        let words = command_words(&action);
+        let (pending, outcome) = self.send(number, client, &action);
+        self.record_outcome(&action, pending, outcome)
+    }
+
+    fn send(&self, number: u32, client: &mut Client, action: &Action) -> (Pending, CallOutcome) {
+        let words = command_words(action);
         let words: Vec<&[u8]> = words.iter().map(AsRef::as_ref).collect();
         let pending = self.recorder.begin(number, action.clone(), self.now());
-        let outcome = client.execute(&words);
-        self.record_outcome(&action, pending, outcome)
+        (pending, client.execute(&words))
     }
 
     /// Executes operations as one pipeline. If a connection fails, operations without an answer are in doubt.

@@ -67,6 +67,8 @@ pub(super) struct InjectionLog {
     pub(super) repaired_ms: u64,
     /// Time until which writes to all partitions were probed.
     pub(super) probed_ms: u64,
+    /// Probes that failed or were slow.
+    pub(super) probe_log: String,
     /// End of the run.
     pub(super) ended_ms: u64,
 }
