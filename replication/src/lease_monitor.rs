@@ -3,15 +3,18 @@
 
 use std::time::Duration;
 
+use openraft::alias::SerdeInstantOf;
 use tokio::time::Instant;
 
 use crate::RaftTimers;
 use crate::impairment::hold_duration;
 use crate::lease::lease_duration;
+use crate::raft::Types;
 
-/// Observations of one leader, since it became ready.
+/// Observations of one leader, since its election.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseMonitor {
+    first_wait: Option<ResponseWait>,
     /// Time of the last observation, and the age of the newest acknowledged message then.
     last: Option<(Instant, Duration)>,
     /// Time without a lease minus time with one. A lease that returns for a moment does not reset it.
@@ -21,9 +24,36 @@ pub(crate) struct LeaseMonitor {
     lacks_lease_until: Option<Instant>,
 }
 
+/// The wait of a new leader for the next response of a quorum.
+#[derive(Clone, Copy, Debug)]
+struct ResponseWait {
+    acknowledged: Option<SerdeInstantOf<Types>>,
+    observed_at: Instant,
+    duration: Duration,
+}
+
 impl LeaseMonitor {
-    /// Adds an observation; `age` is that of the newest message that a quorum has acknowledged. Returns true if the
-    /// leadership should be transferred.
+    /// Adds an observation of a leader that is not ready, with the send time of the newest message that a quorum has
+    /// acknowledged. It needs several round trips for its first lease, so only a single slow one counts against it.
+    pub(crate) fn observe_new_leader(
+        &mut self,
+        now: Instant,
+        acknowledged: Option<SerdeInstantOf<Types>>,
+        timers: RaftTimers,
+    ) {
+        let continued = self.first_wait.filter(|wait| wait.acknowledged == acknowledged);
+        // After a pause of this node, the response may be there, but not yet processed.
+        let step = |wait: ResponseWait| (now - wait.observed_at).min(timers.heartbeat());
+        let duration = continued.map_or(Duration::ZERO, |wait| wait.duration + step(wait));
+        let first_wait = Some(ResponseWait { acknowledged, observed_at: now, duration });
+        *self = Self { first_wait, lacks_lease_until: self.lacks_lease_until, ..Self::default() };
+        if duration >= Duration::from_millis(timers.election_ms_min.into()) {
+            self.lacks_lease_until = Some(now + hold_duration(timers));
+        }
+    }
+
+    /// Adds an observation of a ready leader; `age` is that of the newest message that a quorum has acknowledged. Returns
+    /// true if the leadership should be transferred.
     ///
     /// That needs responses, however late. Without any, the transfer would fail, and this replica could not continue to
     /// lead when the network works again.
@@ -57,17 +87,43 @@ impl LeaseMonitor {
 
 #[cfg(test)]
 mod tests {
+    use openraft::type_config::TypeConfigExt;
+
     use super::*;
+
+    const TIMERS: RaftTimers =
+        RaftTimers { heartbeat_ms: 100, election_ms_min: 300, election_ms_max: 450 };
+
+    /// Returns true if a new leader with this round trip time, observed in these steps, asks to be replaced.
+    fn is_new_leader_impaired(round_trip_ms: u64, steps_ms: &[u64]) -> bool {
+        let (mut monitor, start, mut now_ms) = (LeaseMonitor::default(), Instant::now(), 0);
+        let first_sent = <Types as TypeConfigExt>::now();
+        steps_ms.iter().any(|step_ms| {
+            now_ms += step_ms;
+            let sent_ms =
+                (now_ms / round_trip_ms).checked_sub(1).map(|count| count * round_trip_ms);
+            let acknowledged = sent_ms.map(|ms| (first_sent + Duration::from_millis(ms)).into());
+            let now = start + Duration::from_millis(now_ms);
+            monitor.observe_new_leader(now, acknowledged, TIMERS);
+            monitor.lacks_lease(now)
+        })
+    }
+
+    #[test]
+    fn a_new_leader_asks_to_be_replaced_only_after_a_slow_round_trip() {
+        assert!(is_new_leader_impaired(380, &[5; 70]));
+        assert!(!is_new_leader_impaired(260, &[5; 1000]));
+        assert!(!is_new_leader_impaired(450, &[5, 400]), "its own pause does not count");
+    }
 
     /// Milliseconds until the transfer, if messages are sent one at a time and have these round trip times.
     fn transfer_ms(round_trips_ms: &[u64]) -> Option<u64> {
-        let timers = RaftTimers { heartbeat_ms: 100, election_ms_min: 300, election_ms_max: 450 };
         let (mut monitor, start) = (LeaseMonitor::default(), Instant::now());
         let (mut acknowledged, mut sent) = (0, 20);
         for round_trip in round_trips_ms {
             for now in (sent..sent + round_trip).step_by(20) {
                 let [now_at, age] = [now, now - acknowledged].map(Duration::from_millis);
-                if monitor.observe(start + now_at, age, timers) {
+                if monitor.observe(start + now_at, age, TIMERS) {
                     return Some(now);
                 }
             }

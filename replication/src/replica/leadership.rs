@@ -86,20 +86,23 @@ impl RaftReplica {
     /// its link is too slow for its log.
     fn update_impaired(&self, monitor: &mut LeaseMonitor, stalls: &StallMonitor) {
         let leader = *self.leadership.borrow();
+        let leads = leader.leader.is_some_and(|it| it.replica == self.spec.replica);
         let is_revoked = self.lease_revoked_term.load(Ordering::SeqCst) >= leader.term;
         let acked = self.raft.metrics().borrow_watched().last_quorum_acked;
         // A sole voter needs no acknowledgements, so its last one may be old.
-        let is_monitored =
-            leader.ready && !is_revoked && self.voters_count.load(Ordering::Relaxed) > 1;
-        let has_late_responses = match acked.filter(|_| is_monitored) {
-            Some(at) => monitor.observe(Instant::now(), at.elapsed(), self.spec.timers),
-            None => {
-                *monitor = LeaseMonitor::default();
-                false
+        let is_monitored = leads && !is_revoked && self.voters_count.load(Ordering::Relaxed) > 1;
+        let (now, mut has_late_responses) = (Instant::now(), false);
+        match acked {
+            _ if is_monitored && !leader.ready => {
+                monitor.observe_new_leader(now, acked, self.spec.timers)
             }
-        };
-        let is_replaceable = leader.ready && self.can_others_elect();
-        let now = Instant::now();
+            Some(at) if is_monitored => {
+                has_late_responses = monitor.observe(now, at.elapsed(), self.spec.timers)
+            }
+            _ => *monitor = LeaseMonitor::default(),
+        }
+        // A new leader does not know yet which voters respond. The followers check that themselves.
+        let is_replaceable = leads && (!leader.ready || self.can_others_elect());
         self.condition.update(is_replaceable, monitor.lacks_lease(now) || stalls.is_confirmed(now));
         let is_impaired =
             has_late_responses && is_replaceable || leader.ready && self.is_on_slow_node();

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{RaftReplica, ReplicaSpec};
+use crate::message_kind::RaftMessageKind;
 use crate::raft::{ApplyResult, ReplicaNode};
 use crate::state_machine::{Corrupt, MissingPart, SnapshotInstaller, StateMachine};
 use crate::{ClusterMapWatch, MultiRaft, RaftTimers};
@@ -74,24 +75,39 @@ impl Listener for MemoryListener {
     }
 }
 
-/// Drops the messages from and to isolated nodes. Their senders get no reply. Delays those of nodes with a slow
-/// link. With a limited bandwidth, the delay depends on the size of the message; messages do not delay each other.
+/// The conditions of the network. Messages do not delay each other.
+#[derive(Default)]
+struct Links {
+    /// Messages from and to these nodes are dropped. Their senders get no reply.
+    isolated: Mutex<BTreeSet<NodeId>>,
+    /// Requests of these nodes arrive late.
+    delayed: Mutex<BTreeSet<NodeId>>,
+    /// Responses to these nodes arrive late, except votes.
+    late_responses: Mutex<BTreeSet<NodeId>>,
+    /// The delay of a request of these nodes depends on its size.
+    bytes_per_ms: Mutex<BTreeMap<NodeId, usize>>,
+    /// The size of each request that any node has received.
+    message_sizes: Mutex<Vec<usize>>,
+}
+
+/// Applies the [`Links`] to the requests that a node receives.
 struct Filter {
     node: NodeId,
     multi_raft: MultiRaft,
-    isolated: Arc<Mutex<BTreeSet<NodeId>>>,
-    delayed: Arc<Mutex<BTreeSet<NodeId>>>,
-    bytes_per_ms: Arc<Mutex<BTreeMap<NodeId, usize>>>,
+    links: Arc<Links>,
     unanswered: Mutex<Vec<Responder>>,
-    message_sizes: Arc<Mutex<Vec<usize>>>,
 }
 
 impl Service for Filter {
     fn handle(&self, caller: Caller, kind: u8, body: Bytes, reply: Responder) {
-        self.message_sizes.lock().push(body.len());
-        let is_lost = [caller.node, self.node].iter().any(|it| self.isolated.lock().contains(it));
-        let transfer_ms = self.bytes_per_ms.lock().get(&caller.node).map(|rate| body.len() / rate);
-        let delay = self.delayed.lock().contains(&caller.node).then_some(SLOW_LINK_DELAY);
+        let links = &self.links;
+        links.message_sizes.lock().push(body.len());
+        let is_lost = [caller.node, self.node].iter().any(|it| links.isolated.lock().contains(it));
+        let transfer_ms = links.bytes_per_ms.lock().get(&caller.node).map(|rate| body.len() / rate);
+        let delay = links.delayed.lock().contains(&caller.node).then_some(SLOW_LINK_DELAY);
+        let is_late = links.late_responses.lock().contains(&caller.node)
+            && kind != RaftMessageKind::Vote.number();
+        let reply = if is_late { delay_response(reply) } else { reply };
         if is_lost {
             self.unanswered.lock().push(reply);
         } else if let Some(delay) = delay.or(transfer_ms.map(|ms| ms as u32 * MS)) {
@@ -104,6 +120,17 @@ impl Service for Filter {
             self.multi_raft.handle(caller, kind, body, reply);
         }
     }
+}
+
+fn delay_response(reply: Responder) -> Responder {
+    let (responder, response) = Responder::local();
+    tokio::spawn(async move {
+        if let Ok(Ok(body)) = response.await {
+            tokio::time::sleep(SLOW_LINK_DELAY).await;
+            reply.send(body);
+        }
+    });
+    responder
 }
 
 struct Stateless;
@@ -125,19 +152,14 @@ impl StateMachine for Stateless {
 /// A Raft group with replica `n` on node `n`, from 1 on.
 struct TestGroup {
     nodes: Vec<(MultiRaft, Arc<RaftReplica>)>,
-    isolated: Arc<Mutex<BTreeSet<NodeId>>>,
-    delayed: Arc<Mutex<BTreeSet<NodeId>>>,
-    bytes_per_ms: Arc<Mutex<BTreeMap<NodeId, usize>>>,
-    /// The size of each request that any node has received.
-    message_sizes: Arc<Mutex<Vec<usize>>>,
+    links: Arc<Links>,
 }
 
 impl TestGroup {
     /// Starts the group and waits until replica 1 leads.
     async fn start(voters_count: u64) -> Self {
-        let (net, isolated, delayed) = (MemoryNet::default(), Arc::default(), Arc::default());
-        let (bytes_per_ms, message_sizes) = Default::default();
-        let mut group = Self { nodes: Vec::new(), isolated, delayed, bytes_per_ms, message_sizes };
+        let net = MemoryNet::default();
+        let mut group = Self { nodes: Vec::new(), links: Arc::default() };
         for node in 1..=voters_count {
             group.open(&net, NodeId::new(node)).await;
         }
@@ -166,11 +188,8 @@ impl TestGroup {
         let service = Arc::new(Filter {
             node,
             multi_raft: multi_raft.clone(),
-            isolated: Arc::clone(&self.isolated),
-            delayed: Arc::clone(&self.delayed),
-            bytes_per_ms: Arc::clone(&self.bytes_per_ms),
+            links: Arc::clone(&self.links),
             unanswered: Mutex::default(),
-            message_sizes: Arc::clone(&self.message_sizes),
         });
         tokio::spawn(async move { peers.serve(listener, service).await });
         let spec = ReplicaSpec {
@@ -197,13 +216,13 @@ impl TestGroup {
     }
 
     fn isolate(&self, nodes: &[u64]) {
-        *self.isolated.lock() = nodes.iter().copied().map(NodeId::new).collect();
+        *self.links.isolated.lock() = nodes.iter().copied().map(NodeId::new).collect();
     }
 
     /// Slows down the links of these nodes, and writes to replica 1 for two seconds. Returns the replicas that lead then.
     /// Without a cluster map, no leadership is transferred.
     async fn leaders_with_slow_links(&self, nodes: &[u64]) -> Vec<u64> {
-        *self.delayed.lock() = nodes.iter().copied().map(NodeId::new).collect();
+        *self.links.delayed.lock() = nodes.iter().copied().map(NodeId::new).collect();
         for _ in 0..100 {
             let _outcome = self.replica(1).propose(Bytes::from_static(b"write")).await;
             tokio::time::sleep(20 * MS).await;
@@ -213,7 +232,8 @@ impl TestGroup {
 
     /// Limits the bandwidth of the first nodes, and writes 4 MiB to replica 1. Returns the replicas that lead afterwards.
     async fn leaders_after_large_write(&self, bytes_per_ms: &[usize], wait: Duration) -> Vec<u64> {
-        *self.bytes_per_ms.lock() = (1..).map(NodeId::new).zip(bytes_per_ms.to_vec()).collect();
+        *self.links.bytes_per_ms.lock() =
+            (1..).map(NodeId::new).zip(bytes_per_ms.to_vec()).collect();
         let _outcome = self.replica(1).propose(vec![0; 4 << 20].into()).await.expect("it leads");
         tokio::time::sleep(wait).await;
         self.leaders()
@@ -226,7 +246,7 @@ impl TestGroup {
     /// Waits until a replica that is not isolated leads.
     async fn wait_for_leader(&self) -> u64 {
         for _ in 0..10_000 {
-            let isolated = self.isolated.lock().clone();
+            let isolated = self.links.isolated.lock().clone();
             let mut reachable =
                 self.nodes.iter().filter(|(_, it)| !isolated.contains(&it.spec.node));
             if let Some((_, leader)) = reachable.find(|(_, it)| it.is_leader()) {
@@ -357,6 +377,16 @@ async fn followers_replace_a_leader_whose_messages_are_too_late_for_a_lease() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn followers_replace_a_new_leader_that_gets_no_lease() {
+    let group = TestGroup::start(3).await;
+    *group.links.late_responses.lock() = [NodeId::new(2)].into();
+    group.replica(1).transfer_leadership(Some(ReplicaId::new(2))).await;
+    tokio::time::sleep(800 * MS).await;
+    let leaders = group.leaders();
+    assert!(leaders.iter().any(|&id| id != 2), "{leaders:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_without_a_lease_stays_if_all_links_are_slow() {
     assert_eq!(TestGroup::start(3).await.leaders_with_slow_links(&[1, 2, 3]).await, [1]);
 }
@@ -386,7 +416,7 @@ async fn a_large_write_succeeds_when_it_is_retried_after_wrong_measurements() {
     loop {
         // Whichever node leads is slow, as if all links allowed only short bursts.
         let leader = group.wait_for_leader().await;
-        *group.bytes_per_ms.lock() = [(NodeId::new(leader), 1000)].into();
+        *group.links.bytes_per_ms.lock() = [(NodeId::new(leader), 1000)].into();
         let outcome = group.replica(leader).propose(vec![0; 4 << 20].into()).await;
         if outcome.expect("it leads").await.is_ok() {
             break;
@@ -415,8 +445,8 @@ async fn a_new_leader_does_not_send_entries_that_its_followers_have() {
         outcome.await.expect("the entry is committed");
     }
     tokio::time::sleep(100 * MS).await;
-    group.message_sizes.lock().clear();
+    group.links.message_sizes.lock().clear();
     group.transfer(2).await;
-    let sizes = group.message_sizes.lock();
+    let sizes = group.links.message_sizes.lock();
     assert!(sizes.iter().all(|&size| size < 1000), "{sizes:?}");
 }
