@@ -22,7 +22,6 @@ mod describe;
 mod error;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
-mod glob;
 mod help;
 mod hoard;
 mod keys;
@@ -51,7 +50,6 @@ pub use command::{
 };
 pub use describe::write_query;
 pub use error::CommandError;
-pub use glob::Glob;
 pub use help::write_help;
 pub use hoard::LeaseCommand;
 pub use keys::{
@@ -61,6 +59,7 @@ pub use lookup::{resolve, resolve_name};
 pub use parse::parse;
 pub use pubsub::{ChannelKind, PubSubQuery, TopicKind};
 pub use reply::{encode_error, encode_reply};
+pub use scatterhoard_store::Glob;
 pub use server::{
     CommandFilter, CommandQuery, ConfigCommand, LatencyCommand, MemoryCommand, ServerCommand,
     SlowLogCommand,

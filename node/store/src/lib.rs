@@ -22,6 +22,7 @@ mod expire;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod garbage;
+mod glob;
 mod inspect;
 mod item;
 mod key_hash;
@@ -60,6 +61,7 @@ pub use entry_meta::Tag;
 pub use events::{EventFilter, KeyEvent, UnknownEventClass};
 pub use evict::{EvictionSlice, Policy, UnknownPolicy, Victim};
 pub use expire::ExpireStats;
+pub use glob::Glob;
 pub use inspect::KeyInfo;
 pub use lcs::LcsForm;
 pub use long_double::LongDouble;
