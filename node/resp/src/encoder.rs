@@ -102,11 +102,20 @@ impl<'a> Encoder<'a> {
         self.aggregate(b'>', count);
     }
 
-    /// A floating-point number, in the shortest form that is unique. RESP2: a string.
+    /// A floating-point number, in the format of [`Double`]. RESP2: a string.
     pub fn double(&mut self, number: f64) {
+        let (mut digits, mut buffer) = (itoa::Buffer::new(), [0; DOUBLE_BYTES_MAX]);
+        let text = match Double(number).integer() {
+            Some(integer) => digits.format(integer),
+            None => format_in(&mut buffer, format_args!("{}", Double(number))),
+        };
         match self.protocol {
-            Protocol::Resp2 => self.bulk(Double(number).to_string().as_bytes()),
-            Protocol::Resp3 => self.line(b',', format_args!("{}", Double(number))),
+            Protocol::Resp2 => self.bulk(text.as_bytes()),
+            Protocol::Resp3 => {
+                self.out.push(b',');
+                self.out.extend_from_slice(text.as_bytes());
+                self.out.extend_from_slice(b"\r\n");
+            }
         }
     }
 
@@ -189,22 +198,63 @@ impl<'a> Encoder<'a> {
 /// A type byte, twenty digits and a line end.
 const HEADER_BYTES_MAX: usize = 23;
 
-/// A floating-point number in RESP format: `inf`, `-inf`, `nan`, and an exponent instead of many zeros.
-struct Double(f64);
+/// A floating-point number, displayed like a score in Redis 7.2.
+///
+/// Integers up to 2^62 are exact. Other numbers have the fewest digits that identify them, and an exponent
+/// instead of many zeros or decimals: `0.00001`, `1e-7`, `1.234e-5`, `5e+18`. Redis finds the digits with Grisu2,
+/// which for a few numbers returns other digits with the same value.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Double(pub f64);
+
+/// Room for the text of any [`Double`]. The longest has a sign, 17 digits and 7 zeros.
+const DOUBLE_BYTES_MAX: usize = 32;
+
+impl Double {
+    /// The number, if it is displayed as an exact integer.
+    fn integer(self) -> Option<i64> {
+        let integer = self.0 as i64;
+        // Compares bits, so that -0 keeps its sign.
+        let is_exact = (integer as f64).to_bits() == self.0.to_bits();
+        (is_exact && integer.unsigned_abs() <= 1 << 62).then_some(integer)
+    }
+}
 
 impl fmt::Display for Double {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const ZEROS: &str = "0000000";
         let number = self.0;
-        if number.is_nan() {
-            f.write_str("nan")
-        } else if number.is_infinite() {
-            f.write_str(if number > 0.0 { "inf" } else { "-inf" })
-        } else if number == 0.0 || (1e-5..1e17).contains(&number.abs()) {
-            write!(f, "{number}")
+        if let Some(integer) = self.integer() {
+            return f.write_str(itoa::Buffer::new().format(integer));
+        }
+        if !number.is_finite() {
+            return if number.is_nan() { f.write_str("nan") } else { write!(f, "{number}") };
+        }
+        let mut buffer = [0; DOUBLE_BYTES_MAX];
+        let scientific = format_in(&mut buffer, format_args!("{:e}", number.abs()));
+        let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
+        let exponent: isize = exponent.parse().expect("an exponent is an integer");
+        let (first, rest) = digits.split_once('.').unwrap_or((digits, ""));
+        let sign = if number.is_sign_negative() { "-" } else { "" };
+        let decimals = rest.len() as isize - exponent;
+        if decimals < -7 || decimals >= 7 && exponent.abs() >= 4 {
+            write!(f, "{sign}{digits}e{exponent:+}")
+        } else if decimals <= 0 {
+            write!(f, "{sign}{first}{rest}{}", &ZEROS[..decimals.unsigned_abs()])
+        } else if exponent < 0 {
+            write!(f, "{sign}0.{}{first}{rest}", &ZEROS[1..exponent.unsigned_abs()])
         } else {
-            write!(f, "{number:e}")
+            let (integer, fraction) = rest.split_at(exponent.unsigned_abs());
+            write!(f, "{sign}{first}{integer}.{fraction}")
         }
     }
+}
+
+/// Formats a number without an allocation.
+fn format_in<'b>(buffer: &'b mut [u8; DOUBLE_BYTES_MAX], number: fmt::Arguments<'_>) -> &'b str {
+    let mut free = &mut buffer[..];
+    free.write_fmt(number).expect("the buffer has room for any number");
+    let length = DOUBLE_BYTES_MAX - free.len();
+    str::from_utf8(&buffer[..length]).expect("formatted text is UTF-8")
 }
 
 #[cfg(test)]
@@ -251,10 +301,36 @@ mod tests {
         check(&|e| e.verbatim("hi"), "$2\r\nhi\r\n", "=6\r\ntxt:hi\r\n");
         check(&|e| e.double(0.1), "$3\r\n0.1\r\n", ",0.1\r\n");
         check(&|e| e.double(3.0), "$1\r\n3\r\n", ",3\r\n");
-        check(&|e| e.double(-2.5e300), "$8\r\n-2.5e300\r\n", ",-2.5e300\r\n");
+        check(&|e| e.double(-2.5e300), "$9\r\n-2.5e+300\r\n", ",-2.5e+300\r\n");
         check(&|e| e.double(1e-7), "$4\r\n1e-7\r\n", ",1e-7\r\n");
         check(&|e| e.double(f64::INFINITY), "$3\r\ninf\r\n", ",inf\r\n");
         check(&|e| e.double(f64::NEG_INFINITY), "$4\r\n-inf\r\n", ",-inf\r\n");
         check(&|e| e.double(f64::NAN), "$3\r\nnan\r\n", ",nan\r\n");
+    }
+
+    #[test]
+    fn doubles_are_displayed_as_in_redis() {
+        // Recorded from redis-server 7.2.11.
+        let recorded = "0 -0 -17 0.5 -1.25 0.000001 1e-7 0.001234 1.234e-4 0.0012345678901234567 \
+            9999.1234567 1.00001234567e+4 1700000000.123456 1.7000000001234567e+9 \
+            1000000000000000000 123456789012345664 -4611686018427387904 4611686018427389000 5e+18 \
+            -123456789012345670000000 1.2345678901234566e+25 1.5e+300 5e-324 \
+            -2.2250738585072014e-308 1.7976931348623157e+308 inf -inf";
+        for text in recorded.split(' ') {
+            assert_eq!(Double(text.parse().unwrap()).to_string(), text);
+        }
+    }
+
+    #[test]
+    fn a_displayed_double_has_the_same_value() {
+        for exponent in -325..=308 {
+            for length in 1..=17 {
+                let digits = &"-1.2345678901234567"[..2 + length];
+                let number: f64 = format!("{digits}e{exponent}").parse().unwrap();
+                let mut out = Vec::new();
+                Encoder::new(&mut out, Protocol::Resp3).double(number);
+                assert_eq!(str::from_utf8(&out[1..]).unwrap().trim_end().parse(), Ok(number));
+            }
+        }
     }
 }

@@ -53,7 +53,7 @@ mod value;
 
 pub use args::{Args, ArgsIter};
 pub use decoder::{Decoded, Decoder, ProtocolError, Request, peek_first_argument};
-pub use encoder::{Encoder, Protocol};
+pub use encoder::{Double, Encoder, Protocol};
 pub use length::reply_length;
 pub use limits::{AuthState, Limits, ReplyLimits};
 pub use reply::{ReplyDecoder, ReplyError};
