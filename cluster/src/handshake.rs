@@ -14,7 +14,7 @@ use crate::auth::{Nonce, PROOF_BYTES, Proof, Role, constant_time_eq, proof};
 use crate::{BoxStream, ConnectionClass, Secret};
 
 /// Version of the whole protocol on peer connections. Nodes of different versions do not connect.
-pub(crate) const WIRE_VERSION: u16 = 4;
+pub(crate) const WIRE_VERSION: u16 = 5;
 
 /// Maximum length of texts in a handshake; longer ones are cut.
 pub(crate) const TEXT_BYTES_MAX: usize = 64;
@@ -429,7 +429,7 @@ mod tests {
             accepted
         };
         let (rejection, accepted) = tokio::join!(old, accepting);
-        assert!(rejection.contains("wire version 99 does not talk to 4"), "{rejection}");
+        assert!(rejection.contains("wire version 99 does not talk to 5"), "{rejection}");
         assert!(accepted.is_err());
     }
 

@@ -14,12 +14,13 @@ pub(crate) mod sweeper;
 mod unlogged;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use scatterhoard_replication::{LeaderLease, RaftReplica, ReadError};
 use scatterhoard_ring::{PartitionId, ReplicaId, Slot, SlotRange};
-use scatterhoard_store::{Read, Reply, Step, Store, UnixMillis, Write};
+use scatterhoard_store::{CollectionWrite, HashWrite, Read, Reply, Step, Store, UnixMillis, Write};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -32,6 +33,9 @@ use crate::partition::state_machine::PartitionStateMachine;
 /// Maximum number of queued write batches of one partition. A session has at most one in progress per
 /// partition, so this limits sessions, not commands. Further sessions wait until there is room.
 const QUEUE_COUNT_MAX: usize = 16_384;
+
+/// One byte of small writes takes about as long as filling this many bytes of memory.
+const WORK_PER_BYTE: usize = 64;
 
 /// The content of a write batch.
 pub(crate) enum Payload {
@@ -83,9 +87,14 @@ pub(crate) enum WriteError {
 /// length.
 pub(crate) fn weight(write: &Write<'_>) -> usize {
     const LONG_NUMBER: usize = 16 * 1024;
-    /// One byte of small writes takes about as long as filling this many bytes of memory.
-    const WORK_PER_BYTE: usize = 64;
-    if matches!(write, Write::AddFloat { .. }) {
+    if matches!(
+        write,
+        Write::AddFloat { .. }
+            | Write::Collection {
+                op: CollectionWrite::Hash { op: HashWrite::AddFloat { .. } },
+                ..
+            }
+    ) {
         LONG_NUMBER
     } else {
         write.work_bytes() / WORK_PER_BYTE
@@ -198,6 +207,8 @@ pub(crate) struct Partition {
     pub(crate) over_limit: Notify,
     /// Minimum number of voters. With fewer, writes are rejected as not done.
     replicas_min: usize,
+    /// Number of writes that have made random choices.
+    nonces_count: AtomicU64,
     queue: mpsc::Sender<WriteBatch>,
     state_machine: Arc<PartitionStateMachine>,
 }
@@ -223,6 +234,7 @@ impl Partition {
             background: Arc::default(),
             over_limit,
             replicas_min,
+            nonces_count: AtomicU64::new(0),
             queue,
             state_machine,
         };
@@ -345,7 +357,7 @@ impl Partition {
         self.memory.pressure().is_full || self.group.is_any_follower_full()
     }
 
-    /// The step of a write for the log. The leader sets the memory limit of pending writes.
+    /// The step of a write for the log. The leader sets the memory limit of pending writes, and random numbers.
     pub(crate) fn step<'a>(&self, slot: Slot, write: &Write<'a>) -> Step<'a> {
         let write = match write {
             &Write::UpdatePending { bucket, request, .. } => Write::UpdatePending {
@@ -353,9 +365,19 @@ impl Partition {
                 request,
                 bytes_max: self.memory.pending_bucket_bytes_max(),
             },
-            other => other.clone(),
+            other => other.clone().with_nonce(|| self.nonces_count.fetch_add(1, Ordering::Relaxed)),
         };
         Step { slot, write }
+    }
+
+    /// The [`weight`] of a write with the current size of its collections, and the size of their elements in its
+    /// reply.
+    pub(crate) fn cost(&self, write: &Write<'_>) -> (usize, usize) {
+        let cost = write
+            .depends_on_size()
+            .then(|| self.store.lock().write_cost(write))
+            .unwrap_or_default();
+        (weight(write) + cost.work_bytes / WORK_PER_BYTE, cost.reply_bytes)
     }
 
     /// Bytes to evict, so that this node and the followers' nodes have enough memory.

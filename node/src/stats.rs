@@ -153,7 +153,13 @@ impl Stats {
     /// Counts the hits and misses of a read: a `Nil` is a miss, anything else a hit.
     pub(crate) fn count_hits(&self, reply: &Reply<'_>) {
         match reply {
-            Reply::Nil => self.keyspace.count(0, 1),
+            Reply::Nil | Reply::NilArray => self.keyspace.count(0, 1),
+            Reply::Tuple(items)
+            | Reply::Set(items)
+            | Reply::Entries(items)
+            | Reply::Pairs(items) => {
+                self.keyspace.count(u64::from(!items.is_empty()), u64::from(items.is_empty()));
+            }
             Reply::Array(items) => {
                 let misses = items.iter().filter(|item| **item == Reply::Nil).count();
                 self.keyspace.count((items.len() - misses) as u64, misses as u64);
@@ -163,7 +169,8 @@ impl Stats {
             | Reply::Bulk(_)
             | Reply::Status(_)
             | Reply::Error(_)
-            | Reply::Tuple(_)
+            | Reply::Double(_)
+            | Reply::DoubleText(_)
             | Reply::Map(_)
             | Reply::BulkMap(_)
             | Reply::Bool(_) => self.keyspace.count(1, 0),

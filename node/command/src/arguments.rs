@@ -294,7 +294,8 @@ mod tests {
 
     /// Converts arguments back to syntax.
     fn spelled(arguments: &[Argument]) -> String {
-        arguments.iter().map(|argument| spelled_one(argument, false)).collect::<Vec<_>>().join(" ")
+        let is_nested = |argument: &Argument| arguments.len() > 1 && !argument.optional;
+        arguments.iter().map(|it| spelled_one(it, is_nested(it))).collect::<Vec<_>>().join(" ")
     }
 
     fn spelled_one(argument: &Argument, nested: bool) -> String {

@@ -61,6 +61,14 @@ pub enum ClientCommand<'a> {
     },
     /// `CLIENT UNPAUSE`
     Unpause,
+    /// `CLIENT UNBLOCK id [TIMEOUT|ERROR]`: ends the blocking command of a connection. 1 if there was one,
+    /// otherwise 0.
+    Unblock {
+        /// The id of the connection. A negative one is replaced with `u64::MAX`, which no connection has.
+        id: u64,
+        /// The reply to the blocking command.
+        mode: UnblockMode,
+    },
     /// `CLIENT TRACKING ON`: sends invalidations for changed keys to this connection.
     TrackingOn(TrackingOptions<'a>),
     /// `CLIENT TRACKING OFF`
@@ -156,6 +164,15 @@ pub enum ReplyMode {
     Off,
     /// No reply to this command and the next one.
     Skip,
+}
+
+/// The reply to a blocking command that `CLIENT UNBLOCK` ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnblockMode {
+    /// The same as after its timeout.
+    Timeout,
+    /// An `UNBLOCKED` error.
+    Error,
 }
 
 /// The commands that a pause delays.

@@ -1,7 +1,7 @@
 //! Parsed commands: one closed enum, grouped by the component that executes them.
 
 use scatterhoard_ring::Database;
-use scatterhoard_store::{Read, Write};
+use scatterhoard_store::{Read, ValueType, Write};
 
 use crate::{
     AtomicCommand, CommandError, Glob, LeaseCommand, ServerCommand, SessionCommand,
@@ -147,10 +147,21 @@ pub struct Scan<'a> {
 pub enum ScanKind {
     /// Any type.
     Any,
-    /// Strings.
-    String,
+    /// This type.
+    Only(ValueType),
     /// A type that no key can have, known to Redis or not: the scan returns no keys.
     Absent,
+}
+
+impl ScanKind {
+    /// The type, if only one is wanted.
+    #[must_use]
+    pub const fn value_type(self) -> Option<ValueType> {
+        match self {
+            Self::Only(value_type) => Some(value_type),
+            Self::Any | Self::Absent => None,
+        }
+    }
 }
 
 /// Mode of a flush: whether it may return before the memory is freed.

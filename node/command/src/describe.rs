@@ -212,11 +212,13 @@ fn type_of_value(name: &str) -> &'static str {
         name if is_key(name) => "key",
         "pattern" => "pattern",
         "unix-time-seconds" | "unix-time-milliseconds" => "unix-time",
-        "fraction" => "double",
+        "fraction" | "score" | "weight" | "timeout-seconds" => "double",
         "seconds" | "milliseconds" | "increment" | "decrement" | "start" | "end" | "offset"
         | "count" | "cursor" | "index" | "destination-db" | "timeout" | "numreplicas"
         | "protover" | "client-id" | "slot" | "port" | "cluster-bus-port" | "numkeys" | "bit"
-        | "ttl" | "frequency" | "min-match-len" => "integer",
+        | "ttl" | "frequency" | "min-match-len" | "stop" | "rank" | "limit" | "numfields" => {
+            "integer"
+        }
         _ => "string",
     }
 }

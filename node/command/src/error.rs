@@ -148,6 +148,15 @@ pub enum CommandError {
     /// `BITFIELD_RO` with a write.
     #[error("ERR BITFIELD_RO only supports the GET subcommand")]
     FieldReadOnly,
+    /// An invalid argument of a command for collections. Texts of Redis 7.2, or of 8.8 for newer commands.
+    #[error("ERR {0}")]
+    Argument(&'static str),
+    /// An unknown option of a command for the deadlines of fields, printable. Text of Redis 8.8.
+    #[error("ERR unknown argument: {0}")]
+    UnknownArgument(String),
+    /// This operation on sorted sets has a `numkeys` below 1.
+    #[error("ERR at least 1 input key is needed for '{0}' command")]
+    NoInputKeys(&'static str),
     /// `COPY` with the same source and destination.
     #[error("ERR source and destination objects are the same")]
     SameObject,
@@ -211,6 +220,9 @@ pub enum CommandError {
     /// `CLIENT PAUSE` with an unknown mode.
     #[error("ERR CLIENT PAUSE mode must be WRITE or ALL")]
     PauseScope,
+    /// `CLIENT UNBLOCK` with an unknown mode.
+    #[error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")]
+    UnblockMode,
     /// `CLIENT TRACKING` with two redirect targets.
     #[error("ERR A client can only redirect to a single other client")]
     TrackingRedirectTwice,

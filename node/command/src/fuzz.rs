@@ -9,8 +9,9 @@ use scatterhoard_resp::{
 };
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
-    Cursor, EvictionSlice, LeaseToken, LogEntry, LoggedStep, LookupMode, Policy, Read, Reply,
-    SnapshotInstall, Step, Store, TtlForm, UnixMillis, Usage, Write, encode_flush, encode_header,
+    Bounds, CollectionRead, Cursor, End, EvictionSlice, HashRead, LeaseToken, ListRead, LogEntry,
+    LoggedStep, LookupMode, Policy, Read, Reply, Selection, SetRead, SnapshotInstall,
+    SortedSetRead, Step, Store, TtlForm, UnixMillis, Usage, Write, encode_flush, encode_header,
     encode_invalidate_prefix, encode_invalidate_tag, encode_step,
 };
 
@@ -376,17 +377,27 @@ fn keys<'s>(store: &'s Store, matches: &dyn Fn(&[u8]) -> bool, now: UnixMillis) 
 }
 
 /// Every key that has not expired, with its value, deadline and metadata, in order.
-fn contents(store: &Store, now: UnixMillis) -> Vec<(Vec<u8>, [Reply<'static>; 5])> {
+fn contents(store: &Store, now: UnixMillis) -> Vec<(Vec<u8>, [Reply<'static>; 9])> {
     let mut keys = keys(store, &|_| true, now);
     keys.sort_unstable();
     let tell = |key: &[u8]| {
         let form = TtlForm::AtMilli;
+        let bounds = Bounds::Rank { first: 0, last: -1 };
+        let selection = Selection { bounds, from: End::Front, offset: 0, limit: -1 };
+        let scored = SortedSetRead::Range { selection, with_scores: true };
         let reads = [
             Read::Get { key },
             Read::Deadline { key, form },
             Read::Encoding { key },
             Read::Lookup { key, mode: LookupMode::Peek },
             Read::FilterInfo { key, field: None },
+            Read::Collection { key, op: CollectionRead::Hash(HashRead::All) },
+            Read::Collection {
+                key,
+                op: CollectionRead::List(ListRead::Range { first: 0, last: -1 }),
+            },
+            Read::Collection { key, op: CollectionRead::Set(SetRead::Members) },
+            Read::Collection { key, op: CollectionRead::SortedSet(scored) },
         ];
         reads.map(|read| store.read(folded(Slot::for_key(key)), &read, now).into_owned())
     };
@@ -412,7 +423,19 @@ mod tests {
     use crate::commands as all_commands;
 
     /// Typical command lines; they cover most kinds of keys, values and options.
-    const EXAMPLES: [&str; 20] = [
+    const EXAMPLES: [&str; 32] = [
+        "HSET h a 1 b x\nHINCRBY h a 2\nHINCRBYFLOAT h a .5\nHSETNX h c 3\nHDEL h b\nHGETALL h\nGET h\n",
+        "HMSET h a 1 b 2\nHRANDFIELD h -3 WITHVALUES\nHSCAN h 0 MATCH a* NOVALUES\nHMGET h a z\nDUMP h\n",
+        "HSETEX h FNX PX 9 FIELDS 2 a 1 b 2\nHPERSIST h FIELDS 1 a\n@10\nHTTL h FIELDS 2 a b\nHLEN h\n",
+        "HSET h a 1 b 2\nHEXPIRE h 5 NX FIELDS 1 a\nHGETEX h PX 1 FIELDS 1 b\nHGETDEL h FIELDS 1 a\n@2\n",
+        "RPUSH l a b a 7\nLINSERT l AFTER b c\nLSET l -1 x\nLPOS l a RANK -1 COUNT 0\nLREM l -1 a\n",
+        "LPUSH l a b c\nLMOVE l {l}2 LEFT RIGHT\nBLMPOP 0 2 {l}3 l RIGHT COUNT 5\nBLPOP l {l}2 1\n",
+        "RPUSH l a b c d\nLTRIM l 1 -2\nLRANGE l -9 9\nRPOPLPUSH l l\nCOPY l {l}2\nRPOP l 3\nLLEN l\n",
+        "SADD s 1 2 a\nSMOVE s {s}2 a\nSUNIONSTORE {s}3 s {s}2\nSINTERCARD 2 s {s}3\nSPOP s 1\nSREM s 1\n",
+        "ZADD z 1 a 2 b inf c\nZADD z XX GT CH 3 a\nZINCRBY z -inf c\nZREVRANK z a WITHSCORE\nZPOPMIN z\n",
+        "ZADD z 0 a 0 b 0 c\nZRANGE z + (a BYLEX REV LIMIT 1 2\nZREMRANGEBYLEX z [b +\nZSCAN z 0\n",
+        "ZADD z 1 a 2 b\nZRANGESTORE {z}2 z (1 inf BYSCORE\nZCOUNT z -inf 2\nBZMPOP 0 1 z MAX COUNT 2\n",
+        "SADD {z}s a\nZADD z 2 a\nZUNIONSTORE z 2 z {z}s WEIGHTS 0 inf AGGREGATE MAX\nZDIFF 2 z {z}s\n",
         "SETBIT k 70 1\nGETBIT k 70\nBITCOUNT k 3 -2 BIT\nBITPOS k 0 1 -1\nBITOP XOR {k}2 k {k}3\n",
         "BITFIELD k SET i64 3 -1 OVERFLOW SAT INCRBY u5 #2 99\nBITFIELD_RO k GET u63 9\nDUMP k\n",
         "MSETEX 2 k abc {k}2 axc NX PX 9\nLCS k {k}2 IDX\nDIGEST k\nDELEX k IFNE x\nDELIFEQ k v\n",

@@ -55,9 +55,11 @@ pub fn keys_of_read<'r, 'a>(read: &'r Read<'a>) -> Keys<'r, 'a> {
         | Read::RefCount { key }
         | Read::MemoryUsage { key }
         | Read::Lookup { key, .. }
+        | Read::Collection { key, .. }
         | Read::FilterContains { key, .. }
         | Read::FilterInfo { key, .. } => Source::Few(Some(key), None),
         Read::Lcs { keys, .. } => Source::Listed(keys.iter()),
+        Read::MultiKey(op) => Source::Listed(op.keys().iter()),
         Read::Pending { .. } => Source::Few(None, None),
         Read::GetMany { keys } | Read::Exists { keys } | Read::Touch { keys } => {
             Source::Listed(keys.iter())
@@ -83,6 +85,7 @@ pub fn keys_of_write<'r, 'a>(write: &'r Write<'a>) -> Keys<'r, 'a> {
         | Write::UpdateFields { key, .. }
         | Write::Expire { key, .. }
         | Write::Persist { key }
+        | Write::Collection { key, .. }
         | Write::SetWithOptions { key, .. }
         | Write::AcquireLease { key, .. }
         | Write::Fill { key, .. }
@@ -90,6 +93,10 @@ pub fn keys_of_write<'r, 'a>(write: &'r Write<'a>) -> Keys<'r, 'a> {
         | Write::ReleaseLease { key, .. }
         | Write::ReserveFilter { key, .. }
         | Write::AddToFilter { key, .. } => Source::Few(Some(key), None),
+        Write::MultiKey(op) => {
+            let (first, others) = op.keys();
+            Source::OneAndListed(first, others.iter())
+        }
         Write::UpdatePending { .. } => Source::Few(None, None),
         Write::CombineBits { to, sources, .. } => Source::OneAndListed(Some(to), sources.iter()),
         Write::Rename { from, to, .. } | Write::Copy { from, to, .. } => {

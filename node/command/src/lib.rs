@@ -42,7 +42,7 @@ pub use atomic::{
 };
 pub use client::{
     ClientAttribute, ClientCommand, ClientFilter, ClientKind, ClientMatch, PauseScope, ReplyMode,
-    TrackingOptions,
+    TrackingOptions, UnblockMode,
 };
 pub use cluster::{ClusterCommand, FailoverMode};
 pub use command::{
@@ -56,7 +56,7 @@ pub use keys::{
     CrossSlot, Keys, keys_of_read, keys_of_write, slot_of_keys, slot_of_read, slot_of_write,
 };
 pub use lookup::{resolve, resolve_name};
-pub use parse::parse;
+pub use parse::{BlockTimeout, parse};
 pub use pubsub::{ChannelKind, PubSubQuery, TopicKind};
 pub use reply::{encode_error, encode_reply};
 pub use scatterhoard_store::Glob;

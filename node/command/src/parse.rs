@@ -14,8 +14,10 @@ macro_rules! parsers {
 }
 
 pub(crate) mod bitmaps;
+mod blocking;
 pub(crate) mod client;
 pub(crate) mod cluster;
+mod collections;
 pub(crate) mod command;
 pub(crate) mod compare;
 pub(crate) mod config;
@@ -25,19 +27,26 @@ pub(crate) mod dump;
 mod expiry;
 pub(crate) mod filters;
 pub(crate) mod generic;
+pub(crate) mod hash_expiry;
+pub(crate) mod hashes;
 pub(crate) mod hoard;
 pub(crate) mod latency;
+pub(crate) mod lists;
 pub(crate) mod memory;
 pub(crate) mod object;
 pub(crate) mod pubsub;
 pub(crate) mod queues;
 pub(crate) mod scripting;
 pub(crate) mod server;
+pub(crate) mod sets;
 pub(crate) mod slowlog;
+pub(crate) mod sorted_ranges;
+pub(crate) mod sorted_sets;
 pub(crate) mod strings;
 pub(crate) mod transactions;
 mod unsupported;
 
+pub use blocking::BlockTimeout;
 pub(crate) use unsupported::{unsupported_command, unsupported_subcommand};
 
 use scatterhoard_resp::Args;

@@ -1,6 +1,6 @@
 //! Encodes the store's replies and command errors in RESP.
 
-use scatterhoard_resp::Encoder;
+use scatterhoard_resp::{Double, Encoder, Protocol};
 use scatterhoard_store::Reply;
 
 use crate::CommandError;
@@ -10,13 +10,33 @@ pub fn encode_reply(out: &mut Encoder<'_>, reply: &Reply<'_>) {
     match reply {
         Reply::Ok => out.ok(),
         Reply::Nil => out.null(),
+        Reply::NilArray => out.null_array(),
+        Reply::Double(number) => out.double(*number),
+        Reply::DoubleText(number) => out.bulk(Double(*number).to_string().as_bytes()),
         Reply::Int(number) => out.integer(*number),
         Reply::Bulk(value) => out.bulk(value),
         Reply::Status(word) => out.simple(word),
         Reply::Array(items) | Reply::Tuple(items) => {
             out.array(items.len());
-            for item in items {
-                encode_reply(out, item);
+            encode_items(out, items);
+        }
+        Reply::Set(items) => {
+            out.set(items.len());
+            encode_items(out, items);
+        }
+        Reply::Entries(items) => {
+            out.map(items.len() / 2);
+            encode_items(out, items);
+        }
+        Reply::Pairs(items) if out.protocol() == Protocol::Resp2 => {
+            out.array(items.len());
+            encode_items(out, items);
+        }
+        Reply::Pairs(items) => {
+            out.array(items.len() / 2);
+            for pair in items.chunks_exact(2) {
+                out.array(2);
+                encode_items(out, pair);
             }
         }
         Reply::Map(fields) => {
@@ -36,6 +56,10 @@ pub fn encode_reply(out: &mut Encoder<'_>, reply: &Reply<'_>) {
         Reply::Bool(truth) => out.boolean(*truth),
         Reply::Error(error) => encode_text(out, &error.to_string()),
     }
+}
+
+fn encode_items(out: &mut Encoder<'_>, items: &[Reply<'_>]) {
+    items.iter().for_each(|item| encode_reply(out, item));
 }
 
 /// Encodes a command error.

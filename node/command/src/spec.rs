@@ -79,6 +79,8 @@ named! {
         PubSub "pubsub",
         /// Not allowed in scripts.
         NoScript "noscript",
+        /// May wait for a change of its keys.
+        Blocking "blocking",
         /// Allowed before a node is ready.
         Loading "loading",
         /// Allowed on a replica that has no connection to its leader.
@@ -111,6 +113,14 @@ named! {
         Read "@read",
         /// Changes values.
         Write "@write",
+        /// For sets.
+        Set "@set",
+        /// For sorted sets.
+        SortedSet "@sortedset",
+        /// For lists.
+        List "@list",
+        /// For hashes.
+        Hash "@hash",
         /// For strings.
         String "@string",
         /// For bitmaps.
@@ -123,6 +133,8 @@ named! {
         Fast "@fast",
         /// Not fast.
         Slow "@slow",
+        /// May wait for a change of its keys.
+        Blocking "@blocking",
         /// Potentially harmful.
         Dangerous "@dangerous",
         /// For connections.
@@ -141,6 +153,10 @@ pub(crate) enum CommandGroup {
     Generic,
     String,
     Bitmap,
+    Hash,
+    List,
+    Set,
+    SortedSet,
     Connection,
     /// Nodes.
     Server,
@@ -166,6 +182,10 @@ impl CommandGroup {
             Self::Generic => ("generic", Some(AclCategory::Keyspace)),
             Self::String => ("string", Some(AclCategory::String)),
             Self::Bitmap => ("bitmap", Some(AclCategory::Bitmap)),
+            Self::Hash => ("hash", Some(AclCategory::Hash)),
+            Self::List => ("list", Some(AclCategory::List)),
+            Self::Set => ("set", Some(AclCategory::Set)),
+            Self::SortedSet => ("sorted-set", Some(AclCategory::SortedSet)),
             Self::Connection => ("connection", Some(AclCategory::Connection)),
             Self::Server => ("server", None),
             Self::Cluster => ("cluster", None),
@@ -254,6 +274,12 @@ impl CommandSpec {
         self.flags.has(Flag::Write)
     }
 
+    /// Returns true if the command may wait for a change of its keys. See [`Self::block_timeout`].
+    #[must_use]
+    pub const fn is_blocking(&self) -> bool {
+        self.flags.has(Flag::Blocking)
+    }
+
     /// Returns true if the command is rejected when memory is full.
     #[must_use]
     pub const fn needs_memory(&self) -> bool {
@@ -287,9 +313,14 @@ impl CommandSpec {
             AclCategory::Admin | AclCategory::Dangerous => self.flags.has(Flag::Admin),
             AclCategory::Fast => self.flags.has(Flag::Fast),
             AclCategory::Slow => !self.flags.has(Flag::Fast),
+            AclCategory::Blocking => self.is_blocking(),
             AclCategory::Keyspace
             | AclCategory::String
             | AclCategory::Bitmap
+            | AclCategory::Hash
+            | AclCategory::List
+            | AclCategory::Set
+            | AclCategory::SortedSet
             | AclCategory::Scripting
             | AclCategory::PubSub
             | AclCategory::Connection

@@ -83,41 +83,19 @@ impl Merge {
 }
 
 fn number(reply: Reply<'_>) -> i64 {
-    match reply {
-        Reply::Int(number) => number,
-        Reply::Ok
-        | Reply::Nil
-        | Reply::Bulk(_)
-        | Reply::Status(_)
-        | Reply::Array(_)
-        | Reply::Tuple(_)
-        | Reply::Map(_)
-        | Reply::BulkMap(_)
-        | Reply::Bool(_)
-        | Reply::Error(_) => panic!("the reply to a count is an integer"),
-    }
+    let Reply::Int(number) = reply else { panic!("the reply to a count is an integer") };
+    number
 }
 
 fn items(reply: Reply<'_>) -> Vec<Reply<'_>> {
-    match reply {
-        Reply::Array(items) => items,
-        Reply::Ok
-        | Reply::Nil
-        | Reply::Int(_)
-        | Reply::Bulk(_)
-        | Reply::Status(_)
-        | Reply::Tuple(_)
-        | Reply::Map(_)
-        | Reply::BulkMap(_)
-        | Reply::Bool(_)
-        | Reply::Error(_) => panic!("the reply for several keys is an array"),
-    }
+    let Reply::Array(items) = reply else { panic!("the reply for several keys is an array") };
+    items
 }
 
 /// Splits a read by slot.
 ///
 /// # Errors
-/// The keys of an `LCS` are in different slots.
+/// The keys of a read that combines them, such as `LCS` or `SINTER`, are in different slots.
 pub fn split_read(read: Read<'_>) -> Result<Split<Read<'_>>, CrossSlot> {
     Ok(match read {
         Read::GetMany { keys } => {
@@ -143,6 +121,8 @@ pub fn split_read(read: Read<'_>) -> Result<Split<Read<'_>>, CrossSlot> {
         | Read::RefCount { .. }
         | Read::MemoryUsage { .. }
         | Read::Lookup { .. }
+        | Read::Collection { .. }
+        | Read::MultiKey(_)
         | Read::FilterContains { .. }
         | Read::FilterInfo { .. }
         | Read::Pending { .. } => Split::Single { slot: slot_of_read(&read)?, op: read },
@@ -152,7 +132,7 @@ pub fn split_read(read: Read<'_>) -> Result<Split<Read<'_>>, CrossSlot> {
 /// Splits a write by slot. A write that depends on several keys at once cannot be split.
 ///
 /// # Errors
-/// The keys of an `MSETNX`, an `MSETEX`, a `BITOP`, a `RENAME` or a `COPY` are in different slots.
+/// The keys of such a write, for example `MSETNX`, `RENAME` or `LMOVE`, are in different slots.
 pub fn split_write(write: Write<'_>) -> Result<Split<Write<'_>>, CrossSlot> {
     match write {
         Write::SetMany { pairs } => {
@@ -177,6 +157,8 @@ pub fn split_write(write: Write<'_>) -> Result<Split<Write<'_>>, CrossSlot> {
         | Write::CombineBits { .. }
         | Write::Expire { .. }
         | Write::Persist { .. }
+        | Write::Collection { .. }
+        | Write::MultiKey(_)
         | Write::Rename { .. }
         | Write::Copy { .. }
         | Write::SetWithOptions { .. }

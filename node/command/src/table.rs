@@ -1,7 +1,7 @@
 //! Command table: one row for each command and subcommand, next to its parser in `src/parse`.
 //!
-//! Metadata that clients depend on (arity, flags, keys, tips) is that of Redis 7.0.15; newer commands are like
-//! in the version in their row.
+//! Metadata that clients depend on (arity, flags, keys, tips) is that of Redis 7.0.15, and for collections that
+//! of 7.2; newer commands are like in the version in their row.
 //!
 //! # Rows
 //!
@@ -32,8 +32,8 @@
 //! 1. Add a row to the table of its group, in a module in `src/parse`.
 //! 2. Add its parser in the same module: to `parsers!` if it is one expression, otherwise as a function. If it
 //!    returns a new variant, the compiler reports where to handle it, for example in `src/keys.rs`.
-//! 3. Add the entry that Redis returns to `tests/command/redis-7.0.15-commands.txt`. The tests compare it with the row,
-//!    and check the words that the compiler does not check.
+//! 3. Add the entry that Redis returns to `tests/command/redis-VERSION-commands.txt`. The tests compare it with the
+//!    row, and check the words that the compiler does not check.
 //!
 //! A new group needs a module, a [`CommandGroup`], and an entry in `GROUPS`.
 
@@ -43,8 +43,8 @@ use crate::{
     CommandSpec,
     parse::{
         bitmaps, client, cluster, command, compare, config, connection, debug, dump, filters,
-        generic, hoard, latency, memory, object, pubsub, queues, scripting, server, slowlog,
-        strings, transactions,
+        generic, hash_expiry, hashes, hoard, latency, lists, memory, object, pubsub, queues,
+        scripting, server, sets, slowlog, sorted_ranges, sorted_sets, strings, transactions,
     },
 };
 
@@ -114,6 +114,12 @@ const GROUPS: &[&[CommandSpec]] = &[
     strings::COMMANDS,
     compare::COMMANDS,
     bitmaps::COMMANDS,
+    hashes::COMMANDS,
+    hash_expiry::COMMANDS,
+    lists::COMMANDS,
+    sets::COMMANDS,
+    sorted_sets::COMMANDS,
+    sorted_ranges::COMMANDS,
     dump::COMMANDS,
     generic::COMMANDS,
     object::COMMANDS,

@@ -28,6 +28,12 @@ impl<'a> Encoder<'a> {
         Self { out, protocol }
     }
 
+    /// The protocol of the replies.
+    #[must_use]
+    pub fn protocol(&self) -> Protocol {
+        self.protocol
+    }
+
     /// `+OK`.
     pub fn ok(&mut self) {
         self.out.extend_from_slice(b"+OK\r\n");

@@ -2,18 +2,18 @@
 //! and the state that these produce.
 //!
 //! Most writes are logged as they are: they have the same result when the entry is applied, because the state and
-//! the time are the same. A step has one slot, so a write to several slots is split, or logged as the new content of
-//! each changed key.
+//! the time are the same. A step has one slot, so a write to several slots is split, or logged as writes to single
+//! keys with the same effect, or as the new content of each changed key.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use scatterhoard_command::{CrossSlot, Split, keys_of_write, split_write};
+use scatterhoard_command::{CrossSlot, Split, keys_of_write, slot_of_write, split_write};
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
-    LogEntry, LoggedStep, Overlay, ReplaceCause, Reply, Step, Store, UnixMillis, Write,
-    encode_flush, encode_step,
+    LogEntry, LoggedStep, MultiKeyWrite, Overlay, ReplaceCause, Reply, Step, Store, UnixMillis,
+    Write, encode_flush, encode_step,
 };
 
 use super::weight;
@@ -103,33 +103,49 @@ impl Draft {
     }
 
     /// Adds a write that overlays [support](Overlay::supports), and returns its reply. `None`: the copies of its keys
-    /// exceed the limit, and the draft must be rolled back.
+    /// or its effects are too large, and the draft must be rolled back.
     pub(crate) fn write(
         &mut self,
         write: &Write<'_>,
         copied_bytes_max: usize,
     ) -> Option<Reply<'static>> {
-        let (index, reply) = (self.steps_count, self.execute(write, copied_bytes_max)?);
+        let nonce = || self.store.lock().applied_index() << 24 ^ self.steps_count as u64;
+        let write = write.clone().with_nonce(nonce);
+        let (index, reply) = (self.steps_count, self.execute(&write, copied_bytes_max)?);
         match split_write(write.clone()) {
             Ok(Split::Single { slot, op }) => self.log(slot, op),
             Ok(Split::Parts { parts, .. }) => {
                 parts.into_iter().for_each(|(slot, op)| self.log(slot, op))
             }
-            Err(CrossSlot) => {
-                let cause = match write {
-                    Write::Rename { .. } => ReplaceCause::Rename,
-                    Write::Copy { .. } => ReplaceCause::Copy,
-                    _ => ReplaceCause::Set,
-                };
-                let mut logged = BTreeSet::new();
-                for key in keys_of_write(write).filter(|&key| logged.insert(key)) {
-                    if let Some(image) = self.overlay.image_after(key, index) {
-                        self.log(Slot::for_key(key), Write::Replace { key, image: &image, cause });
-                    }
-                }
-            }
+            Err(CrossSlot) => self.log_effects(&write, index, &reply)?,
         }
         Some(reply)
+    }
+
+    /// Logs a write to several slots, which the overlay has executed as the step with this index. `None`: its effects
+    /// are too large.
+    fn log_effects(&mut self, write: &Write<'_>, index: usize, reply: &Reply<'_>) -> Option<()> {
+        let cause = match write {
+            Write::MultiKey(op) if let Some(effects) = op.effects(reply) => {
+                for effect in effects {
+                    self.log(slot_of_write(&effect).expect("an effect has one key"), effect);
+                }
+                return Some(());
+            }
+            Write::MultiKey(MultiKeyWrite::Store { source, .. }) => {
+                ReplaceCause::Store { command: source.command() }
+            }
+            Write::Rename { .. } => ReplaceCause::Rename,
+            Write::Copy { .. } => ReplaceCause::Copy,
+            _ => ReplaceCause::Set,
+        };
+        let mut logged = BTreeSet::new();
+        for key in keys_of_write(write).filter(|&key| logged.insert(key)) {
+            if let Some(image) = self.overlay.image_after(key, index).ok()? {
+                self.log(Slot::for_key(key), Write::Replace { key, image: &image, cause });
+            }
+        }
+        Some(())
     }
 
     /// Removes all keys of an unsharded database.
@@ -154,12 +170,15 @@ impl Draft {
             | Write::UpdateFields { .. }
             | Write::Append { .. }
             | Write::SetRange { .. }
-            | Write::AddToFilter { .. } => 0,
+            | Write::AddToFilter { .. }
+            | Write::Collection { .. } => 0,
             _ => keys_of_write(write).map(|key| self.overlay.copied_bytes_of(key)).sum(),
         };
+        let work_before = self.overlay.work_bytes();
         let reply = self.overlay.write(write, self.steps_count);
-        self.weight +=
-            (read_bytes + self.overlay.bytes().saturating_sub(before)) / BYTES_PER_WEIGHT;
+        let work_bytes = self.overlay.work_bytes() - work_before;
+        self.weight += (read_bytes + work_bytes + self.overlay.bytes().saturating_sub(before))
+            / BYTES_PER_WEIGHT;
         Some(reply)
     }
 

@@ -96,7 +96,13 @@ impl StateMachine for PartitionStateMachine {
     }
 
     fn snapshot_piece(&self, position: u64, out: &mut Vec<u8>) -> Option<u64> {
-        self.store.lock().snapshot_piece(position, out)
+        let mut store = self.store.lock();
+        let next = store.snapshot_piece(position, out);
+        // Old versions of collections may be left to free.
+        if store.may_reclaim() {
+            self.sweeper.wake();
+        }
+        next
     }
 
     fn begin_install(self: Arc<Self>, missing: MissingPart) -> Box<dyn SnapshotInstaller> {

@@ -11,6 +11,9 @@ use tokio::time::Instant;
 
 use super::{Partition, WriteError};
 
+/// Maximum estimated cost of a write to collections that is executed at once.
+const WORK_BYTES_MAX: usize = 64 << 10;
+
 impl Partition {
     /// Returns true if no other replica can get the state of this locked store, or lead.
     pub(crate) fn is_sole_replica(&self, store: &Store) -> bool {
@@ -28,7 +31,10 @@ impl Partition {
         let mut store = self.store.lock();
         // The proposer holds the clock while it depends on the state, and only the proposer evicts.
         let needs_proposer = self.clock.is_held() || self.memory.pressure().excess_bytes > 0;
-        if needs_proposer || !self.may_skip_log(&store) {
+        // The proposer also limits the work between two turns of the event loop.
+        let is_long =
+            write.depends_on_size() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
+        if needs_proposer || is_long || !self.may_skip_log(&store) {
             return None;
         }
         let (step, time) = (self.step(slot, write), self.time(now));

@@ -538,8 +538,9 @@ impl Batch {
         encode_step(&mut writes.steps, &partition.step(slot, write));
         let index = writes.steps_count;
         writes.steps_count += 1;
-        writes.weight += weight(write);
-        self.writes_bytes += writes.steps.len() - before + weight(write);
+        let (weight, reply_bytes) = partition.cost(write);
+        writes.weight += weight;
+        self.writes_bytes += writes.steps.len() - before + weight + reply_bytes;
         if let Some(key) = replied_key(write) {
             let length = Read::Length { key };
             let reply =
@@ -613,6 +614,8 @@ fn replied_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
         | Write::Delete { .. }
         | Write::Expire { .. }
         | Write::Persist { .. }
+        | Write::Collection { .. }
+        | Write::MultiKey(_)
         | Write::Rename { .. }
         | Write::Copy { .. }
         | Write::Replace { .. }

@@ -24,6 +24,7 @@ use scatterhoard_ring::{
     ClusterMap, Database, DatabaseSlot, Endpoints, NodeId, PartitionId, Slot, SlotRange,
 };
 use scatterhoard_store::Cursor;
+use scatterhoard_store::ValueType;
 use tokio::time::Instant;
 
 pub(super) use self::databases::database_sizes;
@@ -59,7 +60,7 @@ enum KeyspaceRequest {
     /// Returns the number of keys with a deadline.
     CountExpiring,
     /// Returns one page of keys.
-    Page { cursor: Cursor, count: u32, pattern: Bytes },
+    Page { cursor: Cursor, count: u32, filter: KeyFilter },
     /// Returns one key, selected by a random number.
     Random { random_number: u64 },
     /// Removes all keys.
@@ -94,6 +95,14 @@ impl InvalidateScope {
             Invalidate::Prefix { prefix } => Self::Prefix(Bytes::copy_from_slice(prefix)),
         }
     }
+}
+
+/// Selects the keys of a page.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct KeyFilter {
+    pattern: Bytes,
+    /// `None`: any type.
+    value_type: Option<ValueType>,
 }
 
 impl KeyspaceRequest {

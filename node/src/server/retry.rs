@@ -30,7 +30,7 @@ use crate::control::metadata;
 use crate::invalidation::near_cache::WriteBarrier;
 use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
-use crate::partition::{Partition, WriteError, weight};
+use crate::partition::{Partition, WriteError};
 use crate::peer::forward::{self, Forwarded, Outcome, REPLIES_BYTES_MAX, ResponseDeadline};
 use crate::server::context::Route;
 use crate::server::context::ServerContext;
@@ -416,7 +416,8 @@ impl RetryingExecutor {
                 }
                 let mut steps = Vec::with_capacity(256);
                 encode_step(&mut steps, &partition.step(slot, write));
-                let pending = partition.submit(steps, (1, weight(write)), self.requester.writer);
+                let pending =
+                    partition.submit(steps, (1, partition.cost(write).0), self.requester.writer);
                 match pending.outcome_by(self.write_deadline()).await {
                     // The write was applied, but its result is missing. It must not be repeated.
                     Ok(replies) => Some(match replies.into_iter().next() {

@@ -206,9 +206,7 @@ impl Writer<'_> {
         let key_slot = self.find_key(key);
         match key_slot.value_at.map(|at| self.table.item(at).kind()) {
             Some(ValueKind::Filter) => return Err(OpError::FilterExists),
-            Some(ValueKind::Plain | ValueKind::Modified | ValueKind::Negative) => {
-                return Err(OpError::WrongType);
-            }
+            Some(_) => return Err(OpError::WrongType),
             None => {}
         }
         let hashes = hashes_count(layout.expansion, layout.error_bits, 0);

@@ -28,6 +28,10 @@ impl Bucket {
         &self.items
     }
 
+    pub(crate) fn into_items(self) -> Vec<Item> {
+        self.items
+    }
+
     pub(crate) fn item_mut(&mut self, at: usize) -> &mut Item {
         &mut self.items[at]
     }
@@ -87,13 +91,13 @@ impl Bucket {
     }
 
     pub(crate) fn note_deadline(&mut self, item: &Item) {
-        if let Some(deadline) = item.deadline() {
+        if let Some(deadline) = item.first_deadline() {
             self.deadline_min = self.deadline_min.min(deadline.millis());
         }
     }
 
     pub(crate) fn earliest_deadline(&self) -> u64 {
-        let deadlines = self.items.iter().filter_map(Item::deadline);
+        let deadlines = self.items.iter().filter_map(Item::first_deadline);
         deadlines.map(|deadline| deadline.millis()).min().unwrap_or(NEVER)
     }
 

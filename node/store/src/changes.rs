@@ -34,12 +34,13 @@ impl Changes {
         self.places.len() <= CHANGES_COUNT_MAX
     }
 
-    /// Returns the places below `before` that were changed after the first `seen` changes, without
+    /// Returns the places below `before`, or all, that were changed after the first `seen` changes, without
     /// duplicates. Returns `None` if some of these changes were dropped.
-    pub(crate) fn since(&self, seen: u64, before: u64) -> Option<Vec<u64>> {
+    pub(crate) fn since(&self, seen: u64, before: Option<u64>) -> Option<Vec<u64>> {
         let known = usize::try_from(seen.checked_sub(self.dropped)?).ok()?;
         let newer = self.places.iter().skip(known).copied();
-        let mut places: Vec<_> = newer.filter(|&place| place < before).collect();
+        let mut places: Vec<_> =
+            newer.filter(|&place| before.is_none_or(|before| place < before)).collect();
         places.sort_unstable();
         places.dedup();
         Some(places)
@@ -63,11 +64,11 @@ mod tests {
         for place in [5, 9, 5, 7, 20] {
             assert!(changes.push(place));
         }
-        assert_eq!(changes.since(0, 10), Some(vec![5, 7, 9]));
-        assert_eq!(changes.since(3, 100), Some(vec![7, 20]));
+        assert_eq!(changes.since(0, Some(10)), Some(vec![5, 7, 9]));
+        assert_eq!(changes.since(3, None), Some(vec![7, 20]));
         changes.drop_before(3);
-        assert_eq!((changes.count(), changes.since(4, 100)), (5, Some(vec![20])));
-        assert_eq!(changes.since(2, 100), None);
+        assert_eq!((changes.count(), changes.since(4, None)), (5, Some(vec![20])));
+        assert_eq!(changes.since(2, None), None);
     }
 
     #[test]

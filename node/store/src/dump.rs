@@ -12,7 +12,6 @@ use crc::{CRC_64_REDIS, Crc, Table};
 
 use crate::access::Access;
 use crate::codec::FieldReader;
-use crate::item::ValueKind;
 use crate::number::parse_integer;
 use crate::read::Reader;
 use crate::write::{NewEntry, Outcome, Writer};
@@ -180,7 +179,7 @@ impl<'s> Reader<'s> {
     pub(crate) fn dump(&self, key: &[u8]) -> Reply<'s> {
         match self.find_and_touch(key) {
             None => Reply::Nil,
-            Some(item) if item.kind() == ValueKind::Filter => Reply::Error(OpError::DumpType),
+            Some(item) if !item.kind().is_string() => Reply::Error(OpError::DumpType),
             Some(item) => Reply::Bulk(encode(TYPE_STRING, &[item.value()]).into()),
         }
     }

@@ -1,15 +1,16 @@
 //! Events for keyspace notifications: their classes, and the events of each write.
 //!
 //! Events are not part of the replicated state. They are derived from the state of the keys before and after
-//! a write, so writes have no additional work while nothing is recorded.
+//! a write, so writes have no additional work while nothing is recorded. Writes to collections add their own.
 
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
 
+use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::write::Writer;
-use crate::{CorruptEntry, Expiry, ReplaceCause, Reply, SetCondition, Store, Write};
+use crate::{CorruptEntry, Expiry, ReplaceCause, Reply, SetCondition, Store, UnixMillis, Write};
 
 /// The letters of `notify-keyspace-events`, in the order of their bits, which are sent to peers.
 const LETTERS: &str = "g$lshzxetdnKEm";
@@ -80,12 +81,12 @@ pub struct KeyEvent {
 /// The letter of an event's class, and its name.
 type Event = (char, &'static str);
 
-const NEW: Event = ('n', "new");
-const DEL: Event = ('g', "del");
+pub(crate) const NEW: Event = ('n', "new");
+pub(crate) const DEL: Event = ('g', "del");
 const EXPIRE: Event = ('g', "expire");
 const PERSIST: Event = ('g', "persist");
 const SET: Event = ('$', "set");
-pub(crate) const EXPIRED: Event = ('x', "expired");
+const EXPIRED: Event = ('x', "expired");
 
 /// The events since [`Store::record_events`].
 #[derive(Default)]
@@ -102,6 +103,18 @@ impl RecordedEvents {
     pub(crate) fn add(&mut self, (class, name): Event, key: &[u8]) {
         if self.filter.has(class) {
             self.events.push(KeyEvent { name, key: key.into() });
+        }
+    }
+
+    /// Adds the events for the removal of an item, if it has expired.
+    pub(crate) fn add_expiry(&mut self, item: &Item, now: UnixMillis) {
+        match item.expired_at(now).filter(|_| self.is_enabled() && !item.is_negative()) {
+            None => {}
+            deadline if deadline == item.deadline() => self.add(EXPIRED, item.key()),
+            Some(_) => {
+                self.add(('h', "hexpired"), item.key());
+                self.add(DEL, item.key());
+            }
         }
     }
 }
@@ -148,17 +161,16 @@ impl Writer<'_> {
     pub(crate) fn write_with_events(
         &mut self,
         write: &Write<'_>,
-        events: &mut RecordedEvents,
     ) -> Result<Reply<'static>, CorruptEntry> {
-        let candidates = self.candidates(write, events);
+        let candidates = self.candidates(write);
         let keys = candidates.iter().map(|&(key, ..)| key);
-        let mut existing: BTreeSet<_> = keys.filter(|key| self.exists(key, events)).collect();
+        let mut existing: BTreeSet<_> = keys.filter(|key| self.exists(key)).collect();
         let reply = self.write(write)?;
         if matches!(reply, Reply::Error(_)) {
             return Ok(reply);
         }
         for (key, event, when) in candidates {
-            let exists = self.exists(key, events);
+            let exists = self.exists(key);
             let has_happened = match when {
                 When::Never => false,
                 When::Exists => exists,
@@ -167,9 +179,9 @@ impl Writer<'_> {
             };
             if has_happened {
                 if exists && existing.insert(key) && event != NEW {
-                    events.add(NEW, key);
+                    self.events.add(NEW, key);
                 }
-                events.add(event, key);
+                self.events.add(event, key);
             }
         }
         Ok(reply)
@@ -177,18 +189,14 @@ impl Writer<'_> {
 
     /// The possible events of a write in the order of Redis, without `expired`, and without `new` for absent
     /// keys. Called before the write. Every key that the write looks up must be included.
-    fn candidates<'a>(
-        &mut self,
-        write: &Write<'a>,
-        events: &mut RecordedEvents,
-    ) -> Vec<Candidate<'a>> {
+    fn candidates<'a>(&mut self, write: &Write<'a>) -> Vec<Candidate<'a>> {
         use When::{Confirmed, Exists, Never, Removed};
         match *write {
             Write::Set { key, expiry, when, .. } => {
-                set(key, expiry, Exists.only_if(self.is_met(key, when, events)))
+                set(key, expiry, Exists.only_if(self.is_met(key, when)))
             }
             Write::SetWithOptions { key, ref options, when, .. } => {
-                set(key, options.expiry, Exists.only_if(self.is_met(key, when, events)))
+                set(key, options.expiry, Exists.only_if(self.is_met(key, when)))
             }
             Write::Fill { key, ref options, .. } => set(key, options.expiry, Confirmed),
             Write::SetMany { ref pairs } | Write::SetManyIfAbsent { ref pairs } => {
@@ -234,17 +242,16 @@ impl Writer<'_> {
             Write::ReserveFilter { key, .. } => vec![(key, ('d', "bf.reserve"), Exists)],
             Write::AddToFilter { key, .. } => vec![(key, ('d', "bf.add"), Exists)],
             Write::AcquireLease { key, .. } => vec![(key, SET, Never)],
+            Write::Collection { key, .. } => vec![(key, DEL, Never)],
+            Write::MultiKey(ref op) => op.all_keys().map(|key| (key, DEL, Never)).collect(),
             Write::ReleaseLease { .. } | Write::UpdatePending { .. } => Vec::new(),
         }
     }
 
     /// Returns true if the key has a value. Removes it if it is expired, and records that.
-    fn exists(&mut self, key: &[u8], events: &mut RecordedEvents) -> bool {
+    fn exists(&mut self, key: &[u8]) -> bool {
         let Some(at) = self.table.locate(KeyHash::new(key, self.seed), key) else { return false };
-        let item = self.table.item(at);
-        if item.is_expired(self.stamp) && !item.is_negative() {
-            events.add(EXPIRED, key);
-        }
+        self.events.add_expiry(self.table.item(at), self.stamp);
         self.find_key(key).value_at.is_some()
     }
 
@@ -253,9 +260,9 @@ impl Writer<'_> {
         at.is_some_and(|at| self.table.item(at).deadline().is_some())
     }
 
-    fn is_met(&mut self, key: &[u8], when: SetCondition<'_>, events: &mut RecordedEvents) -> bool {
+    fn is_met(&mut self, key: &[u8], when: SetCondition<'_>) -> bool {
         // `find_key` would remove an expired key without an event.
-        self.exists(key, events);
+        self.exists(key);
         let key_slot = self.find_key(key);
         self.is_condition_met(key_slot, when) == Ok(true)
     }
@@ -281,6 +288,7 @@ fn replaced(key: &[u8], cause: ReplaceCause) -> Vec<Candidate<'_>> {
     let (written, removed) = match cause {
         ReplaceCause::Set => (SET, DEL),
         ReplaceCause::Rename => (('g', "rename_to"), ('g', "rename_from")),
+        ReplaceCause::Store { command } => (command.event(), DEL),
         ReplaceCause::Copy => (('g', "copy_to"), DEL),
     };
     vec![(key, written, When::Exists), (key, removed, When::Removed)]

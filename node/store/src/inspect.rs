@@ -2,6 +2,7 @@
 
 use scatterhoard_ring::Slot;
 
+use crate::collection::tree::Tree;
 use crate::item::{Item, ValueKind};
 use crate::key_hash::KeyHash;
 use crate::removals::{Removal, RemovalCause};
@@ -10,7 +11,7 @@ use crate::{Cursor, Store, Tag, UnixMillis};
 /// Information about an existing key. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyInfo {
-    /// `string`, `filter`, or `negative` for a negative entry.
+    /// The reply of `TYPE`, but `filter` for a Bloom filter and `negative` for a negative entry.
     pub kind: &'static str,
     /// Size of the value.
     pub value_bytes: usize,
@@ -33,11 +34,11 @@ impl KeyInfo {
         let (meta, access) = (item.meta(), item.access());
         Self {
             kind: match item.kind() {
-                ValueKind::Plain | ValueKind::Modified => "string",
                 ValueKind::Negative => "negative",
                 ValueKind::Filter => "filter",
+                kind => kind.value_type().name(),
             },
-            value_bytes: item.value_len(),
+            value_bytes: item.tree().map_or(item.value_len(), Tree::bytes),
             memory_bytes: item.bytes(),
             deadline: item.deadline(),
             soft_deadline: meta.soft_deadline(),
@@ -64,7 +65,7 @@ impl Store {
         match table.find(hash, key) {
             Some(item) if table.is_live(item, now) => Ok(KeyInfo::of(item, now)),
             // Not freed yet.
-            Some(item) => Err(match item.deadline().filter(|&deadline| deadline <= now) {
+            Some(item) => Err(match item.expired_at(now) {
                 Some(time) => Some(Removal { time, cause: RemovalCause::Expired }),
                 None => Some(Removal { time: self.stamp, cause: RemovalCause::TagInvalidated }),
             }),

@@ -4,57 +4,47 @@
 //! readers that share the store could not record the time of an access.
 //!
 //! ```text
-//! 0       4          8       9              9+K                 9+K+D
-//! access  value_len  flags   key_len (1|4)  deadline (0|8)      entry metadata (rare), key, value
+//! 0       4          8       9
+//! access  value_len  flags   key_len (1|4)  tree (0|8)  deadline (0|8)  entry metadata (rare), key, value
 //! ```
 //! The allocation has the size class of its content, so the class follows from the header, and a value can
 //! change in place if the class stays the same.
 #![allow(unsafe_code)]
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
+use std::ops::Range;
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::UnixMillis;
 use crate::access::Access;
+use crate::collection::tree::Tree;
 use crate::entry_meta::EntryMeta;
+pub(crate) use crate::value_type::ValueKind;
 
 /// Fields of an item.
 #[derive(Clone, Copy)]
 pub(crate) struct ItemParts<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) value: &'a [u8],
+    /// The records of a large collection, whose value is empty. A new item gets a clone.
+    pub(crate) tree: Option<&'a Tree>,
     pub(crate) deadline: Option<UnixMillis>,
     pub(crate) kind: ValueKind,
     pub(crate) access: Access,
     pub(crate) meta: EntryMeta<'a>,
 }
 
-/// Kind of a value. For strings it includes how they were written, because the encoding that Redis reports
-/// depends on it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ValueKind {
-    /// A string that was written as a whole.
-    Plain,
-    /// A string that was changed in part (`APPEND`, `SETRANGE`): Redis keeps such a string with spare
-    /// capacity.
-    Modified,
-    /// Negative entry: the source has no value for this key. The value is empty.
-    Negative,
-    /// A Bloom filter; [`crate::bloom`] defines the layout of the value.
-    Filter,
-}
-
 /// An item. Owns its allocation.
 ///
 /// Invariants: `0` points to an allocation with [`layout_of`] of this header; its bytes up to
 /// [`Item::bytes_used`] are initialised; the first four bytes are only accessed as an [`AtomicU32`], unless
-/// the item is borrowed mutably.
+/// the item is borrowed mutably. With [`FLAG_TREE`], the header has a pointer from `Box<Tree>`, which the item owns.
 pub(crate) struct Item(NonNull<u8>);
 
-// SAFETY: an item is the only owner of its allocation, and nothing in it is bound to a thread.
+// SAFETY: an item is the only owner of its allocation and its box, and a tree is `Send`.
 unsafe impl Send for Item {}
-// SAFETY: through `&Item` only the access word changes, and it is atomic.
+// SAFETY: through `&Item` only the access word changes, which is atomic, and a tree is `Sync`.
 unsafe impl Sync for Item {}
 
 const CACHE_LINE_BYTES: usize = 64;
@@ -66,11 +56,10 @@ const DEADLINE_BYTES: usize = 8;
 
 const FLAG_DEADLINE: u8 = 1;
 const FLAG_LONG_KEY: u8 = 2;
-const FLAG_MODIFIED: u8 = 4;
+const FLAG_TREE: u8 = 4;
 const FLAG_META: u8 = 8;
-const FLAG_NEGATIVE: u8 = 16;
-const FLAG_FILTER: u8 = 32;
-const KIND_FLAGS: u8 = FLAG_MODIFIED | FLAG_NEGATIVE | FLAG_FILTER;
+/// The upper bits of the flags are the [`ValueKind`].
+const KIND_SHIFT: u32 = 4;
 
 impl Item {
     pub(crate) fn new(parts: ItemParts<'_>) -> Self {
@@ -81,7 +70,8 @@ impl Item {
         let flags = (if parts.deadline.is_some() { FLAG_DEADLINE } else { 0 })
             | (if long_key { FLAG_LONG_KEY } else { 0 })
             | (if parts.meta.is_none() { 0 } else { FLAG_META })
-            | flag_of(parts.kind);
+            | (if parts.tree.is_some() { FLAG_TREE } else { 0 })
+            | (parts.kind as u8) << KIND_SHIFT;
         let entry_meta = parts.meta.as_bytes();
         let key_at = header_bytes(flags) + entry_meta.len();
         let total = key_at + parts.key.len() + parts.value.len();
@@ -93,6 +83,13 @@ impl Item {
         item.write(KEY_LEN_AT, if long_key { &key_len } else { &key_len[..1] });
         if let Some(deadline) = parts.deadline {
             item.write(header_bytes(flags) - DEADLINE_BYTES, &deadline.millis().to_le_bytes());
+        }
+        if let Some(tree) = parts.tree {
+            let pointer = Box::into_raw(Box::new(tree.clone()));
+            // SAFETY: with this flag, the header has room for a pointer at this offset.
+            unsafe {
+                item.0.as_ptr().add(tree_at(flags)).cast::<*mut Tree>().write_unaligned(pointer)
+            }
         }
         item.write(header_bytes(flags), entry_meta);
         item.write(key_at, parts.key);
@@ -130,28 +127,51 @@ impl Item {
         )))
     }
 
-    /// Returns true if the deadline has passed at this time.
+    /// The time at which the item has expired, if that is not after `now`. A hash also expires with its last field.
+    pub(crate) fn expired_at(&self, now: UnixMillis) -> Option<UnixMillis> {
+        let has_passed = |deadline: &UnixMillis| *deadline <= now;
+        self.deadline().filter(has_passed).or_else(|| self.last_field_deadline().filter(has_passed))
+    }
+
     pub(crate) fn is_expired(&self, now: UnixMillis) -> bool {
-        self.deadline().is_some_and(|deadline| deadline <= now)
+        self.expired_at(now).is_some()
+    }
+
+    /// The earliest deadline of the item and its fields.
+    pub(crate) fn first_deadline(&self) -> Option<UnixMillis> {
+        self.deadline().into_iter().chain(self.first_field_deadline()).min()
     }
 
     pub(crate) fn kind(&self) -> ValueKind {
-        match self.flags() & KIND_FLAGS {
-            FLAG_MODIFIED => ValueKind::Modified,
-            FLAG_NEGATIVE => ValueKind::Negative,
-            FLAG_FILTER => ValueKind::Filter,
-            _ => ValueKind::Plain,
-        }
+        ValueKind::from_code(self.flags() >> KIND_SHIFT).expect("only valid codes are stored")
     }
 
     /// Returns true for a negative entry.
     pub(crate) fn is_negative(&self) -> bool {
-        self.flags() & FLAG_NEGATIVE != 0
+        self.flags() >> KIND_SHIFT == ValueKind::Negative as u8
     }
 
     /// Returns true if the item can neither expire nor become stale by a tag. This is the common case.
     pub(crate) fn never_expires(&self) -> bool {
-        self.flags() & (FLAG_DEADLINE | FLAG_META) == 0
+        let flags = self.flags();
+        flags & (FLAG_DEADLINE | FLAG_META) == 0
+            && flags >> KIND_SHIFT != ValueKind::ExpiringHash as u8
+    }
+
+    /// The records of a large collection.
+    pub(crate) fn tree(&self) -> Option<&Tree> {
+        // SAFETY: the item owns the box, which is borrowed as long as `self` is.
+        self.tree_pointer().map(|pointer| unsafe { &*pointer })
+    }
+
+    pub(crate) fn tree_mut(&mut self) -> Option<&mut Tree> {
+        // SAFETY: the item owns the box, which is borrowed mutably as long as `self` is.
+        self.tree_pointer().map(|pointer| unsafe { &mut *pointer })
+    }
+
+    /// Frees the item, but not the nodes of its tree.
+    pub(crate) fn into_tree(self) -> Option<Tree> {
+        self.tree().cloned()
     }
 
     pub(crate) fn meta(&self) -> EntryMeta<'_> {
@@ -173,9 +193,9 @@ impl Item {
         }
     }
 
-    /// Size of the allocation.
+    /// Size of the allocation, and of the tree.
     pub(crate) fn bytes(&self) -> usize {
-        size_class(self.bytes_used())
+        size_class(self.bytes_used()) + self.tree().map_or(0, Tree::bytes)
     }
 
     /// Address of the item: unique among the items that exist at the same time.
@@ -187,6 +207,7 @@ impl Item {
         ItemParts {
             key: self.key(),
             value: self.value(),
+            tree: self.tree(),
             deadline: self.deadline(),
             kind: self.kind(),
             access: self.access(),
@@ -218,7 +239,19 @@ impl Item {
         self.write_zeros(at + bytes.len(), zeros_count);
     }
 
+    /// Replaces a range of the value by bytes of any length.
+    pub(crate) fn splice_value(&mut self, range: Range<usize>, bytes: &[u8]) {
+        let before = self.value_len();
+        self.extend_value(&[], bytes.len().saturating_sub(range.len()));
+        let value = self.value_mut();
+        value.copy_within(range.end..before, range.start + bytes.len());
+        value[range.start..][..bytes.len()].copy_from_slice(bytes);
+        self.resize_value(before + bytes.len() - range.len());
+    }
+
+    /// The item must not have a tree.
     pub(crate) fn set_value(&mut self, value: &[u8], kind: ValueKind) {
+        debug_assert!(self.tree().is_none(), "a tree has no value");
         self.resize_value(value.len());
         let at = self.value_at();
         self.write(at, value);
@@ -250,8 +283,8 @@ impl Item {
         }
     }
 
-    fn set_kind(&mut self, kind: ValueKind) {
-        let flags = self.flags() & !KIND_FLAGS | flag_of(kind);
+    pub(crate) fn set_kind(&mut self, kind: ValueKind) {
+        let flags = self.flags() & !(u8::MAX << KIND_SHIFT) | (kind as u8) << KIND_SHIFT;
         self.write(FLAGS_AT, &[flags]);
     }
 
@@ -272,6 +305,14 @@ impl Item {
     fn flags(&self) -> u8 {
         // SAFETY: within the initialised header.
         unsafe { self.0.as_ptr().add(FLAGS_AT).read() }
+    }
+
+    fn tree_pointer(&self) -> Option<*mut Tree> {
+        let flags = self.flags();
+        // SAFETY: with this flag, the initialised header has a pointer at this offset.
+        let read =
+            || unsafe { self.0.as_ptr().add(tree_at(flags)).cast::<*mut Tree>().read_unaligned() };
+        (flags & FLAG_TREE != 0).then(read)
     }
 
     fn key_len(&self) -> usize {
@@ -331,6 +372,10 @@ impl Item {
 
 impl Drop for Item {
     fn drop(&mut self) {
+        if let Some(pointer) = self.tree_pointer() {
+            // SAFETY: the item owns the box (invariant), which is not used afterwards.
+            drop(unsafe { Box::from_raw(pointer) });
+        }
         let layout = layout_of(self.bytes_used());
         // SAFETY: allocated with this layout (invariant), and not used afterwards.
         unsafe { dealloc(self.0.as_ptr(), layout) }
@@ -343,6 +388,12 @@ pub(crate) fn prefetch<T: ?Sized>(value: &T) {
     let start = std::ptr::from_ref(value).cast::<u8>();
     prefetch_line(start);
     prefetch_line(start.wrapping_add(size_of_val(value).saturating_sub(1)));
+}
+
+/// Starts to load all bytes into the processor's caches.
+#[inline]
+pub(crate) fn prefetch_all(bytes: &[u8]) {
+    bytes.chunks(CACHE_LINE_BYTES).for_each(|line| prefetch_line(line.as_ptr()));
 }
 
 #[inline]
@@ -362,20 +413,15 @@ fn prefetch_line(address: *const u8) {
     let _unused = address;
 }
 
-const fn flag_of(kind: ValueKind) -> u8 {
-    match kind {
-        ValueKind::Plain => 0,
-        ValueKind::Modified => FLAG_MODIFIED,
-        ValueKind::Negative => FLAG_NEGATIVE,
-        ValueKind::Filter => FLAG_FILTER,
-    }
-}
-
 /// Offset of the entry metadata, or of the key if there is none.
 fn header_bytes(flags: u8) -> usize {
-    let key_len_bytes = if flags & FLAG_LONG_KEY == 0 { 1 } else { 4 };
+    let tree_bytes = if flags & FLAG_TREE == 0 { 0 } else { size_of::<*mut Tree>() };
     let deadline_bytes = if flags & FLAG_DEADLINE == 0 { 0 } else { DEADLINE_BYTES };
-    KEY_LEN_AT + key_len_bytes + deadline_bytes
+    tree_at(flags) + tree_bytes + deadline_bytes
+}
+
+fn tree_at(flags: u8) -> usize {
+    KEY_LEN_AT + if flags & FLAG_LONG_KEY == 0 { 1 } else { 4 }
 }
 
 fn value_len_of(len: usize) -> u32 {
@@ -410,6 +456,7 @@ mod tests {
         ItemParts {
             key,
             value,
+            tree: None,
             deadline: deadline.map(UnixMillis::new),
             kind: ValueKind::Plain,
             access: Access(7),
@@ -487,6 +534,24 @@ mod tests {
         item.write_value(6, &long);
         assert_eq!(item.value()[..6], *b"aB\0\0\0x");
         assert_eq!(item.value()[6..], long);
+    }
+
+    #[test]
+    fn a_range_of_a_value_is_replaced() {
+        let mut item = Item::new(parts(b"key", b"abcdef", None));
+        item.splice_value(1..3, &[b'x'; 200]);
+        item.splice_value(2..201, b"y");
+        check(&item, parts(b"key", b"axydef", None));
+    }
+
+    #[test]
+    fn an_item_keeps_its_tree_when_it_gets_a_deadline() {
+        let tree = Tree::new(crate::collection::records::RecordBuffer::of(&[b"element"]).records());
+        let mut item = Item::new(ItemParts { tree: Some(&tree), ..parts(&[b'k'; 300], b"", None) });
+        item.set_deadline(Some(UnixMillis::new(9)));
+        check(&item, parts(&[b'k'; 300], b"", Some(9)));
+        assert_eq!(item.bytes(), 384 + tree.bytes());
+        assert_eq!(item.into_tree().map(|tree| tree.count()), Some(1));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Longest common subsequence of two strings, by dynamic programming.
 
-use crate::item::{Item, ValueKind};
+use crate::item::Item;
 use crate::read::Reader;
 use crate::{OpError, Reply};
 
@@ -35,7 +35,7 @@ struct Match {
 impl<'s> Reader<'s> {
     pub(crate) fn lcs(&self, keys: [&[u8]; 2], form: LcsForm, value_bytes_max: usize) -> Reply<'s> {
         let items = keys.map(|key| self.find_and_touch(key));
-        if items.iter().flatten().any(|item| item.kind() == ValueKind::Filter) {
+        if items.iter().flatten().any(|item| !item.kind().is_string()) {
             return Reply::Error(OpError::LcsWrongType);
         }
         let [a, b] = items.map(|item| item.map_or(&[][..], Item::value));

@@ -12,6 +12,7 @@ mod bloom;
 mod bucket;
 mod changes;
 mod codec;
+mod collection;
 mod conditional;
 pub mod dump;
 mod entry;
@@ -44,6 +45,7 @@ mod snapshot;
 mod store;
 mod time;
 mod unlogged;
+mod value_type;
 mod version;
 mod watch;
 mod work;
@@ -53,6 +55,12 @@ mod write_codec;
 pub use access::InitialAccess;
 pub use bitfield::{BitField, FieldOp, FieldOverflow, FieldType};
 pub use bitmap::{BitOperator, BitRange, BitUnit};
+pub use collection::op::{
+    Aggregate, Bounds, CollectionRead, CollectionWrite, Combination, Comparison, Derivation,
+    ElementScan, End, HashRead, HashWrite, LexBound, ListRead, ListWrite, MultiKeyRead,
+    MultiKeyWrite, Presence, Sample, ScoreBound, ScoreCondition, Selection, SetOperator, SetRead,
+    SetWrite, SortedSetRead, SortedSetWrite, StoreCommand,
+};
 pub use entry::{
     CorruptEntry, LogEntry, LoggedStep, SlotPart, Steps, encode_flush, encode_header,
     encode_invalidate_prefix, encode_invalidate_prefix_in, encode_invalidate_tag, encode_step,
@@ -72,7 +80,7 @@ pub use op::{
     LeaseToken, LookupMode, OpError, Read, Reply, SetCondition, SetReply, Step, TAGS_COUNT_MAX,
     TtlForm, Write,
 };
-pub use overlay::Overlay;
+pub use overlay::{ImageTooLarge, Overlay};
 pub use pending::PENDING_BUCKET_BYTES_MAX;
 pub use prefetch::{PREFETCH_KEYS_MAX, prefetch_keys};
 pub use removals::{Removal, RemovalCause};
@@ -81,4 +89,6 @@ pub use slot_table::Usage;
 pub use snapshot::{CorruptSnapshot, SnapshotInstall};
 pub use store::Store;
 pub use time::UnixMillis;
+pub use value_type::ValueType;
 pub use watch::Watch;
+pub use work::WriteCost;

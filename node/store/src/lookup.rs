@@ -59,12 +59,10 @@ impl<'a> Lookup<'a> {
         let ttl_ms = item.deadline().map(left);
         let value = item.value();
         match (item.kind(), item.meta().soft_deadline()) {
-            (ValueKind::Filter, _) => Self::WrongType,
+            (kind, _) if !kind.is_string() => Self::WrongType,
             (ValueKind::Negative, _) => Self::Negative { ttl_ms },
-            (ValueKind::Plain | ValueKind::Modified, Some(soft)) if soft <= now => {
-                Self::Stale { value, ttl_ms, lease_ttl_ms }
-            }
-            (ValueKind::Plain | ValueKind::Modified, soft) => {
+            (_, Some(soft)) if soft <= now => Self::Stale { value, ttl_ms, lease_ttl_ms },
+            (_, soft) => {
                 let soft_ms = soft.map(left);
                 // A soft deadline after the hard deadline has no effect.
                 let fresh_ms = soft_ms.filter(|soft| ttl_ms.is_none_or(|ttl| *soft < ttl));

@@ -5,8 +5,10 @@ use std::borrow::Cow;
 use scatterhoard_pending::Query;
 use scatterhoard_ring::Slot;
 
+use crate::write_codec::logged;
 use crate::{
-    BitField, BitOperator, BitRange, FieldOp, InitialAccess, LcsForm, LongDouble, UnixMillis,
+    BitField, BitOperator, BitRange, CollectionRead, CollectionWrite, FieldOp, InitialAccess,
+    LcsForm, LongDouble, MultiKeyRead, MultiKeyWrite, SetWrite, StoreCommand, UnixMillis,
 };
 
 /// A change to one slot. It is logged, replicated, and applied by every replica.
@@ -69,6 +71,10 @@ pub enum Write<'a> {
     /// The effect of a write with keys in several slots on one of them. `image` is the new content from
     /// [`crate::Overlay::image_after`]; if it is empty, the key is removed. Returns `Ok`.
     Replace { key: &'a [u8], image: &'a [u8], cause: ReplaceCause },
+    /// A write to one collection.
+    Collection { key: &'a [u8], op: CollectionWrite<'a> },
+    /// A write to one or more collections.
+    MultiKey(MultiKeyWrite<'a>),
     /// `HOARD.SET`.
     SetWithOptions {
         key: &'a [u8],
@@ -101,18 +107,38 @@ pub enum Write<'a> {
     UpdatePending { bucket: &'a [u8], request: &'a [u8], bytes_max: u32 },
 }
 
+impl Write<'_> {
+    /// The same write with the number from which it derives random choices, if it makes any. Writes to one key in the
+    /// same millisecond should get different numbers.
+    #[must_use]
+    pub fn with_nonce(mut self, next_nonce: impl FnOnce() -> u64) -> Self {
+        if let Self::Collection {
+            op: CollectionWrite::Set { op: SetWrite::Pop { nonce, .. } },
+            ..
+        } = &mut self
+        {
+            *nonce = next_nonce();
+        }
+        self
+    }
+}
+
 /// Maximum number of tags per value.
 pub const TAGS_COUNT_MAX: usize = 32;
 
-/// The command whose effect a [`Write::Replace`] is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplaceCause {
-    /// One that sets values, such as `MSETNX`.
-    Set,
-    /// `RENAME` or `RENAMENX`.
-    Rename,
-    /// `COPY`.
-    Copy,
+logged! {
+    /// The command whose effect a [`Write::Replace`] is.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum ReplaceCause {
+        /// One that sets values, such as `MSETNX`.
+        Set = 0,
+        /// `RENAME` or `RENAMENX`.
+        Rename = 1,
+        /// `COPY`.
+        Copy = 2,
+        /// A [`MultiKeyWrite::Store`].
+        Store { command: StoreCommand } = 3,
+    }
 }
 
 /// Content to set under a key.
@@ -202,6 +228,28 @@ pub enum Expiry {
     After(u64),
 }
 
+impl Expiry {
+    /// The deadline after a write at this time.
+    pub(crate) fn deadline(
+        self,
+        now: UnixMillis,
+        before: Option<UnixMillis>,
+    ) -> Result<Option<UnixMillis>, OpError> {
+        match self {
+            Self::Clear => Ok(None),
+            Self::Keep => Ok(before),
+            Self::At(time) => Ok(Some(time)),
+            Self::After(millis) => {
+                let time = now
+                    .millis()
+                    .checked_add(millis)
+                    .filter(|&time| time <= UnixMillis::MAX.millis());
+                time.map(|time| Some(UnixMillis::new(time))).ok_or(OpError::InvalidExpire)
+            }
+        }
+    }
+}
+
 /// Condition of a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SetCondition<'a> {
@@ -236,6 +284,22 @@ pub enum ExpireCondition {
     Earlier,
     /// Only if the key has a deadline and the new one is earlier (`XX LT`).
     PresentEarlier,
+}
+
+impl ExpireCondition {
+    /// Returns true if a deadline may change in this way. The removal of a missing deadline is no change.
+    pub(crate) fn is_met(self, before: Option<UnixMillis>, after: Option<UnixMillis>) -> bool {
+        let is_later = before.is_some_and(|before| after.is_none_or(|after| after > before));
+        let is_earlier = after.is_some_and(|after| before.is_none_or(|before| after < before));
+        match self {
+            Self::Always => after.is_some() || before.is_some(),
+            Self::Absent => before.is_none(),
+            Self::Present => before.is_some(),
+            Self::Later => is_later,
+            Self::Earlier => is_earlier,
+            Self::PresentEarlier => before.is_some() && is_earlier,
+        }
+    }
 }
 
 /// Reply of a [`Write::Set`].
@@ -284,11 +348,11 @@ pub enum Read<'a> {
     Exists { keys: Vec<&'a [u8]> },
     /// Same as `Exists`, and records a use of the keys.
     Touch { keys: Vec<&'a [u8]> },
-    /// `Status("string")`, `Status("MBbloom--")`, or `Status("none")`.
+    /// A `Status` with the name of the [`crate::ValueType`], or `none`.
     Type { key: &'a [u8] },
     /// The deadline, in one of four forms; `Int(-2)` without the key, `Int(-1)` without a deadline.
     Deadline { key: &'a [u8], form: TtlForm },
-    /// The encoding that Redis would report: `int`, `embstr` or `raw`. `Nil` without the key.
+    /// The encoding that Redis would report, such as `embstr` or `listpack`. `Nil` without the key.
     Encoding { key: &'a [u8] },
     /// Seconds since the last use of the key. `Nil` without the key.
     IdleTime { key: &'a [u8] },
@@ -298,6 +362,10 @@ pub enum Read<'a> {
     RefCount { key: &'a [u8] },
     /// Memory of the key with its overhead, in bytes. `Nil` without the key.
     MemoryUsage { key: &'a [u8] },
+    /// A read of one collection.
+    Collection { key: &'a [u8], op: CollectionRead<'a> },
+    /// A read of one or more collections.
+    MultiKey(MultiKeyRead<'a>),
     /// `HOARD.GET`: the result of [`crate::Lookup::reply`], or the tuple `["miss"]`.
     Lookup { key: &'a [u8], mode: LookupMode },
     /// `BF.EXISTS` and `BF.MEXISTS`: for each item whether it may have been added, as one value or as a
@@ -329,6 +397,12 @@ pub enum Reply<'a> {
     Ok,
     /// No value, or a condition was not met.
     Nil,
+    /// No array.
+    NilArray,
+    /// A floating-point number; a string in RESP2.
+    Double(f64),
+    /// A floating-point number that is a string in both protocols.
+    DoubleText(f64),
     /// A number.
     Int(i64),
     /// A value.
@@ -339,6 +413,12 @@ pub enum Reply<'a> {
     Array(Vec<Reply<'a>>),
     /// One reply with several parts.
     Tuple(Vec<Reply<'a>>),
+    /// Distinct values without an order; an array in RESP2.
+    Set(Vec<Reply<'a>>),
+    /// Names, each followed by its value. A map in RESP3.
+    Entries(Vec<Reply<'a>>),
+    /// Elements, each followed by its value. An array of pairs in RESP3.
+    Pairs(Vec<Reply<'a>>),
     /// One reply with named parts.
     Map(Vec<(&'static str, Reply<'a>)>),
     /// Same as `Map`, but the names are sent like values, not like a `Status`.
@@ -406,6 +486,33 @@ pub enum OpError {
     /// The value or the payload is not a string. Our own text.
     #[error("ERR DUMP and RESTORE support only strings")]
     DumpType,
+    /// The value of a field is not a 64-bit integer.
+    #[error("ERR hash value is not an integer")]
+    FieldNotAnInteger,
+    /// The value of a field is not a number.
+    #[error("ERR hash value is not a float")]
+    FieldNotAFloat,
+    /// The list has no element at this index.
+    #[error("ERR index out of range")]
+    IndexOutOfRange,
+    /// Infinities with different signs were added.
+    #[error("ERR resulting score is not a number (NaN)")]
+    ScoreNotANumber,
+    /// The operation would stall the node. Our own text.
+    #[error(
+        "ERR one command can combine, select or remove at most 1000000 elements; use several commands"
+    )]
+    TooManyElements,
+    /// The collection that would be stored is too large. Our own text.
+    #[error(
+        "ERR the result is too large for one command (proto-max-bulk-len); use several commands"
+    )]
+    ResultTooLarge,
+    /// The reply would have too many elements or bytes. Our own text.
+    #[error(
+        "ERR the reply would be too large; use a smaller range or count, or HSCAN, SSCAN or ZSCAN"
+    )]
+    ReplyTooLarge,
     /// The load leases of this slot use all the memory that is reserved for them.
     #[error("ERR too many load leases in this slot, try again later")]
     TooManyLoads,
@@ -434,14 +541,21 @@ impl Reply<'_> {
     /// The same reply with owned data.
     #[must_use]
     pub fn into_owned(self) -> Reply<'static> {
+        let owned = |items: Vec<Self>| items.into_iter().map(Reply::into_owned).collect();
         match self {
             Reply::Ok => Reply::Ok,
             Reply::Nil => Reply::Nil,
             Reply::Int(number) => Reply::Int(number),
             Reply::Bulk(value) => Reply::Bulk(Cow::Owned(value.into_owned())),
             Reply::Status(word) => Reply::Status(word),
-            Reply::Array(items) => Reply::Array(items.into_iter().map(Reply::into_owned).collect()),
-            Reply::Tuple(items) => Reply::Tuple(items.into_iter().map(Reply::into_owned).collect()),
+            Reply::Array(items) => Reply::Array(owned(items)),
+            Reply::Tuple(items) => Reply::Tuple(owned(items)),
+            Reply::Set(items) => Reply::Set(owned(items)),
+            Reply::Entries(items) => Reply::Entries(owned(items)),
+            Reply::Pairs(items) => Reply::Pairs(owned(items)),
+            Reply::DoubleText(number) => Reply::DoubleText(number),
+            Reply::NilArray => Reply::NilArray,
+            Reply::Double(number) => Reply::Double(number),
             Reply::Map(fields) => {
                 let owned = fields.into_iter().map(|(name, it)| (name, it.into_owned()));
                 Reply::Map(owned.collect())

@@ -1,6 +1,8 @@
 //! Tentative writes on top of a store, for scripts and transactions. A key is copied before its first write, so the
 //! store does not change: it can serve reads and snapshots meanwhile, and a rollback only drops the overlay.
 //!
+//! The copy of a large collection shares its nodes with the original, so it takes constant time.
+//!
 //! All copies are in one table, so a write may have keys in several slots. The overlay has no load leases and no
 //! pending writes to databases. Rejected: writing to the store and undoing it, which needs the store locked for the
 //! whole script.
@@ -9,13 +11,23 @@ use std::collections::HashMap;
 
 use scatterhoard_ring::Slot;
 
+use crate::collection::tree::Tree;
+use crate::events::RecordedEvents;
 use crate::item::{Item, ItemParts, size_class};
 use crate::key_hash::KeyHash;
 use crate::read::{Reader, Tables};
 use crate::slot_table::SlotTable;
 use crate::snapshot::encode_item;
 use crate::write::Writer;
-use crate::{Cursor, Page, Read, Reply, Store, UnixMillis, Watch, Write};
+use crate::{Cursor, Page, Read, Reply, Store, UnixMillis, ValueType, Watch, Write};
+
+/// Images of this size are made even if the limit for values is lower.
+const IMAGE_BYTES_MIN: usize = 8 << 20;
+
+/// A collection cannot be logged as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the collection is too large for a log entry")]
+pub struct ImageTooLarge;
 
 /// The state of a store after the first steps of its next log entry. All methods need the same store, which must
 /// not apply an entry in between, and keys of its slots.
@@ -27,6 +39,10 @@ pub struct Overlay {
     is_flushed: bool,
     /// Memory of `keys`.
     keys_bytes: usize,
+    /// Memory of the trees at the time of their copy, which shares their nodes.
+    shared_bytes: usize,
+    /// Cost of the writes to collections: see [`Write::work_bytes`].
+    work_bytes: usize,
     stamp: UnixMillis,
     first_version: u64,
     seed: u64,
@@ -43,6 +59,8 @@ impl Overlay {
             keys: HashMap::new(),
             is_flushed: false,
             keys_bytes: 0,
+            shared_bytes: 0,
+            work_bytes: 0,
             stamp,
             first_version: store.versions.next(stamp),
             seed: store.seed,
@@ -71,7 +89,14 @@ impl Overlay {
     /// Memory of the copies, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.table.usage().bytes + self.keys_bytes
+        let bytes = self.table.usage().bytes + self.table.garbage_bytes();
+        bytes.saturating_sub(self.shared_bytes) + self.keys_bytes
+    }
+
+    /// The cost of all writes to collections so far, in the unit of [`Write::work_bytes`].
+    #[must_use]
+    pub const fn work_bytes(&self) -> usize {
+        self.work_bytes
     }
 
     /// Length of the copy of a key's value.
@@ -103,6 +128,7 @@ impl Overlay {
             Item::new(ItemParts { value, ..item.parts() })
         });
         if let Some(copy) = copy {
+            self.shared_bytes += copy.tree().map_or(0, Tree::bytes);
             self.table.insert(KeyHash::new(key, self.seed), copy);
         }
         self.keys.insert(key.into(), None);
@@ -126,41 +152,62 @@ impl Overlay {
             stamp: self.stamp,
             value_bytes_max: self.value_bytes_max,
             on_change: &mut on_change,
+            events: &mut RecordedEvents::default(),
+            work_bytes: self.work_bytes,
         };
-        writer.write(write).expect("images of an overlay are valid")
+        let reply = writer.write(write).expect("images of an overlay are valid");
+        self.work_bytes = writer.work_bytes;
+        reply
     }
 
     /// The new content of a key for [`Write::Replace`], if this step has changed it.
-    #[must_use]
-    pub fn image_after(&self, key: &[u8], step: usize) -> Option<Vec<u8>> {
-        self.keys.get(key)?.filter(|&changed_by| changed_by == step)?;
+    ///
+    /// # Errors
+    /// It is a collection that is too large for a log entry.
+    pub fn image_after(&self, key: &[u8], step: usize) -> Result<Option<Vec<u8>>, ImageTooLarge> {
+        if self.keys.get(key) != Some(&Some(step)) {
+            return Ok(None);
+        }
         let mut image = Vec::new();
         if let Some(item) = self.table.find(KeyHash::new(key, self.seed), key) {
+            if item
+                .tree()
+                .is_some_and(|tree| tree.bytes() > 2 * self.value_bytes_max.max(IMAGE_BYTES_MIN))
+            {
+                return Err(ImageTooLarge);
+            }
             encode_item(&mut image, ItemParts { key: b"", ..item.parts() });
         }
-        Some(image)
+        Ok(Some(image))
     }
 
     /// Removes all keys.
     pub fn flush(&mut self) {
         self.table = SlotTable::new(self.seed);
-        self.is_flushed = true;
+        (self.is_flushed, self.shared_bytes) = (true, 0);
     }
 
     /// Starts to watch a key, in its state before the writes of the overlay.
     pub fn watch(&self, store: &mut Store, key: &[u8]) -> Watch {
-        let existed = self.is_in_store(store, key);
+        let number = store.watches.get_or_insert_default().watch(KeyHash::new(key, self.seed));
         Watch {
-            number: store.watches.get_or_insert_default().watch(KeyHash::new(key, self.seed)),
-            existed,
+            number: number ^ self.fields_number(store, key),
+            existed: self.is_in_store(store, key),
         }
+    }
+
+    /// A number that changes when a field of a hash expires.
+    fn fields_number(&self, store: &Store, key: &[u8]) -> u64 {
+        let item = store.reader(Tables::Store(store), self.stamp).find(key);
+        let deadline = item.and_then(|item| item.next_field_deadline(self.stamp));
+        deadline.map_or(0, |deadline| KeyHash::new(&deadline.millis().to_le_bytes(), self.seed).0)
     }
 
     /// Returns true if the key was not written and has not expired since it was watched.
     #[must_use]
     pub fn is_unchanged(&self, store: &Store, key: &[u8], watch: Watch) -> bool {
         store.watches.as_ref().and_then(|it| it.number_of(KeyHash::new(key, self.seed)))
-            == Some(watch.number)
+            == Some(watch.number ^ self.fields_number(store, key))
             && self.keys.get(key).is_none_or(Option::is_none)
             && self.exists(store, key) == watch.existed
     }
@@ -201,6 +248,12 @@ impl Overlay {
     #[must_use]
     pub fn exists(&self, store: &Store, key: &[u8]) -> bool {
         self.reader(store).find(key).is_some()
+    }
+
+    /// As [`Store::value_type`].
+    #[must_use]
+    pub fn value_type(&self, store: &Store, key: &[u8]) -> Option<ValueType> {
+        self.reader(store).value_type(key)
     }
 
     /// The table of the copies, if it replaces the store for this key.

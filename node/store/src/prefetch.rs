@@ -69,6 +69,7 @@ fn first_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
         | Write::CombineBits { to: key, .. }
         | Write::Expire { key, .. }
         | Write::Persist { key }
+        | Write::Collection { key, .. }
         | Write::SetWithOptions { key, .. }
         | Write::AcquireLease { key, .. }
         | Write::Fill { key, .. }
@@ -79,7 +80,7 @@ fn first_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
         Write::SetMany { pairs }
         | Write::SetManyIfAbsent { pairs }
         | Write::SetManyWithExpiry { pairs, .. } => pairs.first().map(|&(key, _)| key),
-        Write::UpdatePending { .. } => None,
+        Write::UpdatePending { .. } | Write::MultiKey(_) => None,
         Write::Delete { keys } | Write::Evict { keys } => keys.first().copied(),
         Write::Rename { from, .. } | Write::Copy { from, .. } => Some(from),
     }

@@ -2,12 +2,14 @@
 
 use std::borrow::Cow;
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use scatterhoard_ring::Slot;
 
 use crate::access::pseudo_random;
 use crate::bitmap;
 use crate::bloom::filter_of;
+use crate::collection::Collection;
 use crate::conditional::digest_reply;
 use crate::item::{Item, ValueKind};
 use crate::key_hash::KeyHash;
@@ -17,7 +19,7 @@ use crate::pending;
 use crate::slot_table::SlotTable;
 use crate::{
     FilterArity, FilterField, LookupMode, OpError, Overlay, Read, Reply, Store, Tag, TtlForm,
-    UnixMillis,
+    UnixMillis, ValueType,
 };
 
 /// Redis stores strings up to this length together with their header (`embstr`).
@@ -41,8 +43,15 @@ impl Store {
         self.reader(Tables::Store(self), now).read(read)
     }
 
-    pub(crate) fn reader<'s>(&self, tables: Tables<'s>, now: UnixMillis) -> Reader<'s> {
-        Reader { tables, seed: self.seed, now, value_bytes_max: self.value_bytes_max }
+    pub(crate) fn reader<'s>(&'s self, tables: Tables<'s>, now: UnixMillis) -> Reader<'s> {
+        let draws_count = Some(&self.draws_count);
+        Reader { tables, seed: self.seed, now, value_bytes_max: self.value_bytes_max, draws_count }
+    }
+
+    /// The type of a key of this store, if it exists. Not a use of the key.
+    #[must_use]
+    pub fn value_type(&self, key: &[u8], now: UnixMillis) -> Option<ValueType> {
+        self.reader(Tables::Store(self), now).value_type(key)
     }
 
     /// Returns the state of a key and its load lease. The caller uses it to decide whether to log a
@@ -55,8 +64,8 @@ impl Store {
         table.lookup(at, key, now)
     }
 
-    /// Returns the conditions that end a value without a write of its key: its deadline and its tags. Both
-    /// are empty if the key does not exist.
+    /// Returns the conditions that change a value without a write of its key: the next deadline of the key or of a
+    /// field, and its tags. Both are empty if the key does not exist.
     #[must_use]
     pub fn deadline_and_tags(
         &self,
@@ -67,7 +76,9 @@ impl Store {
         let table = self.slot_table(slot);
         let item = table.find(KeyHash::new(key, self.seed), key);
         let item = item.filter(|item| table.is_live(item, now));
-        item.map_or((None, Vec::new()), |it| (it.deadline(), it.meta().tags().collect()))
+        let deadline =
+            item.and_then(|it| it.deadline().into_iter().chain(it.next_field_deadline(now)).min());
+        (deadline, item.map_or_else(Vec::new, |it| it.meta().tags().collect()))
     }
 }
 
@@ -82,12 +93,35 @@ pub(crate) enum Tables<'s> {
 
 pub(crate) struct Reader<'s> {
     tables: Tables<'s>,
-    value_bytes_max: usize,
-    seed: u64,
-    now: UnixMillis,
+    pub(crate) value_bytes_max: usize,
+    pub(crate) seed: u64,
+    pub(crate) now: UnixMillis,
+    /// `None` inside a write, which must be deterministic.
+    draws_count: Option<&'s AtomicU64>,
 }
 
 impl<'s> Reader<'s> {
+    /// A reader for the inputs of a write.
+    pub(crate) fn of_table(
+        table: &'s SlotTable,
+        seed: u64,
+        now: UnixMillis,
+        value_bytes_max: usize,
+    ) -> Self {
+        Self { tables: Tables::Slot(table), value_bytes_max, seed, now, draws_count: None }
+    }
+
+    /// A number that differs for each read of a client.
+    pub(crate) fn random_seed(&self) -> u64 {
+        let number = self.draws_count.map_or(0, |count| count.fetch_add(1, Ordering::Relaxed));
+        KeyHash::new(&number.to_le_bytes(), self.seed ^ self.now.millis()).0
+    }
+
+    pub(crate) fn value_type(&self, key: &[u8]) -> Option<ValueType> {
+        self.find(key).map(|item| item.kind().value_type())
+    }
+
+    #[expect(clippy::too_many_lines, reason = "one short arm per command")]
     pub(crate) fn read(&self, read: &Read<'_>) -> Reply<'s> {
         match read {
             Read::Get { key } => self.value(key),
@@ -121,11 +155,13 @@ impl<'s> Reader<'s> {
             Read::Touch { keys } => {
                 count_reply(keys.iter().filter_map(|key| self.find_and_touch(key)).count())
             }
-            Read::Type { key } => Reply::Status(self.find(key).map_or("none", type_name)),
-            Read::Deadline { key, form } => self.deadline(key, *form),
-            Read::Encoding { key } => {
-                self.with_item(key, |item| Reply::Bulk(Cow::Borrowed(encoding(item).as_bytes())))
+            Read::Type { key } => {
+                Reply::Status(self.value_type(key).map_or("none", ValueType::name))
             }
+            Read::Deadline { key, form } => self.deadline(key, *form),
+            Read::Encoding { key } => self.with_item(key, |item| {
+                Reply::Bulk(Cow::Borrowed(encoding(item, self.seed).as_bytes()))
+            }),
             Read::IdleTime { key } => {
                 self.with_item(key, |item| Reply::Int(item.access().idle_secs(self.now) as i64))
             }
@@ -136,6 +172,10 @@ impl<'s> Reader<'s> {
             Read::MemoryUsage { key } => {
                 self.with_item(key, |item| count_reply(item.bytes() + TABLE_BYTES_PER_ENTRY))
             }
+            Read::Collection { key, op } => {
+                self.read_collection(key, op).unwrap_or_else(Reply::Error)
+            }
+            Read::MultiKey(op) => self.read_multi_key(op).unwrap_or_else(Reply::Error),
             Read::Lookup { key, mode } => self.lookup(key, *mode),
             Read::FilterContains { key, items, arity } => self.filter_contains(key, items, *arity),
             Read::FilterInfo { key, field } => self.filter_info(key, *field),
@@ -187,7 +227,7 @@ impl<'s> Reader<'s> {
         to_reply: impl FnOnce(Option<&'s [u8]>) -> Reply<'s>,
     ) -> Reply<'s> {
         match self.find_and_touch(key) {
-            Some(item) if item.kind() == ValueKind::Filter => Reply::Error(OpError::WrongType),
+            Some(item) if !item.kind().is_string() => Reply::Error(OpError::WrongType),
             item => to_reply(item.map(Item::value)),
         }
     }
@@ -248,20 +288,12 @@ fn count_reply(number: usize) -> Reply<'static> {
     Reply::Int(i64::try_from(number).expect("memory is smaller than 2^63 bytes"))
 }
 
-fn encoding(item: &Item) -> &'static str {
+fn encoding(item: &Item, seed: u64) -> &'static str {
     match item.kind() {
-        ValueKind::Modified => "raw",
+        kind if kind.is_collection() => Collection::new(item, seed).encoding(),
         ValueKind::Plain if parse_integer(item.value()).is_some() => "int",
         ValueKind::Plain if item.value_len() <= EMBEDDED_BYTES_MAX => "embstr",
-        ValueKind::Plain | ValueKind::Negative | ValueKind::Filter => "raw",
-    }
-}
-
-fn type_name(item: &Item) -> &'static str {
-    match item.kind() {
-        ValueKind::Plain | ValueKind::Modified => "string",
-        ValueKind::Filter => "MBbloom--",
-        ValueKind::Negative => "none",
+        _ => "raw",
     }
 }
 

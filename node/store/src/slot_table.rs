@@ -10,6 +10,7 @@ mod expire;
 use crate::UnixMillis;
 use crate::bucket::{Bucket, NEVER};
 use crate::changes::Changes;
+use crate::collection::tree::Subtree;
 use crate::entry_meta::Tag;
 use crate::garbage::Garbage;
 use crate::item::Item;
@@ -30,6 +31,9 @@ const MERGED_ENTRIES_MAX: usize = 2 * BUCKET_ENTRIES;
 /// Number of empty buckets that are freed immediately when the last item is removed. Active expiry frees
 /// larger numbers.
 const FREED_BUCKETS_MAX: usize = 64;
+
+/// Budget for freeing a removed tree immediately: 64 nodes. Active expiry frees the rest.
+const TREE_FREE_BUDGET: usize = 256;
 
 /// Usage of one slot or of a whole store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -168,8 +172,12 @@ impl SlotTable {
         }
     }
 
+    pub(crate) fn hash_of(&self, key: &[u8]) -> KeyHash {
+        KeyHash::new(key, self.seed)
+    }
+
     pub(crate) fn place_of(&self, item: &Item) -> u64 {
-        KeyHash::new(item.key(), self.seed).place()
+        self.hash_of(item.key()).place()
     }
 
     /// The earliest time at which active expiry has work, in milliseconds; 0 if it has work now.
@@ -307,7 +315,7 @@ impl SlotTable {
     }
 
     /// Changes an item, but not its key, and updates the accounting.
-    pub(crate) fn modify(&mut self, at: EntryRef, change: impl FnOnce(&mut Item)) {
+    pub(crate) fn modify<T>(&mut self, at: EntryRef, change: impl FnOnce(&mut Item) -> T) -> T {
         if self.changes.is_some() {
             let hash = KeyHash::new(self.item(at).key(), self.seed);
             self.record_change(hash);
@@ -316,10 +324,10 @@ impl SlotTable {
         let item = bucket.item_mut(at.index);
         let had_tags = item.meta().has_tags();
         self.usage.subtract(item);
-        change(item);
+        let result = change(item);
         self.usage.add(item);
         let bits = item.meta().has_tags().then(|| tags_bits(item.meta()));
-        if let Some(deadline) = item.deadline() {
+        if let Some(deadline) = item.first_deadline() {
             bucket.deadline_min = bucket.deadline_min.min(deadline.millis());
             self.deadline_min = self.deadline_min.min(deadline.millis());
         }
@@ -329,6 +337,7 @@ impl SlotTable {
         if let Some(bits) = bits {
             self.update_slot_meta(|slot_meta| slot_meta.add_tagged(bits));
         }
+        result
     }
 
     /// Adds an item. Its key must not exist yet.
@@ -342,7 +351,7 @@ impl SlotTable {
             let bits = tags_bits(item.meta());
             self.update_slot_meta(|slot_meta| slot_meta.add_tagged(bits));
         }
-        if let Some(deadline) = item.deadline() {
+        if let Some(deadline) = item.first_deadline() {
             self.deadline_min = self.deadline_min.min(deadline.millis());
         }
         let at = bucket_index(hash, self.buckets.len());
@@ -352,7 +361,27 @@ impl SlotTable {
         self.usage.bytes += bucket.vector_bytes();
     }
 
-    pub(crate) fn remove(&mut self, at: EntryRef) -> Item {
+    pub(crate) fn remove(&mut self, at: EntryRef) {
+        let item = self.take(at);
+        self.discard_item(item);
+    }
+
+    /// Frees a part of a tree: now if it is small, otherwise during active expiry.
+    pub(crate) fn discard(&mut self, subtree: Subtree) {
+        let mut garbage = self.garbage.take().unwrap_or_default();
+        garbage.add_subtree(subtree);
+        garbage.free_subtrees(&mut { TREE_FREE_BUDGET });
+        self.garbage = Some(garbage).filter(|garbage| !garbage.is_empty());
+    }
+
+    fn discard_item(&mut self, item: Item) {
+        if let Some(tree) = item.into_tree() {
+            self.discard(tree.into_root());
+        }
+    }
+
+    /// Removes an item without freeing it.
+    pub(crate) fn take(&mut self, at: EntryRef) -> Item {
         let bucket = &mut self.buckets[at.bucket];
         self.usage.bytes -= bucket.vector_bytes();
         let item = bucket.remove(at.index);
@@ -387,7 +416,9 @@ impl SlotTable {
         self.clear();
         let garbage = self.garbage.take();
         *self = table;
-        self.garbage = garbage.or(self.garbage.take());
+        if let Some(garbage) = garbage {
+            self.garbage.get_or_insert_default().append(*garbage);
+        }
     }
 
     /// The items with this hash: at most one unless hashes collide.
@@ -442,6 +473,7 @@ impl SlotTable {
             for (_, item) in self.extract_from_bucket(at, |item| !matches(item.key())) {
                 self.record_item_change(&item);
                 self.subtract_usage(&item);
+                self.discard_item(item);
             }
         }
         if self.slot_meta.is_some() {
@@ -508,6 +540,7 @@ impl SlotTable {
     fn retain_in_bucket(&mut self, at: usize, keep: impl FnMut(&Item) -> bool) {
         for (_, item) in self.extract_from_bucket(at, keep) {
             self.subtract_usage(&item);
+            self.discard_item(item);
         }
     }
 
@@ -615,7 +648,15 @@ mod tests {
     fn item(key: &[u8], deadline: Option<u64>) -> Item {
         let deadline = deadline.map(UnixMillis::new);
         let (kind, access, entry_meta) = (ValueKind::Plain, Access(0), EntryMeta::NONE);
-        Item::new(ItemParts { key, value: b"v", deadline, kind, access, meta: entry_meta })
+        Item::new(ItemParts {
+            key,
+            value: b"v",
+            tree: None,
+            deadline,
+            kind,
+            access,
+            meta: entry_meta,
+        })
     }
 
     fn filled(count: u32) -> SlotTable {

@@ -2,11 +2,10 @@
 //! apply log entries; the receiver installs them slot by slot and replaces its own contents.
 //!
 //! ```text
-//! piece      version u8 = 4, record*
+//! piece      version u8 = 5, record*
 //! record     0, stamp u64, last version u64, index of its entry u64
-//!          | 1, slot u16, applied u64, flags u8, (1, first place u64, last place u64, count, item*)*, 0, metadata
+//!          | 1, slot u16, applied u64, flags u8, (1, first place u64, last place u64, count, item*)*, 0, trees, metadata
 //!          | 2, slot u16
-//! item       flags u8, access u32, [deadline u64], [entry metadata], key, value
 //! metadata   count, (key, token u64, until u64, given u64)*, 2 × (count, (tag u64, index u64)*), [pending]
 //! pending    count, (name, last step u64, bucket)*
 //! ```
@@ -24,6 +23,7 @@
 //!   part already sent that changed since the previous piece. So after each piece the part sent has its state
 //!   at *one* log index, which steps with two keys require. Rejected: a log index for each part of a slot; a
 //!   `RENAME` from a part that has applied it to a part that has not could not be replayed.
+//! - A large collection is sent in several pieces, too: see [`trees`].
 //! - Load leases, invalidated tags and pending writes are bounded and sent completely with each piece of a
 //!   slot; the last version counts.
 //! - [`SnapshotCursors`] stores the last place sent. If that record was dropped, or the slot was emptied
@@ -34,16 +34,20 @@
 //! from another snapshot after an aborted transfer. The timestamp advances only at the end: otherwise old
 //! slots would expire a key whose deadline a later log entry extends.
 
+mod items;
+mod trees;
+
 use std::collections::VecDeque;
 
 use scatterhoard_ring::Slot;
 
-use crate::access::Access;
-use crate::bloom::BloomFilter;
+pub(crate) use self::items::{decode_item, encode_item};
+use self::trees::{ReceivedTrees, SentTrees, large_tree};
 use crate::codec::{FieldReader, put_bytes, put_count};
+use crate::collection::tree::Tree;
 use crate::entry::{CorruptEntry, LogEntry};
-use crate::entry_meta::{EntryMeta, InvalidatedTags, Tag};
-use crate::item::{Item, ItemParts, ValueKind};
+use crate::entry_meta::{InvalidatedTags, Tag};
+use crate::item::{Item, ItemParts};
 use crate::key_hash::{HashRange, KeyHash};
 use crate::pending::PendingBuckets;
 use crate::slot_meta::{LoadLease, SlotMeta};
@@ -59,20 +63,18 @@ const PIECE_BYTES: usize = 192 << 10;
 /// Maximum number of slots that are being sent in parts, each to one receiver. If the state of one is
 /// dropped, the slot is sent again from the start.
 const CURSORS_MAX: usize = 64;
+/// A cursor is dropped after this time without a piece, because it keeps old versions of collections.
+const CURSOR_IDLE_MS_MAX: u64 = 120_000;
+/// Budget per piece for freeing the garbage of a slot that has arrived in part, where no active expiry runs.
+const GARBAGE_BUDGET: usize = 16_384;
 
-const VERSION: u8 = 4;
+const VERSION: u8 = 5;
 const RECORD_PARTITION: u8 = 0;
 const RECORD_SLOT: u8 = 1;
 const RECORD_PIECE_END: u8 = 2;
 const SLOT_BEGINS: u8 = 1;
 const SLOT_ENDS: u8 = 2;
 const SLOT_HAS_PENDING: u8 = 4;
-const FLAG_DEADLINE: u8 = 1;
-const FLAG_GROWN: u8 = 2;
-const FLAG_NEGATIVE: u8 = 4;
-const FLAG_FILTER: u8 = 8;
-const FLAG_META: u8 = 16;
-const KIND_FLAGS: u8 = FLAG_GROWN | FLAG_NEGATIVE | FLAG_FILTER;
 /// The lower bits of a position are the id of a cursor, or 0 at the start of a slot.
 const CURSOR_BITS: u32 = 48;
 
@@ -95,15 +97,22 @@ pub(crate) struct SnapshotCursors {
     cursors: VecDeque<SnapshotCursor>,
 }
 
-#[derive(Clone, Copy)]
 struct SnapshotCursor {
     id: u64,
     /// Index of the slot in the store.
     slot_index: usize,
-    /// Everything before this place was sent.
-    place: u64,
+    /// Timestamp of the store when the last piece was created.
+    stamp: UnixMillis,
     /// Number of changes of the slot that the receiver has.
     changes_seen: u64,
+    progress: SlotProgress,
+}
+
+/// The part of a slot that was sent.
+struct SlotProgress {
+    /// All items before this place were sent. `None`: all items.
+    place: Option<u64>,
+    trees: SentTrees,
 }
 
 impl SnapshotCursors {
@@ -112,33 +121,14 @@ impl SnapshotCursors {
         (self.last_id + 1) << 32
     }
 
-    fn open(&mut self, at: usize, place: u64, changes_seen: u64) -> u64 {
-        self.last_id += 1;
-        if self.cursors.len() == CURSORS_MAX {
-            self.cursors.pop_front();
-        }
-        self.cursors.push_back(SnapshotCursor {
-            id: self.last_id,
-            slot_index: at,
-            place,
-            changes_seen,
-        });
-        self.last_id
+    fn take(&mut self, id: u64) -> Option<SnapshotCursor> {
+        self.cursors.remove(self.cursors.iter().position(|cursor| cursor.id == id)?)
     }
 
-    fn find(&self, id: u64) -> Option<SnapshotCursor> {
-        self.cursors.iter().find(|cursor| cursor.id == id).copied()
-    }
-
-    /// Removes a cursor after its next piece was created. Returns the number of changes that no other cursor
-    /// of the slot needs, or `None` if there is no other cursor.
-    fn remove(&mut self, closed: SnapshotCursor) -> Option<u64> {
-        self.cursors.retain(|cursor| cursor.id != closed.id);
-        self.cursors
-            .iter()
-            .filter(|cursor| cursor.slot_index == closed.slot_index)
-            .map(|cursor| cursor.changes_seen)
-            .min()
+    /// The number of changes of a slot that no cursor needs, or `None` if it has no cursor.
+    fn changes_seen_by_all(&self, slot_index: usize) -> Option<u64> {
+        let of_slot = self.cursors.iter().filter(|cursor| cursor.slot_index == slot_index);
+        of_slot.map(|cursor| cursor.changes_seen).min()
     }
 }
 
@@ -151,7 +141,7 @@ pub struct SnapshotInstall {
     /// All slots before this index in the store have arrived.
     slots_arrived: usize,
     /// A slot that has arrived in part.
-    partial_slot: Option<(usize, SlotTable)>,
+    partial_slot: Option<(usize, SlotTable, ReceivedTrees)>,
 }
 
 impl SnapshotInstall {
@@ -180,10 +170,14 @@ impl Store {
             }
         }
         let first = usize::try_from(position >> CURSOR_BITS).ok()?.saturating_sub(1);
-        let mut cursor = self.snapshot_cursors.find(position & ((1 << CURSOR_BITS) - 1));
+        let mut cursor = self.snapshot_cursors.take(position & ((1 << CURSOR_BITS) - 1));
+        if let Some(other) = cursor.take_if(|cursor| cursor.slot_index != first) {
+            self.close_cursor(other);
+        }
         for at in first..self.slots.len() {
             let (slot, table, cursor) = (self.slot_at(at), &self.slots[at], cursor.take());
             if table.applied_index == 0 && table.is_empty() {
+                cursor.into_iter().for_each(|cursor| self.close_cursor(cursor));
                 continue;
             }
             // A slot that fits into one piece is not split.
@@ -193,16 +187,11 @@ impl Store {
                 encode_piece_end(out, slot);
                 return Some(encode_position(at, 0));
             }
-            let rest = encode_slot(out, slot, table, cursor, start + PIECE_BYTES);
-            // Opened before the previous cursor is removed, so that changes are recorded without a gap.
-            let next = rest.map(|place| {
-                let changes_seen =
-                    self.slots[at].begin_change_log(self.snapshot_cursors.changes_start());
-                self.snapshot_cursors.open(at, place, changes_seen)
+            let rest = self.update_slot(at, |table| {
+                encode_slot(out, slot, table, cursor, start + PIECE_BYTES)
             });
-            if let Some(cursor) = cursor {
-                self.close_cursor(cursor);
-            }
+            let next = rest.map(|progress| self.open_cursor(at, progress));
+            self.drop_seen_changes(at);
             if let Some(next) = next {
                 encode_piece_end(out, slot);
                 return Some(encode_position(at, next));
@@ -211,9 +200,40 @@ impl Store {
         None
     }
 
+    /// Returns the id of the new cursor.
+    fn open_cursor(&mut self, slot_index: usize, progress: SlotProgress) -> u64 {
+        let cursors = &mut self.snapshot_cursors;
+        let changes_seen = self.slots[slot_index].begin_change_log(cursors.changes_start());
+        cursors.last_id += 1;
+        let (id, stamp) = (cursors.last_id, self.stamp);
+        cursors.cursors.push_back(SnapshotCursor { id, slot_index, stamp, changes_seen, progress });
+        self.close_abandoned_cursors();
+        id
+    }
+
+    /// Closes the cursors that have not been used for long, and the oldest ones if there are too many.
+    pub(crate) fn close_abandoned_cursors(&mut self) {
+        let now = self.stamp;
+        loop {
+            let cursors = &mut self.snapshot_cursors.cursors;
+            let is_full = cursors.len() > CURSORS_MAX;
+            let Some(oldest) =
+                cursors.pop_front_if(|it| is_full || it.stamp.plus(CURSOR_IDLE_MS_MAX) < now)
+            else {
+                return;
+            };
+            self.close_cursor(oldest);
+        }
+    }
+
     fn close_cursor(&mut self, cursor: SnapshotCursor) {
-        let table = &mut self.slots[cursor.slot_index];
-        match self.snapshot_cursors.remove(cursor) {
+        self.update_slot(cursor.slot_index, |table| cursor.progress.trees.discard(table));
+        self.drop_seen_changes(cursor.slot_index);
+    }
+
+    fn drop_seen_changes(&mut self, slot_index: usize) {
+        let table = &mut self.slots[slot_index];
+        match self.snapshot_cursors.changes_seen_by_all(slot_index) {
             Some(changes_seen) => table.drop_changes(changes_seen),
             None => table.end_change_log(),
         }
@@ -306,16 +326,24 @@ impl Store {
         let at = at.ok_or(CorruptSnapshot("slot of another partition, or out of order"))?;
         let applied = fields.fixed().map(u64::from_le_bytes)?;
         let flags = fields.byte()?;
-        let before = install.partial_slot.take().filter(|(partial, _)| *partial == at);
-        let mut table = match before {
-            _ if flags & SLOT_BEGINS != 0 => SlotTable::new(self.seed),
-            Some((_, table)) => table,
+        let before = install.partial_slot.take().filter(|(partial, ..)| *partial == at);
+        let (mut table, mut trees) = match before {
+            Some((_, mut table, trees)) if flags & SLOT_BEGINS != 0 => {
+                trees.discard(&mut table);
+                table.replace(SlotTable::new(self.seed));
+                (table, ReceivedTrees::default())
+            }
+            Some((_, table, trees)) => (table, trees),
+            None if flags & SLOT_BEGINS != 0 => {
+                (SlotTable::new(self.seed), ReceivedTrees::default())
+            }
             None => return Err(CorruptSnapshot("slot record without its start")),
         };
         table.applied_index = applied;
         while fields.flag()? {
-            install_range(&mut table, fields, self.seed)?;
+            install_range(&mut table, fields, &mut trees)?;
         }
+        trees.install(&mut table, fields)?;
         install_slot_meta(&mut table, fields)?;
         let pending = match flags & SLOT_HAS_PENDING {
             0 => PendingBuckets::default(),
@@ -323,9 +351,11 @@ impl Store {
         };
         table.update_pending(|before| *before = pending);
         if flags & SLOT_ENDS == 0 {
-            install.partial_slot = Some((at, table));
+            table.free_garbage(&mut { GARBAGE_BUDGET });
+            install.partial_slot = Some((at, table, trees));
             return Ok(());
         }
+        trees.attach(&mut table)?;
         self.clear_unsent(install, at, index);
         install.slots_arrived = at + 1;
         if self.applied_index < index {
@@ -357,41 +387,53 @@ fn encode_position(at: usize, cursor: u64) -> u64 {
     (at as u64 + 1) << CURSOR_BITS | cursor
 }
 
-/// Appends the unsent part of a slot, up to a length of `out`. Returns the place to continue from, if the
-/// slot is not complete.
+/// Appends the unsent part of a slot, up to a length of `out`. Returns the progress, if the slot is not complete.
 fn encode_slot(
     out: &mut Vec<u8>,
     slot: Slot,
-    table: &SlotTable,
+    table: &mut SlotTable,
     cursor: Option<SnapshotCursor>,
     length_max: usize,
-) -> Option<u64> {
+) -> Option<SlotProgress> {
     let changed =
-        cursor.and_then(|cursor| table.changes()?.since(cursor.changes_seen, cursor.place));
+        cursor.as_ref().and_then(|it| table.changes()?.since(it.changes_seen, it.progress.place));
     out.push(RECORD_SLOT);
     out.extend_from_slice(&slot.number().to_le_bytes());
     out.extend_from_slice(&table.applied_index.to_le_bytes());
     let flags_at = out.len();
     out.push(if changed.is_none() { SLOT_BEGINS } else { 0 });
-    let place = cursor.filter(|_| changed.is_some()).map_or(0, |cursor| cursor.place);
+    let SlotProgress { mut place, mut trees } = match cursor {
+        Some(cursor) if changed.is_some() => cursor.progress,
+        outdated => {
+            outdated.into_iter().for_each(|cursor| cursor.progress.trees.discard(table));
+            SlotProgress { place: Some(0), trees: SentTrees::default() }
+        }
+    };
+    // Further items wait until the large collections so far are complete.
+    let next_place = place.filter(|_| trees.is_complete());
     for changed in changed.into_iter().flatten() {
         let range = HashRange { first: changed, last: changed };
         let items = table.items_with_hash(KeyHash::from_place(changed)).map(|item| (changed, item));
-        encode_range(out, range, &items.collect::<Vec<_>>());
+        encode_range(out, range, &items.collect::<Vec<_>>(), &mut trees);
     }
     // Changed items do not count towards the limit, so that each piece also contains items not sent before.
     let length_max = length_max.max(out.len() + PIECE_BYTES / 4);
-    let rest = encode_remaining_items(out, table, place, length_max);
-    if rest.is_none() {
-        out[flags_at] |= SLOT_ENDS;
+    if let Some(next_place) = next_place {
+        place = encode_remaining_items(out, table, next_place, length_max, &mut trees);
     }
     out.push(0);
+    trees.encode(out, table, length_max);
     encode_slot_meta(out, table.slot_meta());
     if let Some(pending) = table.pending() {
         out[flags_at] |= SLOT_HAS_PENDING;
         pending.encode(out);
     }
-    rest
+    if place.is_some() || !trees.is_complete() {
+        return Some(SlotProgress { place, trees });
+    }
+    out[flags_at] |= SLOT_ENDS;
+    trees.discard(table);
+    None
 }
 
 fn encode_slot_meta(out: &mut Vec<u8>, slot_meta: Option<&SlotMeta>) {
@@ -422,11 +464,14 @@ fn encode_remaining_items(
     table: &SlotTable,
     place: u64,
     length_max: usize,
+    trees: &mut SentTrees,
 ) -> Option<u64> {
+    // The records of large collections follow after all items.
+    let mut trees_bytes = 0;
     for (bucket, items) in table.buckets_from(place) {
         let mut range = HashRange { first: bucket.first.max(place), ..bucket };
         let items = items_in_range(table, items, range);
-        let mut length = out.len();
+        let mut length = out.len() + trees_bytes;
         let last_sent = items.windows(2).position(|pair| {
             length += pair[0].1.bytes();
             length >= length_max && pair[0].0 != pair[1].0
@@ -435,8 +480,10 @@ fn encode_remaining_items(
         if let Some(last_sent) = last_sent {
             range.last = items[last_sent].0;
         }
-        encode_range(out, range, &items[..sent_count]);
-        if last_sent.is_some() || out.len() >= length_max {
+        encode_range(out, range, &items[..sent_count], trees);
+        let trees = items[..sent_count].iter().filter_map(|(_, item)| large_tree(item));
+        trees_bytes += trees.map(Tree::bytes).sum::<usize>();
+        if last_sent.is_some() || out.len() + trees_bytes >= length_max {
             return range.last.checked_add(1);
         }
     }
@@ -456,40 +503,30 @@ fn items_in_range<'b>(
     selected
 }
 
-fn encode_range(out: &mut Vec<u8>, range: HashRange, items: &[(u64, &Item)]) {
+fn encode_range(
+    out: &mut Vec<u8>,
+    range: HashRange,
+    items: &[(u64, &Item)],
+    trees: &mut SentTrees,
+) {
     out.push(1);
     out.extend_from_slice(&range.first.to_le_bytes());
     out.extend_from_slice(&range.last.to_le_bytes());
     put_count(out, items.len());
     for (_, item) in items {
-        encode_item(out, item.parts());
+        if large_tree(item).is_some() {
+            trees.add_shell(item.key());
+            encode_item(out, ItemParts { tree: Some(&Tree::default()), ..item.parts() });
+        } else {
+            encode_item(out, item.parts());
+        }
     }
-}
-
-pub(crate) fn encode_item(out: &mut Vec<u8>, parts: ItemParts<'_>) {
-    let kind = match parts.kind {
-        ValueKind::Plain => 0,
-        ValueKind::Modified => FLAG_GROWN,
-        ValueKind::Negative => FLAG_NEGATIVE,
-        ValueKind::Filter => FLAG_FILTER,
-    };
-    let deadline = if parts.deadline.is_some() { FLAG_DEADLINE } else { 0 };
-    out.push(kind | deadline | if parts.meta.is_none() { 0 } else { FLAG_META });
-    out.extend_from_slice(&parts.access.0.to_le_bytes());
-    if let Some(deadline) = parts.deadline {
-        out.extend_from_slice(&deadline.millis().to_le_bytes());
-    }
-    if !parts.meta.is_none() {
-        put_bytes(out, parts.meta.as_bytes());
-    }
-    put_bytes(out, parts.key);
-    put_bytes(out, parts.value);
 }
 
 fn install_range(
     table: &mut SlotTable,
     fields: &mut FieldReader<'_>,
-    seed: u64,
+    trees: &mut ReceivedTrees,
 ) -> Result<(), CorruptSnapshot> {
     let first = fields.fixed().map(u64::from_le_bytes)?;
     let last = fields.fixed().map(u64::from_le_bytes)?;
@@ -503,12 +540,15 @@ fn install_range(
         table.clear_range(range);
     }
     for _ in 0..fields.count()? {
-        let parts = decode_item(fields)?;
-        let hash = KeyHash::new(parts.key, seed);
-        if !range.contains(hash.place()) || table.locate(hash, parts.key).is_some() {
+        let item = decode_item(fields, None)?;
+        let hash = table.hash_of(item.key());
+        if !range.contains(hash.place()) || table.locate(hash, item.key()).is_some() {
             return Err(CorruptSnapshot("key outside its hash range, or duplicate"));
         }
-        table.insert(hash, Item::new(parts));
+        if item.tree().is_some_and(|tree| tree.count() == 0) {
+            trees.add_shell(item.key());
+        }
+        table.insert(hash, item);
     }
     Ok(())
 }
@@ -543,36 +583,4 @@ fn decode_tags(fields: &mut FieldReader<'_>) -> Result<InvalidatedTags, CorruptS
         tags.insert(tag, fields.fixed().map(u64::from_le_bytes)?);
     }
     Ok(tags)
-}
-
-pub(crate) fn decode_item<'a>(
-    fields: &mut FieldReader<'a>,
-) -> Result<ItemParts<'a>, CorruptSnapshot> {
-    let flags = fields.byte()?;
-    if flags & !(FLAG_DEADLINE | FLAG_META | KIND_FLAGS) != 0 {
-        return Err(CorruptSnapshot("unknown kind of value"));
-    }
-    let kind = match flags & KIND_FLAGS {
-        0 => ValueKind::Plain,
-        FLAG_GROWN => ValueKind::Modified,
-        FLAG_NEGATIVE => ValueKind::Negative,
-        FLAG_FILTER => ValueKind::Filter,
-        _ => return Err(CorruptSnapshot("value with two types")),
-    };
-    let access = Access(fields.fixed().map(u32::from_le_bytes)?);
-    let deadline = if flags & FLAG_DEADLINE == 0 {
-        None
-    } else {
-        Some(UnixMillis::new(fields.fixed().map(u64::from_le_bytes)?))
-    };
-    let entry_meta = if flags & FLAG_META == 0 {
-        EntryMeta::NONE
-    } else {
-        EntryMeta::parse(fields.bytes()?).ok_or(CorruptSnapshot("invalid entry metadata"))?
-    };
-    let (key, value) = (fields.bytes()?, fields.bytes()?);
-    if kind == ValueKind::Filter && BloomFilter::parse(value).is_none() {
-        return Err(CorruptSnapshot("invalid filter"));
-    }
-    Ok(ItemParts { key, value, deadline, kind, access, meta: entry_meta })
 }

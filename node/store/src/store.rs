@@ -1,6 +1,7 @@
 //! State of one partition: its slots and its current time.
 
 use std::slice;
+use std::sync::atomic::AtomicU64;
 
 use scatterhoard_pending::Bucket;
 use scatterhoard_ring::{Slot, SlotRange};
@@ -43,6 +44,8 @@ pub struct Store {
     pub(crate) removals: Removals,
     /// `None` until a key is watched.
     pub(crate) watches: Option<Box<Watches>>,
+    /// Number of reads that have made random choices. Not part of the replicated state.
+    pub(crate) draws_count: AtomicU64,
 }
 
 /// The current log entry and the slots that it may change.
@@ -93,6 +96,7 @@ impl Store {
             touched: Vec::new(),
             removals: Removals::default(),
             watches: None,
+            draws_count: AtomicU64::new(0),
         }
     }
 
@@ -139,6 +143,7 @@ impl Store {
         // Not only the timestamp of the entry: if that went back, replicas before and after a run of active
         // expiry would have different keys.
         self.stamp = self.stamp.max(timestamp);
+        self.close_abandoned_cursors();
         let (version, slots_count) = (self.versions.next(self.stamp), self.slots.len());
         EntryScope { index, stamp: self.stamp, version, slots_count, is_logged: true }
     }
@@ -339,10 +344,20 @@ impl Store {
         let reply = self.update_slot(at, |table| {
             let on_change =
                 &mut |_: &[u8], hash| watches.iter_mut().for_each(|it| it.record_change(hash));
-            let mut writer =
-                Writer { table, seed, index, version, stamp, value_bytes_max, on_change };
-            match events.is_enabled() {
-                true => writer.write_with_events(&step.write, &mut events),
+            let events = &mut events;
+            let mut writer = Writer {
+                table,
+                seed,
+                index,
+                version,
+                stamp,
+                value_bytes_max,
+                on_change,
+                events,
+                work_bytes: 0,
+            };
+            match writer.events.is_enabled() {
+                true => writer.write_with_events(&step.write),
                 false => writer.write(&step.write),
             }
         });

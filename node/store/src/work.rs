@@ -5,12 +5,16 @@ use scatterhoard_ring::Slot;
 
 use crate::bitfield::written_length;
 use crate::bitmap::SOURCES_BYTES_MAX;
+use crate::collection::cost::Extent;
 use crate::dump::restored_length;
+use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::{Read, SetCondition, Store, Write};
 
 /// Cost of a decompressed byte, and of a cell in the table of `LCS`.
 const LOOP_FACTOR: usize = 4;
+/// Cost of a byte of a collection whose elements are searched, combined or removed one by one.
+const COLLECTION_FACTOR: usize = 8;
 /// Cost of the digest of a large value.
 const DIGEST_BYTES: usize = 16 << 20;
 
@@ -33,18 +37,65 @@ impl Write<'_> {
     }
 }
 
+/// Estimated cost of a write to collections, from their current size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WriteCost {
+    /// As [`Write::work_bytes`].
+    pub work_bytes: usize,
+    /// Size of the elements in the reply.
+    pub reply_bytes: usize,
+}
+
+impl Write<'_> {
+    /// Returns true if [`Store::write_cost`] is not always 0.
+    #[must_use]
+    pub fn depends_on_size(&self) -> bool {
+        !matches!(self.extent(), Extent::Nothing)
+    }
+
+    fn extent(&self) -> Extent {
+        match self {
+            Self::Collection { op, .. } => op.extent(),
+            Self::MultiKey(op) => op.extent(),
+            _ => Extent::Nothing,
+        }
+    }
+}
+
 impl Store {
+    /// Estimated cost of a write to collections of this store. It is 0 for other writes.
+    #[must_use]
+    pub fn write_cost(&self, write: &Write<'_>) -> WriteCost {
+        let extent = write.extent();
+        let bytes_in = |key: &[u8]| self.item_of(key).map_or(0, |item| extent.bytes_in(item));
+        let bytes = match write {
+            Write::Collection { key, .. } => bytes_in(key),
+            Write::MultiKey(op) => op.all_keys().map(bytes_in).fold(0, usize::saturating_add),
+            _ => 0,
+        };
+        WriteCost {
+            work_bytes: bytes.saturating_mul(COLLECTION_FACTOR).min(SOURCES_BYTES_MAX),
+            reply_bytes: if matches!(extent, Extent::Returned(_)) { bytes } else { 0 },
+        }
+    }
+
+    fn item_of(&self, key: &[u8]) -> Option<&Item> {
+        self.slot_table(Slot::for_key(key)).find(KeyHash::new(key, self.seed), key)
+    }
+
     /// Estimated cost of a read with the current values, at most 64 MiB.
     #[must_use]
     pub fn read_work_bytes(&self, read: &Read<'_>) -> usize {
-        let length = |key: &[u8]| {
-            let item = self.slot_table(Slot::for_key(key)).find(KeyHash::new(key, self.seed), key);
-            item.map_or(0, |item| item.value_len())
+        let length = |key: &[u8]| self.item_of(key).map_or(0, Item::value_len);
+        let searched = |key: &&[u8]| {
+            self.item_of(key).map_or(0, Item::bytes).saturating_mul(COLLECTION_FACTOR)
         };
         let bytes = match read {
             Read::CountBits { key, .. } | Read::FindBit { key, .. } | Read::Digest { key } => {
                 length(key)
             }
+            Read::Collection { key, op } if op.may_search() => searched(key),
+            Read::MultiKey(op) => op.keys().iter().map(searched).fold(0, usize::saturating_add),
             Read::Lcs { keys, .. } => {
                 keys.iter().map(|key| length(key) + 1).fold(LOOP_FACTOR, usize::saturating_mul)
             }

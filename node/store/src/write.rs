@@ -6,9 +6,11 @@ use crate::access::{Access, pseudo_random};
 use crate::codec::FieldReader;
 use crate::conditional::has_digest;
 use crate::entry_meta::EntryMeta;
+use crate::events::RecordedEvents;
 use crate::item::{Item, ItemParts, ValueKind};
 use crate::key_hash::KeyHash;
 use crate::number::parse_integer;
+use crate::read::Reader;
 use crate::slot_table::{EntryRef, SlotTable};
 use crate::snapshot::decode_item;
 use crate::{
@@ -30,6 +32,9 @@ pub(crate) struct Writer<'s> {
     pub(crate) value_bytes_max: usize,
     /// Is called for each key whose value or deadline changes.
     pub(crate) on_change: &'s mut dyn FnMut(&[u8], KeyHash),
+    pub(crate) events: &'s mut RecordedEvents,
+    /// Cost of the writes to collections so far: see [`crate::work`].
+    pub(crate) work_bytes: usize,
 }
 
 /// A key, its hash, and its position if it exists.
@@ -108,6 +113,8 @@ impl Writer<'_> {
             Write::ReleaseLease { key, token } => Ok(self.release_lease(key, *token)),
             Write::ReserveFilter { key, layout } => self.reserve_filter(key, *layout),
             Write::AddToFilter { key, items, arity } => self.add_to_filter(key, items, *arity),
+            Write::Collection { key, op } => self.write_collection(key, op),
+            Write::MultiKey(op) => self.write_multi_key(op),
             Write::Replace { key, image, .. } => return self.replace(key, image),
             Write::UpdatePending { bucket, request, bytes_max } => {
                 return self.update_pending(bucket, request, *bytes_max);
@@ -263,17 +270,7 @@ impl Writer<'_> {
             return Ok(Reply::Int(0));
         };
         let before = self.table.item(at).deadline();
-        // No deadline counts as later than any deadline.
-        let is_later = before.is_some_and(|before| after.is_none_or(|after| after > before));
-        let is_earlier = after.is_some_and(|after| before.is_none_or(|before| after < before));
-        let is_met = match when {
-            ExpireCondition::Always => after.is_some() || before.is_some(),
-            ExpireCondition::Absent => before.is_none(),
-            ExpireCondition::Present => before.is_some(),
-            ExpireCondition::Later => is_later,
-            ExpireCondition::Earlier => is_earlier,
-            ExpireCondition::PresentEarlier => before.is_some() && is_earlier,
-        };
+        let is_met = when.is_met(before, after);
         if is_met {
             self.put_deadline(key_slot, after);
         }
@@ -287,7 +284,7 @@ impl Writer<'_> {
         if from != to && !(only_if_absent && target_exists) {
             self.table.revoke_lease(from);
             (self.on_change)(from, KeyHash::new(from, self.seed));
-            let source = self.table.remove(source);
+            let source = self.table.take(source);
             self.put_parts(to, source.parts());
         }
         Ok(if only_if_absent { Reply::Int(i64::from(!target_exists)) } else { Reply::Ok })
@@ -315,13 +312,18 @@ impl Writer<'_> {
             self.remove(key_slot);
             return Ok(Reply::Ok);
         }
-        let parts = decode_item(&mut FieldReader(image))
-            .map_err(|_| CorruptEntry("invalid image of a key"))?;
-        let mut item = Item::new(ItemParts { key, ..parts });
+        let item = decode_item(&mut FieldReader(image), Some(key)).ok();
+        let item = item.filter(|item| item.tree().is_none_or(|tree| tree.count() > 0));
+        let mut item = item.ok_or(CorruptEntry("invalid image of a key"))?;
         // The value was valid before this entry. A later step of the entry may invalidate one of its tags.
         item.set_written_index(self.index.saturating_sub(1));
         self.replace_item(key_slot, item);
         Ok(Reply::Ok)
+    }
+
+    /// Reads the slot without removing expired keys.
+    pub(crate) fn reader(&self) -> Reader<'_> {
+        Reader::of_table(self.table, self.seed, self.stamp, self.value_bytes_max)
     }
 
     /// Looks up a key. Removes it if it is expired or stale.
@@ -338,11 +340,9 @@ impl Writer<'_> {
 
     /// Position of the value. Returns an error if it is not a string.
     pub(crate) fn string_at(&self, key_slot: KeySlot<'_>) -> Result<Option<EntryRef>, OpError> {
-        match key_slot.value_at.map(|at| self.table.item(at).kind()) {
-            Some(ValueKind::Filter) => Err(OpError::WrongType),
-            Some(ValueKind::Plain | ValueKind::Modified | ValueKind::Negative) | None => {
-                Ok(key_slot.value_at)
-            }
+        match key_slot.value_at {
+            Some(at) if !self.table.item(at).kind().is_string() => Err(OpError::WrongType),
+            at => Ok(at),
         }
     }
 
@@ -352,16 +352,8 @@ impl Writer<'_> {
         key_slot: KeySlot<'_>,
         expiry: Expiry,
     ) -> Result<Option<UnixMillis>, OpError> {
-        match expiry {
-            Expiry::Clear => Ok(None),
-            Expiry::Keep => Ok(key_slot.value_at.and_then(|at| self.table.item(at).deadline())),
-            Expiry::At(time) => Ok(Some(time)),
-            Expiry::After(millis) => {
-                let time = self.stamp.millis().checked_add(millis);
-                let time = time.filter(|&time| time <= UnixMillis::MAX.millis());
-                time.map(|time| Some(UnixMillis::new(time))).ok_or(OpError::InvalidExpire)
-            }
-        }
+        let kept = key_slot.value_at.filter(|_| expiry == Expiry::Keep);
+        expiry.deadline(self.stamp, kept.and_then(|at| self.table.item(at).deadline()))
     }
 
     fn check_length(&self, start: usize, more: usize) -> Result<(), OpError> {
@@ -382,7 +374,8 @@ impl Writer<'_> {
             self.remove(key_slot);
             return;
         }
-        match key_slot.item_at {
+        // A tree is not changed in place, because it must be freed in slices.
+        match key_slot.item_at.filter(|&at| self.table.item(at).tree().is_none()) {
             Some(at) => self.modify(key_slot, at, |item| {
                 let fits = item.deadline().is_some() == entry.deadline.is_some()
                     && item.meta() == entry.meta;
@@ -464,7 +457,7 @@ impl Writer<'_> {
 impl<'a> NewEntry<'a> {
     fn parts(self, key: &'a [u8], access: Access) -> ItemParts<'a> {
         let Self { value, deadline, kind, meta } = self;
-        ItemParts { key, value, deadline, kind, access, meta }
+        ItemParts { key, value, tree: None, deadline, kind, access, meta }
     }
 }
 

@@ -1,12 +1,13 @@
 //! Encoding of the writes in a log entry: a kind, and the fields of that kind.
 
+mod field;
 mod strings;
 
+pub(crate) use self::field::{Field, logged};
 use crate::codec::{FieldReader, put_bytes, put_count};
 use crate::{
     Content, CorruptEntry, EntryOptions, ExpireCondition, Expiry, FilterArity, FilterLayout,
-    LeaseToken, LongDouble, LookupMode, ReplaceCause, SetCondition, SetReply, TAGS_COUNT_MAX,
-    UnixMillis, Write,
+    LeaseToken, LongDouble, LookupMode, SetCondition, SetReply, TAGS_COUNT_MAX, UnixMillis, Write,
 };
 
 pub(crate) fn kind_of(write: &Write<'_>) -> u8 {
@@ -41,6 +42,8 @@ pub(crate) fn kind_of(write: &Write<'_>) -> u8 {
         Write::SetBit { .. } => 31,
         Write::UpdateFields { .. } => 32,
         Write::CombineBits { .. } => 33,
+        Write::Collection { .. } => 41,
+        Write::MultiKey(_) => 42,
     }
 }
 
@@ -116,10 +119,15 @@ pub(crate) fn encode_write(out: &mut Vec<u8>, write: &Write<'_>) {
             }
         }
         Write::Replace { key, image, cause } => {
-            out.push(*cause as u8);
+            cause.encode(out);
             put_bytes(out, key);
             put_bytes(out, image);
         }
+        Write::Collection { key, op } => {
+            put_bytes(out, key);
+            op.encode(out);
+        }
+        Write::MultiKey(op) => op.encode(out),
         Write::Expire { key, expiry, when } => {
             out.push(expire_condition_code(*when));
             encode_expiry(out, *expiry);
@@ -317,7 +325,13 @@ pub(crate) fn decode_write<'a>(
             let replace = fields.flag()?;
             Write::Copy { from: fields.bytes()?, to: fields.bytes()?, replace }
         }
-        40 => return decode_replace(fields),
+        40 => Write::Replace {
+            cause: Field::decode(fields)?,
+            key: fields.bytes()?,
+            image: fields.bytes()?,
+        },
+        41 => Write::Collection { key: fields.bytes()?, op: Field::decode(fields)? },
+        42 => Write::MultiKey(Field::decode(fields)?),
         15 => Write::Evict { keys: fields.list(FieldReader::bytes)? },
         19..=24 => return decode_load_or_filter(kind, fields),
         26 => {
@@ -368,14 +382,6 @@ fn decode_load_or_filter<'a>(
         }
         _ => return Err(CorruptEntry("unknown write command")),
     })
-}
-
-fn decode_replace<'a>(fields: &mut FieldReader<'a>) -> Result<Write<'a>, CorruptEntry> {
-    let (code, causes) =
-        (fields.byte()?, [ReplaceCause::Set, ReplaceCause::Rename, ReplaceCause::Copy]);
-    let cause = causes.into_iter().find(|&cause| cause as u8 == code);
-    let cause = cause.ok_or(CorruptEntry("unknown cause of a replacement"))?;
-    Ok(Write::Replace { key: fields.bytes()?, image: fields.bytes()?, cause })
 }
 
 fn decode_token(fields: &mut FieldReader<'_>) -> Result<LeaseToken, CorruptEntry> {

@@ -3,7 +3,7 @@
 use super::{Options, Parsed, Request, container, find_option, help, is_option, session, table};
 use crate::{
     ClientAttribute, ClientCommand, ClientFilter, ClientKind, ClientMatch, CommandError,
-    PauseScope, ReplyMode, SessionCommand, TrackingOptions,
+    PauseScope, ReplyMode, SessionCommand, TrackingOptions, UnblockMode,
     error::{ECHO_CHARS_MAX, printable},
     number,
 };
@@ -37,6 +37,8 @@ table! { Connection;
         tracking "ON|OFF [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]"
             [NoScript Loading Stale] "6.0.0" "Sets whether this connection receives invalidations";
         trackinginfo [NoScript Loading Stale] "6.2.0" "Returns the tracking settings of this connection";
+        unblock "client-id [TIMEOUT|ERROR]" [Admin NoScript Loading Stale]
+            "5.0.0" "Ends the blocking command of a connection";
         unpause [Admin NoScript Loading Stale] "6.2.0" "Resumes paused commands"
             complexity "O(n) in the number of paused connections";
         help [Loading Stale] "5.0.0" "Prints this help";
@@ -187,6 +189,19 @@ fn pause(request: Request<'_>) -> Parsed<'_> {
         Some(word) => find_option(word, &scopes).ok_or(CommandError::PauseScope)?,
     };
     client(ClientCommand::Pause { timeout_ms: request.timeout_ms(2)?, scope })
+}
+
+fn unblock(request: Request<'_>) -> Parsed<'_> {
+    if request.len() > 4 {
+        return Err(request.subcommand_arity());
+    }
+    let modes = [("TIMEOUT", UnblockMode::Timeout), ("ERROR", UnblockMode::Error)];
+    let mode = match request.options_from(3).next() {
+        None => UnblockMode::Timeout,
+        Some(word) => find_option(word, &modes).ok_or(CommandError::UnblockMode)?,
+    };
+    let id = u64::try_from(request.integer(2)?).unwrap_or(u64::MAX);
+    client(ClientCommand::Unblock { id, mode })
 }
 
 fn tracking(request: Request<'_>) -> Parsed<'_> {

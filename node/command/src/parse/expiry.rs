@@ -9,6 +9,9 @@ use crate::{
     number,
 };
 
+/// The latest deadline that Redis 8 accepts for a field of a hash, in milliseconds since the epoch.
+const FIELD_DEADLINE_MS_MAX: u64 = (1 << 46) - 1;
+
 /// Format of a deadline.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum TimeUnit {
@@ -58,6 +61,19 @@ impl Request<'_> {
             return Err(CommandError::BadExpire(self.spec.name));
         }
         self.expiry_of(unit, number)
+    }
+
+    /// Parses the deadline of a field of a hash. It may be in the past, but not negative.
+    pub(super) fn field_expiry(self, unit: TimeUnit, word: &[u8]) -> Result<Expiry, CommandError> {
+        let number = number::integer(word).ok_or(CommandError::NotAnInteger)?;
+        if number < 0 {
+            return Err(CommandError::Argument("invalid expire time, must be >= 0"));
+        }
+        let base = if unit.is_relative() { self.now.millis() } else { 0 };
+        match unit.in_millis(number).and_then(|millis| base.checked_add_signed(millis)) {
+            Some(..=FIELD_DEADLINE_MS_MAX) => self.expiry_of(unit, number),
+            Some(_) | None => Err(CommandError::BadExpire(self.spec.name)),
+        }
     }
 
     /// Converts a deadline of any sign. A relative deadline that is not in the future, and an absolute one

@@ -1,7 +1,7 @@
 //! Commands for keys with values of any type.
 
 use scatterhoard_ring::Database;
-use scatterhoard_store::{Read, TtlForm, Write};
+use scatterhoard_store::{Read, TtlForm, ValueType, Write};
 
 use super::{
     Parsed, Request,
@@ -113,7 +113,13 @@ fn copy(request: Request<'_>) -> Parsed<'_> {
 }
 
 /// Default number of examined keys in Redis, as of 7.0.
-const SCAN_COUNT_DEFAULT: u64 = 10;
+pub(super) const SCAN_COUNT_DEFAULT: u64 = 10;
+
+/// Parses the value of the option `COUNT` of a scan.
+pub(super) fn scan_count(word: &[u8]) -> Result<u64, CommandError> {
+    let number = number::integer(word).ok_or(CommandError::NotAnInteger)?;
+    u64::try_from(number).ok().filter(|&number| number > 0).ok_or(CommandError::Syntax)
+}
 
 fn scan(request: Request<'_>) -> Parsed<'_> {
     let cursor = number::cursor(request.word(1)).ok_or(CommandError::BadCursor)?;
@@ -122,13 +128,11 @@ fn scan(request: Request<'_>) -> Parsed<'_> {
     while let Some(word) = options.next() {
         let value = options.value()?;
         if is_option(word, "COUNT") {
-            let number = number::integer(value).ok_or(CommandError::NotAnInteger)?;
-            let positive = u64::try_from(number).ok().filter(|&number| number > 0);
-            count = positive.ok_or(CommandError::Syntax)?;
+            count = scan_count(value)?;
         } else if is_option(word, "MATCH") {
             pattern = Some(Glob::new(value));
         } else if is_option(word, "TYPE") {
-            kind = if is_option(value, "string") { ScanKind::String } else { ScanKind::Absent };
+            kind = ValueType::from_name(value).map_or(ScanKind::Absent, ScanKind::Only);
         } else {
             return Err(CommandError::Syntax);
         }

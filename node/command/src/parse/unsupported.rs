@@ -6,7 +6,6 @@ use crate::{CommandError, CommandSpec};
 /// The error for an unsupported subcommand of Redis; `None` if Redis does not have it either.
 pub(crate) fn unsupported_subcommand(command: &CommandSpec, word: &[u8]) -> Option<CommandError> {
     let text = match (command.name, word.to_ascii_lowercase().as_slice()) {
-        ("client", b"unblock") => "CLIENT UNBLOCK is not supported: use CLIENT KILL",
         (
             "cluster",
             b"addslots" | b"addslotsrange" | b"delslots" | b"delslotsrange" | b"flushslots"

@@ -3,8 +3,8 @@
 
 use proptest::prelude::*;
 use scatterhoard_command::{
-    Command, CommandSpec, ServerCommand, commands, encode_error, keys_of_read, parse, split_read,
-    split_write, write_help, write_query,
+    Command, CommandSpec, ServerCommand, commands, encode_error, keys_of_read, parse, resolve_name,
+    split_read, split_write, write_help, write_query,
 };
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_store::UnixMillis;
@@ -72,6 +72,29 @@ const KNOWN: &[&str] = &[
     "EXPANSION",
     "NONSCALING",
     "0.01",
+    "FIELDS",
+    "FNX",
+    "CH",
+    "INCR",
+    "LEFT",
+    "MIN",
+    "BEFORE",
+    "RANK",
+    "LIMIT",
+    "REV",
+    "BYSCORE",
+    "BYLEX",
+    "WEIGHTS",
+    "AGGREGATE",
+    "WITHSCORES",
+    "WITHVALUES",
+    "NOVALUES",
+    "(",
+    "(1",
+    "[a",
+    "+",
+    "-",
+    "0x1.8p-1074",
     "ASYNC",
     "SYNC",
     "AUTH",
@@ -130,7 +153,12 @@ proptest! {
     ) {
         let mut out = Vec::new();
         let mut encoder = Encoder::new(&mut out, Protocol::Resp3);
-        match parse(Args::from(&words), UnixMillis::new(now)) {
+        let args = Args::from(&words);
+        if let Some(spec) = resolve_name(args) {
+            let blocks = spec.is_blocking() && parse(args, UnixMillis::new(0)).is_ok();
+            prop_assert_eq!(spec.block_timeout(args).is_some(), blocks);
+        }
+        match parse(args, UnixMillis::new(now)) {
             Ok(Command::Read(read)) => drop(split_read(read)),
             Ok(Command::Write(write)) => drop(split_write(write)),
             Ok(Command::Server(ServerCommand::Command(query))) => write_query(&mut encoder, &query),

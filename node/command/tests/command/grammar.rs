@@ -4,7 +4,7 @@ use scatterhoard_command::{
     ClientAttribute, ClientCommand, ClientFilter, ClientKind, ClientMatch, ClusterCommand, Command,
     CommandError, CommandFilter, CommandQuery, ConfigCommand, Credentials, FailoverMode, FlushMode,
     Glob, Hello, KeyspaceCommand, LatencyCommand, MemoryCommand, PauseScope, ReplyMode, Scan,
-    ScanKind, ServerCommand, SessionCommand, SlowLogCommand, commands, parse,
+    ScanKind, ServerCommand, SessionCommand, SlowLogCommand, UnblockMode, commands, parse,
 };
 use scatterhoard_resp::{Args, Protocol};
 use scatterhoard_ring::Slot;
@@ -63,6 +63,12 @@ const fn set(expiry: Expiry, when: SetCondition<'static>, answer: SetReply) -> W
 
 const fn at(millis: u64) -> Expiry {
     Expiry::At(UnixMillis::new(millis))
+}
+
+#[test]
+fn unblocking_a_client() {
+    clients("CLIENT UNBLOCK 7", ClientCommand::Unblock { id: 7, mode: UnblockMode::Timeout });
+    clients("CLIENT UNBLOCK 7 error", ClientCommand::Unblock { id: 7, mode: UnblockMode::Error });
 }
 
 #[test]
@@ -189,8 +195,11 @@ fn the_whole_key_space() {
     spans("RANDOMKEY", KeyspaceCommand::RandomKey);
     spans("SCAN 0", scan(0, None, 10, ScanKind::Any));
     spans("SCAN 007 COUNT 5 MATCH x", scan(7, Some(Glob::new(b"x")), 5, ScanKind::Any));
-    spans("SCAN -1 TYPE String", scan(u64::MAX, None, 10, ScanKind::String));
-    spans("SCAN 18446744073709551615 TYPE hash", scan(u64::MAX, None, 10, ScanKind::Absent));
+    spans(
+        "SCAN -1 TYPE String",
+        scan(u64::MAX, None, 10, ScanKind::Only(scatterhoard_store::ValueType::String)),
+    );
+    spans("SCAN 18446744073709551615 TYPE tree", scan(u64::MAX, None, 10, ScanKind::Absent));
     spans("FLUSHALL", KeyspaceCommand::FlushAll(FlushMode::Unspecified));
     spans("FLUSHDB async", KeyspaceCommand::Flush(FlushMode::Async));
     spans("FLUSHALL SYNC", KeyspaceCommand::FlushAll(FlushMode::Sync));

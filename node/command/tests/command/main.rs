@@ -1,6 +1,7 @@
 //! Tests of the commands through the public interface of the crate.
 
 mod any_request;
+mod collections;
 mod expiry;
 mod globs;
 mod grammar;

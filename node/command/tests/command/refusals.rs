@@ -9,8 +9,12 @@ const NOW: UnixMillis = UnixMillis::new(1_700_000_000_000);
 
 #[test]
 fn the_texts_are_those_of_redis() {
-    let recorded = include_str!("redis-7.0.15-errors.txt");
-    let cases = recorded.lines().filter(|line| !line.starts_with('#'));
+    let recorded = [
+        include_str!("redis-7.0.15-errors.txt"),
+        include_str!("redis-7.2.11-errors.txt"),
+        include_str!("redis-8.8.0-errors.txt"),
+    ];
+    let cases = recorded.into_iter().flat_map(str::lines).filter(|line| !line.starts_with('#'));
     let mut count = 0;
     for case in cases {
         let (request, text) = case.split_once(" => ").expect("a case has two sides");

@@ -81,8 +81,12 @@ fn lines_of(entries: &[Value], lines: &mut BTreeMap<String, String>) {
 fn entries_are_those_of_redis() {
     let mut lines = BTreeMap::new();
     lines_of(items(&answer(&CommandQuery::All, Protocol::Resp2)), &mut lines);
-    let recorded = include_str!("redis-7.0.15-commands.txt");
-    for line in recorded.lines().filter(|line| !line.starts_with('#')) {
+    let recorded = [
+        include_str!("redis-7.0.15-commands.txt"),
+        include_str!("redis-7.2.11-commands.txt"),
+        include_str!("redis-8.8.0-commands.txt"),
+    ];
+    for line in recorded.into_iter().flat_map(str::lines).filter(|line| !line.starts_with('#')) {
         let name = line.split(' ').next().expect("a line has a name");
         assert_eq!(lines.remove(name).as_deref(), Some(line));
     }
@@ -263,6 +267,10 @@ fn the_keys_in_a_command() {
     assert_eq!(keys("memory usage k samples 0"), "k");
     assert_eq!(keys("object encoding x"), "x");
     assert_eq!(keys("set k v ex 1"), "k");
+    assert_eq!(keys("blpop a b 0"), "a b");
+    assert_eq!(keys("blmpop 0 2 a b left"), "a b");
+    assert_eq!(keys("sdiffstore d a b"), "d a b");
+    assert_eq!(keys("zunionstore d 2 a b weights 1 2"), "d a b");
 }
 
 #[test]

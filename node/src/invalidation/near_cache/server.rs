@@ -233,16 +233,7 @@ impl ServedLoad<'_> {
                     LoadedValue::Value { ttl: ttl.map(Duration::from_millis), value }
                 }
                 Reply::Nil => LoadedValue::Absent,
-                Reply::Bulk(_)
-                | Reply::Ok
-                | Reply::Int(_)
-                | Reply::Status(_)
-                | Reply::Array(_)
-                | Reply::Tuple(_)
-                | Reply::Map(_)
-                | Reply::BulkMap(_)
-                | Reply::Bool(_)
-                | Reply::Error(_) => LoadedValue::Uncacheable,
+                Reply::Bulk(_) | _ => LoadedValue::Uncacheable,
             });
         }
         (loaded, bytes)

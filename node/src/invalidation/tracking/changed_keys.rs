@@ -5,7 +5,7 @@
 //! change, and so does a fill.
 
 use scatterhoard_command::keys_of_write;
-use scatterhoard_store::{OpError, Reply, SetCondition, SetReply, Write};
+use scatterhoard_store::{MultiKeyWrite, OpError, Reply, SetCondition, SetReply, Write};
 
 /// Keys that have changed or may have changed. As in Redis, a write whose condition failed changed nothing; a
 /// write that was executed but left the value as it was counts as a change.
@@ -14,11 +14,27 @@ pub(crate) fn changed_keys<'a>(
     reply: &Reply<'_>,
 ) -> impl Iterator<Item = &'a [u8]> {
     let changed = has_changed(write, reply);
+    // A pop from the first of several keys names that key.
+    let only_key = match (write, reply) {
+        (
+            Write::MultiKey(
+                MultiKeyWrite::PopFirstList { keys, .. }
+                | MultiKeyWrite::PopFirstSortedSet { keys, .. },
+            ),
+            Reply::Tuple(items),
+        ) if let Some(Reply::Bulk(popped)) = items.first() => {
+            keys.iter().copied().find(|key| key == &&**popped)
+        }
+        _ => None,
+    };
     // The source of a copy does not change.
     let unchanged_count = usize::from(matches!(write, Write::Copy { .. }));
-    // Neither do the sources of `BITOP`, which follow its destination.
-    let count_max = if matches!(write, Write::CombineBits { .. }) { 1 } else { usize::MAX };
-    keys_of_write(write).skip(unchanged_count).take(count_max).filter(move |_| changed)
+    // Neither do the sources of `BITOP` or `SINTERSTORE`, which follow the destination.
+    let has_sources =
+        matches!(write, Write::CombineBits { .. } | Write::MultiKey(MultiKeyWrite::Store { .. }));
+    let keys =
+        keys_of_write(write).skip(unchanged_count).take(if has_sources { 1 } else { usize::MAX });
+    keys.filter(move |&key| changed && only_key.is_none_or(|only| only == key))
 }
 
 fn has_changed(write: &Write<'_>, reply: &Reply<'_>) -> bool {
@@ -53,6 +69,9 @@ fn has_changed(write: &Write<'_>, reply: &Reply<'_>) -> bool {
             SetCondition::DigestEqual(_) | SetCondition::DigestNotEqual(_) => true,
         },
         Write::GetExpire { .. } => is_not_nil,
+        Write::Collection { op, .. } => op.may_have_changed(reply),
+        Write::MultiKey(MultiKeyWrite::Store { .. }) => true,
+        Write::MultiKey(_) => !matches!(reply, Reply::Nil | Reply::NilArray | Reply::Int(0)),
         Write::SetRange { value, .. } => !value.is_empty(),
         // A load lease does not change the value.
         Write::AcquireLease { .. } | Write::UpdatePending { .. } => false,

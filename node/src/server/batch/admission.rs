@@ -63,6 +63,8 @@ pub(crate) fn needs_memory(write: &Write<'_>) -> bool {
         | Write::Fill { .. }
         | Write::ReserveFilter { .. }
         | Write::AddToFilter { .. } => true,
+        Write::Collection { op, .. } => op.may_grow(),
+        Write::MultiKey(op) => op.may_grow(),
         Write::GetExpire { .. }
         | Write::GetDelete { .. }
         | Write::DeleteIfEqual { .. }

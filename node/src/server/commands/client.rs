@@ -60,6 +60,7 @@ impl ConnectionState {
             ClientCommand::Kill { filters, skip_me } => {
                 return self.kill(&filters, skip_me, &mut reply);
             }
+            ClientCommand::Unblock { .. } => reply.integer(0),
             ClientCommand::SetName { name } => {
                 self.set_name(name);
                 reply.ok();

@@ -6,7 +6,7 @@ use scatterhoard_command::{
 };
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Database;
-use scatterhoard_store::{Cursor, Overlay, Read, Write};
+use scatterhoard_store::{Cursor, Overlay, Read, ValueType, Write};
 use tokio::time::Instant;
 
 use super::{Abort, Evaluator, Message};
@@ -144,16 +144,19 @@ impl Evaluator<'_> {
                 out.integer(self.draft.view(|overlay, store| overlay.keys_count(store)) as i64);
             }
             KeyspaceCommand::Keys { pattern } => {
-                let (_, keys) = self.scan(Cursor::START, usize::MAX, Some(*pattern))?;
+                let (_, keys) = self.scan(Cursor::START, usize::MAX, Some(*pattern), None)?;
                 out.array(keys.len());
                 keys.iter().for_each(|key| out.bulk(key));
             }
             KeyspaceCommand::Scan(scan) => {
                 let count = usize::try_from(scan.count).unwrap_or(usize::MAX);
                 let (next, keys) = match scan.kind {
-                    ScanKind::Any | ScanKind::String => {
-                        self.scan(Cursor::new(scan.cursor), count, scan.pattern)?
-                    }
+                    ScanKind::Any | ScanKind::Only(_) => self.scan(
+                        Cursor::new(scan.cursor),
+                        count,
+                        scan.pattern,
+                        scan.kind.value_type(),
+                    )?,
                     ScanKind::Absent => (Cursor::START, Vec::new()),
                 };
                 put_page(out, next.number(), &keys);
@@ -177,12 +180,17 @@ impl Evaluator<'_> {
         mut cursor: Cursor,
         mut count: usize,
         pattern: Option<Glob<'_>>,
+        value_type: Option<ValueType>,
     ) -> Result<(Cursor, Vec<Vec<u8>>), Abort> {
-        let matches = |key: &[u8]| pattern.is_none_or(|pattern| pattern.matches(key));
         let (mut keys, mut bytes) = (Vec::new(), 0);
         loop {
             self.check_time()?;
             self.draft.view(|overlay, store| {
+                let matches = |key: &[u8]| {
+                    pattern.is_none_or(|pattern| pattern.matches(key))
+                        && value_type
+                            .is_none_or(|wanted| overlay.value_type(store, key) == Some(wanted))
+                };
                 let page = overlay.scan(store, cursor, count.min(PAGE_KEYS_COUNT), &matches);
                 bytes +=
                     page.keys.iter().map(|key| key.len() + size_of::<Vec<u8>>()).sum::<usize>();
@@ -205,7 +213,7 @@ impl Evaluator<'_> {
         });
         let mut next = Some(Cursor::START);
         while let (None, Some(cursor)) = (&key, next) {
-            let (after, mut keys) = self.scan(cursor, PAGE_KEYS_COUNT, None)?;
+            let (after, mut keys) = self.scan(cursor, PAGE_KEYS_COUNT, None, None)?;
             (key, next) = (keys.pop(), Some(after).filter(|&it| it != Cursor::START));
         }
         Ok(key)

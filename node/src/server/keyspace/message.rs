@@ -8,10 +8,11 @@ use scatterhoard_pending::{Answer, Statistics};
 use scatterhoard_ring::PartitionId;
 use scatterhoard_ring::codec::{Versioned, decode_up_to, encode};
 use scatterhoard_store::Cursor;
+use scatterhoard_store::ValueType;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::inspect::{Fields, TopKeys};
-use super::{InvalidateScope, KeyspaceError, KeyspaceReply, KeyspaceRequest};
+use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
 
 /// Maximum length of a message. Connections have a lower limit, which depends on the largest value.
 const MESSAGE_BYTES_MAX: usize = 1 << 30;
@@ -34,6 +35,8 @@ enum Command<'a> {
         count: u32,
         #[serde(borrow)]
         pattern: ByteString<'a>,
+        /// The name of a type; empty: any.
+        value_type: ByteString<'a>,
     },
     Random {
         random_number: u64,
@@ -89,8 +92,14 @@ pub(super) fn encode_request(
     let command = match request {
         KeyspaceRequest::Count => Command::Count,
         KeyspaceRequest::CountExpiring => Command::CountExpiring,
-        KeyspaceRequest::Page { cursor, count, pattern } => {
-            Command::Page { cursor: cursor.number(), count: *count, pattern: ByteString(pattern) }
+        KeyspaceRequest::Page { cursor, count, filter } => {
+            let value_type = ByteString(filter.value_type.map_or("", ValueType::name).as_bytes());
+            Command::Page {
+                cursor: cursor.number(),
+                count: *count,
+                pattern: ByteString(&filter.pattern),
+                value_type,
+            }
         }
         KeyspaceRequest::Random { random_number } => {
             Command::Random { random_number: *random_number }
@@ -118,8 +127,12 @@ pub(super) fn decode_request(body: Bytes) -> Option<(PartitionId, u32, KeyspaceR
     let request = match command {
         Command::Count => KeyspaceRequest::Count,
         Command::CountExpiring => KeyspaceRequest::CountExpiring,
-        Command::Page { cursor, count, pattern } => {
-            KeyspaceRequest::Page { cursor: Cursor::new(cursor), count, pattern: owned(pattern) }
+        Command::Page { cursor, count, pattern, value_type } => {
+            let filter = KeyFilter {
+                pattern: owned(pattern),
+                value_type: ValueType::from_name(value_type.0),
+            };
+            KeyspaceRequest::Page { cursor: Cursor::new(cursor), count, filter }
         }
         Command::Random { random_number } => KeyspaceRequest::Random { random_number },
         Command::Flush => KeyspaceRequest::Flush,
@@ -246,7 +259,14 @@ mod tests {
         let cursor = Cursor::new(0x0123_4567_89ab_cdef);
         [
             KeyspaceRequest::Count,
-            KeyspaceRequest::Page { cursor, count: 100, pattern: Bytes::from_static(b"user:*") },
+            KeyspaceRequest::Page {
+                cursor,
+                count: 100,
+                filter: KeyFilter {
+                    pattern: Bytes::from_static(b"user:*"),
+                    value_type: Some(ValueType::List),
+                },
+            },
             KeyspaceRequest::Random { random_number: 42 },
             KeyspaceRequest::Flush,
             KeyspaceRequest::Invalidate(InvalidateScope::Tags(vec![

@@ -12,7 +12,7 @@ use scatterhoard_store::{
 use tokio::time::Instant;
 
 use super::inspect::{count_tagged_in, key_fields, top_keys};
-use super::{InvalidateScope, KeyspaceError, KeyspaceReply, KeyspaceRequest};
+use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
 use crate::partition::{Partition, WriteError, queues};
 use crate::server::context::ServerContext;
 
@@ -45,8 +45,8 @@ pub(super) async fn execute(
             let count = read(core, partition, deadline, |store, _| store.expires_count() as u64);
             count.await.map(KeyspaceReply::Count)
         }
-        KeyspaceRequest::Page { cursor, count, pattern } => {
-            pages(core, partition, deadline, (*cursor, *count), pattern).await
+        KeyspaceRequest::Page { cursor, count, filter } => {
+            pages(core, partition, deadline, (*cursor, *count), filter).await
         }
         KeyspaceRequest::Random { random_number } => {
             random_key(core, partition, deadline, *random_number).await
@@ -118,11 +118,15 @@ fn page(
     store: &Store,
     cursor: Cursor,
     count: u32,
-    pattern: &Glob<'_>,
+    filter: &KeyFilter,
     time: UnixMillis,
 ) -> FoundKeys {
+    let pattern = Glob::new(&filter.pattern);
     let matches_all = pattern.is_everything();
-    let matches = |key: &[u8]| matches_all || pattern.matches(key);
+    let matches = |key: &[u8]| {
+        (matches_all || pattern.matches(key))
+            && filter.value_type.is_none_or(|wanted| store.value_type(key, time) == Some(wanted))
+    };
     let mut count = count.clamp(1, PAGE_KEYS_MAX) as usize;
     loop {
         let page = store.scan(cursor, count, &matches, time);
@@ -142,11 +146,11 @@ async fn pages(
     partition: &Partition,
     deadline: Instant,
     (mut cursor, count): (Cursor, u32),
-    pattern: &[u8],
+    filter: &KeyFilter,
 ) -> Result<KeyspaceReply, KeyspaceError> {
     let (mut keys, mut bytes, mut left) = (Vec::new(), 0, count.clamp(1, PAGE_KEYS_MAX));
     for _ in 0..PAGES_COUNT_MAX {
-        let query = |store: &Store, time| page(store, cursor, left, &Glob::new(pattern), time);
+        let query = |store: &Store, time| page(store, cursor, left, filter, time);
         let page_keys = read(core, partition, deadline, query).await?;
         bytes += page_keys.keys.iter().map(Vec::len).sum::<usize>();
         keys.extend(page_keys.keys);
@@ -175,7 +179,7 @@ async fn random_key(
     if key.is_some() || is_empty {
         return Ok(KeyspaceReply::Random(key));
     }
-    let (slots, any_key) = (partition.slots, Glob::new(b"*"));
+    let (slots, any_key) = (partition.slots, KeyFilter { pattern: "*".into(), value_type: None });
     let first = slots.first().number() + (random_number % u64::from(slots.len())) as u16;
     let first = Slot::new(first).map_or(Cursor::START, Cursor::at_slot);
     let (mut cursor, mut is_second_part) = (first, false);
@@ -285,8 +289,11 @@ mod tests {
     fn walk(store: &Store, count: u32, pattern: &str) -> (usize, BTreeSet<Vec<u8>>) {
         let (mut cursor, mut pages_count, mut found) = (Cursor::START, 0, BTreeSet::new());
         loop {
-            let glob = Glob::new(pattern.as_bytes());
-            let page = page(store, cursor, count, &glob, UnixMillis::new(1));
+            let filter = KeyFilter {
+                pattern: bytes::Bytes::copy_from_slice(pattern.as_bytes()),
+                value_type: None,
+            };
+            let page = page(store, cursor, count, &filter, UnixMillis::new(1));
             found.extend(page.keys);
             pages_count += 1;
             cursor = page.next;

@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, RETRY_INTERVAL, TIMEOUT,
-    partition,
+    KeyFilter, KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, RETRY_INTERVAL,
+    TIMEOUT, partition,
 };
 use crate::admin::readiness;
 use crate::origin::Origin;
@@ -128,13 +128,14 @@ impl KeyspaceClient {
         if self.origin != Origin::AnyKey {
             self.check_leaders().await?;
         }
-        let pattern = Bytes::copy_from_slice(pattern.as_bytes());
+        let filter =
+            KeyFilter { pattern: Bytes::copy_from_slice(pattern.as_bytes()), value_type: None };
         let (mut encoded_keys, mut found_count) = (Vec::new(), 0);
         let ranges = self.ranges()?;
         for &range in &ranges {
             let mut cursor = Cursor::at_slot(range.first());
             loop {
-                let page = self.page(range, cursor, partition::PAGE_KEYS_MAX, &pattern);
+                let page = self.page(range, cursor, partition::PAGE_KEYS_MAX, &filter);
                 let (next, keys) = page.await?;
                 found_count += keys.len();
                 let mut encoder = Encoder::new(&mut encoded_keys, protocol);
@@ -193,9 +194,9 @@ impl KeyspaceClient {
         range: SlotRange,
         cursor: Cursor,
         count: u32,
-        pattern: &Bytes,
+        filter: &KeyFilter,
     ) -> Result<(Cursor, Vec<Vec<u8>>), KeyspaceError> {
-        let request = KeyspaceRequest::Page { cursor, count, pattern: pattern.clone() };
+        let request = KeyspaceRequest::Page { cursor, count, filter: filter.clone() };
         match self.query(range, &request).await? {
             KeyspaceReply::Page { next, keys } => Ok((next, keys)),
             _ => Err(KeyspaceError::NotDone),
@@ -213,7 +214,10 @@ impl KeyspaceClient {
         let mut progress = ScanProgress::new(cursor, scan.count);
         let Some(from) = cursor.slot() else { return Ok((Cursor::START, Vec::new())) };
         let pattern = scan.pattern.map_or(&b"*"[..], |pattern| pattern.as_bytes());
-        let pattern = Bytes::copy_from_slice(pattern);
+        let filter = KeyFilter {
+            pattern: Bytes::copy_from_slice(pattern),
+            value_type: scan.kind.value_type(),
+        };
         let remaining = ranges.into_iter().filter(|range| range.last() >= from);
         for (scanned_count, range) in remaining.enumerate() {
             if scanned_count == SCANNED_PARTITIONS_MAX || progress.is_done() {
@@ -222,7 +226,7 @@ impl KeyspaceClient {
             progress.cursor = progress.cursor.max(Cursor::at_slot(range.first()));
             loop {
                 let step = progress.next_count();
-                let (next, keys) = self.page(range, progress.cursor, step, &pattern).await?;
+                let (next, keys) = self.page(range, progress.cursor, step, &filter).await?;
                 if next == Cursor::START {
                     // Fewer keys than requested were examined, but at least these. Many partitions may be
                     // empty.

@@ -1,12 +1,14 @@
 //! Active expiry of one slot: a pass over the buckets that removes expired and stale items.
 
-use super::SlotTable;
+use super::{EntryRef, SlotTable};
 use crate::UnixMillis;
 use crate::bucket::NEVER;
-use crate::events::EXPIRED;
 use crate::key_hash::KeyHash;
 use crate::removals::{Removal, RemovalCause, Removals};
 use crate::slot_meta::{SlotMeta, tags_bits};
+
+/// Cost of the removal of an expired field, relative to the examination of an item.
+const FIELD_COST: usize = 16;
 
 impl SlotTable {
     /// Active expiry: removes expired and stale items and frees the memory of removed ones, until about
@@ -18,11 +20,7 @@ impl SlotTable {
         budget: &mut usize,
         removals: &mut Removals,
     ) -> bool {
-        if let Some(garbage) = &mut self.garbage
-            && garbage.free(budget)
-        {
-            self.garbage = None;
-        }
+        self.free_garbage(budget);
         if self.pending.as_ref().is_some_and(|it| it.next_expiry_ms() <= stamp.millis()) {
             self.update_pending(|pending| pending.remove_idle(stamp));
         }
@@ -30,6 +28,10 @@ impl SlotTable {
             self.expire_buckets(stamp, budget, removals);
         }
         self.deadline_min() > stamp.millis()
+    }
+
+    pub(crate) fn free_garbage(&mut self, budget: &mut usize) {
+        self.garbage.take_if(|garbage| garbage.free(budget));
     }
 
     /// Continues the current pass over the items, or starts one. The budget *must not* be 0: a pass that has
@@ -56,6 +58,7 @@ impl SlotTable {
             *budget -= 1;
             if self.buckets[at].deadline_min <= stamp.millis() || self.is_removing_stale() {
                 *budget = budget.saturating_sub(self.buckets[at].items().len());
+                self.expire_fields(at, stamp, budget, removals);
                 self.expire_bucket(at, stamp, removals);
             }
             self.deadline_min = self.deadline_min.min(self.buckets[at].deadline_min);
@@ -73,8 +76,31 @@ impl SlotTable {
         self.slot_meta.as_ref().is_some_and(|slot_meta| slot_meta.sweep.index_max > 0)
     }
 
+    /// Removes expired fields from the hashes of a bucket: as many as the budget allows, and at least one from each.
+    fn expire_fields(
+        &mut self,
+        bucket: usize,
+        stamp: UnixMillis,
+        budget: &mut usize,
+        removals: &mut Removals,
+    ) {
+        self.buckets[bucket].prefetch();
+        for index in 0..self.buckets[bucket].items().len() {
+            let (at, seed) = (EntryRef { bucket, index }, self.seed);
+            let item = self.item(at);
+            if item.first_field_deadline().is_some_and(|deadline| deadline <= stamp)
+                && self.is_live(item, stamp)
+            {
+                let count_max = 1 + *budget / FIELD_COST;
+                let count = self.modify(at, |item| {
+                    item.remove_expired_fields((seed, stamp), count_max, &mut removals.events)
+                });
+                *budget = budget.saturating_sub(count * FIELD_COST);
+            }
+        }
+    }
+
     fn expire_bucket(&mut self, at: usize, stamp: UnixMillis, removals: &mut Removals) {
-        self.buckets[at].prefetch();
         // Taken out because the closure reads it while `self` is borrowed; the removed items are discounted
         // after it is back.
         let slot_meta = self.slot_meta.take();
@@ -91,28 +117,28 @@ impl SlotTable {
                 return false;
             }
             bits |= tags_bits(entry_meta);
-            deadline_min = item.deadline().map_or(deadline_min, |it| it.millis().min(deadline_min));
+            deadline_min =
+                item.first_deadline().map_or(deadline_min, |it| it.millis().min(deadline_min));
             true
         });
         self.slot_meta = slot_meta;
         // Also if no item was expired: then the bound belonged to a removed key.
         self.buckets[at].deadline_min = deadline_min;
-        for (_, item) in &removed {
-            if has_stale {
+        for (_, item) in removed {
+            if has_stale || item.tree().is_some() {
                 // A receiver may have these items already, and the next piece may no longer contain the
-                // invalidated tags. So the removal is recorded as a change.
-                self.record_item_change(item);
+                // invalidated tags, or the rest of the tree. So the removal is recorded as a change.
+                self.record_item_change(&item);
             }
-            self.subtract_usage(item);
-            let expired = item.deadline().filter(|&deadline| deadline <= stamp);
-            if expired.is_some() && !item.is_negative() {
-                removals.events.add(EXPIRED, item.key());
-            }
+            self.subtract_usage(&item);
+            let expired = item.expired_at(stamp);
+            removals.events.add_expiry(&item, stamp);
             let removal = match expired {
                 Some(time) => Removal { time, cause: RemovalCause::Expired },
                 None => Removal { time: stamp, cause: RemovalCause::TagInvalidated },
             };
             removals.add(KeyHash::new(item.key(), self.seed), removal);
+            self.discard_item(item);
         }
         if let Some(slot_meta) = &mut self.slot_meta {
             slot_meta.sweep.bits |= bits;

@@ -1,0 +1,127 @@
+//! Collections: hashes, lists, sets and sorted sets.
+//!
+//! Every collection is a sequence of records, and every change replaces a range of them. So accounting, snapshots
+//! and deferred freeing do not depend on the type. A small collection is packed into its item; a large one is a
+//! [`Tree`](tree::Tree). The limits between the two are the defaults of Redis, and *must* be equal on all replicas.
+
+mod combine;
+pub(crate) mod cost;
+pub(crate) mod editor;
+mod hash;
+mod keys;
+mod list;
+mod map;
+mod multi_key;
+pub(crate) mod op;
+pub(crate) mod records;
+mod replies;
+mod select;
+pub(crate) mod sequence;
+mod set;
+mod sorted_set;
+pub(crate) mod tree;
+
+use self::op::{CollectionRead, CollectionWrite};
+use self::sequence::Sequence;
+use crate::item::{Item, ValueKind};
+use crate::read::Reader;
+use crate::write::{Outcome, Writer};
+use crate::{OpError, Reply, ValueType};
+
+/// Maximum number of elements that one operation combines, or removes one by one. That takes up to half a second, in
+/// which the node does nothing else. The text of [`OpError::TooManyElements`] has this number.
+const CHANGED_ELEMENTS_MAX: usize = 1_000_000;
+
+/// Read access to a collection. It is empty if the key does not exist.
+#[derive(Clone, Copy)]
+pub(crate) struct Collection<'s> {
+    records: Sequence<'s>,
+    kind: ValueKind,
+    /// Seed of the hashes of names.
+    seed: u64,
+}
+
+impl<'s> Collection<'s> {
+    /// The item must be a collection.
+    pub(crate) fn new(item: &'s Item, seed: u64) -> Self {
+        let records =
+            item.tree().map_or_else(|| Sequence::from_value(item.value()), Sequence::Tree);
+        Self { records, kind: item.kind(), seed }
+    }
+
+    /// The collection of an item that must have this type, or an empty one.
+    fn of_type(item: Option<&'s Item>, value_type: ValueType, seed: u64) -> Result<Self, OpError> {
+        match item {
+            Some(item) if item.kind().value_type() == value_type => Ok(Self::new(item, seed)),
+            Some(_) => Err(OpError::WrongType),
+            None => Ok(Self {
+                records: Sequence::from_value(&[]),
+                kind: ValueKind::initial(value_type),
+                seed,
+            }),
+        }
+    }
+
+    fn is_empty(self) -> bool {
+        self.records.count() == 0
+    }
+
+    fn is_packed(self) -> bool {
+        matches!(self.records, Sequence::Packed(_))
+    }
+
+    /// The name of the encoding that Redis would use.
+    pub(crate) fn encoding(self) -> &'static str {
+        match self.kind {
+            ValueKind::List if list::fits_listpack(self.records) => "listpack",
+            ValueKind::List => "quicklist",
+            ValueKind::IntegerSet => "intset",
+            _ if self.is_packed() => "listpack",
+            ValueKind::SortedSet => "skiplist",
+            _ => "hashtable",
+        }
+    }
+}
+
+impl<'s> Reader<'s> {
+    /// Finds a collection, and records a use.
+    fn collection(&self, key: &[u8], value_type: ValueType) -> Result<Collection<'s>, OpError> {
+        Collection::of_type(self.find_and_touch(key), value_type, self.seed)
+    }
+
+    pub(crate) fn read_collection(
+        &self,
+        key: &[u8],
+        op: &CollectionRead<'_>,
+    ) -> Result<Reply<'s>, OpError> {
+        match op {
+            CollectionRead::Hash(op) => self.read_hash(self.collection(key, ValueType::Hash)?, op),
+            CollectionRead::List(op) => {
+                list::read(self.collection(key, ValueType::List)?.records, op)
+            }
+            CollectionRead::Set(op) => self.read_set(self.collection(key, ValueType::Set)?, op),
+            CollectionRead::SortedSet(op) => {
+                self.read_sorted_set(self.collection(key, ValueType::SortedSet)?, op)
+            }
+        }
+    }
+}
+
+impl Writer<'_> {
+    pub(crate) fn write_collection(&mut self, key: &[u8], op: &CollectionWrite<'_>) -> Outcome {
+        match op {
+            CollectionWrite::Hash { op } => {
+                self.edit(key, ValueType::Hash, |editor| hash::write(editor, op))
+            }
+            CollectionWrite::List { op } => {
+                self.edit(key, ValueType::List, |editor| list::write(editor, op))
+            }
+            CollectionWrite::Set { op } => {
+                self.edit(key, ValueType::Set, |editor| set::write(editor, op))
+            }
+            CollectionWrite::SortedSet { op } => {
+                self.edit(key, ValueType::SortedSet, |editor| sorted_set::write(editor, op))
+            }
+        }
+    }
+}

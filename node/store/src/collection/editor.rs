@@ -1,0 +1,215 @@
+//! Write access to a collection: creates and removes its key, and reports changes.
+
+use std::ops::Range;
+
+use super::Collection;
+use super::records::Records;
+use super::sequence::{COUNT_BYTES, Sequence};
+use super::tree::{Subtree, Tree};
+use crate::access::pseudo_random;
+use crate::events::{DEL, NEW, RecordedEvents};
+use crate::item::{Item, ItemParts, ValueKind};
+use crate::write::{NewEntry, Writer};
+use crate::{OpError, UnixMillis, ValueType};
+
+/// Cost of a splice, and of the comparison of a record, in the unit of [`crate::work`].
+const SPLICE_WORK_BYTES: usize = 1024;
+const RECORD_WORK_BYTES: usize = 16;
+
+/// One write to a collection, which is empty if the key does not exist.
+pub(crate) struct Editor<'e> {
+    item: &'e mut Item,
+    seed: u64,
+    /// Time of the write.
+    pub(super) stamp: UnixMillis,
+    pub(super) value_bytes_max: usize,
+    events: &'e mut RecordedEvents,
+    outcome: &'e mut EditOutcome,
+}
+
+/// The effects of an edit on the store.
+#[derive(Default)]
+struct EditOutcome {
+    /// True if the key is new, and has no event yet.
+    is_new: bool,
+    is_changed: bool,
+    work_bytes: usize,
+    removed: Vec<Subtree>,
+}
+
+impl Editor<'_> {
+    pub(super) fn collection(&self) -> Collection<'_> {
+        Collection::new(self.item, self.seed)
+    }
+
+    pub(super) fn records(&self) -> Sequence<'_> {
+        self.collection().records
+    }
+
+    /// A number that is equal on all replicas, and differs between keys and times.
+    pub(super) fn random_seed(&self, nonce: u64) -> u64 {
+        xxhash_rust::xxh3::xxh3_64_with_seed(
+            self.item.key(),
+            pseudo_random(nonce, self.stamp) ^ self.seed,
+        )
+    }
+
+    /// Replaces a range of records. A packed collection must stay below 65,536 records.
+    pub(super) fn splice(&mut self, range: Range<usize>, new: Records<'_>) {
+        if range.is_empty() && new.len() == 0 {
+            return;
+        }
+        self.outcome.is_changed = true;
+        self.outcome.work_bytes += SPLICE_WORK_BYTES;
+        if let Some(tree) = self.item.tree_mut() {
+            return tree.splice(range, new, &mut self.outcome.removed);
+        }
+        let Sequence::Packed(records) = self.records() else {
+            unreachable!("the item has no tree")
+        };
+        let count = u16::try_from(records.len() - range.len() + new.len())
+            .expect("packed values are small");
+        let offsets = records.offsets(range);
+        self.item
+            .splice_value(COUNT_BYTES + offsets.start..COUNT_BYTES + offsets.end, new.as_bytes());
+        self.item.value_mut()[..COUNT_BYTES].copy_from_slice(&count.to_le_bytes());
+    }
+
+    pub(super) fn remove(&mut self, range: Range<usize>) {
+        self.splice(range, Records::default());
+    }
+
+    /// Replaces a packed collection by a tree with these records.
+    pub(super) fn convert_to_tree(&mut self, records: Records<'_>) {
+        debug_assert!(self.item.tree().is_none(), "a tree is freed in slices");
+        self.count_examined(records.len());
+        *self.item = Item::new(ItemParts {
+            value: &[],
+            tree: Some(&Tree::new(records)),
+            ..self.item.parts()
+        });
+    }
+
+    /// Changes the representation, but not the type.
+    pub(super) fn set_kind(&mut self, kind: ValueKind) {
+        debug_assert_eq!(kind.value_type(), self.item.kind().value_type());
+        self.item.set_kind(kind);
+    }
+
+    /// Adds the cost of a search in this many records.
+    pub(super) fn count_examined(&mut self, records_count: usize) {
+        self.outcome.work_bytes += records_count * RECORD_WORK_BYTES;
+    }
+
+    /// Records a keyspace event with this name, if the write has changed the collection so far.
+    pub(super) fn notify(&mut self, name: &'static str) {
+        if self.outcome.is_changed && self.events.is_enabled() {
+            if std::mem::take(&mut self.outcome.is_new) {
+                self.events.add(NEW, self.item.key());
+            }
+            self.events.add((event_class(self.item.kind().value_type()), name), self.item.key());
+        }
+    }
+}
+
+/// The letter in `notify-keyspace-events` for writes of this type.
+const fn event_class(value_type: ValueType) -> char {
+    match value_type {
+        ValueType::String => '$',
+        ValueType::Hash => 'h',
+        ValueType::List => 'l',
+        ValueType::Set => 's',
+        ValueType::SortedSet => 'z',
+        ValueType::Filter => 'd',
+    }
+}
+
+impl Writer<'_> {
+    /// Edits the collection of this type under a key. The key is created if the edit adds records, and removed if it
+    /// leaves none. An edit that returns an error *must not* have changed anything.
+    pub(super) fn edit<T>(
+        &mut self,
+        key: &[u8],
+        value_type: ValueType,
+        edit: impl FnOnce(&mut Editor<'_>) -> Result<T, OpError>,
+    ) -> Result<T, OpError> {
+        let key_slot = self.find_key(key);
+        let Some(at) = key_slot.value_at else {
+            let (result, item) = self.edit_new(key, value_type, edit)?;
+            if let Some(item) = item {
+                self.replace_item(key_slot, item);
+            }
+            return Ok(result);
+        };
+        Collection::of_type(Some(self.table.item(at)), value_type, self.seed)?;
+        let Self { seed, stamp, value_bytes_max, .. } = *self;
+        let (events, mut outcome) = (&mut *self.events, EditOutcome::default());
+        let (result, is_empty) = self.table.modify(at, |item| {
+            item.set_access(item.access().touched(stamp, pseudo_random(key_slot.hash.0, stamp)));
+            let result = edit(&mut Editor {
+                item,
+                seed,
+                stamp,
+                value_bytes_max,
+                events,
+                outcome: &mut outcome,
+            });
+            (result, Collection::new(item, seed).is_empty() || item.is_expired(stamp))
+        });
+        debug_assert!(result.is_ok() || !outcome.is_changed, "a rejected write changes nothing");
+        self.work_bytes += outcome.work_bytes;
+        outcome.removed.into_iter().for_each(|subtree| self.table.discard(subtree));
+        if is_empty {
+            self.remove(key_slot);
+            self.events.add(DEL, key);
+        } else if outcome.is_changed {
+            self.table.revoke_lease(key);
+            (self.on_change)(key, key_slot.hash);
+        }
+        result
+    }
+
+    /// Edits a new collection that is not in the table. Returns its item, unless it is empty.
+    pub(super) fn edit_new<T>(
+        &mut self,
+        key: &[u8],
+        value_type: ValueType,
+        edit: impl FnOnce(&mut Editor<'_>) -> Result<T, OpError>,
+    ) -> Result<(T, Option<Item>), OpError> {
+        let empty = NewEntry {
+            kind: ValueKind::initial(value_type),
+            ..NewEntry::plain(&[0; COUNT_BYTES], None)
+        };
+        let mut item = self.new_item(key, empty);
+        let Self { seed, stamp, value_bytes_max, .. } = *self;
+        let mut outcome = EditOutcome { is_new: true, ..EditOutcome::default() };
+        let result = edit(&mut Editor {
+            item: &mut item,
+            seed,
+            stamp,
+            value_bytes_max,
+            events: self.events,
+            outcome: &mut outcome,
+        })?;
+        self.work_bytes += outcome.work_bytes;
+        let is_empty = Collection::new(&item, seed).is_empty();
+        Ok((result, (!is_empty).then_some(item)))
+    }
+}
+
+/// Edits an item outside of a write.
+pub(super) fn edit_item(
+    item: &mut Item,
+    (seed, stamp): (u64, UnixMillis),
+    events: &mut RecordedEvents,
+    edit: impl FnOnce(&mut Editor<'_>),
+) {
+    edit(&mut Editor {
+        item,
+        seed,
+        stamp,
+        value_bytes_max: 0,
+        events,
+        outcome: &mut EditOutcome::default(),
+    });
+}

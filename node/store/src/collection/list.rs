@@ -1,0 +1,172 @@
+//! Lists: each record is an element.
+
+use super::CHANGED_ELEMENTS_MAX;
+use super::editor::Editor;
+use super::op::{End, ListRead, ListWrite};
+use super::records::{RecordBuffer, Records};
+use super::replies::{
+    at_end, bulk, check_changed, check_read, check_returned, index_range, integer, owned,
+};
+use super::sequence::Sequence;
+use crate::write::Outcome;
+use crate::{OpError, Reply};
+
+/// Maximum size of a packed list. Redis, `list-max-listpack-size -2`.
+const PACKED_BYTES_MAX: usize = 8 << 10;
+/// A packed list is searched linearly, also for its last element.
+const PACKED_ELEMENTS_MAX: usize = 128;
+
+/// Returns true if Redis would keep this list in one listpack.
+pub(super) fn fits_listpack(list: Sequence<'_>) -> bool {
+    const HEADER_BYTES: usize = 2;
+    list.all()
+        .try_fold(PACKED_BYTES_MAX, |left, element| left.checked_sub(HEADER_BYTES + element.len()))
+        .is_some()
+}
+
+pub(super) fn read<'s>(list: Sequence<'s>, op: &ListRead<'_>) -> Result<Reply<'s>, OpError> {
+    Ok(match *op {
+        ListRead::Count => integer(list.count()),
+        ListRead::Get { index } => {
+            position_of(list, index).and_then(|at| list.get(at)).map_or(Reply::Nil, bulk)
+        }
+        ListRead::Range { first, last } => {
+            let range = index_range(list.count(), first, last);
+            check_read(range.len())?;
+            Reply::Tuple(list.iter(range, End::Front).map(bulk).collect())
+        }
+        ListRead::Position { value, rank, count, compared_max } => {
+            let limit = |number: u64| {
+                usize::try_from(number).ok().filter(|&it| it > 0).unwrap_or(usize::MAX)
+            };
+            let matches = find(
+                list,
+                value,
+                if rank < 0 { End::Back } else { End::Front },
+                limit(compared_max),
+            );
+            let mut matches = matches.skip(limit(rank.unsigned_abs()) - 1).map(integer);
+            let Some(count) = count else { return Ok(matches.next().unwrap_or(Reply::Nil)) };
+            let positions: Vec<_> =
+                matches.take(limit(count).min(CHANGED_ELEMENTS_MAX + 1)).collect();
+            check_changed(positions.len())?;
+            Reply::Tuple(positions)
+        }
+    })
+}
+
+pub(super) fn write(editor: &mut Editor<'_>, op: &ListWrite<'_>) -> Outcome {
+    let length = editor.records().count();
+    match *op {
+        ListWrite::Push { only_if_exists: true, .. } | ListWrite::Insert { .. } if length == 0 => {
+            Ok(Reply::Int(0))
+        }
+        ListWrite::Push { end, ref values, .. } => {
+            push(editor, end, values);
+            Ok(integer(length + values.len()))
+        }
+        ListWrite::Pop { end, count } => pop(editor, end, count),
+        ListWrite::Set { .. } if length == 0 => Err(OpError::NoSuchKey),
+        ListWrite::Set { index, value } => {
+            let at = position_of(editor.records(), index).ok_or(OpError::IndexOutOfRange)?;
+            replace(editor, at..at + 1, RecordBuffer::of(&[value]).records());
+            editor.notify("lset");
+            Ok(Reply::Ok)
+        }
+        ListWrite::Insert { side, pivot, value } => {
+            let found = find(editor.records(), pivot, End::Front, length).next();
+            editor.count_examined(found.unwrap_or(length));
+            let Some(at) = found.map(|at| at + usize::from(side == End::Back)) else {
+                return Ok(Reply::Int(-1));
+            };
+            replace(editor, at..at, RecordBuffer::of(&[value]).records());
+            editor.notify("linsert");
+            Ok(integer(length + 1))
+        }
+        ListWrite::Remove { count, value } => remove(editor, count, value),
+        ListWrite::Trim { first, last } => {
+            let kept = index_range(length, first, last);
+            editor.remove(kept.end..length);
+            editor.remove(0..kept.start);
+            editor.notify("ltrim");
+            Ok(Reply::Ok)
+        }
+    }
+}
+
+pub(super) fn push(editor: &mut Editor<'_>, end: End, values: &[&[u8]]) {
+    let (at, records, event): (_, RecordBuffer, _) = match end {
+        End::Front => (0, values.iter().rev().copied().collect(), "lpush"),
+        End::Back => (editor.records().count(), values.iter().copied().collect(), "rpush"),
+    };
+    replace(editor, at..at, records.records());
+    editor.notify(event);
+}
+
+/// Without a count, returns one element instead of an array.
+pub(super) fn pop(editor: &mut Editor<'_>, end: End, count: Option<u64>) -> Outcome {
+    let list = editor.records();
+    let range = at_end(0..list.count(), end, count.unwrap_or(1));
+    let elements = || list.iter(range.clone(), end);
+    let reply = match count {
+        None => elements().next().map_or(Reply::Nil, owned),
+        Some(_) if list.count() == 0 => Reply::NilArray,
+        Some(_) => {
+            check_returned(elements(), editor.value_bytes_max)?;
+            Reply::Tuple(elements().map(owned).collect())
+        }
+    };
+    editor.remove(range);
+    editor.notify(if end == End::Front { "lpop" } else { "rpop" });
+    Ok(reply)
+}
+
+fn remove(editor: &mut Editor<'_>, count: i64, value: &[u8]) -> Outcome {
+    let (length, from) = (editor.records().count(), if count < 0 { End::Back } else { End::Front });
+    let count_max =
+        usize::try_from(count.unsigned_abs()).ok().filter(|&it| it > 0).unwrap_or(usize::MAX);
+    let matches = find(editor.records(), value, from, length);
+    let mut positions: Vec<_> = matches.take(count_max.min(CHANGED_ELEMENTS_MAX + 1)).collect();
+    editor.count_examined(match (positions.last(), from) {
+        (Some(&last), End::Front) if positions.len() == count_max => last,
+        (Some(&last), End::Back) if positions.len() == count_max => length - last,
+        _ => length,
+    });
+    check_changed(positions.len())?;
+    positions.sort_unstable();
+    for run in positions.chunk_by(|one, next| one + 1 == *next).rev() {
+        editor.remove(run[0]..run[0] + run.len());
+    }
+    editor.notify("lrem");
+    Ok(integer(positions.len()))
+}
+
+/// Replaces elements, and converts the list to a tree if it becomes too large.
+fn replace(editor: &mut Editor<'_>, range: std::ops::Range<usize>, new: Records<'_>) {
+    if let Sequence::Packed(old) = editor.records()
+        && (old.len() + new.len() > PACKED_ELEMENTS_MAX
+            || old.as_bytes().len() + new.as_bytes().len() > PACKED_BYTES_MAX)
+    {
+        let old: RecordBuffer = old.collect();
+        editor.convert_to_tree(old.records());
+    }
+    editor.splice(range, new);
+}
+
+/// The positions of a value among the first `compared_max` elements from one end.
+fn find(
+    list: Sequence<'_>,
+    value: &[u8],
+    from: End,
+    compared_max: usize,
+) -> impl Iterator<Item = usize> {
+    let elements = list.iter(0..list.count(), from).take(compared_max).enumerate();
+    elements.filter(move |&(_, element)| element == value).map(move |(at, _)| match from {
+        End::Front => at,
+        End::Back => list.count() - 1 - at,
+    })
+}
+
+fn position_of(list: Sequence<'_>, index: i64) -> Option<usize> {
+    index_range(list.count(), index, index).next()
+}

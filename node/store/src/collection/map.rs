@@ -1,0 +1,396 @@
+//! Entries with unique names: the common format of hashes, sets and sorted sets.
+//!
+//! ```text
+//! entry    length of the name × 2 + has rank, name, [rank], value      numbers in LEB128; the rank with reversed bits
+//! packed   entry*
+//! tree     (hash of the name u32 < 2^31, entry)*, (0x80, rank u64, name)*           big-endian, so sorted as bytes
+//! ```
+//! The *rank* of an entry is a score or a deadline. The second part of a tree is an index of the entries that have
+//! one. Packed entries are in the order of insertion, except in sorted sets and in sets of integers.
+
+use std::ops::Range;
+
+use super::Collection;
+use super::editor::Editor;
+use super::op::End;
+use super::records::RecordBuffer;
+use super::sequence::Sequence;
+use crate::item::ValueKind;
+use crate::key_hash::KeyHash;
+use crate::number::parse_integer;
+
+/// Limits of packed entries. Redis, `hash-max-listpack-entries`, `set-max-intset-entries` and so on.
+const PACKED_FIELDS_MAX: usize = 512;
+const PACKED_INTEGERS_MAX: usize = 512;
+const PACKED_MEMBERS_MAX: usize = 128;
+const PACKED_STRING_BYTES_MAX: usize = 64;
+
+const HASH_BYTES: usize = size_of::<u32>();
+/// First byte of the records of the index. It is above that of every hash.
+const INDEX_TAG: u8 = 0x80;
+
+/// A field of a hash, or a member of a set or a sorted set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Entry<'a> {
+    pub(super) name: &'a [u8],
+    pub(super) rank: Option<u64>,
+    pub(super) value: &'a [u8],
+}
+
+/// A number in LEB128.
+struct Varint {
+    bytes: [u8; 10],
+    length: usize,
+}
+
+impl Varint {
+    fn new(mut number: u64) -> Self {
+        let (mut bytes, mut length) = ([0; 10], 0);
+        while number >= 0x80 {
+            (bytes[length], length, number) = (number as u8 | 0x80, length + 1, number >> 7);
+        }
+        bytes[length] = number as u8;
+        Self { bytes, length: length + 1 }
+    }
+
+    fn as_bytes(&self) -> &[u8] {
+        &self.bytes[..self.length]
+    }
+
+    /// Removes a number from the start of the bytes.
+    #[inline]
+    fn take(bytes: &mut &[u8]) -> u64 {
+        let (mut number, mut shift) = (0, 0);
+        while let Some(&byte) = bytes.split_off_first() {
+            number |= u64::from(byte & 0x7f).unbounded_shl(shift);
+            if byte < 0x80 {
+                break;
+            }
+            shift = shift.saturating_add(7);
+        }
+        number
+    }
+}
+
+impl<'a> Entry<'a> {
+    pub(super) const fn named(name: &'a [u8]) -> Self {
+        Self { name, rank: None, value: &[] }
+    }
+
+    /// Accepts any bytes, so that a defective snapshot cannot cause a panic.
+    #[inline]
+    fn parse(mut bytes: &'a [u8]) -> Self {
+        let header = Varint::take(&mut bytes);
+        let (name, mut value) = bytes.split_at_checked((header >> 1) as usize).unwrap_or_default();
+        // Reversed, because most scores end with many zero bits.
+        let rank = (header & 1 == 1).then(|| Varint::take(&mut value).reverse_bits());
+        Self { name, rank, value }
+    }
+
+    fn parse_indexed(record: &'a [u8]) -> Self {
+        let parts = record.get(1..).and_then(<[u8]>::split_first_chunk);
+        parts.map_or_else(Self::default, |(rank, name)| Self {
+            rank: Some(u64::from_be_bytes(*rank)),
+            ..Self::named(name)
+        })
+    }
+
+    /// Appends the entry as a record. `prefix` is the hash of the name in a tree.
+    fn encode(self, prefix: &[u8], out: &mut RecordBuffer) {
+        let header = Varint::new((self.name.len() as u64) << 1 | u64::from(self.rank.is_some()));
+        let rank = self.rank.map(|rank| Varint::new(rank.reverse_bits()));
+        let rank = rank.as_ref().map_or(&[][..], Varint::as_bytes);
+        out.push(&[prefix, header.as_bytes(), self.name, rank, self.value]);
+    }
+}
+
+fn push_indexed(out: &mut RecordBuffer, rank: u64, name: &[u8]) {
+    out.push(&[&[INDEX_TAG], &rank.to_be_bytes(), name]);
+}
+
+/// The result of a search for a name.
+#[derive(Clone, Copy)]
+pub(super) struct Found<'s> {
+    /// Position of the entry, or where to insert it if the order does not depend on its rank or number.
+    position: usize,
+    pub(super) entry: Option<Entry<'s>>,
+}
+
+/// The part of a [`Found`] that a change needs. Valid until the next change.
+#[derive(Clone, Copy)]
+pub(super) struct EntryPlace {
+    position: usize,
+    exists: bool,
+    rank: Option<u64>,
+}
+
+impl Found<'_> {
+    pub(super) fn place(self) -> EntryPlace {
+        let (position, entry) = (self.position, self.entry);
+        EntryPlace { position, exists: entry.is_some(), rank: entry.and_then(|it| it.rank) }
+    }
+}
+
+impl<'s> Collection<'s> {
+    /// Number of entries, including expired ones.
+    pub(super) fn entries_count(self) -> usize {
+        match (self.records, self.kind) {
+            (Sequence::Tree(tree), ValueKind::SortedSet) => tree.count() / 2,
+            (Sequence::Tree(_), ValueKind::ExpiringHash) => self.records.seek(&[INDEX_TAG]).0,
+            _ => self.records.count(),
+        }
+    }
+
+    /// The entries at these positions, in the order of their storage.
+    pub(super) fn entries_in(
+        self,
+        range: Range<usize>,
+    ) -> impl ExactSizeIterator<Item = Entry<'s>> {
+        let skipped = if self.is_packed() { 0 } else { HASH_BYTES };
+        self.records
+            .iter(range, End::Front)
+            .map(move |record| Entry::parse(record.get(skipped..).unwrap_or_default()))
+    }
+
+    pub(super) fn entries(self) -> impl ExactSizeIterator<Item = Entry<'s>> {
+        self.entries_in(0..self.entries_count())
+    }
+
+    /// The order of names in a tree.
+    pub(super) fn hash_of(self, name: &[u8]) -> u32 {
+        (KeyHash::new(name, self.seed).0 >> 33) as u32
+    }
+
+    pub(super) fn get(self, name: &[u8]) -> Option<Entry<'s>> {
+        self.find(name).entry
+    }
+
+    pub(super) fn find(self, name: &[u8]) -> Found<'s> {
+        fn search<'s>(
+            mut position: usize,
+            entries: impl Iterator<Item = &'s [u8]>,
+            name: &[u8],
+        ) -> Found<'s> {
+            for entry in entries.map(Entry::parse) {
+                // Names often differ only at their end.
+                if entry.name.last() == name.last() && entry.name == name {
+                    return Found { position, entry: Some(entry) };
+                }
+                position += 1;
+            }
+            Found { position, entry: None }
+        }
+        if let Sequence::Packed(records) = self.records {
+            return search(0, records, name);
+        }
+        let hash = self.hash_of(name).to_be_bytes();
+        let (position, records) = self.records.seek(&hash);
+        search(position, records.map_while(|record| record.strip_prefix(&hash)), name)
+    }
+
+    /// The entries that have a rank. The collection must be a sorted set, or a hash with deadlines.
+    pub(super) fn ranking(self) -> Ranking<'s> {
+        Ranking {
+            records: self.records,
+            start: if self.is_packed() { 0 } else { self.entries_count() },
+        }
+    }
+}
+
+/// Entries in the order of their ranks, then of their names. Their values are not available.
+#[derive(Clone, Copy)]
+pub(super) struct Ranking<'s> {
+    records: Sequence<'s>,
+    /// Position of the first of these entries in `records`.
+    start: usize,
+}
+
+impl<'s> Ranking<'s> {
+    pub(super) fn count(self) -> usize {
+        self.records.count() - self.start
+    }
+
+    pub(super) fn iter(
+        self,
+        range: Range<usize>,
+        from: End,
+    ) -> impl ExactSizeIterator<Item = Entry<'s>> {
+        let is_packed = matches!(self.records, Sequence::Packed(_));
+        let records = self.records.iter(self.start + range.start..self.start + range.end, from);
+        records.map(
+            move |record| {
+                if is_packed { Entry::parse(record) } else { Entry::parse_indexed(record) }
+            },
+        )
+    }
+
+    pub(super) fn get(self, index: usize) -> Option<Entry<'s>> {
+        self.iter(index..index + 1, End::Front).next()
+    }
+
+    /// Number of entries before the one with this rank and name, whether it exists or not.
+    pub(super) fn count_before(self, rank: u64, name: &[u8]) -> usize {
+        if let Sequence::Packed(records) = self.records {
+            return records
+                .map(Entry::parse)
+                .take_while(|it| (it.rank, it.name) < (Some(rank), name))
+                .count();
+        }
+        let target = [&[INDEX_TAG], &rank.to_be_bytes()[..], name].concat();
+        self.records.seek(&target).0.saturating_sub(self.start)
+    }
+}
+
+impl Editor<'_> {
+    /// Adds or replaces an entry.
+    pub(super) fn put(&mut self, mut place: EntryPlace, entry: Entry<'_>) {
+        if self.collection().is_packed() && !self.prepare_packed(place, entry) {
+            let entries = self.collection().entries().collect();
+            let records = tree_records(self.collection(), entries);
+            self.convert_map(&records);
+            place = self.collection().find(entry.name).place();
+        }
+        let (collection, mut record) = (self.collection(), RecordBuffer::default());
+        let replaced = place.position..place.position + usize::from(place.exists);
+        if !collection.is_packed() {
+            entry.encode(&collection.hash_of(entry.name).to_be_bytes(), &mut record);
+            self.splice(replaced, record.records());
+            return self.update_index(entry.name, place.rank, entry.rank);
+        }
+        entry.encode(&[], &mut record);
+        let position = match collection.kind {
+            ValueKind::SortedSet => {
+                collection.ranking().count_before(entry.rank.unwrap_or(0), entry.name)
+            }
+            ValueKind::IntegerSet => {
+                let number = parse_integer(entry.name);
+                collection.entries().take_while(|it| parse_integer(it.name) < number).count()
+            }
+            _ => place.position,
+        };
+        if (replaced.start..=replaced.end).contains(&position) {
+            return self.splice(replaced, record.records());
+        }
+        let position = if position > replaced.start { position - replaced.len() } else { position };
+        self.remove(replaced);
+        self.splice(position..position, record.records());
+    }
+
+    /// Removes an entry, if it exists.
+    pub(super) fn remove_entry(&mut self, place: EntryPlace, name: &[u8]) {
+        if place.exists {
+            self.remove(place.position..place.position + 1);
+            if !self.collection().is_packed() {
+                self.update_index(name, place.rank, None);
+            }
+        }
+    }
+
+    /// Removes the entries with these names. Returns how many existed.
+    pub(super) fn remove_named(&mut self, names: &[impl AsRef<[u8]>]) -> usize {
+        let remove = |name: &&[u8]| {
+            let place = self.collection().find(name).place();
+            self.remove_entry(place, name);
+            place.exists
+        };
+        names.iter().map(AsRef::as_ref).filter(remove).count()
+    }
+
+    /// Removes a range of the [`Ranking`].
+    pub(super) fn remove_ranked(&mut self, range: Range<usize>) {
+        let collection = self.collection();
+        let ranking = collection.ranking();
+        if collection.is_packed() {
+            return self.remove(range);
+        }
+        if range.len() >= collection.entries_count() {
+            return self.remove(0..collection.records.count());
+        }
+        let found =
+            ranking.iter(range.clone(), End::Front).map(|entry| collection.find(entry.name));
+        let mut positions: Vec<_> =
+            found.filter(|it| it.entry.is_some()).map(|it| it.position).collect();
+        positions.retain(|&position| position < ranking.start);
+        positions.sort_unstable();
+        positions.dedup();
+        self.remove(ranking.start + range.start..ranking.start + range.end);
+        positions.into_iter().rev().for_each(|position| self.remove(position..position + 1));
+    }
+
+    /// Adds entries with different names to an empty collection.
+    pub(super) fn fill(&mut self, entries: Vec<Entry<'_>>) {
+        if entries.len() > PACKED_FIELDS_MAX.max(PACKED_INTEGERS_MAX) {
+            if self.collection().kind == ValueKind::Hash
+                && entries.iter().any(|it| it.rank.is_some())
+            {
+                self.set_kind(ValueKind::ExpiringHash);
+            }
+            let records = tree_records(self.collection(), entries);
+            self.convert_map(&RecordBuffer::default());
+            return self.splice(0..0, records.records());
+        }
+        for entry in entries {
+            self.put(self.collection().find(entry.name).place(), entry);
+        }
+    }
+
+    /// Changes the kind as the new entry requires. Returns false if the collection cannot stay packed.
+    fn prepare_packed(&mut self, place: EntryPlace, entry: Entry<'_>) -> bool {
+        let Collection { records, kind, .. } = self.collection();
+        let count_max = match kind {
+            ValueKind::IntegerSet if parse_integer(entry.name).is_some() => PACKED_INTEGERS_MAX,
+            ValueKind::IntegerSet => {
+                self.set_kind(ValueKind::Set);
+                return self.prepare_packed(place, entry);
+            }
+            ValueKind::Hash if entry.rank.is_some() => 0,
+            ValueKind::Hash => PACKED_FIELDS_MAX,
+            _ => PACKED_MEMBERS_MAX,
+        };
+        records.count() + usize::from(!place.exists) <= count_max
+            && entry.name.len().max(entry.value.len()) <= PACKED_STRING_BYTES_MAX
+    }
+
+    fn convert_map(&mut self, records: &RecordBuffer) {
+        self.convert_to_tree(records.records());
+        if self.collection().kind == ValueKind::IntegerSet {
+            self.set_kind(ValueKind::Set);
+        }
+    }
+
+    fn update_index(&mut self, name: &[u8], before: Option<u64>, after: Option<u64>) {
+        if before == after {
+            return;
+        }
+        if self.collection().kind == ValueKind::Hash {
+            self.set_kind(ValueKind::ExpiringHash);
+        }
+        let mut buffer = RecordBuffer::default();
+        before.into_iter().chain(after).for_each(|rank| push_indexed(&mut buffer, rank, name));
+        let mut records = buffer.records();
+        if let Some(old) = before.and_then(|_| records.next()) {
+            let (position, mut following) = self.records().seek(old);
+            if following.next() == Some(old) {
+                self.remove(position..position + 1);
+            }
+        }
+        if let Some(new) = { records }.next() {
+            let position = self.records().seek(new).0;
+            self.splice(position..position, records);
+        }
+    }
+}
+
+/// The records of a tree with these entries, whose names differ.
+fn tree_records(collection: Collection<'_>, entries: Vec<Entry<'_>>) -> RecordBuffer {
+    let mut hashed: Vec<_> =
+        entries.iter().map(|entry| (collection.hash_of(entry.name), entry)).collect();
+    hashed.sort_unstable_by_key(|&(hash, entry)| (hash, entry.name));
+    let mut ranked: Vec<_> =
+        entries.iter().filter_map(|entry| Some((entry.rank?, entry.name))).collect();
+    ranked.sort_unstable();
+    let mut records = RecordBuffer::default();
+    hashed.into_iter().for_each(|(hash, entry)| entry.encode(&hash.to_be_bytes(), &mut records));
+    ranked.into_iter().for_each(|(rank, name)| push_indexed(&mut records, rank, name));
+    records
+}

@@ -1,0 +1,189 @@
+//! Writes to several collections.
+
+use super::map::Entry;
+use super::op::{
+    CollectionWrite, Combination, Derivation, End, ListWrite, MultiKeyWrite, SetOperator, SetWrite,
+    SortedSetWrite, StoreCommand,
+};
+use super::records::RecordBuffer;
+use super::replies::{ELEMENT_BYTES, flag, integer, owned};
+use super::{CHANGED_ELEMENTS_MAX, Collection, list, set, sorted_set};
+use crate::events::DEL;
+use crate::write::{Outcome, Writer};
+use crate::{OpError, Reply, ValueType, Write};
+
+impl Writer<'_> {
+    pub(crate) fn write_multi_key(&mut self, op: &MultiKeyWrite<'_>) -> Outcome {
+        match *op {
+            MultiKeyWrite::MoveElement { from, to, from_end, to_end } => {
+                self.move_element(from, to, from_end, to_end)
+            }
+            MultiKeyWrite::MoveMember { from, to, member } => {
+                self.move_member(from, to, member).map(flag)
+            }
+            MultiKeyWrite::PopFirstList { ref keys, end, count } => {
+                let Some(key) = self.first_existing(keys, ValueType::List)? else {
+                    return Ok(Reply::NilArray);
+                };
+                let popped =
+                    self.edit(key, ValueType::List, |editor| list::pop(editor, end, count))?;
+                Ok(Reply::Tuple(vec![owned(key), popped]))
+            }
+            MultiKeyWrite::PopFirstSortedSet { ref keys, end, count } => {
+                let Some(key) = self.first_existing(keys, ValueType::SortedSet)? else {
+                    return Ok(Reply::NilArray);
+                };
+                let mut items = self.edit(key, ValueType::SortedSet, |editor| {
+                    sorted_set::pop(editor, end, count.unwrap_or(1))
+                })?;
+                if count.is_some() {
+                    items = vec![Reply::Tuple(
+                        items.chunks(2).map(|pair| Reply::Tuple(pair.to_vec())).collect(),
+                    )];
+                }
+                items.insert(0, owned(key));
+                Ok(Reply::Tuple(items))
+            }
+            MultiKeyWrite::Store { to, ref source } => self.store(to, source),
+        }
+    }
+
+    fn collection(&self, key: &[u8], value_type: ValueType) -> Result<Collection<'_>, OpError> {
+        Collection::of_type(self.reader().find(key), value_type, self.seed)
+    }
+
+    fn first_existing<'k>(
+        &self,
+        keys: &[&'k [u8]],
+        value_type: ValueType,
+    ) -> Result<Option<&'k [u8]>, OpError> {
+        for key in keys {
+            if !self.collection(key, value_type)?.is_empty() {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
+    }
+
+    fn move_element(&mut self, from: &[u8], to: &[u8], from_end: End, to_end: End) -> Outcome {
+        let source = self.collection(from, ValueType::List)?.records;
+        let position = if from_end == End::Front { 0 } else { source.count().saturating_sub(1) };
+        let Some(element) = source.get(position).map(<[u8]>::to_vec) else { return Ok(Reply::Nil) };
+        // The push comes first: it may fail, and a list that is rotated must not become empty.
+        self.edit(to, ValueType::List, |editor| {
+            list::push(editor, to_end, &[&element]);
+            Ok(())
+        })?;
+        self.edit(from, ValueType::List, |editor| list::pop(editor, from_end, None))
+    }
+
+    fn move_member(&mut self, from: &[u8], to: &[u8], member: &[u8]) -> Result<bool, OpError> {
+        let source = self.collection(from, ValueType::Set)?;
+        if source.is_empty() {
+            return Ok(false);
+        }
+        self.collection(to, ValueType::Set)?;
+        let exists = source.get(member).is_some();
+        if exists && from != to {
+            self.edit(from, ValueType::Set, |editor| Ok(set::remove(editor, &[member])))?;
+            self.edit(to, ValueType::Set, |editor| Ok(set::add(editor, &[member])))?;
+        }
+        Ok(exists)
+    }
+
+    fn store(&mut self, to: &[u8], source: &Derivation<'_>) -> Outcome {
+        let (value_type, entries) = self.reader().derive(source)?;
+        let count = entries.len();
+        let bytes = entries.iter().map(|entry| entry.name.len() + ELEMENT_BYTES).sum::<usize>();
+        if bytes > self.value_bytes_max.max(CHANGED_ELEMENTS_MAX * 2 * ELEMENT_BYTES) {
+            return Err(OpError::ResultTooLarge);
+        }
+        // Copied, because the sources are in the same table as the result.
+        let names: RecordBuffer = entries.iter().map(|entry| entry.name).collect();
+        let ranks: Vec<_> = entries.iter().map(|entry| entry.rank).collect();
+        let entries =
+            names.records().zip(ranks).map(|(name, rank)| Entry { name, rank, value: &[] });
+        let key_slot = self.find_key(to);
+        let ((), item) = self.edit_new(to, value_type, |editor| {
+            editor.fill(entries.collect());
+            editor.count_examined(bytes);
+            editor.notify(source.command().event().1);
+            Ok(())
+        })?;
+        match item {
+            Some(item) => self.replace_item(key_slot, item),
+            None => {
+                self.remove(key_slot);
+                if key_slot.value_at.is_some() {
+                    self.events.add(DEL, to);
+                }
+            }
+        }
+        Ok(integer(count))
+    }
+}
+
+impl Derivation<'_> {
+    /// The command without its arguments.
+    #[must_use]
+    pub const fn command(&self) -> StoreCommand {
+        match *self {
+            Self::CombineSets { operator, .. } => StoreCommand::CombineSets { operator },
+            Self::CombineSortedSets { combination: Combination { operator, .. } } => {
+                StoreCommand::CombineSortedSets { operator }
+            }
+            Self::Range { .. } => StoreCommand::Range,
+        }
+    }
+}
+
+impl StoreCommand {
+    /// The class and the name of its keyspace event.
+    pub(crate) const fn event(self) -> (char, &'static str) {
+        match self {
+            Self::CombineSets { operator: SetOperator::Intersection } => ('s', "sinterstore"),
+            Self::CombineSets { operator: SetOperator::Union } => ('s', "sunionstore"),
+            Self::CombineSets { operator: SetOperator::Difference } => ('s', "sdiffstore"),
+            Self::CombineSortedSets { operator: SetOperator::Intersection } => ('z', "zinterstore"),
+            Self::CombineSortedSets { operator: SetOperator::Union } => ('z', "zunionstore"),
+            Self::CombineSortedSets { operator: SetOperator::Difference } => ('z', "zdiffstore"),
+            Self::Range => ('z', "zrangestore"),
+        }
+    }
+}
+
+impl<'a> MultiKeyWrite<'a> {
+    /// Writes to one key each that together have the effect of this write, which has returned `reply`. `None`: there
+    /// are no such writes, because the first key was replaced by a computed value.
+    #[must_use]
+    pub fn effects(&self, reply: &'a Reply<'_>) -> Option<Vec<Write<'a>>> {
+        let of_list = |key, op| Write::Collection { key, op: CollectionWrite::List { op } };
+        let of_set = |key, op| Write::Collection { key, op: CollectionWrite::Set { op } };
+        let popped_key = match reply {
+            Reply::Tuple(items) if let Some(Reply::Bulk(key)) = items.first() => Some(&**key),
+            _ => None,
+        };
+        Some(match (self, reply) {
+            (Self::Store { .. }, _) => return None,
+            (&Self::MoveElement { from, to, from_end, to_end }, Reply::Bulk(element)) => vec![
+                of_list(
+                    to,
+                    ListWrite::Push { end: to_end, values: vec![element], only_if_exists: false },
+                ),
+                of_list(from, ListWrite::Pop { end: from_end, count: None }),
+            ],
+            (&Self::MoveMember { from, to, member }, Reply::Int(1)) if from != to => vec![
+                of_set(from, SetWrite::Remove { members: vec![member] }),
+                of_set(to, SetWrite::Add { members: vec![member] }),
+            ],
+            (Self::MoveElement { .. } | Self::MoveMember { .. }, _) => Vec::new(),
+            (&Self::PopFirstList { end, count, .. }, _) => {
+                Vec::from_iter(popped_key.map(|key| of_list(key, ListWrite::Pop { end, count })))
+            }
+            (&Self::PopFirstSortedSet { end, count, .. }, _) => {
+                let op = CollectionWrite::SortedSet { op: SortedSetWrite::Pop { end, count } };
+                Vec::from_iter(popped_key.map(|key| Write::Collection { key, op }))
+            }
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! Replies with many elements, and their limits.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use super::CHANGED_ELEMENTS_MAX;
+use super::op::End;
+use crate::{OpError, Reply};
+
+/// Maximum number of elements that a read returns. It is checked before memory is allocated for them.
+const READ_ELEMENTS_MAX: usize = 4 * CHANGED_ELEMENTS_MAX;
+
+/// A write returns at most this many bytes more than the longest value, so that a peer can forward its reply.
+const WRITE_REPLY_EXTRA_BYTES: usize = 8 << 20;
+
+/// Upper bound of the header of an element in RESP, or of a score.
+pub(super) const ELEMENT_BYTES: usize = 32;
+
+pub(super) fn bulk(bytes: &[u8]) -> Reply<'_> {
+    Reply::Bulk(Cow::Borrowed(bytes))
+}
+
+pub(super) fn owned(bytes: &[u8]) -> Reply<'static> {
+    Reply::Bulk(Cow::Owned(bytes.to_vec()))
+}
+
+pub(super) fn integer(number: usize) -> Reply<'static> {
+    Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
+}
+
+/// 1 or 0.
+pub(super) fn flag(is_true: bool) -> Reply<'static> {
+    Reply::Int(is_true.into())
+}
+
+/// Checks the number of elements that a read returns.
+pub(super) fn check_read(elements_count: usize) -> Result<(), OpError> {
+    if elements_count > READ_ELEMENTS_MAX { Err(OpError::ReplyTooLarge) } else { Ok(()) }
+}
+
+/// Checks the number of elements that an operation combines or removes one by one.
+pub(super) fn check_changed(elements_count: usize) -> Result<(), OpError> {
+    if elements_count > CHANGED_ELEMENTS_MAX { Err(OpError::TooManyElements) } else { Ok(()) }
+}
+
+/// Checks the values that a write would return. Call it before the write changes anything.
+pub(super) fn check_returned<'v>(
+    mut values: impl Iterator<Item = &'v [u8]>,
+    value_bytes_max: usize,
+) -> Result<(), OpError> {
+    let room = value_bytes_max + WRITE_REPLY_EXTRA_BYTES;
+    let left =
+        values.try_fold(room, |left, value| left.checked_sub(value.len() + 2 * ELEMENT_BYTES));
+    left.map(drop).ok_or(OpError::ReplyTooLarge)
+}
+
+/// The positions from `first` to `last` among `count` elements. Negative indexes count from the end.
+pub(super) fn index_range(count: usize, first: i64, last: i64) -> Range<usize> {
+    let absolute = |index: i64| i128::from(index) + if index < 0 { count as i128 } else { 0 };
+    let (start, end) = (absolute(first).max(0), (absolute(last) + 1).min(count as i128));
+    if start < end { start as usize..end as usize } else { 0..0 }
+}
+
+/// At most `count` positions at one end of a range.
+pub(super) fn at_end(range: Range<usize>, end: End, count: u64) -> Range<usize> {
+    let count = usize::try_from(count).unwrap_or(usize::MAX).min(range.len());
+    match end {
+        End::Front => range.start..range.start + count,
+        End::Back => range.end - count..range.end,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_of_indexes_are_clipped() {
+        for (first, last, range) in [
+            (0, -1, 0..5),
+            (-2, 9, 3..5),
+            (3, 2, 0..0),
+            (5, 9, 0..0),
+            (0, -6, 0..0),
+            (i64::MIN, i64::MAX, 0..5),
+        ] {
+            assert_eq!(index_range(5, first, last), range, "{first} {last}");
+        }
+    }
+}

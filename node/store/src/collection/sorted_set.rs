@@ -1,0 +1,276 @@
+//! Sorted sets: entries whose rank is their score.
+
+use std::ops::Range;
+
+use super::Collection;
+use super::editor::Editor;
+use super::map::{Entry, Ranking};
+use super::op::{
+    Bounds, Comparison, End, LexBound, ScoreBound, ScoreCondition, Selection, SortedSetRead,
+    SortedSetWrite,
+};
+use super::replies::{
+    at_end, bulk, check_changed, check_read, check_returned, index_range, integer, owned,
+};
+use super::select::{Random, Visible};
+use crate::read::Reader;
+use crate::write::Outcome;
+use crate::{OpError, Reply};
+
+const SIGN_BIT: u64 = 1 << 63;
+
+/// A number with the order of the scores. Both zeros have the same rank.
+fn rank_of(score: f64) -> u64 {
+    let bits = score.to_bits();
+    if bits & SIGN_BIT == 0 { bits | SIGN_BIT } else { bits.wrapping_neg() }
+}
+
+impl<'a> Entry<'a> {
+    pub(super) fn scored(name: &'a [u8], score: f64) -> Self {
+        Self { rank: Some(rank_of(score)), ..Self::named(name) }
+    }
+
+    /// The score of a member. It is 1 in a set.
+    pub(super) fn score(&self) -> f64 {
+        self.rank.map_or(1.0, |rank| {
+            f64::from_bits(if rank & SIGN_BIT == 0 { rank.wrapping_neg() } else { rank ^ SIGN_BIT })
+        })
+    }
+}
+
+impl<'s> Ranking<'s> {
+    /// The members of a selection, in its order.
+    pub(super) fn select(
+        self,
+        selection: Selection<'_>,
+    ) -> impl ExactSizeIterator<Item = Entry<'s>> {
+        let Selection { bounds, from, offset, limit } = selection;
+        let all = self.range_of(bounds, from);
+        let rest_count =
+            (all.len() as u64).saturating_sub(u64::try_from(offset).unwrap_or(u64::MAX));
+        let rest = at_end(all, from.opposite(), rest_count);
+        self.iter(at_end(rest, from, u64::try_from(limit).unwrap_or(u64::MAX)), from)
+    }
+
+    /// The positions within bounds. Indexes count from the end `from`.
+    fn range_of(self, bounds: Bounds<'_>, from: End) -> Range<usize> {
+        let (start, end) = match bounds {
+            Bounds::Rank { first, last } => {
+                let range = index_range(self.count(), first, last);
+                match from {
+                    End::Front => (range.start, range.end),
+                    End::Back => (self.count() - range.end, self.count() - range.start),
+                }
+            }
+            Bounds::Score { min, max } => {
+                (self.score_limit(min, End::Front), self.score_limit(max, End::Back))
+            }
+            Bounds::Lex { min, max } => {
+                (self.lex_limit(min, End::Front), self.lex_limit(max, End::Back))
+            }
+        };
+        start..end.max(start)
+    }
+
+    /// The position at which a range with this bound starts (`End::Front`) or ends.
+    fn score_limit(self, bound: ScoreBound, side: End) -> usize {
+        let (score, is_equal_before) = match bound {
+            ScoreBound::Included { score } => (score, side == End::Back),
+            ScoreBound::Excluded { score } => (score, side == End::Front),
+        };
+        self.count_before(rank_of(score) + u64::from(is_equal_before), b"")
+    }
+
+    /// As [`Self::score_limit`]. A binary search by position, so that scores do not matter if names are in order.
+    fn lex_limit(self, bound: LexBound<'_>, side: End) -> usize {
+        let (member, is_equal_before) = match bound {
+            LexBound::Lowest => return 0,
+            LexBound::Highest => return self.count(),
+            LexBound::Included { member } => (member, side == End::Back),
+            LexBound::Excluded { member } => (member, side == End::Front),
+        };
+        let is_before =
+            |entry: Entry<'_>| entry.name < member || is_equal_before && entry.name == member;
+        let (mut low, mut high) = (0, self.count());
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.get(middle).is_some_and(is_before) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        low
+    }
+}
+
+fn score_reply(member: Entry<'_>) -> Reply<'_> {
+    Reply::Double(member.score())
+}
+
+pub(super) fn members_reply<'s>(members: impl Iterator<Item = Entry<'s>>) -> Reply<'s> {
+    Reply::Tuple(members.map(|member| bulk(member.name)).collect())
+}
+
+pub(super) fn scored_members_reply<'s>(members: impl Iterator<Item = Entry<'s>>) -> Reply<'s> {
+    Reply::Pairs(members.flat_map(|member| [bulk(member.name), score_reply(member)]).collect())
+}
+
+impl<'s> Reader<'s> {
+    pub(super) fn read_sorted_set(
+        &self,
+        set: Collection<'s>,
+        op: &SortedSetRead<'_>,
+    ) -> Result<Reply<'s>, OpError> {
+        let (count, ranking) = (set.entries_count(), set.ranking());
+        let visible = Visible { collection: set, count, is_live: &|_| true, value_of: score_reply };
+        let score = |member: &&[u8]| set.get(member).map_or(Reply::Nil, score_reply);
+        Ok(match *op {
+            SortedSetRead::Count => integer(count),
+            SortedSetRead::Score { member } => score(&member),
+            SortedSetRead::Scores { ref members } => {
+                Reply::Tuple(members.iter().map(score).collect())
+            }
+            SortedSetRead::Rank { member, from, with_score } => {
+                let Some(entry) = set.get(member) else {
+                    return Ok(if with_score { Reply::NilArray } else { Reply::Nil });
+                };
+                let index = ranking.count_before(entry.rank.unwrap_or(0), member);
+                let index = integer(if from == End::Front {
+                    index
+                } else {
+                    count.saturating_sub(index + 1)
+                });
+                if with_score { Reply::Tuple(vec![index, score_reply(entry)]) } else { index }
+            }
+            SortedSetRead::CountRange { bounds } => {
+                integer(ranking.range_of(bounds, End::Front).len())
+            }
+            SortedSetRead::Range { selection, with_scores } => {
+                let members = ranking.select(selection);
+                check_read(members.len())?;
+                if with_scores { scored_members_reply(members) } else { members_reply(members) }
+            }
+            SortedSetRead::Random(sample) => {
+                visible.sample(sample, Random::new(self.random_seed()))?
+            }
+            SortedSetRead::Scan(scan) => visible.scan(scan),
+        })
+    }
+}
+
+/// The effect of `ZADD` on one member.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Update {
+    Rejected,
+    Unchanged,
+    Changed,
+    Added,
+}
+
+pub(super) fn write(editor: &mut Editor<'_>, op: &SortedSetWrite<'_>) -> Outcome {
+    match *op {
+        SortedSetWrite::Add { ref members, when, counts_changed } => {
+            let updates =
+                members.iter().map(|&(score, member)| update(editor, member, score, when));
+            let count = updates
+                .filter(|&it| it == Update::Added || counts_changed && it == Update::Changed)
+                .count();
+            editor.notify("zadd");
+            Ok(integer(count))
+        }
+        SortedSetWrite::Increment { member, delta, when } => {
+            let before = editor.collection().get(member).filter(|_| when.presence.allows(true));
+            let score = before.map_or(delta, |entry| entry.score() + delta);
+            if score.is_nan() {
+                return Err(OpError::ScoreNotANumber);
+            }
+            let update = update(editor, member, score, when);
+            editor.notify("zincr");
+            Ok(if update == Update::Rejected { Reply::Nil } else { Reply::Double(score) })
+        }
+        SortedSetWrite::Remove { ref members } => {
+            let removed_count = editor.remove_named(members);
+            editor.notify("zrem");
+            Ok(integer(removed_count))
+        }
+        SortedSetWrite::RemoveRange { bounds } => {
+            let ranking = editor.collection().ranking();
+            let range = ranking.range_of(bounds, End::Front);
+            if range.len() < ranking.count() {
+                check_changed(range.len())?;
+            }
+            editor.remove_ranked(range.clone());
+            editor.notify(match bounds {
+                Bounds::Rank { .. } => "zremrangebyrank",
+                Bounds::Score { .. } => "zremrangebyscore",
+                Bounds::Lex { .. } => "zremrangebylex",
+            });
+            Ok(integer(range.len()))
+        }
+        SortedSetWrite::Pop { end, count: None } => pop(editor, end, 1).map(Reply::Tuple),
+        SortedSetWrite::Pop { end, count: Some(count) } => {
+            pop(editor, end, count).map(Reply::Pairs)
+        }
+    }
+}
+
+fn update(editor: &mut Editor<'_>, member: &[u8], score: f64, when: ScoreCondition) -> Update {
+    let found = editor.collection().find(member);
+    let update = match (found.entry.map(|entry| entry.score()), when.comparison) {
+        (before, _) if !when.presence.allows(before.is_some()) => Update::Rejected,
+        (None, _) => Update::Added,
+        (Some(before), Comparison::Greater) if score <= before => Update::Rejected,
+        (Some(before), Comparison::Less) if score >= before => Update::Rejected,
+        (Some(before), _) if score == before => Update::Unchanged,
+        (Some(_), _) => Update::Changed,
+    };
+    if matches!(update, Update::Added | Update::Changed) {
+        editor.put(found.place(), Entry::scored(member, score));
+    }
+    update
+}
+
+/// Returns each member, followed by its score.
+pub(super) fn pop(
+    editor: &mut Editor<'_>,
+    end: End,
+    count: u64,
+) -> Result<Vec<Reply<'static>>, OpError> {
+    let ranking = editor.collection().ranking();
+    let range = at_end(0..ranking.count(), end, count);
+    check_changed(range.len())?;
+    let members: Vec<_> = ranking.iter(range.clone(), end).collect();
+    check_returned(members.iter().map(|member| member.name), editor.value_bytes_max)?;
+    let items = members
+        .iter()
+        .flat_map(|member| [owned(member.name), Reply::Double(member.score())])
+        .collect();
+    editor.remove_ranked(range);
+    editor.notify(if end == End::Front { "zpopmin" } else { "zpopmax" });
+    Ok(items)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranks_have_the_order_of_their_scores() {
+        let scores = [
+            f64::NEG_INFINITY,
+            f64::MIN,
+            -1.5,
+            -5e-324,
+            0.0,
+            5e-324,
+            1.0,
+            1e18,
+            f64::MAX,
+            f64::INFINITY,
+        ];
+        assert!(scores.map(rank_of).is_sorted_by(|one, next| one < next));
+        assert_eq!(scores.map(|score| Entry::scored(b"", score).score()), scores);
+        assert_eq!(rank_of(-0.0), rank_of(0.0));
+    }
+}

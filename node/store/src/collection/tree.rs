@@ -1,0 +1,382 @@
+//! Copy-on-write B-tree of records, indexed by position: the representation of every large collection.
+//!
+//! A clone takes constant time and shares all nodes, so scripts, `COPY` and snapshots do not copy a collection.
+//! If the records are sorted, the tree can also be searched by content. Only the sequence of the records is part of
+//! the replicated state: the shape of the tree may differ between replicas.
+
+mod shared;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::records::Records;
+use crate::item::{prefetch_all, size_class};
+
+/// A leaf with several records is split above this size. A leaf is searched linearly.
+const LEAF_BYTES_MAX: usize = if cfg!(test) { 48 } else { 640 };
+const CHILDREN_COUNT_MAX: usize = if cfg!(test) { 4 } else { 32 };
+
+/// Allocation of a node with its two reference counts.
+const NODE_BYTES: usize = (size_of::<Node>() + 2 * size_of::<usize>()).next_multiple_of(16);
+
+/// A sequence of records. Every operation takes logarithmic time, plus the time to copy its records.
+#[derive(Clone)]
+pub(crate) struct Tree {
+    root: Subtree,
+    /// Upper bound of the length of a record.
+    record_bytes_max: usize,
+}
+
+/// A node with a summary, so that a search reads only the nodes on its path. All leaves have the same depth, and
+/// only a root may be empty.
+#[derive(Clone)]
+pub(crate) struct Subtree {
+    node: Arc<Node>,
+    /// Number of records.
+    count: usize,
+    /// Memory of all nodes, including shared ones.
+    bytes: usize,
+    /// [`prefix_of`] the first record.
+    prefix: u64,
+}
+
+#[derive(Clone)]
+enum Node {
+    Leaf(Vec<u8>),
+    Branch(Vec<Subtree>),
+}
+
+impl Default for Tree {
+    fn default() -> Self {
+        Self { root: Subtree::leaf(Records::default()), record_bytes_max: 0 }
+    }
+}
+
+impl Tree {
+    pub(crate) fn new(records: Records<'_>) -> Self {
+        let mut tree = Self::default();
+        tree.splice(0..0, records, &mut Vec::new());
+        tree
+    }
+
+    /// Number of records.
+    pub(crate) fn count(&self) -> usize {
+        self.root.count
+    }
+
+    /// Memory of the tree in a box, by the size classes of the allocator.
+    pub(crate) fn bytes(&self) -> usize {
+        size_class(size_of::<Self>()) + self.root.bytes
+    }
+
+    pub(crate) fn record_bytes_max(&self) -> usize {
+        self.record_bytes_max
+    }
+
+    pub(crate) fn into_root(self) -> Subtree {
+        self.root
+    }
+
+    /// Replaces a range of records. Whole subtrees are moved to `removed`, because freeing them may take long.
+    ///
+    /// # Panics
+    /// If the range is beyond the last record.
+    pub(crate) fn splice(
+        &mut self,
+        range: Range<usize>,
+        new: Records<'_>,
+        removed: &mut Vec<Subtree>,
+    ) {
+        assert!(range.start <= range.end && range.end <= self.count(), "the range is in the tree");
+        self.record_bytes_max = new.map(<[u8]>::len).fold(self.record_bytes_max, usize::max);
+        self.root.splice(range, new, removed);
+        while self.root.is_too_large() {
+            self.root = Subtree::branch(self.root.split());
+        }
+        while let Node::Branch(children) = &*self.root.node {
+            self.root = match children.as_slice() {
+                [] => Subtree::leaf(Records::default()),
+                [only] => only.clone(),
+                _ => break,
+            };
+        }
+    }
+
+    /// The leaf with the record at this position, and the position of its first record.
+    pub(super) fn leaf_at(&self, position: usize) -> (usize, Records<'_>) {
+        let (mut subtree, mut start) = (&self.root, 0);
+        loop {
+            match &*subtree.node {
+                Node::Leaf(bytes) => return (start, Records::new(bytes, subtree.count)),
+                Node::Branch(children) => {
+                    let (at, offset) = locate(children, subtree.count, position - start);
+                    (subtree, start) = (&children[at], start + offset);
+                }
+            }
+        }
+    }
+
+    /// In sorted records: the number of those below the target, and the following ones in the same leaf.
+    pub(super) fn seek(&self, target: &[u8]) -> (usize, Records<'_>) {
+        let target_prefix = prefix_of(target);
+        let is_below = |subtree: &Subtree| match subtree.prefix == target_prefix {
+            true => subtree.first_record() < target,
+            false => subtree.prefix < target_prefix,
+        };
+        let (mut subtree, mut position) = (&self.root, 0);
+        let mut rest = loop {
+            match &*subtree.node {
+                Node::Leaf(bytes) => break Records::new(bytes, subtree.count),
+                Node::Branch(children) => {
+                    let at = children.partition_point(is_below).saturating_sub(1);
+                    position += children[..at].iter().map(|child| child.count).sum::<usize>();
+                    subtree = &children[at];
+                }
+            }
+        };
+        prefetch_all(&rest.as_bytes()[..rest.as_bytes().len().min(LEAF_BYTES_MAX)]);
+        let mut ahead = rest;
+        while ahead.next().is_some_and(|record| match prefix_of(record) {
+            prefix if prefix == target_prefix => record < target,
+            prefix => prefix < target_prefix,
+        }) {
+            (rest, position) = (ahead, position + 1);
+        }
+        (position, rest)
+    }
+}
+
+impl Subtree {
+    /// Memory of all nodes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Releases the top node, and returns the children that have to be released next.
+    pub(crate) fn release(self) -> Vec<Self> {
+        match Arc::into_inner(self.node) {
+            Some(Node::Branch(children)) => children,
+            Some(Node::Leaf(_)) | None => Vec::new(),
+        }
+    }
+
+    fn leaf(records: Records<'_>) -> Self {
+        let mut bytes = Vec::with_capacity(size_class(records.as_bytes().len()));
+        bytes.extend_from_slice(records.as_bytes());
+        Self::summarize(Arc::new(Node::Leaf(bytes)), records.len())
+    }
+
+    fn branch(children: Vec<Self>) -> Self {
+        let count = children.iter().map(|child| child.count).sum();
+        Self::summarize(Arc::new(Node::Branch(children)), count)
+    }
+
+    fn summarize(node: Arc<Node>, count: usize) -> Self {
+        Self { count, bytes: node.own_bytes() + node.children_bytes(), prefix: node.prefix(), node }
+    }
+
+    fn first_record(&self) -> &[u8] {
+        match &*self.node {
+            Node::Leaf(bytes) => Records::new(bytes, self.count).next().unwrap_or_default(),
+            Node::Branch(children) => children[0].first_record(),
+        }
+    }
+
+    /// May leave this node empty or too large: the caller repairs that.
+    fn splice(&mut self, range: Range<usize>, new: Records<'_>, removed: &mut Vec<Self>) {
+        let (count_before, own_bytes_before) = (self.count, self.node.own_bytes());
+        self.count = count_before - range.len() + new.len();
+        let node = Arc::make_mut(&mut self.node);
+        let children_bytes = match node {
+            Node::Leaf(bytes) => {
+                let offsets = Records::new(bytes, count_before).offsets(range);
+                replace_bytes(bytes, offsets, new.as_bytes());
+                Some(0)
+            }
+            Node::Branch(children) => {
+                let (first, offset) = locate(children, count_before, range.start);
+                let (start, end) = (range.start - offset, range.end - offset);
+                let (child_count, child_bytes) = (children[first].count, children[first].bytes);
+                if end > child_count {
+                    remove_front(children, first + 1, end - child_count, removed);
+                }
+                children[first].splice(start..end.min(child_count), new, removed);
+                let bytes = self.bytes - own_bytes_before - child_bytes + children[first].bytes;
+                let is_repaired = repair(children, first);
+                (end <= child_count && !is_repaired).then_some(bytes)
+            }
+        };
+        self.bytes = node.own_bytes() + children_bytes.unwrap_or_else(|| node.children_bytes());
+        self.prefix = node.prefix();
+    }
+
+    /// The size of the node, and its maximum, in bytes or in children.
+    fn fill(&self) -> (usize, usize) {
+        match &*self.node {
+            Node::Leaf(bytes) => (bytes.len(), LEAF_BYTES_MAX),
+            Node::Branch(children) => (children.len(), CHILDREN_COUNT_MAX),
+        }
+    }
+
+    fn is_too_large(&self) -> bool {
+        let (size, size_max) = self.fill();
+        size > size_max && self.count > 1
+    }
+
+    /// Nodes of about equal size that are not too large.
+    fn split(&self) -> Vec<Self> {
+        let (size, size_max) = self.fill();
+        let part_size = size.div_ceil(size.div_ceil(size_max));
+        let bytes = match &*self.node {
+            Node::Leaf(bytes) => bytes,
+            Node::Branch(children) => {
+                return children
+                    .chunks(part_size)
+                    .map(|part| Self::branch(part.to_vec()))
+                    .collect();
+            }
+        };
+        let (mut parts, mut rest) = (Vec::new(), Records::new(bytes, self.count));
+        while rest.len() > 0 {
+            let start = rest;
+            let length_until = |rest: Records<'_>| start.as_bytes().len() - rest.as_bytes().len();
+            rest.next();
+            while rest.len() > 0
+                && length_until(rest) < part_size
+                && length_until(rest.after(1)) <= size_max
+            {
+                rest.next();
+            }
+            let part = &start.as_bytes()[..length_until(rest)];
+            parts.push(Self::leaf(Records::new(part, start.len() - rest.len())));
+        }
+        parts
+    }
+
+    fn merge(&self, next: &Self) -> Self {
+        match (&*self.node, &*next.node) {
+            (Node::Leaf(one), Node::Leaf(other)) => {
+                Self::leaf(Records::new(&[&one[..], other].concat(), self.count + next.count))
+            }
+            (Node::Branch(one), Node::Branch(other)) => Self::branch([&one[..], other].concat()),
+            _ => unreachable!("siblings have the same height"),
+        }
+    }
+}
+
+impl Node {
+    fn own_bytes(&self) -> usize {
+        let capacity = match self {
+            Self::Leaf(bytes) => bytes.capacity(),
+            Self::Branch(children) => children.capacity() * size_of::<Subtree>(),
+        };
+        NODE_BYTES + size_class(capacity)
+    }
+
+    fn children_bytes(&self) -> usize {
+        match self {
+            Self::Leaf(_) => 0,
+            Self::Branch(children) => children.iter().map(|child| child.bytes).sum(),
+        }
+    }
+
+    fn prefix(&self) -> u64 {
+        match self {
+            Self::Leaf(bytes) => Records::new(bytes, 1).next().map_or(0, prefix_of),
+            Self::Branch(children) => children.first().map_or(0, |child| child.prefix),
+        }
+    }
+}
+
+/// The first eight bytes as a number. Records with different prefixes have the order of their prefixes.
+#[inline]
+fn prefix_of(record: &[u8]) -> u64 {
+    u64::from_be_bytes(record.first_chunk().copied().unwrap_or_else(|| {
+        let mut padded = [0; 8];
+        padded[..record.len()].copy_from_slice(record);
+        padded
+    }))
+}
+
+/// The child with this position, or the last one, and the position of its first record. `count` is the number of
+/// records in all children.
+fn locate(children: &[Subtree], count: usize, position: usize) -> (usize, usize) {
+    let (mut at, mut offset) = (0, 0);
+    if position < count / 2 {
+        while offset + children[at].count <= position {
+            (at, offset) = (at + 1, offset + children[at].count);
+        }
+    } else {
+        at = children.len() - 1;
+        offset = count - children[at].count;
+        while offset > position {
+            (at, offset) = (at - 1, offset - children[at - 1].count);
+        }
+    }
+    (at, offset)
+}
+
+/// Removes `count` records, from the start of the child `first` on.
+fn remove_front(
+    children: &mut Vec<Subtree>,
+    first: usize,
+    mut count: usize,
+    removed: &mut Vec<Subtree>,
+) {
+    let mut end = first;
+    while end < children.len() && children[end].count <= count {
+        (count, end) = (count - children[end].count, end + 1);
+    }
+    removed.extend(children.drain(first..end));
+    if count > 0 {
+        children[first].splice(0..count, Records::default(), removed);
+    }
+}
+
+/// Removes a child if it is empty, splits it if it is too large, and merges it with a sibling if it is small and both
+/// fit into one node. Returns true if it has done so.
+fn repair(children: &mut Vec<Subtree>, at: usize) -> bool {
+    let child = &children[at];
+    let (size, size_max) = child.fill();
+    if child.count == 0 {
+        children.remove(at);
+    } else if child.is_too_large() {
+        let parts = child.split();
+        children.reserve_exact(parts.len() - 1);
+        children.splice(at..=at, parts);
+    } else if size <= size_max / 4 {
+        let fits = |other: usize| {
+            children.get(other).is_some_and(|it| it.fill().0 + size <= size_max * 3 / 4)
+        };
+        let Some(other) = [at.wrapping_sub(1), at + 1].into_iter().find(|&other| fits(other))
+        else {
+            return false;
+        };
+        let first = at.min(other);
+        let next = children.remove(first + 1);
+        children[first] = children[first].merge(&next);
+    } else {
+        return false;
+    }
+    true
+}
+
+/// Keeps the capacity at a size class near the length.
+fn replace_bytes(bytes: &mut Vec<u8>, range: Range<usize>, new: &[u8]) {
+    let (length_before, length) = (bytes.len(), bytes.len() - range.len() + new.len());
+    if length > bytes.capacity() {
+        bytes.reserve_exact(size_class(length) - length_before);
+    }
+    if length != length_before {
+        bytes.resize(length.max(length_before), 0);
+        bytes.copy_within(range.end..length_before, range.start + new.len());
+        bytes.truncate(length);
+    }
+    bytes[range.start..][..new.len()].copy_from_slice(new);
+    if bytes.capacity() > 2 * length + LEAF_BYTES_MAX / 4 {
+        bytes.shrink_to(size_class(length));
+    }
+}
+
+#[cfg(test)]
+mod tests;

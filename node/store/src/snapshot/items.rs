@@ -1,0 +1,87 @@
+//! Encoding of one item, in snapshots and in the images of [`crate::Write::Replace`].
+//!
+//! ```text
+//! item    flags u8, access u32, [deadline u64], [entry metadata], key, value
+//! ```
+//! The upper four bits of the flags are the [`ValueKind`]. The value of a tree is its packed records; it is empty in
+//! a shell (see [`super::trees`]).
+
+use super::CorruptSnapshot;
+use crate::UnixMillis;
+use crate::access::Access;
+use crate::bloom::BloomFilter;
+use crate::codec::{FieldReader, put_bytes};
+use crate::collection::records::{RecordBuffer, Records};
+use crate::collection::sequence::Sequence;
+use crate::collection::tree::Tree;
+use crate::entry_meta::EntryMeta;
+use crate::item::{Item, ItemParts, ValueKind};
+
+const FLAG_DEADLINE: u8 = 1;
+const FLAG_META: u8 = 2;
+const FLAG_TREE: u8 = 4;
+const FLAG_UNUSED: u8 = 8;
+const KIND_SHIFT: u32 = 4;
+
+pub(crate) fn encode_item(out: &mut Vec<u8>, parts: ItemParts<'_>) {
+    let flag = |flag, is_set| if is_set { flag } else { 0 };
+    out.push(
+        (parts.kind as u8) << KIND_SHIFT
+            | flag(FLAG_DEADLINE, parts.deadline.is_some())
+            | flag(FLAG_META, !parts.meta.is_none())
+            | flag(FLAG_TREE, parts.tree.is_some()),
+    );
+    out.extend_from_slice(&parts.access.0.to_le_bytes());
+    if let Some(deadline) = parts.deadline {
+        out.extend_from_slice(&deadline.millis().to_le_bytes());
+    }
+    if !parts.meta.is_none() {
+        put_bytes(out, parts.meta.as_bytes());
+    }
+    put_bytes(out, parts.key);
+    match parts.tree {
+        Some(tree) => put_bytes(
+            out,
+            Sequence::Tree(tree).all().collect::<RecordBuffer>().records().as_bytes(),
+        ),
+        None => put_bytes(out, parts.value),
+    }
+}
+
+/// Decodes an item. It gets `new_key`, if there is one.
+pub(crate) fn decode_item(
+    fields: &mut FieldReader<'_>,
+    new_key: Option<&[u8]>,
+) -> Result<Item, CorruptSnapshot> {
+    let flags = fields.byte()?;
+    let kind = ValueKind::from_code(flags >> KIND_SHIFT).filter(|_| flags & FLAG_UNUSED == 0);
+    let kind = kind.ok_or(CorruptSnapshot("unknown kind of value"))?;
+    let access = Access(fields.fixed().map(u32::from_le_bytes)?);
+    let deadline = match flags & FLAG_DEADLINE {
+        0 => None,
+        _ => Some(UnixMillis::new(fields.fixed().map(u64::from_le_bytes)?)),
+    };
+    let meta = match flags & FLAG_META {
+        0 => EntryMeta::NONE,
+        _ => EntryMeta::parse(fields.bytes()?).ok_or(CorruptSnapshot("invalid entry metadata"))?,
+    };
+    let (key, value) = (fields.bytes()?, fields.bytes()?);
+    let parts =
+        ItemParts { key: new_key.unwrap_or(key), value, tree: None, deadline, kind, access, meta };
+    if flags & FLAG_TREE != 0 {
+        let records = Records::parse(value).filter(|_| kind.is_collection());
+        let tree = Tree::new(records.ok_or(CorruptSnapshot("invalid records"))?);
+        return Ok(Item::new(ItemParts { value: &[], tree: Some(&tree), ..parts }));
+    }
+    let is_valid = match kind {
+        ValueKind::Plain | ValueKind::Modified | ValueKind::Negative => true,
+        ValueKind::Filter => BloomFilter::parse(value).is_some(),
+        ValueKind::ExpiringHash => false,
+        ValueKind::Hash
+        | ValueKind::List
+        | ValueKind::Set
+        | ValueKind::IntegerSet
+        | ValueKind::SortedSet => Sequence::is_valid_value(value),
+    };
+    if is_valid { Ok(Item::new(parts)) } else { Err(CorruptSnapshot("invalid value")) }
+}

@@ -1,0 +1,240 @@
+//! Transfer of large collections in several pieces.
+//!
+//! ```text
+//! trees   (1, key, (1, position u64, removed u64, packed records)*, 0)*, 0
+//! ```
+//! The item of a large collection is sent without its records, as a *shell*. For each such key, the receiver has a
+//! prefix of the records, and the sender has a clone of the version that this prefix belongs to. Each piece brings
+//! the prefix up to date and extends it. Clones share their nodes, so the changes are found without a log, and
+//! writes have no additional work. Both sides keep this state until the slot is complete, even if the key is removed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use super::{CorruptSnapshot, PIECE_BYTES};
+use crate::End;
+use crate::codec::{FieldReader, put_bytes};
+use crate::collection::records::{RecordBuffer, Records};
+use crate::collection::sequence::Sequence;
+use crate::collection::tree::Tree;
+use crate::item::Item;
+use crate::slot_table::SlotTable;
+
+/// A smaller tree is sent as a whole, like a string.
+const LARGE_TREE_BYTES: usize = if cfg!(test) { 2 << 10 } else { 64 << 10 };
+
+/// Size by which changes may enlarge a piece, plus one record. If a collection has changed more, the rest of it is
+/// sent again.
+const CHANGES_BYTES_MAX: usize = 4 << 20;
+
+/// The tree of an item, if it is sent in parts.
+pub(super) fn large_tree(item: &Item) -> Option<&Tree> {
+    item.tree().filter(|tree| tree.bytes() > LARGE_TREE_BYTES)
+}
+
+/// The sender's state for one slot and one receiver.
+#[derive(Default)]
+pub(super) struct SentTrees {
+    sent: BTreeMap<Box<[u8]>, SentTree>,
+    /// Keys whose records the receiver may not have completely.
+    due: BTreeSet<Box<[u8]>>,
+}
+
+struct SentTree {
+    version: Tree,
+    /// The receiver has this many records of `version`.
+    count: usize,
+}
+
+impl SentTrees {
+    /// Records that the shell of this key was sent.
+    pub(super) fn add_shell(&mut self, key: &[u8]) {
+        self.due.insert(key.into());
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.due.is_empty()
+    }
+
+    /// Appends the changes of all due keys, and further records up to a length of `out`.
+    pub(super) fn encode(&mut self, out: &mut Vec<u8>, table: &mut SlotTable, length_max: usize) {
+        let changes_length_max = out.len() + CHANGES_BYTES_MAX;
+        let mut limits = Limits { length_max, changes_length_max, has_progress: false };
+        for key in std::mem::take(&mut self.due) {
+            let Some(current) = table.find(table.hash_of(&key), &key).and_then(large_tree).cloned()
+            else {
+                continue;
+            };
+            if out.len() >= changes_length_max {
+                self.due.insert(key);
+                continue;
+            }
+            out.push(1);
+            put_bytes(out, &key);
+            let before = self.sent.remove(&key);
+            let count = encode_tree(out, before.as_ref(), &current, &mut limits);
+            out.push(0);
+            before.into_iter().for_each(|before| table.discard(before.version.into_root()));
+            if count < current.count() {
+                self.due.insert(key.clone());
+            }
+            self.sent.insert(key, SentTree { version: current, count });
+        }
+        out.push(0);
+    }
+
+    pub(super) fn discard(self, table: &mut SlotTable) {
+        self.sent.into_values().for_each(|sent| table.discard(sent.version.into_root()));
+    }
+}
+
+/// Limits for the length of a piece.
+struct Limits {
+    /// For records that bring the end of the transfer nearer.
+    length_max: usize,
+    /// For changes, including records that were added after the prefix.
+    changes_length_max: usize,
+    /// True if the piece has records of the first kind.
+    has_progress: bool,
+}
+
+/// Appends the splices for one key. Returns the number of records of `current` that the receiver then has.
+fn encode_tree(
+    out: &mut Vec<u8>,
+    before: Option<&SentTree>,
+    current: &Tree,
+    limits: &mut Limits,
+) -> usize {
+    let new = Sequence::Tree(current);
+    // The receiver has the records `..new_at` of the current version, then `old_at..sent_count` of the old one.
+    let (mut old_at, mut new_at) = (0, 0);
+    let (sent_count, unsent_count) =
+        before.map_or((0, new.count()), |it| (it.count, it.version.count() - it.count));
+    if let Some(SentTree { version, .. }) = before {
+        for run in
+            current.shared_runs(version).into_iter().take_while(|run| run.old_start < sent_count)
+        {
+            let (removed, added) = trim_equal(
+                Sequence::Tree(version),
+                old_at..run.old_start,
+                new,
+                new_at..run.new_start,
+            );
+            let records =
+                pack(new, added.clone(), limits.changes_length_max.saturating_sub(out.len()));
+            if records.records().len() < added.len() {
+                break;
+            }
+            encode_splice(out, added.start, removed.len(), records.records());
+            let kept_count = run.count.min(sent_count - run.old_start);
+            (old_at, new_at) = (run.old_start + kept_count, run.new_start + kept_count);
+        }
+    }
+    // The unsent part must not grow, so that the transfer ends at any write rate.
+    let room = limits.changes_length_max.saturating_sub(out.len());
+    let records = pack(new, new_at..new.count().saturating_sub(unsent_count), room);
+    encode_splice(out, new_at, sent_count - old_at, records.records());
+    new_at += records.records().len();
+
+    let room = limits.length_max.saturating_sub(out.len());
+    let is_first = !limits.has_progress && out.len() < limits.changes_length_max;
+    let records =
+        pack(new, new_at..new.count(), if is_first { room.max(PIECE_BYTES / 4) } else { room });
+    encode_splice(out, new_at, 0, records.records());
+    limits.has_progress |= records.records().len() > 0;
+    new_at + records.records().len()
+}
+
+/// Two ranges without the records that are equal at their start and at their end.
+fn trim_equal(
+    old: Sequence<'_>,
+    mut removed: Range<usize>,
+    new: Sequence<'_>,
+    mut added: Range<usize>,
+) -> (Range<usize>, Range<usize>) {
+    let count_equal = |removed: &Range<usize>, added: &Range<usize>, from| {
+        let pairs = old.iter(removed.clone(), from).zip(new.iter(added.clone(), from));
+        pairs.take_while(|(old, new)| old == new).count()
+    };
+    let count = count_equal(&removed, &added, End::Front);
+    (removed.start, added.start) = (removed.start + count, added.start + count);
+    let count = count_equal(&removed, &added, End::Back);
+    (removed.start..removed.end - count, added.start..added.end - count)
+}
+
+/// The first records of a range, until they have `bytes_max` or more.
+fn pack(sequence: Sequence<'_>, range: Range<usize>, bytes_max: usize) -> RecordBuffer {
+    let (mut buffer, mut records) = (RecordBuffer::default(), sequence.iter(range, End::Front));
+    while buffer.records().as_bytes().len() < bytes_max
+        && let Some(record) = records.next()
+    {
+        buffer.push(&[record]);
+    }
+    buffer
+}
+
+fn encode_splice(out: &mut Vec<u8>, position: usize, removed_count: usize, records: Records<'_>) {
+    if removed_count > 0 || records.len() > 0 {
+        out.push(1);
+        out.extend((position as u64).to_le_bytes());
+        out.extend((removed_count as u64).to_le_bytes());
+        put_bytes(out, records.as_bytes());
+    }
+}
+
+/// The receiver's state for the slot that has arrived in part.
+#[derive(Default)]
+pub(super) struct ReceivedTrees(BTreeMap<Box<[u8]>, Tree>);
+
+impl ReceivedTrees {
+    /// Records that the shell of this key has arrived.
+    pub(super) fn add_shell(&mut self, key: &[u8]) {
+        self.0.entry(key.into()).or_default();
+    }
+
+    pub(super) fn install(
+        &mut self,
+        table: &mut SlotTable,
+        fields: &mut FieldReader<'_>,
+    ) -> Result<(), CorruptSnapshot> {
+        while fields.flag()? {
+            let tree = self
+                .0
+                .get_mut(fields.bytes()?)
+                .ok_or(CorruptSnapshot("records without their key"))?;
+            while fields.flag()? {
+                let mut number = || fields.fixed().map(|bytes| u64::from_le_bytes(bytes) as usize);
+                let (start, removed_count) = (number()?, number()?);
+                let end = start.checked_add(removed_count).filter(|&end| end <= tree.count());
+                let end = end.ok_or(CorruptSnapshot("splice beyond the last record"))?;
+                let records =
+                    Records::parse(fields.bytes()?).ok_or(CorruptSnapshot("invalid records"))?;
+                let mut removed = Vec::new();
+                tree.splice(start..end, records, &mut removed);
+                removed.into_iter().for_each(|subtree| table.discard(subtree));
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves the trees into their shells, after the last part of the slot.
+    pub(super) fn attach(self, table: &mut SlotTable) -> Result<(), CorruptSnapshot> {
+        for (key, tree) in self.0 {
+            let is_shell = |at: &_| table.item(*at).tree().is_some_and(|tree| tree.count() == 0);
+            match table.locate(table.hash_of(&key), &key).filter(is_shell) {
+                Some(_) if tree.count() == 0 => {
+                    return Err(CorruptSnapshot("collection without records"));
+                }
+                Some(at) => {
+                    table.modify(at, |item| *item.tree_mut().expect("a shell has a tree") = tree)
+                }
+                None => table.discard(tree.into_root()),
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn discard(self, table: &mut SlotTable) {
+        self.0.into_values().for_each(|tree| table.discard(tree.into_root()));
+    }
+}
