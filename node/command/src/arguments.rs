@@ -11,6 +11,9 @@ use crate::CommandSpec;
 /// Name of a value that is not a key, but has a key specification, because clients route by its slot.
 const SHARD_CHANNEL: &str = "shardchannel";
 
+/// Name of keys that have a position although they are optional.
+const SOURCE_KEY: &str = "sourcekey";
+
 /// One argument, or a group of arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Argument {
@@ -76,7 +79,9 @@ pub(crate) fn key_specs(spec: &CommandSpec) -> Vec<KeySpec> {
         // Counted keys have a position even if there are none.
         required[at + 1].optional = false;
     }
-    required.retain(|argument| !argument.optional || argument.key_name() == Some(SHARD_CHANNEL));
+    required.retain(|argument| {
+        !argument.optional || matches!(argument.key_name(), Some(SHARD_CHANNEL | SOURCE_KEY))
+    });
     let keys = required.iter().enumerate().filter_map(|(at, key)| Some((at, key, key.key_name()?)));
     let keys = keys.zip(spec.access).map(|((at, key, argument), access)| {
         let first = spec.name.split('|').count() + words_count(&required[..at]);
@@ -97,7 +102,10 @@ pub(crate) fn key_specs(spec: &CommandSpec) -> Vec<KeySpec> {
 
 /// Returns true if a value with this name is a key.
 pub(crate) fn is_key(name: &str) -> bool {
-    matches!(without_number(name), "key" | "newkey" | "destkey" | "source" | "destination")
+    matches!(
+        without_number(name),
+        "key" | "newkey" | "destkey" | "source" | "destination" | SOURCE_KEY
+    )
 }
 
 fn without_number(name: &str) -> &str {

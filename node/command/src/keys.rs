@@ -61,6 +61,7 @@ pub fn keys_of_read<'r, 'a>(read: &'r Read<'a>) -> Keys<'r, 'a> {
         Read::Lcs { keys, .. } => Source::Listed(keys.iter()),
         Read::MultiKey(op) => Source::Listed(op.keys().iter()),
         Read::Pending { .. } => Source::Few(None, None),
+        Read::CountDistinct { keys } => Source::Listed(keys.iter()),
         Read::GetMany { keys } | Read::Exists { keys } | Read::Touch { keys } => {
             Source::Listed(keys.iter())
         }
@@ -83,6 +84,7 @@ pub fn keys_of_write<'r, 'a>(write: &'r Write<'a>) -> Keys<'r, 'a> {
         | Write::Restore { key, .. }
         | Write::SetBit { key, .. }
         | Write::UpdateFields { key, .. }
+        | Write::AddToHyperLogLog { key, .. }
         | Write::Expire { key, .. }
         | Write::Persist { key }
         | Write::Collection { key, .. }
@@ -98,7 +100,9 @@ pub fn keys_of_write<'r, 'a>(write: &'r Write<'a>) -> Keys<'r, 'a> {
             Source::OneAndListed(first, others.iter())
         }
         Write::UpdatePending { .. } => Source::Few(None, None),
-        Write::CombineBits { to, sources, .. } => Source::OneAndListed(Some(to), sources.iter()),
+        Write::CombineBits { to, sources, .. } | Write::MergeHyperLogLogs { to, sources } => {
+            Source::OneAndListed(Some(to), sources.iter())
+        }
         Write::Rename { from, to, .. } | Write::Copy { from, to, .. } => {
             Source::Few(Some(from), Some(to))
         }

@@ -30,6 +30,7 @@ pub(crate) mod generic;
 pub(crate) mod hash_expiry;
 pub(crate) mod hashes;
 pub(crate) mod hoard;
+pub(crate) mod hyperloglog;
 pub(crate) mod latency;
 pub(crate) mod lists;
 pub(crate) mod memory;

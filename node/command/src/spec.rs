@@ -125,6 +125,8 @@ named! {
         String "@string",
         /// For bitmaps.
         Bitmap "@bitmap",
+        /// For HyperLogLogs.
+        HyperLogLog "@hyperloglog",
         /// For channels.
         PubSub "@pubsub",
         /// For administrators.
@@ -157,6 +159,7 @@ pub(crate) enum CommandGroup {
     List,
     Set,
     SortedSet,
+    HyperLogLog,
     Connection,
     /// Nodes.
     Server,
@@ -186,6 +189,7 @@ impl CommandGroup {
             Self::List => ("list", Some(AclCategory::List)),
             Self::Set => ("set", Some(AclCategory::Set)),
             Self::SortedSet => ("sorted-set", Some(AclCategory::SortedSet)),
+            Self::HyperLogLog => ("hyperloglog", Some(AclCategory::HyperLogLog)),
             Self::Connection => ("connection", Some(AclCategory::Connection)),
             Self::Server => ("server", None),
             Self::Cluster => ("cluster", None),
@@ -321,6 +325,7 @@ impl CommandSpec {
             | AclCategory::List
             | AclCategory::Set
             | AclCategory::SortedSet
+            | AclCategory::HyperLogLog
             | AclCategory::Scripting
             | AclCategory::PubSub
             | AclCategory::Connection

@@ -113,6 +113,7 @@ pub fn split_read(read: Read<'_>) -> Result<Split<Read<'_>>, CrossSlot> {
         | Read::CountBits { .. }
         | Read::FindBit { .. }
         | Read::Lcs { .. }
+        | Read::CountDistinct { .. }
         | Read::Type { .. }
         | Read::Deadline { .. }
         | Read::Encoding { .. }
@@ -155,6 +156,8 @@ pub fn split_write(write: Write<'_>) -> Result<Split<Write<'_>>, CrossSlot> {
         | Write::UpdateFields { .. }
         | Write::SetManyWithExpiry { .. }
         | Write::CombineBits { .. }
+        | Write::AddToHyperLogLog { .. }
+        | Write::MergeHyperLogLogs { .. }
         | Write::Expire { .. }
         | Write::Persist { .. }
         | Write::Collection { .. }

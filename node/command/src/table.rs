@@ -43,8 +43,9 @@ use crate::{
     CommandSpec,
     parse::{
         bitmaps, client, cluster, command, compare, config, connection, debug, dump, filters,
-        generic, hash_expiry, hashes, hoard, latency, lists, memory, object, pubsub, queues,
-        scripting, server, sets, slowlog, sorted_ranges, sorted_sets, strings, transactions,
+        generic, hash_expiry, hashes, hoard, hyperloglog, latency, lists, memory, object, pubsub,
+        queues, scripting, server, sets, slowlog, sorted_ranges, sorted_sets, strings,
+        transactions,
     },
 };
 
@@ -120,6 +121,7 @@ const GROUPS: &[&[CommandSpec]] = &[
     sets::COMMANDS,
     sorted_sets::COMMANDS,
     sorted_ranges::COMMANDS,
+    hyperloglog::COMMANDS,
     dump::COMMANDS,
     generic::COMMANDS,
     object::COMMANDS,

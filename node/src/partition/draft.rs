@@ -13,7 +13,7 @@ use scatterhoard_command::{CrossSlot, Split, keys_of_write, slot_of_write, split
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
     LogEntry, LoggedStep, MultiKeyWrite, Overlay, ReplaceCause, Reply, Step, Store, UnixMillis,
-    Write, encode_flush, encode_step,
+    Write, encode_flush, encode_step, hyperloglog_add_work_bytes,
 };
 
 use super::weight;
@@ -137,6 +137,7 @@ impl Draft {
             }
             Write::Rename { .. } => ReplaceCause::Rename,
             Write::Copy { .. } => ReplaceCause::Copy,
+            Write::MergeHyperLogLogs { .. } => ReplaceCause::MergeHyperLogLogs,
             _ => ReplaceCause::Set,
         };
         let mut logged = BTreeSet::new();
@@ -165,6 +166,10 @@ impl Draft {
         }
         let before = self.overlay.bytes();
         let read_bytes = match write {
+            Write::AddToHyperLogLog { key, .. } => {
+                hyperloglog_add_work_bytes(self.overlay.copied_bytes_of(key))
+            }
+            Write::MergeHyperLogLogs { .. } => write.work_bytes(),
             _ if before < SMALL_BYTES => 0,
             Write::SetBit { .. }
             | Write::UpdateFields { .. }

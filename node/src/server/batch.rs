@@ -611,6 +611,8 @@ fn replied_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
         | Write::UpdateFields { .. }
         | Write::SetManyWithExpiry { .. }
         | Write::CombineBits { .. }
+        | Write::AddToHyperLogLog { .. }
+        | Write::MergeHyperLogLogs { .. }
         | Write::Delete { .. }
         | Write::Expire { .. }
         | Write::Persist { .. }

@@ -86,6 +86,7 @@ pub(crate) const DEL: Event = ('g', "del");
 const EXPIRE: Event = ('g', "expire");
 const PERSIST: Event = ('g', "persist");
 const SET: Event = ('$', "set");
+const PFADD: Event = ('$', "pfadd");
 const EXPIRED: Event = ('x', "expired");
 
 /// The events since [`Store::record_events`].
@@ -234,10 +235,9 @@ impl Writer<'_> {
             Write::SetBit { key, .. } | Write::UpdateFields { key, .. } => {
                 vec![(key, ('$', "setbit"), Exists)]
             }
-            Write::CombineBits { to, ref sources, .. } => {
-                let sources = sources.iter().map(|&key| (key, DEL, Never));
-                sources.chain(set(to, Expiry::Clear, Exists)).collect()
-            }
+            Write::CombineBits { to, ref sources, .. } => combined(to, sources, SET),
+            Write::AddToHyperLogLog { key, .. } => vec![(key, PFADD, Confirmed)],
+            Write::MergeHyperLogLogs { to, ref sources } => combined(to, sources, PFADD),
             Write::Replace { key, cause, .. } => replaced(key, cause),
             Write::ReserveFilter { key, .. } => vec![(key, ('d', "bf.reserve"), Exists)],
             Write::AddToFilter { key, .. } => vec![(key, ('d', "bf.add"), Exists)],
@@ -274,6 +274,12 @@ fn set(key: &[u8], expiry: Expiry, when: When) -> Vec<Candidate<'_>> {
     vec![(key, SET, when), (key, EXPIRE, expires), (key, DEL, When::Removed)]
 }
 
+/// The sources are only looked up.
+fn combined<'a>(to: &'a [u8], sources: &[&'a [u8]], event: Event) -> Vec<Candidate<'a>> {
+    let sources = sources.iter().map(|&key| (key, DEL, When::Never));
+    sources.chain([(to, event, When::Exists), (to, DEL, When::Removed)]).collect()
+}
+
 /// As in Redis, the target is `new` even if it existed.
 fn renamed<'a>(from: &'a [u8], to: &'a [u8]) -> Vec<Candidate<'a>> {
     let when = When::Confirmed.only_if(from != to);
@@ -290,6 +296,7 @@ fn replaced(key: &[u8], cause: ReplaceCause) -> Vec<Candidate<'_>> {
         ReplaceCause::Rename => (('g', "rename_to"), ('g', "rename_from")),
         ReplaceCause::Store { command } => (command.event(), DEL),
         ReplaceCause::Copy => (('g', "copy_to"), DEL),
+        ReplaceCause::MergeHyperLogLogs => (PFADD, DEL),
     };
     vec![(key, written, When::Exists), (key, removed, When::Removed)]
 }

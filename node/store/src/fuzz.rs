@@ -216,7 +216,7 @@ mod tests {
         ]
     }
 
-    /// A log entry with conditional writes, a restored value and writes to bitmaps.
+    /// A log entry with conditional writes, a restored value and writes to bitmaps and HyperLogLogs.
     fn strings_entry() -> Vec<u8> {
         let (key, expiry) = (&b"a"[..], Expiry::After(5));
         let field = BitField { offset: 9, kind: FieldType::signed(64).expect("a width") };
@@ -239,6 +239,11 @@ mod tests {
             Write::SetBit { key, offset: 70, bit: true },
             Write::UpdateFields { key, ops: vec![(field, FieldOp::Add(-1, FieldOverflow::Fail))] },
             Write::CombineBits { operator: BitOperator::One, to: b"b", sources: vec![key, b"b"] },
+            Write::AddToHyperLogLog { key: b"h", elements: vec![b"1", b"an element"] },
+            Write::SetMany {
+                pairs: vec![(b"i", b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\x80\x7f\xfa\x85\x02")],
+            },
+            Write::MergeHyperLogLogs { to: b"i", sources: vec![b"h", b"j"] },
             Write::DeleteIfEqual { key, value: b"v" },
             Write::DeleteIf { key, when: SetCondition::DigestNotEqual(&[b'0'; 16]) },
         ] {

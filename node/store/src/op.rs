@@ -55,6 +55,10 @@ pub enum Write<'a> {
     UpdateFields { key: &'a [u8], ops: Vec<(BitField, FieldOp)> },
     /// `BITOP`: returns the length of the result. An empty result deletes the destination.
     CombineBits { operator: BitOperator, to: &'a [u8], sources: Vec<&'a [u8]> },
+    /// `PFADD`: returns `Int(1)` if the value has changed, else `Int(0)`. Keeps the deadline.
+    AddToHyperLogLog { key: &'a [u8], elements: Vec<&'a [u8]> },
+    /// `PFMERGE`: adds the sources to the destination. Returns `Ok`. Keeps the deadline.
+    MergeHyperLogLogs { to: &'a [u8], sources: Vec<&'a [u8]> },
     /// `DEL`, `UNLINK`: returns the number of keys that existed.
     Delete { keys: Vec<&'a [u8]> },
     /// `EXPIRE` and related commands: returns `Int(1)` if the deadline was set, else `Int(0)`. A deadline in
@@ -138,6 +142,8 @@ logged! {
         Copy = 2,
         /// A [`MultiKeyWrite::Store`].
         Store { command: StoreCommand } = 3,
+        /// `PFMERGE`.
+        MergeHyperLogLogs = 4,
     }
 }
 
@@ -344,6 +350,8 @@ pub enum Read<'a> {
     CountBits { key: &'a [u8], range: BitRange },
     /// `BITPOS`: the position of the first such bit, or `Int(-1)`.
     FindBit { key: &'a [u8], bit: bool, range: BitRange },
+    /// `PFCOUNT`: the estimated number of distinct elements in the union of HyperLogLogs.
+    CountDistinct { keys: Vec<&'a [u8]> },
     /// Number of keys that exist; a repeated key counts each time.
     Exists { keys: Vec<&'a [u8]> },
     /// Same as `Exists`, and records a use of the keys.
@@ -474,6 +482,15 @@ pub enum OpError {
     /// The sources of `BITOP` together are too long. Our own text.
     #[error("ERR the sources of BITOP are too large, combine fewer keys at once")]
     BitSourcesTooLarge,
+    /// The string does not have the header of a HyperLogLog.
+    #[error("WRONGTYPE Key is not a valid HyperLogLog string value.")]
+    NotAHyperLogLog,
+    /// The registers of a sparse HyperLogLog are invalid.
+    #[error("INVALIDOBJ Corrupted HLL object detected")]
+    CorruptHyperLogLog,
+    /// The values of `PFCOUNT` or `PFMERGE` together are too long. Our own text.
+    #[error("ERR the HyperLogLogs are too large, combine fewer keys at once with PFMERGE")]
+    TooManyHyperLogLogs,
     /// `RESTORE` without `REPLACE` found a value.
     #[error("BUSYKEY Target key name already exists.")]
     BusyKey,

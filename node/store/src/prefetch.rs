@@ -67,6 +67,8 @@ fn first_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
         | Write::SetBit { key, .. }
         | Write::UpdateFields { key, .. }
         | Write::CombineBits { to: key, .. }
+        | Write::AddToHyperLogLog { key, .. }
+        | Write::MergeHyperLogLogs { to: key, .. }
         | Write::Expire { key, .. }
         | Write::Persist { key }
         | Write::Collection { key, .. }

@@ -149,6 +149,7 @@ impl<'s> Reader<'s> {
             Read::FindBit { key, bit, range } => {
                 self.with_string(key, |it| bitmap::position(it, *bit, *range))
             }
+            Read::CountDistinct { keys } => self.count_distinct(keys),
             Read::Exists { keys } => {
                 count_reply(keys.iter().filter_map(|key| self.find(key)).count())
             }

@@ -7,6 +7,7 @@ use crate::bitfield::written_length;
 use crate::bitmap::SOURCES_BYTES_MAX;
 use crate::collection::cost::Extent;
 use crate::dump::restored_length;
+use crate::hyperloglog::REGISTERS_WORK_BYTES;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::{Read, SetCondition, Store, Write};
@@ -28,6 +29,8 @@ impl Write<'_> {
             Self::SetRange { offset, .. } => *offset as usize,
             Self::UpdateFields { ops, .. } => written_length(ops),
             Self::CombineBits { .. } => SOURCES_BYTES_MAX,
+            Self::AddToHyperLogLog { .. } => REGISTERS_WORK_BYTES,
+            Self::MergeHyperLogLogs { sources, .. } => (sources.len() + 2) * REGISTERS_WORK_BYTES,
             Self::Restore { payload, .. } => restored_length(payload) * LOOP_FACTOR,
             Self::Set { when: DigestEqual(_) | DigestNotEqual(_), .. }
             | Self::DeleteIf { when: DigestEqual(_) | DigestNotEqual(_), .. } => DIGEST_BYTES,
@@ -96,6 +99,7 @@ impl Store {
             }
             Read::Collection { key, op } if op.may_search() => searched(key),
             Read::MultiKey(op) => op.keys().iter().map(searched).fold(0, usize::saturating_add),
+            Read::CountDistinct { keys } => (keys.len() + 1) * REGISTERS_WORK_BYTES,
             Read::Lcs { keys, .. } => {
                 keys.iter().map(|key| length(key) + 1).fold(LOOP_FACTOR, usize::saturating_mul)
             }

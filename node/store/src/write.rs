@@ -96,6 +96,8 @@ impl Writer<'_> {
             Write::CombineBits { operator, to, sources } => {
                 self.combine_bits(*operator, to, sources)
             }
+            Write::AddToHyperLogLog { key, elements } => self.add_to_hyperloglog(key, elements),
+            Write::MergeHyperLogLogs { to, sources } => self.merge_hyperloglogs(to, sources),
             Write::Delete { keys } | Write::Evict { keys } => Ok(self.delete(keys)),
             Write::Expire { key, expiry, when } => self.expire(key, *expiry, *when),
             Write::Persist { key } => self.expire(key, Expiry::Clear, ExpireCondition::Always),

@@ -42,6 +42,8 @@ pub(crate) fn kind_of(write: &Write<'_>) -> u8 {
         Write::SetBit { .. } => 31,
         Write::UpdateFields { .. } => 32,
         Write::CombineBits { .. } => 33,
+        Write::AddToHyperLogLog { .. } => 34,
+        Write::MergeHyperLogLogs { .. } => 35,
         Write::Collection { .. } => 41,
         Write::MultiKey(_) => 42,
     }
@@ -111,6 +113,12 @@ pub(crate) fn encode_write(out: &mut Vec<u8>, write: &Write<'_>) {
             put_bytes(out, to);
             put_count(out, sources.len());
             sources.iter().for_each(|key| put_bytes(out, key));
+        }
+        Write::AddToHyperLogLog { key, elements: words }
+        | Write::MergeHyperLogLogs { to: key, sources: words } => {
+            put_bytes(out, key);
+            put_count(out, words.len());
+            words.iter().for_each(|word| put_bytes(out, word));
         }
         Write::Delete { keys } | Write::Evict { keys } => {
             put_count(out, keys.len());
@@ -338,7 +346,7 @@ pub(crate) fn decode_write<'a>(
             let bytes_max = fields.fixed().map(u32::from_le_bytes)?;
             Write::UpdatePending { bucket: fields.bytes()?, request: fields.bytes()?, bytes_max }
         }
-        27..=33 => return strings::decode(kind, fields),
+        27..=35 => return strings::decode(kind, fields),
         _ => return Err(CorruptEntry("unknown write command")),
     })
 }

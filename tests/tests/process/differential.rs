@@ -53,6 +53,22 @@ fn transactions_scripts_and_databases_get_the_same_replies_as_from_redis() {
 }
 
 #[test]
+fn hyperloglogs_have_the_same_values_and_counts_as_in_redis() {
+    let mut lines = vec!["SELECT 1".to_owned()];
+    for start in (0..4000).step_by(200) {
+        let elements: String = (start..start + 200).map(|it| format!(" element:{it}")).collect();
+        let key = ["a", "b"][start / 200 % 2];
+        lines.push(format!("PFADD {key}{elements}"));
+        let checks = ["PFMERGE c a b", "PFCOUNT a b", "GET a", "GET b", "GET c"];
+        lines.extend(checks.map(str::to_owned));
+    }
+    lines.extend(["PFCOUNT a", "PFCOUNT b", "PFCOUNT c", "PFCOUNT d"].map(str::to_owned));
+    let requests = lines.iter().map(|line| Request::parse(line)).collect();
+    let needed = Pair::start().compare(&Script { requests, write_sizes: Vec::new() });
+    assert_eq!(needed.unwrap_or_else(|mismatch| panic!("{mismatch}")), [""; 0]);
+}
+
+#[test]
 fn every_documented_difference_exists() {
     let pair = Pair::start();
     for row in pair.differences().rows() {
@@ -177,6 +193,9 @@ const SHAPES: &[Shape] = &[
     (3, "bitop", &[OneOf(&[b"and", b"or", b"xor", b"not"]), Near, Near], &[&[Near]]),
     (3, "bitfield", &[Key], BITFIELD),
     (1, "bitfield_ro", &[Key], BITFIELD),
+    (4, "pfadd", &[Near], &[&[Value], &[Value, Value, Integer]]),
+    (2, "pfcount", &[Near, Near], &[&[Near]]),
+    (2, "pfmerge", &[Near], &[&[Near]]),
     (3, "del", &[Key], &[&[Key], &[Key]]),
     (1, "unlink", &[Key], &[&[Key], &[Key]]),
     (2, "exists", &[Key], &[&[Key], &[Key]]),
@@ -337,6 +356,10 @@ fn request(is_wanted: fn(&Shape) -> bool) -> impl Strategy<Value = Request> {
                 damaged(&mut words, &damage);
                 if words[0] == b"scan" && words.get(1).is_some_and(|word| is_cursor(word)) {
                     words[1] = b"0".to_vec();
+                }
+                if words[0] == b"pfcount" && words.len() == 2 {
+                    // With one key, Redis would change the value: see the row `hll-cache`.
+                    words.push(words[1].clone());
                 }
                 for word in &mut words {
                     letters(word);

@@ -18,7 +18,8 @@ const WRITES: &str = "SET a 1; SET a 2 NX GET; SET a 2 XX EX 100; SET a 3 KEEPTT
     GETEX a PERSIST; GETEX a PERSIST; GETEX a EX 100; GETEX no EX 100; EXPIRE a 50 GT; EXPIRE a 50; PERSIST a; \
     PERSIST a; EXPIRE a -1; GETEX b EXAT 1; GETDEL n; GETDEL n; MSET {t}a 1 {t}b 2 {t}a 3; MSETNX {t}a 1 {t}c 1; \
     MSETNX {t}c 1; RENAME {t}a {t}b; RENAME {t}b {t}b; RENAMENX {t}b {t}c; RENAMENX {t}b {t}d; COPY {t}c {t}d; \
-    COPY {t}c {t}d REPLACE; COPY {t}c {t}e; DEL {t}c {t}no {t}c {t}d; UNLINK {t}e; FLUSHALL";
+    COPY {t}c {t}d REPLACE; COPY {t}c {t}e; DEL {t}c {t}no {t}c {t}d; UNLINK {t}e; \
+    PFADD {t}h a; PFADD {t}h a; PFMERGE {t}i {t}h; PFMERGE {t}i; FLUSHALL";
 
 #[test]
 fn subscriptions_get_the_same_replies_as_from_redis() {

@@ -1,4 +1,4 @@
-//! Executes commands for strings and bitmaps from the parser through the log to the encoded reply.
+//! Executes commands for strings, bitmaps and HyperLogLogs from the parser through the log to the encoded reply.
 
 use scatterhoard_command::{
     Command, ServerCommand, Split, encode_error, encode_reply, parse, split_read, split_write,
@@ -78,6 +78,54 @@ fn replies_to_later_commands_are_those_of_redis_8() {
 }
 
 #[test]
+fn replies_for_hyperloglogs_are_those_of_redis_7() {
+    Server::new(1 << 20).check(include_str!("redis-7.2.11-hyperloglog.txt"));
+}
+
+#[test]
+fn a_growing_hyperloglog_has_the_count_and_the_length_of_redis() {
+    let (mut server, mut start) = (Server::new(1 << 20), 0);
+    // Recorded from redis-server 7.2.11.
+    for (end, count, length) in [
+        (100, 100, 287),
+        (1_000, 1_001, 1_923),
+        (1_600, 1_611, 2_926),
+        (1_700, 1_709, 12_304),
+        (20_000, 19_891, 12_304),
+        (300_000, 301_169, 12_304),
+    ] {
+        let elements: String = (start..end).map(|number| format!(" {number}")).collect();
+        server.check(&format!(
+            "pfadd h{elements} => :1
+             pfadd h {start} => :0
+             pfcount h => :{count}
+             strlen h => :{length}
+             pfmerge m h => +OK
+             pfcount m h => :{count}
+             strlen m => :{length}"
+        ));
+        start = end;
+    }
+}
+
+#[test]
+fn hyperloglogs_are_limited_in_length_and_in_number() {
+    let elements: String = (0..5000).map(|number| format!(" {number}")).collect();
+    Server::new(10_000).check(&format!(
+        "pfadd h{elements} => -ERR string exceeds maximum allowed size (proto-max-bulk-len)
+         exists h => :0"
+    ));
+    let keys = " h".repeat(5500);
+    let error = "-ERR the HyperLogLogs are too large, combine fewer keys at once with PFMERGE";
+    Server::new(1 << 20).check(&format!(
+        "pfadd h{elements} => :1
+         pfcount{keys} => {error}
+         pfmerge m{keys} => {error}
+         exists m => :0"
+    ));
+}
+
+#[test]
 fn delifeq_deletes_only_the_expected_value() {
     Server::new(100).check(
         "set k v => +OK
@@ -108,7 +156,7 @@ fn a_filter_is_not_a_string() {
          delex f ifne v => -ERR Key should be of string type if conditions are specified",
     );
     let requests = "setbit f 0 1,getbit f 0,bitcount f,bitpos f 1,bitop or k k f,bitfield f,\
-        bitfield f set u8 0 1,digest f,delifeq f v,set f v ifne v";
+        bitfield f set u8 0 1,digest f,delifeq f v,set f v ifne v,pfadd f,pfcount f,pfcount k f,pfmerge k f";
     for request in requests.split(',') {
         assert!(server.execute(request).starts_with(b"-WRONGTYPE"), "{request}");
     }
@@ -152,7 +200,14 @@ fn commands_that_combine_keys_are_not_split() {
         }
         other => panic!("{other:?}"),
     };
-    for request in ["lcs a B", "msetex 2 a 1 B 2", "bitop or B a a", "bitop or a a B"] {
+    for request in [
+        "lcs a B",
+        "msetex 2 a 1 B 2",
+        "bitop or B a a",
+        "bitop or a a B",
+        "pfcount a B",
+        "pfmerge a B",
+    ] {
         assert!(is_single(request).is_err(), "{request}");
         assert_eq!(is_single(&request.replace('B', "{a}b")), Ok(true), "{request}");
     }

@@ -30,8 +30,12 @@ pub(crate) fn changed_keys<'a>(
     // The source of a copy does not change.
     let unchanged_count = usize::from(matches!(write, Write::Copy { .. }));
     // Neither do the sources of `BITOP` or `SINTERSTORE`, which follow the destination.
-    let has_sources =
-        matches!(write, Write::CombineBits { .. } | Write::MultiKey(MultiKeyWrite::Store { .. }));
+    let has_sources = matches!(
+        write,
+        Write::CombineBits { .. }
+            | Write::MergeHyperLogLogs { .. }
+            | Write::MultiKey(MultiKeyWrite::Store { .. })
+    );
     let keys =
         keys_of_write(write).skip(unchanged_count).take(if has_sources { 1 } else { usize::MAX });
     keys.filter(move |&key| changed && only_key.is_none_or(|only| only == key))
@@ -57,6 +61,7 @@ fn has_changed(write: &Write<'_>, reply: &Reply<'_>) -> bool {
         | Write::DeleteIfEqual { .. }
         | Write::DeleteIf { .. }
         | Write::SetManyWithExpiry { .. }
+        | Write::AddToHyperLogLog { .. }
         | Write::Rename { only_if_absent: true, .. } => *reply != Reply::Int(0),
         Write::Set { reply: SetReply::OldValue, when, .. }
         | Write::SetWithOptions { reply: SetReply::OldValue, when, .. } => match when {
@@ -90,6 +95,7 @@ fn has_changed(write: &Write<'_>, reply: &Reply<'_>) -> bool {
         | Write::SetBit { .. }
         | Write::UpdateFields { .. }
         | Write::CombineBits { .. }
+        | Write::MergeHyperLogLogs { .. }
         | Write::ReserveFilter { .. }
         | Write::Rename { only_if_absent: false, .. } => true,
     }
@@ -111,6 +117,14 @@ mod tests {
 
     fn set(when: SetCondition<'static>, reply: SetReply) -> Write<'static> {
         Write::Set { key: b"k", value: b"v", expiry: Expiry::Clear, when, reply }
+    }
+
+    #[test]
+    fn writes_to_hyperloglogs_change_only_their_destination() {
+        let add = Write::AddToHyperLogLog { key: b"k", elements: vec![b"e"] };
+        check(&add, &Reply::Int(0), &[]);
+        check(&add, &Reply::Int(1), &["k"]);
+        check(&Write::MergeHyperLogLogs { to: b"k", sources: vec![b"s"] }, &Reply::Ok, &["k"]);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::*;
 const KEYS: [&str; 3] = ["a", "b", "c"];
 
 /// `1` and `2` stand for keys.
-const WRITES: [&str; 17] = [
+const WRITES: [&str; 20] = [
     "SET 1 7",
     "SET 1 x PX 15",
     "SET 1 y NX GET",
@@ -24,6 +24,9 @@ const WRITES: [&str; 17] = [
     "COPY 1 2 REPLACE",
     "BITOP XOR 1 1 2",
     "SETBIT 1 9 0",
+    "PFADD 1 x",
+    "PFADD 1 y z",
+    "PFMERGE 1 2",
     "BF.ADD 1 item",
     "HOARD.SET 1 tagged",
 ];

@@ -56,6 +56,8 @@ pub(crate) fn needs_memory(write: &Write<'_>) -> bool {
         | Write::SetBit { .. }
         | Write::UpdateFields { .. }
         | Write::CombineBits { .. }
+        | Write::AddToHyperLogLog { .. }
+        | Write::MergeHyperLogLogs { .. }
         | Write::Copy { .. }
         | Write::SetWithOptions { .. }
         | Write::AcquireLease { .. }

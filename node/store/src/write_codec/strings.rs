@@ -1,4 +1,4 @@
-//! Encoding of conditional writes, of `RESTORE`, and of writes to bitmaps.
+//! Encoding of conditional writes, of `RESTORE`, and of writes to bitmaps and HyperLogLogs.
 
 use super::{condition_code, decode_condition, decode_expiry, put_expected};
 use crate::codec::FieldReader;
@@ -64,6 +64,14 @@ pub(super) fn decode<'a>(
         32 => Write::UpdateFields { key: fields.bytes()?, ops: fields.list(decode_field_op)? },
         33 => Write::CombineBits {
             operator: decode_operator(fields.byte()?)?,
+            to: fields.bytes()?,
+            sources: fields.list(FieldReader::bytes)?,
+        },
+        34 => Write::AddToHyperLogLog {
+            key: fields.bytes()?,
+            elements: fields.list(FieldReader::bytes)?,
+        },
+        35 => Write::MergeHyperLogLogs {
             to: fields.bytes()?,
             sources: fields.list(FieldReader::bytes)?,
         },

@@ -158,6 +158,8 @@ pub(crate) fn slot_of(write: &Write<'_>) -> Slot {
         | Write::SetBit { key, .. }
         | Write::UpdateFields { key, .. }
         | Write::CombineBits { to: key, .. }
+        | Write::AddToHyperLogLog { key, .. }
+        | Write::MergeHyperLogLogs { to: key, .. }
         | Write::Expire { key, .. }
         | Write::Persist { key }
         | Write::SetWithOptions { key, .. }

@@ -180,6 +180,8 @@ impl Model {
             | Write::UpdateFields { .. }
             | Write::SetManyWithExpiry { .. }
             | Write::CombineBits { .. }
+            | Write::AddToHyperLogLog { .. }
+            | Write::MergeHyperLogLogs { .. }
             | Write::Evict { .. }
             | Write::SetWithOptions { .. }
             | Write::AcquireLease { .. }

@@ -50,7 +50,7 @@ const TABLE: &str = include_str!("../../../../docs/redis-differences.md");
 type Rule = fn(&Exchange<'_>) -> Option<AfterDifference>;
 
 /// In the order of the table. The first matching rule applies.
-const RULES: [(&str, Rule); 34] = [
+const RULES: [(&str, Rule); 36] = [
     ("version", version),
     ("client-id", |it| it.is_command(b"client id").then_some(()).and_then(|()| it.both_integers())),
     ("client-fields", client_fields),
@@ -87,6 +87,8 @@ const RULES: [(&str, Rule); 34] = [
     ("restore-overflow", restore_overflow),
     ("long-name", long_name),
     ("late-oom", late_oom),
+    ("hll-cache", hll_cache),
+    ("hll-corrupt", hll_corrupt),
 ];
 
 impl Exchange<'_> {
@@ -252,6 +254,18 @@ fn dump_uncompressed(it: &Exchange<'_>) -> Option<AfterDifference> {
     continue_if(it.is_command(b"dump") && redis.starts_with(COMPRESSED_STRING))
 }
 
+/// Equal except for the cached count.
+fn hll_cache(it: &Exchange<'_>) -> Option<AfterDifference> {
+    let (Value::Bulk(redis), Value::Bulk(hoard)) = it.values() else { return None };
+    let is_hyperloglog = redis.starts_with(b"HYLL") && redis.get(..8) == hoard.get(..8);
+    continue_if(is_hyperloglog && redis.get(16..)? == hoard.get(16..)?)
+}
+
+fn hll_corrupt(it: &Exchange<'_>) -> Option<AfterDifference> {
+    let is_accepted = !matches!(it.redis.value, Value::Error(_));
+    diverged_if(is_accepted && it.error_reply()?.starts_with("INVALIDOBJ"))
+}
+
 fn restore_overflow(it: &Exchange<'_>) -> Option<AfterDifference> {
     (it.is_command(b"restore") && it.error_reply()?.starts_with("ERR invalid expire time"))
         .then_some(AfterDifference::Diverged)
@@ -259,7 +273,7 @@ fn restore_overflow(it: &Exchange<'_>) -> Option<AfterDifference> {
 
 fn cross_slot(it: &Exchange<'_>) -> Option<AfterDifference> {
     const TEXT: &str = "CROSSSLOT Keys in request don't hash to the same slot. ";
-    let mut names = "rename renamenx copy msetnx bitop lcs watch exec".split(' ');
+    let mut names = "rename renamenx copy msetnx bitop lcs pfcount pfmerge watch exec".split(' ');
     let is_atomic = it.is_nested || names.any(|name| it.is_command(name.as_bytes()));
     let hint = it.error_reply()?.strip_prefix(TEXT)?;
     diverged_if(is_atomic && !it.is_unsharded && hint.contains("SELECT 1"))
