@@ -156,6 +156,7 @@ impl Node {
                 endpoints,
                 bound: ports.bound,
                 started: Instant::now(),
+                started_at: wall.now(),
                 config,
                 net,
                 wall: Arc::new(SyncedClock::new(wall)),

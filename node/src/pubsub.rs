@@ -9,6 +9,7 @@
 mod broker;
 mod link;
 mod local;
+mod monitors;
 mod notifications;
 mod subscriber;
 pub(crate) mod tasks;
@@ -29,6 +30,7 @@ use self::broker::{Broker, Source};
 pub(crate) use self::broker::{PubSubStats, Receivers};
 use self::link::Link;
 pub(crate) use self::local::{SubscribeError, Version};
+pub(crate) use self::monitors::Monitors;
 pub(crate) use self::subscriber::Subscriber;
 pub(crate) use self::topics::{Matcher, Name, SLICE_WORK_MAX};
 use self::wire::Message;

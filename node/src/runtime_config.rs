@@ -1,6 +1,8 @@
 //! Settings that `CONFIG SET` can change at run time. Their initial values come from the configuration, and
 //! changes are lost when the process ends.
 
+pub(crate) mod encoding_limits;
+
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
@@ -63,6 +65,8 @@ pub(crate) enum Setting {
     KeyspaceEvents(EventFilter),
     /// `None`: the value has only classes other than `pubsub`.
     OutputLimit(Option<OutputLimit>),
+    /// One of the [`encoding_limits`].
+    Ignored,
 }
 
 /// Limits for the unsent messages of a subscriber: the class `pubsub` of `client-output-buffer-limit`.
@@ -254,7 +258,7 @@ impl Setting {
             }
             "client-output-buffer-limit" => parse_output_limit(value).map(Self::OutputLimit),
             "requirepass" => Ok(Self::Password(value.to_vec())),
-            _ => return None,
+            _ => return encoding_limits::parse(name, value),
         })
     }
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use scatterhoard_cluster::{Network, Peers, Tasks};
 use scatterhoard_replication::ClusterMapWatch;
 use scatterhoard_ring::{Endpoints, NodeId};
+use scatterhoard_store::UnixMillis;
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -36,6 +37,8 @@ pub(crate) struct Shared {
     /// Listen addresses of this node.
     pub(crate) bound: Endpoints,
     pub(crate) started: Instant,
+    /// The same time, by the clock of this machine.
+    pub(crate) started_at: UnixMillis,
     pub(crate) net: Arc<dyn Network>,
     pub(crate) wall: Arc<SyncedClock>,
     pub(crate) rng: Arc<Rng>,

@@ -3,14 +3,15 @@
 //! The format is that of Redis 7.0: entries of ten elements, and in RESP3 sets and maps where Redis has them.
 
 use scatterhoard_resp::{Args, Encoder};
+use scatterhoard_store::UnixMillis;
 
 use crate::{
-    CommandError, CommandFilter, CommandQuery, CommandSpec,
+    Command, CommandError, CommandFilter, CommandQuery, CommandSpec,
     arguments::{Argument, ArgumentKind, KeySpec, LastKey, arguments_of, is_key, key_specs},
     commands, encode_error,
     lookup::{find_full, resolve_name},
-    number,
-    spec::{Deprecated, Flag},
+    number, parse,
+    spec::{AclCategory, Deprecated, Flag},
 };
 
 /// Encodes the reply to `COMMAND …`.
@@ -34,6 +35,11 @@ pub fn write_query(out: &mut Encoder<'_>, query: &CommandQuery<'_>) {
             write_docs(out, known.into_iter());
         }
         CommandQuery::GetKeys { words } => write_keys(out, words),
+        CommandQuery::GetKeysAndFlags { words } => write_keys_and_flags(out, words),
+        CommandQuery::Categories => {
+            out.array(AclCategory::ALL.len());
+            AclCategory::ALL.iter().for_each(|category| out.bulk(&category.name().as_bytes()[1..]));
+        }
         CommandQuery::List(filter) => write_names(out, filter),
     }
 }
@@ -227,7 +233,7 @@ fn write_keys(out: &mut Encoder<'_>, words: &[&[u8]]) {
     match keys_in(words) {
         Ok(keys) => {
             out.array(keys.len());
-            for key in keys {
+            for (key, _) in keys {
                 out.bulk(key);
             }
         }
@@ -235,12 +241,53 @@ fn write_keys(out: &mut Encoder<'_>, words: &[&[u8]]) {
     }
 }
 
-fn keys_in<'a>(words: &[&'a [u8]]) -> Result<Vec<&'a [u8]>, CommandError> {
+fn write_keys_and_flags(out: &mut Encoder<'_>, words: &[&[u8]]) {
+    let keys = match keys_in(words) {
+        Ok(keys) => keys,
+        Err(error) => return encode_error(out, &error),
+    };
+    out.array(keys.len());
+    for (key, mut access) in keys {
+        if access.contains(&"variable_flags") {
+            access = reduced_access(words).unwrap_or(access);
+        }
+        out.array(2);
+        out.bulk(key);
+        write_words(out, access.iter().copied().filter(|&word| word != "variable_flags"));
+    }
+}
+
+/// The type of access of a command, if its arguments allow less than its row in the table.
+fn reduced_access(words: &[&[u8]]) -> Option<Access> {
+    if words[0].eq_ignore_ascii_case(b"set") {
+        let has =
+            |option: &str| words[3..].iter().any(|it| it.eq_ignore_ascii_case(option.as_bytes()));
+        let compares = ["IFEQ", "IFNE", "IFDEQ", "IFDNE"].into_iter().any(has);
+        return (!has("GET")).then_some(if compares {
+            &["RW", "update"]
+        } else {
+            &["OW", "update"]
+        });
+    }
+    if words[0].eq_ignore_ascii_case(b"delex") {
+        return (words.len() == 2).then_some(&["RM", "delete"]);
+    }
+    let command = parse(Args::from(words), UnixMillis::default());
+    matches!(command, Ok(Command::Read(_))).then_some(&["RO", "access"])
+}
+
+/// The type of access to a key: [`KeySpec::access`].
+type Access = &'static [&'static str];
+
+fn keys_in<'a>(words: &[&'a [u8]]) -> Result<Vec<(&'a [u8], Access)>, CommandError> {
     let spec = resolve_name(Args::from(words)).ok_or(CommandError::GetKeysUnknown)?;
     keys_by_spec(spec, words)
 }
 
-fn keys_by_spec<'a>(spec: &CommandSpec, words: &[&'a [u8]]) -> Result<Vec<&'a [u8]>, CommandError> {
+fn keys_by_spec<'a>(
+    spec: &CommandSpec,
+    words: &[&'a [u8]],
+) -> Result<Vec<(&'a [u8], Access)>, CommandError> {
     if spec.access.iter().all(|access| access.contains(&"not_key")) {
         return Err(CommandError::GetKeysNone);
     }
@@ -258,7 +305,9 @@ fn keys_by_spec<'a>(spec: &CommandSpec, words: &[&'a [u8]]) -> Result<Vec<&'a [u
                 None => return Err(CommandError::GetKeysCount),
             },
         };
-        found.extend(words[keys.first..end].iter().step_by(keys.step));
+        found.extend(
+            words[keys.first..end].iter().step_by(keys.step).map(|&key| (key, keys.access)),
+        );
     }
     Ok(found)
 }
@@ -316,7 +365,8 @@ mod tests {
         for (count, keys) in [("0", ""), ("1", "a"), ("2", "ab"), ("3", ""), ("-1", ""), ("x", "")]
         {
             let words = ["eval_ro", "script", count, "a", "b"].map(str::as_bytes);
-            assert_eq!(keys_by_spec(&spec, &words).unwrap().concat(), keys.as_bytes());
+            let found = keys_by_spec(&spec, &words).unwrap();
+            assert!(found.into_iter().flat_map(|(key, _)| key).eq(keys.as_bytes()), "{count}");
         }
     }
 }

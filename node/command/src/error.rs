@@ -275,6 +275,9 @@ pub enum CommandError {
     /// An invalid argument of `BF.RESERVE` or `BF.INFO`. Texts of RedisBloom in Redis 8.
     #[error("{0}")]
     Filter(&'static str),
+    /// `ACL CAT` with an unknown category, printable.
+    #[error("ERR Unknown category '{0}'")]
+    UnknownCategory(String),
     /// `COMMAND GETKEYS` with an unknown command.
     #[error("ERR Invalid command specified")]
     GetKeysUnknown,

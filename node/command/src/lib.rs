@@ -26,6 +26,7 @@ mod help;
 mod hoard;
 mod keys;
 mod lookup;
+mod monitor;
 mod number;
 mod parse;
 mod pubsub;
@@ -56,13 +57,14 @@ pub use keys::{
     CrossSlot, Keys, keys_of_read, keys_of_write, slot_of_keys, slot_of_read, slot_of_write,
 };
 pub use lookup::{resolve, resolve_name};
+pub use monitor::{MonitorHead, write_monitor_line};
 pub use parse::{BlockTimeout, parse};
 pub use pubsub::{ChannelKind, PubSubQuery, TopicKind};
 pub use reply::{encode_error, encode_reply};
 pub use scatterhoard_store::Glob;
 pub use server::{
-    CommandFilter, CommandQuery, ConfigCommand, LatencyCommand, MemoryCommand, ServerCommand,
-    SlowLogCommand,
+    AclCommand, CommandFilter, CommandQuery, ConfigCommand, LatencyCommand, MemoryCommand,
+    ServerCommand, SlowLogCommand,
 };
 pub use session::{Credentials, Hello, SessionCommand};
 pub use spec::CommandSpec;

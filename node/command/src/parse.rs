@@ -13,6 +13,7 @@ macro_rules! parsers {
     )*};
 }
 
+pub(crate) mod acl;
 pub(crate) mod bitmaps;
 mod blocking;
 pub(crate) mod client;
@@ -34,6 +35,7 @@ pub(crate) mod hyperloglog;
 pub(crate) mod latency;
 pub(crate) mod lists;
 pub(crate) mod memory;
+pub(crate) mod module;
 pub(crate) mod object;
 pub(crate) mod pubsub;
 pub(crate) mod queues;

@@ -33,8 +33,29 @@ pub enum ServerCommand<'a> {
     Memory(MemoryCommand),
     /// `TIME`: seconds since the Unix epoch, and microseconds, as bulk strings.
     Time,
+    /// `ROLE`: `master`, the replication offset, and no replicas.
+    Role,
+    /// `LASTSAVE`: the start of the node, in seconds since the Unix epoch.
+    LastSave,
+    /// `MODULE LIST`: an empty array.
+    Modules,
+    /// `ACL …`, except `ACL CAT`, which is a query of the command table.
+    Acl(AclCommand<'a>),
     /// `… HELP` of a command with subcommands. [`write_help`](crate::write_help) encodes the reply.
     Help(&'static CommandSpec),
+}
+
+/// A query of users.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AclCommand<'a> {
+    /// `ACL WHOAMI`
+    WhoAmI,
+    /// `ACL USERS`
+    Users,
+    /// `ACL LIST`: one line of rules for each user.
+    List,
+    /// `ACL GETUSER name`: a map, or nil.
+    GetUser(&'a [u8]),
 }
 
 /// A command for the configuration.
@@ -78,6 +99,13 @@ pub enum CommandQuery<'a> {
         /// A complete command: at least one word.
         words: Vec<&'a [u8]>,
     },
+    /// `COMMAND GETKEYSANDFLAGS command…`: the keys of a command, each with the type of access.
+    GetKeysAndFlags {
+        /// A complete command: at least one word.
+        words: Vec<&'a [u8]>,
+    },
+    /// `ACL CAT`: the names of the categories.
+    Categories,
     /// `COMMAND LIST [FILTERBY …]`: names, including subcommands.
     List(CommandFilter<'a>),
 }

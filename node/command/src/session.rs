@@ -32,6 +32,8 @@ pub enum SessionCommand<'a> {
     Quit,
     /// `RESET`: `+RESET`; resets the connection to its initial state, with RESP2.
     Reset,
+    /// `MONITOR`: `+OK`, then a line for each command that the node receives.
+    Monitor,
     /// `READONLY`: `+OK`.
     ReadOnly,
     /// `READWRITE`: `+OK`.

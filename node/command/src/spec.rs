@@ -85,7 +85,7 @@ named! {
         Loading "loading",
         /// Allowed on a replica that has no connection to its leader.
         Stale "stale",
-        /// Omitted from `MONITOR`.
+        /// Redis shows it in `MONITOR` before its execution, not after it.
         SkipMonitor "skip_monitor",
         /// Omitted from the slow log.
         SkipSlowLog "skip_slowlog",
@@ -270,6 +270,11 @@ impl CommandSpec {
     #[must_use]
     pub const fn is_allowed_in_scripts(&self) -> bool {
         !self.flags.has(Flag::NoScript)
+    }
+
+    /// Returns true if `MONITOR` shows the command. Commands for administrators may contain secrets.
+    pub(crate) const fn is_monitored(&self) -> bool {
+        !self.flags.has(Flag::Admin)
     }
 
     /// Returns true if the command may change values.

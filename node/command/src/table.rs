@@ -42,9 +42,9 @@ use crate::spec::{CommandGroup, Flag};
 use crate::{
     CommandSpec,
     parse::{
-        bitmaps, client, cluster, command, compare, config, connection, debug, dump, filters,
-        generic, hash_expiry, hashes, hoard, hyperloglog, latency, lists, memory, object, pubsub,
-        queues, scripting, server, sets, slowlog, sorted_ranges, sorted_sets, strings,
+        acl, bitmaps, client, cluster, command, compare, config, connection, debug, dump, filters,
+        generic, hash_expiry, hashes, hoard, hyperloglog, latency, lists, memory, module, object,
+        pubsub, queues, scripting, server, sets, slowlog, sorted_ranges, sorted_sets, strings,
         transactions,
     },
 };
@@ -138,6 +138,8 @@ const GROUPS: &[&[CommandSpec]] = &[
     latency::COMMANDS,
     memory::COMMANDS,
     slowlog::COMMANDS,
+    acl::COMMANDS,
+    module::COMMANDS,
     hoard::COMMANDS,
     queues::COMMANDS,
     filters::COMMANDS,

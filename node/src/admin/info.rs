@@ -235,12 +235,18 @@ fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("lazyfree_pending_objects", 0);
 }
 
+/// The start of the node in Unix seconds, as in a Redis server that has never saved.
+pub(crate) fn last_save_secs(core: &AdminContext) -> u64 {
+    core.started_at.millis() / 1000
+}
+
 /// There are no files: nothing is loaded or saved.
-fn persistence(_: &AdminContext, _: Origin, lines: &mut Lines) {
+fn persistence(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("loading", 0);
     lines.put("async_loading", 0);
     lines.put("rdb_changes_since_last_save", 0);
     lines.put("rdb_bgsave_in_progress", 0);
+    lines.put("rdb_last_save_time", last_save_secs(core));
     lines.put("rdb_last_bgsave_status", "ok");
     lines.put("rdb_last_bgsave_time_sec", -1);
     lines.put("rdb_current_bgsave_time_sec", -1);
@@ -297,15 +303,19 @@ fn stats(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("total_error_replies", errors);
 }
 
-/// Every node is a master to clients. Its offset is the sum of its partitions' applied log indexes.
-fn replication(core: &AdminContext, _: Origin, lines: &mut Lines) {
+/// The sum of the applied log indexes of this node's partitions.
+pub(crate) fn replication_offset(core: &AdminContext) -> u64 {
     let applied = |partition: &Arc<crate::partition::Partition>| partition.group.applied_index();
-    let offset: u64 = core.routing.load().all_local().map(applied).sum();
+    core.routing.load().all_local().map(applied).sum()
+}
+
+/// Every node is a master to clients.
+fn replication(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("role", "master");
     lines.put("connected_slaves", 0);
     lines.put("master_failover_state", "no-failover");
     lines.put("master_replid", hex_of(core.node));
-    lines.put("master_repl_offset", offset);
+    lines.put("master_repl_offset", replication_offset(core));
     lines.put("second_repl_offset", -1);
     lines.put("repl_backlog_active", 0);
     lines.put("repl_backlog_size", 0);

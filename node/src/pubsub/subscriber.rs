@@ -49,6 +49,11 @@ impl Frame {
         let mut out = Encoder::new(&mut encoded, Protocol::Resp2);
         out.array(words.len());
         words.iter().for_each(|word| out.bulk(word));
+        Self::from_encoded(encoded, total_bytes)
+    }
+
+    /// An array, which is a push in RESP3, or simple strings.
+    pub(super) fn from_encoded(encoded: Vec<u8>, total_bytes: &Arc<AtomicUsize>) -> Self {
         total_bytes.fetch_add(encoded.capacity() + FRAME_EXTRA_BYTES, Ordering::Relaxed);
         Self { encoded, total_bytes: Arc::clone(total_bytes) }
     }
@@ -212,7 +217,7 @@ impl Subscriber {
             let (part, rest) = rest.split_at(rest.len().min(end - start));
             out.extend_from_slice(part);
             // A push differs from an array only in its first byte.
-            if offset == 0 && protocol == Protocol::Resp3 {
+            if offset == 0 && protocol == Protocol::Resp3 && out[start] == b'*' {
                 out[start] = b'>';
             }
             if rest.is_empty() {

@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use crate::admin::context::{ClientRegistry, ClientStats, ClientSummary};
 use crate::invalidation::tracking::{Outbox, TrackingClient, TrackingMode};
 use crate::origin::Origin;
-use crate::pubsub::{Scope, Subscriber};
+use crate::pubsub::{Monitors, Scope, Subscriber};
 use crate::server::buffer::BufferBudget;
 use crate::server::transaction::Transaction;
 use crate::stats::Stats;
@@ -53,6 +53,7 @@ pub(crate) struct Clients {
     pub(crate) buffers: Arc<BufferBudget>,
     /// Limits the warnings about clients that send HTTP.
     pub(crate) http_log_limiter: LogLimiter,
+    pub(crate) monitors: Monitors,
 }
 
 #[derive(Default)]
@@ -93,6 +94,7 @@ pub(crate) struct Client {
     watched_count: AtomicI64,
     protocol: AtomicU8,
     no_evict: AtomicBool,
+    monitor: AtomicBool,
     /// True while the client waits for the end of a pause, or for another client that loads a key.
     blocked: AtomicBool,
     /// Push messages for the client.
@@ -135,6 +137,7 @@ impl Clients {
             paused: AtomicBool::new(false),
             buffers: Arc::default(),
             http_log_limiter: LogLimiter::default(),
+            monitors: Monitors::default(),
         }
     }
 
@@ -184,6 +187,7 @@ impl Clients {
             watched_count: AtomicI64::new(0),
             protocol: AtomicU8::new(2),
             no_evict: AtomicBool::new(false),
+            monitor: AtomicBool::new(false),
             blocked: AtomicBool::new(false),
             outbox: Arc::default(),
             tracker: Mutex::default(),
@@ -409,6 +413,15 @@ impl Client {
         self.outbox.is_subscribed()
     }
 
+    /// Returns true if the client has sent `MONITOR`.
+    pub(crate) fn is_monitor(&self) -> bool {
+        self.monitor.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_monitor(&self, on: bool) {
+        self.monitor.store(on, Ordering::Relaxed);
+    }
+
     pub(crate) fn set_no_evict(&self, on: bool) {
         self.no_evict.store(on, Ordering::Relaxed);
     }
@@ -483,6 +496,7 @@ impl Client {
     fn flags(&self, tracker: Option<&TrackingClient>) -> String {
         let broadcasts = |it: &TrackingClient| matches!(it.mode, TrackingMode::Broadcast(_));
         let flags = [
+            ('O', self.is_monitor()),
             ('P', self.is_subscribed()),
             ('b', self.is_blocked()),
             ('t', tracker.is_some()),

@@ -5,10 +5,12 @@
 //! reply mode: no lock, no allocation and no clock. A batch of commands is timed as a whole, and its time is
 //! divided evenly among them. Only commands that are served alone and may take long are timed individually.
 
+mod acl;
 mod client;
 mod cluster;
 mod config;
 mod handshake;
+mod monitor;
 pub(super) mod pubsub;
 mod server;
 mod slowlog;

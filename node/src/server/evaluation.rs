@@ -238,6 +238,8 @@ struct Evaluator<'e> {
     slot: Option<Slot>,
     messages: Vec<Message>,
     messages_bytes: usize,
+    /// The calls of scripts. Monitors get them only if the request is not aborted, because it may run again.
+    monitor_lines: Vec<u8>,
 }
 
 impl<'e> Evaluator<'e> {
@@ -261,6 +263,7 @@ impl<'e> Evaluator<'e> {
             slot: None,
             messages: Vec::new(),
             messages_bytes: 0,
+            monitor_lines: Vec::new(),
         }
     }
 
@@ -289,7 +292,9 @@ impl<'e> Evaluator<'e> {
             }
             parsed => self.execute_request(parsed, protocol, out),
         }?;
-        self.check_size(out.len())
+        self.check_size(out.len())?;
+        self.core.clients.monitors.send(std::mem::take(&mut self.monitor_lines));
+        Ok(())
     }
 
     fn lacks_script(&self, command: &AtomicCommand<'_>) -> bool {

@@ -366,6 +366,7 @@ impl Session {
             resolve(args).and_then(|spec| self.control.check_allowed(spec).map(|()| spec));
         let spec = allowed.inspect_err(|_| self.control.count_rejected(args))?;
         self.control.count_call(spec);
+        self.control.feed_monitors(spec, args);
         self.batch.set_spec(spec);
         Ok(spec)
     }

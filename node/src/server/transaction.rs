@@ -4,12 +4,15 @@
 //! retry and no other node can execute a part of it. Commands about the connection or the node, such as `SELECT` or
 //! `CONFIG GET`, are executed by the session after that request has succeeded.
 
-use scatterhoard_command::{AtomicCommand, Command, CommandError, ServerCommand, SessionCommand};
-use scatterhoard_resp::{Args, Encoder, Limits, Protocol};
+use scatterhoard_command::{
+    AtomicCommand, Command, CommandError, ServerCommand, SessionCommand, parse,
+};
+use scatterhoard_resp::{Args, Decoded, Encoder, Limits, Protocol};
 use scatterhoard_ring::Database;
-use scatterhoard_store::{Overlay, Read};
+use scatterhoard_store::{Overlay, Read, UnixMillis};
 
 use super::evaluation::check_keyspace_command;
+use super::retry::decoder;
 
 /// Maximum number of words in a transaction, with room for those that are added when it is forwarded.
 const WORDS_COUNT_MAX: usize = Limits::DEFAULT.args_count_max - 4096;
@@ -137,7 +140,9 @@ impl Transaction {
             | Command::Atomic(AtomicCommand::Script(_)) => {
                 self.use_database(database).map(|()| Executor::Leader)
             }
-            Command::Lease(_) | Command::Atomic(_) => Err(CommandError::NotInTransaction),
+            Command::Lease(_) | Command::Atomic(_) | Command::Session(SessionCommand::Monitor) => {
+                Err(CommandError::NotInTransaction)
+            }
             Command::Keyspace(command) => match check_keyspace_command(command, database) {
                 Ok(()) => self.use_database(database).map(|()| Executor::Leader),
                 Err(error) => self.exclude_keys(error),
@@ -184,6 +189,28 @@ impl Transaction {
         let fits = self.held_bytes() <= bytes_max
             && self.watched.count + self.commands.count <= WORDS_COUNT_MAX;
         if fits { Ok(()) } else { Err(TOO_LARGE) }
+    }
+
+    /// Visits the queued commands in their order.
+    pub(super) fn for_each_command(&self, mut visit: impl FnMut(Args<'_>)) {
+        let (request, mut decoder) = (self.request().unwrap_or_default(), decoder());
+        let decoded = decoder.decode(&request);
+        let mut of_leader = if let Ok(Decoded::Request(request)) = &decoded
+            && let Ok(Command::Atomic(AtomicCommand::Exec { commands, .. })) =
+                parse(request.args(), UnixMillis::default())
+        {
+            commands.into_iter()
+        } else {
+            Vec::new().into_iter()
+        };
+        let mut local = self.local_commands.iter().peekable();
+        for position in 0..self.commands_count {
+            if let Some((_, words)) = local.next_if(|(at, _)| *at == position) {
+                visit(Args::from(words));
+            } else if let Some(words) = of_leader.next() {
+                visit(Args::from(&words));
+            }
+        }
     }
 
     /// The encoded request for the leader; `None` if it has nothing to do.

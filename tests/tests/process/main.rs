@@ -11,6 +11,7 @@ mod clients;
 mod differential;
 mod failover;
 mod http_api;
+mod introspection;
 mod leaving;
 mod levels;
 mod limits;

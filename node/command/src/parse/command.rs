@@ -11,7 +11,10 @@ table! { Server;
             "7.0.0" "Returns the documentation of commands" complexity "O(n) in the number of commands"
             tips nondeterministic_output_order;
         getkeys "command [arg [arg ...]]" [Loading Stale @Connection] "2.8.13" "Returns the keys in a command"
-            complexity "O(n) in the number of arguments" arity -4;
+            complexity "O(n) in the number of arguments";
+        getkeysandflags "command [arg [arg ...]]" [Loading Stale @Connection]
+            "7.0.0" "Returns the keys in a command, and how it accesses them"
+            complexity "O(n) in the number of arguments";
         info "[command-name [command-name ...]]" [Loading Stale @Connection]
             "2.8.13" "Returns the properties of commands" complexity "O(n) in the number of commands"
             tips nondeterministic_output_order;
@@ -32,6 +35,7 @@ parsers! { request;
     info => query(CommandQuery::Info { names: request.words_from(2) });
     docs => query(CommandQuery::Docs { names: request.words_from(2) });
     getkeys => query(CommandQuery::GetKeys { words: request.words_from(2) });
+    getkeysandflags => query(CommandQuery::GetKeysAndFlags { words: request.words_from(2) });
 }
 
 fn list(request: Request<'_>) -> Parsed<'_> {

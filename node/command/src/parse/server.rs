@@ -1,8 +1,9 @@
 //! Commands for a node or its whole keyspace.
 
-use super::{Parsed, Request, find_option, generic::database, keyspace, server, table};
+use super::{Parsed, Request, find_option, generic::database, keyspace, server, session, table};
 use crate::{
-    Command, CommandError, DatabaseCommand, FlushMode, KeyspaceCommand, ServerCommand, number,
+    Command, CommandError, DatabaseCommand, FlushMode, KeyspaceCommand, ServerCommand,
+    SessionCommand, number,
 };
 
 table! { Server;
@@ -16,6 +17,10 @@ table! { Server;
     info "[section [section ...]]" [Loading Stale @Dangerous] "1.0.0" "Returns state and statistics of this node"
         tips nondeterministic_output request_policy:all_shards response_policy:special;
     time [Loading Stale Fast] "2.6.0" "Returns the time of this node" tips nondeterministic_output;
+    role [NoScript Loading Stale Fast @Admin @Dangerous] "2.8.12" "Returns the role of this node: master";
+    lastsave [Loading Stale Fast @Admin @Dangerous] "1.0.0" "Returns the time when this node started"
+        tips nondeterministic_output;
+    monitor [Admin NoScript Loading Stale] "1.0.0" "Streams the commands that this node receives";
 }
 
 parsers! { request;
@@ -24,6 +29,9 @@ parsers! { request;
     flushdb => keyspace(KeyspaceCommand::Flush(flush_mode(request)?));
     info => server(ServerCommand::Info { sections: request.words_from(1) });
     time => server(ServerCommand::Time);
+    role => server(ServerCommand::Role);
+    lastsave => server(ServerCommand::LastSave);
+    monitor => session(SessionCommand::Monitor);
 }
 
 fn flush_mode(request: Request<'_>) -> Result<FlushMode, CommandError> {

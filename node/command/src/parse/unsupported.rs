@@ -18,6 +18,14 @@ pub(crate) fn unsupported_subcommand(command: &CommandSpec, word: &[u8]) -> Opti
         ("cluster", b"slot-stats") => {
             "CLUSTER SLOT-STATS is not supported; use CLUSTER COUNTKEYSINSLOT"
         }
+        ("acl", b"setuser" | b"deluser" | b"load" | b"save" | b"dryrun") => {
+            "Scatterhoard has one user, `default`, with all permissions; set its password with --requirepass"
+        }
+        ("acl", b"log") => "ACL LOG is not supported; INFO stats counts failed authentications",
+        ("acl", b"genpass") => "ACL GENPASS is not supported; use `openssl rand -hex 32`",
+        ("module", b"load" | b"loadex" | b"unload") => {
+            "Scatterhoard cannot load modules; use FUNCTION LOAD, or the built-in BF.* commands"
+        }
         _ => return None,
     };
     Some(CommandError::Unsupported(text))
@@ -41,11 +49,16 @@ const ALTERNATIVES: &[(&str, &str)] = &[
         "Scatterhoard moves slots automatically; use `hoard drain`, or DUMP and RESTORE for another server",
     ),
     (
-        "save bgsave bgrewriteaof lastsave",
+        "save bgsave bgrewriteaof",
         "Scatterhoard keeps replicas in memory and writes no files; export keys with SCAN and DUMP",
     ),
     ("waitaof", "Scatterhoard keeps replicas in memory and writes no files; use WAIT"),
     ("failover", "Scatterhoard elects leaders automatically; use `hoard drain` to empty a node"),
     ("shutdown", "SHUTDOWN is not supported; use `hoard leave`, or send SIGTERM to the node"),
     ("sentinel", "Scatterhoard needs no Sentinel; connect to the any-key port of any node"),
+    (
+        "pfdebug pfselftest",
+        "Scatterhoard has no debug commands for HyperLogLogs; use GET and PFCOUNT",
+    ),
+    ("lolwut", "LOLWUT is not supported; INFO server has the version"),
 ];

@@ -49,6 +49,20 @@ fn what_does_not_fit_here_names_the_way() {
 }
 
 #[test]
+fn no_unsupported_command_of_redis_7_2_is_unknown() {
+    let names = "acl|deluser acl|dryrun acl|genpass acl|load acl|log acl|save acl|setuser bgrewriteaof bgsave \
+        cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|count-failure-reports cluster|delslots \
+        cluster|delslotsrange cluster|flushslots cluster|replicate cluster|reset cluster|saveconfig \
+        cluster|set-config-epoch cluster|setslot failover lolwut migrate module|load module|loadex module|unload \
+        pfdebug pfselftest psync replconf replicaof restore-asking save shutdown slaveof sync waitaof";
+    for name in names.split(' ') {
+        let words: Vec<_> = name.split('|').map(word).collect();
+        let parsed = parse(Args::from(&words), NOW);
+        assert!(matches!(parsed, Err(CommandError::Unsupported(_))), "{name}: {parsed:?}");
+    }
+}
+
+#[test]
 fn texts_of_later_versions() {
     check("client setinfo lib-foo x", "ERR Unrecognized option 'lib-foo'");
     check(
@@ -61,6 +75,12 @@ fn texts_of_later_versions() {
     );
     check("client setinfo lib-name", "ERR wrong number of arguments for 'client|setinfo' command");
     check("client no-touch maybe", "ERR syntax error");
+    check("command getkeys get", "ERR Invalid number of arguments specified for command");
+    check("acl cat all", "ERR Unknown category 'all'");
+    check(
+        "acl cat a b",
+        "ERR unknown subcommand or wrong number of arguments for 'cat'. Try ACL HELP.",
+    );
     check("expire k 1 a␍␤", "ERR Unsupported option a");
     check("debug reload", "ERR unknown subcommand 'reload'. Try DEBUG HELP.");
 }

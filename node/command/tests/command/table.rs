@@ -104,6 +104,9 @@ fn entries_are_those_of_redis() {
             "client|no-touch",
             "client|setinfo",
             "cluster|myshardid",
+            // Their arity has changed in Redis 7.2.
+            "command|getkeys",
+            "command|getkeysandflags",
             "debug|help",
             "debug|sleep",
             "delex",
@@ -271,6 +274,26 @@ fn the_keys_in_a_command() {
     assert_eq!(keys("blmpop 0 2 a b left"), "a b");
     assert_eq!(keys("sdiffstore d a b"), "d a b");
     assert_eq!(keys("zunionstore d 2 a b weights 1 2"), "d a b");
+}
+
+#[test]
+fn the_access_to_keys_depends_on_the_arguments() {
+    // Recorded from redis-server 7.2.11.
+    for (command, expected) in [
+        ("set a get", "a:OW,update"),
+        ("SET a b GET", "a:RW,access,update"),
+        ("bitfield a overflow sat get u8 0", "a:RO,access"),
+        ("bitfield a set u8 0 1", "a:RW,access,update"),
+        ("bitfield a x", "a:RW,access,update"),
+        ("mset a 1 b 2", "a:OW,update b:OW,update"),
+        ("pfmerge a b", "a:RW,access,insert b:RO,access"),
+        ("eval x 0", ""),
+    ] {
+        let words = command.split(' ').map(str::as_bytes).collect();
+        let keys = answer(&CommandQuery::GetKeysAndFlags { words }, Protocol::Resp3);
+        let shown = |key| format!("{}:{}", text(&items(key)[0]), joined(&items(key)[1]));
+        assert_eq!(items(&keys).iter().map(shown).collect::<Vec<_>>().join(" "), expected);
+    }
 }
 
 #[test]

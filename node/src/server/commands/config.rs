@@ -11,11 +11,11 @@ use crate::admin::events::EventKind;
 use crate::clock::WallClock as _;
 use crate::config::AnyKeyReads;
 use crate::origin::Origin;
-use crate::runtime_config::Setting;
+use crate::runtime_config::{Setting, encoding_limits};
 use crate::server::context::ServerContext;
 
 /// Replaces a password in replies.
-const HIDDEN: &str = "********";
+pub(super) const HIDDEN: &str = "********";
 
 impl ConnectionState {
     pub(super) fn serve_config(&mut self, command: ConfigCommand<'_>, reply: &mut Encoder<'_>) {
@@ -94,6 +94,9 @@ impl ConnectionState {
     fn record_change(&self, pairs: &[(&[u8], &[u8])]) {
         for (name, value) in pairs {
             let name = String::from_utf8_lossy(name).to_ascii_lowercase();
+            if encoding_limits::all().any(|(ignored, _)| ignored == name) {
+                continue;
+            }
             let value = match name.as_str() {
                 "requirepass" => "a new value".into(),
                 _ => String::from_utf8_lossy(value),
@@ -127,7 +130,7 @@ impl ConnectionState {
                 self.subscriptions.unconfirmed = Some(version);
             }
             Setting::OutputLimit(Some(limit)) => self.core.pubsub.set_output_limit(limit),
-            Setting::OutputLimit(None) => {}
+            Setting::OutputLimit(None) | Setting::Ignored => {}
         }
     }
 }
@@ -164,7 +167,7 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, 
         AnyKeyReads::Leader => "leader",
         AnyKeyReads::Near => "near",
     };
-    vec![
+    let mut all = vec![
         ("any-key-database-0", Cow::Borrowed(timers.any_key_database_0.name())),
         ("any-key-reads", Cow::Borrowed(any_key_reads)),
         ("appendonly", yes(false)),
@@ -201,5 +204,7 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, 
         ("slowlog-max-len", number(settings.slow_count_max())),
         ("timeout", number(0)),
         ("tracking-table-max-keys", number(core.tracking.keys_count_limit())),
-    ]
+    ];
+    all.extend(encoding_limits::all().map(|(name, value)| (name, Cow::Borrowed(value))));
+    all
 }

@@ -50,10 +50,12 @@ impl ConnectionState {
                 Err(error) => self.put_error(&mut reply, &error),
             },
             SessionCommand::Quit => {
-                reply.ok();
+                self.stop_monitor(out).await;
+                Encoder::new(out, self.protocol).ok();
                 return NextAction::Close;
             }
             SessionCommand::Reset => self.reset(out).await,
+            SessionCommand::Monitor => self.start_monitor(&mut reply),
             // An acknowledged write is already on a majority, so there is nothing to wait for. Waiting would
             // not increase the guaranteed number of replicas.
             SessionCommand::Wait { .. } => {
@@ -203,6 +205,7 @@ impl ConnectionState {
         self.client.set_no_evict(false);
         self.disable_tracking();
         self.near = uses_near_cache(&self.core, self.origin);
+        self.stop_monitor(out).await;
         self.reset_subscriptions(out).await;
         self.transaction = Transaction::default();
         self.select(Database::ZERO);

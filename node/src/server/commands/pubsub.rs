@@ -215,7 +215,7 @@ impl ConnectionState {
 
     /// Waits until there may be push messages to send.
     pub(in crate::server) async fn wait_for_pushes(&self) {
-        if !self.subscribed {
+        if !self.subscribed && !self.client.is_monitor() {
             return self.client.outbox.wait_until_filled().await;
         }
         tokio::select! {

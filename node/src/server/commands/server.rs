@@ -53,6 +53,15 @@ impl ConnectionState {
             ServerCommand::SlowLog(command) => self.serve_slow_log(command, &mut reply),
             ServerCommand::Memory(command) => self.serve_memory(command, &mut reply),
             ServerCommand::Time => put_time(&mut reply, self.core.wall.now()),
+            ServerCommand::Role => {
+                reply.array(3);
+                reply.bulk(b"master");
+                reply.integer(info::replication_offset(&self.core) as i64);
+                reply.array(0);
+            }
+            ServerCommand::LastSave => reply.integer(info::last_save_secs(&self.core) as i64),
+            ServerCommand::Modules => reply.array(0),
+            ServerCommand::Acl(command) => self.serve_acl(command, &mut reply),
             ServerCommand::Help(topic) => write_help(&mut reply, topic),
         }
         NextAction::Continue

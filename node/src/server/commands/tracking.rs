@@ -88,6 +88,7 @@ impl ConnectionState {
     pub(in crate::server) fn close(&mut self) {
         self.client.outbox.close();
         self.close_subscriptions();
+        self.close_monitor();
         self.disable_tracking();
     }
 

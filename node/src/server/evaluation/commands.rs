@@ -65,6 +65,9 @@ impl Evaluator<'_> {
             Command::Server(ServerCommand::Time) => {
                 put_time(out, self.partition.clock.running_at(Instant::now()))
             }
+            Command::Server(ServerCommand::LastSave) => {
+                out.integer(info::last_save_secs(self.core) as i64)
+            }
             Command::Server(ServerCommand::Info { sections }) => {
                 out.verbatim(&info::text(self.core, self.origin, sections));
             }

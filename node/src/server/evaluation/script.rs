@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use scatterhoard_command::{
-    Command, CommandError, ProgramName, ScriptCall, SessionCommand, encode_error, resolve_name,
+    Command, CommandError, MonitorHead, ProgramName, ScriptCall, SessionCommand, encode_error,
+    resolve_name, write_monitor_line,
 };
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_script::{Aborted, Flags, Host, Invocation, Library, LogLevel, Program};
 use tracing::{debug, info, warn};
 
 use super::{Abort, Evaluator};
+use crate::clock::WallClock as _;
 use crate::origin::Origin;
 use crate::partition::job::Place;
 use crate::server::errors::put_error_reply;
@@ -20,6 +22,9 @@ const INLINE_MEMORY_BYTES: usize = 4 << 20;
 
 /// Memory of a script in the background, in addition to two of the largest values.
 const MEMORY_EXTRA_BYTES: usize = 128 << 20;
+
+/// Monitors do not see further calls of a request after lines of this size.
+const MONITORED_BYTES_MAX: usize = 4 << 20;
 
 /// Maximum length of a message in the log.
 const LOGGED_BYTES_MAX: usize = 1024;
@@ -96,6 +101,22 @@ impl Evaluator<'_> {
         }))
     }
 
+    /// Records a call of a script for the monitors.
+    fn record_call(&mut self, args: Args<'_>) {
+        if self.core.clients.monitors.is_active()
+            && self.monitor_lines.len() < MONITORED_BYTES_MAX
+            && let Some(spec) = resolve_name(args)
+        {
+            let (time, database) = (self.core.wall.now(), self.partition.id.database().index());
+            write_monitor_line(
+                &mut self.monitor_lines,
+                &MonitorHead { time, database, source: &"lua" },
+                spec,
+                args,
+            );
+        }
+    }
+
     /// Returns true if a script with these flags may start. Otherwise writes the error.
     fn admit_flags(&self, flags: Flags, call: &ScriptCall<'_>, out: &mut Encoder<'_>) -> bool {
         if flags.no_cluster && self.origin == Origin::Cluster {
@@ -159,6 +180,7 @@ impl Host for ScriptHost<'_, '_> {
         if let Some(error) = needs_memory.and_then(|it| self.evaluator.write_rejection(it)) {
             return put_error_reply(&mut out, &error);
         }
+        self.evaluator.record_call(args);
         let executed = self.state.and_then(|()| self.evaluator.execute(&command, &mut out));
         self.state = executed.and_then(|()| self.evaluator.check_size(0));
         if self.state.is_err() {
