@@ -3,6 +3,7 @@
 
 use scatterhoard_ring::SlotRange;
 
+use crate::collection::sequence::Sequence;
 use crate::item::ItemParts;
 use crate::{
     LogEntry, LoggedStep, LongDouble, SnapshotInstall, Store, UnixMillis, encode_flush,
@@ -89,7 +90,8 @@ fn reencode(bytes: &[u8]) -> Option<Vec<u8>> {
 
 fn check_invariants(store: &mut Store, value_bytes_max: usize) {
     assert_eq!(store.usage(), store.recount(), "tally differs from a recount");
-    let lengths = contents(store).into_iter().map(|(_, parts)| parts.value.len());
+    let strings = contents(store).into_iter().filter(|(_, parts)| !parts.kind.is_collection());
+    let lengths = strings.map(|(_, parts)| parts.value.len());
     assert!(lengths.max().unwrap_or(0) <= value_bytes_max, "value exceeds the limit");
     store.run_active_expiry(1);
     assert_eq!(store.usage(), store.recount(), "tally differs from a recount after active expiry");
@@ -116,7 +118,8 @@ fn check_snapshot_copy(store: &mut Store) {
             .map(|(slot, it)| {
                 let deadline = it.deadline.map(UnixMillis::millis);
                 let kind = format!("{:?}", it.kind);
-                (slot, it.key, it.value, deadline, kind, it.meta.as_bytes())
+                let records = it.tree.map(|tree| Sequence::Tree(tree).all().collect::<Vec<_>>());
+                (slot, it.key, it.value, records, deadline, kind, it.meta.as_bytes())
             })
             .collect();
         state_text.sort_unstable();
@@ -150,9 +153,11 @@ mod tests {
 
     use super::*;
     use crate::{
-        BitField, BitOperator, Content, EntryOptions, ExpireCondition, Expiry, FieldOp,
-        FieldOverflow, FieldType, FilterArity, FilterLayout, InitialAccess, LeaseToken, LookupMode,
-        SetCondition, SetReply, Step, Write,
+        BitField, BitOperator, Bounds, CollectionWrite as Op, Content, Derivation, End,
+        EntryOptions, ExpireCondition, Expiry, FieldOp, FieldOverflow, FieldType, FilterArity,
+        FilterLayout, HashWrite, InitialAccess, LeaseToken, ListWrite, LookupMode, MultiKeyWrite,
+        Presence, ScoreCondition, SetCondition, SetOperator, SetReply, SetWrite, SortedSetWrite,
+        Step, Write,
     };
 
     fn writes() -> Vec<Write<'static>> {
@@ -252,6 +257,69 @@ mod tests {
         entry
     }
 
+    /// Log entries with writes to collections, which leave some of them packed and some as trees.
+    fn collection_entries() -> Vec<Vec<u8>> {
+        let (names, end): (Vec<&[u8]>, _) = (vec![b"1", b"b", &[7; 70]], End::Back);
+        let write = |key, op| Write::Collection { key, op };
+        let pairs = names.iter().map(|&name| (name, name)).collect();
+        let members = names.iter().map(|&name| (1.5, name)).collect();
+        let source = Box::new(Derivation::CombineSets {
+            operator: SetOperator::Union,
+            keys: vec![b"s", b"t"],
+        });
+        let writes = [
+            write(
+                b"h",
+                Op::Hash {
+                    op: HashWrite::SetWithExpiry {
+                        pairs,
+                        expiry: Expiry::After(3),
+                        when: Presence::Any,
+                    },
+                },
+            ),
+            write(
+                b"l",
+                Op::List {
+                    op: ListWrite::Push { end, values: names.clone(), only_if_exists: false },
+                },
+            ),
+            write(b"s", Op::Set { op: SetWrite::Add { members: names } }),
+            write(
+                b"z",
+                Op::SortedSet {
+                    op: SortedSetWrite::Add {
+                        members,
+                        when: ScoreCondition::ALWAYS,
+                        counts_changed: true,
+                    },
+                },
+            ),
+            write(b"h", Op::Hash { op: HashWrite::Add { field: b"n", delta: 1 } }),
+            write(b"s", Op::Set { op: SetWrite::Pop { count: Some(1), nonce: 2 } }),
+            write(
+                b"z",
+                Op::SortedSet {
+                    op: SortedSetWrite::RemoveRange { bounds: Bounds::Rank { first: 1, last: 1 } },
+                },
+            ),
+            Write::MultiKey(MultiKeyWrite::MoveElement {
+                from: b"l",
+                to: b"m",
+                from_end: end,
+                to_end: end,
+            }),
+            Write::MultiKey(MultiKeyWrite::Store { to: b"t", source }),
+        ];
+        let entry = |(stamp, write)| {
+            let mut entry = Vec::new();
+            encode_header(&mut entry, UnixMillis::new(stamp));
+            encode_step(&mut entry, &Step { slot: Slot::FIRST, write });
+            entry
+        };
+        (50..).zip(writes).map(entry).collect()
+    }
+
     /// Requests to a queue, after the other writes.
     fn pending_writes() -> Vec<Write<'static>> {
         vec![
@@ -328,15 +396,17 @@ mod tests {
         let load: Vec<_> = log[16..].iter().take(5).chain([&log[31]]).cloned().collect();
         seeds.push(seed(&load));
         seeds.push(seed(&[strings_entry()]));
+        seeds.push(seed(&collection_entries()));
         run_bounded("entries", &seeds, entries);
     }
 
     #[test]
     fn any_pieces_leave_a_valid_store() {
         let mut seeds = Vec::new();
-        for count in [1, 3, 12, 20, 25, 30] {
+        let logs = [1, 3, 12, 20, 25, 30].map(|count| log()[..count].to_vec());
+        for log in logs.into_iter().chain([collection_entries()]) {
             let mut store = store();
-            for (index, entry) in (1..).zip(&log()[..count]) {
+            for (index, entry) in (1..).zip(&log) {
                 store.apply(index, entry, None).expect("the entry was encoded above");
             }
             let mut piece = Vec::new();

@@ -10,7 +10,7 @@ mod expire;
 use crate::UnixMillis;
 use crate::bucket::{Bucket, NEVER};
 use crate::changes::Changes;
-use crate::collection::tree::Subtree;
+use crate::collection::tree::{Subtree, Tree};
 use crate::entry_meta::Tag;
 use crate::garbage::Garbage;
 use crate::item::Item;
@@ -366,18 +366,20 @@ impl SlotTable {
         self.discard_item(item);
     }
 
-    /// Frees a part of a tree: now if it is small, otherwise during active expiry.
-    pub(crate) fn discard(&mut self, subtree: Subtree) {
+    /// Frees parts of trees: now if they are small, otherwise during active expiry.
+    pub(crate) fn discard(&mut self, subtrees: impl IntoIterator<Item = Subtree>) {
+        let mut subtrees = subtrees.into_iter().peekable();
+        if subtrees.peek().is_none() {
+            return;
+        }
         let mut garbage = self.garbage.take().unwrap_or_default();
-        garbage.add_subtree(subtree);
+        subtrees.for_each(|subtree| garbage.add_subtree(subtree));
         garbage.free_subtrees(&mut { TREE_FREE_BUDGET });
         self.garbage = Some(garbage).filter(|garbage| !garbage.is_empty());
     }
 
     fn discard_item(&mut self, item: Item) {
-        if let Some(tree) = item.into_tree() {
-            self.discard(tree.into_root());
-        }
+        self.discard(item.into_tree().map(Tree::into_root));
     }
 
     /// Removes an item without freeing it.

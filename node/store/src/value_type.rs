@@ -1,5 +1,9 @@
 //! Types of values, and their representations in an item.
 
+use crate::{
+    Bounds, CollectionRead, End, HashRead, ListRead, Read, Selection, SetRead, SortedSetRead,
+};
+
 /// Type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names are those of Redis")]
@@ -28,6 +32,24 @@ impl ValueType {
             Self::SortedSet => "zset",
             Self::Filter => "MBbloom--",
         }
+    }
+
+    /// The read that returns the whole value of a key of this type; for a Bloom filter, its summary.
+    #[must_use]
+    pub const fn read_all(self, key: &[u8]) -> Read<'_> {
+        let op = match self {
+            Self::String => return Read::Get { key },
+            Self::Filter => return Read::FilterInfo { key, field: None },
+            Self::Hash => CollectionRead::Hash(HashRead::All),
+            Self::List => CollectionRead::List(ListRead::Range { first: 0, last: -1 }),
+            Self::Set => CollectionRead::Set(SetRead::Members),
+            Self::SortedSet => {
+                let bounds = Bounds::Rank { first: 0, last: -1 };
+                let selection = Selection { bounds, from: End::Front, offset: 0, limit: -1 };
+                CollectionRead::SortedSet(SortedSetRead::Range { selection, with_scores: true })
+            }
+        };
+        Read::Collection { key, op }
     }
 
     /// The inverse of [`Self::name`]. Ignores the case.

@@ -233,7 +233,7 @@ impl ServedLoad<'_> {
                     LoadedValue::Value { ttl: ttl.map(Duration::from_millis), value }
                 }
                 Reply::Nil => LoadedValue::Absent,
-                Reply::Bulk(_) | _ => LoadedValue::Uncacheable,
+                _ => LoadedValue::Uncacheable,
             });
         }
         (loaded, bytes)

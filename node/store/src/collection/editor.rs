@@ -158,7 +158,7 @@ impl Writer<'_> {
         });
         debug_assert!(result.is_ok() || !outcome.is_changed, "a rejected write changes nothing");
         self.work_bytes += outcome.work_bytes;
-        outcome.removed.into_iter().for_each(|subtree| self.table.discard(subtree));
+        self.table.discard(outcome.removed);
         if is_empty {
             self.remove(key_slot);
             self.events.add(DEL, key);

@@ -74,7 +74,7 @@ impl SentTrees {
             let before = self.sent.remove(&key);
             let count = encode_tree(out, before.as_ref(), &current, &mut limits);
             out.push(0);
-            before.into_iter().for_each(|before| table.discard(before.version.into_root()));
+            table.discard(before.map(|before| before.version.into_root()));
             if count < current.count() {
                 self.due.insert(key.clone());
             }
@@ -84,7 +84,7 @@ impl SentTrees {
     }
 
     pub(super) fn discard(self, table: &mut SlotTable) {
-        self.sent.into_values().for_each(|sent| table.discard(sent.version.into_root()));
+        table.discard(self.sent.into_values().map(|sent| sent.version.into_root()));
     }
 }
 
@@ -211,7 +211,7 @@ impl ReceivedTrees {
                     Records::parse(fields.bytes()?).ok_or(CorruptSnapshot("invalid records"))?;
                 let mut removed = Vec::new();
                 tree.splice(start..end, records, &mut removed);
-                removed.into_iter().for_each(|subtree| table.discard(subtree));
+                table.discard(removed);
             }
         }
         Ok(())
@@ -228,13 +228,13 @@ impl ReceivedTrees {
                 Some(at) => {
                     table.modify(at, |item| *item.tree_mut().expect("a shell has a tree") = tree)
                 }
-                None => table.discard(tree.into_root()),
+                None => table.discard([tree.into_root()]),
             }
         }
         Ok(())
     }
 
     pub(super) fn discard(self, table: &mut SlotTable) {
-        self.0.into_values().for_each(|tree| table.discard(tree.into_root()));
+        table.discard(self.0.into_values().map(Tree::into_root));
     }
 }

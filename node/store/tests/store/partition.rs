@@ -162,6 +162,7 @@ pub(crate) fn slot_of(write: &Write<'_>) -> Slot {
         | Write::MergeHyperLogLogs { to: key, .. }
         | Write::Expire { key, .. }
         | Write::Persist { key }
+        | Write::Collection { key, .. }
         | Write::SetWithOptions { key, .. }
         | Write::AcquireLease { key, .. }
         | Write::Fill { key, .. }
@@ -169,6 +170,7 @@ pub(crate) fn slot_of(write: &Write<'_>) -> Slot {
         | Write::ReserveFilter { key, .. }
         | Write::AddToFilter { key, .. }
         | Write::UpdatePending { bucket: key, .. } => key,
+        Write::MultiKey(op) => op.keys().0.unwrap_or_else(|| op.keys().1[0]),
         Write::Rename { from, .. } | Write::Copy { from, .. } => from,
         Write::SetMany { pairs }
         | Write::SetManyIfAbsent { pairs }
@@ -189,7 +191,8 @@ pub(crate) fn contents(store: &Store, now: UnixMillis) -> Vec<(Vec<u8>, Vec<Repl
     keys.sort_unstable();
     let tell = |key: &[u8]| {
         let form = TtlForm::AtMilli;
-        [Read::Get { key }, Read::Deadline { key, form }, Read::Encoding { key }]
+        let value_type = store.value_type(key, now).expect("the key exists");
+        [value_type.read_all(key), Read::Deadline { key, form }, Read::Encoding { key }]
             .into_iter()
             .map(|read| store.read(Slot::for_key(key), &read, now).into_owned())
             .collect()

@@ -182,6 +182,8 @@ impl Model {
             | Write::CombineBits { .. }
             | Write::AddToHyperLogLog { .. }
             | Write::MergeHyperLogLogs { .. }
+            | Write::Collection { .. }
+            | Write::MultiKey(_)
             | Write::Evict { .. }
             | Write::SetWithOptions { .. }
             | Write::AcquireLease { .. }

@@ -94,7 +94,8 @@ fn contents(store: &Store, now: UnixMillis) -> Contents {
     let keys = store.scan(Cursor::START, usize::MAX, &|_| true, now).keys;
     let entry = |key: &[u8]| {
         let slot = scatterhoard_ring::Slot::for_key(key);
-        let value = match store.read(slot, &Read::Get { key }, now) {
+        let value_type = store.value_type(key, now).expect("the scan has found the key");
+        let value = match store.read(slot, &value_type.read_all(key), now) {
             Reply::Bulk(value) => value.into_owned(),
             other => format!("{other:?}").into_bytes(),
         };

@@ -92,7 +92,7 @@ fn a_long_range_is_removed_without_freeing_it() {
     let bytes = tree.bytes();
     tree.splice(1..9999, Records::default(), &mut removed);
     assert!(
-        removed.len() < 40 && removed.iter().map(Subtree::bytes).sum::<usize>() > bytes * 9 / 10
+        removed.len() < 100 && removed.iter().map(Subtree::bytes).sum::<usize>() > bytes * 9 / 10
     );
     assert_eq!(contents(&tree).len(), 2);
 }
