@@ -12,6 +12,7 @@ pub(crate) mod routing_table;
 pub(crate) mod state_machine;
 pub(crate) mod sweeper;
 mod unlogged;
+pub(crate) mod wait_queue;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -373,10 +374,10 @@ impl Partition {
     /// The [`weight`] of a write with the current size of its collections, and the size of their elements in its
     /// reply.
     pub(crate) fn cost(&self, write: &Write<'_>) -> (usize, usize) {
-        let cost = write
-            .depends_on_size()
-            .then(|| self.store.lock().write_cost(write))
-            .unwrap_or_default();
+        if !write.depends_on_size() {
+            return (weight(write), 0);
+        }
+        let cost = self.store.lock().write_cost(write);
         (weight(write) + cost.work_bytes / WORK_PER_BYTE, cost.reply_bytes)
     }
 

@@ -1,6 +1,7 @@
 //! Redis connections: accepts clients, parses pipelines of commands, executes or forwards them, and replies.
 
 pub(crate) mod batch;
+pub(crate) mod blocking;
 pub(crate) mod buffer;
 pub(crate) mod clients;
 pub(crate) mod commands;

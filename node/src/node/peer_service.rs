@@ -23,6 +23,7 @@ use crate::control::recovery::{ballot, collect};
 use crate::invalidation::near_cache;
 use crate::peer::kind::RequestKind;
 use crate::pubsub;
+use crate::server::blocking;
 use crate::server::context::ServerContext;
 use crate::server::forwarded;
 use crate::server::keyspace;
@@ -103,6 +104,7 @@ impl PeerService {
                 acknowledge(reply, decode(kind, &body).map(record));
             }
             RequestKind::PubSub => pubsub::tasks::handle_request(&core.pubsub, from, &body, reply),
+            RequestKind::Blocking => blocking::handle_message(&core, from, &body, reply),
             RequestKind::Forward => core.tasks.clone().spawn(forwarded::serve(core, body, reply)),
             RequestKind::Keyspace => {
                 core.tasks.clone().spawn(keyspace::serve(core, body, reply));

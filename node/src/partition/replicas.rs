@@ -272,6 +272,7 @@ pub(crate) async fn open_partition(
         listener,
         memory,
         installed_index: 0.into(),
+        wait_queue: Mutex::default(),
     });
     let spec = spec_of(core, map, GroupId::Partition(id), generation, replica);
     let state: Arc<dyn Any + Send + Sync> = Arc::<Mutex<Store>>::clone(&store);

@@ -15,6 +15,7 @@ use crate::clock::{PartitionClock, WallClock};
 use crate::partition::listener::{AppliedEntry, ReplicaListener};
 use crate::partition::memory::ReplicaMemory;
 use crate::partition::sweeper::Sweeper;
+use crate::partition::wait_queue::{Now, WaitQueue};
 use crate::pubsub::PubSub;
 use crate::stats::Stats;
 
@@ -32,16 +33,23 @@ pub(crate) struct PartitionStateMachine {
     pub(crate) listener: Arc<dyn ReplicaListener>,
     pub(crate) memory: Arc<ReplicaMemory>,
     pub(crate) installed_index: AtomicU64,
+    /// Locked after the store.
+    pub(crate) wait_queue: Mutex<WaitQueue>,
 }
 
 impl PartitionStateMachine {
-    /// Reports writes to active expiry, memory accounting and keyspace notifications.
+    /// Reports writes to active expiry, memory accounting, keyspace notifications and blocked clients.
     pub(super) fn finish_change(&self, store: &mut Store) {
         if store.may_reclaim() {
             self.sweeper.wake();
         }
         self.memory.update(store);
         self.pubsub.notify(self.partition, &store.take_events());
+        let changed_keys = store.take_changed_keys();
+        if !changed_keys.is_empty() {
+            let now = Now { instant: Instant::now(), time: store.stamp() };
+            self.wait_queue.lock().wake(store, changed_keys, now);
+        }
     }
 }
 
@@ -92,6 +100,9 @@ impl StateMachine for PartitionStateMachine {
     }
 
     fn on_leadership_lost(&self) {
+        let mut store = self.store.lock();
+        self.wait_queue.lock().clear(&mut store);
+        drop(store);
         self.listener.leadership_lost();
     }
 

@@ -43,13 +43,15 @@ pub(crate) enum RequestKind {
     Metadata,
     /// Changes the script cache, or kills running scripts.
     Scripts,
+    /// Queues a blocked client at a leader, removes it, or wakes it.
+    Blocking,
 }
 
 impl RequestKind {
     /// Kinds of this crate are in `[FIRST, FIRST + 32)`.
     const FIRST: u8 = 0x20;
 
-    const ALL: [Self; 20] = [
+    const ALL: [Self; 21] = [
         Self::Discover,
         Self::Join,
         Self::Leave,
@@ -70,6 +72,7 @@ impl RequestKind {
         Self::PubSub,
         Self::Metadata,
         Self::Scripts,
+        Self::Blocking,
     ];
 
     pub(crate) const fn number(self) -> u8 {

@@ -17,9 +17,10 @@ use parking_lot::Mutex;
 use scatterhoard_cluster::{EvictionQueue, LogLimiter};
 use scatterhoard_command::{
     Command, KeyspaceCommand, LeaseCommand, PauseScope, SessionCommand, TopicKind,
-    TransactionCommand,
+    TransactionCommand, UnblockMode,
 };
 use scatterhoard_resp::Protocol;
+use tokio::sync::mpsc;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -95,14 +96,25 @@ pub(crate) struct Client {
     protocol: AtomicU8,
     no_evict: AtomicBool,
     monitor: AtomicBool,
-    /// True while the client waits for the end of a pause, or for another client that loads a key.
+    /// True while the client waits for the end of a pause, for another client that loads a key, or for elements.
     blocked: AtomicBool,
+    /// Set during a blocking command.
+    signals: Mutex<Option<mpsc::Sender<Signal>>>,
     /// Push messages for the client.
     pub(crate) outbox: Arc<Outbox>,
     /// Published messages for the client.
     pub(crate) subscriber: Arc<Subscriber>,
     /// Key tracking of the client, if enabled.
     tracker: Mutex<Option<Arc<TrackingClient>>>,
+}
+
+/// A message to a client in a blocking command.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Signal {
+    /// It is the client's turn.
+    Ready,
+    /// `CLIENT UNBLOCK`.
+    Unblock(UnblockMode),
 }
 
 /// Information that the client has set about itself. Validated like names, so that it cannot break a line.
@@ -189,6 +201,7 @@ impl Clients {
             no_evict: AtomicBool::new(false),
             monitor: AtomicBool::new(false),
             blocked: AtomicBool::new(false),
+            signals: Mutex::default(),
             outbox: Arc::default(),
             tracker: Mutex::default(),
         });
@@ -380,6 +393,24 @@ impl Client {
     /// Records whether the client is blocked until other clients act.
     pub(crate) fn set_blocked(&self, blocked: bool) {
         self.blocked.store(blocked, Ordering::Relaxed);
+    }
+
+    /// Starts a blocking command.
+    pub(crate) fn begin_blocking(&self) -> mpsc::Receiver<Signal> {
+        // One signal of each kind.
+        let (sender, receiver) = mpsc::channel(2);
+        *self.signals.lock() = Some(sender);
+        receiver
+    }
+
+    pub(crate) fn end_blocking(&self) {
+        *self.signals.lock() = None;
+        self.set_blocked(false);
+    }
+
+    /// Returns false if the client is not in a blocking command, or has not handled earlier signals.
+    pub(crate) fn signal(&self, signal: Signal) -> bool {
+        self.signals.lock().as_ref().is_some_and(|sender| sender.try_send(signal).is_ok())
     }
 
     /// Returns true if the client is blocked until other clients act.

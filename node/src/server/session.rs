@@ -1,5 +1,6 @@
 //! Session of one client connection: reads commands, executes them, and writes the replies in order.
 
+mod blocking;
 mod transactions;
 
 use std::future::poll_fn;
@@ -64,6 +65,7 @@ pub(crate) async fn serve(
         out: Vec::new(),
         share: BudgetShare::new(&core.clients.buffers),
         input_bytes: 0,
+        read_ahead: Vec::new(),
         stream,
     };
     let killed = client.killed.clone();
@@ -84,6 +86,8 @@ struct Session {
     share: BudgetShare,
     /// Capacity of the request buffer.
     input_bytes: usize,
+    /// Requests that have arrived during a blocking command. They follow those in the request buffer.
+    read_ahead: Vec<u8>,
     stream: BoxStream,
 }
 
@@ -112,9 +116,13 @@ impl Session {
                 buffer = Vec::new();
             }
             // A client can announce any length, so the announcement alone must not allocate memory.
-            let more = needed.clamp(READ_BYTES, READ_BYTES_MAX);
+            let more = needed.clamp(READ_BYTES, READ_BYTES_MAX).max(self.read_ahead.len());
             if !self.make_room(&mut buffer, more).await {
                 return;
+            }
+            if !self.read_ahead.is_empty() {
+                buffer.extend(std::mem::take(&mut self.read_ahead));
+                continue;
             }
             loop {
                 let read = tokio::select! {
@@ -264,6 +272,9 @@ impl Session {
         if let Command::Transaction(command) = command {
             return self.serve_transaction(command, range, buffer).await;
         }
+        if let Some(timeout) = spec.block_timeout(args) {
+            return Box::pin(self.serve_blocking((args, command), timeout, buffer)).await;
+        }
         self.batch.set_requester(self.control.requester(&command));
         if matches!(self.batch.add(args, &command, range.clone()), Queued::Added)
             || self.add_to_next_batch(args, &command, range, buffer).await
@@ -374,6 +385,7 @@ impl Session {
     /// Capacity of all buffers of this session.
     fn held_bytes(&self) -> usize {
         self.input_bytes
+            + self.read_ahead.capacity()
             + self.out.capacity()
             + self.batch.held_bytes()
             + self.control.transaction.held_bytes()

@@ -50,7 +50,11 @@ impl<'s> Collection<'s> {
     }
 
     /// The collection of an item that must have this type, or an empty one.
-    fn of_type(item: Option<&'s Item>, value_type: ValueType, seed: u64) -> Result<Self, OpError> {
+    pub(crate) fn of_type(
+        item: Option<&'s Item>,
+        value_type: ValueType,
+        seed: u64,
+    ) -> Result<Self, OpError> {
         match item {
             Some(item) if item.kind().value_type() == value_type => Ok(Self::new(item, seed)),
             Some(_) => Err(OpError::WrongType),

@@ -6,6 +6,7 @@
 //! different times or one of them started from a snapshot of the other.
 
 mod access;
+mod awaited;
 mod bitfield;
 mod bitmap;
 mod bloom;
@@ -54,6 +55,7 @@ mod write;
 mod write_codec;
 
 pub use access::InitialAccess;
+pub use awaited::{Awaited, Supply};
 pub use bitfield::{BitField, FieldOp, FieldOverflow, FieldType};
 pub use bitmap::{BitOperator, BitRange, BitUnit};
 pub use collection::op::{

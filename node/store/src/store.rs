@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU64;
 use scatterhoard_pending::Bucket;
 use scatterhoard_ring::{Slot, SlotRange};
 
+use crate::awaited::AwaitedKeys;
 use crate::bucket::NEVER;
 use crate::entry::{CorruptEntry, LogEntry, LoggedStep, SlotPart};
 use crate::entry_meta::Tag;
@@ -44,6 +45,8 @@ pub struct Store {
     pub(crate) removals: Removals,
     /// `None` until a key is watched.
     pub(crate) watches: Option<Box<Watches>>,
+    /// `None` while no client is blocked.
+    pub(crate) awaited: Option<Box<AwaitedKeys>>,
     /// Number of reads that have made random choices. Not part of the replicated state.
     pub(crate) draws_count: AtomicU64,
 }
@@ -96,6 +99,7 @@ impl Store {
             touched: Vec::new(),
             removals: Removals::default(),
             watches: None,
+            awaited: None,
             draws_count: AtomicU64::new(0),
         }
     }
@@ -341,9 +345,12 @@ impl Store {
         let (seed, value_bytes_max) = (self.seed, self.value_bytes_max);
         let (mut events, mut watches) =
             (std::mem::take(&mut self.removals.events), self.watches.take());
+        let mut awaited = self.awaited.take();
         let reply = self.update_slot(at, |table| {
-            let on_change =
-                &mut |_: &[u8], hash| watches.iter_mut().for_each(|it| it.record_change(hash));
+            let on_change = &mut |key: &[u8], hash| {
+                watches.iter_mut().for_each(|it| it.record_change(hash));
+                awaited.iter_mut().for_each(|it| it.record_change(key, hash));
+            };
             let events = &mut events;
             let mut writer = Writer {
                 table,
@@ -361,7 +368,7 @@ impl Store {
                 false => writer.write(&step.write),
             }
         });
-        (self.removals.events, self.watches) = (events, watches);
+        (self.removals.events, self.watches, self.awaited) = (events, watches, awaited);
         reply
     }
 

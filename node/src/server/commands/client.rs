@@ -14,6 +14,7 @@ use crate::config::AnyKeyReads;
 use crate::origin::Origin;
 use crate::runtime_config::DEFAULT_USER;
 use crate::server::clients::Client;
+use crate::server::clients::Signal;
 use crate::server::context::ServerContext;
 use crate::server::session::NextAction;
 
@@ -38,6 +39,7 @@ pub(super) fn uses_near_cache(core: &ServerContext, origin: Origin) -> bool {
 }
 
 impl ConnectionState {
+    #[expect(clippy::too_many_lines, reason = "one short arm per subcommand")]
     pub(super) fn serve_client(
         &mut self,
         command: ClientCommand<'_>,
@@ -60,7 +62,12 @@ impl ConnectionState {
             ClientCommand::Kill { filters, skip_me } => {
                 return self.kill(&filters, skip_me, &mut reply);
             }
-            ClientCommand::Unblock { .. } => reply.integer(0),
+            ClientCommand::Unblock { id, mode } => {
+                let client = self.core.clients.with_id(id).filter(|client| client.is_blocked());
+                reply.integer(
+                    client.is_some_and(|client| client.signal(Signal::Unblock(mode))).into(),
+                );
+            }
             ClientCommand::SetName { name } => {
                 self.set_name(name);
                 reply.ok();

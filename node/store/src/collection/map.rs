@@ -133,7 +133,7 @@ impl Found<'_> {
 
 impl<'s> Collection<'s> {
     /// Number of entries, including expired ones.
-    pub(super) fn entries_count(self) -> usize {
+    pub(crate) fn entries_count(self) -> usize {
         match (self.records, self.kind) {
             (Sequence::Tree(tree), ValueKind::SortedSet) => tree.count() / 2,
             (Sequence::Tree(_), ValueKind::ExpiringHash) => self.records.seek(&[INDEX_TAG]).0,

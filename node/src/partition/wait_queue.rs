@@ -1,0 +1,270 @@
+//! The blocked clients of a partition, at its leader: decides which of them may try its command next.
+//!
+//! The queue never changes data. A client that is woken executes its command like any other, from its own node. So
+//! nothing is popped for a client that has gone, and a waiting client has no unknown outcome when the leader fails.
+//! Clients that compete for elements are woken one at a time, in the order of their arrival.
+//!
+//! A client renews its ticket regularly. That repairs lost messages, and removes the clients of failed nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use scatterhoard_ring::NodeId;
+use scatterhoard_store::{Awaited, Store, Supply, UnixMillis};
+use tokio::time::Instant;
+
+use super::Partition;
+
+/// Interval at which a blocked client renews its ticket.
+pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A ticket expires after this time without a renewal.
+const TICKET_TIME: Duration = Duration::from_millis(2500);
+
+/// A ticket expires this long after its client was woken, so that the next client gets its turn.
+const TURN_TIME: Duration = Duration::from_millis(500);
+
+/// Maximum memory of the tickets of a partition. Further clients only poll, at [`RENEWAL_INTERVAL`].
+const TICKETS_BYTES_MAX: usize = 64 << 20;
+
+/// Estimated memory for one key of a ticket, without the key itself.
+const KEY_OVERHEAD_BYTES: usize = 512;
+
+/// A client in the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WaiterId {
+    pub(crate) node: NodeId,
+    pub(crate) client: u64,
+}
+
+/// The occasion of a client's request to the queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// The command has just arrived.
+    First,
+    /// The client keeps waiting.
+    Renewal,
+    /// The timeout of the command has passed. The client leaves the queue.
+    Last,
+}
+
+/// The answer to a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Turn {
+    /// The client should try its command now.
+    Ready,
+    /// There is no element for the client. At [`Stage::Last`]: there is none at all.
+    Wait,
+}
+
+/// A blocked client.
+pub(crate) struct Waiter {
+    pub(crate) id: WaiterId,
+    /// The start of its command. A new leader restores the order from it.
+    pub(crate) since: Instant,
+    pub(crate) keys: Vec<(Arc<[u8]>, Awaited)>,
+    /// Wakes the client. Returns false if it cannot be reached. Is called while the store is locked.
+    pub(crate) wake: Box<dyn Fn() -> bool + Send>,
+}
+
+struct Ticket {
+    waiter: Waiter,
+    expires: Instant,
+    is_woken: bool,
+}
+
+/// The clients that wait for the same elements of a key, in their order.
+type Line = BTreeSet<(Instant, WaiterId)>;
+
+/// The time on the monotonic clock, and on the clock of the partition.
+#[derive(Clone, Copy)]
+pub(crate) struct Now {
+    pub(crate) instant: Instant,
+    pub(crate) time: UnixMillis,
+}
+
+/// All methods need the locked store of the same replica.
+#[derive(Default)]
+pub(crate) struct WaitQueue {
+    tickets: BTreeMap<WaiterId, Ticket>,
+    lines: BTreeMap<Arc<[u8]>, BTreeMap<Awaited, Line>>,
+    bytes: usize,
+    /// Time of the next search for expired tickets.
+    sweep_at: Option<Instant>,
+}
+
+impl Waiter {
+    fn bytes(&self) -> usize {
+        self.keys.iter().map(|(key, _)| key.len() + KEY_OVERHEAD_BYTES).sum()
+    }
+}
+
+impl WaitQueue {
+    /// Decides whether it is a client's turn. If not, it gets or keeps a ticket, except at [`Stage::Last`].
+    pub(crate) fn enter(
+        &mut self,
+        store: &mut Store,
+        mut waiter: Waiter,
+        stage: Stage,
+        now: Now,
+    ) -> Turn {
+        self.remove_expired(store, now);
+        let before = self.remove(store, waiter.id);
+        if let (Some(before), Stage::Renewal) = (&before, stage) {
+            waiter.since = before.since;
+        }
+        let has_turn =
+            |(key, awaited): &(Arc<[u8]>, Awaited)| match store.supply(key, awaited, now.time) {
+                Supply::Elements(count) if stage == Stage::Last => count > 0,
+                Supply::Elements(count) => self.count_ahead(key, awaited, &waiter, count) < count,
+                // As in Redis, a client that is already blocked keeps waiting.
+                Supply::WrongType => stage == Stage::First,
+            };
+        let turn = if waiter.keys.iter().any(has_turn) { Turn::Ready } else { Turn::Wait };
+        let keys = waiter.keys.clone();
+        if let (Stage::First, Turn::Wait) | (Stage::Renewal, _) = (stage, turn) {
+            let is_woken = turn == Turn::Ready;
+            let expires = now.instant + if is_woken { TURN_TIME } else { TICKET_TIME };
+            self.insert(store, Ticket { waiter, expires, is_woken });
+        }
+        let before = before.into_iter().flat_map(|before| before.keys);
+        self.wake(store, before.chain(keys).map(|(key, _)| key).collect(), now);
+        turn
+    }
+
+    /// Removes the ticket of a client, and wakes the next one if elements are left.
+    pub(crate) fn leave(&mut self, store: &mut Store, id: WaiterId, now: Now) {
+        let keys = self.remove(store, id).into_iter().flat_map(|waiter| waiter.keys);
+        self.wake(store, keys.map(|(key, _)| key).collect(), now);
+    }
+
+    /// Wakes the clients whose turn it is at these keys.
+    pub(crate) fn wake(&mut self, store: &mut Store, mut keys: Vec<Arc<[u8]>>, now: Now) {
+        keys.reverse();
+        while let Some(key) = keys.pop() {
+            let mut gone = Vec::new();
+            for (awaited, line) in self.lines.get(&key).into_iter().flatten() {
+                if !matches!(store.supply(&key, awaited, now.time), Supply::Elements(1..)) {
+                    continue;
+                }
+                for (_, id) in line {
+                    if self.tickets.get_mut(id).is_some_and(|ticket| ticket.wake(now.instant)) {
+                        break;
+                    }
+                    gone.push(*id);
+                }
+            }
+            // They may have held up the lines of their other keys.
+            let gone = gone.into_iter().filter_map(|id| self.remove(store, id));
+            keys.extend(gone.flat_map(|waiter| waiter.keys).map(|(key, _)| key));
+        }
+    }
+
+    /// Removes all tickets.
+    pub(crate) fn clear(&mut self, store: &mut Store) {
+        std::mem::take(self).lines.keys().for_each(|key| store.end_awaiting(key));
+    }
+
+    /// Number of earlier clients in a line, up to `count_max`.
+    fn count_ahead(
+        &self,
+        key: &[u8],
+        awaited: &Awaited,
+        waiter: &Waiter,
+        count_max: usize,
+    ) -> usize {
+        let line = self.lines.get(key).and_then(|lines| lines.get(awaited));
+        line.map_or(0, |line| line.range(..(waiter.since, waiter.id)).take(count_max).count())
+    }
+
+    fn insert(&mut self, store: &mut Store, ticket: Ticket) {
+        let waiter = &ticket.waiter;
+        if self.bytes + waiter.bytes() > TICKETS_BYTES_MAX {
+            return;
+        }
+        self.bytes += waiter.bytes();
+        for (key, awaited) in &waiter.keys {
+            store.begin_awaiting(key);
+            let lines = self.lines.entry(Arc::clone(key)).or_default();
+            lines.entry(awaited.clone()).or_default().insert((waiter.since, waiter.id));
+        }
+        self.tickets.insert(waiter.id, ticket);
+    }
+
+    fn remove(&mut self, store: &mut Store, id: WaiterId) -> Option<Waiter> {
+        let waiter = self.tickets.remove(&id)?.waiter;
+        self.bytes -= waiter.bytes();
+        for (key, awaited) in &waiter.keys {
+            let Some(lines) = self.lines.get_mut(key) else { continue };
+            if lines
+                .get_mut(awaited)
+                .is_some_and(|line| line.remove(&(waiter.since, id)) && line.is_empty())
+            {
+                lines.remove(awaited);
+            }
+            if lines.is_empty() {
+                self.lines.remove(key);
+                store.end_awaiting(key);
+            }
+        }
+        Some(waiter)
+    }
+
+    fn remove_expired(&mut self, store: &mut Store, now: Now) {
+        if self.sweep_at.is_some_and(|at| now.instant < at) {
+            return;
+        }
+        self.sweep_at = Some(now.instant + RENEWAL_INTERVAL);
+        let expired = self.tickets.values().filter(|ticket| ticket.expires <= now.instant);
+        for id in expired.map(|ticket| ticket.waiter.id).collect::<Vec<_>>() {
+            self.leave(store, id, now);
+        }
+    }
+}
+
+impl Partition {
+    /// See [`WaitQueue::enter`]. `None`: this replica does not lead.
+    pub(crate) fn enter_wait_queue(&self, waiter: Waiter, stage: Stage) -> Option<Turn> {
+        let now = self.leads().then(|| self.now())?;
+        let lease = self.lease(now.instant);
+        let mut store = self.store.lock();
+        let turn = self.state_machine.wait_queue.lock().enter(&mut store, waiter, stage, now);
+        let is_sole = self.is_sole_replica(&store);
+        drop(store);
+        // A timeout reports that there is no element, so it must be a linearizable read. An attempt is one.
+        let is_current = || {
+            is_sole || lease.is_some_and(|lease| self.group.is_lease_valid(lease, Instant::now()))
+        };
+        Some(if stage == Stage::Last && !is_current() { Turn::Ready } else { turn })
+    }
+
+    /// See [`WaitQueue::leave`].
+    pub(crate) fn leave_wait_queue(&self, id: WaiterId) {
+        let now = self.now();
+        let mut store = self.store.lock();
+        self.state_machine.wait_queue.lock().leave(&mut store, id, now);
+    }
+
+    fn now(&self) -> Now {
+        let instant = Instant::now();
+        Now { instant, time: self.time(instant) }
+    }
+}
+
+impl Ticket {
+    /// Wakes the client, unless that was done before. Returns false if it has gone.
+    fn wake(&mut self, now: Instant) -> bool {
+        if self.expires <= now {
+            return false;
+        }
+        if std::mem::replace(&mut self.is_woken, true) {
+            return true;
+        }
+        self.expires = now + TURN_TIME;
+        (self.waiter.wake)()
+    }
+}
+
+#[cfg(test)]
+mod tests;

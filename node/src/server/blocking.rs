@@ -1,0 +1,218 @@
+//! Blocking commands (`BLPOP` and so on): waits for the client's turn at the leader, then tries the command.
+//!
+//! An attempt is the command without blocking, and has the guarantees of any other command. While a client waits, it
+//! has only a ticket in the leader's [`WaitQueue`](crate::partition::wait_queue::WaitQueue). So its wait can end at any
+//! time without an effect, and continues at the next leader without an error.
+
+mod ticket;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use scatterhoard_command::{BlockTimeout, Command, UnblockMode};
+use scatterhoard_resp::{Args, Encoder, Protocol};
+use scatterhoard_ring::{Database, DatabaseSlot};
+use scatterhoard_store::{Awaited, MultiKeyWrite, Write};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+pub(crate) use self::ticket::handle_message;
+use self::ticket::{Leader, Ticket};
+use super::clients::{Client, Signal};
+use super::context::{Route, ServerContext};
+use super::plan::{Plan, plan};
+use super::retry::RetryingExecutor;
+use crate::invalidation::tracking::Requester;
+use crate::origin::Origin;
+use crate::partition::wait_queue::{RENEWAL_INTERVAL, Stage, Turn};
+
+/// A client keeps waiting for this time while it finds no leader. Then it gets `CLUSTERDOWN`, and can try another node.
+const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Pause before the next request if the known leader has not accepted a ticket.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A longer timeout is no limit: the clock could overflow.
+const TIMEOUT_MS_MAX: u64 = 1 << 40;
+
+/// The keys for which a command waits. Empty if it never does.
+fn awaited_keys(command: &Command<'_>) -> Vec<(Arc<[u8]>, Awaited)> {
+    let all = |keys: &[&[u8]], awaited: Awaited| {
+        keys.iter().map(|&key| (key.into(), awaited.clone())).collect()
+    };
+    match command {
+        Command::Write(Write::MultiKey(op)) => match op {
+            MultiKeyWrite::MoveElement { from, .. } => all(&[from], Awaited::ListElement),
+            MultiKeyWrite::PopFirstList { keys, .. } => all(keys, Awaited::ListElement),
+            MultiKeyWrite::PopFirstSortedSet { keys, .. } => all(keys, Awaited::SortedSetMember),
+            _ => Vec::new(),
+        },
+        _ => Vec::new(),
+    }
+}
+
+/// A blocking command of a client.
+pub(super) struct Blocking<'a> {
+    pub(super) core: Arc<ServerContext>,
+    pub(super) client: Arc<Client>,
+    pub(super) origin: Origin,
+    pub(super) protocol: Protocol,
+    /// The selected database.
+    pub(super) database: Database,
+    pub(super) requester: Requester,
+    pub(super) args: Args<'a>,
+    pub(super) command: Command<'a>,
+    pub(super) timeout: BlockTimeout,
+}
+
+/// Marks a client as blocked until it is dropped.
+struct BlockedClient<'c> {
+    client: &'c Client,
+    signals: mpsc::Receiver<Signal>,
+}
+
+impl Drop for BlockedClient<'_> {
+    fn drop(&mut self) {
+        self.client.end_blocking();
+    }
+}
+
+/// The next step of a blocked client.
+enum Next {
+    Attempt,
+    /// Asks the leader again.
+    Renew,
+    End(UnblockMode),
+}
+
+impl Blocking<'_> {
+    /// Returns the reply. If the future is dropped while the client waits, the command has no effect.
+    pub(super) async fn serve(self) -> Vec<u8> {
+        let since = Instant::now();
+        let deadline = match self.timeout {
+            BlockTimeout::AfterMillis(millis @ ..TIMEOUT_MS_MAX) => {
+                Some(since + Duration::from_millis(millis))
+            }
+            BlockTimeout::AfterMillis(_) | BlockTimeout::Never => None,
+        };
+        let mut blocked =
+            BlockedClient { client: &self.client, signals: self.client.begin_blocking() };
+        let mut ticket = Ticket::new(&self.core, self.client.id, self.args, since);
+        let (mut stage, mut leader_seen) = (Stage::First, since);
+        loop {
+            let Some(location) = self.location() else { return self.attempt().await };
+            let route = self.route(location);
+            let turn = match Leader::of(&route).filter(|_| !self.is_redirected(&route)) {
+                Some(leader) => ticket.enter(leader, location, stage).await,
+                None if matches!(route, Route::Electing | Route::Down) => None,
+                // The attempt redirects the client, or creates the database.
+                None => Some(Turn::Ready),
+            };
+            if turn.is_some() {
+                leader_seen = Instant::now();
+            }
+            let must_end = stage == Stage::Last || leader_seen.elapsed() >= LEADERLESS_TIME_MAX;
+            let next = match turn {
+                Some(Turn::Ready) => Next::Attempt,
+                None if must_end => Next::Attempt,
+                Some(Turn::Wait) if must_end => Next::End(UnblockMode::Timeout),
+                Some(Turn::Wait) => {
+                    self.wait(&mut blocked, &route, RENEWAL_INTERVAL, deadline).await
+                }
+                None => self.wait(&mut blocked, &route, RETRY_INTERVAL, deadline).await,
+            };
+            match next {
+                Next::End(mode) => return self.end_reply(mode),
+                Next::Renew => {}
+                Next::Attempt => match self.attempt().await {
+                    reply if is_null(&reply) && stage == Stage::Last => {
+                        return self.end_reply(UnblockMode::Timeout);
+                    }
+                    reply if is_null(&reply) || reply.starts_with(b"-CLUSTERDOWN") && !must_end => {
+                        if Leader::of(&route).is_none()
+                            && let Next::End(mode) =
+                                self.wait(&mut blocked, &route, RENEWAL_INTERVAL, deadline).await
+                        {
+                            return self.end_reply(mode);
+                        }
+                    }
+                    reply => return reply,
+                },
+            }
+            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                stage = Stage::Last;
+            } else if turn.is_some() {
+                stage = Stage::Renewal;
+            }
+        }
+    }
+
+    /// `None`: the keys are in several slots of the sharded database.
+    fn location(&self) -> Option<DatabaseSlot> {
+        let database = self.core.routing.load().database(self.origin, self.database);
+        match plan(&self.command, database)? {
+            Plan::Direct(slot) | Plan::Evaluated(slot) => Some(DatabaseSlot { database, slot }),
+            Plan::EvaluatedAnywhere | Plan::CrossSlot => None,
+        }
+    }
+
+    fn route(&self, location: DatabaseSlot) -> Route {
+        match self.origin {
+            Origin::Cluster => self.core.route(location),
+            Origin::AnyKey | Origin::Peer => self.core.route_to_forward(location),
+        }
+    }
+
+    fn is_redirected(&self, route: &Route) -> bool {
+        self.origin == Origin::Cluster && matches!(route, Route::Remote { .. })
+    }
+
+    /// Waits for a signal, for another leader, or for at most `interval`.
+    async fn wait(
+        &self,
+        blocked: &mut BlockedClient<'_>,
+        route: &Route,
+        interval: Duration,
+        deadline: Option<Instant>,
+    ) -> Next {
+        self.client.set_blocked(true);
+        let until = deadline.into_iter().fold(Instant::now() + interval, Instant::min);
+        let (mut routes, leader) = (self.core.routing.subscribe(), Leader::of(route));
+        let has_moved = |_: &u64| {
+            self.location().is_none_or(|location| Leader::of(&self.route(location)) != leader)
+        };
+        tokio::select! {
+            biased;
+            Some(signal) = blocked.signals.recv() => match signal {
+                Signal::Ready => Next::Attempt,
+                Signal::Unblock(mode) => Next::End(mode),
+            },
+            () = tokio::time::sleep_until(until) => Next::Renew,
+            true = async { routes.wait_for(has_moved).await.is_ok() } => Next::Renew,
+        }
+    }
+
+    /// Executes the command without blocking.
+    async fn attempt(&self) -> Vec<u8> {
+        self.core.clients.wait_until_unpaused(&self.command).await;
+        let executor = RetryingExecutor::new(&self.core, self.origin, self.protocol);
+        let executor = executor.with_database(self.database).with_requester(self.requester);
+        let mut reply = Vec::new();
+        executor.serve_command(self.args, self.command.clone(), &mut reply).await;
+        reply
+    }
+
+    fn end_reply(&self, mode: UnblockMode) -> Vec<u8> {
+        let mut reply = Vec::new();
+        let mut out = Encoder::new(&mut reply, self.protocol);
+        match mode {
+            UnblockMode::Timeout => out.null_array(),
+            UnblockMode::Error => out.error("UNBLOCKED", "client unblocked via CLIENT UNBLOCK"),
+        }
+        reply
+    }
+}
+
+fn is_null(reply: &[u8]) -> bool {
+    matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
+}

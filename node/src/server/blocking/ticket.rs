@@ -1,0 +1,225 @@
+//! The ticket of a blocked client at the leader, and the messages for it between nodes.
+//!
+//! ```text
+//! message   version u8, client u64, content
+//! enter     0, database u8, stage u8, waited µs u64, RESP request        response: 0 ready, 1 wait
+//! leave     1, database u8, slot u16                                     one-way
+//! wake      2                                                            one-way, from the leader
+//! ```
+//! The leader responds at once. A request that it held for each client would use up the limits of the connection.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes};
+use scatterhoard_cluster::{ConnectionClass, Responder, Target};
+use scatterhoard_command::{Command, parse};
+use scatterhoard_resp::{Args, Decoded, Encoder, Protocol};
+use scatterhoard_ring::{Database, DatabaseSlot, NodeId, Slot};
+use tokio::time::Instant;
+
+use super::awaited_keys;
+use crate::clock::WallClock as _;
+use crate::partition::Partition;
+use crate::partition::wait_queue::{RENEWAL_INTERVAL, Stage, Turn, Waiter, WaiterId};
+use crate::peer::kind::RequestKind;
+use crate::server::clients::Signal;
+use crate::server::context::{Route, ServerContext};
+use crate::server::plan::{Plan, plan};
+use crate::server::retry::decoder;
+
+const VERSION: u8 = 1;
+const ENTER: u8 = 0;
+const LEAVE: u8 = 1;
+const WAKE: u8 = 2;
+const STAGES: [Stage; 3] = [Stage::First, Stage::Renewal, Stage::Last];
+const TURNS: [Turn; 2] = [Turn::Ready, Turn::Wait];
+
+/// The same connection as for forwarded commands.
+const CLASS: ConnectionClass = ConnectionClass::Bulk;
+const KIND: u8 = RequestKind::Blocking.number();
+
+/// The leader of a partition.
+#[derive(Clone)]
+pub(super) enum Leader {
+    Local(Arc<Partition>),
+    Remote(Target),
+}
+
+impl Leader {
+    pub(super) fn of(route: &Route) -> Option<Self> {
+        match route {
+            Route::Local(partition) => Some(Self::Local(Arc::clone(partition))),
+            Route::Remote { node, endpoints } => {
+                Some(Self::Remote(Target { node: *node, addr: endpoints.peer }))
+            }
+            Route::Electing | Route::Down | Route::Absent => None,
+        }
+    }
+}
+
+impl PartialEq for Leader {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Local(one), Self::Local(other)) => Arc::ptr_eq(one, other),
+            (Self::Remote(one), Self::Remote(other)) => one == other,
+            (Self::Local(_), Self::Remote(_)) | (Self::Remote(_), Self::Local(_)) => false,
+        }
+    }
+}
+
+/// The place of a local client in the queue of a leader. It is given up when this is dropped.
+pub(super) struct Ticket<'a> {
+    core: &'a Arc<ServerContext>,
+    client: u64,
+    args: Args<'a>,
+    since: Instant,
+    /// The leader that may have the ticket.
+    held_by: Option<(Leader, DatabaseSlot)>,
+}
+
+impl<'a> Ticket<'a> {
+    pub(super) fn new(
+        core: &'a Arc<ServerContext>,
+        client: u64,
+        args: Args<'a>,
+        since: Instant,
+    ) -> Self {
+        Self { core, client, args, since, held_by: None }
+    }
+
+    /// Asks a leader for the client's turn. `None`: there is no answer, or the node does not lead.
+    pub(super) async fn enter(
+        &mut self,
+        leader: Leader,
+        location: DatabaseSlot,
+        stage: Stage,
+    ) -> Option<Turn> {
+        if self.held_by.as_ref().is_some_and(|(holder, _)| *holder != leader) {
+            self.leave();
+        }
+        self.held_by = Some((leader.clone(), location));
+        let turn = match leader {
+            Leader::Local(partition) => {
+                let command = parse(self.args, self.core.wall.now()).ok()?;
+                let id = WaiterId { node: self.core.node, client: self.client };
+                partition.enter_wait_queue(waiter(self.core, id, self.since, &command), stage)?
+            }
+            Leader::Remote(target) => {
+                let mut body = message(self.client, ENTER);
+                body.extend([location.database.number(), stage as u8]);
+                body.put_u64(u64::try_from(self.since.elapsed().as_micros()).unwrap_or(u64::MAX));
+                Encoder::new(&mut body, Protocol::Resp2).request(self.args);
+                let call = self.core.peers.call(
+                    target,
+                    CLASS,
+                    KIND,
+                    body.into(),
+                    Instant::now() + RENEWAL_INTERVAL,
+                );
+                *TURNS.get(usize::from(*call.await.ok()?.first()?))?
+            }
+        };
+        if let (Stage::First, Turn::Ready) | (Stage::Last, _) = (stage, turn) {
+            self.held_by = None;
+        }
+        Some(turn)
+    }
+
+    fn leave(&mut self) {
+        match self.held_by.take() {
+            None => {}
+            Some((Leader::Local(partition), _)) => {
+                partition.leave_wait_queue(WaiterId { node: self.core.node, client: self.client });
+            }
+            Some((Leader::Remote(target), DatabaseSlot { database, slot })) => {
+                let mut body = message(self.client, LEAVE);
+                body.put_u8(database.number());
+                body.put_u16(slot.number());
+                self.core.peers.send(target, CLASS, KIND, body.into());
+            }
+        }
+    }
+}
+
+impl Drop for Ticket<'_> {
+    fn drop(&mut self) {
+        self.leave();
+    }
+}
+
+fn message(client: u64, kind: u8) -> Vec<u8> {
+    [&[VERSION][..], &client.to_be_bytes(), &[kind]].concat()
+}
+
+/// The entry for the queue of a local leader.
+fn waiter(core: &ServerContext, id: WaiterId, since: Instant, command: &Command<'_>) -> Waiter {
+    let wake: Box<dyn Fn() -> bool + Send> = if id.node == core.node {
+        let client =
+            core.clients.with_id(id.client).as_ref().map(Arc::downgrade).unwrap_or_default();
+        Box::new(move || client.upgrade().is_some_and(|client| client.signal(Signal::Ready)))
+    } else {
+        let addr = core
+            .cluster_map
+            .newest()
+            .and_then(|map| Some(map.members.get(&id.node)?.endpoints.peer));
+        let peers = core.peers.clone();
+        Box::new(move || {
+            let addr =
+                addr.filter(|_| peers.is_connected(id.node) && !peers.is_unresponsive(id.node));
+            let send = |&addr: &_| {
+                peers.send(
+                    Target { node: id.node, addr },
+                    CLASS,
+                    KIND,
+                    message(id.client, WAKE).into(),
+                )
+            };
+            addr.inspect(send).is_some()
+        })
+    };
+    Waiter { id, since, keys: awaited_keys(command), wake }
+}
+
+/// Handles a message of a peer.
+pub(crate) fn handle_message(
+    core: &ServerContext,
+    from: NodeId,
+    body: &[u8],
+    responder: Responder,
+) {
+    match respond(core, from, body) {
+        Some(response) => responder.send(response),
+        None => responder.refuse("not the leader, or a malformed message"),
+    }
+}
+
+fn respond(core: &ServerContext, node: NodeId, mut body: &[u8]) -> Option<Bytes> {
+    let (VERSION, client, kind) =
+        (body.try_get_u8().ok()?, body.try_get_u64().ok()?, body.try_get_u8().ok()?)
+    else {
+        return None;
+    };
+    if kind == WAKE {
+        core.clients.with_id(client)?.signal(Signal::Ready);
+        return Some(Bytes::new());
+    }
+    let (id, database) = (WaiterId { node, client }, Database::new(body.try_get_u8().ok()?)?);
+    let led_partition =
+        |slot| core.routing.load().led_partition_of(DatabaseSlot { database, slot }).cloned();
+    if kind == LEAVE {
+        led_partition(Slot::new(body.try_get_u16().ok()?)?)?.leave_wait_queue(id);
+        return Some(Bytes::new());
+    }
+    let stage = *STAGES.get(usize::from(body.try_get_u8().ok()?)).filter(|_| kind == ENTER)?;
+    let (waited, now) = (Duration::from_micros(body.try_get_u64().ok()?), Instant::now());
+    let mut decoder = decoder();
+    let Ok(Decoded::Request(request)) = decoder.decode(body) else { return None };
+    let command = parse(request.args(), core.wall.now()).ok()?;
+    let (Plan::Direct(slot) | Plan::Evaluated(slot)) = plan(&command, database)? else {
+        return None;
+    };
+    let waiter = waiter(core, id, now.checked_sub(waited).unwrap_or(now), &command);
+    let turn = led_partition(slot)?.enter_wait_queue(waiter, stage)?;
+    Some(Bytes::from(vec![turn as u8]))
+}

@@ -1,0 +1,85 @@
+//! Keys for which blocked clients wait. Each replica has its own record; it is not part of the replicated state.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use crate::collection::Collection;
+use crate::key_hash::KeyHash;
+use crate::read::Tables;
+use crate::{Store, UnixMillis, ValueType};
+
+/// The elements that a blocked client waits for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Awaited {
+    /// Any element of a list.
+    ListElement,
+    /// Any member of a sorted set.
+    SortedSetMember,
+}
+
+/// The state of a key for a blocked client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Supply {
+    /// This number of awaited elements exists; 0 if the key does not.
+    Elements(usize),
+    /// The key has another type.
+    WrongType,
+}
+
+/// The awaited keys, by their hashes.
+#[derive(Default)]
+pub(crate) struct AwaitedKeys {
+    /// True for a key in `changed`.
+    is_changed: HashMap<u64, bool>,
+    changed: Vec<Arc<[u8]>>,
+}
+
+impl AwaitedKeys {
+    pub(crate) fn record_change(&mut self, key: &[u8], hash: KeyHash) {
+        if let Some(is_changed @ false) = self.is_changed.get_mut(&hash.0) {
+            *is_changed = true;
+            self.changed.push(key.into());
+        }
+    }
+}
+
+impl Store {
+    /// Starts to record the writes to a key, for [`Self::take_changed_keys`].
+    pub fn begin_awaiting(&mut self, key: &[u8]) {
+        self.awaited
+            .get_or_insert_default()
+            .is_changed
+            .entry(KeyHash::new(key, self.seed).0)
+            .or_default();
+    }
+
+    /// Stops recording the writes to a key.
+    pub fn end_awaiting(&mut self, key: &[u8]) {
+        self.awaited.take_if(|awaited| {
+            awaited.is_changed.remove(&KeyHash::new(key, self.seed).0);
+            awaited.is_changed.is_empty()
+        });
+    }
+
+    /// The awaited keys that were written since the last call, in the order of their first writes. Expiry, flushes
+    /// and snapshots do not count.
+    pub fn take_changed_keys(&mut self) -> Vec<Arc<[u8]>> {
+        let Some(awaited) = &mut self.awaited else { return Vec::new() };
+        for key in &awaited.changed {
+            awaited.is_changed.entry(KeyHash::new(key, self.seed).0).and_modify(|it| *it = false);
+        }
+        std::mem::take(&mut awaited.changed)
+    }
+
+    /// The state of a key of this store. Not a use of the key.
+    #[must_use]
+    pub fn supply(&self, key: &[u8], awaited: &Awaited, now: UnixMillis) -> Supply {
+        let item = self.reader(Tables::Store(self), now).find(key);
+        let value_type = match awaited {
+            Awaited::ListElement => ValueType::List,
+            Awaited::SortedSetMember => ValueType::SortedSet,
+        };
+        Collection::of_type(item, value_type, self.seed)
+            .map_or(Supply::WrongType, |it| Supply::Elements(it.entries_count()))
+    }
+}
