@@ -35,6 +35,12 @@ impl Cluster {
         connection
     }
 
+    /// Closes a connection on which no command waits for its reply in a [`Task`].
+    pub fn close_connection(&mut self, connection: &Connection) {
+        let connection = connection.clone();
+        self.run(TEST_CLIENT_HOST, async move { drop(connection.0.take()) });
+    }
+
     /// Sends a command, with its words separated by spaces, and returns the reply; `"lost"` if there is none.
     /// Several lines are sent as one batch, and their replies are returned together. Push messages that
     /// arrive before the reply can be [read](Self::receive_push) later.

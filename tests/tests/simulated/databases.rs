@@ -7,18 +7,18 @@ use scatterhoard_tests::sim::{Cluster, Connection, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn connect(cluster: &mut Cluster, node: usize, database: u8) -> Connection {
+pub(super) fn connect(cluster: &mut Cluster, node: usize, database: u8) -> Connection {
     let connection = cluster.open_connection(node, Port::AnyKey);
     assert_eq!(cluster.send_command(&connection, &format!("SELECT {database}")), "OK");
     connection
 }
 
-fn send(cluster: &mut Cluster, (node, database): (usize, u8), commands: &str) -> String {
+pub(super) fn send(cluster: &mut Cluster, (node, database): (usize, u8), commands: &str) -> String {
     let connection = connect(cluster, node, database);
     cluster.send_command(&connection, commands)
 }
 
-fn leader_of(cluster: &mut Cluster, database: u8) -> usize {
+pub(super) fn leader_of(cluster: &mut Cluster, database: u8) -> usize {
     cluster.wait_stable();
     cluster.leaders_in(database, "k")[0].0
 }

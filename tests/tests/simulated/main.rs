@@ -3,6 +3,7 @@
 mod bootstrap;
 mod clock;
 mod cluster;
+mod collections;
 mod cores;
 mod databases;
 mod determinism;
