@@ -64,6 +64,8 @@ pub(crate) enum ErrorCode {
     ExecAbort,
     NoScript,
     Busy,
+    NoGroup,
+    BusyGroup,
 }
 
 /// The counters for which rates are calculated.
@@ -157,7 +159,8 @@ impl Stats {
             Reply::Tuple(items)
             | Reply::Set(items)
             | Reply::Entries(items)
-            | Reply::Pairs(items) => {
+            | Reply::Pairs(items)
+            | Reply::ByKey(items) => {
                 self.keyspace.count(u64::from(!items.is_empty()), u64::from(items.is_empty()));
             }
             Reply::Array(items) => {
@@ -169,6 +172,7 @@ impl Stats {
             | Reply::Bulk(_)
             | Reply::Status(_)
             | Reply::Error(_)
+            | Reply::ErrorText(_)
             | Reply::Double(_)
             | Reply::DoubleText(_)
             | Reply::Map(_)
@@ -372,7 +376,7 @@ impl Stats {
 }
 
 impl ErrorCode {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::Err,
         Self::Moved,
         Self::ClusterDown,
@@ -388,6 +392,8 @@ impl ErrorCode {
         Self::ExecAbort,
         Self::NoScript,
         Self::Busy,
+        Self::NoGroup,
+        Self::BusyGroup,
     ];
 
     /// The code as it is sent to clients.
@@ -408,6 +414,8 @@ impl ErrorCode {
             Self::ExecAbort => "EXECABORT",
             Self::NoScript => "NOSCRIPT",
             Self::Busy => "BUSY",
+            Self::NoGroup => "NOGROUP",
+            Self::BusyGroup => "BUSYGROUP",
         }
     }
 
@@ -428,6 +436,8 @@ impl ErrorCode {
             | Self::NoProto
             | Self::WrongType
             | Self::NoScript
+            | Self::NoGroup
+            | Self::BusyGroup
             | Self::ExecAbort => false,
         }
     }

@@ -4,7 +4,7 @@
 //! The syntax is that of Redis's documentation: uppercase words are literals, other words are values; `[…]`
 //! is optional, `a|b` is a choice, `<…>` is a group. `…` after an argument, or `[argument ...]` after the
 //! same argument, means that it can be repeated. `numkeys` is the number of the keys that follow it.
-//! Numbered keys (`key1 key2`) share one key specification.
+//! Numbered keys (`key1 key2`) share one key specification. Keys after a literal are followed by as many other words.
 
 use crate::CommandSpec;
 
@@ -67,6 +67,8 @@ pub(crate) enum LastKey {
     At(i64),
     /// The word before the first key is the number of keys.
     Counted,
+    /// The keys are the first half of the words after this one. The search for it starts at the first index.
+    HalfAfter(&'static str),
 }
 
 /// The positions of all keys that a command accesses.
@@ -88,6 +90,8 @@ pub(crate) fn key_specs(spec: &CommandSpec) -> Vec<KeySpec> {
         let following = &required[at + 1..];
         let last = if count_at.is_some_and(|count_at| count_at + 1 == at) {
             LastKey::Counted
+        } else if let Some(keyword) = key.token {
+            LastKey::HalfAfter(keyword)
         } else if key.repeated {
             LastKey::At(-1 - words_count(following) as i64)
         } else {
@@ -276,7 +280,7 @@ fn push_argument(before: &mut Vec<Argument>, argument: Argument) {
             ArgumentKind::Block(arguments) => arguments.push(argument),
             ArgumentKind::Value(_) | ArgumentKind::Choice(_) => {
                 let first = Argument { token: None, ..last.clone() };
-                last.kind = ArgumentKind::Block(vec![first, argument]);
+                (last.kind, last.repeated) = (ArgumentKind::Block(vec![first, argument]), false);
             }
         },
         Some(_) | None => before.push(argument),

@@ -57,7 +57,7 @@ fn write_entry(out: &mut Encoder<'_>, spec: &CommandSpec) {
     out.array(10);
     out.bulk(spec.name.as_bytes());
     out.integer(i64::from(spec.arity));
-    let is_movable = keys.iter().any(|keys| keys.last == LastKey::Counted);
+    let is_movable = keys.iter().any(|keys| !matches!(keys.last, LastKey::At(_)));
     let flags = if is_movable { spec.flags.with(Flag::MovableKeys) } else { spec.flags };
     write_words(out, flags.iter().map(|flag| flag.name()));
     out.integer(first);
@@ -105,16 +105,25 @@ fn write_key_spec(out: &mut Encoder<'_>, keys: &KeySpec) {
     let (index, kind, fields) = match keys.last {
         LastKey::At(last) => (keys.first, "range", [("lastkey", last), step, ("limit", 0)]),
         LastKey::Counted => (keys.first - 1, "keynum", [("keynumidx", 0), ("firstkey", 1), step]),
+        LastKey::HalfAfter(_) => (keys.first, "range", [("lastkey", -1), step, ("limit", 2)]),
     };
     out.map(3);
     out.bulk(b"flags");
     write_words(out, keys.access.iter().copied());
     out.bulk(b"begin_search");
     out.map(2);
-    write_field(out, "type", "index");
-    out.bulk(b"spec");
-    out.map(1);
-    out.bulk(b"index");
+    if let LastKey::HalfAfter(keyword) = keys.last {
+        write_field(out, "type", "keyword");
+        out.bulk(b"spec");
+        out.map(2);
+        write_field(out, "keyword", keyword);
+        out.bulk(b"startfrom");
+    } else {
+        write_field(out, "type", "index");
+        out.bulk(b"spec");
+        out.map(1);
+        out.bulk(b"index");
+    }
     out.integer(index as i64);
     out.bulk(b"find_keys");
     out.map(2);
@@ -304,12 +313,25 @@ fn keys_by_spec<'a>(
                 None if spec.flags.has(Flag::NoMandatoryKeys) => continue,
                 None => return Err(CommandError::GetKeysCount),
             },
+            LastKey::HalfAfter(keyword) => {
+                let half =
+                    half_after(keyword, &words[keys.first..]).ok_or(CommandError::GetKeysCount)?;
+                found.extend(half.iter().map(|&key| (key, keys.access)));
+                continue;
+            }
         };
         found.extend(
             words[keys.first..end].iter().step_by(keys.step).map(|&key| (key, keys.access)),
         );
     }
     Ok(found)
+}
+
+/// The first half of the words after a keyword. `None` if there are none.
+fn half_after<'w, 'a>(keyword: &str, words: &'w [&'a [u8]]) -> Option<&'w [&'a [u8]]> {
+    let at = words.iter().position(|word| word.eq_ignore_ascii_case(keyword.as_bytes()))?;
+    let rest = &words[at + 1..];
+    Some(&rest[..rest.len() / 2]).filter(|keys| !keys.is_empty())
 }
 
 /// The index after the last counted key. `None` if there are no keys, or fewer than announced.

@@ -154,6 +154,12 @@ pub enum CommandError {
     /// An unknown option of a command for the deadlines of fields, printable. Text of Redis 8.8.
     #[error("ERR unknown argument: {0}")]
     UnknownArgument(String),
+    /// An unknown or incomplete option of `XCLAIM`, printable.
+    #[error("ERR Unrecognized XCLAIM option '{0}'")]
+    ClaimOption(String),
+    /// This command has the option `BLOCK` in a script.
+    #[error("ERR {0} command is not allowed with BLOCK option from scripts")]
+    BlockInScript(&'static str),
     /// This operation on sorted sets has a `numkeys` below 1.
     #[error("ERR at least 1 input key is needed for '{0}' command")]
     NoInputKeys(&'static str),

@@ -11,8 +11,8 @@ use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
     Bounds, CollectionRead, Cursor, End, EvictionSlice, HashRead, LeaseToken, ListRead, LogEntry,
     LoggedStep, LookupMode, Policy, Read, Reply, Selection, SetRead, SnapshotInstall,
-    SortedSetRead, Step, Store, TtlForm, UnixMillis, Usage, Write, encode_flush, encode_header,
-    encode_invalidate_prefix, encode_invalidate_tag, encode_step,
+    SortedSetRead, Step, Store, StreamRead, TtlForm, UnixMillis, Usage, Write, encode_flush,
+    encode_header, encode_invalidate_prefix, encode_invalidate_tag, encode_step,
 };
 
 use crate::{
@@ -188,7 +188,7 @@ impl Partition {
         assert_eq!(self.follower.usage(), self.follower.recount(), "counters of the follower");
         self.log.push(entry);
         let [reply] = <[_; 1]>::try_from(replies).expect("one step has one reply");
-        if matches!(reply, Reply::Error(_)) {
+        if reply.is_error() {
             assert_eq!(
                 contents(&self.leader, self.now),
                 before,
@@ -377,7 +377,7 @@ fn keys<'s>(store: &'s Store, matches: &dyn Fn(&[u8]) -> bool, now: UnixMillis) 
 }
 
 /// Every key that has not expired, with its value, deadline and metadata, in order.
-fn contents(store: &Store, now: UnixMillis) -> Vec<(Vec<u8>, [Reply<'static>; 9])> {
+fn contents(store: &Store, now: UnixMillis) -> Vec<(Vec<u8>, [Reply<'static>; 10])> {
     let mut keys = keys(store, &|_| true, now);
     keys.sort_unstable();
     let tell = |key: &[u8]| {
@@ -398,6 +398,10 @@ fn contents(store: &Store, now: UnixMillis) -> Vec<(Vec<u8>, [Reply<'static>; 9]
             },
             Read::Collection { key, op: CollectionRead::Set(SetRead::Members) },
             Read::Collection { key, op: CollectionRead::SortedSet(scored) },
+            Read::Collection {
+                key,
+                op: CollectionRead::Stream(StreamRead::FullInfo { count: u64::MAX }),
+            },
         ];
         reads.map(|read| store.read(folded(Slot::for_key(key)), &read, now).into_owned())
     };
@@ -423,7 +427,12 @@ mod tests {
     use crate::commands as all_commands;
 
     /// Typical command lines; they cover most kinds of keys, values and options.
-    const EXAMPLES: [&str; 32] = [
+    const EXAMPLES: [&str; 37] = [
+        "XADD x 1-1 a 1\nXADD x 1-* b 2\nXADD x MAXLEN 2 * c 3\nXDEL x 1-2\nXREVRANGE x + (1 COUNT 2\nXLEN x\n",
+        "XADD x 5 a 1\nXTRIM x MINID ~ 9 LIMIT 5\nXSETID x 7 ENTRIESADDED 3\nXREAD STREAMS x {x}2 0 $\n",
+        "XGROUP CREATE x g $ MKSTREAM\nXADD x 1 a 1\nXREADGROUP GROUP g c STREAMS x x > 0\nXACK x g 1\nXINFO GROUPS x\n",
+        "XADD x 1 a 1\nXGROUP CREATE x g 0\nXCLAIM x g c 0 1 FORCE IDLE 5\nXAUTOCLAIM x g d 5 -\nXPENDING x g - + 9\n",
+        "XGROUP CREATE x g 0 MKSTREAM\nXGROUP SETID x h 0\nXGROUP CREATECONSUMER x g c\nXGROUP DELCONSUMER x g c\n",
         "HSET h a 1 b x\nHINCRBY h a 2\nHINCRBYFLOAT h a .5\nHSETNX h c 3\nHDEL h b\nHGETALL h\nGET h\n",
         "HMSET h a 1 b 2\nHRANDFIELD h -3 WITHVALUES\nHSCAN h 0 MATCH a* NOVALUES\nHMGET h a z\nDUMP h\n",
         "HSETEX h FNX PX 9 FIELDS 2 a 1 b 2\nHPERSIST h FIELDS 1 a\n@10\nHTTL h FIELDS 2 a b\nHLEN h\n",

@@ -58,7 +58,7 @@ pub use keys::{
 };
 pub use lookup::{resolve, resolve_name};
 pub use monitor::{MonitorHead, write_monitor_line};
-pub use parse::{BlockTimeout, parse};
+pub use parse::{BlockTimeout, first_stream_id_index, parse};
 pub use pubsub::{ChannelKind, PubSubQuery, TopicKind};
 pub use reply::{encode_error, encode_reply};
 pub use scatterhoard_store::Glob;

@@ -45,11 +45,15 @@ pub(crate) mod sets;
 pub(crate) mod slowlog;
 pub(crate) mod sorted_ranges;
 pub(crate) mod sorted_sets;
+pub(crate) mod stream_groups;
+mod stream_reads;
+pub(crate) mod streams;
 pub(crate) mod strings;
 pub(crate) mod transactions;
 mod unsupported;
 
 pub use blocking::BlockTimeout;
+pub use stream_reads::first_stream_id_index;
 pub(crate) use unsupported::{unsupported_command, unsupported_subcommand};
 
 use scatterhoard_resp::Args;

@@ -39,6 +39,7 @@ pub fn encode_reply(out: &mut Encoder<'_>, reply: &Reply<'_>) {
                 encode_items(out, pair);
             }
         }
+        Reply::ByKey(items) => encode_by_key(out, items),
         Reply::Map(fields) => {
             out.map(fields.len());
             for (name, value) in fields {
@@ -55,6 +56,22 @@ pub fn encode_reply(out: &mut Encoder<'_>, reply: &Reply<'_>) {
         }
         Reply::Bool(truth) => out.boolean(*truth),
         Reply::Error(error) => encode_text(out, &error.to_string()),
+        Reply::ErrorText(text) => encode_text(out, text),
+    }
+}
+
+fn encode_by_key(out: &mut Encoder<'_>, items: &[Reply<'_>]) {
+    let pairs = items.chunks_exact(2).filter(|pair| !matches!(pair[1], Reply::Nil));
+    let is_map = out.protocol() == Protocol::Resp3;
+    match is_map {
+        true => out.map(pairs.clone().count()),
+        false => out.array(pairs.clone().count()),
+    }
+    for pair in pairs {
+        if !is_map {
+            out.array(2);
+        }
+        encode_items(out, pair);
     }
 }
 

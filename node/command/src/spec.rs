@@ -95,7 +95,7 @@ named! {
         NoAuth "no_auth",
         /// Has key arguments, but is valid without keys.
         NoMandatoryKeys "no_mandatory_keys",
-        /// The positions of the keys depend on `numkeys`. Derived from the syntax, not written in a row.
+        /// The positions of the keys depend on other words. Derived from the syntax, not written in a row.
         MovableKeys "movablekeys",
         /// Allowed while a script blocks the server.
         AllowBusy "allow_busy",
@@ -127,6 +127,8 @@ named! {
         Bitmap "@bitmap",
         /// For HyperLogLogs.
         HyperLogLog "@hyperloglog",
+        /// For streams.
+        Stream "@stream",
         /// For channels.
         PubSub "@pubsub",
         /// For administrators.
@@ -160,6 +162,7 @@ pub(crate) enum CommandGroup {
     Set,
     SortedSet,
     HyperLogLog,
+    Stream,
     Connection,
     /// Nodes.
     Server,
@@ -190,6 +193,7 @@ impl CommandGroup {
             Self::Set => ("set", Some(AclCategory::Set)),
             Self::SortedSet => ("sorted-set", Some(AclCategory::SortedSet)),
             Self::HyperLogLog => ("hyperloglog", Some(AclCategory::HyperLogLog)),
+            Self::Stream => ("stream", Some(AclCategory::Stream)),
             Self::Connection => ("connection", Some(AclCategory::Connection)),
             Self::Server => ("server", None),
             Self::Cluster => ("cluster", None),
@@ -331,6 +335,7 @@ impl CommandSpec {
             | AclCategory::Set
             | AclCategory::SortedSet
             | AclCategory::HyperLogLog
+            | AclCategory::Stream
             | AclCategory::Scripting
             | AclCategory::PubSub
             | AclCategory::Connection

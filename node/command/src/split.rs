@@ -61,7 +61,7 @@ impl Merge {
     /// If there is not one reply for each part, or if a reply has the wrong type for its operation.
     #[must_use]
     pub fn merge<'a>(self, replies: Vec<Reply<'a>>) -> Reply<'a> {
-        let errors = || replies.iter().filter(|reply| matches!(reply, Reply::Error(_)));
+        let errors = || replies.iter().filter(|reply| reply.is_error());
         let in_doubt = errors().find(|reply| **reply == Reply::Error(OpError::InDoubt));
         if let Some(error) = in_doubt.or_else(|| errors().next()) {
             return error.clone();

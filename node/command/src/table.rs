@@ -44,8 +44,8 @@ use crate::{
     parse::{
         acl, bitmaps, client, cluster, command, compare, config, connection, debug, dump, filters,
         generic, hash_expiry, hashes, hoard, hyperloglog, latency, lists, memory, module, object,
-        pubsub, queues, scripting, server, sets, slowlog, sorted_ranges, sorted_sets, strings,
-        transactions,
+        pubsub, queues, scripting, server, sets, slowlog, sorted_ranges, sorted_sets,
+        stream_groups, streams, strings, transactions,
     },
 };
 
@@ -122,6 +122,8 @@ const GROUPS: &[&[CommandSpec]] = &[
     sorted_sets::COMMANDS,
     sorted_ranges::COMMANDS,
     hyperloglog::COMMANDS,
+    streams::COMMANDS,
+    stream_groups::COMMANDS,
     dump::COMMANDS,
     generic::COMMANDS,
     object::COMMANDS,

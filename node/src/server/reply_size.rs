@@ -51,10 +51,12 @@ pub(super) fn reply_bytes(reply: &Reply<'_>) -> usize {
         | Reply::Tuple(items)
         | Reply::Set(items)
         | Reply::Entries(items)
-        | Reply::Pairs(items) => {
+        | Reply::Pairs(items)
+        | Reply::ByKey(items) => {
             HEADER_BYTES_MAX + items.iter().map(reply_bytes).fold(0, usize::saturating_add)
         }
         Reply::Error(error) => HEADER_BYTES_MAX + error.to_string().len(),
+        Reply::ErrorText(text) => HEADER_BYTES_MAX + text.len(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Collections: hashes, lists, sets and sorted sets.
+//! Collections: hashes, lists, sets, sorted sets and streams.
 //!
 //! Every collection is a sequence of records, and every change replaces a range of them. So accounting, snapshots
 //! and deferred freeing do not depend on the type. A small collection is packed into its item; a large one is a
@@ -19,6 +19,7 @@ mod select;
 pub(crate) mod sequence;
 mod set;
 mod sorted_set;
+pub(crate) mod stream;
 pub(crate) mod tree;
 
 use self::op::{CollectionRead, CollectionWrite};
@@ -80,6 +81,7 @@ impl<'s> Collection<'s> {
             ValueKind::List if list::fits_listpack(self.records) => "listpack",
             ValueKind::List => "quicklist",
             ValueKind::IntegerSet => "intset",
+            ValueKind::Stream => "stream",
             _ if self.is_packed() => "listpack",
             ValueKind::SortedSet => "skiplist",
             _ => "hashtable",
@@ -107,6 +109,7 @@ impl<'s> Reader<'s> {
             CollectionRead::SortedSet(op) => {
                 self.read_sorted_set(self.collection(key, ValueType::SortedSet)?, op)
             }
+            CollectionRead::Stream(op) => self.read_stream(key, op),
         }
     }
 }
@@ -125,6 +128,9 @@ impl Writer<'_> {
             }
             CollectionWrite::SortedSet { op } => {
                 self.edit(key, ValueType::SortedSet, |editor| sorted_set::write(editor, op))
+            }
+            CollectionWrite::Stream { op } => {
+                self.edit(key, ValueType::Stream, |editor| stream::write(editor, key, op))
             }
         }
     }

@@ -167,7 +167,7 @@ impl Writer<'_> {
         let keys = candidates.iter().map(|&(key, ..)| key);
         let mut existing: BTreeSet<_> = keys.filter(|key| self.exists(key)).collect();
         let reply = self.write(write)?;
-        if matches!(reply, Reply::Error(_)) {
+        if reply.is_error() {
             return Ok(reply);
         }
         for (key, event, when) in candidates {

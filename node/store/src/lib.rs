@@ -64,6 +64,11 @@ pub use collection::op::{
     MultiKeyWrite, Presence, Sample, ScoreBound, ScoreCondition, Selection, SetOperator, SetRead,
     SetWrite, SortedSetRead, SortedSetWrite, StoreCommand,
 };
+pub use collection::stream::id::StreamId;
+pub use collection::stream::op::{
+    Claim, ClaimOptions, Delivery, DeliveryTime, GroupCursor, GroupWrite, NewStreamId,
+    PendingRange, StreamCursor, StreamRead, StreamWrite, Trim, TrimThreshold,
+};
 pub use entry::{
     CorruptEntry, LogEntry, LoggedStep, SlotPart, Steps, encode_flush, encode_header,
     encode_invalidate_prefix, encode_invalidate_prefix_in, encode_invalidate_tag, encode_step,

@@ -427,6 +427,9 @@ pub enum Reply<'a> {
     Entries(Vec<Reply<'a>>),
     /// Elements, each followed by its value. An array of pairs in RESP3.
     Pairs(Vec<Reply<'a>>),
+    /// Keys, each followed by its result. A key whose result is `Nil` is not sent. An array of pairs in RESP2, a map
+    /// in RESP3.
+    ByKey(Vec<Reply<'a>>),
     /// One reply with named parts.
     Map(Vec<(&'static str, Reply<'a>)>),
     /// Same as `Map`, but the names are sent like values, not like a `Status`.
@@ -435,6 +438,8 @@ pub enum Reply<'a> {
     Bool(bool),
     /// Rejected; nothing was changed.
     Error(OpError),
+    /// Same as `Error`, for a text that contains names. It starts with its code and a space, and has no CR or LF.
+    ErrorText(String),
 }
 
 /// Reason for a rejected operation. The texts, including the error code, are those of Redis 7.0.
@@ -515,6 +520,33 @@ pub enum OpError {
     /// Infinities with different signs were added.
     #[error("ERR resulting score is not a number (NaN)")]
     ScoreNotANumber,
+    /// The ID of a new entry is not above the last one of the stream.
+    #[error("ERR The ID specified in XADD is equal or smaller than the target stream top item")]
+    EntryIdTooLow,
+    /// The last ID of the stream is the highest possible one.
+    #[error("ERR The stream has exhausted the last possible ID, unable to add more items")]
+    StreamExhausted,
+    /// The entry would not fit into the reply of a write.
+    #[error("ERR Elements are too large to be stored")]
+    EntryTooLarge,
+    /// `XSETID` with an ID below that of a deleted entry.
+    #[error("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")]
+    LastIdBelowDeleted,
+    /// `XSETID` with an ID below that of an entry.
+    #[error("ERR The ID specified in XSETID is smaller than the target stream top item")]
+    LastIdBelowEntry,
+    /// `XSETID` with fewer added entries than the stream has.
+    #[error("ERR The entries_added specified in XSETID is smaller than the target stream length")]
+    EntriesAddedTooLow,
+    /// The stream has a group with this name already.
+    #[error("BUSYGROUP Consumer Group name already exists")]
+    GroupExists,
+    /// `XGROUP` for a key that does not exist.
+    #[error(
+        "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM \
+         option to create an empty stream automatically."
+    )]
+    GroupWithoutStream,
     /// The operation would stall the node. Our own text.
     #[error(
         "ERR one command can combine, select or remove at most 1000000 elements; use several commands"
@@ -555,6 +587,12 @@ pub enum OpError {
 }
 
 impl Reply<'_> {
+    /// Returns true if the reply is an error as a whole.
+    #[must_use]
+    pub const fn is_error(&self) -> bool {
+        matches!(self, Self::Error(_) | Self::ErrorText(_))
+    }
+
     /// The same reply with owned data.
     #[must_use]
     pub fn into_owned(self) -> Reply<'static> {
@@ -570,6 +608,7 @@ impl Reply<'_> {
             Reply::Set(items) => Reply::Set(owned(items)),
             Reply::Entries(items) => Reply::Entries(owned(items)),
             Reply::Pairs(items) => Reply::Pairs(owned(items)),
+            Reply::ByKey(items) => Reply::ByKey(owned(items)),
             Reply::DoubleText(number) => Reply::DoubleText(number),
             Reply::NilArray => Reply::NilArray,
             Reply::Double(number) => Reply::Double(number),
@@ -583,6 +622,7 @@ impl Reply<'_> {
             }
             Reply::Bool(value) => Reply::Bool(value),
             Reply::Error(error) => Reply::Error(error),
+            Reply::ErrorText(text) => Reply::ErrorText(text),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::{
     Bounds, CollectionRead, End, HashRead, ListRead, Read, Selection, SetRead, SortedSetRead,
+    StreamRead,
 };
 
 /// Type of a value.
@@ -13,13 +14,21 @@ pub enum ValueType {
     List,
     Set,
     SortedSet,
+    Stream,
     /// A Bloom filter.
     Filter,
 }
 
 impl ValueType {
-    const ALL: [Self; 6] =
-        [Self::String, Self::Hash, Self::List, Self::Set, Self::SortedSet, Self::Filter];
+    const ALL: [Self; 7] = [
+        Self::String,
+        Self::Hash,
+        Self::List,
+        Self::Set,
+        Self::SortedSet,
+        Self::Stream,
+        Self::Filter,
+    ];
 
     /// The reply of `TYPE`.
     #[must_use]
@@ -30,6 +39,7 @@ impl ValueType {
             Self::List => "list",
             Self::Set => "set",
             Self::SortedSet => "zset",
+            Self::Stream => "stream",
             Self::Filter => "MBbloom--",
         }
     }
@@ -48,6 +58,7 @@ impl ValueType {
                 let selection = Selection { bounds, from: End::Front, offset: 0, limit: -1 };
                 CollectionRead::SortedSet(SortedSetRead::Range { selection, with_scores: true })
             }
+            Self::Stream => CollectionRead::Stream(StreamRead::FullInfo { count: u64::MAX }),
         };
         Read::Collection { key, op }
     }
@@ -79,6 +90,8 @@ pub(crate) enum ValueKind {
     /// A packed set of integers in ascending order.
     IntegerSet = 8,
     SortedSet = 9,
+    /// Always a tree.
+    Stream = 10,
 }
 
 impl ValueKind {
@@ -95,6 +108,7 @@ impl ValueKind {
             7 => Self::Set,
             8 => Self::IntegerSet,
             9 => Self::SortedSet,
+            10 => Self::Stream,
             _ => return None,
         })
     }
@@ -107,6 +121,7 @@ impl ValueKind {
             ValueType::List => Self::List,
             ValueType::Set => Self::IntegerSet,
             ValueType::SortedSet => Self::SortedSet,
+            ValueType::Stream => Self::Stream,
             ValueType::Filter => Self::Filter,
         }
     }
@@ -120,6 +135,7 @@ impl ValueKind {
             Self::List => ValueType::List,
             Self::Set | Self::IntegerSet => ValueType::Set,
             Self::SortedSet => ValueType::SortedSet,
+            Self::Stream => ValueType::Stream,
         }
     }
 

@@ -10,7 +10,7 @@ use crate::dump::restored_length;
 use crate::hyperloglog::REGISTERS_WORK_BYTES;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
-use crate::{Read, SetCondition, Store, Write};
+use crate::{MultiKeyRead, Read, SetCondition, Store, Write};
 
 /// Cost of a decompressed byte, and of a cell in the table of `LCS`.
 const LOOP_FACTOR: usize = 4;
@@ -70,10 +70,16 @@ impl Store {
     #[must_use]
     pub fn write_cost(&self, write: &Write<'_>) -> WriteCost {
         let extent = write.extent();
-        let bytes_in = |key: &[u8]| self.item_of(key).map_or(0, |item| extent.bytes_in(item));
         let bytes = match write {
-            Write::Collection { key, .. } => bytes_in(key),
-            Write::MultiKey(op) => op.all_keys().map(bytes_in).fold(0, usize::saturating_add),
+            Write::Collection { key, .. } => {
+                self.item_of(key).map_or(0, |item| extent.bytes_in(item))
+            }
+            Write::MultiKey(op) => {
+                let items = op.all_keys().filter_map(|key| self.item_of(key));
+                items
+                    .map(|item| op.extent_in(item, self.seed).bytes_in(item))
+                    .fold(0, usize::saturating_add)
+            }
             _ => 0,
         };
         WriteCost {
@@ -98,6 +104,7 @@ impl Store {
                 length(key)
             }
             Read::Collection { key, op } if op.may_search() => searched(key),
+            Read::MultiKey(MultiKeyRead::ReadStreams { .. }) => 0,
             Read::MultiKey(op) => op.keys().iter().map(searched).fold(0, usize::saturating_add),
             Read::CountDistinct { keys } => (keys.len() + 1) * REGISTERS_WORK_BYTES,
             Read::Lcs { keys, .. } => {

@@ -6,7 +6,7 @@
 use scatterhoard_resp::Args;
 use scatterhoard_store::UnixMillis;
 
-use super::Request;
+use super::{Request, stream_reads::StreamsRequest};
 use crate::{CommandError, CommandSpec, number};
 
 /// Maximum time for which a command blocks.
@@ -27,7 +27,21 @@ impl CommandSpec {
         }
         let request = Request { args, now: UnixMillis::default(), spec: self };
         (self.parser)(request).ok()?;
-        request.block_timeout().ok()
+        match self.reads_streams() {
+            true => StreamsRequest::parse(request).ok()?.timeout,
+            false => request.block_timeout().ok(),
+        }
+    }
+
+    /// Checks the options of a request from a script.
+    ///
+    /// # Errors
+    /// A read of streams has the option `BLOCK`. Other blocking commands are allowed, and do not wait.
+    pub fn check_script_options(&'static self, args: Args<'_>) -> Result<(), CommandError> {
+        match self.reads_streams() && self.block_timeout(args).is_some() {
+            true => Err(CommandError::BlockInScript(self.name)),
+            false => Ok(()),
+        }
     }
 }
 
@@ -45,7 +59,12 @@ impl Request<'_> {
         if millis < 0.0 {
             return Err(CommandError::TimeoutNegative);
         }
-        match millis as u64 {
+        self.timeout_of(millis as u64)
+    }
+
+    /// Checks the range of a timeout. 0 is no limit.
+    pub(super) fn timeout_of(self, millis: u64) -> Result<BlockTimeout, CommandError> {
+        match millis {
             0 => Ok(BlockTimeout::Never),
             millis if millis.saturating_add(self.now.millis()) <= i64::MAX as u64 => {
                 Ok(BlockTimeout::AfterMillis(millis))

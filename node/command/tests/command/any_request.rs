@@ -3,8 +3,8 @@
 
 use proptest::prelude::*;
 use scatterhoard_command::{
-    Command, CommandSpec, ServerCommand, commands, encode_error, keys_of_read, parse, resolve_name,
-    split_read, split_write, write_help, write_query,
+    Command, CommandSpec, ServerCommand, commands, encode_error, first_stream_id_index,
+    keys_of_read, parse, resolve_name, split_read, split_write, write_help, write_query,
 };
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_store::UnixMillis;
@@ -32,6 +32,12 @@ fn request() -> impl Strategy<Value = Vec<Vec<u8>>> {
 const KNOWN: &[&str] = &[
     "",
     "NX",
+    "STREAMS",
+    "BLOCK",
+    "MAXLEN",
+    "~",
+    "IDLE",
+    "+",
     "XX",
     "GT",
     "LT",
@@ -156,7 +162,10 @@ proptest! {
         let args = Args::from(&words);
         if let Some(spec) = resolve_name(args) {
             let blocks = spec.is_blocking() && parse(args, UnixMillis::new(0)).is_ok();
-            prop_assert_eq!(spec.block_timeout(args).is_some(), blocks);
+            // Reads of streams block only with an option.
+            let is_optional = first_stream_id_index(args).is_some();
+            let has_timeout = spec.block_timeout(args).is_some();
+            prop_assert!(has_timeout == blocks || is_optional && blocks);
         }
         match parse(args, UnixMillis::new(now)) {
             Ok(Command::Read(read)) => drop(split_read(read)),

@@ -10,5 +10,6 @@ mod queues;
 mod refusals;
 mod replies;
 mod split;
+mod streams;
 mod strings;
 mod table;

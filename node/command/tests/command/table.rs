@@ -53,7 +53,9 @@ fn key_specs(value: &Value) -> String {
     let specs = items(value).iter().map(|spec| {
         let begin = field(field(spec, "begin_search"), "spec");
         let find = field(field(spec, "find_keys"), "spec");
-        let first = text(field(begin, "index"));
+        // An index, or a keyword and the start of the search for it.
+        let first: Vec<_> = items(begin).iter().skip(1).step_by(2).map(text).collect();
+        let first = first.join("@");
         let kind = text(field(field(spec, "find_keys"), "type"));
         let last = if kind == "range" { text(field(find, "lastkey")) } else { kind };
         let step = text(field(find, "keystep"));
@@ -271,6 +273,8 @@ fn the_keys_in_a_command() {
     assert_eq!(keys("object encoding x"), "x");
     assert_eq!(keys("set k v ex 1"), "k");
     assert_eq!(keys("blpop a b 0"), "a b");
+    assert_eq!(keys("xread count 1 streams a b 0 0"), "a b");
+    assert_eq!(keys("xreadgroup group streams streams streams a >"), "a");
     assert_eq!(keys("blmpop 0 2 a b left"), "a b");
     assert_eq!(keys("sdiffstore d a b"), "d a b");
     assert_eq!(keys("zunionstore d 2 a b weights 1 2"), "d a b");

@@ -42,9 +42,9 @@ pub(crate) fn changed_keys<'a>(
 }
 
 fn has_changed(write: &Write<'_>, reply: &Reply<'_>) -> bool {
-    if let Reply::Error(error) = reply {
+    if reply.is_error() {
         // All other errors mean that the write was not executed.
-        return *error == OpError::InDoubt;
+        return *reply == Reply::Error(OpError::InDoubt);
     }
     let is_not_nil = *reply != Reply::Nil;
     match write {

@@ -159,6 +159,7 @@ impl ScriptHost<'_, '_> {
             Some(_) if args.iter().any(|word| word.len() > self.evaluator.value_bytes_max) => {
                 return Err(CommandError::TooLong);
             }
+            Some(spec) if let Err(error) = spec.check_script_options(args) => return Err(error),
             Some(spec) => match spec.parse(args, self.evaluator.draft.time())? {
                 Command::Session(SessionCommand::Publish { .. }) if self.is_read_only => READ_ONLY,
                 command => return Ok((command, spec.is_write().then(|| spec.needs_memory()))),

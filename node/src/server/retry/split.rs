@@ -41,7 +41,9 @@ pub(super) fn merge_outcomes(parts: Vec<OpOutcome>, effect: Effect, merge: Merge
             | OpOutcome::Reply(Reply::Error(OpError::InDoubt)) => {
                 in_doubt = true;
             }
-            OpOutcome::Reply(Reply::Error(_)) | OpOutcome::Refused(_) | OpOutcome::Cancelled => {
+            OpOutcome::Reply(Reply::Error(_) | Reply::ErrorText(_))
+            | OpOutcome::Refused(_)
+            | OpOutcome::Cancelled => {
                 rejected.get_or_insert(part);
             }
             OpOutcome::Reply(reply) => replies.push(reply),

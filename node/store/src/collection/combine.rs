@@ -88,6 +88,9 @@ impl<'s> Reader<'s> {
             MultiKeyRead::CountCommonInSortedSets { keys, limit } => {
                 count_common(self.scored_sets(keys, &[])?, *limit)
             }
+            MultiKeyRead::ReadStreams { keys, cursors, count } => {
+                self.read_streams(keys, cursors, *count)
+            }
         }
     }
 

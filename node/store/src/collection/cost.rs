@@ -1,12 +1,14 @@
 //! Properties of operations on collections for their callers: need for memory, changes, and estimated costs.
 
+use super::Collection;
 use super::op::{
     CollectionRead, CollectionWrite, HashRead, HashWrite, ListRead, ListWrite, MultiKeyWrite,
     SetRead, SetWrite, SortedSetRead, SortedSetWrite,
 };
 use super::replies::ELEMENT_BYTES;
+use super::stream::op::{GroupCursor, GroupWrite, StreamRead, StreamWrite};
 use crate::Reply;
-use crate::item::Item;
+use crate::item::{Item, ValueKind};
 
 /// The part of a collection that a write may process, in addition to its arguments.
 #[derive(Clone, Copy)]
@@ -52,6 +54,15 @@ impl CollectionWrite<'_> {
             Self::SortedSet { op } => {
                 matches!(op, SortedSetWrite::Add { .. } | SortedSetWrite::Increment { .. })
             }
+            Self::Stream { op } => matches!(
+                op,
+                StreamWrite::Add { .. }
+                    | StreamWrite::SetId { .. }
+                    | StreamWrite::Group {
+                        op: GroupWrite::Create { .. } | GroupWrite::CreateConsumer { .. },
+                        ..
+                    }
+            ),
         }
     }
 
@@ -59,6 +70,20 @@ impl CollectionWrite<'_> {
     #[must_use]
     pub fn may_have_changed(&self, reply: &Reply<'_>) -> bool {
         match (self, reply) {
+            // These may create or remove a consumer without entries.
+            (
+                Self::Stream {
+                    op:
+                        StreamWrite::Group {
+                            op:
+                                GroupWrite::Read { .. }
+                                | GroupWrite::Claim { .. }
+                                | GroupWrite::DeleteConsumer { .. },
+                            ..
+                        },
+                },
+                _,
+            ) => true,
             (_, Reply::Nil | Reply::NilArray) | (Self::List { .. }, Reply::Int(-1)) => false,
             (_, Reply::Tuple(items) | Reply::Set(items) | Reply::Pairs(items))
                 if items.is_empty() =>
@@ -68,7 +93,11 @@ impl CollectionWrite<'_> {
             (Self::Hash { op: HashWrite::Set { .. } | HashWrite::Add { .. } }, _)
             | (Self::SortedSet { op: SortedSetWrite::Add { .. } }, _) => true,
             (
-                Self::Hash { .. } | Self::List { .. } | Self::Set { .. } | Self::SortedSet { .. },
+                Self::Hash { .. }
+                | Self::List { .. }
+                | Self::Set { .. }
+                | Self::SortedSet { .. }
+                | Self::Stream { .. },
                 Reply::Int(0),
             ) => false,
             _ => true,
@@ -90,9 +119,28 @@ impl CollectionWrite<'_> {
             }
             Self::List { op: ListWrite::Insert { .. } | ListWrite::Remove { .. } }
             | Self::SortedSet { op: SortedSetWrite::RemoveRange { .. } } => Extent::Everything,
-            Self::Hash { .. } | Self::List { .. } | Self::Set { .. } | Self::SortedSet { .. } => {
-                Extent::Nothing
-            }
+            Self::Stream { op: StreamWrite::Group { op, .. } } => op.extent(),
+            Self::Hash { .. }
+            | Self::List { .. }
+            | Self::Set { .. }
+            | Self::SortedSet { .. }
+            | Self::Stream { .. } => Extent::Nothing,
+        }
+    }
+}
+
+impl GroupWrite<'_> {
+    fn extent(&self) -> Extent {
+        match self {
+            Self::Read { delivery, .. } => Extent::Returned(delivery.count),
+            Self::Claim { ids, .. } => Extent::Returned(ids.len() as u64),
+            Self::AutoClaim { count, .. } => Extent::Returned(*count),
+            Self::DeleteConsumer { .. } => Extent::Everything,
+            Self::Create { .. }
+            | Self::SetId { .. }
+            | Self::Destroy
+            | Self::CreateConsumer { .. }
+            | Self::Acknowledge { .. } => Extent::Nothing,
         }
     }
 }
@@ -113,6 +161,24 @@ impl MultiKeyWrite<'_> {
                 Extent::Returned(count.unwrap_or(1))
             }
             Self::Store { .. } => Extent::Everything,
+            Self::ReadGroups { delivery, .. } => Extent::Returned(delivery.count),
+        }
+    }
+
+    /// The extent in one of its keys. It is smaller than [`Self::extent`] if a group has read most of a stream.
+    pub(crate) fn extent_in(&self, item: &Item, seed: u64) -> Extent {
+        /// For a lower count, the search would cost more than it saves.
+        const SEARCH_COUNT_MIN: u64 = 100;
+        match self {
+            Self::ReadGroups { cursors, group, delivery, .. }
+                if delivery.count >= SEARCH_COUNT_MIN
+                    && item.kind() == ValueKind::Stream
+                    && matches!(cursors[..], [GroupCursor::Undelivered]) =>
+            {
+                let count = Collection::new(item, seed).count_undelivered(group).unwrap_or(0);
+                Extent::Returned(delivery.count.min(count as u64))
+            }
+            _ => self.extent(),
         }
     }
 }
@@ -126,7 +192,8 @@ impl CollectionRead<'_> {
                 scan.pattern.is_some()
             }
             Self::SortedSet(SortedSetRead::Scan(scan)) => scan.pattern.is_some(),
-            Self::Hash(_) | Self::Set(_) | Self::SortedSet(_) => false,
+            Self::Stream(StreamRead::Pending { range: Some(range), .. }) => range.idle_ms_min > 0,
+            Self::Hash(_) | Self::Set(_) | Self::SortedSet(_) | Self::Stream(_) => false,
         }
     }
 }

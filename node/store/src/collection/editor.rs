@@ -120,6 +120,7 @@ const fn event_class(value_type: ValueType) -> char {
         ValueType::List => 'l',
         ValueType::Set => 's',
         ValueType::SortedSet => 'z',
+        ValueType::Stream => 't',
         ValueType::Filter => 'd',
     }
 }

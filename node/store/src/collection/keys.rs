@@ -12,7 +12,9 @@ impl<'a> MultiKeyWrite<'a> {
             Self::MoveElement { from, to, .. } | Self::MoveMember { from, to, .. } => {
                 (Some(from), slice::from_ref(to))
             }
-            Self::PopFirstList { keys, .. } | Self::PopFirstSortedSet { keys, .. } => (None, keys),
+            Self::PopFirstList { keys, .. }
+            | Self::PopFirstSortedSet { keys, .. }
+            | Self::ReadGroups { keys, .. } => (None, keys),
             Self::Store { to, source } => (Some(to), source.keys()),
         }
     }
@@ -30,7 +32,8 @@ impl<'a> MultiKeyRead<'a> {
         match self {
             Self::CombineSets { keys, .. }
             | Self::CountCommonInSets { keys, .. }
-            | Self::CountCommonInSortedSets { keys, .. } => keys,
+            | Self::CountCommonInSortedSets { keys, .. }
+            | Self::ReadStreams { keys, .. } => keys,
             Self::CombineSortedSets { combination, .. } => &combination.keys,
         }
     }

@@ -7,7 +7,7 @@ use super::op::{
 };
 use super::records::RecordBuffer;
 use super::replies::{ELEMENT_BYTES, flag, integer, owned};
-use super::{CHANGED_ELEMENTS_MAX, Collection, list, set, sorted_set};
+use super::{CHANGED_ELEMENTS_MAX, Collection, list, set, sorted_set, stream};
 use crate::events::DEL;
 use crate::write::{Outcome, Writer};
 use crate::{OpError, Reply, ValueType, Write};
@@ -45,6 +45,9 @@ impl Writer<'_> {
                 Ok(Reply::Tuple(items))
             }
             MultiKeyWrite::Store { to, ref source } => self.store(to, source),
+            MultiKeyWrite::ReadGroups { ref keys, ref cursors, group, delivery } => {
+                self.read_groups((keys, cursors), group, delivery)
+            }
         }
     }
 
@@ -165,6 +168,9 @@ impl<'a> MultiKeyWrite<'a> {
         };
         Some(match (self, reply) {
             (Self::Store { .. }, _) => return None,
+            (Self::ReadGroups { keys, cursors, group, delivery }, _) => {
+                stream::read_effects((keys, cursors), group, *delivery, reply)
+            }
             (&Self::MoveElement { from, to, from_end, to_end }, Reply::Bulk(element)) => vec![
                 of_list(
                     to,

@@ -2,6 +2,7 @@
 //!
 //! A negative index counts from the end: -1 is the last element. Ranges of indexes include both ends.
 
+use super::stream::op::{Delivery, GroupCursor, StreamCursor, StreamRead, StreamWrite};
 use crate::write_codec::logged;
 use crate::{ExpireCondition, Expiry, Glob, LongDouble, TtlForm};
 
@@ -13,6 +14,7 @@ logged! {
         List { op: ListWrite<'a> } = 1,
         Set { op: SetWrite<'a> } = 2,
         SortedSet { op: SortedSetWrite<'a> } = 3,
+        Stream { op: StreamWrite<'a> } = 4,
     }
 }
 
@@ -24,6 +26,7 @@ pub enum CollectionRead<'a> {
     List(ListRead<'a>),
     Set(SetRead<'a>),
     SortedSet(SortedSetRead<'a>),
+    Stream(StreamRead<'a>),
 }
 
 logged! {
@@ -198,6 +201,8 @@ logged! {
         PopFirstSortedSet { keys: Vec<&'a [u8]>, end: End, count: Option<u64> } = 3,
         /// `SINTERSTORE`, `ZRANGESTORE` and so on: replaces a key. Returns the number of elements.
         Store { to: &'a [u8], source: Box<Derivation<'a>> } = 4,
+        /// One attempt of `XREADGROUP`, with a cursor for each key. Returns `NilArray` if it has to wait.
+        ReadGroups { keys: Vec<&'a [u8]>, cursors: Vec<GroupCursor>, group: &'a [u8], delivery: Delivery<'a> } = 5,
     }
 }
 
@@ -213,6 +218,9 @@ pub enum MultiKeyRead<'a> {
     CountCommonInSets { keys: Vec<&'a [u8]>, limit: u64 },
     /// `ZINTERCARD`.
     CountCommonInSortedSets { keys: Vec<&'a [u8]>, limit: u64 },
+    /// One attempt of `XREAD`, with a cursor for each key, and at most `count` entries per stream. Returns `NilArray`
+    /// if there are no entries.
+    ReadStreams { keys: Vec<&'a [u8]>, cursors: Vec<StreamCursor>, count: u64 },
 }
 
 logged! {

@@ -11,7 +11,7 @@ use crate::{OpError, Reply};
 const READ_ELEMENTS_MAX: usize = 4 * CHANGED_ELEMENTS_MAX;
 
 /// A write returns at most this many bytes more than the longest value, so that a peer can forward its reply.
-const WRITE_REPLY_EXTRA_BYTES: usize = 8 << 20;
+pub(super) const WRITE_REPLY_EXTRA_BYTES: usize = 8 << 20;
 
 /// Upper bound of the header of an element in RESP, or of a score.
 pub(super) const ELEMENT_BYTES: usize = 32;

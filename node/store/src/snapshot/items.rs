@@ -76,7 +76,7 @@ pub(crate) fn decode_item(
     let is_valid = match kind {
         ValueKind::Plain | ValueKind::Modified | ValueKind::Negative => true,
         ValueKind::Filter => BloomFilter::parse(value).is_some(),
-        ValueKind::ExpiringHash => false,
+        ValueKind::ExpiringHash | ValueKind::Stream => false,
         ValueKind::Hash
         | ValueKind::List
         | ValueKind::Set

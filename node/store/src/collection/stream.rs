@@ -1,0 +1,116 @@
+//! Streams with consumer groups.
+//!
+//! A stream is one tree of sorted records, which [`layout`] defines. Unlike other collections, it continues to exist
+//! without entries.
+
+mod claim;
+mod delivery;
+mod entries;
+mod groups;
+pub(crate) mod id;
+mod info;
+mod layout;
+pub(crate) mod op;
+mod replies;
+
+use self::id::StreamId;
+use self::layout::{Key, Stream};
+use self::op::{StreamRead, StreamWrite};
+use self::replies::ReadBudget;
+use super::Collection;
+use super::editor::Editor;
+use super::replies::integer;
+use crate::read::{Reader, Tables};
+use crate::write::Outcome;
+use crate::{OpError, Reply, Store, UnixMillis, ValueType};
+
+pub(super) use self::delivery::read_effects;
+
+/// Number of entries in a node of Redis, by its default `stream-node-max-entries`.
+const NODE_ENTRIES_COUNT: usize = 100;
+
+pub(super) fn write(editor: &mut Editor<'_>, key: &[u8], op: &StreamWrite<'_>) -> Outcome {
+    match *op {
+        StreamWrite::Add { only_if_exists: true, .. } if !editor.stream().exists() => {
+            Ok(Reply::Nil)
+        }
+        StreamWrite::Add { id, ref fields, trim, .. } => entries::add(editor, id, fields, trim),
+        StreamWrite::Delete { ref ids } => entries::delete(editor, ids).map(integer),
+        StreamWrite::Trim { trim } => Ok(integer(entries::trim(editor, trim))),
+        StreamWrite::SetId { id, entries_added, max_deleted } => {
+            entries::set_id(editor, id, entries_added, max_deleted)
+        }
+        StreamWrite::Group { group, ref op } => groups::write(editor, key, group, op),
+    }
+}
+
+impl<'s> Reader<'s> {
+    pub(super) fn read_stream(
+        &self,
+        key: &[u8],
+        op: &StreamRead<'_>,
+    ) -> Result<Reply<'s>, OpError> {
+        let stream = self.collection(key, ValueType::Stream)?.stream();
+        let budget = &mut ReadBudget::default();
+        match *op {
+            StreamRead::Count => Ok(integer(stream.entries_count())),
+            StreamRead::Range { count: 0, .. } if stream.exists() => Ok(Reply::NilArray),
+            StreamRead::Range { first, last, from, count } => {
+                entries::range(stream, first..=last, from, count, budget)
+            }
+            StreamRead::Pending { group: name, range } => match (stream.group(name), range) {
+                (None, _) => Ok(replies::no_key_or_group(key, name, "")),
+                (Some(group), None) => info::pending_summary(stream, group, budget),
+                (Some(group), Some(range)) => info::pending(stream, group, range, self.now, budget),
+            },
+            _ if !stream.exists() => Err(OpError::NoSuchKey),
+            StreamRead::Info => info::summary(stream, budget),
+            StreamRead::FullInfo { count } => info::full(stream, count, budget),
+            StreamRead::Groups => info::groups(stream, budget),
+            StreamRead::Consumers { group: name } => match stream.group(name) {
+                None => Ok(replies::no_group(key, name)),
+                Some(group) => info::consumers(stream, group, self.now, budget),
+            },
+        }
+    }
+}
+
+impl<'s> Collection<'s> {
+    fn stream(self) -> Stream<'s> {
+        Stream::new(self.records)
+    }
+
+    /// The number of entries of a stream with a greater ID.
+    pub(crate) fn count_after(self, id: StreamId) -> usize {
+        id.next()
+            .map_or(0, |first| self.stream().between(Key::entries(), first..=StreamId::MAX).len())
+    }
+
+    /// The number of entries of a stream after the last delivered one. `None` if there is no such group.
+    pub(crate) fn count_undelivered(self, group: &[u8]) -> Option<usize> {
+        self.stream().group(group).map(|group| self.count_after(group.last_id))
+    }
+}
+
+impl Store {
+    /// The number of entries with a greater ID. It is 0 if the key is not a stream. Not a use of the key.
+    #[must_use]
+    pub fn stream_entries_after(&self, key: &[u8], id: StreamId, now: UnixMillis) -> usize {
+        self.stream(key, now).map_or(0, |stream| stream.count_after(id))
+    }
+
+    /// The number of entries that `XREADGROUP` with `>` can deliver. `None` if the key is not a stream with this group.
+    /// Not a use of the key.
+    #[must_use]
+    pub fn stream_undelivered(&self, key: &[u8], group: &[u8], now: UnixMillis) -> Option<usize> {
+        self.stream(key, now)?.count_undelivered(group)
+    }
+
+    fn stream(&self, key: &[u8], now: UnixMillis) -> Option<Collection<'_>> {
+        let item = self.reader(Tables::Store(self), now).find(key);
+        Collection::of_type(item, ValueType::Stream, self.seed).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,150 @@
+//! `XREADGROUP`: the delivery of entries to a consumer.
+
+use super::groups::{Progress, open_consumer, record_attempt};
+use super::id::StreamId;
+use super::layout::{Group, Pending};
+use super::op::{Delivery, GroupCursor, GroupWrite, StreamWrite};
+use super::replies::{WriteBudget, limit, no_key_or_group};
+use crate::collection::Collection;
+use crate::collection::editor::Editor;
+use crate::collection::replies::owned;
+use crate::write::{Outcome, Writer};
+use crate::{CollectionWrite, Reply, ValueType, Write};
+
+impl Writer<'_> {
+    pub(in crate::collection) fn read_groups(
+        &mut self,
+        (keys, cursors): (&[&[u8]], &[GroupCursor]),
+        name: &[u8],
+        delivery: Delivery<'_>,
+    ) -> Outcome {
+        WriteBudget::check_keys(keys)?;
+        for key in keys {
+            let stream =
+                Collection::of_type(self.reader().find(key), ValueType::Stream, self.seed)?;
+            if stream.stream().group(name).is_none() {
+                return Ok(no_group(key, name));
+            }
+        }
+        let (mut items, mut is_empty) = (Vec::with_capacity(2 * keys.len()), true);
+        let budget = &mut WriteBudget::new(self.value_bytes_max);
+        for (key, &cursor) in keys.iter().zip(cursors) {
+            let entries = self.edit(key, ValueType::Stream, |editor| {
+                let group = editor.stream().group(name);
+                Ok(group.map_or(Reply::Nil, |group| {
+                    read(editor, (name, group), cursor, delivery, budget)
+                }))
+            })?;
+            is_empty &= matches!(entries, Reply::Nil);
+            items.extend([owned(key), entries]);
+        }
+        Ok(if is_empty { Reply::NilArray } else { Reply::ByKey(items) })
+    }
+}
+
+/// One write for each stream of a [`Writer::read_groups`] that has returned `reply`.
+pub(in crate::collection) fn read_effects<'a>(
+    (keys, cursors): (&[&'a [u8]], &[GroupCursor]),
+    group: &'a [u8],
+    delivery: Delivery<'a>,
+    reply: &Reply<'_>,
+) -> Vec<Write<'a>> {
+    let items = match reply {
+        Reply::ByKey(items) => &items[..],
+        Reply::NilArray => &[],
+        _ => return Vec::new(),
+    };
+    let effects = keys.iter().zip(cursors).enumerate().map(|(at, (key, &cursor))| {
+        // The streams share the room in the reply, so the count of the request may be too high.
+        let count = match items.get(2 * at + 1) {
+            Some(Reply::Tuple(entries)) => entries.len() as u64,
+            _ => 0,
+        };
+        let op = GroupWrite::Read { cursor, delivery: Delivery { count, ..delivery } };
+        Write::Collection {
+            key,
+            op: CollectionWrite::Stream { op: StreamWrite::Group { group, op } },
+        }
+    });
+    effects.collect()
+}
+
+pub(super) fn no_group(key: &[u8], group: &[u8]) -> Reply<'static> {
+    no_key_or_group(key, group, " in XREADGROUP with GROUP option")
+}
+
+/// Returns the entries of one stream, or `Nil` if the stream is omitted from the reply.
+pub(super) fn read(
+    editor: &mut Editor<'_>,
+    (name, group): (&[u8], Group),
+    cursor: GroupCursor,
+    delivery: Delivery<'_>,
+    budget: &mut WriteBudget,
+) -> Reply<'static> {
+    let consumer = open_consumer(editor, group, delivery.consumer);
+    let count = limit(delivery.count);
+    let (reply, pending_count) = match cursor {
+        GroupCursor::PendingAfter { id } => {
+            (Reply::Tuple(read_again(editor, group, (consumer.number, id), count, budget)), 0)
+        }
+        GroupCursor::Undelivered => {
+            let (mut ids, entries) = read_new(editor, (name, group), count, budget);
+            if !delivery.needs_acknowledgement {
+                ids.clear();
+            }
+            let delivered_at = editor.stamp.millis();
+            let pending = Pending { consumer: consumer.number, delivered_at, deliveries_count: 1 };
+            editor.put_all_pending(group, &ids, pending);
+            (if entries.is_empty() { Reply::Nil } else { Reply::Tuple(entries) }, ids.len())
+        }
+    };
+    record_attempt(editor, group, (delivery.consumer, consumer), pending_count);
+    reply
+}
+
+/// Moves the group past its next entries, and returns their IDs and their replies.
+fn read_new(
+    editor: &mut Editor<'_>,
+    (name, group): (&[u8], Group),
+    count: usize,
+    budget: &mut WriteBudget,
+) -> (Vec<StreamId>, Vec<Reply<'static>>) {
+    let stream = editor.stream();
+    let entries = stream.entries_after(group.last_id).take(count);
+    let (ids, replies): (Vec<_>, Vec<_>) = entries
+        .take_while(|&entry| budget.take(Some(entry)))
+        .map(|entry| (entry.id, entry.reply().into_owned()))
+        .unzip();
+    if !ids.is_empty() {
+        let progress = Progress::of(stream);
+        editor.put_group(name, ids.iter().fold(group, |group, &id| progress.advance(group, id)));
+        editor.count_examined(ids.len());
+    }
+    (ids, replies)
+}
+
+/// Returns the pending entries of a consumer after an ID. A deleted entry has no fields, and is not counted as delivered.
+fn read_again(
+    editor: &mut Editor<'_>,
+    group: Group,
+    (consumer, after): (u64, StreamId),
+    count: usize,
+    budget: &mut WriteBudget,
+) -> Vec<Reply<'static>> {
+    let (stream, delivered_at) = (editor.stream(), editor.stamp.millis());
+    let (mut replies, mut delivered) = (Vec::new(), Vec::new());
+    let owned = stream.pending_from(group, Some(consumer), after).skip_while(|it| it.0 == after);
+    for (id, pending) in owned.take(count) {
+        let entry = stream.entry(id);
+        if !budget.take(entry) {
+            break;
+        }
+        let deleted = || Reply::Tuple(vec![id.reply(), Reply::NilArray]);
+        replies.push(entry.map_or_else(deleted, |entry| entry.reply().into_owned()));
+        let deliveries_count = pending.deliveries_count.wrapping_add(1);
+        delivered.extend(entry.map(|_| (id, Pending { consumer, delivered_at, deliveries_count })));
+    }
+    editor.count_examined(replies.len());
+    delivered.into_iter().for_each(|(id, pending)| editor.put_pending(group, id, pending));
+    replies
+}

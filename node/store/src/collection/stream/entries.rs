@@ -1,0 +1,163 @@
+//! Commands for the entries of a stream, without consumer groups.
+
+use std::ops::RangeInclusive;
+
+use super::NODE_ENTRIES_COUNT;
+use super::id::StreamId;
+use super::layout::{Entry, Header, Key, Stream};
+use super::op::{NewStreamId, StreamCursor, Trim, TrimThreshold};
+use super::replies::{ReadBudget, WriteBudget, limit};
+use crate::collection::editor::Editor;
+use crate::collection::records::RecordBuffer;
+use crate::collection::replies::{at_end, check_changed, owned};
+use crate::read::Reader;
+use crate::write::Outcome;
+use crate::{End, OpError, Reply, UnixMillis, ValueType};
+
+pub(super) fn add(
+    editor: &mut Editor<'_>,
+    id: NewStreamId,
+    fields: &[&[u8]],
+    trimming: Option<Trim>,
+) -> Outcome {
+    let header = editor.stream().header();
+    let id = id.resolve(header.last_id, editor.stamp)?;
+    let fields: RecordBuffer = fields.iter().copied().collect();
+    let entry = Entry { id, fields: fields.records() };
+    if !WriteBudget::new(editor.value_bytes_max).take(Some(entry)) {
+        return Err(OpError::EntryTooLarge);
+    }
+    let entries_added = header.entries_added.wrapping_add(1);
+    editor.put_header(Header { last_id: id, entries_added, ..header });
+    editor.put_entry(entry);
+    editor.notify("xadd");
+    if let Some(trimming) = trimming {
+        trim(editor, trimming);
+    }
+    Ok(id.reply())
+}
+
+impl NewStreamId {
+    fn resolve(self, last: StreamId, now: UnixMillis) -> Result<StreamId, OpError> {
+        let next = last.next().ok_or(OpError::StreamExhausted)?;
+        let id = match self {
+            Self::Automatic => next.max(StreamId { millis: now.millis(), sequence: 0 }),
+            Self::NextAt { millis } if millis == next.millis => next,
+            Self::NextAt { millis } => StreamId { millis, sequence: 0 },
+            Self::Exact { id } => id,
+        };
+        if id < next { Err(OpError::EntryIdTooLow) } else { Ok(id) }
+    }
+}
+
+pub(super) fn delete(editor: &mut Editor<'_>, ids: &[StreamId]) -> Result<usize, OpError> {
+    check_changed(ids.len())?;
+    let (mut header, mut count) = (editor.stream().header(), 0);
+    for &id in ids {
+        if editor.remove_record(&Key::entries().id(id)) {
+            (header.max_deleted, count) = (header.max_deleted.max(id), count + 1);
+        }
+    }
+    if count > 0 {
+        editor.put_header(header);
+        editor.notify("xdel");
+    }
+    Ok(count)
+}
+
+/// Returns the number of removed entries.
+pub(super) fn trim(editor: &mut Editor<'_>, trim: Trim) -> usize {
+    let stream = editor.stream();
+    let all = stream.all(Key::entries());
+    let kept_count = match trim.threshold {
+        TrimThreshold::Newest { count } => limit(count),
+        TrimThreshold::From { id } => stream.between(Key::entries(), id..=StreamId::MAX).len(),
+    };
+    let mut count = all.len().saturating_sub(kept_count);
+    if let Some(count_max) = trim.approximate_limit {
+        // Redis removes whole nodes. Without `XDEL`, a node ends with every 100th added entry, and with the last one.
+        count = count.min(limit(count_max));
+        if count < all.len() {
+            let end = stream.header().entries_added.wrapping_sub((all.len() - count) as u64);
+            count = count.saturating_sub(limit(end % NODE_ENTRIES_COUNT as u64));
+        }
+    }
+    if count > 0 {
+        editor.remove(all.start..all.start + count);
+        editor.notify("xtrim");
+    }
+    count
+}
+
+pub(super) fn set_id(
+    editor: &mut Editor<'_>,
+    last_id: StreamId,
+    entries_added: Option<u64>,
+    max_deleted: Option<StreamId>,
+) -> Outcome {
+    let stream = editor.stream();
+    let header = stream.header();
+    if !stream.exists() {
+        return Err(OpError::NoSuchKey);
+    }
+    if last_id < header.max_deleted {
+        return Err(OpError::LastIdBelowDeleted);
+    }
+    if stream.id_at(Key::entries(), End::Back).is_some_and(|id| last_id < id) {
+        return Err(OpError::LastIdBelowEntry);
+    }
+    if entries_added.is_some_and(|count| limit(count) < stream.entries_count()) {
+        return Err(OpError::EntriesAddedTooLow);
+    }
+    let entries_added = entries_added.unwrap_or(header.entries_added);
+    let max_deleted = max_deleted.unwrap_or(header.max_deleted);
+    editor.put_header(Header { last_id, max_deleted, entries_added, ..header });
+    editor.notify("xsetid");
+    Ok(Reply::Ok)
+}
+
+pub(super) fn range<'s>(
+    stream: Stream<'s>,
+    ids: RangeInclusive<StreamId>,
+    from: End,
+    count: u64,
+    budget: &mut ReadBudget,
+) -> Result<Reply<'s>, OpError> {
+    let positions = at_end(stream.between(Key::entries(), ids), from, count);
+    budget.list(stream.entries_at(positions, from), 0, ReadBudget::entry)
+}
+
+impl StreamCursor {
+    /// The ID before this position.
+    pub(super) fn id_in(self, stream: Stream<'_>) -> StreamId {
+        match self {
+            Self::After { id } => id,
+            Self::Last => stream.header().last_id,
+            Self::BeforeLast => {
+                let before = stream.id_at(Key::entries(), End::Back).and_then(StreamId::previous);
+                before.unwrap_or_else(|| stream.header().last_id)
+            }
+        }
+    }
+}
+
+impl<'s> Reader<'s> {
+    /// `XREAD`.
+    pub(in crate::collection) fn read_streams(
+        &self,
+        keys: &[&[u8]],
+        cursors: &[StreamCursor],
+        count: u64,
+    ) -> Result<Reply<'s>, OpError> {
+        let (mut items, mut budget) = (Vec::new(), ReadBudget::default());
+        for (key, cursor) in keys.iter().zip(cursors) {
+            let stream = self.collection(key, ValueType::Stream)?.stream();
+            let mut entries =
+                stream.entries_after(cursor.id_in(stream)).take(limit(count)).peekable();
+            if entries.peek().is_some() {
+                items.extend([owned(key), budget.list(entries, 0, ReadBudget::entry)?]);
+            }
+        }
+        Ok(if items.is_empty() { Reply::NilArray } else { Reply::ByKey(items) })
+    }
+}

@@ -1,0 +1,204 @@
+//! Operations on streams. Their replies are those of the named commands in Redis 7.2.
+//!
+//! Ranges of IDs include both ends. A count of `u64::MAX` is no limit.
+
+use super::id::StreamId;
+use crate::End;
+use crate::write_codec::logged;
+
+logged! {
+    /// A change to a stream. It is not removed with its last entry.
+    #[derive(Clone, Debug, PartialEq)]
+    pub enum StreamWrite<'a> {
+        /// `XADD`, and with `only_if_exists` `NOMKSTREAM`. `fields` are names, each followed by its value.
+        Add { id: NewStreamId, fields: Vec<&'a [u8]>, trim: Option<Trim>, only_if_exists: bool } = 0,
+        /// `XDEL`.
+        Delete { ids: Vec<StreamId> } = 1,
+        /// `XTRIM`.
+        Trim { trim: Trim } = 2,
+        /// `XSETID`.
+        SetId { id: StreamId, entries_added: Option<u64>, max_deleted: Option<StreamId> } = 3,
+        /// A change to the consumer group with this name.
+        Group { group: &'a [u8], op: GroupWrite<'a> } = 4,
+    }
+}
+
+logged! {
+    /// A change to a consumer group.
+    #[derive(Clone, Debug, PartialEq)]
+    pub enum GroupWrite<'a> {
+        /// `XGROUP CREATE`, and with `creates_stream` `MKSTREAM`.
+        Create { cursor: StreamCursor, entries_read: Option<u64>, creates_stream: bool } = 0,
+        /// `XGROUP SETID`.
+        SetId { cursor: StreamCursor, entries_read: Option<u64> } = 1,
+        /// `XGROUP DESTROY`.
+        Destroy = 2,
+        /// `XGROUP CREATECONSUMER`.
+        CreateConsumer { consumer: &'a [u8] } = 3,
+        /// `XGROUP DELCONSUMER`.
+        DeleteConsumer { consumer: &'a [u8] } = 4,
+        /// The effect of [`crate::MultiKeyWrite::ReadGroups`] on one stream. Returns its entries, or `Nil`.
+        Read { cursor: GroupCursor, delivery: Delivery<'a> } = 5,
+        /// `XACK`.
+        Acknowledge { ids: Vec<StreamId> } = 6,
+        /// `XCLAIM`.
+        Claim { claim: Claim<'a>, ids: Vec<StreamId>, options: Box<ClaimOptions> } = 7,
+        /// `XAUTOCLAIM`.
+        AutoClaim { claim: Claim<'a>, first: StreamId, count: u64 } = 8,
+    }
+}
+
+/// A read of a stream.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "each field is named after its command argument")]
+pub enum StreamRead<'a> {
+    /// `XLEN`.
+    Count,
+    /// `XRANGE` ([`End::Front`]), `XREVRANGE`.
+    Range { first: StreamId, last: StreamId, from: End, count: u64 },
+    /// `XPENDING`. Without a range: the summary.
+    Pending { group: &'a [u8], range: Option<PendingRange<'a>> },
+    /// `XINFO STREAM`.
+    Info,
+    /// `XINFO STREAM … FULL`. `count` limits each list of entries.
+    FullInfo { count: u64 },
+    /// `XINFO GROUPS`.
+    Groups,
+    /// `XINFO CONSUMERS`.
+    Consumers { group: &'a [u8] },
+}
+
+logged! {
+    /// The ID of a new entry.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum NewStreamId {
+        /// `*`: from the time of the write.
+        Automatic = 0,
+        /// `millis-*`: the next sequence number for this time.
+        NextAt { millis: u64 } = 1,
+        Exact { id: StreamId } = 2,
+    }
+}
+
+logged! {
+    /// A position in a stream, between two entries.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum StreamCursor {
+        /// Before the first entry with a greater ID.
+        After { id: StreamId } = 0,
+        /// `$`: after the last entry that was added.
+        Last = 1,
+        /// `+` of Redis 7.4: before the last entry that exists. Without entries, the same as `Last`.
+        BeforeLast = 2,
+    }
+}
+
+logged! {
+    /// The entries that a consumer reads.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum GroupCursor {
+        /// `>`: those that were not delivered to any consumer of the group.
+        Undelivered = 0,
+        /// Its own pending entries with a greater ID.
+        PendingAfter { id: StreamId } = 1,
+    }
+}
+
+logged! {
+    /// The options of `XREADGROUP`.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct Delivery<'a> {
+        /// The name of the reader. It is created if it does not exist.
+        pub consumer: &'a [u8],
+        /// Maximum number of entries per stream. There are fewer if the reply would be too large.
+        pub count: u64,
+        /// False for `NOACK`: the entries do not become pending.
+        pub needs_acknowledgement: bool,
+    }
+}
+
+logged! {
+    /// The removal of the oldest entries.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct Trim {
+        /// The entries that must remain.
+        pub threshold: TrimThreshold,
+        /// `~`: removes only whole blocks of 100 entries or all entries, and at most this many. `None`: exact.
+        pub approximate_limit: Option<u64>,
+    }
+}
+
+logged! {
+    /// The entries that a [`Trim`] keeps.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum TrimThreshold {
+        /// `MAXLEN`.
+        Newest { count: u64 } = 0,
+        /// `MINID`.
+        From { id: StreamId } = 1,
+    }
+}
+
+logged! {
+    /// The arguments that `XCLAIM` and `XAUTOCLAIM` share.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct Claim<'a> {
+        /// The name of the new owner. It is created if it does not exist.
+        pub consumer: &'a [u8],
+        /// Minimum time since the last delivery of an entry.
+        pub idle_ms_min: u64,
+        /// `JUSTID`: returns no fields, and does not count as a delivery.
+        pub only_ids: bool,
+    }
+}
+
+logged! {
+    /// The options of `XCLAIM`.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct ClaimOptions {
+        /// The new time of the last delivery.
+        pub delivered: DeliveryTime,
+        /// `RETRYCOUNT`: the new number of deliveries.
+        pub deliveries_count: Option<u64>,
+        /// `FORCE`: also claims entries that are not pending.
+        pub is_forced: bool,
+        /// `LASTID`: the new last delivered ID of the group, if it is greater.
+        pub last_id: StreamId,
+    }
+}
+
+impl ClaimOptions {
+    /// No options.
+    pub const NONE: Self = Self {
+        delivered: DeliveryTime::Ago { millis: 0 },
+        deliveries_count: None,
+        is_forced: false,
+        last_id: StreamId::MIN,
+    };
+}
+
+logged! {
+    /// The time of a delivery. One before the Unix epoch or after the write becomes the time of the write.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum DeliveryTime {
+        /// `IDLE`.
+        Ago { millis: i64 } = 0,
+        /// `TIME`.
+        At { millis: i64 } = 1,
+    }
+}
+
+/// A selection of pending entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PendingRange<'a> {
+    /// The lowest ID.
+    pub first: StreamId,
+    /// The highest ID.
+    pub last: StreamId,
+    /// Maximum number of entries.
+    pub count: u64,
+    /// Minimum time since the last delivery.
+    pub idle_ms_min: u64,
+    /// Only the entries of this consumer.
+    pub consumer: Option<&'a [u8]>,
+}

@@ -1,0 +1,113 @@
+//! Parts of the replies for streams, and the limits of their size.
+
+use std::borrow::Cow;
+
+use super::id::StreamId;
+use super::layout::Entry;
+use crate::collection::CHANGED_ELEMENTS_MAX;
+use crate::collection::replies::{ELEMENT_BYTES, WRITE_REPLY_EXTRA_BYTES, bulk, check_read};
+use crate::{OpError, Reply};
+
+/// Upper bound of an ID in a reply, with the headers of its entry.
+const ID_BYTES: usize = 5 * ELEMENT_BYTES;
+
+/// The part of the reply of a write that is reserved for its keys, so that there is always room for one entry.
+const KEYS_BYTES_MAX: usize = WRITE_REPLY_EXTRA_BYTES / 2;
+
+/// An error repeats at most this many bytes of a name.
+const ECHO_BYTES_MAX: usize = 1024;
+
+impl StreamId {
+    pub(super) fn reply(self) -> Reply<'static> {
+        Reply::Bulk(Cow::Owned(self.to_bytes()))
+    }
+}
+
+impl<'s> Entry<'s> {
+    pub(super) fn reply(self) -> Reply<'s> {
+        Reply::Tuple(vec![self.id.reply(), Reply::Tuple(self.fields.map(bulk).collect())])
+    }
+}
+
+/// A counter or a time. Values above `i64::MAX` wrap around, as in Redis.
+pub(super) const fn unsigned(number: u64) -> Reply<'static> {
+    Reply::Int(number.cast_signed())
+}
+
+/// The number of elements in the reply of a read so far.
+#[derive(Default)]
+pub(super) struct ReadBudget(usize);
+
+impl ReadBudget {
+    /// Adds elements, before memory is allocated for them.
+    pub(super) fn spend(&mut self, elements_count: usize) -> Result<(), OpError> {
+        self.0 += elements_count;
+        check_read(self.0)
+    }
+
+    pub(super) fn entry<'s>(&mut self, entry: Entry<'s>) -> Result<Reply<'s>, OpError> {
+        self.spend(1 + entry.fields.len()).map(|()| entry.reply())
+    }
+
+    /// A list in which each item has `width` elements, in addition to those that `reply` spends.
+    pub(super) fn list<'s, T>(
+        &mut self,
+        items: impl Iterator<Item = T>,
+        width: usize,
+        mut reply: impl FnMut(&mut Self, T) -> Result<Reply<'s>, OpError>,
+    ) -> Result<Reply<'s>, OpError> {
+        let replies = items.map(|item| self.spend(width).and_then(|()| reply(self, item)));
+        replies.collect::<Result<_, _>>().map(Reply::Tuple)
+    }
+}
+
+/// The room that is left in the reply of a write. Every entry fits into a new budget: `XADD` rejects others.
+pub(super) struct WriteBudget {
+    bytes: usize,
+    entries_count: usize,
+}
+
+impl WriteBudget {
+    pub(super) const fn new(value_bytes_max: usize) -> Self {
+        let bytes = value_bytes_max + WRITE_REPLY_EXTRA_BYTES - KEYS_BYTES_MAX - ID_BYTES;
+        Self { bytes, entries_count: CHANGED_ELEMENTS_MAX }
+    }
+
+    /// Checks the keys that a write may return.
+    pub(super) fn check_keys(keys: &[&[u8]]) -> Result<(), OpError> {
+        let bytes: usize = keys.iter().map(|key| key.len() + 2 * ELEMENT_BYTES).sum();
+        if bytes > KEYS_BYTES_MAX { Err(OpError::ReplyTooLarge) } else { Ok(()) }
+    }
+
+    /// Takes the room for an entry, or for only an ID. Returns false if it does not fit.
+    pub(super) fn take(&mut self, entry: Option<Entry<'_>>) -> bool {
+        let fields = entry.map(|entry| entry.fields).unwrap_or_default();
+        let bytes = ID_BYTES + fields.as_bytes().len() + fields.len() * ELEMENT_BYTES;
+        let fits = bytes <= self.bytes && self.entries_count > 0;
+        if fits {
+            (self.bytes, self.entries_count) = (self.bytes - bytes, self.entries_count - 1);
+        }
+        fits
+    }
+}
+
+/// Converts a limit for [`Iterator::take`].
+pub(super) fn limit(count: u64) -> usize {
+    usize::try_from(count).unwrap_or(usize::MAX)
+}
+
+/// The error of `XGROUP` and `XINFO` for a missing group.
+pub(super) fn no_group(key: &[u8], group: &[u8]) -> Reply<'static> {
+    let (key, group) = (echo(key), echo(group));
+    Reply::ErrorText(format!("NOGROUP No such consumer group '{group}' for key name '{key}'"))
+}
+
+/// The error of the other commands for a missing group.
+pub(super) fn no_key_or_group(key: &[u8], group: &[u8], suffix: &str) -> Reply<'static> {
+    let (key, group) = (echo(key), echo(group));
+    Reply::ErrorText(format!("NOGROUP No such key '{key}' or consumer group '{group}'{suffix}"))
+}
+
+fn echo(name: &[u8]) -> String {
+    String::from_utf8_lossy(&name[..name.len().min(ECHO_BYTES_MAX)]).replace(['\r', '\n'], " ")
+}
