@@ -175,6 +175,7 @@ impl Stats {
             | Reply::ErrorText(_)
             | Reply::Double(_)
             | Reply::DoubleText(_)
+            | Reply::Degrees(_)
             | Reply::Map(_)
             | Reply::BulkMap(_)
             | Reply::Bool(_) => self.keyspace.count(1, 0),

@@ -10,7 +10,9 @@ use crate::{
     arguments::{Argument, ArgumentKind, KeySpec, LastKey, arguments_of, is_key, key_specs},
     commands, encode_error,
     lookup::{find_full, resolve_name},
-    number, parse,
+    number,
+    optional_keys::{Access, OptionalKey, optional_key_specs, optional_keys},
+    parse,
     spec::{AclCategory, Deprecated, Flag},
 };
 
@@ -52,12 +54,13 @@ fn write_entries(out: &mut Encoder<'_>) {
 }
 
 fn write_entry(out: &mut Encoder<'_>, spec: &CommandSpec) {
-    let keys = key_specs(spec);
+    let (keys, optional_keys) = (key_specs(spec), optional_key_specs(spec));
     let (first, last, step) = key_range(&keys);
     out.array(10);
     out.bulk(spec.name.as_bytes());
     out.integer(i64::from(spec.arity));
-    let is_movable = keys.iter().any(|keys| !matches!(keys.last, LastKey::At(_)));
+    let is_movable =
+        !optional_keys.is_empty() || keys.iter().any(|keys| !matches!(keys.last, LastKey::At(_)));
     let flags = if is_movable { spec.flags.with(Flag::MovableKeys) } else { spec.flags };
     write_words(out, flags.iter().map(|flag| flag.name()));
     out.integer(first);
@@ -68,10 +71,11 @@ fn write_entry(out: &mut Encoder<'_>, spec: &CommandSpec) {
     for tip in spec.tips {
         out.bulk(tip.as_bytes());
     }
-    out.set(keys.len());
+    out.set(keys.len() + optional_keys.len());
     for keys in &keys {
         write_key_spec(out, keys);
     }
+    optional_keys.iter().for_each(|key| write_optional_key_spec(out, key));
     // Redis encodes an empty set, but an array of subcommands.
     match spec.subcommands.len() {
         0 => out.set(0),
@@ -131,6 +135,28 @@ fn write_key_spec(out: &mut Encoder<'_>, keys: &KeySpec) {
     out.bulk(b"spec");
     out.map(3);
     for (name, number) in fields {
+        out.bulk(name.as_bytes());
+        out.integer(number);
+    }
+}
+
+fn write_optional_key_spec(out: &mut Encoder<'_>, key: &OptionalKey) {
+    let begin_part = |out: &mut Encoder<'_>, name: &str, kind, fields_count| {
+        out.bulk(name.as_bytes());
+        out.map(2);
+        write_field(out, "type", kind);
+        out.bulk(b"spec");
+        out.map(fields_count);
+    };
+    out.map(3);
+    out.bulk(b"flags");
+    write_words(out, key.access.iter().copied());
+    begin_part(out, "begin_search", "keyword", 2);
+    write_field(out, "keyword", key.keyword);
+    out.bulk(b"startfrom");
+    out.integer(key.start as i64);
+    begin_part(out, "find_keys", "range", 3);
+    for (name, number) in [("lastkey", 0), ("keystep", 1), ("limit", 0)] {
         out.bulk(name.as_bytes());
         out.integer(number);
     }
@@ -228,6 +254,7 @@ fn type_of_value(name: &str) -> &'static str {
         "pattern" => "pattern",
         "unix-time-seconds" | "unix-time-milliseconds" => "unix-time",
         "fraction" | "score" | "weight" | "timeout-seconds" => "double",
+        "longitude" | "latitude" | "radius" | "width" | "height" => "double",
         "seconds" | "milliseconds" | "increment" | "decrement" | "start" | "end" | "offset"
         | "count" | "cursor" | "index" | "destination-db" | "timeout" | "numreplicas"
         | "protover" | "client-id" | "slot" | "port" | "cluster-bus-port" | "numkeys" | "bit"
@@ -285,9 +312,6 @@ fn reduced_access(words: &[&[u8]]) -> Option<Access> {
     matches!(command, Ok(Command::Read(_))).then_some(&["RO", "access"])
 }
 
-/// The type of access to a key: [`KeySpec::access`].
-type Access = &'static [&'static str];
-
 fn keys_in<'a>(words: &[&'a [u8]]) -> Result<Vec<(&'a [u8], Access)>, CommandError> {
     let spec = resolve_name(Args::from(words)).ok_or(CommandError::GetKeysUnknown)?;
     keys_by_spec(spec, words)
@@ -324,6 +348,7 @@ fn keys_by_spec<'a>(
             words[keys.first..end].iter().step_by(keys.step).map(|&key| (key, keys.access)),
         );
     }
+    found.extend(optional_keys(spec, words));
     Ok(found)
 }
 

@@ -163,6 +163,9 @@ pub enum CommandError {
     /// This operation on sorted sets has a `numkeys` below 1.
     #[error("ERR at least 1 input key is needed for '{0}' command")]
     NoInputKeys(&'static str),
+    /// An invalid argument of a geo command, with a text that names it.
+    #[error("ERR {0}")]
+    Geo(String),
     /// `COPY` with the same source and destination.
     #[error("ERR source and destination objects are the same")]
     SameObject,

@@ -427,12 +427,16 @@ mod tests {
     use crate::commands as all_commands;
 
     /// Typical command lines; they cover most kinds of keys, values and options.
-    const EXAMPLES: [&str; 37] = [
+    const EXAMPLES: &[&str] = &[
         "XADD x 1-1 a 1\nXADD x 1-* b 2\nXADD x MAXLEN 2 * c 3\nXDEL x 1-2\nXREVRANGE x + (1 COUNT 2\nXLEN x\n",
         "XADD x 5 a 1\nXTRIM x MINID ~ 9 LIMIT 5\nXSETID x 7 ENTRIESADDED 3\nXREAD STREAMS x {x}2 0 $\n",
         "XGROUP CREATE x g $ MKSTREAM\nXADD x 1 a 1\nXREADGROUP GROUP g c STREAMS x x > 0\nXACK x g 1\nXINFO GROUPS x\n",
         "XADD x 1 a 1\nXGROUP CREATE x g 0\nXCLAIM x g c 0 1 FORCE IDLE 5\nXAUTOCLAIM x g d 5 -\nXPENDING x g - + 9\n",
         "XGROUP CREATE x g 0 MKSTREAM\nXGROUP SETID x h 0\nXGROUP CREATECONSUMER x g c\nXGROUP DELCONSUMER x g c\n",
+        "GEOADD g 13 38 a 15 37 b 180 -85 c\nZADD g -1 d\nGEOPOS g a d z\nGEOHASH g c\nGEODIST g a b km\n\
+         GEOSEARCH g FROMMEMBER a BYBOX 400 1e9 km DESC COUNT 2 ANY WITHCOORD WITHDIST WITHHASH\n",
+        "GEOADD g NX CH 1 2 a 1 3 b\nGEOSEARCHSTORE {g}2 g FROMLONLAT 1 2 BYRADIUS inf mi STOREDIST\n\
+         GEORADIUS g 1 2 0 m STORE g\nGEORADIUSBYMEMBER {g}2 a 9 ft COUNT 1\n",
         "HSET h a 1 b x\nHINCRBY h a 2\nHINCRBYFLOAT h a .5\nHSETNX h c 3\nHDEL h b\nHGETALL h\nGET h\n",
         "HMSET h a 1 b 2\nHRANDFIELD h -3 WITHVALUES\nHSCAN h 0 MATCH a* NOVALUES\nHMGET h a z\nDUMP h\n",
         "HSETEX h FNX PX 9 FIELDS 2 a 1 b 2\nHPERSIST h FIELDS 1 a\n@10\nHTTL h FIELDS 2 a b\nHLEN h\n",

@@ -28,6 +28,7 @@ mod keys;
 mod lookup;
 mod monitor;
 mod number;
+mod optional_keys;
 mod parse;
 mod pubsub;
 mod reply;

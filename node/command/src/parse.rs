@@ -28,6 +28,7 @@ pub(crate) mod dump;
 mod expiry;
 pub(crate) mod filters;
 pub(crate) mod generic;
+pub(crate) mod geo;
 pub(crate) mod hash_expiry;
 pub(crate) mod hashes;
 pub(crate) mod hoard;

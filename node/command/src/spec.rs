@@ -129,6 +129,8 @@ named! {
         HyperLogLog "@hyperloglog",
         /// For streams.
         Stream "@stream",
+        /// For positions.
+        Geo "@geo",
         /// For channels.
         PubSub "@pubsub",
         /// For administrators.
@@ -163,6 +165,7 @@ pub(crate) enum CommandGroup {
     SortedSet,
     HyperLogLog,
     Stream,
+    Geo,
     Connection,
     /// Nodes.
     Server,
@@ -194,6 +197,7 @@ impl CommandGroup {
             Self::SortedSet => ("sorted-set", Some(AclCategory::SortedSet)),
             Self::HyperLogLog => ("hyperloglog", Some(AclCategory::HyperLogLog)),
             Self::Stream => ("stream", Some(AclCategory::Stream)),
+            Self::Geo => ("geo", Some(AclCategory::Geo)),
             Self::Connection => ("connection", Some(AclCategory::Connection)),
             Self::Server => ("server", None),
             Self::Cluster => ("cluster", None),
@@ -336,6 +340,7 @@ impl CommandSpec {
             | AclCategory::SortedSet
             | AclCategory::HyperLogLog
             | AclCategory::Stream
+            | AclCategory::Geo
             | AclCategory::Scripting
             | AclCategory::PubSub
             | AclCategory::Connection

@@ -43,8 +43,8 @@ use crate::{
     CommandSpec,
     parse::{
         acl, bitmaps, client, cluster, command, compare, config, connection, debug, dump, filters,
-        generic, hash_expiry, hashes, hoard, hyperloglog, latency, lists, memory, module, object,
-        pubsub, queues, scripting, server, sets, slowlog, sorted_ranges, sorted_sets,
+        generic, geo, hash_expiry, hashes, hoard, hyperloglog, latency, lists, memory, module,
+        object, pubsub, queues, scripting, server, sets, slowlog, sorted_ranges, sorted_sets,
         stream_groups, streams, strings, transactions,
     },
 };
@@ -124,6 +124,7 @@ const GROUPS: &[&[CommandSpec]] = &[
     hyperloglog::COMMANDS,
     streams::COMMANDS,
     stream_groups::COMMANDS,
+    geo::COMMANDS,
     dump::COMMANDS,
     generic::COMMANDS,
     object::COMMANDS,

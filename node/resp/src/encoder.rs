@@ -115,6 +115,15 @@ impl<'a> Encoder<'a> {
             Some(integer) => digits.format(integer),
             None => format_in(&mut buffer, format_args!("{}", Double(number))),
         };
+        self.formatted_double(text);
+    }
+
+    /// A floating-point number with 17 decimal places, without zeros at the end. RESP2: a string.
+    pub fn fixed_double(&mut self, number: f64) {
+        self.formatted_double(format!("{number:.17}").trim_end_matches('0').trim_end_matches('.'));
+    }
+
+    fn formatted_double(&mut self, text: &str) {
         match self.protocol {
             Protocol::Resp2 => self.bulk(text.as_bytes()),
             Protocol::Resp3 => {

@@ -41,7 +41,9 @@ pub(super) fn reply_bytes(reply: &Reply<'_>) -> usize {
         | Reply::Int(_)
         | Reply::Status(_)
         | Reply::Bool(_) => HEADER_BYTES_MAX,
-        Reply::Double(_) | Reply::DoubleText(_) => HEADER_BYTES_MAX + DOUBLE_BYTES_MAX,
+        Reply::Double(_) | Reply::DoubleText(_) | Reply::Degrees(_) => {
+            HEADER_BYTES_MAX + DOUBLE_BYTES_MAX
+        }
         Reply::Bulk(value) => HEADER_BYTES_MAX + value.len(),
         Reply::Map(fields) | Reply::BulkMap(fields) => {
             let bytes = fields.iter().map(|(name, value)| name.len() + reply_bytes(value));

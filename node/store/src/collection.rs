@@ -7,6 +7,7 @@
 mod combine;
 pub(crate) mod cost;
 pub(crate) mod editor;
+pub(crate) mod geo;
 mod hash;
 mod keys;
 mod list;

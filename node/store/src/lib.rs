@@ -58,6 +58,9 @@ pub use access::InitialAccess;
 pub use awaited::{Awaited, Supply};
 pub use bitfield::{BitField, FieldOp, FieldOverflow, FieldType};
 pub use bitmap::{BitOperator, BitRange, BitUnit};
+pub use collection::geo::op::{
+    DistanceUnit, GeoCenter, GeoDetails, GeoPosition, GeoRead, GeoSearch, GeoShape, GeoStorage,
+};
 pub use collection::op::{
     Aggregate, Bounds, CollectionRead, CollectionWrite, Combination, Comparison, Derivation,
     ElementScan, End, HashRead, HashWrite, LexBound, ListRead, ListWrite, MultiKeyRead,

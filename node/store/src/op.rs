@@ -411,6 +411,8 @@ pub enum Reply<'a> {
     Double(f64),
     /// A floating-point number that is a string in both protocols.
     DoubleText(f64),
+    /// A coordinate: a `Double` with 17 decimal places.
+    Degrees(f64),
     /// A number.
     Int(i64),
     /// A value.
@@ -547,6 +549,9 @@ pub enum OpError {
          option to create an empty stream automatically."
     )]
     GroupWithoutStream,
+    /// The member at the center of a search does not exist.
+    #[error("ERR could not decode requested zset member")]
+    NoGeoMember,
     /// The operation would stall the node. Our own text.
     #[error(
         "ERR one command can combine, select or remove at most 1000000 elements; use several commands"
@@ -610,6 +615,7 @@ impl Reply<'_> {
             Reply::Pairs(items) => Reply::Pairs(owned(items)),
             Reply::ByKey(items) => Reply::ByKey(owned(items)),
             Reply::DoubleText(number) => Reply::DoubleText(number),
+            Reply::Degrees(number) => Reply::Degrees(number),
             Reply::NilArray => Reply::NilArray,
             Reply::Double(number) => Reply::Double(number),
             Reply::Map(fields) => {

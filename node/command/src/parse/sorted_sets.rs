@@ -16,7 +16,8 @@ use super::{
 use crate::{CommandError, number};
 
 pub(super) const LOGARITHMIC: &str = "O(log n) in the number of members";
-const LOGARITHMIC_EACH: &str = "O(log n) in the number of members, for each affected member";
+pub(super) const LOGARITHMIC_EACH: &str =
+    "O(log n) in the number of members, for each affected member";
 const SORTING: &str = "O(n log n) in the number of members of all keys";
 
 table! { SortedSet;
@@ -131,7 +132,7 @@ fn zadd(request: Request<'_>) -> Parsed<'_> {
     write(request, SortedSetWrite::Add { members, when, counts_changed })
 }
 
-fn score_condition([nx, xx, gt, lt]: [bool; 4]) -> Result<ScoreCondition, CommandError> {
+pub(super) fn score_condition([nx, xx, gt, lt]: [bool; 4]) -> Result<ScoreCondition, CommandError> {
     let presence = match (nx, xx) {
         (false, false) => Presence::Any,
         (true, false) => Presence::Absent,

@@ -3,6 +3,7 @@
 mod any_request;
 mod collections;
 mod expiry;
+mod geo;
 mod globs;
 mod grammar;
 mod loads_and_filters;

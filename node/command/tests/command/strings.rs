@@ -11,14 +11,14 @@ use scatterhoard_store::{Step, Store, UnixMillis, encode_header, encode_step};
 const NOW: UnixMillis = UnixMillis::new(1_700_000_000_000);
 
 /// A store that has all keys in one slot.
-struct Server {
+pub(crate) struct Server {
     store: Store,
     slot: Slot,
     index: u64,
 }
 
 impl Server {
-    fn new(value_bytes_max: usize) -> Self {
+    pub(crate) fn new(value_bytes_max: usize) -> Self {
         Self {
             store: Store::new(SlotRange::ALL, 1, value_bytes_max),
             slot: Slot::for_key(b"t"),
@@ -27,7 +27,7 @@ impl Server {
     }
 
     /// Checks lines in the notation of the recorded files.
-    fn check(&mut self, transcript: &str) {
+    pub(crate) fn check(&mut self, transcript: &str) {
         for line in transcript.lines().filter(|line| !line.starts_with('#')) {
             let (request, expected) = line.trim_start().split_once(" => ").expect("two sides");
             let reply = self.execute(request).escape_ascii().to_string().replace("\\r\\n", " ");
@@ -35,7 +35,7 @@ impl Server {
         }
     }
 
-    fn execute(&mut self, request: &str) -> Vec<u8> {
+    pub(crate) fn execute(&mut self, request: &str) -> Vec<u8> {
         let mut out = Vec::new();
         let encoder = &mut Encoder::new(&mut out, Protocol::Resp3);
         match parse(Args::from(&words(request)), NOW) {

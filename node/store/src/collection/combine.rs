@@ -4,11 +4,11 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::Collection;
 use super::map::Entry;
 use super::op::{Aggregate, Combination, Derivation, MultiKeyRead, SetOperator};
 use super::replies::{bulk, check_changed, integer};
 use super::sorted_set::{members_reply, scored_members_reply};
+use super::{Collection, geo};
 use crate::item::ValueKind;
 use crate::read::Reader;
 use crate::{OpError, Reply, ValueType};
@@ -111,6 +111,10 @@ impl<'s> Reader<'s> {
                     self.collection(key, ValueType::SortedSet)?.ranking().select(*selection);
                 check_changed(members.len())?;
                 (ValueType::SortedSet, members.collect())
+            }
+            Derivation::GeoSearch { key, search, storage } => {
+                let set = self.collection(key, ValueType::SortedSet)?;
+                (ValueType::SortedSet, geo::derive(set, search, *storage)?)
             }
         })
     }

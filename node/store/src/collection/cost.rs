@@ -7,8 +7,8 @@ use super::op::{
 };
 use super::replies::ELEMENT_BYTES;
 use super::stream::op::{GroupCursor, GroupWrite, StreamRead, StreamWrite};
-use crate::Reply;
 use crate::item::{Item, ValueKind};
+use crate::{GeoRead, Reply};
 
 /// The part of a collection that a write may process, in addition to its arguments.
 #[derive(Clone, Copy)]
@@ -193,6 +193,7 @@ impl CollectionRead<'_> {
             }
             Self::SortedSet(SortedSetRead::Scan(scan)) => scan.pattern.is_some(),
             Self::Stream(StreamRead::Pending { range: Some(range), .. }) => range.idle_ms_min > 0,
+            Self::SortedSet(SortedSetRead::Geo(op)) => matches!(op, GeoRead::Search { .. }),
             Self::Hash(_) | Self::Set(_) | Self::SortedSet(_) | Self::Stream(_) => false,
         }
     }

@@ -45,7 +45,7 @@ impl<'a> Derivation<'a> {
         match self {
             Self::CombineSets { keys, .. } => keys,
             Self::CombineSortedSets { combination } => &combination.keys,
-            Self::Range { key, .. } => slice::from_ref(key),
+            Self::Range { key, .. } | Self::GeoSearch { key, .. } => slice::from_ref(key),
         }
     }
 }

@@ -136,6 +136,8 @@ impl Derivation<'_> {
                 StoreCommand::CombineSortedSets { operator }
             }
             Self::Range { .. } => StoreCommand::Range,
+            Self::GeoSearch { storage, .. } if storage.is_radius_command => StoreCommand::GeoRadius,
+            Self::GeoSearch { .. } => StoreCommand::GeoSearch,
         }
     }
 }
@@ -151,6 +153,8 @@ impl StoreCommand {
             Self::CombineSortedSets { operator: SetOperator::Union } => ('z', "zunionstore"),
             Self::CombineSortedSets { operator: SetOperator::Difference } => ('z', "zdiffstore"),
             Self::Range => ('z', "zrangestore"),
+            Self::GeoSearch => ('z', "geosearchstore"),
+            Self::GeoRadius => ('z', "georadiusstore"),
         }
     }
 }

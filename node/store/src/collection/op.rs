@@ -4,7 +4,7 @@
 
 use super::stream::op::{Delivery, GroupCursor, StreamCursor, StreamRead, StreamWrite};
 use crate::write_codec::logged;
-use crate::{ExpireCondition, Expiry, Glob, LongDouble, TtlForm};
+use crate::{ExpireCondition, Expiry, GeoRead, GeoSearch, GeoStorage, Glob, LongDouble, TtlForm};
 
 logged! {
     /// A change to one collection. A write that adds elements creates it; it is removed with its last element.
@@ -185,6 +185,8 @@ pub enum SortedSetRead<'a> {
     Random(Sample),
     /// `ZSCAN`.
     Scan(ElementScan<'a>),
+    /// A geo command.
+    Geo(GeoRead<'a>),
 }
 
 logged! {
@@ -233,6 +235,8 @@ logged! {
         CombineSortedSets { combination: Combination<'a> } = 1,
         /// `ZRANGESTORE`.
         Range { key: &'a [u8], selection: Selection<'a> } = 2,
+        /// `GEOSEARCHSTORE`, `GEORADIUS … STORE`.
+        GeoSearch { key: &'a [u8], search: GeoSearch<'a>, storage: GeoStorage } = 3,
     }
 }
 
@@ -243,6 +247,8 @@ logged! {
         CombineSets { operator: SetOperator } = 0,
         CombineSortedSets { operator: SetOperator } = 1,
         Range = 2,
+        GeoSearch = 3,
+        GeoRadius = 4,
     }
 }
 

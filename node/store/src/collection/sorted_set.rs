@@ -2,7 +2,6 @@
 
 use std::ops::Range;
 
-use super::Collection;
 use super::editor::Editor;
 use super::map::{Entry, Ranking};
 use super::op::{
@@ -13,6 +12,7 @@ use super::replies::{
     at_end, bulk, check_changed, check_read, check_returned, index_range, integer, owned,
 };
 use super::select::{Random, Visible};
+use super::{Collection, geo};
 use crate::read::Reader;
 use crate::write::Outcome;
 use crate::{OpError, Reply};
@@ -155,6 +155,7 @@ impl<'s> Reader<'s> {
                 visible.sample(sample, Random::new(self.random_seed()))?
             }
             SortedSetRead::Scan(scan) => visible.scan(scan),
+            SortedSetRead::Geo(ref op) => geo::read(set, op)?,
         })
     }
 }

@@ -5,6 +5,7 @@ mod commands;
 mod entries;
 mod eviction;
 mod filters;
+mod geo;
 mod load_model;
 mod loads;
 mod partition;
