@@ -21,6 +21,7 @@ mod entry_meta;
 mod events;
 mod evict;
 mod expire;
+pub mod float;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod garbage;
