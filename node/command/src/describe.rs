@@ -151,10 +151,14 @@ fn write_optional_key_spec(out: &mut Encoder<'_>, key: &OptionalKey) {
     out.map(3);
     out.bulk(b"flags");
     write_words(out, key.access.iter().copied());
+    let Some((keyword, start)) = key.keyword else {
+        begin_part(out, "begin_search", "unknown", 0);
+        return begin_part(out, "find_keys", "unknown", 0);
+    };
     begin_part(out, "begin_search", "keyword", 2);
-    write_field(out, "keyword", key.keyword);
+    write_field(out, "keyword", keyword);
     out.bulk(b"startfrom");
-    out.integer(key.start as i64);
+    out.integer(start as i64);
     begin_part(out, "find_keys", "range", 3);
     for (name, number) in [("lastkey", 0), ("keystep", 1), ("limit", 0)] {
         out.bulk(name.as_bytes());

@@ -9,30 +9,50 @@ pub(crate) type Access = &'static [&'static str];
 
 const OVERWRITTEN: Access = &["OW", "update"];
 
-/// The specification of a key that a request may have.
+/// The specification of keys that a request may have.
 pub(crate) struct OptionalKey {
-    /// The option before the key.
-    pub(crate) keyword: &'static str,
-    /// The lowest index of the option; the command's name is at 0.
-    pub(crate) start: usize,
+    /// The option before the key, and its lowest index; the command's name is at 0. `None`: a specification cannot
+    /// describe how to find the keys.
+    pub(crate) keyword: Option<(&'static str, usize)>,
     pub(crate) access: Access,
 }
 
 /// The specifications that follow those of [`crate::arguments::key_specs`].
 pub(crate) fn optional_key_specs(spec: &CommandSpec) -> Vec<OptionalKey> {
     let start = spec.arity.unsigned_abs().into();
-    let stored = |keyword| OptionalKey { keyword, start, access: OVERWRITTEN };
+    let stored = |keyword| OptionalKey { keyword: Some((keyword, start)), access: OVERWRITTEN };
+    let patterns = OptionalKey { keyword: None, access: &["RO", "access"] };
     match spec.name {
         "georadius" | "georadiusbymember" => vec![stored("STORE"), stored("STOREDIST")],
+        "sort" => vec![patterns, OptionalKey { keyword: None, access: OVERWRITTEN }],
+        "sort_ro" => vec![patterns],
         _ => Vec::new(),
     }
 }
 
 /// The optional keys in a request with a valid number of words.
 pub(crate) fn optional_keys<'a>(spec: &CommandSpec, words: &[&'a [u8]]) -> Vec<(&'a [u8], Access)> {
-    let find = |OptionalKey { keyword, start, access }| {
+    if spec.name == "sort" {
+        return Vec::from_iter(sort_destination(&words[2..]).map(|key| (key, OVERWRITTEN)));
+    }
+    let find = |OptionalKey { keyword, access }| {
+        let (keyword, start) = keyword?;
         let mut pairs = words[start..].windows(2);
         Some((pairs.find(|pair| pair[0].eq_ignore_ascii_case(keyword.as_bytes()))?[1], access))
     };
     optional_key_specs(spec).into_iter().filter_map(find).collect()
+}
+
+/// The value of the last `STORE`. The other options need not be valid.
+fn sort_destination<'a>(options: &[&'a [u8]]) -> Option<&'a [u8]> {
+    let (mut words, mut destination) = (options.iter().copied(), None);
+    while let Some(word) = words.next() {
+        let is = |option: &str| word.eq_ignore_ascii_case(option.as_bytes());
+        if is("STORE") {
+            destination = words.next().or(destination);
+        } else if is("BY") || is("GET") {
+            words.next();
+        }
+    }
+    destination
 }

@@ -44,7 +44,7 @@ use crate::{
     parse::{
         acl, bitmaps, client, cluster, command, compare, config, connection, debug, dump, filters,
         generic, geo, hash_expiry, hashes, hoard, hyperloglog, latency, lists, memory, module,
-        object, pubsub, queues, scripting, server, sets, slowlog, sorted_ranges, sorted_sets,
+        object, pubsub, queues, scripting, server, sets, slowlog, sort, sorted_ranges, sorted_sets,
         stream_groups, streams, strings, transactions,
     },
 };
@@ -125,6 +125,7 @@ const GROUPS: &[&[CommandSpec]] = &[
     streams::COMMANDS,
     stream_groups::COMMANDS,
     geo::COMMANDS,
+    sort::COMMANDS,
     dump::COMMANDS,
     generic::COMMANDS,
     object::COMMANDS,

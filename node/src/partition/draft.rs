@@ -109,6 +109,12 @@ impl Draft {
         write: &Write<'_>,
         copied_bytes_max: usize,
     ) -> Option<Reply<'static>> {
+        if let Some((sort, to)) = write.sort_with_patterns().zip(keys_of_write(write).next()) {
+            return match self.view(|overlay, store| overlay.evaluate(store, sort)) {
+                Ok(list) => self.write(&list.store_to(to), copied_bytes_max),
+                Err(error) => Some(Reply::Error(error)),
+            };
+        }
         let nonce = || self.store.lock().applied_index() << 24 ^ self.steps_count as u64;
         let write = write.clone().with_nonce(nonce);
         let (index, reply) = (self.steps_count, self.execute(&write, copied_bytes_max)?);

@@ -19,6 +19,7 @@ mod replies;
 mod select;
 pub(crate) mod sequence;
 mod set;
+pub(crate) mod sort;
 mod sorted_set;
 pub(crate) mod stream;
 pub(crate) mod tree;

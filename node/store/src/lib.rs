@@ -68,6 +68,7 @@ pub use collection::op::{
     MultiKeyWrite, Presence, Sample, ScoreBound, ScoreCondition, Selection, SetOperator, SetRead,
     SetWrite, SortedSetRead, SortedSetWrite, StoreCommand,
 };
+pub use collection::sort::{KeyPattern, Sort, SortBy, SortOutput, SortedList};
 pub use collection::stream::id::StreamId;
 pub use collection::stream::op::{
     Claim, ClaimOptions, Delivery, DeliveryTime, GroupCursor, GroupWrite, NewStreamId,

@@ -552,6 +552,18 @@ pub enum OpError {
     /// The member at the center of a search does not exist.
     #[error("ERR could not decode requested zset member")]
     NoGeoMember,
+    /// A weight of `SORT` is not a number.
+    #[error("ERR One or more scores can't be converted into double")]
+    SortNotANumber,
+    /// The keys of this pattern may be in other slots of the sharded database.
+    #[error("ERR BY option of SORT denied in Cluster mode.")]
+    SortByDenied,
+    /// As `SortByDenied`.
+    #[error("ERR GET option of SORT denied in Cluster mode.")]
+    SortGetDenied,
+    /// `SORT` would stall the node. Our own text.
+    #[error("ERR the weights and the keys of the patterns of one SORT can have at most 64 MiB")]
+    SortTooLarge,
     /// The operation would stall the node. Our own text.
     #[error(
         "ERR one command can combine, select or remove at most 1000000 elements; use several commands"

@@ -135,7 +135,8 @@ impl Overlay {
         self.keys_bytes += size_class(key.len()) + size_of::<(Box<[u8]>, Option<usize>)>();
     }
 
-    /// Executes a write as the step with this index, and returns the reply that it will have in the store.
+    /// Executes a write as the step with this index, and returns the reply that it will have in the store. A write
+    /// [with patterns](Write::sort_with_patterns) must be replaced by the result of [`Self::evaluate`].
     ///
     /// # Panics
     /// If the write is not [supported](Self::supports), or has an image that no overlay has made.
@@ -265,7 +266,7 @@ impl Overlay {
         store.reader(Tables::Store(store), self.stamp).find(key).is_some()
     }
 
-    fn reader<'s>(&'s self, store: &'s Store) -> Reader<'s> {
+    pub(crate) fn reader<'s>(&'s self, store: &'s Store) -> Reader<'s> {
         store.reader(Tables::Overlay(self, store), self.stamp)
     }
 }

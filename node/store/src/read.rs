@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use scatterhoard_ring::Slot;
+use scatterhoard_ring::{Slot, SlotRange};
 
 use crate::access::pseudo_random;
 use crate::bitmap;
@@ -186,6 +186,14 @@ impl<'s> Reader<'s> {
                 query,
                 self.now,
             ))),
+        }
+    }
+
+    /// Returns true if every key may be looked up.
+    pub(crate) fn has_all_slots(&self) -> bool {
+        match self.tables {
+            Tables::Slot(_) => false,
+            Tables::Store(store) | Tables::Overlay(_, store) => store.range == SlotRange::ALL,
         }
     }
 

@@ -10,6 +10,7 @@ mod loads_and_filters;
 mod queues;
 mod refusals;
 mod replies;
+mod sort;
 mod split;
 mod streams;
 mod strings;

@@ -53,13 +53,16 @@ fn key_specs(value: &Value) -> String {
     let specs = items(value).iter().map(|spec| {
         let begin = field(field(spec, "begin_search"), "spec");
         let find = field(field(spec, "find_keys"), "spec");
-        // An index, or a keyword and the start of the search for it.
-        let first: Vec<_> = items(begin).iter().skip(1).step_by(2).map(text).collect();
-        let first = first.join("@");
+        let flags = joined(field(spec, "flags")).replace(',', "+");
+        let first = match text(field(field(spec, "begin_search"), "type")).as_str() {
+            "unknown" => return format!("unknown:{flags}"),
+            "keyword" => [field(begin, "keyword"), field(begin, "startfrom")].map(text).join("@"),
+            _ => text(field(begin, "index")),
+        };
         let kind = text(field(field(spec, "find_keys"), "type"));
         let last = if kind == "range" { text(field(find, "lastkey")) } else { kind };
         let step = text(field(find, "keystep"));
-        format!("{first}:{last}:{step}:{}", joined(field(spec, "flags")).replace(',', "+"))
+        format!("{first}:{last}:{step}:{flags}")
     });
     let specs: Vec<_> = specs.collect();
     if specs.is_empty() { "-".to_owned() } else { specs.join(";") }

@@ -6,7 +6,7 @@ use scatterhoard_command::{
 };
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Database;
-use scatterhoard_store::{Cursor, Overlay, Read, ValueType, Write};
+use scatterhoard_store::{Cursor, Overlay, Read, Reply, Sort, ValueType, Write};
 use tokio::time::Instant;
 
 use super::{Abort, Evaluator, Message};
@@ -82,7 +82,9 @@ impl Evaluator<'_> {
     }
 
     fn read(&mut self, read: &Read<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
-        if !self.admit_keys(keys_of_read(read), out)? {
+        if !self.admit_patterns(read.sort_with_patterns(), out)
+            || !self.admit_keys(keys_of_read(read), out)?
+        {
             return Ok(());
         }
         self.draft.view(|overlay, store| {
@@ -99,11 +101,20 @@ impl Evaluator<'_> {
     }
 
     fn write(&mut self, write: &Write<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
-        if self.admit_keys(keys_of_write(write), out)? {
+        if self.admit_patterns(write.sort_with_patterns(), out)
+            && self.admit_keys(keys_of_write(write), out)?
+        {
             let reply = self.draft.write(write, self.copied_bytes_max());
             encode_reply(out, &reply.ok_or(Abort::TooManyWrites)?);
         }
         Ok(())
+    }
+
+    /// Returns true if the request may use the keys of the patterns of `SORT`. Otherwise writes the error.
+    fn admit_patterns(&self, sort: Option<&Sort<'_>>, out: &mut Encoder<'_>) -> bool {
+        let sort = sort.filter(|_| self.partition.id.database().is_sharded());
+        let checked = sort.map_or(Ok(()), Sort::check_single_slot);
+        checked.map_err(|error| encode_reply(out, &Reply::Error(error))).is_ok()
     }
 
     fn session(&mut self, command: &SessionCommand<'_>, out: &mut Encoder<'_>) {

@@ -91,13 +91,14 @@ impl<'s> Reader<'s> {
             MultiKeyRead::ReadStreams { keys, cursors, count } => {
                 self.read_streams(keys, cursors, *count)
             }
+            MultiKeyRead::Sort(sort) => self.sort_reply(sort),
         }
     }
 
     /// The type and the entries of a new collection.
     pub(super) fn derive(
         &self,
-        source: &Derivation<'_>,
+        source: &Derivation<'s>,
     ) -> Result<(ValueType, Vec<Entry<'s>>), OpError> {
         Ok(match source {
             Derivation::CombineSets { operator, keys } => {
@@ -115,6 +116,13 @@ impl<'s> Reader<'s> {
             Derivation::GeoSearch { key, search, storage } => {
                 let set = self.collection(key, ValueType::SortedSet)?;
                 (ValueType::SortedSet, geo::derive(set, search, *storage)?)
+            }
+            Derivation::Sort { sort } => {
+                let elements = self.sort(sort)?.into_iter().map(Option::unwrap_or_default);
+                (ValueType::List, elements.map(Entry::named).collect())
+            }
+            Derivation::Sorted { elements } => {
+                (ValueType::List, elements.iter().copied().map(Entry::named).collect())
             }
         })
     }

@@ -28,7 +28,7 @@ fn is_live(field: &Entry<'_>, now: UnixMillis) -> bool {
 }
 
 impl<'s> Collection<'s> {
-    fn field(self, name: &[u8], now: UnixMillis) -> Option<Entry<'s>> {
+    pub(super) fn field(self, name: &[u8], now: UnixMillis) -> Option<Entry<'s>> {
         self.get(name).filter(|field| is_live(field, now))
     }
 

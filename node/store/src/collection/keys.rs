@@ -35,6 +35,7 @@ impl<'a> MultiKeyRead<'a> {
             | Self::CountCommonInSortedSets { keys, .. }
             | Self::ReadStreams { keys, .. } => keys,
             Self::CombineSortedSets { combination, .. } => &combination.keys,
+            Self::Sort(sort) => slice::from_ref(&sort.key),
         }
     }
 }
@@ -46,6 +47,8 @@ impl<'a> Derivation<'a> {
             Self::CombineSets { keys, .. } => keys,
             Self::CombineSortedSets { combination } => &combination.keys,
             Self::Range { key, .. } | Self::GeoSearch { key, .. } => slice::from_ref(key),
+            Self::Sort { sort } => slice::from_ref(&sort.key),
+            Self::Sorted { .. } => &[],
         }
     }
 }

@@ -142,7 +142,7 @@ fn remove(editor: &mut Editor<'_>, count: i64, value: &[u8]) -> Outcome {
 }
 
 /// Replaces elements, and converts the list to a tree if it becomes too large.
-fn replace(editor: &mut Editor<'_>, range: std::ops::Range<usize>, new: Records<'_>) {
+pub(super) fn replace(editor: &mut Editor<'_>, range: std::ops::Range<usize>, new: Records<'_>) {
     if let Sequence::Packed(old) = editor.records()
         && (old.len() + new.len() > PACKED_ELEMENTS_MAX
             || old.as_bytes().len() + new.as_bytes().len() > PACKED_BYTES_MAX)

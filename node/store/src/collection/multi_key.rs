@@ -6,8 +6,8 @@ use super::op::{
     SortedSetWrite, StoreCommand,
 };
 use super::records::RecordBuffer;
-use super::replies::{ELEMENT_BYTES, flag, integer, owned};
-use super::{CHANGED_ELEMENTS_MAX, Collection, list, set, sorted_set, stream};
+use super::replies::{check_stored, flag, integer, owned};
+use super::{Collection, list, set, sorted_set, stream};
 use crate::events::DEL;
 use crate::write::{Outcome, Writer};
 use crate::{OpError, Reply, ValueType, Write};
@@ -97,10 +97,7 @@ impl Writer<'_> {
     fn store(&mut self, to: &[u8], source: &Derivation<'_>) -> Outcome {
         let (value_type, entries) = self.reader().derive(source)?;
         let count = entries.len();
-        let bytes = entries.iter().map(|entry| entry.name.len() + ELEMENT_BYTES).sum::<usize>();
-        if bytes > self.value_bytes_max.max(CHANGED_ELEMENTS_MAX * 2 * ELEMENT_BYTES) {
-            return Err(OpError::ResultTooLarge);
-        }
+        let bytes = check_stored(entries.iter().map(|entry| entry.name), self.value_bytes_max)?;
         // Copied, because the sources are in the same table as the result.
         let names: RecordBuffer = entries.iter().map(|entry| entry.name).collect();
         let ranks: Vec<_> = entries.iter().map(|entry| entry.rank).collect();
@@ -108,7 +105,10 @@ impl Writer<'_> {
             names.records().zip(ranks).map(|(name, rank)| Entry { name, rank, value: &[] });
         let key_slot = self.find_key(to);
         let ((), item) = self.edit_new(to, value_type, |editor| {
-            editor.fill(entries.collect());
+            match value_type {
+                ValueType::List => list::replace(editor, 0..0, names.records()),
+                _ => editor.fill(entries.collect()),
+            }
             editor.count_examined(bytes);
             editor.notify(source.command().event().1);
             Ok(())
@@ -138,6 +138,7 @@ impl Derivation<'_> {
             Self::Range { .. } => StoreCommand::Range,
             Self::GeoSearch { storage, .. } if storage.is_radius_command => StoreCommand::GeoRadius,
             Self::GeoSearch { .. } => StoreCommand::GeoSearch,
+            Self::Sort { .. } | Self::Sorted { .. } => StoreCommand::Sort,
         }
     }
 }
@@ -155,6 +156,7 @@ impl StoreCommand {
             Self::Range => ('z', "zrangestore"),
             Self::GeoSearch => ('z', "geosearchstore"),
             Self::GeoRadius => ('z', "georadiusstore"),
+            Self::Sort => ('l', "sortstore"),
         }
     }
 }

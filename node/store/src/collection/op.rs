@@ -4,7 +4,9 @@
 
 use super::stream::op::{Delivery, GroupCursor, StreamCursor, StreamRead, StreamWrite};
 use crate::write_codec::logged;
-use crate::{ExpireCondition, Expiry, GeoRead, GeoSearch, GeoStorage, Glob, LongDouble, TtlForm};
+use crate::{
+    ExpireCondition, Expiry, GeoRead, GeoSearch, GeoStorage, Glob, LongDouble, Sort, TtlForm,
+};
 
 logged! {
     /// A change to one collection. A write that adds elements creates it; it is removed with its last element.
@@ -223,6 +225,8 @@ pub enum MultiKeyRead<'a> {
     /// One attempt of `XREAD`, with a cursor for each key, and at most `count` entries per stream. Returns `NilArray`
     /// if there are no entries.
     ReadStreams { keys: Vec<&'a [u8]>, cursors: Vec<StreamCursor>, count: u64 },
+    /// `SORT`, `SORT_RO`. The keys of its patterns are not among [`Self::keys`].
+    Sort(Box<Sort<'a>>),
 }
 
 logged! {
@@ -237,6 +241,10 @@ logged! {
         Range { key: &'a [u8], selection: Selection<'a> } = 2,
         /// `GEOSEARCHSTORE`, `GEORADIUS … STORE`.
         GeoSearch { key: &'a [u8], search: GeoSearch<'a>, storage: GeoStorage } = 3,
+        /// `SORT … STORE`.
+        Sort { sort: Sort<'a> } = 4,
+        /// The result of a `SORT … STORE` that the leader has evaluated.
+        Sorted { elements: Vec<&'a [u8]> } = 5,
     }
 }
 
@@ -249,6 +257,7 @@ logged! {
         Range = 2,
         GeoSearch = 3,
         GeoRadius = 4,
+        Sort = 5,
     }
 }
 

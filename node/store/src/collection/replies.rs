@@ -54,6 +54,16 @@ pub(super) fn check_returned<'v>(
     left.map(drop).ok_or(OpError::ReplyTooLarge)
 }
 
+/// Checks the elements of a collection that a write creates at once. Returns their size.
+pub(super) fn check_stored<'v>(
+    elements: impl Iterator<Item = &'v [u8]>,
+    value_bytes_max: usize,
+) -> Result<usize, OpError> {
+    let bytes = elements.map(|element| element.len() + ELEMENT_BYTES).sum();
+    let bytes_max = value_bytes_max.max(CHANGED_ELEMENTS_MAX * 2 * ELEMENT_BYTES);
+    if bytes > bytes_max { Err(OpError::ResultTooLarge) } else { Ok(bytes) }
+}
+
 /// The positions from `first` to `last` among `count` elements. Negative indexes count from the end.
 pub(super) fn index_range(count: usize, first: i64, last: i64) -> Range<usize> {
     let absolute = |index: i64| i128::from(index) + if index < 0 { count as i128 } else { 0 };

@@ -14,5 +14,6 @@ mod properties;
 mod receiver;
 mod scans;
 mod snapshots;
+mod sort;
 mod sweeps;
 mod time;
