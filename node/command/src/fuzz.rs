@@ -433,6 +433,7 @@ mod tests {
         "XGROUP CREATE x g $ MKSTREAM\nXADD x 1 a 1\nXREADGROUP GROUP g c STREAMS x x > 0\nXACK x g 1\nXINFO GROUPS x\n",
         "XADD x 1 a 1\nXGROUP CREATE x g 0\nXCLAIM x g c 0 1 FORCE IDLE 5\nXAUTOCLAIM x g d 5 -\nXPENDING x g - + 9\n",
         "XGROUP CREATE x g 0 MKSTREAM\nXGROUP SETID x h 0\nXGROUP CREATECONSUMER x g c\nXGROUP DELCONSUMER x g c\n",
+        "RESTORE h 9 \"\\x04\\x01\\x01\\x61\\x01\\x62\\x0a\\x00\\x70\\xcd\\x45\\xb7\\xbc\\xe5\\x88\\x3a\"\nHSET h c 1\nDUMP h\n",
         "RPUSH l 3 1e1 2\nSORT l DESC LIMIT 1 -1 STORE {l}2\nSADD s b a\nSORT s BY nosort GET # GET x\nSORT s\n",
         "ZADD z 1 b 2 a\nSET {z}a 1\nHSET {z}b f x\nSORT z BY {z}* GET {z}*->f ALPHA STORE z\nSORT_RO z BY *\n",
         "GEOADD g 13 38 a 15 37 b 180 -85 c\nZADD g -1 d\nGEOPOS g a d z\nGEOHASH g c\nGEODIST g a b km\n\

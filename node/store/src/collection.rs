@@ -14,6 +14,7 @@ mod list;
 mod map;
 mod multi_key;
 pub(crate) mod op;
+pub(crate) mod rdb;
 pub(crate) mod records;
 mod replies;
 mod select;

@@ -1,7 +1,7 @@
 //! Payloads of `DUMP` and `FUNCTION DUMP`, in the RDB format of Redis.
 //!
 //! ```text
-//! payload   (type u8, string)*, RDB version u16, CRC-64 of all previous bytes
+//! payload   (type u8, string | collection)*, RDB version u16, CRC-64 of all previous bytes
 //! string    length, bytes | integer marker, integer | LZF marker, compressed length, length, bytes
 //! ```
 //! Compressed strings are read, but not written: compression of a large value would delay heartbeats.
@@ -12,13 +12,14 @@ use crc::{CRC_64_REDIS, Crc, Table};
 
 use crate::access::Access;
 use crate::codec::FieldReader;
+use crate::collection::rdb::Elements;
 use crate::number::parse_integer;
 use crate::read::Reader;
 use crate::write::{NewEntry, Outcome, Writer};
 use crate::{Expiry, InitialAccess, OpError, Reply};
 
-/// The version of Redis 7.0. All versions are read, because they encode strings in the same way.
-const RDB_VERSION: u16 = 10;
+/// The version of Redis 7.0. All versions are read, because a new encoding gets a new type.
+pub(crate) const RDB_VERSION: u16 = 10;
 const TYPE_STRING: u8 = 0;
 const TYPE_LIBRARY: u8 = 0xf5;
 
@@ -49,7 +50,7 @@ pub fn dump_functions(sources: &[&[u8]]) -> Vec<u8> {
 /// if the sources together are longer than `bytes_max`, or if there are more than 65,536.
 #[must_use]
 pub fn restore_functions(payload: &[u8], bytes_max: usize) -> Option<Vec<Vec<u8>>> {
-    let mut fields = verify(payload)?;
+    let (mut fields, _) = verify(payload)?;
     let (mut sources, mut bytes_left) = (Vec::new(), bytes_max);
     while let Ok(kind) = fields.byte() {
         if kind != TYPE_LIBRARY || sources.len() == LIBRARIES_COUNT_MAX {
@@ -62,28 +63,43 @@ pub fn restore_functions(payload: &[u8], bytes_max: usize) -> Option<Vec<Vec<u8>
     Some(sources)
 }
 
-/// Length of the value that a payload of `DUMP` announces, or 0. Does not verify the payload.
+/// Length of the string that a payload of `DUMP` announces, or 0. For a collection, the most that a payload of this
+/// length can contain. Does not verify the payload.
 pub(crate) fn restored_length(payload: &[u8]) -> usize {
-    let mut fields = FieldReader(payload.get(1..).unwrap_or_default());
-    RdbString::parse(&mut fields).map_or(0, |string| string.len())
+    match payload {
+        [TYPE_STRING, rest @ ..] => {
+            RdbString::parse(&mut FieldReader(rest)).map_or(0, |it| it.len())
+        }
+        _ => payload.len().saturating_mul(LZF_RATIO_MAX),
+    }
 }
 
-fn restore_string(payload: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, OpError> {
-    let mut fields = verify(payload).ok_or(OpError::DumpChecksum)?;
-    if fields.byte().map_err(|_| OpError::DumpFormat)? != TYPE_STRING {
-        return Err(OpError::DumpType);
+/// The content of a valid payload.
+enum Restored<'a> {
+    String(Cow<'a, [u8]>),
+    Collection(Elements),
+}
+
+fn decode(payload: &[u8], bytes_max: usize) -> Result<Restored<'_>, OpError> {
+    let (mut fields, version) = verify(payload).ok_or(OpError::DumpChecksum)?;
+    let kind = fields.byte().map_err(|_| OpError::DumpFormat)?;
+    if kind != TYPE_STRING {
+        return Elements::decode((kind, version), fields, bytes_max).map(Restored::Collection);
     }
     match RdbString::parse(&mut fields).filter(|_| fields.0.is_empty()) {
         Some(string) if string.len() > bytes_max => Err(OpError::TooLong),
-        string => string.and_then(RdbString::into_bytes).ok_or(OpError::DumpFormat),
+        string => {
+            string.and_then(RdbString::into_bytes).map(Restored::String).ok_or(OpError::DumpFormat)
+        }
     }
 }
 
-/// The part before the version, if the checksum is correct.
-fn verify(payload: &[u8]) -> Option<FieldReader<'_>> {
+/// The part before the version, and the version, if the checksum is correct.
+fn verify(payload: &[u8]) -> Option<(FieldReader<'_>, u16)> {
     let (checked, checksum) = payload.split_last_chunk()?;
-    let (body, _version) = checked.split_last_chunk::<2>()?;
-    (CHECKSUM.checksum(checked) == u64::from_le_bytes(*checksum)).then_some(FieldReader(body))
+    let (body, version) = checked.split_last_chunk()?;
+    let is_intact = CHECKSUM.checksum(checked) == u64::from_le_bytes(*checksum);
+    is_intact.then_some((FieldReader(body), u16::from_le_bytes(*version)))
 }
 
 fn encode(kind: u8, strings: &[&[u8]]) -> Vec<u8> {
@@ -93,12 +109,17 @@ fn encode(kind: u8, strings: &[&[u8]]) -> Vec<u8> {
         out.push(kind);
         put_string(&mut out, string);
     }
-    out.extend(RDB_VERSION.to_le_bytes());
+    seal(out, RDB_VERSION)
+}
+
+/// Appends the version and the checksum.
+pub(crate) fn seal(mut out: Vec<u8>, version: u16) -> Vec<u8> {
+    out.extend(version.to_le_bytes());
     out.extend(CHECKSUM.checksum(&out).to_le_bytes());
     out
 }
 
-fn put_string(out: &mut Vec<u8>, string: &[u8]) {
+pub(crate) fn put_string(out: &mut Vec<u8>, string: &[u8]) {
     if let Some(number) = parse_integer(string).and_then(|it| i32::try_from(it).ok()) {
         let (marker, bytes) = match number {
             _ if i8::try_from(number).is_ok() => (INTEGER_8, 1),
@@ -108,25 +129,29 @@ fn put_string(out: &mut Vec<u8>, string: &[u8]) {
         out.push(marker);
         return out.extend_from_slice(&number.to_le_bytes()[..bytes]);
     }
-    match u32::try_from(string.len()).expect("values are limited below 4 GiB") {
-        length @ ..0x40 => out.push(length as u8),
-        length @ 0x40..0x4000 => out.extend([LENGTH_14 | (length >> 8) as u8, length as u8]),
-        length => {
-            out.push(LENGTH_32);
-            out.extend(length.to_be_bytes());
-        }
-    }
+    put_length(out, string.len() as u64);
     out.extend_from_slice(string);
 }
 
+pub(crate) fn put_length(out: &mut Vec<u8>, length: u64) {
+    match length {
+        ..0x40 => out.push(length as u8),
+        0x40..0x4000 => out.extend([LENGTH_14 | (length >> 8) as u8, length as u8]),
+        0x4000..0x1_0000_0000 => {
+            out.extend([LENGTH_32].into_iter().chain((length as u32).to_be_bytes()))
+        }
+        _ => out.extend([LENGTH_64].into_iter().chain(length.to_be_bytes())),
+    }
+}
+
 /// A string whose length can be checked before its memory is allocated.
-enum RdbString<'a> {
+pub(crate) enum RdbString<'a> {
     Plain(Cow<'a, [u8]>),
     Compressed { bytes: &'a [u8], length: usize },
 }
 
 impl<'a> RdbString<'a> {
-    fn parse(fields: &mut FieldReader<'a>) -> Option<Self> {
+    pub(crate) fn parse(fields: &mut FieldReader<'a>) -> Option<Self> {
         if *fields.0.first()? < INTEGER_8 {
             let length = parse_length(fields)?;
             return Some(Self::Plain(fields.take(length).ok()?.into()));
@@ -146,14 +171,14 @@ impl<'a> RdbString<'a> {
         Some(Self::Plain(number.to_string().into_bytes().into()))
     }
 
-    fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         match self {
             Self::Plain(bytes) => bytes.len(),
             Self::Compressed { length, .. } => *length,
         }
     }
 
-    fn into_bytes(self) -> Option<Cow<'a, [u8]>> {
+    pub(crate) fn into_bytes(self) -> Option<Cow<'a, [u8]>> {
         match self {
             Self::Plain(bytes) => Some(bytes),
             Self::Compressed { bytes, length } => {
@@ -163,7 +188,7 @@ impl<'a> RdbString<'a> {
     }
 }
 
-fn parse_length(fields: &mut FieldReader<'_>) -> Option<usize> {
+pub(crate) fn parse_length(fields: &mut FieldReader<'_>) -> Option<usize> {
     match fields.byte().ok()? {
         length @ ..LENGTH_14 => Some(length.into()),
         high @ LENGTH_14..LENGTH_32 => {
@@ -179,7 +204,9 @@ impl<'s> Reader<'s> {
     pub(crate) fn dump(&self, key: &[u8]) -> Reply<'s> {
         match self.find_and_touch(key) {
             None => Reply::Nil,
-            Some(item) if !item.kind().is_string() => Reply::Error(OpError::DumpType),
+            Some(item) if !item.kind().is_string() => self
+                .dump_collection(item)
+                .map_or_else(Reply::Error, |payload| Reply::Bulk(payload.into())),
             Some(item) => Reply::Bulk(encode(TYPE_STRING, &[item.value()]).into()),
         }
     }
@@ -198,14 +225,20 @@ impl Writer<'_> {
         if key_slot.value_at.is_some() && !replace {
             return Err(OpError::BusyKey);
         }
-        let value = restore_string(payload, self.value_bytes_max)?;
+        let restored = decode(payload, self.value_bytes_max)?;
         let deadline = self.deadline_after(key_slot, expiry)?;
-        if deadline.is_some_and(|deadline| deadline <= self.stamp) {
-            self.remove(key_slot);
-        } else {
-            let item = self.new_item(key, NewEntry::plain(&value, deadline));
-            item.set_access(Access::restored(self.stamp, access));
-            self.replace_item(key_slot, item);
+        let item = match restored {
+            _ if deadline.is_some_and(|deadline| deadline <= self.stamp) => None,
+            Restored::String(value) => Some(self.new_item(key, NewEntry::plain(&value, deadline))),
+            Restored::Collection(elements) => self.restore_collection(key, &elements)?,
+        };
+        match item {
+            Some(mut item) => {
+                item.set_deadline(deadline);
+                item.set_access(Access::restored(self.stamp, access));
+                self.replace_item(key_slot, item);
+            }
+            None => self.remove(key_slot),
         }
         Ok(Reply::Ok)
     }
@@ -224,8 +257,14 @@ mod tests {
         ) return 'a\xe0\x14\x00\x05' end)\n\x00\x86\x97\xa1\xb9W\x87\xa7\xb1";
 
     fn with_checksum(body: &[u8]) -> Vec<u8> {
-        let checked = [body, &RDB_VERSION.to_le_bytes()].concat();
-        [&checked[..], &CHECKSUM.checksum(&checked).to_le_bytes()].concat()
+        seal(body.to_vec(), RDB_VERSION)
+    }
+
+    fn restore_string(payload: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, OpError> {
+        decode(payload, bytes_max).map(|restored| match restored {
+            Restored::String(value) => value,
+            Restored::Collection(_) => panic!("the payload has another type"),
+        })
     }
 
     #[test]

@@ -507,9 +507,12 @@ pub enum OpError {
     /// The payload of `RESTORE` has a correct checksum, but invalid content.
     #[error("ERR Bad data format")]
     DumpFormat,
-    /// The value or the payload is not a string. Our own text.
-    #[error("ERR DUMP and RESTORE support only strings")]
+    /// The value or the payload has an unsupported type. Our own text.
+    #[error("ERR DUMP and RESTORE support only strings, hashes, lists, sets and sorted sets")]
     DumpType,
+    /// `RESTORE` would reject the payload. Our own text.
+    #[error("ERR the collection is too large for DUMP; copy it with LRANGE, HSCAN, SSCAN or ZSCAN")]
+    DumpTooLarge,
     /// The value of a field is not a 64-bit integer.
     #[error("ERR hash value is not an integer")]
     FieldNotAnInteger,

@@ -31,7 +31,7 @@ impl Write<'_> {
             Self::CombineBits { .. } => SOURCES_BYTES_MAX,
             Self::AddToHyperLogLog { .. } => REGISTERS_WORK_BYTES,
             Self::MergeHyperLogLogs { sources, .. } => (sources.len() + 2) * REGISTERS_WORK_BYTES,
-            Self::Restore { payload, .. } => restored_length(payload) * LOOP_FACTOR,
+            Self::Restore { payload, .. } => restored_length(payload).saturating_mul(LOOP_FACTOR),
             Self::Set { when: DigestEqual(_) | DigestNotEqual(_), .. }
             | Self::DeleteIf { when: DigestEqual(_) | DigestNotEqual(_), .. } => DIGEST_BYTES,
             _ => 0,
@@ -102,6 +102,9 @@ impl Store {
         let bytes = match read {
             Read::CountBits { key, .. } | Read::FindBit { key, .. } | Read::Digest { key } => {
                 length(key)
+            }
+            Read::Dump { key } if self.item_of(key).is_some_and(|it| it.kind().is_collection()) => {
+                searched(key)
             }
             Read::Collection { key, op } if op.may_search() => searched(key),
             Read::MultiKey(MultiKeyRead::ReadStreams { .. }) => 0,

@@ -23,7 +23,7 @@ const NOT_MET: Reply<'static> = Reply::Int(0);
 const UPDATED: Reply<'static> = Reply::Int(1);
 const DELETED: Reply<'static> = Reply::Int(2);
 
-fn is_live(field: &Entry<'_>, now: UnixMillis) -> bool {
+pub(super) fn is_live(field: &Entry<'_>, now: UnixMillis) -> bool {
     field.rank.is_none_or(|deadline| deadline > now.millis())
 }
 

@@ -60,8 +60,12 @@ pub(super) fn check_stored<'v>(
     value_bytes_max: usize,
 ) -> Result<usize, OpError> {
     let bytes = elements.map(|element| element.len() + ELEMENT_BYTES).sum();
-    let bytes_max = value_bytes_max.max(CHANGED_ELEMENTS_MAX * 2 * ELEMENT_BYTES);
-    if bytes > bytes_max { Err(OpError::ResultTooLarge) } else { Ok(bytes) }
+    if bytes > stored_bytes_max(value_bytes_max) { Err(OpError::ResultTooLarge) } else { Ok(bytes) }
+}
+
+/// Maximum size of a collection that a write creates at once, with [`ELEMENT_BYTES`] for each element.
+pub(super) fn stored_bytes_max(value_bytes_max: usize) -> usize {
+    value_bytes_max.max(CHANGED_ELEMENTS_MAX * 2 * ELEMENT_BYTES)
 }
 
 /// The positions from `first` to `last` among `count` elements. Negative indexes count from the end.

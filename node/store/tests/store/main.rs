@@ -2,6 +2,7 @@
 
 mod collections;
 mod commands;
+mod dumps;
 mod entries;
 mod eviction;
 mod filters;
