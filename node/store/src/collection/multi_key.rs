@@ -8,7 +8,7 @@ use super::op::{
 use super::records::RecordBuffer;
 use super::replies::{check_stored, flag, integer, owned};
 use super::{Collection, list, set, sorted_set, stream};
-use crate::events::DEL;
+use crate::events::{DEL, NEW};
 use crate::write::{Outcome, Writer};
 use crate::{OpError, Reply, ValueType, Write};
 
@@ -110,11 +110,16 @@ impl Writer<'_> {
                 _ => editor.fill(entries.collect()),
             }
             editor.count_examined(bytes);
-            editor.notify(source.command().event().1);
             Ok(())
         })?;
         match item {
-            Some(item) => self.replace_item(key_slot, item),
+            Some(item) => {
+                self.replace_item(key_slot, item);
+                if key_slot.value_at.is_none() {
+                    self.events.add(NEW, to);
+                }
+                self.events.add(source.command().event(), to);
+            }
             None => {
                 self.remove(key_slot);
                 if key_slot.value_at.is_some() {

@@ -46,13 +46,14 @@ fn search<'p>(partition: &'p Partition, search: GeoSearch<'_>) -> Reply<'p> {
 #[test]
 fn a_stored_search_has_the_event_of_its_command() {
     let mut partition = with_members([GeoPosition { longitude: 1.0, latitude: 2.0 }].into_iter());
-    for (is_radius_command, name) in [(false, "geosearchstore"), (true, "georadiusstore")] {
+    let cases = [(false, &["new", "geosearchstore"][..]), (true, &["georadiusstore"])];
+    for (is_radius_command, names) in cases {
         let storage = GeoStorage { has_distances: false, is_radius_command };
         let source = Derivation::GeoSearch { key: KEY, search: around_first(1.0), storage };
-        partition.store.record_events("Ez".parse().unwrap());
+        partition.store.record_events("Ezn".parse().unwrap());
         let store = MultiKeyWrite::Store { to: b"{g}2", source: Box::new(source) };
         assert_eq!(partition.write(Write::MultiKey(store)), Reply::Int(1));
-        assert!(partition.store.take_events().iter().map(|event| event.name).eq([name]));
+        assert!(partition.store.take_events().iter().map(|event| &event.name).eq(names));
     }
 }
 
