@@ -17,6 +17,7 @@ UNAVAILABLE = re.compile(
 )
 DISCONNECTED = re.compile(
     "ConnectionError|ECONNREFUSED|ECONNRESET|EPIPE|SocketClosedUnexpectedly|MaxRetriesPerRequest|client is offline"
+    "|Redis connection failed|Connection lost|went away|read error on connection|socket error on read"
 )
 
 

@@ -2,12 +2,13 @@
 
 Each node has one application per language, which connects to database 1 of this node. An application repeats the
 operations of all its workloads, and prints each result as a line of JSON (`checks.Operation`). A phase ends when all
-workloads have made progress, so a slow machine only takes longer.
+workloads have made progress, so a slow machine only takes longer. Job queues have their own processes (job_queue.py).
 """
 
 import argparse
 import contextlib
 import json
+import math
 import os
 import signal
 import subprocess
@@ -17,15 +18,25 @@ import urllib.request
 from pathlib import Path
 
 import checks
+from job_queue import JobQueue
 
 HERE = Path(__file__).resolve().parent
 NODES = {1, 2, 3}
 COMMANDS = {
     "python": [sys.executable, HERE / "python/application.py"],
     "node": ["node", HERE / "node/application.js"],
+    "php": ["php", "-d", "display_errors=stderr", HERE / "php/application.php"],
+}
+QUEUES = {
+    **{it: [sys.executable, HERE / "python/queues.py", it] for it in ["celery", "rq", "dramatiq", "huey", "channels"]},
+    "arq": [f"{sys.prefix}-arq/bin/python", HERE / "python/queues.py", "arq"],
+    **{it: ["node", HERE / "node/queues.js", it] for it in ["bull", "bullmq", "bee-queue"]},
+    "sidekiq": ["ruby", HERE / "ruby/queues.rb"],
 }
 # Many times the duration of a failover, of the expiry of an abandoned lock, and of the backoff of a library.
 TIMEOUT_SECONDS = 120
+# Time for a job to run although an incident would explain its loss. Only the report depends on it.
+LATE_JOB_SECONDS = 10
 
 
 def wait_until_empty(problems):
@@ -39,11 +50,33 @@ class Cluster:
     """The nodes of `scripts/cluster`."""
 
     def __init__(self, directory, port):
-        self.directory, self.port = directory, port
+        self.directory, self.port, self.first_kill = directory, port, math.inf
 
     def control(self, *words):
         command = [HERE / "../../scripts/cluster", *map(str, words), "--dir", self.directory]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+
+    def start(self):
+        self.control("up", len(NODES), "--port", self.port)
+
+    def stop(self):
+        self.control("down")
+
+    def urls(self, node):
+        port = self.port + node - 1
+        return {"REDIS_URL": f"redis://127.0.0.1:{port + 1000}/1", "CLUSTER_URL": f"redis://127.0.0.1:{port}"}
+
+    def phases(self):
+        """Starts each phase, and yields its name and the live nodes."""
+        yield "undisturbed", NODES
+        for role in ["leader", "follower"]:
+            leader = self.stable_leader()
+            victim = leader if role == "leader" else max(NODES - {leader})
+            self.first_kill = min(self.first_kill, time.monotonic())
+            self.control("kill", victim)
+            yield f"node {victim} killed, {role} of database 1", NODES - {victim}
+            self.control("start", victim)
+            yield f"node {victim} started", NODES
 
     def status(self, node):
         without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -66,17 +99,34 @@ class Cluster:
         return int(leader.removeprefix("n"))
 
 
+class Server:
+    """A server that runs already, in place of all nodes. It is never killed."""
+
+    def __init__(self, directory, url):
+        self.directory, self.url, self.first_kill = directory, url, math.inf
+
+    def start(self):
+        for node in NODES:
+            (self.directory / str(node)).mkdir(parents=True, exist_ok=True)
+
+    def stop(self):
+        pass
+
+    def urls(self, _node):
+        return {"REDIS_URL": self.url}
+
+    def phases(self):
+        return [("undisturbed", NODES)] * 5
+
+
 class Application:
     """A process with the workloads of one language. Its first line has their names."""
 
     def __init__(self, language, node, cluster):
         self.node, self.workloads, self.operations = node, [], []
         self.path, self.offset = cluster.directory / f"{node}/{language}.jsonl", 0
-        port = cluster.port + node - 1
-        settings = {
+        settings = cluster.urls(node) | {
             "NODE_NUMBER": str(node),
-            "REDIS_URL": f"redis://127.0.0.1:{port + 1000}/1",
-            "CLUSTER_URL": f"redis://127.0.0.1:{port}",
             "LOCK_SECONDS": str(checks.LOCK_SECONDS),
             "RATE_LIMIT": str(checks.RATE_LIMIT),
         }
@@ -98,48 +148,39 @@ class Application:
                 self.offset += len(line)
 
     def stalled_workloads(self, since, live):
-        checks.require(self.process.poll() is None, f"{self.process.args[1]} of node {self.node} has terminated")
+        if self.node not in live:
+            return
+        checks.require(self.process.poll() is None, f"{self.process.args[-1]} of node {self.node} has terminated")
         self.read()
         if not self.workloads:
-            yield f"{self.process.args[1]} of node {self.node} has not started"
+            yield f"{self.process.args[-1]} of node {self.node} has not started"
         for name in self.workloads:
             recent = [it for it in self.operations if it.workload == name and it.start >= since]
             if not checks.has_progress(recent, live):
                 yield f"no progress of {name} at node {self.node}: {recent[-1:]}"
 
 
-def await_progress(phase, applications, live):
+def await_progress(phase, programs, live):
     since = time.monotonic()
-    connected = [it for it in applications if it.node in live]
-    wait_until_empty(lambda: [text for it in connected for text in it.stalled_workloads(since, live)])
+    wait_until_empty(lambda: [text for it in programs for text in it.stalled_workloads(since, live)])
     print(f"{phase}: progress of all workloads after {time.monotonic() - since:.1f} s", flush=True)
 
 
-def run_phases(cluster, applications):
-    """Returns the time of the first kill."""
-    await_progress("undisturbed", applications, NODES)
-    kill_times = []
-    for role in ["leader", "follower"]:
-        leader = cluster.stable_leader()
-        victim = leader if role == "leader" else max(NODES - {leader})
-        kill_times.append(time.monotonic())
-        cluster.control("kill", victim)
-        await_progress(f"node {victim} killed, {role} of database 1", applications, NODES - {victim})
-        cluster.control("start", victim)
-        await_progress(f"node {victim} started", applications, NODES)
-    return kill_times[0]
+def await_jobs(queues, late_seconds):
+    """Waits until all jobs so far have run once, or incidents explain why not. Returns the start of the wait."""
+    until = time.monotonic()
+
+    def problems():
+        is_early = time.monotonic() < until + late_seconds
+        anomalies = [(queue.name, it) for queue in queues for it in queue.anomalies(until)]
+        waiting = [f"{queue.name}: no answer for {it}" for queue in queues for it in queue.unanswered(until)]
+        return waiting + [f"{name}: {it}" for name, it in anomalies if not it.cause or is_early and not it.job.runs]
+
+    wait_until_empty(problems)
+    return until
 
 
-def run(cluster, languages):
-    applications = []
-    with contextlib.ExitStack() as cleanup:
-        cleanup.callback(cluster.control, "down")
-        cluster.control("up", len(NODES), "--port", cluster.port)
-        for language in languages:
-            for node in NODES:
-                applications.append(Application(language, node, cluster))
-                cleanup.callback(applications[-1].stop)
-        first_kill = run_phases(cluster, applications)
+def check_applications(applications, first_kill):
     histories = {}
     for application in applications:
         application.read()
@@ -151,15 +192,42 @@ def run(cluster, languages):
         checks.check(history, first_kill)
 
 
+def run(cluster, names):
+    applications, queues = [], []
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(cluster.stop)
+        cluster.start()
+        for name in names:
+            if name in QUEUES:
+                urls = {node: cluster.urls(node)["REDIS_URL"] for node in NODES}
+                queues.append(JobQueue(name, QUEUES[name], urls, cluster.directory))
+                cleanup.callback(queues[-1].stop)
+            else:
+                for node in NODES:
+                    applications.append(Application(name, node, cluster))
+                    cleanup.callback(applications[-1].stop)
+        for phase, live in cluster.phases():
+            await_progress(phase, applications + queues, live)
+            # Otherwise the incidents of the next kill could explain the jobs that are missing now.
+            if live == NODES:
+                await_jobs(queues, late_seconds=0)
+        until = await_jobs(queues, LATE_JOB_SECONDS)
+        for queue in queues:
+            queue.report(until)
+    check_applications(applications, cluster.first_kill)
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--port", type=int, required=True, help="cluster port of the first node")
+    target = parser.add_mutually_exclusive_group(required=True)
+    target.add_argument("--port", type=int, help="cluster port of the first node")
+    target.add_argument("--url", help="redis://HOST:PORT/DATABASE: an empty database of a running server; no kills")
     parser.add_argument("--out", type=Path, required=True, help="directory for logs and histories")
-    parser.add_argument("languages", nargs="+", choices=COMMANDS)
+    parser.add_argument("names", nargs="+", choices=[*COMMANDS, *QUEUES], help="applications and job queues")
     args = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     try:
-        run(Cluster(args.out, args.port), args.languages)
+        run(Server(args.out, args.url) if args.url else Cluster(args.out, args.port), args.names)
     except checks.Failure as failure:
         sys.exit(f"{failure}\nlogs and histories are in {args.out}")
 

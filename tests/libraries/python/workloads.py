@@ -1,7 +1,4 @@
-"""Workloads for Python libraries. Each returns its operation; ../checks.py describes the result of each kind.
-
-Left out, because they need other data types: the moving window of `limits`, and Celery's broker and chords.
-"""
+"""Workloads for Python libraries. Each returns its operation; ../checks.py describes the result of each kind."""
 
 import itertools
 import json
@@ -19,7 +16,7 @@ from django.contrib.sessions.backends.cache import SessionStore
 from django.core.cache import caches
 
 NODE = int(os.environ["NODE_NUMBER"])
-URL, CLUSTER_URL = os.environ["REDIS_URL"], os.environ["CLUSTER_URL"]
+URL, CLUSTER_URL = os.environ["REDIS_URL"], os.environ.get("CLUSTER_URL")
 LOCK_SECONDS, RATE_LIMIT = int(os.environ["LOCK_SECONDS"]), int(os.environ["RATE_LIMIT"])
 WORKLOADS = []
 
@@ -34,7 +31,8 @@ settings.configure(
 
 def workload(name, kind, *args):
     def register(create):
-        WORKLOADS.append((name, kind, lambda: create(*args)))
+        if CLUSTER_URL or not name.startswith("RedisCluster"):
+            WORKLOADS.append((name, kind, lambda: create(*args)))
         return create
 
     return register
@@ -208,6 +206,7 @@ def celery_results():
 
 
 @workload("limits fixed window", "limit", limits.strategies.FixedWindowRateLimiter)
+@workload("limits moving window", "limit", limits.strategies.MovingWindowRateLimiter)
 @workload("limits sliding window counter", "limit", limits.strategies.SlidingWindowCounterRateLimiter)
 def rate_limit(strategy):
     limiter, numbers = strategy(limits.storage.storage_from_string(URL)), itertools.count(1)
