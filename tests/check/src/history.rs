@@ -4,6 +4,7 @@
 //! does not read a clock: the caller provides all times, in nanoseconds or logical ticks, from one clock for
 //! the whole history.
 
+mod collection;
 mod command;
 mod format;
 mod summary;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+pub use collection::CollectionCommand;
 pub use format::{FormatError, read_lines, write_line, write_lines};
 pub use summary::{
     LostWrite, LostWrites, Outage, Summary, longest_outages, lost_writes, summarize,
@@ -132,6 +134,13 @@ pub enum Action {
         source: Bytes,
         /// Another key of the same slot.
         target: Bytes,
+    },
+    /// A command on a list, a set or a sorted set.
+    Collection {
+        /// The key.
+        key: Bytes,
+        /// The command, which determines the type of the answer.
+        command: CollectionCommand,
     },
 }
 
@@ -279,7 +288,8 @@ impl Action {
             | Self::Append { key, .. }
             | Self::Delete { key }
             | Self::GetDelete { key }
-            | Self::Flush { key } => vec![key],
+            | Self::Flush { key }
+            | Self::Collection { key, .. } => vec![key],
             Self::Rename { source, target } | Self::Copy { source, target } => {
                 vec![source, target]
             }
@@ -288,10 +298,21 @@ impl Action {
         }
     }
 
+    /// Returns each key with the action that reads its whole value.
+    pub fn full_reads(&self) -> impl Iterator<Item = (&Bytes, Self)> {
+        self.keys().into_iter().map(move |key| match self {
+            Self::Collection { command, .. } => {
+                (key, Self::Collection { key: key.clone(), command: command.read_all() })
+            }
+            _ => (key, Self::get(key.clone())),
+        })
+    }
+
     /// Returns true if the action never changes a value.
     #[must_use]
-    pub const fn is_read(&self) -> bool {
+    pub fn is_read(&self) -> bool {
         match self {
+            Self::Collection { command, .. } => command.is_read(),
             Self::Get { .. } | Self::GetMany { .. } => true,
             Self::Set { .. }
             | Self::SetMany { .. }
@@ -311,6 +332,11 @@ impl Answer {
     /// An existing value.
     pub fn value(value: impl Into<Bytes>) -> Self {
         Self::Value(Some(value.into()))
+    }
+
+    /// Several existing values.
+    pub fn values<V: Into<Bytes>>(values: impl IntoIterator<Item = V>) -> Self {
+        Self::Values(values.into_iter().map(|value| Some(value.into())).collect())
     }
 
     /// A missing key.

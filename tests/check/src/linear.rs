@@ -28,6 +28,10 @@ use crate::history::Operation;
 use object::Object;
 use search::{Search, SearchResult};
 
+/// Maximum number of writes in doubt that a workload should leave on one collection. Each order of any of them
+/// may give another list, so the work of the search grows with the factorial of their number.
+pub const COLLECTION_WRITES_IN_DOUBT_MAX: usize = 4;
+
 /// Tolerances and search limit.
 #[derive(Clone, Debug)]
 pub struct Rules {

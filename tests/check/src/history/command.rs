@@ -44,6 +44,7 @@ impl Action {
             Self::Copy { source, target } => {
                 vec![word("COPY"), source.clone(), target.clone(), word("REPLACE")]
             }
+            Self::Collection { key, command } => command.words(key),
         }
     }
 }

@@ -7,6 +7,7 @@
 //! 4 1200 done 1900 get k = value nil
 //! 5 1300 unknown - incr n 1
 //! 6 1400 refused 1500 setnx k v2
+//! 7 1500 done 1600 zrange z = values a 1 b 2
 //! ```
 //!
 //! Words are separated by one space. In keys and values, every byte except letters, digits and `_ . : { }` is
@@ -18,7 +19,7 @@ use std::io::{self, BufRead, Write};
 
 use bytes::Bytes;
 
-use super::{Action, Answer, Operation, Outcome, When};
+use super::{Action, Answer, CollectionCommand, Operation, Outcome, When};
 
 /// Error while parsing a history. No part of the history is returned.
 #[derive(Debug, thiserror::Error)]
@@ -139,6 +140,10 @@ fn action_words(action: &Action) -> Vec<String> {
         Action::Flush { key } => words("flush", &[key]),
         Action::Rename { source, target } => words("rename", &[source, target]),
         Action::Copy { source, target } => words("copy", &[source, target]),
+        Action::Collection { key, command } => {
+            let (name, arguments) = command.parts();
+            words(&name.to_lowercase(), &[key].into_iter().chain(&arguments).collect::<Vec<_>>())
+        }
     }
 }
 
@@ -175,6 +180,12 @@ fn parse_action(words: &[&str]) -> Option<Action> {
         ["flush", key] => Some(Action::flush(unescape(key)?)),
         ["rename", source, target] => Some(Action::rename(unescape(source)?, unescape(target)?)),
         ["copy", source, target] => Some(Action::copy(unescape(source)?, unescape(target)?)),
+        [name, key, arguments @ ..] => {
+            let arguments =
+                arguments.iter().map(|word| unescape(word)).collect::<Option<Vec<_>>>()?;
+            let command = CollectionCommand::from_parts(name, &arguments)?;
+            Some(Action::Collection { key: unescape(key)?, command })
+        }
         [..] => None,
     }
 }
@@ -288,6 +299,16 @@ mod tests {
         let mut text = Vec::new();
         write_lines(&all_kinds(), &mut text).unwrap();
         assert_eq!(read_lines(text.as_slice()).unwrap(), all_kinds());
+    }
+
+    #[test]
+    fn commands_on_collections_are_written_as_parsed() {
+        let commands = "lpush k a,rpush k a,lpop k,rpop k,blpop k 50,lrange k,sadd k a,srem k a,\
+                        sismember k a,smembers k,zadd k 7 a,zrem k a,zscore k a,zpopmin k,zrange k";
+        for command in commands.split(',') {
+            let line = format!("1 2 done 3 {command} = values");
+            assert_eq!(write_line(&parse(&line).unwrap()), line);
+        }
     }
 
     #[test]

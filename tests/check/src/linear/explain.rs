@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 
 use super::object;
-use crate::history::{Action, Answer, Operation, Outcome, When};
+use crate::history::{Action, Answer, CollectionCommand, Operation, Outcome, When};
 
 /// Maximum number of operations in a timeline. Fits on one screen.
 const LINES_MAX: usize = 24;
@@ -152,6 +152,10 @@ fn describe(operation: &Operation) -> String {
         Action::Copy { source, target } => {
             format!("COPY {} {} REPLACE", shorten(source), shorten(target))
         }
+        Action::Collection { .. } => {
+            let words = operation.action.command();
+            words.iter().map(|word| shorten(word)).collect::<Vec<_>>().join(" ")
+        }
     };
     let outcome = match &operation.outcome {
         Outcome::Done { answer, at } => {
@@ -171,6 +175,7 @@ fn format_answer(answer: &Answer) -> String {
         Answer::Done => "OK".to_owned(),
         Answer::Bool(yes) => if *yes { "yes" } else { "no" }.to_owned(),
         Answer::Value(read) => value(read),
+        Answer::Values(read) if read.is_empty() => "empty".to_owned(),
         Answer::Values(read) => read.iter().map(value).collect::<Vec<_>>().join(" "),
         Answer::Number(number) => number.to_string(),
         Answer::Failed => "error".to_owned(),
@@ -186,11 +191,21 @@ fn shorten(bytes: &[u8]) -> String {
     format!("{}…{}", first.escape_ascii(), last.escape_ascii())
 }
 
+/// Returns the values, elements or members in the answer, without scores.
 fn values_read(operation: &Operation) -> Vec<Bytes> {
+    let step = match &operation.action {
+        Action::Collection { command: CollectionCommand::SortedScore(_), .. } => return Vec::new(),
+        Action::Collection { command, .. }
+            if command.read_all() == CollectionCommand::SortedRange =>
+        {
+            2
+        }
+        _ => 1,
+    };
     match &operation.outcome {
         Outcome::Done { answer: Answer::Value(value), .. } => value.iter().cloned().collect(),
         Outcome::Done { answer: Answer::Values(values), .. } => {
-            values.iter().flatten().cloned().collect()
+            values.iter().step_by(step).flatten().cloned().collect()
         }
         Outcome::Done {
             answer: Answer::Done | Answer::Bool(_) | Answer::Number(_) | Answer::Failed,
@@ -206,6 +221,7 @@ fn values_written(action: &Action) -> Vec<&Bytes> {
         Action::Set { value, .. } | Action::Swap { value, .. } | Action::Append { value, .. } => {
             vec![value]
         }
+        Action::Collection { command, .. } => command.added().into_iter().collect(),
         Action::SetMany { pairs } => pairs.iter().map(|(_, value)| value).collect(),
         Action::Get { .. }
         | Action::GetMany { .. }

@@ -1,5 +1,7 @@
 //! Sequential specification: the state of an object, and the effect of an action on it.
 
+mod collection;
+
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -68,6 +70,11 @@ pub(super) fn apply(
         Action::Copy { .. } => {
             let Some(copied) = state[first].clone() else { return (Answer::Bool(false), None) };
             (Answer::Bool(true), Some(replace_cell(state, slots[1], Some(copied))))
+        }
+        Action::Collection { command, .. } => {
+            let (answer, value) = collection::apply(value(first).as_ref(), command);
+            let cell = value.map(|value| Cell { value, lease: None });
+            (answer, Some(replace_cell(state, first, cell)))
         }
     }
 }

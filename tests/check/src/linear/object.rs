@@ -44,8 +44,8 @@ pub(super) struct Object {
     pub(super) keys_count: usize,
     /// True if all actions are `Get`, an unconditional `Set` without a deadline, or `Swap`.
     pub(super) plain: bool,
-    /// True if values can be created in other ways than by a set: by `Incr`, `Append`, `Rename` or `Copy`.
-    /// Then values are not only compared for equality.
+    /// True if values can be created in other ways than by a set: by `Incr`, `Append`, `Rename`, `Copy` or
+    /// `Collection`. Then values are not only compared for equality.
     pub(super) computed: bool,
     /// Placeholder for all values that occur in no answer. Unused if `computed`.
     unread_value: Bytes,
@@ -247,7 +247,8 @@ impl Object {
             || match &op.answer {
                 Some(Answer::Bool(false) | Answer::Failed) => true,
                 Some(Answer::Value(value)) => {
-                    value.is_none() && matches!(op.action, Action::GetDelete { .. })
+                    value.is_none()
+                        && matches!(op.action, Action::GetDelete { .. } | Action::Collection { .. })
                 }
                 Some(Answer::Done | Answer::Bool(true) | Answer::Values(_) | Answer::Number(_))
                 | None => false,
@@ -268,7 +269,8 @@ impl Object {
             | Action::GetDelete { .. }
             | Action::Flush { .. }
             | Action::Rename { .. }
-            | Action::Copy { .. } => false,
+            | Action::Copy { .. }
+            | Action::Collection { .. } => false,
         }
     }
 
@@ -294,7 +296,8 @@ impl Object {
                 | Action::Append { .. }
                 | Action::Delete { .. }
                 | Action::Rename { .. }
-                | Action::Copy { .. } => {}
+                | Action::Copy { .. }
+                | Action::Collection { .. } => {}
             }
         }
         if self.computed {
@@ -324,7 +327,8 @@ impl Object {
                 | Action::GetDelete { .. }
                 | Action::Flush { .. }
                 | Action::Rename { .. }
-                | Action::Copy { .. } => {}
+                | Action::Copy { .. }
+                | Action::Collection { .. } => {}
             }
         }
     }
@@ -361,7 +365,8 @@ fn is_plain(action: &Action) -> bool {
         | Action::GetDelete { .. }
         | Action::Flush { .. }
         | Action::Rename { .. }
-        | Action::Copy { .. } => false,
+        | Action::Copy { .. }
+        | Action::Collection { .. } => false,
     }
 }
 
@@ -370,7 +375,8 @@ fn is_computed(action: &Action) -> bool {
         Action::Incr { .. }
         | Action::Append { .. }
         | Action::Rename { .. }
-        | Action::Copy { .. } => true,
+        | Action::Copy { .. }
+        | Action::Collection { .. } => true,
         Action::Get { .. }
         | Action::GetMany { .. }
         | Action::Set { .. }

@@ -53,6 +53,9 @@ impl Keyspace {
 
     fn execute(&mut self, position: usize, action: &Action) -> Answer {
         match action {
+            Action::Collection { .. } => {
+                unreachable!("only brute force is compared for collections")
+            }
             Action::Get { key } => Answer::Value(self.value(key)),
             Action::GetMany { keys } => {
                 Answer::Values(keys.iter().map(|key| self.value(key)).collect())

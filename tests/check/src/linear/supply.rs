@@ -212,6 +212,7 @@ fn supplies_of(op: &Op) -> Vec<(usize, Option<Bytes>)> {
         | Action::Incr { .. }
         | Action::Append { .. }
         | Action::Rename { .. }
-        | Action::Copy { .. } => Vec::new(),
+        | Action::Copy { .. }
+        | Action::Collection { .. } => Vec::new(),
     }
 }

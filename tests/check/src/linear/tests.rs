@@ -1,3 +1,5 @@
+mod collections;
+
 use proptest::prelude::*;
 
 use super::{Rules, Verdict, brute, check, check_with_rules, model};
@@ -561,6 +563,7 @@ pub(super) fn mutate(history: &mut [Operation], index: usize, value: &str, numbe
         Answer::Value(read) => {
             *read = if number == 0 { None } else { Some(value.to_owned().into()) };
         }
+        Answer::Values(read) if read.is_empty() => read.push(Some(value.to_owned().into())),
         Answer::Values(read) => {
             read[0] = if number == 0 { None } else { Some(value.to_owned().into()) };
         }
