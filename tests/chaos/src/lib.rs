@@ -7,6 +7,7 @@
 pub mod args;
 pub mod availability;
 pub mod client;
+pub mod collections;
 pub mod fault;
 mod filler;
 mod host_info;

@@ -19,7 +19,7 @@ pub enum Value {
     Error(String),
     /// `:1`
     Integer(i64),
-    /// `$3 …`, or any nil.
+    /// `$3 …`, or any nil; also the digits of a double.
     Bulk(Option<Bytes>),
     /// `*2 …`; also a map (keys and values in turn) and a set.
     Array(Vec<Value>),
@@ -173,6 +173,7 @@ fn convert(reply: redis::Value) -> io::Result<Value> {
             None => error.code().to_owned(),
         }),
         redis::Value::Int(number) => Value::Integer(number),
+        redis::Value::Double(number) => Value::bulk(number.to_string()),
         redis::Value::Nil => Value::Bulk(None),
         redis::Value::BulkString(bytes) => Value::bulk(bytes),
         redis::Value::Array(values) | redis::Value::Set(values) => {

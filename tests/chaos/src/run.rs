@@ -398,6 +398,7 @@ fn workload_mix(length: Duration) -> Mix {
         key_rotation: Some(KEY_ROTATION),
         expiring_keys: true,
         pipelines: true,
+        collections: true,
     }
 }
 

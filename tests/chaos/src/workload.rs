@@ -1,6 +1,6 @@
 //! Client workload: random operations on a few keys during faults, recorded in a history.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,6 +13,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use crate::client::{CallOutcome, Client};
+use crate::collections::Collections;
 use crate::pipeline_order;
 use crate::resp::Value;
 use crate::stop_guard::StopGuard;
@@ -52,6 +53,9 @@ const INVALID_REPLIES_MAX: usize = 10;
 /// Range of TTLs, in milliseconds.
 const TTL_MS: Range<u64> = 50..1500;
 
+/// Timeout of `BLPOP`. A list gets an element about this often.
+const POP_TIMEOUT_MS: u32 = 50;
+
 /// Types and rate of operations.
 #[derive(Clone, Copy, Debug)]
 pub struct Mix {
@@ -65,11 +69,19 @@ pub struct Mix {
     pub expiring_keys: bool,
     /// Includes pipelines.
     pub pipelines: bool,
+    /// Includes lists, sets and sorted sets.
+    pub collections: bool,
 }
 
 impl Default for Mix {
     fn default() -> Self {
-        Self { pause_ms_max: 12, key_rotation: None, expiring_keys: false, pipelines: false }
+        Self {
+            pause_ms_max: 12,
+            key_rotation: None,
+            expiring_keys: false,
+            pipelines: false,
+            collections: false,
+        }
     }
 }
 
@@ -80,6 +92,7 @@ pub struct Workload {
     begun: Instant,
     seed: u64,
     mix: Mix,
+    collections: Collections,
     stop: AtomicBool,
     done_count: AtomicU64,
     pipelined: AtomicU64,
@@ -97,6 +110,7 @@ impl Workload {
             begun: Instant::now(),
             seed,
             mix: Mix::default(),
+            collections: Collections::new(POP_TIMEOUT_MS),
             stop: AtomicBool::new(false),
             done_count: AtomicU64::new(0),
             pipelined: AtomicU64::new(0),
@@ -231,17 +245,16 @@ impl Workload {
     pub fn read_all(&self, seeds: &[SocketAddr]) -> Vec<String> {
         const READERS_COUNT: usize = 4;
         let history = self.recorder.history();
-        let keys: BTreeSet<_> =
-            history.iter().flat_map(|operation| operation.action.keys()).collect();
+        let keys: BTreeMap<_, _> =
+            history.iter().flat_map(|operation| operation.action.full_reads()).collect();
         let keys: Vec<_> = keys.into_iter().collect();
         let share = keys.len().div_ceil(READERS_COUNT).max(1);
-        let read = |keys: &[&Bytes]| {
+        let read = |keys: &[(&Bytes, Action)]| {
             let mut client = Client::new(seeds.to_vec());
-            let unread = keys.iter().filter(|&&key| {
-                let get = || Action::get(key.clone());
-                !(0..10).any(|_| self.execute(READER, &mut client, get()))
+            let unread = keys.iter().filter(|(_, read)| {
+                !(0..10).any(|_| self.execute(READER, &mut client, read.clone()))
             });
-            unread.map(|key| key.escape_ascii().to_string()).collect::<Vec<_>>()
+            unread.map(|(key, _)| key.escape_ascii().to_string()).collect::<Vec<_>>()
         };
         thread::scope(|scope| {
             let readers: Vec<_> =
@@ -285,6 +298,7 @@ impl Workload {
                 Ok(answer) => {
                     let now = self.now();
                     pending.done(answer, now);
+                    self.collections.settle(action);
                     self.done_count.fetch_add(1, Ordering::Relaxed);
                     if let Some(last_writes) =
                         self.last_writes.as_ref().filter(|_| !action.is_read())
@@ -304,6 +318,7 @@ impl Workload {
             },
             CallOutcome::Refused(_) => {
                 pending.refused(self.now());
+                self.collections.settle(action);
                 false
             }
             CallOutcome::Unknown(_) => {
@@ -336,6 +351,9 @@ impl Workload {
         let (left, right) = (pair("left"), pair("right"));
         if self.mix.expiring_keys && rng.random_range(0..10) == 0 {
             return draw_expiring_key(rng, &suffix, value);
+        }
+        if self.mix.collections && rng.random_range(0..8) == 0 {
+            return self.collections.draw(rng, value);
         }
         match rng.random_range(0..100) {
             0..20 => Action::get(register),
@@ -464,10 +482,25 @@ fn parse_answer(action: &Action, value: Value) -> Result<Answer, Value> {
             Action::Set { when: When::Absent | When::Present | When::Equal(_), .. },
             Value::Bulk(None),
         ) => Answer::Bool(false),
-        (Action::Incr { .. } | Action::Append { .. }, Value::Integer(number)) => {
-            Answer::Number(number)
+        (
+            Action::Incr { .. } | Action::Append { .. } | Action::Collection { .. },
+            Value::Integer(number),
+        ) => Answer::Number(number),
+        (Action::Collection { key, command }, value) => {
+            flatten(&value).and_then(|strings| command.answer(key, strings)).ok_or(value)?
         }
         (Action::Delete { .. }, Value::Integer(count @ (0 | 1))) => Answer::Bool(count == 1),
         (_, value) => return Err(value),
     })
+}
+
+/// Returns the strings of a reply, or `None` if it contains anything else than strings and nulls.
+fn flatten(value: &Value) -> Option<Vec<Bytes>> {
+    match value {
+        Value::Bulk(string) => Some(string.iter().cloned().collect()),
+        Value::Array(values) => {
+            Some(values.iter().map(flatten).collect::<Option<Vec<_>>>()?.concat())
+        }
+        Value::Simple(_) | Value::Error(_) | Value::Integer(_) => None,
+    }
 }

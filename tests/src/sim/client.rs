@@ -439,9 +439,13 @@ fn parse_answer(action: &Action, reply: Value) -> Answer {
         ) => Answer::Done,
         (Action::Set { .. }, Value::Simple(_)) => Answer::Bool(true),
         (Action::Set { .. }, Value::Null) => Answer::Bool(false),
-        (Action::Incr { .. } | Action::Append { .. }, Value::Integer(number)) => {
-            Answer::Number(number)
-        }
+        (
+            Action::Incr { .. } | Action::Append { .. } | Action::Collection { .. },
+            Value::Integer(number),
+        ) => Answer::Number(number),
+        (Action::Collection { key, command }, reply) => command
+            .answer(key, flatten(reply.clone()))
+            .unwrap_or_else(|| panic!("unexpected reply to {action:?}: {reply:?}")),
         (Action::Delete { .. } | Action::Copy { .. }, Value::Integer(number)) => {
             Answer::Bool(number > 0)
         }
@@ -454,5 +458,14 @@ fn parse_value(reply: Value) -> Option<Bytes> {
         Value::Bulk(bytes) => Some(bytes.into()),
         Value::Null => None,
         other => panic!("{other:?} is not a value"),
+    }
+}
+
+/// Returns the strings and scores of a reply.
+fn flatten(reply: Value) -> Vec<Bytes> {
+    match reply {
+        Value::Array(values) | Value::Set(values) => values.into_iter().flat_map(flatten).collect(),
+        Value::Double(score) => vec![score.to_string().into()],
+        other => parse_value(other).into_iter().collect(),
     }
 }

@@ -9,6 +9,7 @@ mod schedule;
 mod transactions;
 mod workload;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -255,8 +256,21 @@ impl RandomRun {
         }
     }
 
+    /// Reads the final elements of every list, set and sorted set.
+    fn read_collections(&mut self) {
+        let history = self.cluster.history();
+        let actions = history.iter().map(|operation| &operation.action);
+        let actions = actions.filter(|action| matches!(action, Action::Collection { .. }));
+        for read in actions.flat_map(Action::full_reads).collect::<BTreeMap<_, _>>().into_values() {
+            self.cluster.wait_until("every collection is readable", |cluster| {
+                cluster.execute(read.clone()).is_acked()
+            });
+        }
+    }
+
     /// Reads the final value of every key, and checks that all replicas agree.
     fn finish(mut self) -> RandomRunResult {
+        self.read_collections();
         let cluster = &mut self.cluster;
         for key in KEYS.into_iter().chain([COUNTER_KEY, APPEND_KEY]) {
             // Retries, because turmoil's TCP does not retransmit: a connection that lost a segment before the

@@ -64,6 +64,12 @@ impl Load {
         matches!(self, Self::Full(Policy::AllKeysLru | Policy::AllKeysLfu | Policy::AllKeysRandom))
     }
 
+    /// Returns true if clients use lists, sets and sorted sets. Other runs send `FLUSHALL`, which is recorded for
+    /// a fixed set of keys.
+    pub(super) const fn has_collections(self) -> bool {
+        matches!(self, Self::Light | Self::Large)
+    }
+
     /// Returns true if keys with a deadline may be evicted.
     pub(super) fn evicts(self) -> bool {
         matches!(self, Self::Full(policy) if policy != Policy::NoEviction)

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rand::RngExt;
 use rand::rngs::StdRng;
+use scatterhoard_chaos::collections::Collections;
 
 use super::load::Load;
 use super::schedule::{NODES_COUNT_MAX, Plan};
@@ -57,6 +58,9 @@ const OTHER_BYTES_MAX: usize = 20_000;
 /// TTL of keys with a deadline, in nanoseconds.
 const TTL_NS: std::ops::Range<u64> = 1_000_000_000..8_000_000_000;
 
+/// Timeout of `BLPOP`. About half of the waits end with an element.
+const POP_TIMEOUT_MS: u32 = 300;
+
 /// Phase of the client workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
@@ -76,6 +80,7 @@ pub(super) struct WorkloadState {
     pub(super) pushes_count: Rc<Cell<u64>>,
     /// The key of the last acknowledged write.
     latest_key: Rc<RefCell<Bytes>>,
+    collections: Rc<Collections>,
     pub(super) expiring_keys: bool,
     pub(super) load: Load,
     /// Number of writes rejected with `OOM`.
@@ -89,6 +94,7 @@ impl WorkloadState {
             active_count: Rc::default(),
             pushes_count: Rc::default(),
             latest_key: Rc::new(RefCell::new(Bytes::from_static(APPEND_KEY.as_bytes()))),
+            collections: Rc::new(Collections::new(POP_TIMEOUT_MS)),
             expiring_keys: plan.expiring_keys,
             load: plan.load,
             oom_count: Rc::default(),
@@ -161,6 +167,13 @@ async fn send_request(client: &mut Client, rng: &mut StdRng, shared: &WorkloadSt
     } else if rng.random_range(0..6) == 0 {
         return send_unchecked_command(client, rng).await;
     }
+    if shared.load.has_collections() && rng.random_range(0..5) == 0 {
+        let action = shared.collections.draw(rng, format!("{}.{count}", client.number()));
+        if !matches!(client.execute(action.clone()).await, CommandResult::InDoubt(_)) {
+            shared.collections.settle(&action);
+        }
+        return;
+    }
     if shared.load != Load::Light && rng.random_range(0..10) == 0 {
         return send_rare_request(client, rng, shared.load, count).await;
     }
@@ -203,7 +216,7 @@ async fn send_rare_request(client: &mut Client, rng: &mut StdRng, load: Load, co
     let (one, other) = ("{fig}1", "{fig}2");
     let (source, target) = if rng.random() { (one, other) } else { (other, one) };
     let action = match rng.random_range(0..8) {
-        0 if load != Load::Large && client.uses_any_key_port() => {
+        0 if !load.has_collections() && client.uses_any_key_port() => {
             return client.flush_all(&CHECKED_KEYS).await;
         }
         0 | 1 => Action::rename(source, target),
