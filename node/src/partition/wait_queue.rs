@@ -96,7 +96,14 @@ pub(crate) struct WaitQueue {
 
 impl Waiter {
     fn bytes(&self) -> usize {
-        self.keys.iter().map(|(key, _)| key.len() + KEY_OVERHEAD_BYTES).sum()
+        self.keys
+            .iter()
+            .map(|(key, awaited)| {
+                let group_bytes =
+                    if let Awaited::UndeliveredEntry(group) = awaited { group.len() } else { 0 };
+                key.len() + group_bytes + KEY_OVERHEAD_BYTES
+            })
+            .sum()
     }
 }
 
@@ -118,6 +125,7 @@ impl WaitQueue {
             |(key, awaited): &(Arc<[u8]>, Awaited)| match store.supply(key, awaited, now.time) {
                 Supply::Elements(count) if stage == Stage::Last => count > 0,
                 Supply::Elements(count) => self.count_ahead(key, awaited, &waiter, count) < count,
+                Supply::ForAll => true,
                 // As in Redis, a client that is already blocked keeps waiting.
                 Supply::WrongType => stage == Stage::First,
             };
@@ -145,14 +153,16 @@ impl WaitQueue {
         while let Some(key) = keys.pop() {
             let mut gone = Vec::new();
             for (awaited, line) in self.lines.get(&key).into_iter().flatten() {
-                if !matches!(store.supply(&key, awaited, now.time), Supply::Elements(1..)) {
+                let supply = store.supply(&key, awaited, now.time);
+                if matches!(supply, Supply::Elements(0) | Supply::WrongType) {
                     continue;
                 }
                 for (_, id) in line {
-                    if self.tickets.get_mut(id).is_some_and(|ticket| ticket.wake(now.instant)) {
+                    if !self.tickets.get_mut(id).is_some_and(|ticket| ticket.wake(now.instant)) {
+                        gone.push(*id);
+                    } else if supply != Supply::ForAll {
                         break;
                     }
-                    gone.push(*id);
                 }
             }
             // They may have held up the lines of their other keys.

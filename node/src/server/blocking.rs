@@ -4,6 +4,7 @@
 //! has only a ticket in the leader's [`WaitQueue`](crate::partition::wait_queue::WaitQueue). So its wait can end at any
 //! time without an effect, and continues at the next leader without an error.
 
+mod streams;
 mod ticket;
 
 use std::sync::Arc;
@@ -12,7 +13,9 @@ use std::time::Duration;
 use scatterhoard_command::{BlockTimeout, Command, UnblockMode};
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot};
-use scatterhoard_store::{Awaited, MultiKeyWrite, Write};
+use scatterhoard_store::{
+    Awaited, MultiKeyRead, MultiKeyWrite, Read, StreamCursor, StreamId, Write,
+};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -45,8 +48,20 @@ fn awaited_keys(command: &Command<'_>) -> Vec<(Arc<[u8]>, Awaited)> {
             MultiKeyWrite::MoveElement { from, .. } => all(&[from], Awaited::ListElement),
             MultiKeyWrite::PopFirstList { keys, .. } => all(keys, Awaited::ListElement),
             MultiKeyWrite::PopFirstSortedSet { keys, .. } => all(keys, Awaited::SortedSetMember),
-            _ => Vec::new(),
+            MultiKeyWrite::ReadGroups { keys, group, .. } => {
+                all(keys, Awaited::UndeliveredEntry((*group).into()))
+            }
+            MultiKeyWrite::MoveMember { .. } | MultiKeyWrite::Store { .. } => Vec::new(),
         },
+        Command::Read(Read::MultiKey(MultiKeyRead::ReadStreams { keys, cursors, .. })) => {
+            let after = |cursor: &StreamCursor| match *cursor {
+                StreamCursor::After { id } => Awaited::EntryAfter(id),
+                StreamCursor::Last | StreamCursor::BeforeLast => {
+                    Awaited::EntryAfter(StreamId::default())
+                }
+            };
+            keys.iter().map(|&key| key.into()).zip(cursors.iter().map(after)).collect()
+        }
         _ => Vec::new(),
     }
 }
@@ -86,8 +101,8 @@ enum Next {
 }
 
 impl Blocking<'_> {
-    /// Returns the reply. If the future is dropped while the client waits, the command has no effect.
-    pub(super) async fn serve(self) -> Vec<u8> {
+    /// Tries the command each time that it is the client's turn, until it has a result or times out.
+    async fn wait_and_attempt(&self) -> Vec<u8> {
         let since = Instant::now();
         let deadline = match self.timeout {
             BlockTimeout::AfterMillis(millis @ ..TIMEOUT_MS_MAX) => {

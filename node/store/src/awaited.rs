@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::collection::Collection;
 use crate::key_hash::KeyHash;
 use crate::read::Tables;
-use crate::{Store, UnixMillis, ValueType};
+use crate::{Store, StreamId, UnixMillis, ValueType};
 
 /// The elements that a blocked client waits for.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,6 +15,10 @@ pub enum Awaited {
     ListElement,
     /// Any member of a sorted set.
     SortedSetMember,
+    /// An entry of a stream with a greater ID.
+    EntryAfter(StreamId),
+    /// An entry of a stream that no consumer of this group has received.
+    UndeliveredEntry(Arc<[u8]>),
 }
 
 /// The state of a key for a blocked client.
@@ -22,6 +26,8 @@ pub enum Awaited {
 pub enum Supply {
     /// This number of awaited elements exists; 0 if the key does not.
     Elements(usize),
+    /// No client has to wait: they do not compete for the elements, or their command fails.
+    ForAll,
     /// The key has another type.
     WrongType,
 }
@@ -75,11 +81,24 @@ impl Store {
     #[must_use]
     pub fn supply(&self, key: &[u8], awaited: &Awaited, now: UnixMillis) -> Supply {
         let item = self.reader(Tables::Store(self), now).find(key);
-        let value_type = match awaited {
-            Awaited::ListElement => ValueType::List,
-            Awaited::SortedSetMember => ValueType::SortedSet,
+        let of_type = |value_type| Collection::of_type(item, value_type, self.seed).ok();
+        let count = match awaited {
+            Awaited::ListElement => of_type(ValueType::List).map(Collection::entries_count),
+            Awaited::SortedSetMember => {
+                of_type(ValueType::SortedSet).map(Collection::entries_count)
+            }
+            Awaited::EntryAfter(id) => {
+                match of_type(ValueType::Stream).map(|stream| stream.count_after(*id)) {
+                    Some(1..) => return Supply::ForAll,
+                    count => count,
+                }
+            }
+            Awaited::UndeliveredEntry(group) => {
+                let count =
+                    of_type(ValueType::Stream).and_then(|stream| stream.count_undelivered(group));
+                return count.map_or(Supply::ForAll, Supply::Elements);
+            }
         };
-        Collection::of_type(item, value_type, self.seed)
-            .map_or(Supply::WrongType, |it| Supply::Elements(it.entries_count()))
+        count.map_or(Supply::WrongType, Supply::Elements)
     }
 }

@@ -122,6 +122,29 @@ fn a_wait_ends_by_a_timeout_or_by_client_unblock() {
 }
 
 #[test]
+fn an_entry_goes_to_all_blocked_readers_and_to_one_consumer_of_a_group() {
+    let (mut cluster, leader) = cluster(1808);
+    let node = leader % 3 + 1;
+    assert_eq!(send(&mut cluster, (node, 1), "XADD s 1 f old\nXGROUP CREATE s g $"), "1-0\nOK");
+    let readers =
+        [node, leader].map(|node| block(&mut cluster, node, "XREAD BLOCK 0 STREAMS none s $ $"));
+    let [first, second] = ["a", "b"].map(|name| {
+        block(&mut cluster, node, &format!("XREADGROUP GROUP g {name} BLOCK 0 STREAMS s >"))
+    });
+    let began = cluster.elapsed();
+    assert_eq!(send(&mut cluster, (leader, 1), "XADD s 2 f new"), "2-0");
+    let reply = cluster.wait_task(&first);
+    assert_eq!(readers.map(|reader| cluster.wait_task(&reader)), [reply.as_str(); 2]);
+    assert_eq!(
+        send(&mut cluster, (node, 1), "XREAD STREAMS s 1\nXPENDING s g"),
+        format!("{reply}\n[1 2-0 2-0 [[a 1]]]")
+    );
+    assert_eq!(send(&mut cluster, (node, 1), "XGROUP DESTROY s g"), "1");
+    assert!(cluster.wait_task(&second).starts_with("-NOGROUP"));
+    assert!(cluster.elapsed() - began < SECOND / 2, "simulated time: the clients do not poll");
+}
+
+#[test]
 fn a_blocked_cluster_client_is_redirected_when_its_slot_moves() {
     let mut cluster = Cluster::builder(3).build(1806);
     let leader = cluster.leader_of("jobs");

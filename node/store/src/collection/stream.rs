@@ -20,9 +20,9 @@ use self::replies::ReadBudget;
 use super::Collection;
 use super::editor::Editor;
 use super::replies::integer;
-use crate::read::{Reader, Tables};
+use crate::read::Reader;
 use crate::write::Outcome;
-use crate::{OpError, Reply, Store, UnixMillis, ValueType};
+use crate::{OpError, Reply, ValueType};
 
 pub(super) use self::delivery::read_effects;
 
@@ -89,26 +89,6 @@ impl<'s> Collection<'s> {
     /// The number of entries of a stream after the last delivered one. `None` if there is no such group.
     pub(crate) fn count_undelivered(self, group: &[u8]) -> Option<usize> {
         self.stream().group(group).map(|group| self.count_after(group.last_id))
-    }
-}
-
-impl Store {
-    /// The number of entries with a greater ID. It is 0 if the key is not a stream. Not a use of the key.
-    #[must_use]
-    pub fn stream_entries_after(&self, key: &[u8], id: StreamId, now: UnixMillis) -> usize {
-        self.stream(key, now).map_or(0, |stream| stream.count_after(id))
-    }
-
-    /// The number of entries that `XREADGROUP` with `>` can deliver. `None` if the key is not a stream with this group.
-    /// Not a use of the key.
-    #[must_use]
-    pub fn stream_undelivered(&self, key: &[u8], group: &[u8], now: UnixMillis) -> Option<usize> {
-        self.stream(key, now)?.count_undelivered(group)
-    }
-
-    fn stream(&self, key: &[u8], now: UnixMillis) -> Option<Collection<'_>> {
-        let item = self.reader(Tables::Store(self), now).find(key);
-        Collection::of_type(item, ValueType::Stream, self.seed).ok()
     }
 }
 

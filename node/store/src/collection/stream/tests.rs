@@ -60,12 +60,20 @@ impl Replica {
         [KEY, OTHER_KEY].map(|key| self.read(key, StreamRead::FullInfo { count: u64::MAX }))
     }
 
-    fn undelivered(&self) -> [Option<usize>; 2] {
-        [KEY, OTHER_KEY].map(|key| self.0.stream_undelivered(key, GROUP, NOW))
+    fn undelivered(&self) -> [Supply; 2] {
+        [KEY, OTHER_KEY]
+            .map(|key| self.0.supply(key, &Awaited::UndeliveredEntry(GROUP.into()), NOW))
     }
 
     fn records(&self) -> Vec<Vec<u8>> {
-        self.0.stream(KEY, NOW).unwrap().records.all().map(<[u8]>::to_vec).collect()
+        let reader = self.0.reader(crate::read::Tables::Store(&self.0), NOW);
+        reader
+            .collection(KEY, ValueType::Stream)
+            .unwrap()
+            .records
+            .all()
+            .map(<[u8]>::to_vec)
+            .collect()
     }
 }
 
@@ -151,15 +159,15 @@ fn exact_trimming_does_not_move_the_ends_of_blocks() {
 #[test]
 fn waiting_readers_can_count_their_entries() {
     let mut replica = Replica::with_entries(5, b"v");
-    let counts =
-        [id(0), id(2), id(5), StreamId::MAX].map(|id| replica.0.stream_entries_after(KEY, id, NOW));
-    assert_eq!(counts, [5, 3, 0, 0]);
+    let counts = [id(0), id(2), id(5), StreamId::MAX]
+        .map(|id| replica.0.supply(KEY, &Awaited::EntryAfter(id), NOW));
+    assert_eq!(counts, [Supply::ForAll, Supply::ForAll, Supply::Elements(0), Supply::Elements(0)]);
     replica.write(Write::MultiKey(read_groups(&[KEY])));
-    assert_eq!(replica.undelivered(), [Some(0), Some(5)]);
+    assert_eq!(replica.undelivered(), [0, 5].map(Supply::Elements));
     replica.write(of_group(KEY, GroupWrite::Destroy));
     replica.write(Write::SetMany { pairs: vec![(OTHER_KEY, b"v")] });
-    assert_eq!(replica.undelivered(), [None, None]);
-    assert_eq!(replica.0.stream_entries_after(OTHER_KEY, id(0), NOW), 0);
+    assert_eq!(replica.undelivered(), [Supply::ForAll; 2]);
+    assert_eq!(replica.0.supply(OTHER_KEY, &Awaited::EntryAfter(id(0)), NOW), Supply::WrongType);
 }
 
 #[test]
@@ -203,7 +211,7 @@ fn a_full_reply_delivers_fewer_entries_and_has_the_same_effects() {
     let read = read_groups(&[KEY, KEY, OTHER_KEY]);
     for undelivered in [2, 0, 0] {
         let reply = replica.write(Write::MultiKey(read.clone()));
-        assert_eq!(replica.undelivered(), [Some(0), Some(undelivered)]);
+        assert_eq!(replica.undelivered(), [0, undelivered].map(Supply::Elements));
         read.effects(&reply).unwrap().into_iter().for_each(|effect| drop(by_effects.write(effect)));
         assert!(replica.contents() == by_effects.contents());
     }
