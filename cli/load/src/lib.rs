@@ -3,6 +3,7 @@
 //! [`run`] sends a [`Load`] to the nodes of a [`Topology`] from the calling thread, and returns an [`Outcome`].
 #![expect(clippy::disallowed_methods, reason = "a client outside the cluster, in real time")]
 
+mod collections;
 mod connection;
 mod engine;
 mod error;
@@ -13,6 +14,7 @@ mod schedule;
 mod topology;
 mod workload;
 
+pub use collections::{CollectionCommand, SMALL_ELEMENTS_COUNT, Target};
 pub use connection::{Connection, Session};
 pub use engine::{Control, run};
 pub use error::LoadError;

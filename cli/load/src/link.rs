@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
 
+use crate::CollectionCommand;
 use crate::reply::{Reply, Scanner};
 use crate::workload::{Command, KeyNumber, Workload};
 use crate::{Connection, LoadError, Session};
@@ -109,11 +110,18 @@ impl Link {
         let mut unexpected = None;
         self.scanner.feed(bytes, |reply| {
             let verdict = match self.first_half.take() {
-                None if workload.command == Command::SetWait1 => {
+                None if matches!(
+                    workload.command,
+                    Command::SetWait1 | Command::Collection(CollectionCommand::PushAndPop, _)
+                ) =>
+                {
                     return self.first_half = Some(classify(workload, reply));
                 }
                 None => classify(workload, reply),
-                Some(Verdict::Success) => classify_wait(reply),
+                Some(Verdict::Success) if workload.command == Command::SetWait1 => {
+                    classify_wait(reply)
+                }
+                Some(Verdict::Success) => classify(workload, reply),
                 Some(failure) => failure,
             };
             match self.in_flight.pop_front() {
@@ -131,9 +139,9 @@ fn classify(workload: &Workload, reply: Reply<'_>) -> Verdict {
         (Command::Get, Reply::Bulk(bytes)) if bytes != workload.value_bytes => {
             Verdict::Refused("WRONG-LENGTH".into())
         }
-        (Command::Get, Reply::Nil) | (Command::Delete | Command::Unlock, Reply::Int(0)) => {
-            Verdict::Missed
-        }
+        (Command::Collection(..), Reply::Int(_) | Reply::Bulk(_)) => Verdict::Success,
+        (Command::Get | Command::Collection(..), Reply::Nil)
+        | (Command::Delete | Command::Unlock, Reply::Int(0)) => Verdict::Missed,
         (Command::Get, Reply::Bulk(_))
         | (Command::Set | Command::SetWait1, Reply::Simple)
         | (Command::Delete | Command::Unlock, Reply::Int(1)) => Verdict::Success,

@@ -6,6 +6,7 @@ use std::num::NonZeroU32;
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::collections::{CollectionCommand, SCORE, Target};
 use crate::connection::encode_command;
 
 /// Number of digits after the prefix of a key.
@@ -34,6 +35,8 @@ pub enum Command {
     Delete,
     /// `EVALSHA` of a script that deletes the key if it has the value that `set` writes.
     Unlock,
+    /// A command for hashes, lists, sets or sorted sets.
+    Collection(CollectionCommand, Target),
 }
 
 /// Order of the keys.
@@ -188,40 +191,57 @@ impl Keys {
     }
 }
 
-/// An encoded request. It is encoded once; only the key changes.
+/// An encoded request. It is encoded once; only the key and a score change.
 #[derive(Debug)]
 pub(crate) struct Request {
     bytes: Vec<u8>,
-    key: Range<usize>,
+    /// The places of the key: at least one.
+    keys: Vec<Range<usize>>,
+    /// The places of scores, without their first digit.
+    scores: Vec<Range<usize>>,
+    /// State of the generator of scores.
+    random_state: u64,
 }
 
 impl Request {
     /// Encodes the workload's command for the Redis protocol.
     pub(crate) fn new(workload: &Workload) -> Self {
-        let key = workload.key(KeyNumber(0));
-        let (mut words, value): (Vec<&[u8]>, _) = match workload.command {
-            Command::Get => (vec![b"GET", &key], None),
-            Command::Delete => (vec![b"DEL", &key], None),
-            Command::Set | Command::SetWait1 => (vec![b"SET", &key], Some(workload.value())),
-            Command::Unlock => {
-                (vec![b"EVALSHA", UNLOCK_SHA.as_bytes(), b"1", &key], Some(workload.value()))
+        let (key, value) = (workload.key(KeyNumber(0)), workload.value());
+        let words = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect::<Vec<_>>();
+        let commands = match workload.command {
+            Command::Get => vec![words(&[b"GET", &key])],
+            Command::Delete => vec![words(&[b"DEL", &key])],
+            Command::Set => vec![words(&[b"SET", &key, &value])],
+            Command::SetWait1 => {
+                vec![words(&[b"SET", &key, &value]), words(&[b"WAIT", b"1", b"0"])]
             }
+            Command::Unlock => {
+                vec![words(&[b"EVALSHA", UNLOCK_SHA.as_bytes(), b"1", &key, &value])]
+            }
+            Command::Collection(command, target) => command.words(target, &key, &value),
         };
-        // The value does not move the key: the number of words has one digit in any case.
-        let key_end = encode_command(&words).len() - b"\r\n".len();
-        words.extend(value.as_deref());
-        let mut bytes = encode_command(&words);
-        if workload.command == Command::SetWait1 {
-            bytes.extend(encode_command(&[b"WAIT", b"1", b"0"]));
-        }
-        Self { bytes, key: key_end - key.len()..key_end }
+        let encode = |words: &Vec<Vec<u8>>| {
+            encode_command(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())
+        };
+        let bytes: Vec<u8> = commands.iter().flat_map(encode).collect();
+        let places = |word: &[u8], skipped: usize| {
+            let (line, length) = ([b"\n", word, b"\r"].concat(), word.len());
+            memchr::memmem::find_iter(&bytes, &line)
+                .map(|at| at + 1 + skipped..at + 1 + length)
+                .collect()
+        };
+        Self { keys: places(&key, 0), scores: places(SCORE, 1), random_state: workload.seed, bytes }
     }
 
     /// Replaces the key, and returns the new one.
     pub(crate) fn set_key(&mut self, number: KeyNumber) -> &[u8] {
-        let key = &mut self.bytes[self.key.clone()];
-        number.write_to(key);
-        key
+        for key in &self.keys {
+            number.write_to(&mut self.bytes[key.clone()]);
+        }
+        for score in &self.scores {
+            KeyNumber(split_mix(&mut self.random_state)).write_to(&mut self.bytes[score.clone()]);
+        }
+        &self.bytes[self.keys[0].clone()]
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {

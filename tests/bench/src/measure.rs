@@ -58,7 +58,17 @@ impl Setup {
 
     /// Writes every key of a workload once.
     pub(crate) fn fill(&self, system: &System, workload: &Workload) -> anyhow::Result<()> {
-        let run = system.prepare(&Load::for_each_key(Command::Set, workload))?;
+        self.fill_with(system, Command::Set, workload)
+    }
+
+    /// Sends a command once for every key of a workload.
+    pub(crate) fn fill_with(
+        &self,
+        system: &System,
+        command: Command,
+        workload: &Workload,
+    ) -> anyhow::Result<()> {
+        let run = system.prepare(&Load::for_each_key(command, workload))?;
         self.pins.generator.run(run).map(drop).with_context(|| format!("filling {}", system.name))
     }
 

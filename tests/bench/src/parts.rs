@@ -1,5 +1,6 @@
 //! The parts of the benchmark. Each starts its own systems and adds a section to the report.
 
+mod collections;
 mod failover;
 mod footprint;
 mod large_value;
@@ -26,6 +27,7 @@ pub(crate) enum Part {
     Threads,
     Memory,
     Scripts,
+    Collections,
 }
 
 impl Part {
@@ -43,6 +45,7 @@ impl Part {
             Self::Threads => ("Threads", throughput::threads),
             Self::Memory => ("Memory", footprint::memory),
             Self::Scripts => ("Scripts", throughput::scripts),
+            Self::Collections => ("Collections", collections::run),
         };
         print_progress(&format!("{title}: preparing"));
         let mut section = Section { part: self, title, note: String::new(), cases: Vec::new() };

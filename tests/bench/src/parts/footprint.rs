@@ -52,17 +52,26 @@ pub(super) fn memory(setup: &Setup, section: &mut Section) -> anyhow::Result<()>
     for value_bytes in [100, 32] {
         let title = format!("{value_bytes}-byte values");
         let workload = Workload { value_bytes, ..setup.load(Command::Set).workload };
-        let mut rounds = Vec::new();
-        for round in 1..=setup.rounds {
-            print_progress(&format!("{title}: round {round} of {}", setup.rounds));
-            rounds.push(memory_round(setup, &workload)?);
-        }
-        let rows = rounds[0].iter().enumerate().map(|(index, (name, _))| {
-            Row::new(name, rounds.iter().map(|round| round[index].1.clone()).collect())
-        });
-        section.cases.push(Case::new(title, rows.collect()));
+        section.cases.push(memory_case(setup, title, &workload)?);
     }
     Ok(())
+}
+
+/// Measures the memory per key after the command of a workload.
+pub(super) fn memory_case(
+    setup: &Setup,
+    title: String,
+    workload: &Workload,
+) -> anyhow::Result<Case> {
+    let mut rounds = Vec::new();
+    for round in 1..=setup.rounds {
+        print_progress(&format!("{title}: round {round} of {}", setup.rounds));
+        rounds.push(memory_round(setup, workload)?);
+    }
+    let rows = rounds[0].iter().enumerate().map(|(index, (name, _))| {
+        Row::new(name, rounds.iter().map(|round| round[index].1.clone()).collect())
+    });
+    Ok(Case::new(title, rows.collect()))
 }
 
 /// Fills new servers. Returns their names and results.
@@ -74,7 +83,7 @@ fn memory_round(setup: &Setup, workload: &Workload) -> anyhow::Result<Vec<(Strin
     let mut systems = Vec::from_iter(setup.launcher.hoard_node(setup.pins.server, &[])?);
     systems.push(valkey);
     let empty: Vec<Usage> = systems.iter().map(System::usage).collect::<Result<_, _>>()?;
-    systems.iter().try_for_each(|system| setup.fill(system, workload))?;
+    systems.iter().try_for_each(|system| setup.fill_with(system, workload.command, workload))?;
     thread::sleep(setup.seconds(FILL_SETTLE_SECONDS));
     let results = systems.into_iter().zip(empty).map(|(system, empty)| {
         let growth = system.usage()?.rss_bytes.saturating_sub(empty.rss_bytes);
