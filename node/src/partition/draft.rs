@@ -123,7 +123,11 @@ impl Draft {
             Ok(Split::Parts { parts, .. }) => {
                 parts.into_iter().for_each(|(slot, op)| self.log(slot, op))
             }
-            Err(CrossSlot) => self.log_effects(&write, index, &reply)?,
+            Err(CrossSlot) => {
+                // So that the size differs, and a rollback restores the overlay, even if nothing is logged.
+                self.weight += KEY_WEIGHT;
+                self.log_effects(&write, index, &reply)?;
+            }
         }
         Some(reply)
     }

@@ -24,7 +24,7 @@ use scatterhoard_replication::LeaderLease;
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
 use scatterhoard_store::{
-    LeaseToken, Overlay, Read, Reply, SetReply, UnixMillis, Write, encode_step,
+    LeaseToken, MultiKeyWrite, Overlay, Read, Reply, SetReply, UnixMillis, Write, encode_step,
 };
 use tokio::time::{Instant, Sleep};
 
@@ -127,6 +127,16 @@ struct PartitionWrites {
     steps_count: usize,
     weight: usize,
     writer: Option<TrackingId>,
+    /// True if a step may create a collection that is much larger than the step.
+    creates_collection: bool,
+}
+
+impl PartitionWrites {
+    /// Returns true if the cost of a command cannot be estimated before these steps are applied.
+    fn hides_cost_of(&self, command: &Command<'_>) -> bool {
+        self.creates_collection
+            && matches!(command, Command::Write(write) if write.depends_on_size())
+    }
 }
 
 struct RemoteRequests {
@@ -324,6 +334,9 @@ impl Batch {
         let earlier = self.writes.iter().find(|writes| writes.partition.id == partition.id);
         let can_join_job = || matches!(command, Command::Write(write) if Overlay::supports(write));
         match (earlier.map(|writes| writes.is_job), is_evaluated) {
+            (Some(false), false) if earlier.is_some_and(|it| it.hides_cost_of(command)) => {
+                Queued::FinishFirst
+            }
             (None | Some(false), false) => self.add_local(partition, slot, command, request),
             (Some(false), true) => Queued::FinishFirst,
             (Some(true), false) if !can_join_job() => Queued::FinishFirst,
@@ -440,6 +453,7 @@ impl Batch {
                     steps_count: 0,
                     weight: 0,
                     writer: self.requester.writer,
+                    creates_collection: false,
                 });
                 self.writes.len() - 1
             },
@@ -539,7 +553,16 @@ impl Batch {
         let index = writes.steps_count;
         writes.steps_count += 1;
         let (weight, reply_bytes) = partition.cost(write);
+        // The estimate does not know the elements that earlier steps add.
+        let weight = weight + if write.depends_on_size() { before / 8 } else { 0 };
         writes.weight += weight;
+        writes.creates_collection |= matches!(
+            write,
+            Write::Copy { .. }
+                | Write::Rename { .. }
+                | Write::Restore { .. }
+                | Write::MultiKey(MultiKeyWrite::Store { .. })
+        );
         self.writes_bytes += writes.steps.len() - before + weight + reply_bytes;
         if let Some(key) = replied_key(write) {
             let length = Read::Length { key };

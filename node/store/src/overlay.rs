@@ -89,8 +89,11 @@ impl Overlay {
     /// Memory of the copies, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        let bytes = self.table.usage().bytes + self.table.garbage_bytes();
-        bytes.saturating_sub(self.shared_bytes) + self.keys_bytes
+        self.table_bytes().saturating_sub(self.shared_bytes) + self.keys_bytes
+    }
+
+    fn table_bytes(&self) -> usize {
+        self.table.usage().bytes + self.table.garbage_bytes()
     }
 
     /// The cost of all writes to collections so far, in the unit of [`Write::work_bytes`].
@@ -142,6 +145,7 @@ impl Overlay {
     /// If the write is not [supported](Self::supports), or has an image that no overlay has made.
     pub fn write(&mut self, write: &Write<'_>, step: usize) -> Reply<'static> {
         assert!(Self::supports(write), "callers reject other writes");
+        let table_bytes = self.table_bytes();
         let mut on_change = |key: &[u8], _| {
             *self.keys.get_mut(key).expect("each key of a write is prepared") = Some(step);
         };
@@ -158,6 +162,9 @@ impl Overlay {
         };
         let reply = writer.write(write).expect("images of an overlay are valid");
         self.work_bytes = writer.work_bytes;
+        // The removal of a shared tree frees nothing.
+        self.shared_bytes =
+            self.shared_bytes.saturating_sub(table_bytes.saturating_sub(self.table_bytes()));
         reply
     }
 

@@ -204,12 +204,13 @@ impl Batch {
         let lost = self.leases.iter().zip(valid_leases).filter(|&(_, &is_valid)| !is_valid);
         delayed.extend(lost.map(|((partition, _), _)| partition.id));
         let (core, caller) = (&self.core, self.caller());
-        let submit = |PartitionWrites { partition, is_job, steps, steps_count, weight, writer }| {
-            (!delayed.contains(&partition.id)).then(|| match is_job {
-                true => evaluation::submit(core, &partition, caller, steps),
-                false => partition.submit(steps, (steps_count, weight), writer),
-            })
-        };
+        let submit =
+            |PartitionWrites { partition, is_job, steps, steps_count, weight, writer, .. }| {
+                (!delayed.contains(&partition.id)).then(|| match is_job {
+                    true => evaluation::submit(core, &partition, caller, steps),
+                    false => partition.submit(steps, (steps_count, weight), writer),
+                })
+            };
         self.writes.drain(..).map(submit).collect()
     }
 

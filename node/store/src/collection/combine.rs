@@ -174,6 +174,15 @@ fn combine(
     }
 }
 
+/// The number of elements that a name counts as. A request can repeat the key of a long one.
+fn cost_of(name: &[u8]) -> usize {
+    1 + name.len() / 256
+}
+
+fn check_cost(mut costs: impl Iterator<Item = usize>) -> Result<(), OpError> {
+    costs.try_fold(0, |sum, cost| check_changed(sum + cost).map(|()| sum + cost)).map(drop)
+}
+
 /// Looks up the members of the smallest operand in the others, until `limit` are found.
 fn intersection(
     mut operands: Vec<Operand<'_>>,
@@ -189,7 +198,8 @@ fn intersection(
         }
         lookups_count += usize::from(others.is_empty());
         let total = others.iter().try_fold(score, |total, other| {
-            lookups_count += 1;
+            lookups_count += cost_of(name);
+            check_changed(lookups_count).ok()?;
             Some(aggregate.apply(total, other.score_of(name)?))
         });
         check_changed(lookups_count)?;
@@ -199,7 +209,9 @@ fn intersection(
 }
 
 fn union(mut operands: Vec<Operand<'_>>, aggregate: Aggregate) -> Result<Members<'_>, OpError> {
-    check_changed(operands.iter().map(|operand| operand.set.entries_count()).sum())?;
+    check_cost(
+        operands.iter().flat_map(|operand| operand.members()).map(|(name, _)| cost_of(name)),
+    )?;
     // As in Redis, the scores of smaller operands are added first. The order affects the rounding.
     if operands.iter().any(|operand| operand.set.kind == ValueKind::SortedSet) {
         operands.sort_by_key(|operand| operand.set.entries_count());
@@ -220,12 +232,12 @@ fn union(mut operands: Vec<Operand<'_>>, aggregate: Aggregate) -> Result<Members
 fn difference<'s>(operands: &[Operand<'s>]) -> Result<Members<'s>, OpError> {
     let Some((first, others)) = operands.split_first() else { return Ok(Vec::new()) };
     let count = first.set.entries_count();
-    check_changed(count)?;
     // Operands that are smaller than the first one are read once; the others are searched.
     let (small, large): (Vec<Operand<'s>>, Vec<_>) =
         others.iter().partition(|it| it.set.entries_count() < count);
-    check_changed(
-        large.len() * count + small.iter().map(|it| it.set.entries_count()).sum::<usize>(),
+    let searches = first.members().map(|(name, _)| cost_of(name) * large.len().max(1));
+    check_cost(
+        searches.chain(small.iter().flat_map(|it| it.members()).map(|(name, _)| cost_of(name))),
     )?;
     let excluded: HashSet<_> = small.iter().flat_map(|it| it.members()).map(|it| it.0).collect();
     let is_kept =

@@ -268,6 +268,10 @@ impl Editor<'_> {
 
     fn expire_fields(&mut self, names: &[&[u8]], expiry: Expiry, when: ExpireCondition) -> Outcome {
         let after = expiry.deadline(self.stamp, None)?;
+        // The values are copied.
+        let values =
+            names.iter().filter_map(|name| self.find_field(name).1).map(|field| field.value);
+        check_returned(values, self.value_bytes_max).map_err(|_| OpError::ResultTooLarge)?;
         let has_passed = after.is_some_and(|deadline| deadline <= self.stamp);
         let expire = |name: &&[u8]| {
             let (place, Some(field)) = self.find_field(name) else { return NO_FIELD };

@@ -12,7 +12,7 @@ pub(crate) struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// The caller guarantees the invariant.
+    /// The caller guarantees the invariant. If it does not hold, only the length of the iterator is wrong.
     pub(super) const fn new(bytes: &'a [u8], count: usize) -> Self {
         Self { bytes, count }
     }
@@ -65,7 +65,7 @@ impl<'a> Iterator for Records<'a> {
             record = fields.bytes().ok()?;
             self.bytes = fields.0;
         }
-        self.count -= 1;
+        self.count = self.count.saturating_sub(1);
         Some(record)
     }
 

@@ -89,6 +89,9 @@ impl Tree {
     ) {
         assert!(range.start <= range.end && range.end <= self.count(), "the range is in the tree");
         self.record_bytes_max = new.map(<[u8]>::len).fold(self.record_bytes_max, usize::max);
+        if self.root.is_large_leaf() {
+            self.root = Subtree::branch(vec![self.root.clone()]);
+        }
         self.root.splice(range, new, removed);
         while self.root.is_too_large() {
             self.root = Subtree::branch(self.root.split());
@@ -197,6 +200,12 @@ impl Subtree {
                 let (first, offset) = locate(children, count_before, range.start);
                 let (start, end) = (range.start - offset, range.end - offset);
                 let (child_count, child_bytes) = (children[first].count, children[first].bytes);
+                if range.is_empty() && children[first].is_large_leaf() {
+                    // Beside the record, so that it is not copied.
+                    children.insert(first + start, Self::leaf(new));
+                    repair(children, first + start);
+                    return self.summarize_again();
+                }
                 if end > child_count {
                     remove_front(children, first + 1, end - child_count, removed);
                 }
@@ -208,6 +217,16 @@ impl Subtree {
         };
         self.bytes = node.own_bytes() + children_bytes.unwrap_or_else(|| node.children_bytes());
         self.prefix = node.prefix();
+    }
+
+    fn summarize_again(&mut self) {
+        (self.bytes, self.prefix) =
+            (self.node.own_bytes() + self.node.children_bytes(), self.node.prefix());
+    }
+
+    /// Returns true for a leaf whose only record exceeds the size of a leaf.
+    fn is_large_leaf(&self) -> bool {
+        self.count == 1 && matches!(&*self.node, Node::Leaf(bytes) if bytes.len() > LEAF_BYTES_MAX)
     }
 
     /// The size of the node, and its maximum, in bytes or in children.

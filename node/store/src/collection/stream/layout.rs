@@ -3,7 +3,7 @@
 //! ```text
 //! key                                   value
 //! HEADER                                last ID, highest deleted ID, entries added, numbers assigned
-//! ENTRY id                              packed fields
+//! ENTRY id                              number of fields u32, packed fields
 //! GROUP name                            number, last delivered ID, entries read
 //! IN_GROUP group CONSUMER name          number, time of the last attempt, time of the last delivery
 //! IN_GROUP group NAME consumer          name
@@ -161,7 +161,11 @@ pub(super) struct Entry<'s> {
 
 impl<'s> Entry<'s> {
     fn new(id: StreamId, value: &'s [u8]) -> Self {
-        Self { id, fields: Records::parse(value).unwrap_or_default() }
+        let (count, bytes) = value.split_first_chunk().unwrap_or((&[0; 4], &[]));
+        Self {
+            id,
+            fields: Records::new(bytes, bytes.len().min(u32::from_be_bytes(*count) as usize)),
+        }
     }
 }
 
@@ -402,7 +406,11 @@ impl Editor<'_> {
     }
 
     pub(super) fn put_entry(&mut self, entry: Entry<'_>) {
-        self.put_record(&Key::entries().id(entry.id), entry.fields.as_bytes());
+        // With their number, so that access to an entry does not depend on its size.
+        let count = u32::try_from(entry.fields.len())
+            .expect("entries are smaller than 4 GiB")
+            .to_be_bytes();
+        self.put_record(&Key::entries().id(entry.id), &[&count, entry.fields.as_bytes()].concat());
     }
 
     pub(super) fn put_group(&mut self, name: &[u8], group: Group) {

@@ -86,6 +86,18 @@ fn versions_share_all_but_the_changed_leaves() {
 }
 
 #[test]
+fn a_large_record_is_not_copied_when_its_neighbours_change() {
+    let mut tree = Tree::new(pack(&[vec![7; 10_000]]).records());
+    let address = |tree: &Tree, position| Sequence::Tree(tree).get(position).unwrap().as_ptr();
+    let before = address(&tree, 0);
+    for position in [1, 0] {
+        tree.splice(position..position, pack(&[vec![1]]).records(), &mut Vec::new());
+    }
+    tree.splice(2..3, Records::default(), &mut Vec::new());
+    assert_eq!(address(&tree, 1), before);
+}
+
+#[test]
 fn a_long_range_is_removed_without_freeing_it() {
     let (mut tree, mut removed) =
         (Tree::new(pack(&vec![vec![7; 5]; 10_000]).records()), Vec::new());
