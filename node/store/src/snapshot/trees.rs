@@ -1,19 +1,19 @@
 //! Transfer of large collections in several pieces.
 //!
 //! ```text
-//! trees   (1, key, (1, position u64, removed u64, packed records)*, 0)*, 0
+//! trees   count, removed key*, (1, key, (1, position u64, removed u64, packed records)*, 0)*, 0
 //! ```
 //! The item of a large collection is sent without its records, as a *shell*. For each such key, the receiver has a
 //! prefix of the records, and the sender has a clone of the version that this prefix belongs to. Each piece brings
 //! the prefix up to date and extends it. Clones share their nodes, so the changes are found without a log, and
-//! writes have no additional work. Both sides keep this state until the slot is complete, even if the key is removed.
+//! writes have no additional work. Both sides keep this state until the slot is complete, or the key has no large tree.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::{CorruptSnapshot, PIECE_BYTES};
 use crate::End;
-use crate::codec::{FieldReader, put_bytes};
+use crate::codec::{FieldReader, put_bytes, put_count};
 use crate::collection::records::{RecordBuffer, Records};
 use crate::collection::sequence::Sequence;
 use crate::collection::tree::Tree;
@@ -58,6 +58,12 @@ impl SentTrees {
 
     /// Appends the changes of all due keys, and further records up to a length of `out`.
     pub(super) fn encode(&mut self, out: &mut Vec<u8>, table: &mut SlotTable, length_max: usize) {
+        let is_removed =
+            |key: &[u8]| table.find(table.hash_of(key), key).and_then(large_tree).is_none();
+        let removed: Vec<_> = self.sent.extract_if(.., |key, _| is_removed(key)).collect();
+        put_count(out, removed.len());
+        removed.iter().for_each(|(key, _)| put_bytes(out, key));
+        table.discard(removed.into_iter().map(|(_, sent)| sent.version.into_root()));
         let changes_length_max = out.len() + CHANGES_BYTES_MAX;
         let mut limits = Limits { length_max, changes_length_max, has_progress: false };
         for key in std::mem::take(&mut self.due) {
@@ -197,6 +203,9 @@ impl ReceivedTrees {
         table: &mut SlotTable,
         fields: &mut FieldReader<'_>,
     ) -> Result<(), CorruptSnapshot> {
+        let removed = fields.list(FieldReader::bytes)?;
+        table
+            .discard(removed.into_iter().filter_map(|key| self.0.remove(key)).map(Tree::into_root));
         while fields.flag()? {
             let tree = self
                 .0

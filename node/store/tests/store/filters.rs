@@ -186,7 +186,7 @@ fn the_bits_are_a_contract() {
 /// The end of a snapshot piece with the key, the filter and no leases.
 const GOLDEN: &str = "\
     02000000000000000200000000000000512e04000000000000000100000000000000050000000000\
-    000040800021410000000000";
+    00004080002141000000000000";
 
 #[derive(Clone, Debug)]
 enum Event {
