@@ -6,7 +6,7 @@
 //!
 //! A client renews its ticket regularly. That repairs lost messages, and removes the clients of failed nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -136,38 +136,58 @@ impl WaitQueue {
             let expires = now.instant + if is_woken { TURN_TIME } else { TICKET_TIME };
             self.insert(store, Ticket { waiter, expires, is_woken });
         }
-        let before = before.into_iter().flat_map(|before| before.keys);
-        self.wake(store, before.chain(keys).map(|(key, _)| key).collect(), now);
+        self.wake_lines(
+            store,
+            before.into_iter().flat_map(|before| before.keys).chain(keys).collect(),
+            now,
+        );
         turn
     }
 
     /// Removes the ticket of a client, and wakes the next one if elements are left.
     pub(crate) fn leave(&mut self, store: &mut Store, id: WaiterId, now: Now) {
-        let keys = self.remove(store, id).into_iter().flat_map(|waiter| waiter.keys);
-        self.wake(store, keys.map(|(key, _)| key).collect(), now);
+        if let Some(waiter) = self.remove(store, id) {
+            self.wake_lines(store, waiter.keys.into(), now);
+        }
     }
 
     /// Wakes the clients whose turn it is at these keys.
-    pub(crate) fn wake(&mut self, store: &mut Store, mut keys: Vec<Arc<[u8]>>, now: Now) {
-        keys.reverse();
-        while let Some(key) = keys.pop() {
-            let mut gone = Vec::new();
-            for (awaited, line) in self.lines.get(&key).into_iter().flatten() {
-                let supply = store.supply(&key, awaited, now.time);
-                if matches!(supply, Supply::Elements(0) | Supply::WrongType) {
-                    continue;
-                }
-                for (_, id) in line {
-                    if !self.tickets.get_mut(id).is_some_and(|ticket| ticket.wake(now.instant)) {
-                        gone.push(*id);
-                    } else if supply != Supply::ForAll {
-                        break;
-                    }
-                }
+    pub(crate) fn wake(&mut self, store: &mut Store, keys: Vec<Arc<[u8]>>, now: Now) {
+        let lines_of = |key: Arc<[u8]>| {
+            let lines = self.lines.get(&key).into_iter().flatten();
+            lines.map(move |(awaited, _)| (Arc::clone(&key), awaited.clone()))
+        };
+        let lines = keys.into_iter().flat_map(lines_of).collect();
+        self.wake_lines(store, lines, now);
+    }
+
+    fn wake_lines(
+        &mut self,
+        store: &mut Store,
+        mut lines: VecDeque<(Arc<[u8]>, Awaited)>,
+        now: Now,
+    ) {
+        while let Some((key, awaited)) = lines.pop_front() {
+            let Some(line) = self.lines.get(&key).and_then(|lines| lines.get(&awaited)) else {
+                continue;
+            };
+            let supply = store.supply(&key, &awaited, now.time);
+            if matches!(supply, Supply::Elements(0) | Supply::WrongType) {
+                continue;
             }
-            // They may have held up the lines of their other keys.
-            let gone = gone.into_iter().filter_map(|id| self.remove(store, id));
-            keys.extend(gone.flat_map(|waiter| waiter.keys).map(|(key, _)| key));
+            // Only a client that competes with the next ones keeps its ticket until its attempt.
+            let mut keeps_ticket = |id: &WaiterId| {
+                self.tickets.get_mut(id).is_some_and(|it| it.wake(now.instant))
+                    && supply != Supply::ForAll
+            };
+            let done: Vec<_> =
+                line.iter().take_while(|(_, id)| !keeps_ticket(id)).map(|&(_, id)| id).collect();
+            // They may have held up their other lines.
+            lines.extend(
+                done.into_iter()
+                    .filter_map(|id| self.remove(store, id))
+                    .flat_map(|waiter| waiter.keys),
+            );
         }
     }
 

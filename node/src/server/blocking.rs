@@ -86,6 +86,17 @@ struct BlockedClient<'c> {
     signals: mpsc::Receiver<Signal>,
 }
 
+impl BlockedClient<'_> {
+    /// Ends the wait before an attempt. Returns the mode if the client was unblocked meanwhile.
+    fn end_wait(&mut self) -> Option<UnblockMode> {
+        self.client.end_wait();
+        std::iter::from_fn(|| self.signals.try_recv().ok()).find_map(|signal| match signal {
+            Signal::Ready => None,
+            Signal::Unblock(mode) => Some(mode),
+        })
+    }
+}
+
 impl Drop for BlockedClient<'_> {
     fn drop(&mut self) {
         self.client.end_blocking();
@@ -104,12 +115,7 @@ impl Blocking<'_> {
     /// Tries the command each time that it is the client's turn, until it has a result or times out.
     async fn wait_and_attempt(&self) -> Vec<u8> {
         let since = Instant::now();
-        let deadline = match self.timeout {
-            BlockTimeout::AfterMillis(millis @ ..TIMEOUT_MS_MAX) => {
-                Some(since + Duration::from_millis(millis))
-            }
-            BlockTimeout::AfterMillis(_) | BlockTimeout::Never => None,
-        };
+        let deadline = self.deadline(since);
         let mut blocked =
             BlockedClient { client: &self.client, signals: self.client.begin_blocking() };
         let mut ticket = Ticket::new(&self.core, self.client.id, self.args, since);
@@ -139,6 +145,9 @@ impl Blocking<'_> {
             match next {
                 Next::End(mode) => return self.end_reply(mode),
                 Next::Renew => {}
+                Next::Attempt if let Some(mode) = blocked.end_wait() => {
+                    return self.end_reply(mode);
+                }
                 Next::Attempt => match self.attempt().await {
                     reply if is_null(&reply) && stage == Stage::Last => {
                         return self.end_reply(UnblockMode::Timeout);
@@ -159,6 +168,15 @@ impl Blocking<'_> {
             } else if turn.is_some() {
                 stage = Stage::Renewal;
             }
+        }
+    }
+
+    fn deadline(&self, since: Instant) -> Option<Instant> {
+        match self.timeout {
+            BlockTimeout::AfterMillis(millis @ ..TIMEOUT_MS_MAX) => {
+                Some(since + Duration::from_millis(millis))
+            }
+            BlockTimeout::AfterMillis(_) | BlockTimeout::Never => None,
         }
     }
 

@@ -408,9 +408,19 @@ impl Client {
         self.set_blocked(false);
     }
 
-    /// Returns false if the client is not in a blocking command, or has not handled earlier signals.
+    /// Records that the client no longer waits. From now on, it cannot be unblocked.
+    pub(crate) fn end_wait(&self) {
+        let _signals = self.signals.lock();
+        self.set_blocked(false);
+    }
+
+    /// Returns false if the client is not in a blocking command, cannot be unblocked, or has not handled earlier
+    /// signals.
     pub(crate) fn signal(&self, signal: Signal) -> bool {
-        self.signals.lock().as_ref().is_some_and(|sender| sender.try_send(signal).is_ok())
+        let signals = self.signals.lock();
+        let sender =
+            signals.as_ref().filter(|_| matches!(signal, Signal::Ready) || self.is_blocked());
+        sender.is_some_and(|sender| sender.try_send(signal).is_ok())
     }
 
     /// Returns true if the client is blocked until other clients act.

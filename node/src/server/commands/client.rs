@@ -63,7 +63,7 @@ impl ConnectionState {
                 return self.kill(&filters, skip_me, &mut reply);
             }
             ClientCommand::Unblock { id, mode } => {
-                let client = self.core.clients.with_id(id).filter(|client| client.is_blocked());
+                let client = self.core.clients.with_id(id);
                 reply.integer(
                     client.is_some_and(|client| client.signal(Signal::Unblock(mode))).into(),
                 );
