@@ -93,6 +93,7 @@ pub fn keys_of_write<'r, 'a>(write: &'r Write<'a>) -> Keys<'r, 'a> {
         | Write::Fill { key, .. }
         | Write::Replace { key, .. }
         | Write::ReleaseLease { key, .. }
+        | Write::SetTags { key, .. }
         | Write::ReserveFilter { key, .. }
         | Write::AddToFilter { key, .. } => Source::Few(Some(key), None),
         Write::MultiKey(op) => {

@@ -169,6 +169,7 @@ pub fn split_write(write: Write<'_>) -> Result<Split<Write<'_>>, CrossSlot> {
         | Write::Fill { .. }
         | Write::Replace { .. }
         | Write::ReleaseLease { .. }
+        | Write::SetTags { .. }
         | Write::ReserveFilter { .. }
         | Write::AddToFilter { .. }
         | Write::UpdatePending { .. } => {

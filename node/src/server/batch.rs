@@ -646,6 +646,7 @@ fn replied_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
         | Write::Replace { .. }
         | Write::Fill { .. }
         | Write::ReleaseLease { .. }
+        | Write::SetTags { .. }
         | Write::ReserveFilter { .. }
         | Write::AddToFilter { .. }
         | Write::UpdatePending { .. }

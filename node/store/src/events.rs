@@ -241,7 +241,7 @@ impl Writer<'_> {
             Write::Replace { key, cause, .. } => replaced(key, cause),
             Write::ReserveFilter { key, .. } => vec![(key, ('d', "bf.reserve"), Exists)],
             Write::AddToFilter { key, .. } => vec![(key, ('d', "bf.add"), Exists)],
-            Write::AcquireLease { key, .. } => vec![(key, SET, Never)],
+            Write::AcquireLease { key, .. } | Write::SetTags { key, .. } => vec![(key, SET, Never)],
             Write::Collection { key, .. } => vec![(key, DEL, Never)],
             Write::MultiKey(ref op) => op.all_keys().map(|key| (key, DEL, Never)).collect(),
             Write::ReleaseLease { .. } | Write::UpdatePending { .. } => Vec::new(),

@@ -1,7 +1,7 @@
 //! Load leases: granting and releasing them, and writing loaded values with a soft deadline and tags.
 
 use crate::entry_meta::EntryMetaBuf;
-use crate::item::ValueKind;
+use crate::item::{Item, ItemParts, ValueKind};
 use crate::slot_meta::LoadLease;
 use crate::write::{KeySlot, NewEntry, Outcome, Writer};
 use crate::{
@@ -24,6 +24,16 @@ impl Writer<'_> {
             self.put_content(key_slot, content, options)?;
         }
         Ok(reply)
+    }
+
+    pub(crate) fn set_tags(&mut self, key: &[u8], tags: &[&[u8]]) -> Reply<'static> {
+        let key_slot = self.find_key(key);
+        let Some(at) = key_slot.value_at else { return Reply::Int(0) };
+        let meta = EntryMetaBuf::new(self.table.item(at).meta().soft_deadline(), self.index, tags);
+        self.modify(key_slot, at, |item| {
+            *item = Item::new(ItemParts { meta: meta.as_meta(), ..item.parts() })
+        });
+        Reply::Int(1)
     }
 
     /// Returns the current value or grants the lease. Repeats the lookup of the caller: between its read and

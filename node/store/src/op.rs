@@ -87,6 +87,8 @@ pub enum Write<'a> {
         when: SetCondition<'a>,
         reply: SetReply,
     },
+    /// `HOARD.TAG`: replaces the tags of a value of any type. Returns `Int(1)` if the key exists, else `Int(0)`.
+    SetTags { key: &'a [u8], tags: Vec<&'a [u8]> },
     /// Second step of `HOARD.GET … LEASE`, after a read without a reply. Returns [`crate::Lookup::reply`] if
     /// there is one now. Otherwise it grants the caller a load lease for `lease_ms` milliseconds and returns
     /// `["load", token, millis]`, or with a stale value `["stale", value, token, lives-for-ms]`. The proposer

@@ -77,6 +77,7 @@ fn first_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
         | Write::Fill { key, .. }
         | Write::Replace { key, .. }
         | Write::ReleaseLease { key, .. }
+        | Write::SetTags { key, .. }
         | Write::ReserveFilter { key, .. }
         | Write::AddToFilter { key, .. } => Some(key),
         Write::SetMany { pairs }

@@ -113,6 +113,7 @@ impl Writer<'_> {
                 self.fill(key, *token, *content, options)
             }
             Write::ReleaseLease { key, token } => Ok(self.release_lease(key, *token)),
+            Write::SetTags { key, tags } => Ok(self.set_tags(key, tags)),
             Write::ReserveFilter { key, layout } => self.reserve_filter(key, *layout),
             Write::AddToFilter { key, items, arity } => self.add_to_filter(key, items, *arity),
             Write::Collection { key, op } => self.write_collection(key, op),

@@ -46,6 +46,7 @@ pub(crate) fn kind_of(write: &Write<'_>) -> u8 {
         Write::MergeHyperLogLogs { .. } => 35,
         Write::Collection { .. } => 41,
         Write::MultiKey(_) => 42,
+        Write::SetTags { .. } => 43,
     }
 }
 
@@ -136,6 +137,10 @@ pub(crate) fn encode_write(out: &mut Vec<u8>, write: &Write<'_>) {
             op.encode(out);
         }
         Write::MultiKey(op) => op.encode(out),
+        Write::SetTags { key, tags } => {
+            put_bytes(out, key);
+            tags.encode(out);
+        }
         Write::Expire { key, expiry, when } => {
             out.push(expire_condition_code(*when));
             encode_expiry(out, *expiry);
@@ -341,7 +346,7 @@ pub(crate) fn decode_write<'a>(
         41 => Write::Collection { key: fields.bytes()?, op: Field::decode(fields)? },
         42 => Write::MultiKey(Field::decode(fields)?),
         15 => Write::Evict { keys: fields.list(FieldReader::bytes)? },
-        19..=24 => return decode_load_or_filter(kind, fields),
+        19..=24 | 43 => return decode_load_or_filter(kind, fields),
         26 => {
             let bytes_max = fields.fixed().map(u32::from_le_bytes)?;
             Write::UpdatePending { bucket: fields.bytes()?, request: fields.bytes()?, bytes_max }
@@ -379,6 +384,7 @@ fn decode_load_or_filter<'a>(
             let token = decode_token(fields)?;
             Write::ReleaseLease { key: fields.bytes()?, token }
         }
+        43 => Write::SetTags { key: fields.bytes()?, tags: decode_tags(fields)? },
         23 => {
             let layout = decode_layout(fields)?;
             Write::ReserveFilter { key: fields.bytes()?, layout }
@@ -404,11 +410,12 @@ fn decode_options<'a>(fields: &mut FieldReader<'a>) -> Result<EntryOptions<'a>, 
     let expiry = decode_expiry(fields)?;
     let soft_millis =
         if fields.flag()? { Some(fields.fixed().map(u64::from_le_bytes)?) } else { None };
+    Ok(EntryOptions { expiry, soft_ttl_ms: soft_millis, tags: decode_tags(fields)? })
+}
+
+fn decode_tags<'a>(fields: &mut FieldReader<'a>) -> Result<Vec<&'a [u8]>, CorruptEntry> {
     let tags = fields.list(FieldReader::bytes)?;
-    if tags.len() > TAGS_COUNT_MAX {
-        return Err(CorruptEntry("too many tags"));
-    }
-    Ok(EntryOptions { expiry, soft_ttl_ms: soft_millis, tags })
+    if tags.len() > TAGS_COUNT_MAX { Err(CorruptEntry("too many tags")) } else { Ok(tags) }
 }
 
 fn decode_lookup_mode(code: u8) -> Result<LookupMode, CorruptEntry> {

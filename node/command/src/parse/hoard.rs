@@ -25,6 +25,7 @@ table! { Module "hoard.";
         "1.0.0" "Waits while a caller loads the key, then returns its value" tips nondeterministic_output;
     set "key value [NX|XX|IFEQ comparison-value] [VERSION] [NEGATIVE] [PX milliseconds] [SOFT milliseconds] [TAGS numtags tag [tag ...]]"
         [Write DenyOom Fast] [RW update] "1.0.0" "Sets a value with a soft deadline and tags, or a negative entry";
+    tag "key [tag [tag ...]]" [Write DenyOom Fast] [RW update] "1.0.0" "Replaces the tags of a key of any type";
     invalidate "TAG tag [tag ...]|PREFIX prefix" [Write]
         "1.0.0" "Invalidates all entries with a tag, or removes all keys with a prefix"
         complexity "TAG: O(n) in the number of slots. PREFIX: O(n) in the number of all keys"
@@ -43,6 +44,13 @@ parsers! { request;
     release => write(Write::ReleaseLease { key: request.word(1), token: token(request.word(2))? });
     probe => session(SessionCommand::Probe);
     inspect => keyspace(KeyspaceCommand::Inspect { key: request.word(1) });
+}
+
+fn tag(request: Request<'_>) -> Parsed<'_> {
+    match request.words_from(2) {
+        tags if tags.len() > TAGS_COUNT_MAX => Err(CommandError::TagsCount),
+        tags => write(Write::SetTags { key: request.word(1), tags }),
+    }
 }
 
 fn topkeys(request: Request<'_>) -> Parsed<'_> {

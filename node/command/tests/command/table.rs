@@ -129,6 +129,7 @@ fn entries_are_those_of_redis() {
             "hoard.release",
             "hoard.route",
             "hoard.set",
+            "hoard.tag",
             "hoard.topkeys",
             "hoard.wait",
             "hoard.watch",

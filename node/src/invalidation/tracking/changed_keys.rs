@@ -57,6 +57,7 @@ fn has_changed(write: &Write<'_>, reply: &Reply<'_>) -> bool {
         | Write::SetManyIfAbsent { .. }
         | Write::Expire { .. }
         | Write::Persist { .. }
+        | Write::SetTags { .. }
         | Write::Copy { .. }
         | Write::DeleteIfEqual { .. }
         | Write::DeleteIf { .. }

@@ -63,6 +63,7 @@ pub(crate) fn needs_memory(write: &Write<'_>) -> bool {
         | Write::AcquireLease { .. }
         | Write::Replace { .. }
         | Write::Fill { .. }
+        | Write::SetTags { .. }
         | Write::ReserveFilter { .. }
         | Write::AddToFilter { .. } => true,
         Write::Collection { op, .. } => op.may_grow(),

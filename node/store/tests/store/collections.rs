@@ -234,6 +234,24 @@ fn expired_fields_are_invisible_at_once_and_removed_in_slices() {
 }
 
 #[test]
+fn a_collection_keeps_its_tags_until_one_is_invalidated() {
+    let mut p = filled(10);
+    assert_eq!(p.write(Write::SetTags { key: b"{c}none", tags: vec![b"t"] }), Reply::Int(0));
+    for key in KEYS {
+        assert_eq!(p.write(Write::SetTags { key, tags: vec![b"t", key] }), Reply::Int(1));
+    }
+    p.write_all(additions(&names(10..5000), 1.0));
+    p.write(Write::SetTags { key: SET, tags: Vec::new() });
+    p.invalidate_tag(b"t");
+    let mut copy = Receiver::of(&p).complete(&mut p);
+    for store in [&mut p.store, &mut copy] {
+        assert_eq!(crate::partition::keys(store, p.now), [SET]);
+        store.run_active_expiry(usize::MAX);
+        assert_eq!((store.keys_count(), store.usage()), (1, store.recount()));
+    }
+}
+
+#[test]
 fn the_expiry_of_a_field_counts_as_a_change_of_a_watched_key() {
     let mut p = filled(2);
     p.write(expire_fields(&names(0..1), 10));

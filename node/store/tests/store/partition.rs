@@ -167,6 +167,7 @@ pub(crate) fn slot_of(write: &Write<'_>) -> Slot {
         | Write::AcquireLease { key, .. }
         | Write::Fill { key, .. }
         | Write::ReleaseLease { key, .. }
+        | Write::SetTags { key, .. }
         | Write::ReserveFilter { key, .. }
         | Write::AddToFilter { key, .. }
         | Write::UpdatePending { bucket: key, .. } => key,

@@ -189,6 +189,7 @@ impl Model {
             | Write::AcquireLease { .. }
             | Write::Fill { .. }
             | Write::ReleaseLease { .. }
+            | Write::SetTags { .. }
             | Write::ReserveFilter { .. }
             | Write::AddToFilter { .. }
             | Write::UpdatePending { .. } => {
