@@ -1,8 +1,5 @@
 //! Conversions of numbers with the results of C on x86-64.
 
-/// The precision with which Redis formats arguments and doubles.
-pub(crate) const EXACT_DIGITS: usize = 17;
-
 /// The cast to `long long`: the smallest value if the number is out of range.
 pub(crate) fn truncate(number: f64) -> i64 {
     if number < i64::MAX as f64 { number as i64 } else { i64::MIN }

@@ -1,6 +1,6 @@
 //! Converts the result of a program to a reply. Redis, "Lua API reference", "Data type conversion".
 
-use scatterhoard_resp::{Encoder, Protocol};
+use scatterhoard_resp::{Double, Encoder, Protocol};
 
 use crate::api::DEPTH_MAX;
 use crate::arguments::{Index, Kind, Result, until_nul};
@@ -95,7 +95,7 @@ impl Writer<'_> {
         } else if let Some(text) = self.field(stack, table, "ok")? {
             line(self.out, b'+', until_nul(text));
         } else if stack.kind(double) == Kind::Number {
-            let text = number::format(stack.number_argument(double)?, number::EXACT_DIGITS);
+            let text = Double(stack.number_argument(double)?).to_string();
             self.number(b',', text.as_bytes());
         } else if let Some(text) = self.field(stack, table, "big_number")? {
             self.number(b'(', text);

@@ -1,6 +1,6 @@
 //! The module `redis`, also named `server`.
 
-use scatterhoard_resp::{Args, Protocol};
+use scatterhoard_resp::{Args, Double, Protocol};
 
 use super::Functions;
 use crate::arguments::{Fault, Index, Kind, Result, Return, one, until_nul};
@@ -71,7 +71,8 @@ fn command<'a>(stack: &mut Stack<'a>) -> Result<Vec<&'a [u8]>> {
     let mut args = Vec::with_capacity(count as usize);
     for index in 1..=count {
         if stack.kind(index) == Kind::Number {
-            let text = number::format(stack.number_argument(index)?, number::EXACT_DIGITS);
+            // The addition turns -0 into 0, which Redis passes as an integer.
+            let text = Double(stack.number_argument(index)? + 0.0).to_string();
             stack.push_bytes(text.as_bytes())?;
             stack.replace(index);
         }

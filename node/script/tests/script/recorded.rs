@@ -7,13 +7,13 @@ use crate::{Server, invocation, run};
 
 /// Kind, source and reply.
 fn cases() -> impl Iterator<Item = (&'static str, String, &'static str)> {
-    include_str!("redis-7.0.15-scripts.txt").lines().filter(|line| !line.starts_with('#')).map(
-        |line| {
-            let (kind, rest) = line.split_once(' ').expect(line);
-            let (source, reply) = rest.split_once(" => ").expect(line);
-            (kind, source.replace('␤', "\n"), reply)
-        },
-    )
+    let files =
+        [include_str!("redis-7.0.15-scripts.txt"), include_str!("redis-7.2.11-scripts.txt")];
+    files.into_iter().flat_map(str::lines).filter(|line| !line.starts_with('#')).map(|line| {
+        let (kind, rest) = line.split_once(' ').expect(line);
+        let (source, reply) = rest.split_once(" => ").expect(line);
+        (kind, source.replace('␤', "\n"), reply)
+    })
 }
 
 fn with_invocation<T>(
