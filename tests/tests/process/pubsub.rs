@@ -21,6 +21,21 @@ const WRITES: &str = "SET a 1; SET a 2 NX GET; SET a 2 XX EX 100; SET a 3 KEEPTT
     COPY {t}c {t}d REPLACE; COPY {t}c {t}e; DEL {t}c {t}no {t}c {t}d; UNLINK {t}e; \
     PFADD {t}h a; PFADD {t}h a; PFMERGE {t}i {t}h; PFMERGE {t}i; FLUSHALL";
 
+const COLLECTION_WRITES: &str = "HSET h a 1 b 2; HMSET h a 1; HSETNX h a 1; HSETNX h c 1; HINCRBY h a 1; \
+    HINCRBYFLOAT h a 1.5; HDEL h no; HDEL h a; HDEL h b c; \
+    LPUSHX {t}l a; RPUSH {t}l a b c d e f g h i j; LPUSH {t}l a; RPUSHX {t}l k; LSET {t}l 0 x; LPOP {t}l 0; \
+    LINSERT {t}l BEFORE no y; LINSERT {t}l AFTER x y; LREM {t}l 0 no; LREM {t}l 0 y; LTRIM {t}l 0 -1; LPOP {t}l; \
+    RPOP {t}l 2; BLPOP {t}no {t}l 1; BRPOP {t}l 1; LMOVE {t}l {t}m LEFT RIGHT; RPOPLPUSH {t}m {t}m; \
+    BLMOVE {t}m {t}l RIGHT LEFT 1; LMPOP 2 {t}m {t}l LEFT COUNT 2; BLMPOP 1 1 {t}l RIGHT; LTRIM {t}l 1 0; \
+    SADD {t}s 1 2 3; SADD {t}s 1; SREM {t}s no; SREM {t}s 1; SMOVE {t}s {t}t 2; SMOVE {t}s {t}s 3; \
+    SUNIONSTORE {t}u {t}s {t}t; SMOVE {t}s {t}u 3; SDIFFSTORE {t}s {t}u {t}t; SINTERSTORE {t}s {t}s {t}t; \
+    SINTERSTORE {t}s {t}no; SPOP {t}t; SPOP {t}u 0; SPOP {t}u 5; \
+    ZADD {t}z XX 1 a; ZADD {t}z 1 a 2 b 3 c 4 d 5 e 6 f 7 g 8 h 9 i; ZADD {t}z 1 a; ZADD {t}z INCR 0.5 a; \
+    ZINCRBY {t}z 1 i; ZREM {t}z no; ZREM {t}z a; ZRANGESTORE {t}y {t}z 0 1; ZUNIONSTORE {t}y 2 {t}y {t}z; \
+    ZINTERSTORE {t}x 2 {t}y {t}z; ZDIFFSTORE {t}x 2 {t}y {t}z; ZRANGESTORE {t}y {t}no 0 1; ZPOPMIN {t}z; \
+    ZPOPMAX {t}z 2; BZPOPMIN {t}z 1; ZMPOP 1 {t}z MAX; ZREMRANGEBYRANK {t}z 0 0; ZREMRANGEBYSCORE {t}z 0 1; \
+    ZREMRANGEBYSCORE {t}z 0 5; RENAME {t}z {t}y; COPY {t}y {t}z; ZREMRANGEBYLEX {t}z - +; SET {t}y v; FLUSHALL";
+
 #[test]
 fn subscriptions_get_the_same_replies_as_from_redis() {
     let pair = Pair::start();
@@ -32,10 +47,19 @@ fn subscriptions_get_the_same_replies_as_from_redis() {
 
 #[test]
 fn writes_have_the_same_events_as_in_redis() {
+    compare_events(WRITES, &["KEAn", "Eg", "K$x", "A"]);
+}
+
+#[test]
+fn writes_to_collections_have_the_same_events_as_in_redis() {
+    compare_events(COLLECTION_WRITES, &["KEAn", "Eg", "Kh", "Kl", "Ks", "Kz"]);
+}
+
+fn compare_events(writes: &str, filters: &[&str]) {
     let pair = Pair::start();
     // Writes to different partitions are concurrent, unless another command separates them.
-    let writes = WRITES.replace("; ", "; PING; ");
-    for filter in ["KEAn", "Eg", "K$x", "A"] {
+    let writes = writes.replace("; ", "; PING; ");
+    for filter in filters {
         let [redis, hoard] = pair.pushes(&script(&format!(
             "HELLO 3; CONFIG SET notify-keyspace-events {filter}; PSUBSCRIBE *; {writes}; PUNSUBSCRIBE"
         )));

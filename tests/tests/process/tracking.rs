@@ -144,6 +144,28 @@ fn a_key_is_invalidated_once_after_a_read() {
 }
 
 #[test]
+fn a_collection_is_invalidated_only_by_a_change() {
+    // A read, a write that changes nothing, and a write that changes a key of the read.
+    let cases = [
+        ["HGET h a", "HDEL h a", "HSET h a 1"],
+        ["HLEN h", "HSETNX h a 2", "HINCRBY h a 1"],
+        ["HEXISTS h a", "HDEL h b", "HDEL h a"],
+        ["LLEN {t}l", "LPUSHX {t}l a", "RPUSH {t}l a b c d"],
+        ["LRANGE {t}l 0 -1", "LREM {t}l 0 x", "BLPOP {t}no {t}l 1"],
+        ["LINDEX {t}m 0", "LMOVE {t}no {t}m LEFT LEFT", "LMOVE {t}l {t}m LEFT LEFT"],
+        ["EXISTS {t}l {t}m", "LPOP {t}l 0", "LMPOP 2 {t}l {t}m LEFT"],
+        ["SCARD {t}s", "SREM {t}s 1", "SADD {t}s 1 2"],
+        ["SINTERCARD 2 {t}s {t}t", "SADD {t}s 1", "SMOVE {t}s {t}t 1"],
+        ["SDIFF {t}u {t}s", "SINTERSTORE {t}u {t}s {t}t", "SUNIONSTORE {t}u {t}s {t}t"],
+        ["ZCARD {t}z", "ZADD {t}z XX 1 a", "ZADD {t}z 1 a 2 b"],
+        ["ZUNION 2 {t}y {t}z", "ZADD {t}z 1 a", "ZRANGESTORE {t}y {t}z 0 0"],
+        ["ZRANGE {t}z 0 -1", "ZREMRANGEBYSCORE {t}z 5 6", "ZREMRANGEBYRANK {t}z 0 -1"],
+    ];
+    let lines = cases.into_iter().flat_map(|case| [Reader, Writer, Writer].into_iter().zip(case));
+    compare(&[(Reader, "CLIENT TRACKING ON")].into_iter().chain(lines).collect::<Vec<_>>());
+}
+
+#[test]
 fn noloop_suppresses_invalidations_of_own_writes() {
     compare(&[
         (Reader, "CLIENT TRACKING ON NOLOOP"),

@@ -1,5 +1,7 @@
 //! The table of intended differences, with a rule for each row.
 
+mod collections;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -50,11 +52,11 @@ const TABLE: &str = include_str!("../../../../docs/redis-differences.md");
 type Rule = fn(&Exchange<'_>) -> Option<AfterDifference>;
 
 /// In the order of the table. The first matching rule applies.
-const RULES: [(&str, Rule); 36] = [
+const RULES: &[(&str, Rule)] = &[
     ("version", version),
     ("client-id", |it| it.is_command(b"client id").then_some(()).and_then(|()| it.both_integers())),
     ("client-fields", client_fields),
-    ("unknown-command", unknown_command),
+    ("rejected-command", rejected_command),
     ("command-table", command_table),
     ("help", help),
     ("cluster-words", cluster_words),
@@ -89,6 +91,14 @@ const RULES: [(&str, Rule); 36] = [
     ("late-oom", late_oom),
     ("hll-cache", hll_cache),
     ("hll-corrupt", hll_corrupt),
+    ("options-first", collections::options_first),
+    ("order-of-elements", collections::order_of_elements),
+    ("random-elements", collections::random_elements),
+    ("random-pop", collections::random_pop),
+    ("listpack", collections::listpack),
+    ("shortest-doubles", collections::shortest_doubles),
+    ("rank-withscore", collections::rank_withscore),
+    ("blocking-in-scripts", collections::blocking_in_scripts),
 ];
 
 impl Exchange<'_> {
@@ -97,6 +107,11 @@ impl Exchange<'_> {
         let mut words =
             words.split(|&byte| byte == b' ').zip(self.words.iter().map(Some).chain([None; 2]));
         words.all(|(name, word)| word.is_some_and(|word| word.eq_ignore_ascii_case(name)))
+    }
+
+    /// Returns true if the command has one of these names, which are separated by spaces.
+    fn is_one_of(&self, names: &str) -> bool {
+        names.split(' ').any(|name| self.is_command(name.as_bytes()))
     }
 
     fn values(&self) -> (&Value, &Value) {
@@ -168,12 +183,9 @@ fn client_fields(it: &Exchange<'_>) -> Option<AfterDifference> {
     continue_if(is_asked && !redis.is_empty() && redis.is_subset(&hoard))
 }
 
-/// Only read-only commands, which scripts may contain: both servers have the same data after them, unless
-/// they abort a transaction.
-fn unknown_command(it: &Exchange<'_>) -> Option<AfterDifference> {
-    let known_to_redis = it.is_command(b"llen");
-    let after = if it.is_nested { AfterDifference::Diverged } else { AfterDifference::Continue };
-    (known_to_redis && it.error_reply()?.starts_with("ERR unknown command")).then_some(after)
+/// The scripts contain no other rejected command: most would change the server.
+fn rejected_command(it: &Exchange<'_>) -> Option<AfterDifference> {
+    continue_if(it.is_command(b"lolwut") && it.error_reply()?.contains("is not supported"))
 }
 
 fn command_table(it: &Exchange<'_>) -> Option<AfterDifference> {
@@ -273,8 +285,8 @@ fn restore_overflow(it: &Exchange<'_>) -> Option<AfterDifference> {
 
 fn cross_slot(it: &Exchange<'_>) -> Option<AfterDifference> {
     const TEXT: &str = "CROSSSLOT Keys in request don't hash to the same slot. ";
-    let mut names = "rename renamenx copy msetnx bitop lcs pfcount pfmerge watch exec".split(' ');
-    let is_atomic = it.is_nested || names.any(|name| it.is_command(name.as_bytes()));
+    // A node splits these by slot.
+    let is_atomic = it.is_nested || !it.is_one_of("mget mset del unlink exists touch");
     let hint = it.error_reply()?.strip_prefix(TEXT)?;
     diverged_if(is_atomic && !it.is_unsharded && hint.contains("SELECT 1"))
 }
@@ -454,7 +466,8 @@ impl Differences {
         });
         let rows: Vec<_> = rows.collect();
         let names: Vec<_> = rows.iter().map(|row| row.name).collect();
-        assert_eq!(names, RULES.map(|(name, _)| name), "each row has a rule, in the same order");
+        let rules: Vec<_> = RULES.iter().map(|(name, _)| *name).collect();
+        assert_eq!(names, rules, "each row has a rule, in the same order");
         Self { rows }
     }
 

@@ -31,6 +31,8 @@ impl RedisServer {
         let process = Command::new("redis-server")
             .args(["--port", &port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
             .args(["--proto-max-bulk-len", "1mb", "--loglevel", "warning"])
+            // Blocked clients time out only at a tick.
+            .args(["--hz", "200"])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn()
