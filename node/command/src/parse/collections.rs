@@ -66,9 +66,8 @@ pub(super) fn sample(request: Request<'_>, option: &str) -> Result<Sample, Comma
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ScanValues {
     Never,
-    Always,
-    /// Unless the request has `NOVALUES`.
-    ByDefault,
+    /// Unless the request has this option.
+    Unless(&'static str),
 }
 
 /// Parses `key cursor [MATCH pattern] [COUNT count]`.
@@ -85,7 +84,7 @@ pub(super) fn scan(
             scan.count = scan_count(options.value()?)?;
         } else if is_option(word, "MATCH") {
             scan.pattern = Some(Glob::new(options.value()?));
-        } else if is_option(word, "NOVALUES") && values == ScanValues::ByDefault {
+        } else if matches!(values, ScanValues::Unless(option) if is_option(word, option)) {
             scan.with_values = false;
         } else {
             return Err(CommandError::Syntax);

@@ -55,7 +55,7 @@ parsers! { request;
     hexists => read(request, HashRead::Exists { field: request.word(2) });
     hstrlen => read(request, HashRead::Length { field: request.word(2) });
     hrandfield => read(request, HashRead::Random(sample(request, "WITHVALUES")?));
-    hscan => read(request, HashRead::Scan(scan(request, ScanValues::ByDefault)?));
+    hscan => read(request, HashRead::Scan(scan(request, ScanValues::Unless("NOVALUES"))?));
 }
 
 pub(super) fn read<'a>(request: Request<'a>, op: HashRead<'a>) -> Parsed<'a> {

@@ -49,7 +49,7 @@ table! { SortedSet;
         "2.0.0" "Returns the index of a member, counted from the highest score" complexity LOGARITHMIC;
     zrandmember "key [count [WITHSCORES]]" [Readonly] [RO access] "6.2.0" "Returns random members of a sorted set"
         complexity PER_RETURNED tips nondeterministic_output;
-    zscan "key cursor [MATCH pattern] [COUNT count]" [Readonly] [RO access]
+    zscan "key cursor [MATCH pattern] [COUNT count] [NOSCORES]" [Readonly] [RO access]
         "2.8.0" "Returns some members with their scores, and the next cursor" complexity PER_SCAN
         tips nondeterministic_output;
     zinter "numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM|MIN|MAX>] [WITHSCORES]"
@@ -82,7 +82,7 @@ parsers! { request;
     zrank => rank(request, End::Front);
     zrevrank => rank(request, End::Back);
     zrandmember => read(request, SortedSetRead::Random(sample(request, "WITHSCORES")?));
-    zscan => read(request, SortedSetRead::Scan(scan(request, ScanValues::Always)?));
+    zscan => read(request, SortedSetRead::Scan(scan(request, ScanValues::Unless("NOSCORES"))?));
     zinter => combine(request, SetOperator::Intersection);
     zunion => combine(request, SetOperator::Union);
     zdiff => combine(request, SetOperator::Difference);

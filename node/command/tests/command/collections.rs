@@ -101,6 +101,12 @@ fn lists() {
 }
 
 #[test]
+fn a_scan_of_a_sorted_set_can_omit_the_scores() {
+    let scan = ElementScan { cursor: 0, count: 10, pattern: None, with_values: false };
+    reads("ZSCAN k 0 noscores", CollectionRead::SortedSet(SortedSetRead::Scan(scan)));
+}
+
+#[test]
 fn sets() {
     writes("SPOP k 2", CollectionWrite::Set { op: SetWrite::Pop { count: Some(2), nonce: 0 } });
     let scan = ElementScan { cursor: 0, count: 10, pattern: None, with_values: false };
