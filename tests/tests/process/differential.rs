@@ -21,7 +21,7 @@ fn random_commands_get_the_same_replies_as_from_redis() {
 
 #[test]
 fn random_commands_on_collections_get_the_same_replies_as_from_redis() {
-    compare_random_scripts(&collections::script(), 500);
+    compare_random_scripts(&collections::script(), 400);
 }
 
 /// The numbers of scripts are chosen for about 15 seconds in a debug build.

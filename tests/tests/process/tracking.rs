@@ -144,7 +144,7 @@ fn a_key_is_invalidated_once_after_a_read() {
 }
 
 #[test]
-fn a_collection_is_invalidated_only_by_a_change() {
+fn a_change_of_a_collection_invalidates_it() {
     // A read, a write that changes nothing, and a write that changes a key of the read.
     let cases = [
         ["HGET h a", "HDEL h a", "HSET h a 1"],
@@ -156,10 +156,13 @@ fn a_collection_is_invalidated_only_by_a_change() {
         ["EXISTS {t}l {t}m", "LPOP {t}l 0", "LMPOP 2 {t}l {t}m LEFT"],
         ["SCARD {t}s", "SREM {t}s 1", "SADD {t}s 1 2"],
         ["SINTERCARD 2 {t}s {t}t", "SADD {t}s 1", "SMOVE {t}s {t}t 1"],
-        ["SDIFF {t}u {t}s", "SINTERSTORE {t}u {t}s {t}t", "SUNIONSTORE {t}u {t}s {t}t"],
-        ["ZCARD {t}z", "ZADD {t}z XX 1 a", "ZADD {t}z 1 a 2 b"],
-        ["ZUNION 2 {t}y {t}z", "ZADD {t}z 1 a", "ZRANGESTORE {t}y {t}z 0 0"],
+        ["SDIFF {t}u {t}s", "SMOVE {t}s {t}u 9", "SUNIONSTORE {t}u {t}s {t}t"],
+        ["ZCARD {t}z", "ZREM {t}z a", "ZADD {t}z 1 a 2 b"],
+        ["ZUNION 2 {t}y {t}z", "ZPOPMIN {t}y", "ZRANGESTORE {t}y {t}z 0 0"],
         ["ZRANGE {t}z 0 -1", "ZREMRANGEBYSCORE {t}z 5 6", "ZREMRANGEBYRANK {t}z 0 -1"],
+        ["XLEN x", "XADD x NOMKSTREAM 1 a 1", "XADD x 1 a 1"],
+        ["XREAD STREAMS x 0", "XDEL x 2", "XTRIM x MAXLEN 0"],
+        ["GEOHASH g a", "ZREM g a", "GEOADD g 13 38 a"],
     ];
     let lines = cases.into_iter().flat_map(|case| [Reader, Writer, Writer].into_iter().zip(case));
     compare(&[(Reader, "CLIENT TRACKING ON")].into_iter().chain(lines).collect::<Vec<_>>());

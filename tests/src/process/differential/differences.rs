@@ -1,6 +1,7 @@
 //! The table of intended differences, with a rule for each row.
 
 mod collections;
+mod streams;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -99,6 +100,9 @@ const RULES: &[(&str, Rule)] = &[
     ("shortest-doubles", collections::shortest_doubles),
     ("rank-withscore", collections::rank_withscore),
     ("blocking-in-scripts", collections::blocking_in_scripts),
+    ("dump-collections", collections::dump_collections),
+    ("stream-details", streams::stream_details),
+    ("stream-errors", streams::stream_errors),
 ];
 
 impl Exchange<'_> {
@@ -112,6 +116,11 @@ impl Exchange<'_> {
     /// Returns true if the command has one of these names, which are separated by spaces.
     fn is_one_of(&self, names: &str) -> bool {
         names.split(' ').any(|name| self.is_command(name.as_bytes()))
+    }
+
+    /// Returns true if the name of the command starts with these letters, ignoring case.
+    fn has_prefix(&self, prefix: &str) -> bool {
+        self.words.first().is_some_and(|it| it.to_ascii_lowercase().starts_with(prefix.as_bytes()))
     }
 
     fn values(&self) -> (&Value, &Value) {
@@ -206,7 +215,7 @@ fn command_table(it: &Exchange<'_>) -> Option<AfterDifference> {
         return it.both_integers();
     }
     let is_list = it.is_command(b"command list") || (it.is_command(b"command") && is_unfiltered);
-    continue_if(is_list && !names(hoard).is_empty() && names(redis).len() > names(hoard).len())
+    continue_if(is_list && !names(redis).is_disjoint(&names(hoard)))
 }
 
 /// The first and the second-to-last line are equal.

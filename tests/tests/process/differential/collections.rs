@@ -3,7 +3,6 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
-use proptest::strategy::Union;
 use scatterhoard_tests::process::differential::{Request, Script};
 
 use super::grammar::Grammar;
@@ -11,13 +10,25 @@ use super::grammar::Grammar;
 /// A script fills keys of all types, sends commands of mostly one family, and reads the contents.
 pub(super) fn script() -> impl Strategy<Value = Script> {
     let grammar = Grammar::parse(include_str!("collections.txt"));
-    let families = ["hash", "list", "set", "zset", "zset"];
-    let steps = Union::new(families.map(|family| vec(step(&grammar, family), 1..40)));
+    let family = |name| vec(step(&grammar, name), 1..40).prop_map(|steps| steps.concat());
+    let with_own_keys = |name| {
+        let parts = (grammar.requests(&format!("fill-{name}")), family(name));
+        parts.prop_map(|(fill, steps)| [fill, steps].concat())
+    };
+    let steps = prop_oneof![
+        2 => family("hash"),
+        3 => family("list"),
+        2 => family("set"),
+        5 => family("zset"),
+        4 => with_own_keys("stream"),
+        2 => with_own_keys("geo"),
+        1 => with_own_keys("sort"),
+    ];
     let optional = |line: &str| prop::option::of(Just(Request::parse(line)));
     let (fill, contents) = (grammar.requests("fill"), grammar.requests("contents"));
     (optional("HELLO 3"), optional("SELECT 1"), fill, steps, contents).prop_map(
         |(hello, select, fill, steps, contents)| {
-            let commands = [fill, steps.concat(), contents].concat();
+            let commands = [fill, steps, contents].concat();
             let requests = hello.into_iter().chain(select).chain(commands).collect();
             Script { requests, write_sizes: Vec::new() }
         },
@@ -45,9 +56,10 @@ fn step(grammar: &Grammar, family: &str) -> BoxedStrategy<Vec<Request>> {
     prop_oneof![12 => command, 2 => in_lua, 1 => transaction].boxed()
 }
 
-/// Returns false if another word could be a long timeout, or a cursor that only one server knows.
+/// Returns false if another word could be a long timeout, a new consumer, a pattern that leaves the order open, or a
+/// cursor that only one server knows.
 fn may_be_damaged(request: &Request) -> bool {
-    let name = &request.words[0];
-    let is_blocking = [b"bl", b"br", b"bz"].iter().any(|start| name.starts_with(*start));
-    request.words.len() > 1 && !is_blocking && !name.ends_with(b"scan")
+    let starts = "bl br bz xread xclaim xautoclaim xgroup sort scan hscan sscan zscan";
+    let is_excluded = starts.split(' ').any(|start| request.words[0].starts_with(start.as_bytes()));
+    request.words.len() > 1 && !is_excluded
 }

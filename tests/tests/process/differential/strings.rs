@@ -189,7 +189,8 @@ const SHAPES: &[Shape] = &[
     (1, "cluster info", &[], &[]),
     (1, "time", &[], &[]),
     (1, "nosuchcommand", &[Value], &[&[Value]]),
-    (1, "llen", &[Key], &[]),
+    (1, "xgroup help", &[], &[]),
+    (1, "xinfo help", &[], &[]),
     (1, "object nosuch", &[Key], &[]),
 ];
 

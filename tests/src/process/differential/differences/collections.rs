@@ -1,4 +1,4 @@
-//! Rules for the differences of hashes, lists, sets and sorted sets.
+//! Rules for the differences of collections.
 
 use std::mem::discriminant;
 
@@ -6,20 +6,26 @@ use scatterhoard_resp::Value;
 
 use super::{AfterDifference, Exchange, continue_if, diverged_if};
 
-/// The node reports an invalid argument, and Redis that the key is missing or has another type.
+/// The node reports an invalid argument, and Redis that the key, a group or a member is missing, or another type.
 pub(super) fn options_first(it: &Exchange<'_>) -> Option<AfterDifference> {
     let names = "lindex lset hscan sscan zscan zunion zinter zdiff zintercard zunionstore zinterstore \
-        zdiffstore";
-    let is_about_key = match &it.redis.value {
-        Value::Error(text) => text.starts_with("WRONGTYPE") || text.starts_with("ERR no such key"),
+        zdiffstore sort sort_ro incrbyfloat";
+    let is_affected = it.is_one_of(names) || it.has_prefix("x") || it.has_prefix("geo");
+    let texts = ["WRONGTYPE", "NOGROUP", "no such key", "requires the key", "could not decode"];
+    let is_about_key = |error: &str| texts.iter().any(|text| error.contains(text));
+    let is_lookup_result = match &it.redis.value {
+        // For a missing key, Redis skips the radius and checks the later options.
+        Value::Error(text) if text == "ERR syntax error" || text.starts_with("ERR COUNT") => {
+            it.has_prefix("georadiusbymember")
+        }
+        Value::Error(text) => is_about_key(text) || text.contains("BLOCK option from scripts"),
         Value::Null => it.is_command(b"lindex"),
+        Value::Integer(0) => it.is_one_of("xdel xack georadiusbymember"),
+        Value::Array(items) if items.is_empty() => it.has_prefix("georadiusbymember"),
         _ => it.redis.bytes == b"*2\r\n$1\r\n0\r\n*0\r\n",
     };
-    let error = it.error_reply()?;
-    let texts = ["syntax error", "not an integer", "not a float", "LIMIT can't be negative"];
-    continue_if(
-        it.is_one_of(names) && is_about_key && texts.iter().any(|text| error.contains(text)),
-    )
+    let error = it.error_reply().filter(|error| error.starts_with("ERR ") && !is_about_key(error));
+    continue_if(is_affected && is_lookup_result && error.is_some())
 }
 
 /// The same elements in another order. Batches of an incomplete scan may differ.
@@ -87,8 +93,7 @@ pub(super) fn listpack(it: &Exchange<'_>) -> Option<AfterDifference> {
 
 /// Equal if doubles are compared by value.
 pub(super) fn shortest_doubles(it: &Exchange<'_>) -> Option<AfterDifference> {
-    let name = it.words.first()?.to_ascii_lowercase();
-    let has_scores = name.starts_with(b"z") || name.starts_with(b"bz");
+    let has_scores = it.has_prefix("z") || it.has_prefix("bz");
     let (redis, hoard) = it.values();
     // The two null values of RESP2 are decoded alike, but must not differ.
     continue_if(has_scores && *redis != Value::Null && with_doubles(redis) == with_doubles(hoard))
@@ -118,4 +123,10 @@ pub(super) fn blocking_in_scripts(it: &Exchange<'_>) -> Option<AfterDifference> 
     let names = "blpop brpop blmove brpoplpush bzpopmin bzpopmax";
     let Value::Error(redis) = &it.redis.value else { return None };
     diverged_if(it.is_one_of(names) && redis.contains("not allowed from script"))
+}
+
+/// Two payloads whose type is not that of a string.
+pub(super) fn dump_collections(it: &Exchange<'_>) -> Option<AfterDifference> {
+    let (Value::Bulk(redis), Value::Bulk(hoard)) = it.values() else { return None };
+    continue_if(it.is_command(b"dump") && *redis.first()? != 0 && *hoard.first()? != 0)
 }
