@@ -2,6 +2,7 @@
 
 mod any_request;
 mod collections;
+mod documented;
 mod dump;
 mod expiry;
 mod geo;
