@@ -122,16 +122,20 @@ impl Tree {
     /// In sorted records: the number of those below the target, and the following ones in the same leaf.
     pub(super) fn seek(&self, target: &[u8]) -> (usize, Records<'_>) {
         let target_prefix = prefix_of(target);
-        let is_below = |subtree: &Subtree| match subtree.prefix == target_prefix {
-            true => subtree.first_record() < target,
-            false => subtree.prefix < target_prefix,
-        };
         let (mut subtree, mut position) = (&self.root, 0);
         let mut rest = loop {
             match &*subtree.node {
                 Node::Leaf(bytes) => break Records::new(bytes, subtree.count),
                 Node::Branch(children) => {
-                    let at = children.partition_point(is_below).saturating_sub(1);
+                    // Unlike those of a binary search, these reads overlap their cache misses.
+                    let lower = children.iter().filter(|it| it.prefix < target_prefix).count();
+                    let equal = children[lower..]
+                        .iter()
+                        .take_while(|it| it.prefix == target_prefix)
+                        .count();
+                    let below =
+                        children[lower..][..equal].partition_point(|it| it.first_record() < target);
+                    let at = (lower + below).saturating_sub(1);
                     position += children[..at].iter().map(|child| child.count).sum::<usize>();
                     subtree = &children[at];
                 }
