@@ -185,8 +185,10 @@ fn clients(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("watching_clients", 0);
     lines.put("clients_in_timeout_table", 0);
     lines.put("total_watched_keys", 0);
-    lines.put("total_blocking_keys", 0);
-    lines.put("total_blocking_keys_on_nokey", 0);
+    let awaited: Vec<_> =
+        core.routing.load().all_led().iter().map(|it| it.awaited_keys_counts()).collect();
+    lines.put("total_blocking_keys", awaited.iter().map(|it| it.all).sum::<usize>());
+    lines.put("total_blocking_keys_on_nokey", awaited.iter().map(|it| it.by_groups).sum::<usize>());
 }
 
 fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {

@@ -84,6 +84,13 @@ pub(crate) struct Now {
     pub(crate) time: UnixMillis,
 }
 
+/// Numbers of keys for which clients of any node wait.
+pub(crate) struct AwaitedKeysCounts {
+    pub(crate) all: usize,
+    /// Those for which a consumer of a group waits.
+    pub(crate) by_groups: usize,
+}
+
 /// All methods need the locked store of the same replica.
 #[derive(Default)]
 pub(crate) struct WaitQueue {
@@ -274,6 +281,15 @@ impl Partition {
         let now = self.now();
         let mut store = self.store.lock();
         self.state_machine.wait_queue.lock().leave(&mut store, id, now);
+    }
+
+    pub(crate) fn awaited_keys_counts(&self) -> AwaitedKeysCounts {
+        let lines = &self.state_machine.wait_queue.lock().lines;
+        // This variant is the last one in their order.
+        let has_group = |lines: &&BTreeMap<_, _>| {
+            matches!(lines.last_key_value(), Some((Awaited::UndeliveredEntry(_), _)))
+        };
+        AwaitedKeysCounts { all: lines.len(), by_groups: lines.values().filter(has_group).count() }
     }
 
     fn now(&self) -> Now {

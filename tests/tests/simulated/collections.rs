@@ -131,6 +131,8 @@ fn an_entry_goes_to_all_blocked_readers_and_to_one_consumer_of_a_group() {
     let [first, second] = ["a", "b"].map(|name| {
         block(&mut cluster, node, &format!("XREADGROUP GROUP g {name} BLOCK 0 STREAMS s >"))
     });
+    let info = send(&mut cluster, (leader, 1), "INFO clients");
+    assert!(info.contains("total_blocking_keys:2\r\ntotal_blocking_keys_on_nokey:1\r\n"), "{info}");
     let began = cluster.elapsed();
     assert_eq!(send(&mut cluster, (leader, 1), "XADD s 2 f new"), "2-0");
     let reply = cluster.wait_task(&first);
