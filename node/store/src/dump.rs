@@ -13,6 +13,7 @@ use crc::{CRC_64_REDIS, Crc, Table};
 use crate::access::Access;
 use crate::codec::FieldReader;
 use crate::collection::rdb::Elements;
+use crate::collection::stream::rdb::{StreamRecords, is_stream, restored_bytes_max};
 use crate::number::parse_integer;
 use crate::read::Reader;
 use crate::write::{NewEntry, Outcome, Writer};
@@ -70,6 +71,9 @@ pub(crate) fn restored_length(payload: &[u8]) -> usize {
         [TYPE_STRING, rest @ ..] => {
             RdbString::parse(&mut FieldReader(rest)).map_or(0, |it| it.len())
         }
+        [kind, ..] if is_stream(*kind) => {
+            restored_bytes_max(payload.len().saturating_mul(LZF_RATIO_MAX))
+        }
         _ => payload.len().saturating_mul(LZF_RATIO_MAX),
     }
 }
@@ -78,11 +82,15 @@ pub(crate) fn restored_length(payload: &[u8]) -> usize {
 enum Restored<'a> {
     String(Cow<'a, [u8]>),
     Collection(Elements),
+    Stream(StreamRecords),
 }
 
 fn decode(payload: &[u8], bytes_max: usize) -> Result<Restored<'_>, OpError> {
     let (mut fields, version) = verify(payload).ok_or(OpError::DumpChecksum)?;
     let kind = fields.byte().map_err(|_| OpError::DumpFormat)?;
+    if is_stream(kind) {
+        return StreamRecords::decode(kind, fields, bytes_max).map(Restored::Stream);
+    }
     if kind != TYPE_STRING {
         return Elements::decode((kind, version), fields, bytes_max).map(Restored::Collection);
     }
@@ -231,6 +239,7 @@ impl Writer<'_> {
             _ if deadline.is_some_and(|deadline| deadline <= self.stamp) => None,
             Restored::String(value) => Some(self.new_item(key, NewEntry::plain(&value, deadline))),
             Restored::Collection(elements) => self.restore_collection(key, &elements)?,
+            Restored::Stream(stream) => self.restore_stream(key, &stream)?,
         };
         match item {
             Some(mut item) => {
@@ -263,7 +272,7 @@ mod tests {
     fn restore_string(payload: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, OpError> {
         decode(payload, bytes_max).map(|restored| match restored {
             Restored::String(value) => value,
-            Restored::Collection(_) => panic!("the payload has another type"),
+            Restored::Collection(_) | Restored::Stream(_) => panic!("the payload has another type"),
         })
     }
 

@@ -510,10 +510,14 @@ pub enum OpError {
     #[error("ERR Bad data format")]
     DumpFormat,
     /// The value or the payload has an unsupported type. Our own text.
-    #[error("ERR DUMP and RESTORE support only strings, hashes, lists, sets and sorted sets")]
+    #[error(
+        "ERR DUMP and RESTORE support only strings, hashes, lists, sets, sorted sets and streams"
+    )]
     DumpType,
     /// `RESTORE` would reject the payload. Our own text.
-    #[error("ERR the collection is too large for DUMP; copy it with LRANGE, HSCAN, SSCAN or ZSCAN")]
+    #[error(
+        "ERR the collection is too large for DUMP; copy it with LRANGE, HSCAN, SSCAN, ZSCAN or XRANGE"
+    )]
     DumpTooLarge,
     /// The value of a field is not a 64-bit integer.
     #[error("ERR hash value is not an integer")]

@@ -151,7 +151,7 @@ fn a_filter_is_not_a_string() {
     let mut server = Server::new(1000);
     server.check(
         "bf.add f a => #t
-         dump f => -ERR DUMP and RESTORE support only strings, hashes, lists, sets and sorted sets
+         dump f => -ERR DUMP and RESTORE support only strings, hashes, lists, sets, sorted sets and streams
          lcs k f => -ERR The specified keys must contain string values
          delex f ifne v => -ERR Key should be of string type if conditions are specified",
     );

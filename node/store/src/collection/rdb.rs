@@ -6,10 +6,11 @@
 //! hash             count, (name, value)*
 //! with deadlines   earliest deadline u64, count, (deadline - earliest + 1, or 0; name, value)*      Redis 7.4
 //! ```
-//! Only these forms are written. The compact ones of Redis and Valkey are also read.
+//! Only these forms are written. The compact ones of Redis and Valkey are also read. Streams have their own
+//! module, [`super::stream::rdb`].
 
-mod compact;
-mod decode;
+pub(super) mod compact;
+pub(super) mod decode;
 
 pub(crate) use self::decode::Elements;
 use super::map::Entry;
@@ -39,7 +40,10 @@ impl Reader<'_> {
             ValueType::Set => TYPE_SET,
             ValueType::Hash => TYPE_HASH,
             ValueType::SortedSet => TYPE_SORTED_SET,
-            _ => return Err(OpError::DumpType),
+            ValueType::Stream => {
+                return Collection::new(item, self.seed).dump_stream(self.value_bytes_max);
+            }
+            ValueType::String | ValueType::Filter => return Err(OpError::DumpType),
         };
         let entries = self.dumped_entries(Collection::new(item, self.seed))?;
         let earliest = item.next_field_deadline(self.now).map(|deadline| deadline.millis());

@@ -11,6 +11,7 @@ pub(crate) mod id;
 mod info;
 mod layout;
 pub(crate) mod op;
+pub(crate) mod rdb;
 mod replies;
 
 use self::id::StreamId;

@@ -135,7 +135,7 @@ fn an_invalid_payload_changes_nothing() {
     let long = [b"\x01\x01", &compressed(VALUE_BYTES_MAX as u32 / 264 + 1)[..]].concat();
     let large = [b"\x14", &compressed(250_000)[..]].concat();
     let others: [(&str, &[u8], _); 4] = [
-        ("stream", b"\x15\0", OpError::DumpType),
+        ("module", b"\x07\0", OpError::DumpType),
         ("many elements", b"\x01\x80\0\x0f\x42\x41", OpError::TooManyElements),
         ("long element", &long, OpError::TooLong),
         ("large listpack", &large, OpError::ResultTooLarge),

@@ -1,4 +1,4 @@
-//! Readers for the compact encodings of Redis. Each is one string of a payload.
+//! Readers for the compact encodings of Redis, and a writer for listpacks. Each is one string of a payload.
 //!
 //! ```text
 //! intset     bytes per number u32, count u32, number*
@@ -18,7 +18,7 @@ const UNKNOWN_COUNT: u16 = u16::MAX;
 const INVALID: CorruptEntry = CorruptEntry("invalid compact encoding");
 
 #[derive(Clone, Copy)]
-pub(super) enum Format {
+pub(in crate::collection) enum Format {
     Intset,
     /// Until Redis 6.2.
     Ziplist,
@@ -26,7 +26,7 @@ pub(super) enum Format {
 }
 
 /// The remaining elements of an encoded string.
-pub(super) struct CompactReader<'a> {
+pub(in crate::collection) struct CompactReader<'a> {
     format: Format,
     fields: FieldReader<'a>,
     /// Size of a number of an intset.
@@ -35,7 +35,10 @@ pub(super) struct CompactReader<'a> {
 }
 
 impl<'a> CompactReader<'a> {
-    pub(super) fn new(format: Format, bytes: &'a [u8]) -> Result<Self, CorruptEntry> {
+    pub(in crate::collection) fn new(
+        format: Format,
+        bytes: &'a [u8],
+    ) -> Result<Self, CorruptEntry> {
         let mut fields = FieldReader(bytes);
         let size = u32::from_le_bytes(fields.fixed()?) as usize;
         if let Format::Intset = format {
@@ -58,7 +61,7 @@ impl<'a> CompactReader<'a> {
     }
 
     /// The next element, unless all were read. A number is returned as text.
-    pub(super) fn read(&mut self) -> Result<Option<Cow<'a, [u8]>>, CorruptEntry> {
+    pub(in crate::collection) fn read(&mut self) -> Result<Option<Cow<'a, [u8]>>, CorruptEntry> {
         if self.fields.0.is_empty() {
             return if self.count.unwrap_or(0) == 0 { Ok(None) } else { Err(INVALID) };
         }
@@ -71,7 +74,7 @@ impl<'a> CompactReader<'a> {
     }
 
     /// The next element, which must exist.
-    pub(super) fn require(&mut self) -> Result<Cow<'a, [u8]>, CorruptEntry> {
+    pub(in crate::collection) fn require(&mut self) -> Result<Cow<'a, [u8]>, CorruptEntry> {
         self.read()?.ok_or(INVALID)
     }
 
@@ -140,4 +143,63 @@ impl<'a> CompactReader<'a> {
 
 fn text_of(number: i64) -> Cow<'static, [u8]> {
     itoa::Buffer::new().format(number).as_bytes().to_vec().into()
+}
+
+/// A listpack under construction.
+pub(in crate::collection) struct ListpackWriter {
+    bytes: Vec<u8>,
+    count: usize,
+}
+
+impl ListpackWriter {
+    const HEADER_BYTES: usize = size_of::<u32>() + size_of::<u16>();
+
+    pub(in crate::collection) fn new() -> Self {
+        Self { bytes: vec![0; Self::HEADER_BYTES], count: 0 }
+    }
+
+    /// The number of elements so far.
+    pub(in crate::collection) const fn count(&self) -> usize {
+        self.count
+    }
+
+    /// Numbers above `i64::MAX` become negative.
+    pub(in crate::collection) fn push_number(&mut self, number: u64) {
+        let (number, bytes) = (number.cast_signed(), number.to_le_bytes());
+        match number {
+            0..0x80 => self.push(&[], &bytes[..1]),
+            _ if i16::try_from(number).is_ok() => self.push(&[0xf1], &bytes[..2]),
+            _ if i32::try_from(number).is_ok() => self.push(&[0xf3], &bytes[..4]),
+            _ => self.push(&[0xf4], &bytes),
+        }
+    }
+
+    pub(in crate::collection) fn push_string(&mut self, string: &[u8]) {
+        let [a, b, c, d] = (string.len() as u32).to_le_bytes();
+        match string.len() {
+            ..0x40 => self.push(&[0x80 | a], string),
+            0x40..0x1000 => self.push(&[0xe0 | b, a], string),
+            _ => self.push(&[0xf0, a, b, c, d], string),
+        }
+    }
+
+    /// Returns `None` if the listpack has 4 GiB or more.
+    pub(in crate::collection) fn finish(mut self) -> Option<Vec<u8>> {
+        self.bytes.push(END);
+        let size = u32::try_from(self.bytes.len()).ok()?.to_le_bytes();
+        let count = u16::try_from(self.count).unwrap_or(UNKNOWN_COUNT).to_le_bytes();
+        self.bytes[..Self::HEADER_BYTES].copy_from_slice(&[&size[..], &count].concat());
+        Some(self.bytes)
+    }
+
+    fn push(&mut self, head: &[u8], body: &[u8]) {
+        self.bytes.extend_from_slice(head);
+        self.bytes.extend_from_slice(body);
+        let length = head.len() + body.len();
+        // Redis 7.2 expects a leading zero for the largest length of each size, except for that of one byte.
+        let highest = if length < 0x80 { 0 } else { (length + 1).ilog2() / 7 };
+        self.bytes.push((length >> (7 * highest)) as u8);
+        self.bytes.extend((0..highest).rev().map(|at| (length >> (7 * at)) as u8 | 0x80));
+        self.count += 1;
+    }
 }

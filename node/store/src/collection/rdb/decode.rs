@@ -114,9 +114,9 @@ impl Elements {
 }
 
 /// The reason to reject a payload.
-struct Rejected(OpError);
+pub(in crate::collection) struct Rejected(pub(in crate::collection) OpError);
 
-const MALFORMED: Rejected = Rejected(OpError::DumpFormat);
+pub(in crate::collection) const MALFORMED: Rejected = Rejected(OpError::DumpFormat);
 
 impl From<CorruptEntry> for Rejected {
     fn from(_: CorruptEntry) -> Self {

@@ -134,9 +134,9 @@ fn delete_consumer(editor: &mut Editor<'_>, group: Group, name: &[u8]) -> Result
 /// if entries were deleted in the middle of the stream. Redis, `XINFO GROUPS`, "Consumer group lag".
 #[derive(Clone, Copy)]
 pub(super) struct Progress {
-    header: Header,
-    first_id: Option<StreamId>,
-    entries_count: u64,
+    pub(super) header: Header,
+    pub(super) first_id: Option<StreamId>,
+    pub(super) entries_count: u64,
 }
 
 impl Progress {
@@ -178,7 +178,7 @@ impl Progress {
     }
 
     /// The number of added entries up to this ID. It is only known at the ends of the stream.
-    fn added_until(self, id: StreamId) -> Option<u64> {
+    pub(super) fn added_until(self, id: StreamId) -> Option<u64> {
         let Header { last_id, entries_added, .. } = self.header;
         if entries_added == 0 || id == last_id {
             return Some(entries_added);

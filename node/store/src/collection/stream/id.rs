@@ -61,11 +61,11 @@ impl StreamId {
         [millis.format(self.millis), "-", sequence.format(self.sequence)].concat().into_bytes()
     }
 
-    fn number(self) -> u128 {
+    pub(super) fn number(self) -> u128 {
         u128::from(self.millis) << u64::BITS | u128::from(self.sequence)
     }
 
-    const fn from_number(number: u128) -> Self {
+    pub(super) const fn from_number(number: u128) -> Self {
         Self { millis: (number >> u64::BITS) as u64, sequence: number as u64 }
     }
 }

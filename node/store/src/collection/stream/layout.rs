@@ -167,6 +167,11 @@ impl<'s> Entry<'s> {
             fields: Records::new(bytes, bytes.len().min(u32::from_be_bytes(*count) as usize)),
         }
     }
+
+    /// The number of fields, which is stored so that access to an entry does not depend on its size.
+    pub(super) fn encoded_count(self) -> [u8; 4] {
+        u32::try_from(self.fields.len()).expect("entries are smaller than 4 GiB").to_be_bytes()
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -181,6 +186,10 @@ pub(super) struct Group {
 impl Group {
     fn decode(mut value: Decoder<'_>) -> Self {
         Self { number: value.number(), last_id: value.id(), entries_read: value.optional() }
+    }
+
+    pub(super) fn encode(self) -> Key {
+        Key::EMPTY.number(self.number).id(self.last_id).optional(self.entries_read)
     }
 
     /// The prefix of all records in the group.
@@ -219,6 +228,10 @@ impl Consumer {
     fn decode(mut value: Decoder<'_>) -> Self {
         Self { number: value.number(), seen_at: value.number(), active_at: value.optional() }
     }
+
+    pub(super) fn encode(self) -> Key {
+        Key::EMPTY.number(self.number).number(self.seen_at).optional(self.active_at)
+    }
 }
 
 /// An entry that was delivered, but not acknowledged.
@@ -241,7 +254,7 @@ impl Pending {
         }
     }
 
-    fn encode(self) -> Key {
+    pub(super) fn encode(self) -> Key {
         Key::EMPTY.number(self.consumer).number(self.delivered_at).number(self.deliveries_count)
     }
 }
@@ -406,21 +419,16 @@ impl Editor<'_> {
     }
 
     pub(super) fn put_entry(&mut self, entry: Entry<'_>) {
-        // With their number, so that access to an entry does not depend on its size.
-        let count = u32::try_from(entry.fields.len())
-            .expect("entries are smaller than 4 GiB")
-            .to_be_bytes();
+        let count = entry.encoded_count();
         self.put_record(&Key::entries().id(entry.id), &[&count, entry.fields.as_bytes()].concat());
     }
 
     pub(super) fn put_group(&mut self, name: &[u8], group: Group) {
-        let value = Key::EMPTY.number(group.number).id(group.last_id).optional(group.entries_read);
-        self.put_record(&Key::groups().name(name), &value);
+        self.put_record(&Key::groups().name(name), &group.encode());
     }
 
     pub(super) fn put_consumer(&mut self, group: Group, name: &[u8], consumer: Consumer) {
-        let value = Key::EMPTY.number(consumer.number).number(consumer.seen_at);
-        self.put_record(&group.consumers().name(name), &value.optional(consumer.active_at));
+        self.put_record(&group.consumers().name(name), &consumer.encode());
     }
 
     /// Makes an entry pending, or changes it. It may get another owner.

@@ -1,3 +1,5 @@
+mod payloads;
+
 use std::borrow::Cow;
 
 use proptest::prelude::*;

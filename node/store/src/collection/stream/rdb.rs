@@ -1,0 +1,222 @@
+//! Streams in the payloads of `DUMP` and `RESTORE`: see [`crate::dump`].
+//!
+//! ```text
+//! stream     count, (base raw ID as a string, node)*, length, last ID,
+//!            first ID¹, highest deleted ID¹, entries added¹, count, group*
+//! group      name, last delivered ID, entries read¹, count, (raw ID, time of delivery, deliveries)*, count, consumer*
+//! consumer   name, time of the last attempt, time of the last delivery², count, raw ID*
+//! node       a listpack: count of live entries, count of deleted entries, count, name*, 0, entry*
+//! entry      flags, ID minus base ID, (value* | count, (name, value)*), number of the previous elements
+//! ```
+//! ¹ since Redis 7.0, ² since Redis 7.2. An ID is two numbers, and a raw ID is two big-endian `u64`. A time is a
+//! little-endian `u64`. An entry with the same names as its node has only values.
+
+mod decode;
+
+pub(crate) use self::decode::StreamRecords;
+use super::NODE_ENTRIES_COUNT;
+use super::id::StreamId;
+use super::layout::{Entry, Group, Key, Stream};
+use crate::collection::Collection;
+use crate::collection::rdb::compact::ListpackWriter;
+use crate::collection::replies::{ELEMENT_BYTES, check_changed, stored_bytes_max};
+use crate::dump::{put_length, put_string, seal};
+use crate::{End, OpError};
+
+const TYPE_REDIS_5: u8 = 15;
+const TYPE_REDIS_7_0: u8 = 19;
+const TYPE_REDIS_7_2: u8 = 21;
+/// The RDB version of Redis 7.2.
+const VERSION: u16 = 11;
+
+const FLAG_DELETED: u64 = 1;
+const FLAG_SAME_NAMES: u64 = 2;
+
+/// An unknown number of read entries, or the time of a delivery that has not happened.
+const UNKNOWN: u64 = u64::MAX;
+
+/// A node ends at this size. The default `stream-node-max-bytes` of Redis.
+const NODE_BYTES: usize = 4096;
+/// The smallest entry in a node has five elements of two bytes.
+const ENTRY_BYTES_MIN: usize = 10;
+
+/// Returns true if a payload of this type contains a stream.
+pub(crate) const fn is_stream(kind: u8) -> bool {
+    matches!(kind, TYPE_REDIS_5 | TYPE_REDIS_7_0 | TYPE_REDIS_7_2)
+}
+
+/// Estimate of the largest stream in a payload with this many bytes after decompression. At worst, one half is a
+/// name, and the other half are entries that repeat it.
+pub(crate) fn restored_bytes_max(bytes: usize) -> usize {
+    let repeated = (bytes / 2).saturating_mul(bytes / 2 / ENTRY_BYTES_MIN);
+    bytes.max(repeated.min(stored_bytes_max(0)))
+}
+
+/// The size of a stream so far. `DUMP` and `RESTORE` count alike, so that every payload can be restored.
+struct Size {
+    value_bytes_max: usize,
+    elements_count: usize,
+    bytes: usize,
+}
+
+impl Size {
+    const fn new(value_bytes_max: usize) -> Self {
+        Self { value_bytes_max, elements_count: 0, bytes: 0 }
+    }
+
+    /// Adds entries, groups, consumers or pending entries.
+    fn add_elements(&mut self, count: usize) -> Result<(), OpError> {
+        self.elements_count = self.elements_count.saturating_add(count);
+        check_changed(self.elements_count)?;
+        self.add_bytes(count * ELEMENT_BYTES)
+    }
+
+    /// Adds a name or a value.
+    fn add_string(&mut self, string: &[u8]) -> Result<(), OpError> {
+        if string.len() > self.value_bytes_max {
+            return Err(OpError::TooLong);
+        }
+        self.add_bytes(string.len() + ELEMENT_BYTES)
+    }
+
+    fn add_bytes(&mut self, bytes: usize) -> Result<(), OpError> {
+        self.bytes += bytes;
+        let fits = self.bytes <= stored_bytes_max(self.value_bytes_max);
+        fits.then_some(()).ok_or(OpError::ResultTooLarge)
+    }
+}
+
+impl StreamId {
+    fn to_raw(self) -> [u8; 16] {
+        self.number().to_be_bytes()
+    }
+
+    fn from_raw(bytes: [u8; 16]) -> Self {
+        Self::from_number(u128::from_be_bytes(bytes))
+    }
+}
+
+impl Collection<'_> {
+    /// The payload for a stream. It has the limits of `RESTORE`.
+    pub(in crate::collection) fn dump_stream(
+        self,
+        value_bytes_max: usize,
+    ) -> Result<Vec<u8>, OpError> {
+        let (out, size) = (vec![TYPE_REDIS_7_2], Size::new(value_bytes_max));
+        let mut encoder = Encoder { stream: self.stream(), out, size };
+        encoder.put_stream().map_err(|_| OpError::DumpTooLarge)?;
+        Ok(seal(encoder.out, VERSION))
+    }
+}
+
+struct Encoder<'s> {
+    stream: Stream<'s>,
+    out: Vec<u8>,
+    size: Size,
+}
+
+impl Encoder<'_> {
+    fn put_stream(&mut self) -> Result<(), OpError> {
+        let (stream, header) = (self.stream, self.stream.header());
+        let positions = stream.all(Key::entries());
+        self.size.add_elements(positions.len())?;
+        let entries: Vec<_> = stream.entries_at(positions, End::Front).collect();
+        let nodes = split_into_nodes(&entries);
+        put_length(&mut self.out, nodes.len() as u64);
+        nodes.into_iter().try_for_each(|node| self.put_node(node))?;
+        put_length(&mut self.out, entries.len() as u64);
+        self.put_id(header.last_id);
+        self.put_id(entries.first().map_or(StreamId::MIN, |entry| entry.id));
+        self.put_id(header.max_deleted);
+        put_length(&mut self.out, header.entries_added);
+        self.put_count(Key::groups())?;
+        stream.groups().try_for_each(|(name, group)| self.put_group(&name, group))
+    }
+
+    /// The first entry provides the base ID and the names.
+    fn put_node(&mut self, entries: &[Entry<'_>]) -> Result<(), OpError> {
+        let (base, mut node) = (entries[0].id, ListpackWriter::new());
+        let names = entries[0].fields.step_by(2);
+        for count in [entries.len(), 0, names.len()] {
+            node.push_number(count as u64);
+        }
+        for name in names.clone() {
+            self.size.add_string(name)?;
+            node.push_string(name);
+        }
+        node.push_number(0);
+        for &Entry { id, mut fields } in entries {
+            let all = fields;
+            fields.try_for_each(|field| self.size.add_string(field))?;
+            let has_same_names = all.step_by(2).eq(names.clone());
+            let start = node.count();
+            node.push_number(if has_same_names { FLAG_SAME_NAMES } else { 0 });
+            node.push_number(id.millis.wrapping_sub(base.millis));
+            node.push_number(id.sequence.wrapping_sub(base.sequence));
+            if has_same_names {
+                all.skip(1).step_by(2).for_each(|value| node.push_string(value));
+            } else {
+                node.push_number(all.len() as u64 / 2);
+                all.for_each(|field| node.push_string(field));
+            }
+            node.push_number((node.count() - start) as u64);
+        }
+        put_string(&mut self.out, &base.to_raw());
+        put_string(&mut self.out, &node.finish().ok_or(OpError::DumpTooLarge)?);
+        Ok(())
+    }
+
+    fn put_group(&mut self, name: &[u8], group: Group) -> Result<(), OpError> {
+        let stream = self.stream;
+        self.put_name(name)?;
+        self.put_id(group.last_id);
+        put_length(&mut self.out, group.entries_read.unwrap_or(UNKNOWN));
+        self.put_count(group.pending())?;
+        for (id, pending) in stream.pending_from(group, None, StreamId::MIN) {
+            self.out.extend(id.to_raw());
+            self.out.extend(pending.delivered_at.to_le_bytes());
+            put_length(&mut self.out, pending.deliveries_count);
+        }
+        self.put_count(group.consumers())?;
+        for (name, consumer) in stream.consumers(group) {
+            self.put_name(&name)?;
+            self.out.extend(consumer.seen_at.to_le_bytes());
+            self.out.extend(consumer.active_at.unwrap_or(UNKNOWN).to_le_bytes());
+            let owned = group.owned_by(consumer.number);
+            put_length(&mut self.out, stream.all(owned).len() as u64);
+            self.out.extend(stream.scan(owned, StreamId::MIN).flat_map(|(id, _)| id.to_raw()));
+        }
+        Ok(())
+    }
+
+    /// Writes the number of records with this prefix.
+    fn put_count(&mut self, prefix: Key) -> Result<(), OpError> {
+        let count = self.stream.all(prefix).len();
+        self.size.add_elements(count).map(|()| put_length(&mut self.out, count as u64))
+    }
+
+    fn put_name(&mut self, name: &[u8]) -> Result<(), OpError> {
+        self.size.add_string(name).map(|()| put_string(&mut self.out, name))
+    }
+
+    fn put_id(&mut self, id: StreamId) {
+        put_length(&mut self.out, id.millis);
+        put_length(&mut self.out, id.sequence);
+    }
+}
+
+/// Divides entries into nodes of about the size that Redis creates. No node is empty.
+fn split_into_nodes<'e, 's>(mut entries: &'e [Entry<'s>]) -> Vec<&'e [Entry<'s>]> {
+    let mut nodes = Vec::new();
+    while !entries.is_empty() {
+        let mut bytes = 0;
+        let fitting = entries.iter().take(NODE_ENTRIES_COUNT).take_while(|entry| {
+            bytes += entry.fields.as_bytes().len();
+            bytes <= NODE_BYTES
+        });
+        let node;
+        (node, entries) = entries.split_at(fitting.count().max(1));
+        nodes.push(node);
+    }
+    nodes
+}
