@@ -337,7 +337,7 @@ mod tests {
         let (_, hello) = tokio::join!(connect(&mut left, &own, target, None), reading);
         let numbers = [0, 0, 0, 0, 0, 0, 0, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5];
         let golden = [
-            &b"Hrdp\x00\x04\x00\x52"[..],
+            &b"Hrdp\x00\x05\x00\x52"[..],
             &numbers,
             &[0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0x10, 0, 0],
             &[9; 32],

@@ -25,7 +25,9 @@ struct Request<'a> {
     command: Command<'a>,
 }
 
-impl Versioned for Request<'_> {}
+impl Versioned for Request<'_> {
+    const VERSION: u8 = 2;
+}
 
 #[derive(Serialize, Deserialize)]
 enum Command<'a> {
@@ -329,7 +331,7 @@ mod tests {
         let [_, page, ..] = requests();
         let body = encode_request(PartitionId::new(513), 1750, &page);
         let golden =
-            b"\x01\xfb\x01\x02\xfb\xd6\x06\x01\xfd\xef\xcd\xab\x89\x67\x45\x23\x01\x64\x06user:*";
+            b"\x02\xfb\x01\x02\xfb\xd6\x06\x01\xfd\xef\xcd\xab\x89\x67\x45\x23\x01\x64\x06user:*\x04list";
         assert_eq!(body.escape_ascii().to_string(), golden.escape_ascii().to_string());
     }
 
@@ -346,7 +348,7 @@ mod tests {
         fn malformed_messages_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..64), version in any::<bool>()) {
             let mut body = bytes;
             if version && let Some(first) = body.first_mut() {
-                *first = 1;
+                *first = 1 + *first % 2;
             }
             let body = Bytes::from(body);
             let _any = decode_request(body.clone());
