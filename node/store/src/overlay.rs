@@ -159,6 +159,7 @@ impl Overlay {
             on_change: &mut on_change,
             events: &mut RecordedEvents::default(),
             work_bytes: self.work_bytes,
+            emptied_key: None,
         };
         let reply = writer.write(write).expect("images of an overlay are valid");
         self.work_bytes = writer.work_bytes;

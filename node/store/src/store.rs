@@ -346,7 +346,7 @@ impl Store {
         let (mut events, mut watches) =
             (std::mem::take(&mut self.removals.events), self.watches.take());
         let mut awaited = self.awaited.take();
-        let reply = self.update_slot(at, |table| {
+        let (reply, emptied_key) = self.update_slot(at, |table| {
             let on_change = &mut |key: &[u8], hash| {
                 watches.iter_mut().for_each(|it| it.record_change(hash));
                 awaited.iter_mut().for_each(|it| it.record_change(key, hash));
@@ -362,12 +362,17 @@ impl Store {
                 on_change,
                 events,
                 work_bytes: 0,
+                emptied_key: None,
             };
-            match writer.events.is_enabled() {
+            let reply = match writer.events.is_enabled() {
                 true => writer.write_with_events(&step.write),
                 false => writer.write(&step.write),
-            }
+            };
+            (reply, writer.emptied_key)
         });
+        if let Some(hash) = emptied_key {
+            self.removals.add(hash, Removal { time: stamp, cause: RemovalCause::Deleted });
+        }
         (self.removals.events, self.watches, self.awaited) = (events, watches, awaited);
         reply
     }

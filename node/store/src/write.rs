@@ -35,6 +35,8 @@ pub(crate) struct Writer<'s> {
     pub(crate) events: &'s mut RecordedEvents,
     /// Cost of the writes to collections so far: see [`crate::work`].
     pub(crate) work_bytes: usize,
+    /// The key that a write to a collection has removed, if any.
+    pub(crate) emptied_key: Option<KeyHash>,
 }
 
 /// A key, its hash, and its position if it exists.

@@ -9,7 +9,7 @@ use super::tree::{Subtree, Tree};
 use crate::access::pseudo_random;
 use crate::events::{DEL, NEW, RecordedEvents};
 use crate::item::{Item, ItemParts, ValueKind};
-use crate::write::{NewEntry, Writer};
+use crate::write::{KeySlot, NewEntry, Writer};
 use crate::{OpError, UnixMillis, ValueType};
 
 /// Cost of a splice, and of the comparison of a record, in the unit of [`crate::work`].
@@ -161,13 +161,21 @@ impl Writer<'_> {
         self.work_bytes += outcome.work_bytes;
         self.table.discard(outcome.removed);
         if is_empty {
-            self.remove(key_slot);
-            self.events.add(DEL, key);
+            self.remove_emptied(key_slot);
         } else if outcome.is_changed {
             self.table.revoke_lease(key);
             (self.on_change)(key, key_slot.hash);
         }
         result
+    }
+
+    /// Removes a key whose collection has no elements left.
+    pub(super) fn remove_emptied(&mut self, key_slot: KeySlot<'_>) {
+        self.remove(key_slot);
+        if key_slot.value_at.is_some() {
+            self.events.add(DEL, key_slot.key);
+            self.emptied_key = Some(key_slot.hash);
+        }
     }
 
     /// Edits a new collection that is not in the table. Returns its item, unless it is empty.

@@ -8,7 +8,7 @@ use super::op::{
 use super::records::RecordBuffer;
 use super::replies::{check_stored, flag, integer, owned};
 use super::{Collection, list, set, sorted_set, stream};
-use crate::events::{DEL, NEW};
+use crate::events::NEW;
 use crate::write::{Outcome, Writer};
 use crate::{OpError, Reply, ValueType, Write};
 
@@ -120,12 +120,7 @@ impl Writer<'_> {
                 }
                 self.events.add(source.command().event(), to);
             }
-            None => {
-                self.remove(key_slot);
-                if key_slot.value_at.is_some() {
-                    self.events.add(DEL, to);
-                }
-            }
+            None => self.remove_emptied(key_slot),
         }
         Ok(integer(count))
     }

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use scatterhoard_ring::Slot;
 use scatterhoard_store::{
     Bounds, CollectionRead, CollectionWrite, ElementScan, End, ExpireCondition, Expiry, HashRead,
-    HashWrite, ListWrite, OpError, Overlay, Read, Reply, Sample, ScoreCondition, SetRead, SetWrite,
-    SortedSetWrite, Write,
+    HashWrite, ListWrite, OpError, Overlay, Read, Removal, RemovalCause, Reply, Sample,
+    ScoreCondition, SetRead, SetWrite, SortedSetWrite, Write,
 };
 
 use crate::partition::{Partition, contents, slots_around};
@@ -249,6 +249,14 @@ fn a_collection_keeps_its_tags_until_one_is_invalidated() {
         store.run_active_expiry(usize::MAX);
         assert_eq!((store.keys_count(), store.usage()), (1, store.recount()));
     }
+}
+
+#[test]
+fn the_removal_of_the_last_element_is_recorded_as_a_deletion() {
+    let mut p = filled(1);
+    p.write(list(ListWrite::Pop { end: End::Front, count: None }));
+    let removal = Removal { time: p.now, cause: RemovalCause::Deleted };
+    assert_eq!(p.store.key_info(Slot::for_key(LIST), LIST, p.now), Err(Some(removal)));
 }
 
 #[test]
