@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use openraft::async_runtime::WatchReceiver as _;
 use parking_lot::Mutex;
 use scatterhoard_cluster::{
     BoxStream, Caller, Datagrams, Identity, Listener, Network, PeerLimits, Peers, Responder,
@@ -374,6 +375,21 @@ async fn a_leader_without_responses_keeps_the_leadership_until_another_one_is_el
 async fn followers_replace_a_leader_whose_messages_are_too_late_for_a_lease() {
     let leaders = TestGroup::start(3).await.leaders_with_slow_links(&[1]).await;
     assert!(leaders.iter().any(|&id| id != 1), "{leaders:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_becoming_the_only_voter_does_not_transfer_its_leadership() {
+    let group = TestGroup::start(2).await;
+    let leader = group.replica(1);
+    *group.links.delayed.lock() = [NodeId::new(2)].into();
+    let change = openraft::ChangeMembers::ReplaceAllVoters([ReplicaId::new(1)].into());
+    let transfer = async {
+        tokio::time::sleep(MS).await;
+        leader.transfer_leadership(None).await;
+    };
+    let (changed, ()) = tokio::join!(leader.raft.change_membership(change, false), transfer);
+    changed.expect("the leader accepts the second step");
+    assert!(leader.raft.metrics().borrow_watched().state.is_leader());
 }
 
 #[tokio::test(start_paused = true)]

@@ -30,7 +30,8 @@ impl RaftReplica {
     /// another voter is fitter. Lease reads stop at once, for the rest of the term.
     ///
     /// openraft never ends a transfer: this leader rejects writes and sends no heartbeats until another one
-    /// is elected. So if the target does not take over in time, another fit voter gets the leadership.
+    /// is elected. So if the target does not take over in time, another fit voter gets the leadership. A leader that
+    /// is becoming the only voter does not transfer.
     #[must_use]
     pub fn transfer_leadership(&self, target: Option<ReplicaId>) -> BoxFuture<'_, ()> {
         Box::pin(self.transfer(target))
@@ -65,6 +66,11 @@ impl RaftReplica {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.state != ServerState::Leader {
+            return None;
+        }
+        // The last step of such a change may be queued before the transfer. Then no voter is left who could end it.
+        let next_voters = metrics.membership_config.membership().get_joint_config().last()?;
+        if next_voters.iter().all(|&id| id == self.spec.replica) {
             return None;
         }
         let unfit = self.unfit_voters(&metrics);
