@@ -261,9 +261,10 @@ impl WaitQueue {
 }
 
 impl Partition {
-    /// See [`WaitQueue::enter`]. `None`: this replica does not lead.
+    /// See [`WaitQueue::enter`]. `None`: this replica does not lead, or has lost its quorum.
     pub(crate) fn enter_wait_queue(&self, waiter: Waiter, stage: Stage) -> Option<Turn> {
-        let now = self.leads().then(|| self.now())?;
+        let now =
+            Some(self.now()).filter(|now| self.leads() && !self.has_lost_quorum(now.instant))?;
         let lease = self.lease(now.instant);
         let mut store = self.store.lock();
         let turn = self.state_machine.wait_queue.lock().enter(&mut store, waiter, stage, now);

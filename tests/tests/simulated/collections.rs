@@ -88,6 +88,21 @@ fn a_cut_off_leader_does_not_report_a_timeout_although_an_element_exists() {
 }
 
 #[test]
+fn a_blocked_client_in_a_minority_with_the_leader_gets_an_error() {
+    let mut cluster = Cluster::builder(5).build(1809);
+    let leader = cluster.leader_of("jobs");
+    let replicas: Vec<_> = cluster.voters_of("jobs").into_iter().map(|(node, _)| node).collect();
+    let node =
+        (1..=5).find(|node| !replicas.contains(node)).expect("three of five nodes have a replica");
+    let connection = connect(&mut cluster, node, 0);
+    let client = cluster.spawn_command(&connection, "BLPOP jobs 0");
+    cluster.wait(MOMENT);
+    let majority: Vec<_> = (1..=5).filter(|it| ![leader, node].contains(it)).collect();
+    cluster.split(&[leader, node], &majority);
+    assert!(cluster.wait_task(&client).starts_with("-CLUSTERDOWN"));
+}
+
+#[test]
 fn commands_after_a_blocking_one_wait_for_it() {
     let (mut cluster, leader) = cluster(1804);
     let connection = connect(&mut cluster, leader % 3 + 1, 1);
