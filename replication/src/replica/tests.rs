@@ -381,7 +381,7 @@ async fn followers_replace_a_leader_whose_messages_are_too_late_for_a_lease() {
 async fn a_leader_that_is_becoming_the_only_voter_does_not_transfer_its_leadership() {
     let group = TestGroup::start(2).await;
     let leader = group.replica(1);
-    *group.links.delayed.lock() = [NodeId::new(2)].into();
+    *group.links.delayed.lock() = [NodeId::new(1)].into();
     let change = openraft::ChangeMembers::ReplaceAllVoters([ReplicaId::new(1)].into());
     let transfer = async {
         tokio::time::sleep(MS).await;
