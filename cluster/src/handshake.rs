@@ -14,7 +14,7 @@ use crate::auth::{Nonce, PROOF_BYTES, Proof, Role, constant_time_eq, proof};
 use crate::{BoxStream, ConnectionClass, Secret};
 
 /// Version of the whole protocol on peer connections. Nodes of different versions do not connect.
-pub(crate) const WIRE_VERSION: u16 = 5;
+pub(crate) const WIRE_VERSION: u16 = 6;
 
 /// Maximum length of texts in a handshake; longer ones are cut.
 pub(crate) const TEXT_BYTES_MAX: usize = 64;
@@ -337,7 +337,7 @@ mod tests {
         let (_, hello) = tokio::join!(connect(&mut left, &own, target, None), reading);
         let numbers = [0, 0, 0, 0, 0, 0, 0, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5];
         let golden = [
-            &b"Hrdp\x00\x05\x00\x52"[..],
+            &b"Hrdp\x00\x06\x00\x52"[..],
             &numbers,
             &[0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0x10, 0, 0],
             &[9; 32],
@@ -429,7 +429,7 @@ mod tests {
             accepted
         };
         let (rejection, accepted) = tokio::join!(old, accepting);
-        assert!(rejection.contains("wire version 99 does not talk to 5"), "{rejection}");
+        assert!(rejection.contains("wire version 99 does not talk to 6"), "{rejection}");
         assert!(accepted.is_err());
     }
 

@@ -21,7 +21,9 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use scatterhoard_replication::{LeaderLease, RaftReplica, ReadError};
 use scatterhoard_ring::{PartitionId, ReplicaId, Slot, SlotRange};
-use scatterhoard_store::{CollectionWrite, HashWrite, Read, Reply, Step, Store, UnixMillis, Write};
+use scatterhoard_store::{
+    CollectionWrite, HashWrite, Read, Reply, RequestId, Step, Store, UnixMillis, Write,
+};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -30,6 +32,7 @@ use crate::partition::job::{BackgroundJob, Job};
 use crate::partition::listener::{ReplicaListener, TrackingId};
 use crate::partition::memory::ReplicaMemory;
 use crate::partition::state_machine::PartitionStateMachine;
+use crate::peer::forward::{Fence, LeaderTerm};
 
 /// Maximum number of queued write batches of one partition. A session has at most one in progress per
 /// partition, so this limits sessions, not commands. Further sessions wait until there is room.
@@ -49,6 +52,30 @@ pub(crate) enum Payload {
 /// by the session, which cancels it.
 type PendingPayload = Arc<Mutex<Option<Payload>>>;
 
+/// The sender of a write batch.
+#[derive(Default)]
+pub(crate) struct Source {
+    /// The writing client, if it gets no invalidations for its own writes (NOLOOP).
+    pub(crate) writer: Option<TrackingId>,
+    pub(crate) forwarded: Option<ForwardedWrites>,
+}
+
+/// Commands that another node has forwarded. They are logged with a receipt, and only in the term that it expects.
+pub(crate) struct ForwardedWrites {
+    request: RequestId,
+    /// `None`: the sender expects another partition or generation.
+    term: Option<u64>,
+    /// Positions of the commands in the request.
+    pub(crate) positions: Vec<u32>,
+}
+
+impl ForwardedWrites {
+    /// Returns true if the commands may be logged in this term.
+    fn expects(&self, term: Option<u64>) -> bool {
+        term.is_some() && term == self.term
+    }
+}
+
 /// Writes of one session to one partition.
 pub(crate) struct WriteBatch {
     payload: PendingPayload,
@@ -60,8 +87,7 @@ pub(crate) struct WriteBatch {
     pub(crate) weight: usize,
     /// Number of steps.
     pub(crate) steps_count: usize,
-    /// The writing client, if it gets no invalidations for its own writes (NOLOOP).
-    pub(crate) writer: Option<TrackingId>,
+    pub(crate) source: Source,
     /// Receives the result.
     pub(crate) result_sender: oneshot::Sender<Result<Vec<Reply<'static>>, WriteError>>,
 }
@@ -113,7 +139,7 @@ impl WriteBatch {
             steps_bytes,
             weight: 0,
             steps_count: 1,
-            writer: None,
+            source: Source::default(),
             result_sender,
         }
     }
@@ -270,14 +296,21 @@ impl Partition {
         lease.is_in_term(term).then_some(term)
     }
 
+    /// The commands at these positions of a forwarded request, for this partition.
+    pub(crate) fn forwarded_writes(&self, fence: &Fence, positions: Vec<u32>) -> ForwardedWrites {
+        let is_own = |it: &LeaderTerm| it.generation == self.group.spec().generation;
+        let term = fence.term_of(self.id).filter(is_own).map(|it| it.term);
+        ForwardedWrites { request: fence.request, term, positions }
+    }
+
     /// Queues a write batch. Batches keep the order of the calls as long as there is room.
     pub(crate) fn submit(
         &self,
         steps: Vec<u8>,
         (steps_count, weight): (usize, usize),
-        writer: Option<TrackingId>,
+        source: Source,
     ) -> PendingWrite {
-        self.enqueue(steps.len(), Payload::Steps(steps), (steps_count, weight), writer)
+        self.enqueue(steps.len(), Payload::Steps(steps), (steps_count, weight), source)
     }
 
     /// Queues a job whose requests have this length. Jobs keep their order, but may overtake other write batches.
@@ -285,9 +318,9 @@ impl Partition {
         &self,
         bytes: usize,
         job: Box<dyn Job>,
-        writer: Option<TrackingId>,
+        source: Source,
     ) -> PendingWrite {
-        self.enqueue(bytes, Payload::Job(job), (0, 0), writer)
+        self.enqueue(bytes, Payload::Job(job), (0, 0), source)
     }
 
     fn enqueue(
@@ -295,7 +328,7 @@ impl Partition {
         steps_bytes: usize,
         payload: Payload,
         (steps_count, weight): (usize, usize),
-        writer: Option<TrackingId>,
+        source: Source,
     ) -> PendingWrite {
         let (result_sender, result_receiver) = oneshot::channel();
         let is_job = matches!(payload, Payload::Job(_));
@@ -306,7 +339,7 @@ impl Partition {
             steps_bytes,
             weight,
             steps_count,
-            writer,
+            source,
             result_sender,
         };
         let overflow = match self.queue.try_send(batch) {

@@ -9,6 +9,7 @@ pub(crate) mod context;
 pub(crate) mod errors;
 mod evaluation;
 pub(crate) mod forwarded;
+pub(crate) mod forwarding;
 mod functions;
 pub(crate) mod internal;
 pub(crate) mod keyspace;

@@ -242,6 +242,7 @@ impl Tracking {
         for (index, (step, reply)) in entry.results().enumerate() {
             match step {
                 LoggedStep::Flush { .. } => table.flush(replica),
+                LoggedStep::Receipt(_) => {}
                 LoggedStep::InvalidateTag { tag, .. } => {
                     table.invalidate_tag(replica, Tag::from_name(tag))
                 }
@@ -270,6 +271,7 @@ impl Tracking {
                 LoggedStep::Flush { .. }
                 | LoggedStep::InvalidateTag { .. }
                 | LoggedStep::InvalidatePrefix { .. } => self.waiters.notify_all(),
+                LoggedStep::Receipt(_) => {}
             }
         }
     }

@@ -26,6 +26,7 @@ use crate::pubsub;
 use crate::server::blocking;
 use crate::server::context::ServerContext;
 use crate::server::forwarded;
+use crate::server::forwarding;
 use crate::server::keyspace;
 use crate::server::scripts;
 
@@ -106,6 +107,7 @@ impl PeerService {
             RequestKind::PubSub => pubsub::tasks::handle_request(&core.pubsub, from, &body, reply),
             RequestKind::Blocking => blocking::handle_message(&core, from, &body, reply),
             RequestKind::Forward => core.tasks.clone().spawn(forwarded::serve(core, body, reply)),
+            RequestKind::Receipts => respond(reply, forwarding::serve_receipts(&core, body)),
             RequestKind::Keyspace => {
                 core.tasks.clone().spawn(keyspace::serve(core, body, reply));
             }

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use scatterhoard_command::{CrossSlot, Split, keys_of_write, slot_of_write, split_write};
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
-    LogEntry, LoggedStep, MultiKeyWrite, Overlay, ReplaceCause, Reply, Step, Store, UnixMillis,
-    Write, encode_flush, encode_step, hyperloglog_add_work_bytes,
+    LogEntry, LoggedStep, MultiKeyWrite, Overlay, Receipt, ReplaceCause, Reply, Step, Store,
+    UnixMillis, Write, encode_flush, encode_receipt, encode_step, hyperloglog_add_work_bytes,
 };
 
 use super::weight;
@@ -62,6 +62,7 @@ impl Draft {
             match step {
                 Ok(LoggedStep::Write(step)) => drop(draft.execute(&step.write, usize::MAX)),
                 Ok(LoggedStep::Flush { .. }) => draft.overlay.flush(),
+                Ok(LoggedStep::Receipt(_)) => {}
                 Ok(_) | Err(_) => unreachable!("a draft has no other steps"),
             }
             draft.steps_count += 1;
@@ -157,6 +158,11 @@ impl Draft {
             }
         }
         Some(())
+    }
+
+    pub(super) fn add_receipt(&mut self, receipt: &Receipt<'_>) {
+        encode_receipt(&mut self.entry, receipt);
+        self.steps_count += 1;
     }
 
     /// Removes all keys of an unsharded database.

@@ -22,6 +22,12 @@ pub(crate) trait Job: Send {
     /// Evaluates requests and adds their effects to the draft, which is only appended in `term`.
     fn evaluate(&mut self, draft: &mut Draft, term: u64, place: Place) -> Progress;
 
+    /// The encoded replies to the requests that were evaluated.
+    fn replies(&self) -> &[Vec<u8>];
+
+    /// Returns true if it publishes messages when it completes.
+    fn has_messages(&self) -> bool;
+
     /// The effects are committed. Returns the encoded replies as bulk strings. Requests after the last reply were
     /// not executed.
     fn complete(self: Box<Self>) -> Vec<Reply<'static>>;

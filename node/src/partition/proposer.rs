@@ -14,7 +14,8 @@ use scatterhoard_cluster::prefault;
 use scatterhoard_replication::failpoints::{self, Failpoint, GroupIncarnation, TraceEvent};
 use scatterhoard_replication::{ApplyResult, ProposeError};
 use scatterhoard_store::{
-    EvictionSlice, Policy, Reply, Step, UnixMillis, Write, encode_header, encode_step,
+    EvictionSlice, Policy, Receipt, Reply, Step, UnixMillis, Write, encode_header, encode_receipt,
+    encode_step,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -23,7 +24,7 @@ use self::evaluation::Jobs;
 use crate::partition::context::PartitionContext;
 use crate::partition::job::{BackgroundGuard, Job};
 use crate::partition::listener::{ProposedEntry, TrackingId};
-use crate::partition::{Partition, Payload, WriteBatch, WriteError};
+use crate::partition::{Partition, Payload, Source, WriteBatch, WriteError};
 
 /// Maximum number of write batches taken from the queue at once.
 const BATCHES_COUNT_MAX: usize = 256;
@@ -59,14 +60,17 @@ struct NewEntry {
     evictions_count: usize,
     /// The sessions of the other steps, in order.
     waiters: Vec<Waiter>,
-    /// The term in which its jobs were evaluated.
+    /// The only term in which it may be appended, if it has jobs or forwarded writes.
     term: Option<u64>,
     background: Option<BackgroundGuard>,
 }
 
 /// A session that waits for the outcome of an entry.
 struct Waiter {
+    /// Number of its steps, including a receipt.
     steps_count: usize,
+    /// True if its first step is a receipt, whose reply it does not get.
+    begins_with_receipt: bool,
     writer: Option<TrackingId>,
     job: Option<Box<dyn Job>>,
     sender: oneshot::Sender<Result<Vec<Reply<'static>>, WriteError>>,
@@ -152,7 +156,7 @@ async fn propose(
     let mut remaining = batches.drain(..count).peekable();
     loop {
         prefault(remaining.peek().map_or(0, |batch| batch.steps_bytes)).await;
-        add_batches(&mut entry, &mut remaining);
+        add_batches(partition, &mut entry, &mut remaining);
         prefault(entry.bytes.len()).await;
         if pending.is_empty()
             && entry.term.is_none_or(|term| partition.group.leader_term() == Some(term))
@@ -228,7 +232,8 @@ async fn collect_ready(queue: &mut mpsc::Receiver<WriteBatch>, batches: &mut Vec
 
 /// Requests an entry, even if it contains only the time, so that replicas may remove expired keys.
 pub(crate) async fn propose_time(partition: &Partition, deadline: Instant) {
-    let _ignored = partition.submit(Vec::new(), (0, 0), None).outcome_by(deadline).await;
+    let _ignored =
+        partition.submit(Vec::new(), (0, 0), Source::default()).outcome_by(deadline).await;
 }
 
 /// An entry without steps, and its time. Reads use that time, too, until no entry is in progress.
@@ -240,6 +245,7 @@ fn begin_entry(partition: &Partition) -> (NewEntry, UnixMillis) {
 
 /// Adds as many write batches as fit. Cancelled batches are left out.
 fn add_batches(
+    partition: &Partition,
     entry: &mut NewEntry,
     batches: &mut std::iter::Peekable<impl Iterator<Item = WriteBatch>>,
 ) {
@@ -249,10 +255,26 @@ fn add_batches(
             || entry.bytes.len() + entry.weight + batch_bytes <= ENTRY_BYTES_MAX
     }) {
         let Some(Payload::Steps(steps)) = batch.claim() else { continue };
+        let Source { writer, forwarded } = &batch.source;
+        if let Some(forwarded) = forwarded {
+            let term = entry.term.or_else(|| partition.group.leader_term());
+            if !forwarded.expects(term) {
+                reject_all(std::iter::once(batch));
+                continue;
+            }
+            entry.term = term;
+            let receipt = Receipt::for_next_steps(forwarded.request, &forwarded.positions);
+            encode_receipt(&mut entry.bytes, &receipt);
+        }
         entry.weight += batch.weight;
         entry.bytes.extend_from_slice(&steps);
-        let WriteBatch { steps_count, writer, result_sender: sender, .. } = batch;
-        entry.waiters.push(Waiter { steps_count, writer, job: None, sender });
+        entry.waiters.push(Waiter {
+            steps_count: batch.steps_count + usize::from(forwarded.is_some()),
+            begins_with_receipt: forwarded.is_some(),
+            writer: *writer,
+            job: None,
+            sender: batch.result_sender,
+        });
     }
 }
 
@@ -316,11 +338,12 @@ fn send_replies(
     skipped: usize,
 ) {
     let mut replies = replies.map(|replies| replies.into_iter().skip(skipped));
-    for Waiter { steps_count, job, sender, .. } in waiters {
+    for Waiter { steps_count, begins_with_receipt, job, sender, .. } in waiters {
         let own = match &mut replies {
             Ok(replies) => {
-                let own: Vec<_> = replies.take(steps_count).collect();
-                assert!(own.len() == steps_count, "each step must have one reply");
+                let receipts_count = usize::from(begins_with_receipt);
+                let own: Vec<_> = replies.take(steps_count).skip(receipts_count).collect();
+                assert!(own.len() + receipts_count == steps_count, "each step must have one reply");
                 Ok(job.map_or(own, Job::complete))
             }
             Err(error) => Err(*error),

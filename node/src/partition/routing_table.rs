@@ -20,6 +20,7 @@ use crate::origin::Origin;
 use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
 use crate::partition::replicas::{LocalReplica, newest_replica};
+use crate::peer::forward::LeaderTerm;
 
 /// One version of the table. A session uses the same version for a whole pipeline.
 #[derive(Default)]
@@ -45,6 +46,7 @@ pub(crate) struct PartitionRoute {
 /// The leader of a Raft group.
 struct KnownLeader {
     node: NodeId,
+    term: LeaderTerm,
     /// The leading replica, if this node has it.
     local: Option<Arc<RaftReplica>>,
 }
@@ -215,6 +217,12 @@ impl RoutingTable {
         }
     }
 
+    /// The known leader of a partition, and its term.
+    pub(crate) fn leadership_of(&self, id: PartitionId) -> Option<(NodeId, LeaderTerm)> {
+        let leader = self.route(id)?.leader.as_ref()?;
+        Some((leader.node()?, leader.term))
+    }
+
     /// The known node that serves a partition: its leader, unless that has lost its quorum.
     pub(crate) fn server_of(&self, id: PartitionId) -> Option<NodeId> {
         let route = self.route(id)?;
@@ -343,16 +351,18 @@ fn known_leader(
     });
     // The leader of an abandoned generation does not count, even if it claims to lead.
     let is_current = |it: &LeaderCandidate| Some(it.generation) >= map.generation(group);
-    let node = newest_leader(own.filter(is_current), hint.filter(is_current))?;
+    let newest = newest_leader(own.filter(is_current), hint.filter(is_current))?;
+    let (node, term) =
+        (newest.node?, LeaderTerm { generation: newest.generation, term: newest.term });
     if !map.members.contains_key(&node) {
         return None;
     }
     if node == me {
         let local = replica.filter(|replica| replica.is_leader()).map(Arc::clone);
-        return local.map(|local| KnownLeader { node, local: Some(local) });
+        return local.map(|local| KnownLeader { node, term, local: Some(local) });
     }
     // A follower still names a failed leader until there is a new one; gossip detects the failure.
-    view.alive.contains_key(&node).then_some(KnownLeader { node, local: None })
+    view.alive.contains_key(&node).then_some(KnownLeader { node, term, local: None })
 }
 
 /// The leader of a partition, according to this node's replica, if it has one, and to gossip.
@@ -360,13 +370,14 @@ fn known_leader(
 /// Gossip may be older than the state of the replica. It counts only if its term is newer, or if the replica
 /// does not know the leader of the same term. Otherwise two nodes could redirect a client to each other
 /// forever.
-fn newest_leader(own: Option<LeaderCandidate>, hint: Option<LeaderCandidate>) -> Option<NodeId> {
+fn newest_leader(
+    own: Option<LeaderCandidate>,
+    hint: Option<LeaderCandidate>,
+) -> Option<LeaderCandidate> {
     match (own, hint) {
-        (None, hint) => hint?.node,
-        (Some(own), None) => own.node,
-        (Some(own), Some(hint)) if hint.age() > own.age() => hint.node,
-        (Some(own), Some(hint)) if own.node.is_none() && hint.age() == own.age() => hint.node,
-        (Some(own), Some(_)) => own.node,
+        (Some(own), Some(hint)) if hint.age() > own.age() => Some(hint),
+        (Some(own), Some(hint)) if own.node.is_none() && hint.age() == own.age() => Some(hint),
+        _ => own.or(hint),
     }
 }
 
@@ -383,7 +394,7 @@ mod tests {
     fn check(own: Option<LeaderCandidate>, hints: &[LeaderCandidate], leader: u64) {
         let expected = (leader != 0).then(|| NodeId::new(leader));
         let newest = hints.iter().copied().max_by_key(LeaderCandidate::age);
-        assert_eq!(newest_leader(own, newest), expected);
+        assert_eq!(newest_leader(own, newest).and_then(|it| it.node), expected);
     }
 
     #[test]

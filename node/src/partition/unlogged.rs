@@ -10,6 +10,7 @@ use scatterhoard_store::{LogEntry, OpError, Reply, Store, Write};
 use tokio::time::Instant;
 
 use super::{Partition, WriteError};
+use crate::peer::forward::Fence;
 
 /// Maximum estimated cost of a write to collections that is executed at once.
 const WORK_BYTES_MAX: usize = 64 << 10;
@@ -25,7 +26,7 @@ impl Partition {
         &self,
         slot: Slot,
         write: &Write<'_>,
-        now: Instant,
+        (fence, now): (Option<&Fence>, Instant),
     ) -> Option<Reply<'static>> {
         self.group.sole_after()?;
         let mut store = self.store.lock();
@@ -36,6 +37,12 @@ impl Partition {
             write.depends_on_size() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
         if needs_proposer || is_long || !self.may_skip_log(&store) {
             return None;
+        }
+        if let Some(fence) = fence {
+            if !self.forwarded_writes(fence, Vec::new()).expects(self.group.leader_term()) {
+                return None;
+            }
+            store.skip_receipts(fence.request.time);
         }
         let (step, time) = (self.step(slot, write), self.time(now));
         let reply = self.change(&mut store, |store| store.write_unlogged(&step, time));

@@ -2,7 +2,8 @@
 //! contains an outcome for each command.
 //!
 //! ```text
-//! request:  version u8, database u8, protocol u8 (2 or 3), remaining ms u32, RESP requests
+//! request:  version u8, database u8, protocol u8 (2 or 3), remaining ms u32, fence, RESP requests
+//! fence:    time u64, nonce u64, count u16, (partition u16, generation u32, term u64)*
 //! response: (outcome u8, length u32, RESP reply)*
 //! ```
 
@@ -12,15 +13,15 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use scatterhoard_cluster::{ConnectionClass, Peers, RpcError, Target};
 use scatterhoard_resp::{Protocol, ReplyLimits, Value};
-use scatterhoard_ring::{Database, NodeId};
-use scatterhoard_store::Reply;
+use scatterhoard_ring::{Database, Generation, NodeId, PartitionId};
+use scatterhoard_store::{Reply, RequestId, UnixMillis};
 use tokio::time::Instant;
 
 use crate::peer::kind::RequestKind;
 use crate::shared::Shared;
 
 /// Version of the forwarding messages.
-pub(crate) const VERSION: u8 = 3;
+pub(crate) const VERSION: u8 = 4;
 
 /// At this size, a peer gets the replies so far. Its remaining commands were not executed.
 pub(crate) const REPLIES_BYTES_MAX: usize = 4 << 20;
@@ -39,6 +40,7 @@ pub(crate) fn deadline_after(remaining_ms: u32) -> Instant {
 }
 
 /// Outcome of a command, see "Outcome of a write" in `docs/guarantees.md`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// Served or rejected, with an encoded reply.
     Done,
@@ -50,24 +52,66 @@ pub(crate) enum Outcome {
     InDoubt,
 }
 
-/// Result of a forwarded pipeline.
-pub(crate) enum Forwarded {
-    /// Each command has an outcome and a reply.
-    Answered(Vec<(Outcome, Bytes)>),
-    /// No command was executed: nothing was sent, or the peer rejected the request.
-    NotSent,
-    /// Unknown outcome: the request may have arrived.
-    InDoubt,
+/// The outcome and the reply of each command of a pipeline.
+pub(crate) type Replies = Vec<(Outcome, Bytes)>;
+
+/// The same outcome for all commands, without replies.
+pub(crate) fn all_with(outcome: Outcome, count: usize) -> Replies {
+    vec![(outcome, Bytes::new()); count]
 }
 
-impl Forwarded {
-    /// Total size of the replies in bytes.
-    pub(crate) fn bytes(&self) -> usize {
-        match self {
-            Self::Answered(replies) => replies.iter().map(|(_, reply)| reply.len()).sum(),
-            Self::NotSent | Self::InDoubt => 0,
+/// The term of a partition's leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LeaderTerm {
+    pub(crate) generation: Generation,
+    pub(crate) term: u64,
+}
+
+/// The id of a request, and for each partition the only term in which its writes may be logged. So a leader of a later
+/// term knows all of them that are ever applied, however long the request is delayed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Fence {
+    pub(crate) request: RequestId,
+    pub(crate) terms: Vec<(PartitionId, LeaderTerm)>,
+}
+
+impl Fence {
+    pub(crate) fn term_of(&self, partition: PartitionId) -> Option<LeaderTerm> {
+        self.terms.iter().find(|&&(id, _)| id == partition).map(|&(_, term)| term)
+    }
+
+    pub(crate) fn encode(&self, out: &mut impl BufMut) {
+        out.put_u64(self.request.time.millis());
+        out.put_u64(self.request.nonce);
+        out.put_u16(u16::try_from(self.terms.len()).expect("partition ids have 16 bits"));
+        for (partition, LeaderTerm { generation, term }) in &self.terms {
+            out.put_u16(partition.number());
+            out.put_u32(generation.number());
+            out.put_u64(*term);
         }
     }
+
+    pub(crate) fn decode(body: &mut Bytes) -> Option<Self> {
+        let time = UnixMillis::new(body.try_get_u64().ok()?);
+        let request = RequestId { time, nonce: body.try_get_u64().ok()? };
+        let terms = (0..body.try_get_u16().ok()?).map(|_| {
+            let partition = PartitionId::new(body.try_get_u16().ok()?);
+            let generation = Generation::new(body.try_get_u32().ok()?);
+            Some((partition, LeaderTerm { generation, term: body.try_get_u64().ok()? }))
+        });
+        Some(Self { request, terms: terms.collect::<Option<_>>()? })
+    }
+}
+
+pub(crate) fn encode_protocol(protocol: Protocol) -> u8 {
+    match protocol {
+        Protocol::Resp2 => 2,
+        Protocol::Resp3 => 3,
+    }
+}
+
+pub(crate) fn decode_protocol(number: u8) -> Protocol {
+    if number == 3 { Protocol::Resp3 } else { Protocol::Resp2 }
 }
 
 /// The time until which the sender waits for a response.
@@ -84,10 +128,10 @@ pub(crate) fn send(
     core: &Shared,
     (node, database): (NodeId, Database),
     protocol: Protocol,
-    count: usize,
-    requests: Bytes,
+    (count, requests): (usize, &[u8]),
+    fence: &Fence,
     deadline: ResponseDeadline,
-) -> impl Future<Output = Forwarded> + Send + use<> {
+) -> impl Future<Output = Replies> + Send + use<> {
     let (deadline, respond_by, peers) = match deadline {
         ResponseDeadline::At(at) => (at, at, None),
         ResponseDeadline::AfterScripts(at) => (
@@ -98,15 +142,13 @@ pub(crate) fn send(
     };
     let member = core.cluster_map.newest().and_then(|map| Some(map.members.get(&node)?.endpoints));
     let call = member.map(|endpoints| {
-        let mut body = BytesMut::with_capacity(requests.len() + 8);
+        let mut body = BytesMut::with_capacity(requests.len() + 32 + 16 * fence.terms.len());
         body.put_u8(VERSION);
         body.put_u8(database.number());
-        body.put_u8(match protocol {
-            Protocol::Resp2 => 2,
-            Protocol::Resp3 => 3,
-        });
+        body.put_u8(encode_protocol(protocol));
         body.put_u32(remaining_ms(deadline));
-        body.put_slice(&requests);
+        fence.encode(&mut body);
+        body.put_slice(requests);
         let target = Target { node, addr: endpoints.peer };
         core.peers.call(
             target,
@@ -117,24 +159,22 @@ pub(crate) fn send(
         )
     });
     async move {
-        let Some(call) = call else { return Forwarded::NotSent };
+        let Some(call) = call else { return all_with(Outcome::NotDone, count) };
         let response = tokio::select! {
             biased;
             response = call => response,
             () = wait_until_unresponsive(peers, node, deadline) => Err(RpcError::NoReply),
         };
         match response {
-            Ok(mut response) => match decode_replies(&mut response, count) {
-                Some(replies) => Forwarded::Answered(replies),
-                None => Forwarded::InDoubt,
-            },
+            Ok(mut response) => decode_replies(&mut response, count)
+                .unwrap_or_else(|| all_with(Outcome::InDoubt, count)),
             Err(
                 RpcError::NotSent(_)
                 | RpcError::Refused(_)
                 | RpcError::DeadlineExceeded { sent: false },
-            ) => Forwarded::NotSent,
+            ) => all_with(Outcome::NotDone, count),
             Err(RpcError::NoReply | RpcError::DeadlineExceeded { sent: true }) => {
-                Forwarded::InDoubt
+                all_with(Outcome::InDoubt, count)
             }
         }
     }
@@ -151,7 +191,7 @@ async fn wait_until_unresponsive(peers: Option<Peers>, node: NodeId, earliest: I
 }
 
 /// One outcome per command; commands without an outcome in the response were not executed.
-fn decode_replies(response: &mut Bytes, count: usize) -> Option<Vec<(Outcome, Bytes)>> {
+fn decode_replies(response: &mut Bytes, count: usize) -> Option<Replies> {
     let mut replies = Vec::with_capacity(count);
     while response.has_remaining() {
         let outcome = match response.try_get_u8().ok()? {
@@ -167,9 +207,7 @@ fn decode_replies(response: &mut Bytes, count: usize) -> Option<Vec<(Outcome, By
         }
         replies.push((outcome, response.split_to(length)));
     }
-    while replies.len() < count {
-        replies.push((Outcome::NotDone, Bytes::new()));
-    }
+    replies.resize(count, (Outcome::NotDone, Bytes::new()));
     Some(replies)
 }
 

@@ -45,13 +45,15 @@ pub(crate) enum RequestKind {
     Scripts,
     /// Queues a blocked client at a leader, removes it, or wakes it.
     Blocking,
+    /// Requests the receipts of forwarded writes whose response was lost.
+    Receipts,
 }
 
 impl RequestKind {
     /// Kinds of this crate are in `[FIRST, FIRST + 32)`.
     const FIRST: u8 = 0x20;
 
-    const ALL: [Self; 21] = [
+    const ALL: [Self; 22] = [
         Self::Discover,
         Self::Join,
         Self::Leave,
@@ -73,6 +75,7 @@ impl RequestKind {
         Self::Metadata,
         Self::Scripts,
         Self::Blocking,
+        Self::Receipts,
     ];
 
     pub(crate) const fn number(self) -> u8 {

@@ -33,6 +33,7 @@ pub(super) use self::near_reads::value_of;
 use self::near_reads::{NEAR_KEYS_COUNT_MAX, NearRead};
 pub(super) use self::remote::begin_near_write;
 use super::errors::{ErrorReply, put_error_reply};
+use super::forwarding::Pipeline;
 use super::plan::{Plan, plan};
 use super::reply_size::{reply_bytes, reply_bytes_max};
 use crate::clock::WallClock as _;
@@ -40,7 +41,8 @@ use crate::invalidation::near_cache::WriteBarrier;
 use crate::invalidation::tracking::{Requester, TrackingId};
 use crate::origin::Origin;
 use crate::partition::routing_table::RoutingTable;
-use crate::partition::{Partition, weight};
+use crate::partition::{ForwardedWrites, Partition, weight};
+use crate::peer::forward::Fence;
 use crate::server::context::ServerContext;
 
 /// A batch is finished early at this size of its replies, so that a pipeline of large reads cannot keep all
@@ -89,7 +91,7 @@ enum PartKind {
     /// The reply is at this index in the results of a local job.
     Evaluated { batch: usize, index: usize },
     /// The reply is at this index in the response of another node.
-    Remote { batch: usize, index: usize, effect: Effect },
+    Remote { batch: usize, index: usize },
     /// The reply consists of cached and loaded values.
     Near { read: usize },
     /// The command is served individually, later.
@@ -127,6 +129,7 @@ struct PartitionWrites {
     steps_count: usize,
     weight: usize,
     writer: Option<TrackingId>,
+    forwarded: Option<ForwardedWrites>,
     /// True if a step may create a collection that is much larger than the step.
     creates_collection: bool,
 }
@@ -137,16 +140,6 @@ impl PartitionWrites {
         self.creates_collection
             && matches!(command, Command::Write(write) if write.depends_on_size())
     }
-}
-
-struct RemoteRequests {
-    node: NodeId,
-    requests: Vec<u8>,
-    count: usize,
-    /// Number of requests up to the last write.
-    count_to_write: usize,
-    /// True if the node evaluates some of them, which may take long.
-    has_atomic: bool,
 }
 
 /// A batch of pipelined commands.
@@ -172,7 +165,7 @@ pub(crate) struct Batch {
     own_requests: BTreeMap<usize, Vec<u8>>,
     leases: Vec<(Arc<Partition>, LeaderLease)>,
     writes: Vec<PartitionWrites>,
-    remotes: Vec<RemoteRequests>,
+    remotes: Vec<Pipeline>,
     /// Partitions with a postponed command. Later commands for them have to follow it.
     postponed: Vec<PartitionId>,
     /// Partitions with a forwarded command. Later commands for them have to go to the same node.
@@ -193,6 +186,10 @@ pub(crate) struct Batch {
     attempts_count: u32,
     /// The deadline of the node that sent the commands, if it was a node.
     deadline: Option<Instant>,
+    /// The fence of its request.
+    fence: Option<Arc<Fence>>,
+    /// Number of commands in earlier batches.
+    finished_count: usize,
     /// Timeout of the writes. Created at the first write.
     timer: Option<Pin<Box<Sleep>>>,
 }
@@ -228,6 +225,8 @@ impl Batch {
             prefault_bytes: 0,
             attempts_count: 0,
             deadline: None,
+            fence: None,
+            finished_count: 0,
             timer: None,
         }
     }
@@ -242,9 +241,15 @@ impl Batch {
         self.routes.database(self.origin, selected)
     }
 
-    /// Cancels commands that still wait at this time, even if the timeout of this node is later.
-    pub(crate) fn set_deadline(&mut self, deadline: Instant) {
-        self.deadline = Some(deadline);
+    /// Marks all commands as those of one request of a peer. Commands that still wait at its deadline are cancelled,
+    /// even if the timeout of this node is later.
+    pub(crate) fn set_forwarded(&mut self, fence: Fence, deadline: Instant) {
+        (self.fence, self.deadline) = (Some(Arc::new(fence)), Some(deadline));
+    }
+
+    /// The position of a part of this batch in the request of a peer.
+    fn position_of(&self, part: usize) -> u32 {
+        u32::try_from(self.finished_count + part).expect("messages are limited below 4 GiB")
     }
 
     /// Starts a new batch: reads the clock and the local partitions again.
@@ -418,7 +423,7 @@ impl Batch {
         if must_wait || weight(write) > 0 {
             None
         } else {
-            partition.write_unlogged(slot, write, self.now)
+            partition.write_unlogged(slot, write, (self.fence.as_deref(), self.now))
         }
     }
 
@@ -432,7 +437,7 @@ impl Batch {
             self.put_ready(request, |out| put_error_reply(out, &error));
             return Queued::Added;
         }
-        let batch = self.writes_of(partition);
+        let batch = self.join_writes(partition);
         let writes = &mut self.writes[batch];
         let (index, before) = (writes.steps_count, writes.steps.len());
         Encoder::new(&mut writes.steps, Protocol::Resp2).request(args);
@@ -442,22 +447,27 @@ impl Batch {
         Queued::Added
     }
 
-    /// The index of the writes to a partition.
-    fn writes_of(&mut self, partition: &Arc<Partition>) -> usize {
-        self.writes.iter().position(|batch| batch.partition.id == partition.id).unwrap_or_else(
-            || {
-                self.writes.push(PartitionWrites {
-                    partition: Arc::clone(partition),
-                    is_job: false,
-                    steps: Vec::with_capacity(256),
-                    steps_count: 0,
-                    weight: 0,
-                    writer: self.requester.writer,
-                    creates_collection: false,
-                });
-                self.writes.len() - 1
-            },
-        )
+    /// Assigns the next command to the writes to a partition, and returns their index.
+    fn join_writes(&mut self, partition: &Arc<Partition>) -> usize {
+        let known = self.writes.iter().position(|batch| batch.partition.id == partition.id);
+        let batch = known.unwrap_or_else(|| {
+            self.writes.push(PartitionWrites {
+                partition: Arc::clone(partition),
+                is_job: false,
+                steps: Vec::with_capacity(256),
+                steps_count: 0,
+                weight: 0,
+                writer: self.requester.writer,
+                forwarded: self.fence.as_ref().map(|it| partition.forwarded_writes(it, Vec::new())),
+                creates_collection: false,
+            });
+            self.writes.len() - 1
+        });
+        let position = self.fence.is_some().then(|| self.position_of(self.parts.len()));
+        if let Some(forwarded) = &mut self.writes[batch].forwarded {
+            forwarded.positions.extend(position);
+        }
+        batch
     }
 
     /// Adds a read if the key has a usable value, otherwise a write. After other writes to the partition, it
@@ -545,7 +555,7 @@ impl Batch {
         write: &Write<'_>,
         request: Range<usize>,
     ) {
-        let batch = self.writes_of(partition);
+        let batch = self.join_writes(partition);
         let writes = &mut self.writes[batch];
         let before = writes.steps.len();
         writes.steps.reserve(request.len());

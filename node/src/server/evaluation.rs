@@ -30,7 +30,7 @@ use crate::invalidation::tracking::{Requester, TrackingId};
 use crate::origin::Origin;
 use crate::partition::draft::{Draft, DraftSize};
 use crate::partition::job::{Job, Place, Progress};
-use crate::partition::{Partition, PendingWrite};
+use crate::partition::{ForwardedWrites, Partition, PendingWrite, Source};
 
 /// A job starts no further request when its entry or its replies have this size. With one more request, each
 /// still fits into a message to a peer.
@@ -74,6 +74,7 @@ pub(super) fn submit(
     partition: &Arc<Partition>,
     caller: Caller,
     requests: Vec<u8>,
+    forwarded: Option<ForwardedWrites>,
 ) -> PendingWrite {
     // A key is tracked when it is evaluated, and an earlier write of the job ends the tracking when it is applied.
     // So the client needs the invalidations for its own writes.
@@ -89,7 +90,7 @@ pub(super) fn submit(
         share: BudgetShare::new(&core.clients.buffers),
         requests,
     };
-    partition.submit_job(job.requests.len(), Box::new(job), writer)
+    partition.submit_job(job.requests.len(), Box::new(job), Source { writer, forwarded })
 }
 
 /// The reply to the request with this index; `None` if it was not executed.
@@ -107,7 +108,7 @@ struct Evaluation {
     requests: Vec<u8>,
     /// Length of the requests that have a reply.
     evaluated_bytes: usize,
-    replies: Vec<Reply<'static>>,
+    replies: Vec<Vec<u8>>,
     messages: Vec<Message>,
     /// Size of the replies and the messages.
     held_bytes: usize,
@@ -169,7 +170,7 @@ impl Job for Evaluation {
                 }
             }
             self.evaluated_bytes += request.bytes_consumed();
-            self.replies.push(Reply::Bulk(Cow::Owned(reply)));
+            self.replies.push(reply);
             let DraftSize { bytes, weight, copied_bytes, .. } = draft.size();
             if result.is_err()
                 || self.held_bytes.max(bytes) >= JOB_BYTES_MAX
@@ -183,11 +184,19 @@ impl Job for Evaluation {
         Progress::Done
     }
 
+    fn replies(&self) -> &[Vec<u8>] {
+        &self.replies
+    }
+
+    fn has_messages(&self) -> bool {
+        !self.messages.is_empty()
+    }
+
     fn complete(self: Box<Self>) -> Vec<Reply<'static>> {
         for Message { kind, channel, payload } in &self.messages {
             self.core.pubsub.publish(*kind, channel, payload);
         }
-        self.replies
+        self.replies.into_iter().map(|reply| Reply::Bulk(Cow::Owned(reply))).collect()
     }
 }
 

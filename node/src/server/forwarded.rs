@@ -9,20 +9,26 @@ use scatterhoard_ring::Database;
 
 use super::batch::{Batch, Queued};
 use crate::origin::Origin;
-use crate::peer::forward::{Outcome, REPLIES_BYTES_MAX, VERSION, deadline_after};
+use crate::peer::forward::{
+    Fence, Outcome, REPLIES_BYTES_MAX, VERSION, deadline_after, decode_protocol,
+};
 use crate::server::context::ServerContext;
 
 /// Executes commands that another node has forwarded to this leader.
 pub(crate) async fn serve(core: Arc<ServerContext>, mut body: Bytes, responder: Responder) {
-    let (Ok(VERSION), Ok(database), Ok(protocol), Ok(remaining_ms)) =
-        (body.try_get_u8(), body.try_get_u8(), body.try_get_u8(), body.try_get_u32())
-    else {
+    let (Ok(VERSION), Ok(database), Ok(protocol), Ok(remaining_ms), Some(fence)) = (
+        body.try_get_u8(),
+        body.try_get_u8(),
+        body.try_get_u8(),
+        body.try_get_u32(),
+        Fence::decode(&mut body),
+    ) else {
         return responder.refuse("unsupported version of a forwarded request");
     };
     let Some(database) = Database::new(database) else {
         return responder.refuse("unknown database in a forwarded request");
     };
-    let protocol = if protocol == 3 { Protocol::Resp3 } else { Protocol::Resp2 };
+    let protocol = decode_protocol(protocol);
     // No limit here: the size of the message was limited already.
     let mut decoder = Decoder::new(Limits {
         // The payload of `RESTORE` is a little longer than its value.
@@ -31,7 +37,7 @@ pub(crate) async fn serve(core: Arc<ServerContext>, mut body: Bytes, responder: 
         ..Limits::DEFAULT
     });
     let mut batch = Batch::new(&core, Origin::Peer);
-    batch.set_deadline(deadline_after(remaining_ms));
+    batch.set_forwarded(fence, deadline_after(remaining_ms));
     batch.select(database);
     let mut replies = ForwardedReplies::default();
     let mut at = 0;

@@ -1,7 +1,7 @@
 //! Size limits of replies. A request of a few bytes can contain the same key of a large value a thousand
 //! times, so the size of a reply is measured before its values are copied.
 
-use scatterhoard_store::Reply;
+pub(super) use scatterhoard_store::reply_bytes;
 
 use crate::origin::Origin;
 #[cfg(doc)]
@@ -18,47 +18,11 @@ const REPLY_BYTES_MAX: usize = 256 << 20;
 /// may be 16 MiB larger than a value.
 const PEER_REPLY_EXTRA_BYTES: usize = 8 << 20;
 
-/// Maximum encoded size of a value's header and line end, or of a number.
-const HEADER_BYTES_MAX: usize = 32;
-
-/// Maximum length of a floating-point number as text.
-const DOUBLE_BYTES_MAX: usize = 32;
-
 /// Maximum size of the replies of a batch on this port.
 pub(super) fn reply_bytes_max(core: &ServerContext, origin: Origin) -> usize {
     match origin {
         Origin::Cluster | Origin::AnyKey => REPLY_BYTES_MAX,
         Origin::Peer => (core.value_bytes_max() + PEER_REPLY_EXTRA_BYTES).min(REPLY_BYTES_MAX),
-    }
-}
-
-/// Upper bound of the encoded size.
-pub(super) fn reply_bytes(reply: &Reply<'_>) -> usize {
-    match reply {
-        Reply::Ok
-        | Reply::Nil
-        | Reply::NilArray
-        | Reply::Int(_)
-        | Reply::Status(_)
-        | Reply::Bool(_) => HEADER_BYTES_MAX,
-        Reply::Double(_) | Reply::DoubleText(_) | Reply::Degrees(_) => {
-            HEADER_BYTES_MAX + DOUBLE_BYTES_MAX
-        }
-        Reply::Bulk(value) => HEADER_BYTES_MAX + value.len(),
-        Reply::Map(fields) | Reply::BulkMap(fields) => {
-            let bytes = fields.iter().map(|(name, value)| name.len() + reply_bytes(value));
-            HEADER_BYTES_MAX * (1 + fields.len()) + bytes.fold(0, usize::saturating_add)
-        }
-        Reply::Array(items)
-        | Reply::Tuple(items)
-        | Reply::Set(items)
-        | Reply::Entries(items)
-        | Reply::Pairs(items)
-        | Reply::ByKey(items) => {
-            HEADER_BYTES_MAX + items.iter().map(reply_bytes).fold(0, usize::saturating_add)
-        }
-        Reply::Error(error) => HEADER_BYTES_MAX + error.to_string().len(),
-        Reply::ErrorText(text) => HEADER_BYTES_MAX + text.len(),
     }
 }
 
@@ -68,7 +32,7 @@ mod tests {
 
     use scatterhoard_command::encode_reply;
     use scatterhoard_resp::{Encoder, Protocol};
-    use scatterhoard_store::OpError;
+    use scatterhoard_store::{OpError, Reply};
 
     use super::*;
 

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use scatterhoard_command::{Command, encode_reply};
 use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
 use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
-use scatterhoard_ring::{Database, DatabaseSlot, NodeId, Slot};
+use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
 use scatterhoard_store::{LeaseToken, LookupMode, Read, Reply, Write, encode_step};
 use tokio::time::Instant;
 
@@ -23,6 +23,7 @@ use self::split::command_words;
 use super::batch::{Effect, begin_near_write, register_lease, rejection_reason};
 use super::buffer::BudgetShare;
 use super::errors::{ErrorReply, put_error_reply};
+use super::forwarding::{self, Pipeline};
 use super::plan::{Plan, plan};
 use super::reply_size::{reply_bytes, reply_bytes_max};
 use crate::clock::WallClock as _;
@@ -30,8 +31,8 @@ use crate::control::metadata;
 use crate::invalidation::near_cache::WriteBarrier;
 use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
-use crate::partition::{Partition, WriteError};
-use crate::peer::forward::{self, Forwarded, Outcome, REPLIES_BYTES_MAX, ResponseDeadline};
+use crate::partition::{ForwardedWrites, Partition, Source, WriteError};
+use crate::peer::forward::{Fence, Outcome, REPLIES_BYTES_MAX};
 use crate::server::context::Route;
 use crate::server::context::ServerContext;
 
@@ -59,6 +60,8 @@ pub(crate) struct RetryingExecutor {
     start_deadline: Instant,
     /// The deadline of the node that sent the commands, if it was a node.
     deadline: Option<Instant>,
+    /// The fence of its request, and the position of the current command in it.
+    forwarded: Option<(Arc<Fence>, u32)>,
     /// Size of the replies so far, which are all kept in memory.
     held_bytes: AtomicUsize,
     /// Their share of the memory budget for all clients.
@@ -134,6 +137,7 @@ impl RetryingExecutor {
             leader_deadline: now + timeout,
             start_deadline: now + core.config.write_timeout.max(timeout),
             deadline: None,
+            forwarded: None,
             held_bytes: AtomicUsize::new(0),
             share: Mutex::new(BudgetShare::new(&core.clients.buffers)),
             has_rejected: AtomicBool::new(false),
@@ -170,6 +174,16 @@ impl RetryingExecutor {
     /// Sets the deadline, if there is one. Nothing waits longer.
     pub(crate) fn with_deadline(self, deadline: Option<Instant>) -> Self {
         Self { deadline, ..self }
+    }
+
+    /// Marks the next command as the one at this position in the request of a peer.
+    pub(crate) fn set_forwarded(&mut self, fence: &Arc<Fence>, position: u32) {
+        self.forwarded = Some((Arc::clone(fence), position));
+    }
+
+    fn forwarded_write(&self, partition: &Partition) -> Option<ForwardedWrites> {
+        let (fence, position) = self.forwarded.as_ref()?;
+        Some(partition.forwarded_writes(fence, vec![*position]))
     }
 
     /// Gives the next commands their full time, after one was served. A pipeline of scripts may take long.
@@ -337,7 +351,11 @@ impl RetryingExecutor {
                 Route::Remote { node, .. } => match self.origin {
                     Origin::Cluster => Some(OpOutcome::Refused(self.core.moved(slot, node))),
                     Origin::AnyKey | Origin::Peer => {
-                        self.serve_remote((node, slot), op, args).await
+                        match self.serve_remote((node, slot), op, args).await {
+                            // The failover may have used up the time to wait for a leader.
+                            None if routes.has_changed().unwrap_or(false) => continue,
+                            served => served,
+                        }
                     }
                 },
                 Route::Absent => {
@@ -416,8 +434,9 @@ impl RetryingExecutor {
                 }
                 let mut steps = Vec::with_capacity(256);
                 encode_step(&mut steps, &partition.step(slot, write));
-                let pending =
-                    partition.submit(steps, (1, partition.cost(write).0), self.requester.writer);
+                let forwarded = self.forwarded_write(partition);
+                let source = Source { writer: self.requester.writer, forwarded };
+                let pending = partition.submit(steps, (1, partition.cost(write).0), source);
                 match pending.outcome_by(self.write_deadline()).await {
                     // The write was applied, but its result is missing. It must not be repeated.
                     Ok(replies) => Some(match replies.into_iter().next() {
@@ -465,8 +484,9 @@ impl RetryingExecutor {
         if !self.has_room(0) {
             return Some(OpOutcome::Refused(ErrorReply::ReplyTooBig));
         }
-        let mut request = Vec::new();
-        let mut encoder = Encoder::new(&mut request, Protocol::Resp2);
+        let partition = self.core.routing.load().partition_of(self.locate(slot))?.id;
+        let mut requests = Vec::new();
+        let mut encoder = Encoder::new(&mut requests, Protocol::Resp2);
         match (op, args) {
             (Op::Evaluated(args, command), _) => {
                 self.encode_routed(slot, (*args, command), &mut encoder)
@@ -474,44 +494,32 @@ impl RetryingExecutor {
             (_, Some(args)) => encoder.request(args),
             (_, None) => encoder.request(Args::from(&command_words(op))),
         }
-        let deadline = match op {
-            Op::Read(_) | Op::Write(_) => ResponseDeadline::At(self.write_deadline()),
-            Op::Evaluated(..) => ResponseDeadline::AfterScripts(self.write_deadline()),
-        };
-        let barrier = self.begin_near_write(slot, op);
-        let response = forward::send(
-            &self.core,
-            (node, self.database()),
-            self.protocol,
-            1,
-            Bytes::from(request),
-            deadline,
-        )
-        .await;
+        let (commands, has_atomic) =
+            (vec![(partition, op.effect())], matches!(op, Op::Evaluated(..)));
+        let pipeline = Pipeline { node, requests, commands, has_atomic };
+        let (barrier, settings) =
+            (self.begin_near_write(partition, op), (self.database(), self.protocol));
+        let mut replies =
+            forwarding::send(&self.core, settings, pipeline, self.write_deadline()).await;
         if let Some(barrier) = barrier {
             self.core.near.end_write(&barrier);
         }
-        match response {
-            Forwarded::Answered(mut replies) => match replies.pop() {
-                Some((Outcome::Done, reply)) => {
-                    let too_big = !self.has_room(reply.len());
-                    self.add_held_bytes(reply.len());
-                    Some(match op {
-                        Op::Read(_) if too_big => OpOutcome::Refused(ErrorReply::ReplyTooBig),
-                        Op::Read(_) | Op::Write(_) | Op::Evaluated(..) => OpOutcome::Encoded(reply),
-                    })
-                }
-                Some((Outcome::NotDone, _)) => None,
-                Some((Outcome::Cancelled, _)) => Some(OpOutcome::Cancelled),
-                Some((Outcome::InDoubt, _)) | None => op.failure(WriteError::InDoubt),
-            },
-            Forwarded::NotSent => None,
-            Forwarded::InDoubt => op.failure(WriteError::InDoubt),
+        match replies.pop() {
+            Some((Outcome::Done, reply)) => {
+                let too_big = !self.has_room(reply.len());
+                self.add_held_bytes(reply.len());
+                Some(match op {
+                    Op::Read(_) if too_big => OpOutcome::Refused(ErrorReply::ReplyTooBig),
+                    Op::Read(_) | Op::Write(_) | Op::Evaluated(..) => OpOutcome::Encoded(reply),
+                })
+            }
+            Some((Outcome::NotDone, _)) => None,
+            Some((Outcome::Cancelled, _)) => Some(OpOutcome::Cancelled),
+            Some((Outcome::InDoubt, _)) | None => op.failure(WriteError::InDoubt),
         }
     }
 
-    fn begin_near_write(&self, slot: Slot, op: &Op<'_>) -> Option<WriteBarrier> {
-        let partition = self.core.routing.load().partition_of(self.locate(slot))?.id;
+    fn begin_near_write(&self, partition: PartitionId, op: &Op<'_>) -> Option<WriteBarrier> {
         match op {
             Op::Read(_) => None,
             Op::Write(write) => {

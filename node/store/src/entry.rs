@@ -13,7 +13,7 @@ use scatterhoard_ring::{Slot, SlotRange};
 use crate::codec::{FieldReader, put_bytes};
 use crate::key_hash::HashRange;
 use crate::write_codec::{decode_write, encode_write, kind_of};
-use crate::{Step, UnixMillis};
+use crate::{Receipt, Step, UnixMillis};
 
 const VERSION: u8 = 1;
 const LENGTH_BYTES: usize = 4;
@@ -32,6 +32,11 @@ pub fn encode_header(out: &mut Vec<u8>, stamp: UnixMillis) {
 /// Appends one step to `out`. Other steps may precede or follow it.
 pub fn encode_step(out: &mut Vec<u8>, step: &Step<'_>) {
     encode_framed(out, kind_of(&step.write), step.slot, |out| encode_write(out, &step.write));
+}
+
+/// Appends a receipt to `out`. It counts as a step, and returns `Ok`.
+pub fn encode_receipt(out: &mut Vec<u8>, receipt: &Receipt<'_>) {
+    encode_framed(out, KIND_RECEIPT, Slot::FIRST, |out| receipt.encode(out));
 }
 
 /// Appends to `out` the steps that empty every slot of the range: one step per slot, in a compact encoding.
@@ -190,6 +195,8 @@ pub enum LoggedStep<'a> {
         /// The key prefix.
         prefix: &'a [u8],
     },
+    /// Records replies to forwarded commands.
+    Receipt(Receipt<'a>),
 }
 
 /// Iterator over the steps of an entry. Stops after the first error.
@@ -214,6 +221,7 @@ const KIND_FLUSH: u8 = 16;
 const KIND_INVALIDATE_TAG: u8 = 17;
 const KIND_INVALIDATE_PREFIX: u8 = 18;
 const KIND_INVALIDATE_PREFIX_IN: u8 = 25;
+const KIND_RECEIPT: u8 = 36;
 
 fn encode_framed(out: &mut Vec<u8>, kind: u8, slot: Slot, fields: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
@@ -248,6 +256,7 @@ fn decode_framed<'a>(fields: &mut FieldReader<'a>) -> Result<LoggedStep<'a>, Cor
             let (slots, part) = (slots()?, SlotPart::decode(&mut body)?);
             LoggedStep::InvalidatePrefix { slots, part, prefix: body.bytes()? }
         }
+        KIND_RECEIPT => LoggedStep::Receipt(Receipt::decode(&mut body)?),
         _ => LoggedStep::Write(Step { slot, write: decode_write(kind, &mut body)? }),
     };
     if body.0.is_empty() { Ok(logged) } else { Err(CorruptEntry("trailing bytes")) }

@@ -78,6 +78,7 @@ fn reencode(bytes: &[u8]) -> Option<Vec<u8>> {
     for step in entry.steps() {
         match step.ok()? {
             LoggedStep::Write(step) => encode_step(&mut out, &step),
+            LoggedStep::Receipt(receipt) => crate::encode_receipt(&mut out, &receipt),
             LoggedStep::Flush { slots } => encode_flush(&mut out, slots),
             LoggedStep::InvalidateTag { slots, tag } => encode_invalidate_tag(&mut out, slots, tag),
             LoggedStep::InvalidatePrefix { slots, part, prefix } => {

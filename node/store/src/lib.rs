@@ -40,7 +40,9 @@ mod overlay;
 mod pending;
 mod prefetch;
 mod read;
+mod receipts;
 mod removals;
+mod reply_size;
 mod scan;
 mod slot_meta;
 mod slot_table;
@@ -76,7 +78,8 @@ pub use collection::stream::op::{
 };
 pub use entry::{
     CorruptEntry, LogEntry, LoggedStep, SlotPart, Steps, encode_flush, encode_header,
-    encode_invalidate_prefix, encode_invalidate_prefix_in, encode_invalidate_tag, encode_step,
+    encode_invalidate_prefix, encode_invalidate_prefix_in, encode_invalidate_tag, encode_receipt,
+    encode_step,
 };
 pub use entry_meta::Tag;
 pub use events::{EventFilter, KeyEvent, UnknownEventClass};
@@ -97,7 +100,9 @@ pub use op::{
 pub use overlay::{ImageTooLarge, Overlay};
 pub use pending::PENDING_BUCKET_BYTES_MAX;
 pub use prefetch::{PREFETCH_KEYS_MAX, prefetch_keys};
+pub use receipts::{Receipt, RecordedReplies, RecordedReply, RequestId};
 pub use removals::{Removal, RemovalCause};
+pub use reply_size::reply_bytes;
 pub use scan::{Cursor, Page};
 pub use slot_table::Usage;
 pub use snapshot::{CorruptSnapshot, SnapshotInstall};

@@ -47,7 +47,8 @@ impl Store {
             LoggedStep::Write(step) => Some((self, step.slot, first_key(&step.write)?)),
             LoggedStep::Flush { .. }
             | LoggedStep::InvalidateTag { .. }
-            | LoggedStep::InvalidatePrefix { .. } => None,
+            | LoggedStep::InvalidatePrefix { .. }
+            | LoggedStep::Receipt(_) => None,
         }));
     }
 }

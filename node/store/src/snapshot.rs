@@ -2,8 +2,8 @@
 //! apply log entries; the receiver installs them slot by slot and replaces its own contents.
 //!
 //! ```text
-//! piece      version u8 = 5, record*
-//! record     0, stamp u64, last version u64, index of its entry u64
+//! piece      version u8 = 6, record*
+//! record     0, stamp u64, last version u64, index of its entry u64, latest time of a receipt u64
 //!          | 1, slot u16, applied u64, flags u8, (1, first place u64, last place u64, count, item*)*, 0, trees, metadata
 //!          | 2, slot u16
 //! metadata   count, (key, token u64, until u64, given u64)*, 2 × (count, (tag u64, index u64)*), [pending]
@@ -68,7 +68,7 @@ const CURSOR_IDLE_MS_MAX: u64 = 120_000;
 /// Budget per piece for freeing the garbage of a slot that has arrived in part, where no active expiry runs.
 const GARBAGE_BUDGET: usize = 16_384;
 
-const VERSION: u8 = 5;
+const VERSION: u8 = 6;
 const RECORD_PARTITION: u8 = 0;
 const RECORD_SLOT: u8 = 1;
 const RECORD_PIECE_END: u8 = 2;
@@ -165,7 +165,8 @@ impl Store {
         out.push(VERSION);
         if position == 0 {
             out.push(RECORD_PARTITION);
-            for number in [self.stamp.millis(), self.versions.last, self.versions.index] {
+            let Versions { last, index } = self.versions;
+            for number in [self.stamp.millis(), last, index, self.receipts.latest().millis()] {
                 out.extend_from_slice(&number.to_le_bytes());
             }
         }
@@ -264,6 +265,7 @@ impl Store {
                     let last = fields.fixed().map(u64::from_le_bytes)?;
                     let index = fields.fixed().map(u64::from_le_bytes)?;
                     install.versions = Versions { last, index };
+                    self.skip_receipts(UnixMillis::new(fields.fixed().map(u64::from_le_bytes)?));
                 }
                 RECORD_SLOT => self.install_slot(install, index, &mut fields)?,
                 RECORD_PIECE_END => {

@@ -12,6 +12,7 @@ use crate::entry::{CorruptEntry, LogEntry, LoggedStep, SlotPart};
 use crate::entry_meta::Tag;
 use crate::key_hash::KeyHash;
 use crate::prefetch::PREFETCH_KEYS_MAX;
+use crate::receipts::Receipts;
 use crate::removals::{Removal, RemovalCause, Removals};
 use crate::slot_table::{SlotTable, Usage};
 use crate::snapshot::SnapshotCursors;
@@ -43,6 +44,7 @@ pub struct Store {
     /// Slots that the current log entry wrote to. Kept to reuse the allocation.
     touched: Vec<u16>,
     pub(crate) removals: Removals,
+    pub(crate) receipts: Receipts,
     /// `None` until a key is watched.
     pub(crate) watches: Option<Box<Watches>>,
     /// `None` while no client is blocked.
@@ -98,6 +100,7 @@ impl Store {
             versions: Versions::default(),
             touched: Vec::new(),
             removals: Removals::default(),
+            receipts: Receipts::default(),
             watches: None,
             awaited: None,
             draws_count: AtomicU64::new(0),
@@ -173,7 +176,15 @@ impl Store {
                 let scope = EntryScope { version: scope.version + steps_count, ..scope };
                 steps_count += 1;
                 let reply = match &step {
-                    LoggedStep::Write(step) => self.apply_step(scope, step)?,
+                    LoggedStep::Write(step) => {
+                        let reply = self.apply_step(scope, step)?;
+                        self.receipts.record(&reply);
+                        reply
+                    }
+                    LoggedStep::Receipt(receipt) => {
+                        self.receipts.apply(receipt);
+                        Reply::Ok
+                    }
                     LoggedStep::Flush { slots } => self.flush(scope, *slots)?,
                     LoggedStep::InvalidateTag { slots, tag } => {
                         self.invalidate_tag(scope, *slots, tag)?
@@ -385,7 +396,7 @@ impl Store {
             LoggedStep::InvalidatePrefix { slots, prefix, .. } => {
                 self.removals.add_bulk(*slots, Some(prefix), time);
             }
-            LoggedStep::InvalidateTag { .. } => {}
+            LoggedStep::InvalidateTag { .. } | LoggedStep::Receipt(_) => {}
         }
     }
 

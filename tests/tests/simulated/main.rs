@@ -8,6 +8,7 @@ mod cores;
 mod databases;
 mod determinism;
 mod expiry;
+mod forwarding;
 mod library;
 mod loads;
 mod memory;

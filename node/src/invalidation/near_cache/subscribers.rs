@@ -134,6 +134,7 @@ impl PartitionSubscribers {
                     | LoggedStep::InvalidatePrefix { .. } => {
                         woken.extend(state.subscribers.everything_changed());
                     }
+                    LoggedStep::Receipt(_) => {}
                     LoggedStep::Write(step) => {
                         for key in changed_keys(&step.write, reply) {
                             let key = KeyHash::from_key(key, self.hash_seed);

@@ -6,13 +6,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use scatterhoard_store::Receipt;
 use tokio::time::Instant;
 
 use super::{ENTRY_BYTES_MAX, NewEntry, Waiter, reject_all};
 use crate::partition::context::PartitionContext;
 use crate::partition::draft::{Draft, DraftSize};
 use crate::partition::job::{INLINE_TIME, Place, Progress};
-use crate::partition::{Partition, Payload, WriteBatch};
+use crate::partition::{ForwardedWrites, Partition, Payload, WriteBatch};
 
 /// The jobs that wait for their evaluation.
 #[derive(Default)]
@@ -44,6 +45,10 @@ pub(super) async fn add_jobs(
     let close_at = now + INLINE_TIME;
     while let Some(batch) = jobs.queue.pop_front() {
         let Some(Payload::Job(mut job)) = batch.claim() else { continue };
+        if batch.source.forwarded.as_ref().is_some_and(|it| !it.expects(Some(term))) {
+            reject_all(std::iter::once(batch));
+            continue;
+        }
         let before = draft.size();
         let place = Place::Inline { until: now + INLINE_TIME };
         if job.evaluate(&mut draft, term, place) == Progress::Interrupted {
@@ -53,10 +58,23 @@ pub(super) async fn add_jobs(
                 Box::pin(partition.background.run((job, draft), term, deadline)).await?;
             entry.background = Some(guard);
         }
+        // Requests without effects need no receipt: they can be repeated.
+        if let Some(ForwardedWrites { request, positions, .. }) = &batch.source.forwarded
+            && (draft.size().steps_count > before.steps_count || job.has_messages())
+        {
+            let replies = job.replies().iter().map(Vec::as_slice);
+            draft.add_receipt(&Receipt::with_replies(*request, positions, replies));
+        }
         let size = draft.size();
         let steps_count = size.steps_count - before.steps_count;
-        let (writer, sender) = (batch.writer, batch.result_sender);
-        entry.waiters.push(Waiter { steps_count, writer, job: Some(job), sender });
+        let (writer, sender) = (batch.source.writer, batch.result_sender);
+        entry.waiters.push(Waiter {
+            steps_count,
+            begins_with_receipt: false,
+            writer,
+            job: Some(job),
+            sender,
+        });
         now = Instant::now();
         let is_full = (size.bytes + size.weight).max(size.copied_bytes) >= ENTRY_BYTES_MAX;
         if is_full || now >= close_at || entry.background.is_some() {

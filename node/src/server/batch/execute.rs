@@ -5,7 +5,6 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use scatterhoard_command::{CommandSpec, encode_reply};
 use scatterhoard_replication::LeaderLease;
@@ -14,13 +13,14 @@ use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_store::Reply;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::{Batch, Effect, PARTS_KEPT_COUNT_MAX, PartKind, PartitionWrites, RemoteRequests};
+use super::{Batch, PARTS_KEPT_COUNT_MAX, PartKind, PartitionWrites};
 use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
-use crate::partition::{Partition, PendingWrite, WriteError};
-use crate::peer::forward::{self, Forwarded, Outcome, ResponseDeadline};
+use crate::partition::{Partition, PendingWrite, Source, WriteError};
+use crate::peer::forward::{Outcome, Replies};
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::evaluation::{self, Caller};
+use crate::server::forwarding;
 use crate::server::reply_size::reply_bytes;
 use crate::server::retry;
 use crate::server::session::IDLE_BYTES_MAX;
@@ -40,7 +40,7 @@ impl Batch {
         if !self.leases.is_empty() {
             failpoints::failpoint(Failpoint::AfterRead).await;
         }
-        let valid_leases = self.check_leases();
+        let (valid_leases, parts_count) = (self.check_leases(), self.parts.len());
         if !self.has_to_wait() && valid_leases.iter().all(|&is_valid| is_valid) {
             // The common case, a pipeline of reads: no waiting and no reordering.
             let mut start = 0;
@@ -57,6 +57,7 @@ impl Batch {
         } else {
             self.finish_and_wait(buffer, &valid_leases, out, &mut each).await;
         }
+        self.finished_count += parts_count;
         self.clear();
         if self.prefault_bytes > 0 {
             self.core.clients.buffers.prefault(std::mem::take(&mut self.prefault_bytes)).await;
@@ -81,8 +82,6 @@ impl Batch {
         let write_by = self.deadline.map_or(write_by, |deadline| deadline.min(write_by));
         // Submitted before the first await: the order of the sessions' calls is the order in the log.
         let pending = self.submit_writes(valid_leases);
-        let counts_to_write: Vec<_> =
-            self.remotes.iter().map(|remote| remote.count_to_write).collect();
         let sent = self.send_remotes(write_by);
         let mut timer = self.timer.take().unwrap_or_else(|| Box::pin(sleep_until(write_by)));
         let mut near_reads = std::mem::take(&mut self.near_reads);
@@ -95,7 +94,8 @@ impl Batch {
 
         let mut executor = self.retrying_executor();
         let written_bytes = written.iter().flatten().flatten().map(reply_bytes).sum::<usize>();
-        let forwarded_bytes = forwarded.iter().map(Forwarded::bytes).sum::<usize>();
+        let forwarded_bytes =
+            forwarded.iter().flatten().map(|(_, reply)| reply.len()).sum::<usize>();
         executor.add_held_bytes(self.ready.len() + written_bytes + forwarded_bytes + loaded_bytes);
         let mut ready_start = 0;
         for (number, part) in std::mem::take(&mut self.parts).into_iter().enumerate() {
@@ -113,17 +113,13 @@ impl Batch {
                     put_written(&written[batch], index, self.protocol, out)
                 }
                 PartKind::Evaluated { batch, index } => put_evaluated(&written[batch], index, out),
-                PartKind::Remote { batch, index, effect } => {
-                    match put_forwarded(&forwarded[batch], index, out) {
-                        Outcome::InDoubt => {
-                            lost_outcome(effect, index, counts_to_write[batch], self.protocol, out)
-                        }
-                        known => known,
-                    }
-                }
+                PartKind::Remote { batch, index } => put_forwarded(&forwarded[batch], index, out),
             };
             let outcome = match outcome {
                 Outcome::NotDone => {
+                    if let Some(fence) = &self.fence {
+                        executor.set_forwarded(fence, self.position_of(number));
+                    }
                     let own = self.own_requests.get(&number).map(Vec::as_slice);
                     let request = own.unwrap_or(&buffer[part.request]);
                     Box::pin(self.retry(&mut executor, (&part.kind, request), out)).await
@@ -204,13 +200,14 @@ impl Batch {
         let lost = self.leases.iter().zip(valid_leases).filter(|&(_, &is_valid)| !is_valid);
         delayed.extend(lost.map(|((partition, _), _)| partition.id));
         let (core, caller) = (&self.core, self.caller());
-        let submit =
-            |PartitionWrites { partition, is_job, steps, steps_count, weight, writer, .. }| {
-                (!delayed.contains(&partition.id)).then(|| match is_job {
-                    true => evaluation::submit(core, &partition, caller, steps),
-                    false => partition.submit(steps, (steps_count, weight), writer),
-                })
-            };
+        let submit = |writes: PartitionWrites| {
+            let PartitionWrites { partition, steps, writer, forwarded, .. } = writes;
+            let size = (writes.steps_count, writes.weight);
+            (!delayed.contains(&partition.id)).then(|| match writes.is_job {
+                true => evaluation::submit(core, &partition, caller, steps, forwarded),
+                false => partition.submit(steps, size, Source { writer, forwarded }),
+            })
+        };
         self.writes.drain(..).map(submit).collect()
     }
 
@@ -218,15 +215,9 @@ impl Batch {
     fn send_remotes(
         &mut self,
         deadline: Instant,
-    ) -> Vec<impl Future<Output = Forwarded> + Send + use<>> {
-        let (core, protocol, database) = (&self.core, self.protocol, self.database);
-        let send = |RemoteRequests { node, requests, count, has_atomic, .. }: RemoteRequests| {
-            let deadline = match has_atomic {
-                true => ResponseDeadline::AfterScripts(deadline),
-                false => ResponseDeadline::At(deadline),
-            };
-            forward::send(core, (node, database), protocol, count, Bytes::from(requests), deadline)
-        };
+    ) -> Vec<impl Future<Output = Replies> + Send + use<>> {
+        let (core, settings) = (&self.core, (self.database, self.protocol));
+        let send = |pipeline| forwarding::send(core, settings, pipeline, deadline);
         self.remotes.drain(..).map(send).collect()
     }
 
@@ -323,40 +314,12 @@ fn failed_outcome(error: WriteError, out: &mut Vec<u8>) -> Outcome {
     }
 }
 
-fn put_forwarded(forwarded: &Forwarded, index: usize, out: &mut Vec<u8>) -> Outcome {
-    match forwarded {
-        Forwarded::Answered(replies) => match replies.get(index) {
-            Some((Outcome::Done, reply)) => {
-                out.extend_from_slice(reply);
-                Outcome::Done
-            }
-            Some((Outcome::NotDone, _)) => Outcome::NotDone,
-            Some((Outcome::Cancelled, _)) => Outcome::Cancelled,
-            Some((Outcome::InDoubt, _)) | None => Outcome::InDoubt,
-        },
-        Forwarded::NotSent => Outcome::NotDone,
-        Forwarded::InDoubt => Outcome::InDoubt,
+fn put_forwarded(replies: &Replies, index: usize, out: &mut Vec<u8>) -> Outcome {
+    let (outcome, reply) = &replies[index];
+    if *outcome == Outcome::Done {
+        out.extend_from_slice(reply);
     }
-}
-
-/// Outcome of a forwarded command whose response was lost. `index` is its position among the commands for
-/// that node. The last write is before `count_to_write`.
-pub(super) fn lost_outcome(
-    effect: Effect,
-    index: usize,
-    count_to_write: usize,
-    protocol: Protocol,
-    out: &mut Vec<u8>,
-) -> Outcome {
-    match effect {
-        Effect::Writes => Outcome::InDoubt,
-        Effect::Reads if index < count_to_write => {
-            // A retry could see a later write of the same pipeline.
-            put_error_reply(&mut Encoder::new(out, protocol), &ErrorReply::ClusterDown);
-            Outcome::Done
-        }
-        Effect::Reads => Outcome::NotDone,
-    }
+    *outcome
 }
 
 /// Waits for all write batches until the deadline. Those that are still queued are cancelled; the others are

@@ -112,8 +112,9 @@ impl Batch {
             };
             let keys = near_read.keys.iter().map(|key| &key[..]);
             let args: Vec<_> = std::iter::once(name).chain(keys).collect();
-            let (batch, index) = self.push_remote(node, Args::from(&args), Effect::Reads);
-            self.parts[part].kind = PartKind::Remote { batch, index, effect: Effect::Reads };
+            let (batch, index) =
+                self.push_remote((partition, node), Args::from(&args), Effect::Reads);
+            self.parts[part].kind = PartKind::Remote { batch, index };
         }
     }
 

@@ -7,11 +7,12 @@ use scatterhoard_command::{Command, keys_of_write};
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_ring::{DatabaseSlot, NodeId, PartitionId, Slot};
 
-use super::{Batch, Effect, PartKind, Queued, RemoteRequests};
+use super::{Batch, Effect, PartKind, Queued};
 use crate::invalidation::near_cache::WriteBarrier;
 use crate::origin::Origin;
 use crate::server::context::{Route, ServerContext};
 use crate::server::errors::put_error_reply;
+use crate::server::forwarding::Pipeline;
 
 impl Batch {
     pub(super) fn add_nonlocal(
@@ -94,45 +95,35 @@ impl Batch {
             self.forwarded_writes.push(partition);
         }
         self.write_barriers.extend(begin_near_write(&self.core, partition, command));
-        let (batch, index) = self.push_remote(node, args, effect);
+        let (batch, index) = self.push_remote((partition, node), args, effect);
         if let Command::Atomic(atomic) = command {
             self.core.scripts.load_sources(atomic);
             self.remotes[batch].has_atomic = true;
         }
-        self.push(request, PartKind::Remote { batch, index, effect });
+        self.push(request, PartKind::Remote { batch, index });
     }
 
     /// Adds a request to a node. Returns the position of its response.
     pub(super) fn push_remote(
         &mut self,
-        node: NodeId,
+        (partition, node): (PartitionId, NodeId),
         args: Args<'_>,
         effect: Effect,
     ) -> (usize, usize) {
         let batch = match self.remotes.iter().position(|remote| remote.node == node) {
             Some(batch) => batch,
             None => {
-                let requests = Vec::new();
-                self.remotes.push(RemoteRequests {
-                    node,
-                    requests,
-                    count: 0,
-                    count_to_write: 0,
-                    has_atomic: false,
-                });
+                let (requests, commands) = (Vec::new(), Vec::new());
+                self.remotes.push(Pipeline { node, requests, commands, has_atomic: false });
                 self.remotes.len() - 1
             }
         };
         let remote = &mut self.remotes[batch];
         let before = remote.requests.len();
         Encoder::new(&mut remote.requests, Protocol::Resp2).request(args);
-        let index = remote.count;
-        remote.count += 1;
-        if effect == Effect::Writes {
-            remote.count_to_write = remote.count;
-        }
+        remote.commands.push((partition, effect));
         self.writes_bytes += remote.requests.len() - before;
-        (batch, index)
+        (batch, remote.commands.len() - 1)
     }
 }
 

@@ -4,16 +4,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use scatterhoard_cluster::{Responder, SystemNet};
 use scatterhoard_resp::{Decoded, Decoder, Limits};
+use scatterhoard_ring::Generation;
+use scatterhoard_store::RequestId;
 
-use super::execute::lost_outcome;
 use super::remote::keeps_order;
 use super::*;
 use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::node::{Environment, Node};
-use crate::peer::forward::Outcome;
+use crate::peer::forward::{LeaderTerm, Outcome, VERSION};
 use crate::server::forwarded;
 
 pub(in crate::server) async fn node() -> Node {
@@ -120,16 +122,41 @@ async fn writes_with_large_replies_fill_a_batch() {
     node.shutdown().await;
 }
 
+/// Executes requests as if a peer had sent them for these terms, and returns the response.
+async fn forward(node: &Node, terms: Vec<(PartitionId, LeaderTerm)>, requests: &[u8]) -> Bytes {
+    let mut body = vec![VERSION, 0, 2, 0, 0, 0x27, 0x10];
+    Fence { request: RequestId { time: UnixMillis::new(1), nonce: 0 }, terms }.encode(&mut body);
+    body.extend(requests);
+    let (responder, response) = Responder::local();
+    forwarded::serve(Arc::clone(&node.core), body.into(), responder).await;
+    response.await.unwrap().unwrap()
+}
+
+#[tokio::test]
+async fn a_forwarded_write_is_executed_only_in_the_expected_term() {
+    let node = node().await;
+    let (routes, slot) = (node.core.routing.load(), Slot::for_key(b"k"));
+    let id = routes.partition_of(DatabaseSlot { database: Database::ZERO, slot }).unwrap().id;
+    let (_, current) = routes.leadership_of(id).unwrap();
+    let generation = Generation::new(current.generation.number() + 1);
+    let others =
+        [LeaderTerm { term: current.term + 1, ..current }, LeaderTerm { generation, ..current }];
+    let script = request(&[b"EVAL", b"return redis.call('INCR', 'k')", b"1", b"k"]);
+    for (count, requests) in [(b":1\r\n", request(&[b"INCR", b"k"])), (b":2\r\n", script)] {
+        for terms in others.map(|term| vec![(id, term)]).into_iter().chain([Vec::new()]) {
+            assert_eq!(forward(&node, terms, &requests).await, [1, 0, 0, 0, 0][..], "not done");
+        }
+        assert!(forward(&node, vec![(id, current)], &requests).await.ends_with(count));
+    }
+    node.shutdown().await;
+}
+
 #[tokio::test]
 async fn a_peer_receives_only_the_replies_that_fit() {
     let node = node().await;
     let value = vec![b'v'; 3 << 20];
     assert_eq!(done(&node.core, &request(&[b"SET", b"k", &value])).await, b"+OK\r\n");
-    let mut body = vec![3, 0, 2, 0, 0, 0x27, 0x10];
-    body.extend(request(&[b"GET", b"k"]).repeat(4));
-    let (responder, response) = Responder::local();
-    forwarded::serve(Arc::clone(&node.core), body.into(), responder).await;
-    let response = response.await.unwrap().unwrap();
+    let response = forward(&node, Vec::new(), &request(&[b"GET", b"k"]).repeat(4)).await;
     let each = 1 + 4 + 10 + value.len() + 2;
     assert_eq!(response.len(), 2 * each);
     node.shutdown().await;
@@ -146,23 +173,4 @@ fn commands_for_one_partition_are_forwarded_to_one_node() {
     assert!(add(1, 7));
     assert!(!add(1, 8));
     assert!(add(2, 8));
-}
-
-#[test]
-fn a_lost_read_is_retried_unless_a_write_followed_it() {
-    #[track_caller]
-    fn check(effect: Effect, index: usize, count_to_write: usize, expected: (&str, &[u8])) {
-        let mut out = Vec::new();
-        let outcome = match lost_outcome(effect, index, count_to_write, Protocol::Resp2, &mut out) {
-            Outcome::Done => "rejected",
-            Outcome::NotDone => "retry",
-            Outcome::Cancelled => "cancelled",
-            Outcome::InDoubt => "in doubt",
-        };
-        assert_eq!((outcome, &out[..]), expected);
-    }
-    check(Effect::Reads, 0, 0, ("retry", b""));
-    check(Effect::Reads, 3, 3, ("retry", b""));
-    check(Effect::Reads, 1, 3, ("rejected", b"-CLUSTERDOWN Hash slot not served\r\n"));
-    check(Effect::Writes, 2, 3, ("in doubt", b""));
 }

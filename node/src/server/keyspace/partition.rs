@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::inspect::{count_tagged_in, key_fields, top_keys};
 use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
-use crate::partition::{Partition, WriteError, queues};
+use crate::partition::{Partition, Source, WriteError, queues};
 use crate::server::context::ServerContext;
 
 /// Maximum number of keys that are examined while a store is locked: a few hundred microseconds.
@@ -249,7 +249,7 @@ async fn change(
     if partition.has_too_few_replicas() {
         return Err(KeyspaceError::TooFewReplicas);
     }
-    match partition.submit(steps, (steps_count, 0), None).outcome_by(deadline).await {
+    match partition.submit(steps, (steps_count, 0), Source::default()).outcome_by(deadline).await {
         Ok(replies) => Ok(replies),
         Err(WriteError::NotDone) => Err(KeyspaceError::NotDone),
         Err(WriteError::Cancelled | WriteError::Busy) => Err(KeyspaceError::Cancelled),

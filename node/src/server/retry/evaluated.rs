@@ -55,7 +55,8 @@ impl RetryingExecutor {
         Encoder::new(&mut request, Protocol::Resp2).request(args);
         let caller =
             Caller { origin: self.origin, protocol: self.protocol, requester: self.requester };
-        let pending = evaluation::submit(&self.core, partition, caller, request);
+        let forwarded = self.forwarded_write(partition);
+        let pending = evaluation::submit(&self.core, partition, caller, request, forwarded);
         match pending.outcome_by(self.write_deadline()).await {
             Ok(replies) => {
                 let reply = evaluation::encoded_reply(&replies, 0)?;

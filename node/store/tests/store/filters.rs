@@ -179,7 +179,7 @@ fn the_bits_are_a_contract() {
     }
     let mut piece = Vec::new();
     p.store.snapshot_piece(0, &mut piece);
-    let hex: String = piece.iter().skip(76).map(|byte| format!("{byte:02x}")).collect();
+    let hex: String = piece.iter().skip(84).map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, GOLDEN);
 }
 

@@ -12,6 +12,7 @@ mod loads;
 mod partition;
 mod pending;
 mod properties;
+mod receipts;
 mod receiver;
 mod scans;
 mod snapshots;

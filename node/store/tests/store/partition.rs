@@ -118,7 +118,7 @@ impl Partition {
         }
     }
 
-    fn log(&mut self, entry: Vec<u8>) -> Vec<Reply<'static>> {
+    pub(crate) fn log(&mut self, entry: Vec<u8>) -> Vec<Reply<'static>> {
         let parsed = LogEntry::parse(&entry).expect("we wrote it");
         if self.is_sole && !parsed.needs_index() {
             return self.store.apply_unlogged(&parsed).expect("we wrote it");

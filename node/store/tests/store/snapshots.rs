@@ -243,8 +243,8 @@ fn garbage_is_an_error() {
     let mut piece = Vec::new();
     assert_eq!(p.store.snapshot_piece(0, &mut piece), None);
     for length in 0..piece.len() {
-        // The record of the partition ends at 26 bytes, where a valid snapshot could end too.
-        let is_good = length == 1 || length == 26;
+        // The record of the partition ends at 34 bytes, where a valid snapshot could end too.
+        let is_good = length == 1 || length == 34;
         assert_eq!(install(&mut empty(), &piece[..length]).is_ok(), is_good, "{length}");
     }
     for at in 0..piece.len() {
@@ -268,8 +268,9 @@ fn the_golden_bytes() {
 }
 
 const GOLDEN: &str = "\
-    05000068e5cf8b0100000000402b7f5e0c00010000000000000001cd1d0100000000000000030100\
-    00000000000000ffffffffffffffff01010500f153e86be5cf8b010000016b0176000000000000";
+    06000068e5cf8b0100000000402b7f5e0c000100000000000000000000000000000001cd1d010000\
+    000000000003010000000000000000ffffffffffffffff01010500f153e86be5cf8b010000016b01\
+    76000000000000";
 
 #[test]
 fn the_golden_bytes_of_what_few_slots_have() {
@@ -304,12 +305,12 @@ fn the_golden_bytes_of_what_few_slots_have() {
 }
 
 const GOLDEN_OF_FEW: &str = "\
-    05000068e5cf8b0100000300402b7f5e0c00040000000000000001cd1d0400000000000000030100\
-    00000000000000ffffffffffffffff02030500f153f469e5cf8b01000021822c69e5cf8b01000002\
-    000000000000002df9acf0853e03762269e7f1cef3e00d016b0176230500f153f469e5cf8b010000\
-    09802c69e5cf8b010000047b6b7d6e0000000001047b6b7d6c4d00000000000000e86be5cf8b0100\
-    000600000000000000012269e7f1cef3e00d0800000000000000012269e7f1cef3e00d0800000000\
-    000000";
+    06000068e5cf8b0100000300402b7f5e0c000400000000000000000000000000000001cd1d040000\
+    000000000003010000000000000000ffffffffffffffff02030500f153f469e5cf8b01000021822c\
+    69e5cf8b01000002000000000000002df9acf0853e03762269e7f1cef3e00d016b0176230500f153\
+    f469e5cf8b01000009802c69e5cf8b010000047b6b7d6e0000000001047b6b7d6c4d000000000000\
+    00e86be5cf8b0100000600000000000000012269e7f1cef3e00d0800000000000000012269e7f1ce\
+    f3e00d0800000000000000";
 
 #[derive(Clone, Debug)]
 enum Event {

@@ -1,0 +1,215 @@
+//! Forwarding with exactly-once semantics across a failover: if the leader's response is lost, the next leader is
+//! asked for the receipts of the writes.
+//!
+//! A write is logged only in the term that its [`Fence`] names, and with a receipt. A leader of a later term has
+//! applied all entries of that term that are ever committed. So it has the reply to the write, or knows that the write
+//! has no effect and may be retried, unless it has discarded the receipt. Without an answer by the deadline, the
+//! outcome remains unknown.
+
+mod receipts;
+
+use std::collections::BTreeSet;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use scatterhoard_resp::Protocol;
+use scatterhoard_ring::{Database, NodeId, PartitionId};
+use scatterhoard_store::RequestId;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+pub(crate) use self::receipts::serve_receipts;
+use self::receipts::{Answer, Certainty};
+use super::batch::Effect;
+use super::context::ServerContext;
+use crate::clock::WallClock as _;
+use crate::peer::forward::{self, Fence, LeaderTerm, Outcome, Replies, ResponseDeadline, all_with};
+
+/// A request that takes longer starts to watch for a new leader. Also the maximum pause between two requests for
+/// receipts.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Commands for the partitions that one node leads.
+pub(super) struct Pipeline {
+    pub(super) node: NodeId,
+    /// The commands in RESP.
+    pub(super) requests: Vec<u8>,
+    pub(super) commands: Vec<(PartitionId, Effect)>,
+    /// True if the node evaluates some of them, which may take long.
+    pub(super) has_atomic: bool,
+}
+
+/// Sends a pipeline at once. Commands that are [`Outcome::NotDone`] can be retried in order. No read is in doubt.
+pub(super) fn send(
+    core: &Arc<ServerContext>,
+    (database, protocol): (Database, Protocol),
+    Pipeline { node, requests, commands, has_atomic }: Pipeline,
+    deadline: Instant,
+) -> impl Future<Output = Replies> + Send + use<> {
+    let count = commands.len();
+    let sent = fence_for(core, &commands).map(|fence| {
+        let respond_by = match has_atomic {
+            true => ResponseDeadline::AfterScripts(deadline),
+            false => ResponseDeadline::At(deadline),
+        };
+        let response =
+            forward::send(core, (node, database), protocol, (count, &requests), &fence, respond_by);
+        (Request { core: Arc::clone(core), protocol, fence, commands }, response)
+    });
+    async move {
+        let Some((request, response)) = sent else { return all_with(Outcome::NotDone, count) };
+        let from_successors = async {
+            sleep(CHECK_INTERVAL).await;
+            Box::pin(request.replies_from_successors()).await
+        };
+        let mut replies = tokio::select! {
+            biased;
+            replies = response => replies,
+            replies = from_successors => return replies,
+        };
+        if replies.iter().any(|(outcome, _)| *outcome == Outcome::InDoubt) {
+            let _late = timeout_at(deadline, Box::pin(request.resolve(&mut replies))).await;
+            keep_order(&request.commands, &mut replies);
+        }
+        replies
+    }
+}
+
+/// `None`: a partition has lost its leader since the commands were routed.
+fn fence_for(core: &ServerContext, commands: &[(PartitionId, Effect)]) -> Option<Fence> {
+    let request = RequestId { time: core.wall.now(), nonce: core.rng.next_u64() };
+    let (mut fence, routes) = (Fence { request, terms: Vec::new() }, core.routing.load());
+    for &(partition, _) in commands {
+        if fence.term_of(partition).is_none() {
+            fence.terms.push((partition, routes.leadership_of(partition)?.1));
+        }
+    }
+    Some(fence)
+}
+
+/// A pipeline that was sent.
+struct Request {
+    core: Arc<ServerContext>,
+    protocol: Protocol,
+    fence: Fence,
+    commands: Vec<(PartitionId, Effect)>,
+}
+
+impl Request {
+    /// Waits until all partitions have new leaders, and these know all outcomes. A leader that is suspended or cut off
+    /// does not close its connections, so its response would only time out.
+    async fn replies_from_successors(&self) -> Replies {
+        let has_ended = |&(partition, term): &(PartitionId, LeaderTerm)| {
+            self.core.routing.load().leadership_of(partition).is_some_and(|(_, it)| it != term)
+        };
+        let mut routes = self.core.routing.subscribe();
+        let _stopped = routes.wait_for(|_| self.fence.terms.iter().all(has_ended)).await.is_err();
+        let mut replies = all_with(Outcome::InDoubt, self.commands.len());
+        self.resolve(&mut replies).await;
+        keep_order(&self.commands, &mut replies);
+        if replies.iter().any(|(it, _)| matches!(it, Outcome::InDoubt | Outcome::Cancelled)) {
+            // The previous leader may still respond, and knows more.
+            std::future::pending::<()>().await;
+        }
+        replies
+    }
+
+    /// Asks the leaders about the writes in doubt, until further answers would not help.
+    async fn resolve(&self, replies: &mut Replies) {
+        let (mut open, mut routes) = (self.fence.terms.clone(), self.core.routing.subscribe());
+        loop {
+            routes.mark_unchanged();
+            for (partition, term) in std::mem::take(&mut open) {
+                if !self.has_write_in_doubt(partition, replies) {
+                    continue;
+                }
+                let fence = Fence { request: self.fence.request, terms: vec![(partition, term)] };
+                let answer = receipts::ask(&self.core, &fence, self.protocol).await;
+                answer.iter().for_each(|it| self.merge(partition, it, replies));
+                if answer.is_none_or(|answer| answer.certainty == Certainty::TermNotEnded)
+                    && self.has_write_in_doubt(partition, replies)
+                {
+                    open.push((partition, term));
+                }
+            }
+            if open.is_empty() {
+                return;
+            }
+            let _changed_or_timeout = timeout(CHECK_INTERVAL, routes.changed()).await;
+        }
+    }
+
+    fn has_write_in_doubt(&self, partition: PartitionId, replies: &Replies) -> bool {
+        let mut outcomes = self.commands.iter().zip(replies);
+        outcomes
+            .any(|(&it, reply)| it == (partition, Effect::Writes) && reply.0 == Outcome::InDoubt)
+    }
+
+    fn merge(&self, partition: PartitionId, answer: &Answer, replies: &mut Replies) {
+        for (position, (command, (outcome, reply))) in (0..).zip(self.commands.iter().zip(replies))
+        {
+            if command.0 != partition || *outcome != Outcome::InDoubt {
+                continue;
+            }
+            match answer.replies.get(&position) {
+                Some(recorded) if recorded.is_empty() => {}
+                Some(recorded) => (*outcome, *reply) = (Outcome::Done, recorded.clone()),
+                None if answer.certainty == Certainty::Complete => *outcome = Outcome::NotDone,
+                None => {}
+            }
+        }
+    }
+}
+
+/// Selects the commands without effect that are retried, and cancels the others. A retry must not see the effect of a
+/// later write to its partition, and a retried write would be missing in a later reply.
+fn keep_order(commands: &[(PartitionId, Effect)], replies: &mut Replies) {
+    let (mut written, mut answered) = (BTreeSet::new(), BTreeSet::new());
+    for (&(partition, effect), (outcome, _)) in commands.iter().zip(replies).rev() {
+        match (effect, *outcome) {
+            (Effect::Reads, Outcome::NotDone | Outcome::InDoubt)
+            | (Effect::Writes, Outcome::NotDone) => {
+                let is_overtaken = written.contains(&partition)
+                    || effect == Effect::Writes && answered.contains(&partition);
+                *outcome = if is_overtaken { Outcome::Cancelled } else { Outcome::NotDone };
+            }
+            (Effect::Writes, Outcome::Done | Outcome::InDoubt) => drop(written.insert(partition)),
+            (Effect::Reads, Outcome::Done) => drop(answered.insert(partition)),
+            (_, Outcome::Cancelled) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::Effect::{Reads, Writes};
+    use super::Outcome::{Cancelled, Done, InDoubt, NotDone};
+    use super::*;
+
+    #[track_caller]
+    fn check(pipeline: &[(u16, Effect, Outcome)], expected: &[Outcome]) {
+        let commands: Vec<_> = pipeline.iter().map(|it| (PartitionId::new(it.0), it.1)).collect();
+        let mut replies = pipeline.iter().map(|it| (it.2, Bytes::new())).collect();
+        keep_order(&commands, &mut replies);
+        assert_eq!(replies.iter().map(|it| it.0).collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_lost_read_is_retried_unless_a_later_write_may_have_changed_its_partition() {
+        check(&[(0, Writes, InDoubt), (0, Reads, InDoubt)], &[InDoubt, NotDone]);
+        check(&[(0, Reads, InDoubt), (0, Writes, NotDone)], &[NotDone, NotDone]);
+        check(&[(0, Reads, InDoubt), (1, Writes, Done)], &[NotDone, Done]);
+        check(&[(0, Reads, InDoubt), (0, Writes, Done)], &[Cancelled, Done]);
+        check(&[(0, Reads, InDoubt), (0, Writes, InDoubt)], &[Cancelled, InDoubt]);
+    }
+
+    #[test]
+    fn a_write_is_not_retried_after_a_later_command_of_its_partition() {
+        check(&[(0, Writes, NotDone), (0, Writes, Done)], &[Cancelled, Done]);
+        check(&[(0, Writes, NotDone), (0, Reads, Done)], &[Cancelled, Done]);
+        check(&[(0, Writes, NotDone), (0, Writes, Cancelled)], &[NotDone, Cancelled]);
+        check(&[(0, Writes, NotDone), (1, Writes, Done)], &[NotDone, Done]);
+    }
+}

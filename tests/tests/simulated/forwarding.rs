@@ -1,0 +1,107 @@
+//! Forwarded writes whose leader fails: the node of the client learns their outcome from the next leader.
+
+use std::time::Duration;
+
+use scatterhoard_replication::failpoints::Failpoint;
+use scatterhoard_tests::sim::Cluster;
+
+use super::databases::{connect, leader_of, send};
+
+const FAULTS: [fn(&mut Cluster, usize); 3] = [Cluster::kill, Cluster::crash, Cluster::pause];
+
+/// Commands for the list `[a b c]` that must not run twice, their replies, and the list afterwards.
+const PIPELINES: [(&str, &str, &str); 4] = [
+    ("BLPOP {k} 0", "[{k} a]", "[b c]"),
+    ("LPOP {k}\nRPUSH {k} d\nLLEN {k}\nLPOP {k}", "a\n3\n3\nb", "[c d]"),
+    ("MULTI\nLPOP {k}\nRPUSH {k} d\nEXEC", "OK\nQUEUED\nQUEUED\n[a 3]", "[b c d]"),
+    ("EVAL return(redis.call('RPOP',KEYS[1])) 1 {k}", "c", "[a b]"),
+];
+
+/// A cluster with the list in this database, and the leader of the list.
+fn cluster(seed: u64, nodes_count: usize, database: u8) -> (Cluster, usize) {
+    let mut cluster = Cluster::builder(nodes_count).build(seed);
+    assert_eq!(send(&mut cluster, (1, database), "RPUSH {k} a b c"), "3");
+    let leader = leader_of(&mut cluster, database);
+    (cluster, leader)
+}
+
+/// Sends each pipeline through another node, and lets the leader fail at this point.
+fn check_failure_at(point: Failpoint, first_seed: u64) {
+    for (number, (commands, replies, list)) in PIPELINES.into_iter().enumerate() {
+        for (kind, fault) in FAULTS.into_iter().enumerate() {
+            let database = ((number + kind) % 2) as u8;
+            let (mut cluster, leader) =
+                cluster(first_seed + (number * 3 + kind) as u64, 3, database);
+            let node = (leader + number % 2) % 3 + 1;
+            let connection = connect(&mut cluster, node, database);
+            cluster.pause_at(leader, point);
+            let client = cluster.spawn_command(&connection, commands);
+            while !cluster.is_paused(leader) {
+                cluster.wait(Duration::from_millis(1));
+            }
+            fault(&mut cluster, leader);
+            assert_eq!(cluster.wait_task(&client), replies, "fault {kind}");
+            cluster.resume(leader);
+            cluster.wait(Duration::from_secs(1));
+            assert_eq!(cluster.send_command(&connection, "LRANGE {k} 0 -1"), list, "fault {kind}");
+        }
+    }
+}
+
+#[test]
+fn a_committed_write_gets_its_reply_from_the_next_leader() {
+    check_failure_at(Failpoint::BeforeReply, 1820);
+}
+
+#[test]
+fn a_write_that_was_not_logged_is_executed_once_by_the_next_leader() {
+    check_failure_at(Failpoint::BeforePropose, 1840);
+}
+
+#[test]
+fn a_node_without_a_replica_gets_the_reply_too() {
+    let (mut cluster, leader) = cluster(1860, 5, 0);
+    let voters = cluster.voters_of("k");
+    let node = (1..=5).find(|node| voters.iter().all(|(voter, _)| voter != node));
+    let connection = connect(&mut cluster, node.expect("three nodes have a replica"), 0);
+    cluster.hold_tasks_at(leader, Failpoint::BeforeReply);
+    let client = cluster.spawn_command(&connection, "LPOP {k}");
+    cluster.wait(Duration::from_millis(50));
+    cluster.kill(leader);
+    assert_eq!(cluster.wait_task(&client), "a");
+}
+
+#[test]
+fn the_outcome_remains_unknown_without_a_next_leader() {
+    let (mut cluster, leader) = cluster(1861, 3, 1);
+    let connection = connect(&mut cluster, leader % 3 + 1, 1);
+    cluster.hold_tasks_at(leader, Failpoint::BeforeReply);
+    let client = cluster.spawn_command(&connection, "LPOP {k}");
+    cluster.wait(Duration::from_millis(50));
+    cluster.kill(leader);
+    cluster.pause((leader + 1) % 3 + 1);
+    assert!(cluster.wait_task(&client).starts_with("-INDOUBT"));
+}
+
+#[test]
+fn a_counter_is_exact_whenever_its_leader_fails() {
+    for delay_ms in 0..12 {
+        let (mut cluster, leader) = cluster(1870 + delay_ms, 3, 1);
+        let increments = ["MULTI\nINCR n\nEXEC", "INCR n", "INCR n\nINCR n"];
+        let clients = [0, 1].map(|offset| {
+            increments
+                .map(|commands| (connect(&mut cluster, (leader + offset) % 3 + 1, 1), commands))
+        });
+        let start =
+            |(connection, commands): &(_, &str)| cluster.spawn_command(connection, commands);
+        let tasks: Vec<_> = clients.iter().flatten().map(start).collect();
+        cluster.wait(Duration::from_millis(delay_ms));
+        FAULTS[delay_ms as usize % 3](&mut cluster, leader);
+        let replies: Vec<_> = tasks.iter().map(|task| cluster.wait_task(task)).collect();
+        let words = replies.iter().flat_map(|reply| reply.split(['\n', '[', ']']));
+        let mut counts: Vec<u32> = words.filter_map(|word| word.parse().ok()).collect();
+        counts.sort_unstable();
+        assert_eq!(counts, [1, 2, 3, 4, 5, 6, 7, 8], "after {delay_ms} ms: {replies:?}");
+        assert_eq!(send(&mut cluster, (leader % 3 + 1, 1), "GET n"), "8");
+    }
+}
