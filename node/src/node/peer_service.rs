@@ -106,7 +106,8 @@ impl PeerService {
             }
             RequestKind::PubSub => pubsub::tasks::handle_request(&core.pubsub, from, &body, reply),
             RequestKind::Blocking => blocking::handle_message(&core, from, &body, reply),
-            RequestKind::Forward => core.tasks.clone().spawn(forwarded::serve(core, body, reply)),
+            RequestKind::Forward => forwarded::start(&core, from, body, reply),
+            RequestKind::CancelForward => core.forwarded.cancel(from, body),
             RequestKind::Receipts => respond(reply, forwarding::serve_receipts(&core, body)),
             RequestKind::Keyspace => {
                 core.tasks.clone().spawn(keyspace::serve(core, body, reply));

@@ -5,6 +5,7 @@
 //! request:  version u8, database u8, protocol u8 (2 or 3), remaining ms u32, fence, RESP requests
 //! fence:    time u64, nonce u64, count u16, (partition u16, generation u32, term u64)*
 //! response: (outcome u8, length u32, RESP reply)*
+//! cancel:   version u8, nonce u64
 //! ```
 
 use std::future::Future;
@@ -140,8 +141,7 @@ pub(crate) fn send(
             Some(core.peers.clone()),
         ),
     };
-    let member = core.cluster_map.newest().and_then(|map| Some(map.members.get(&node)?.endpoints));
-    let call = member.map(|endpoints| {
+    let call = target_of(core, node).map(|target| {
         let mut body = BytesMut::with_capacity(requests.len() + 32 + 16 * fence.terms.len());
         body.put_u8(VERSION);
         body.put_u8(database.number());
@@ -149,7 +149,6 @@ pub(crate) fn send(
         body.put_u32(remaining_ms(deadline));
         fence.encode(&mut body);
         body.put_slice(requests);
-        let target = Target { node, addr: endpoints.peer };
         core.peers.call(
             target,
             ConnectionClass::Bulk,
@@ -178,6 +177,24 @@ pub(crate) fn send(
             }
         }
     }
+}
+
+/// Asks a node to cancel the commands of a request that are still queued.
+pub(crate) fn cancel(core: &Shared, node: NodeId, request: RequestId) {
+    if let Some(target) = target_of(core, node) {
+        let body = [&[VERSION][..], &request.nonce.to_be_bytes()].concat();
+        core.peers.send(
+            target,
+            ConnectionClass::Bulk,
+            RequestKind::CancelForward.number(),
+            body.into(),
+        );
+    }
+}
+
+/// The address of a member.
+pub(crate) fn target_of(core: &Shared, node: NodeId) -> Option<Target> {
+    Some(Target { node, addr: core.cluster_map.newest()?.members.get(&node)?.endpoints.peer })
 }
 
 /// Waits until a node is unresponsive at or after this time; without `peers`, forever.

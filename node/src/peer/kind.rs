@@ -47,13 +47,15 @@ pub(crate) enum RequestKind {
     Blocking,
     /// Requests the receipts of forwarded writes whose response was lost.
     Receipts,
+    /// Cancels the forwarded commands of a client that has gone, if they are still queued.
+    CancelForward,
 }
 
 impl RequestKind {
     /// Kinds of this crate are in `[FIRST, FIRST + 32)`.
     const FIRST: u8 = 0x20;
 
-    const ALL: [Self; 22] = [
+    const ALL: [Self; 23] = [
         Self::Discover,
         Self::Join,
         Self::Leave,
@@ -76,6 +78,7 @@ impl RequestKind {
         Self::Scripts,
         Self::Blocking,
         Self::Receipts,
+        Self::CancelForward,
     ];
 
     pub(crate) const fn number(self) -> u8 {

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::clients::{Client, Clients, TooMany};
 use super::errors::ErrorReply;
+use super::forwarded::ForwardedRequests;
 use super::functions::FunctionCache;
 use super::scripts::ScriptCache;
 use crate::admin::cluster_view::endpoint_of;
@@ -25,6 +26,7 @@ pub(crate) struct ServerContext {
     pub(crate) clients: Arc<Clients>,
     pub(crate) scripts: ScriptCache,
     pub(crate) functions: FunctionCache,
+    pub(crate) forwarded: ForwardedRequests,
 }
 
 /// The route of a slot.
@@ -49,6 +51,7 @@ impl ServerContext {
             clients,
             scripts: ScriptCache::default(),
             functions: FunctionCache::default(),
+            forwarded: ForwardedRequests::default(),
         }
     }
 

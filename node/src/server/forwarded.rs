@@ -1,11 +1,14 @@
 //! Executes the commands that other nodes forward to this one (the other side is [`crate::peer::forward`]).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use parking_lot::Mutex;
 use scatterhoard_cluster::Responder;
 use scatterhoard_resp::{Decoded, Decoder, Limits, Protocol};
-use scatterhoard_ring::Database;
+use scatterhoard_ring::{Database, NodeId};
+use tokio::sync::oneshot;
 
 use super::batch::{Batch, Queued};
 use crate::origin::Origin;
@@ -14,8 +17,26 @@ use crate::peer::forward::{
 };
 use crate::server::context::ServerContext;
 
-/// Executes commands that another node has forwarded to this leader.
-pub(crate) async fn serve(core: Arc<ServerContext>, mut body: Bytes, responder: Responder) {
+/// The requests in progress, by their sender and nonce. Removing one cancels it.
+#[derive(Default)]
+pub(crate) struct ForwardedRequests(Mutex<BTreeMap<(NodeId, u64), oneshot::Sender<()>>>);
+
+impl ForwardedRequests {
+    /// Handles a message that cancels a request. Writes that the proposer has claimed still take effect.
+    pub(crate) fn cancel(&self, sender: NodeId, mut body: Bytes) {
+        if let (Ok(VERSION), Ok(nonce)) = (body.try_get_u8(), body.try_get_u64()) {
+            self.0.lock().remove(&(sender, nonce));
+        }
+    }
+}
+
+/// Starts to execute commands that another node has forwarded to this leader.
+pub(crate) fn start(
+    core: &Arc<ServerContext>,
+    sender: NodeId,
+    mut body: Bytes,
+    responder: Responder,
+) {
     let (Ok(VERSION), Ok(database), Ok(protocol), Ok(remaining_ms), Some(fence)) = (
         body.try_get_u8(),
         body.try_get_u8(),
@@ -29,6 +50,26 @@ pub(crate) async fn serve(core: Arc<ServerContext>, mut body: Bytes, responder: 
         return responder.refuse("unknown database in a forwarded request");
     };
     let protocol = decode_protocol(protocol);
+    let (key, (registration, cancelled)) = ((sender, fence.request.nonce), oneshot::channel());
+    core.forwarded.0.lock().insert(key, registration);
+    let (core, deadline) = (Arc::clone(core), deadline_after(remaining_ms));
+    core.tasks.clone().spawn(async move {
+        let mut batch = Batch::new(&core, Origin::Peer);
+        batch.set_forwarded(fence, deadline);
+        batch.select(database);
+        tokio::select! {
+            biased;
+            _ = cancelled => {}
+            response = execute(&core, batch, protocol, &body) => {
+                core.forwarded.0.lock().remove(&key);
+                responder.send(response);
+            }
+        }
+    });
+}
+
+/// Executes the requests in order, and returns the response.
+async fn execute(core: &ServerContext, mut batch: Batch, protocol: Protocol, body: &[u8]) -> Bytes {
     // No limit here: the size of the message was limited already.
     let mut decoder = Decoder::new(Limits {
         // The payload of `RESTORE` is a little longer than its value.
@@ -36,9 +77,6 @@ pub(crate) async fn serve(core: Arc<ServerContext>, mut body: Bytes, responder: 
         request_bytes_max: usize::MAX,
         ..Limits::DEFAULT
     });
-    let mut batch = Batch::new(&core, Origin::Peer);
-    batch.set_forwarded(fence, deadline_after(remaining_ms));
-    batch.select(database);
     let mut replies = ForwardedReplies::default();
     let mut at = 0;
     batch.begin(protocol);
@@ -48,7 +86,7 @@ pub(crate) async fn serve(core: Arc<ServerContext>, mut body: Bytes, responder: 
         let args = request.args();
         let Ok(command) = scatterhoard_command::parse(args, batch.wall()) else { break };
         if let Queued::FinishFirst = batch.add(args, &command, range.clone()) {
-            replies.finish(&mut batch, &body, protocol).await;
+            replies.finish(&mut batch, body, protocol).await;
             if replies.must_stop() {
                 break;
             }
@@ -58,14 +96,14 @@ pub(crate) async fn serve(core: Arc<ServerContext>, mut body: Bytes, responder: 
             }
         }
         if batch.is_full() {
-            replies.finish(&mut batch, &body, protocol).await;
+            replies.finish(&mut batch, body, protocol).await;
             if replies.must_stop() {
                 break;
             }
         }
     }
-    replies.finish(&mut batch, &body, protocol).await;
-    responder.send(replies.bytes.freeze());
+    replies.finish(&mut batch, body, protocol).await;
+    replies.bytes.freeze()
 }
 
 #[derive(Default)]

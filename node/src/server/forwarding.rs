@@ -40,6 +40,8 @@ pub(super) struct Pipeline {
 }
 
 /// Sends a pipeline at once. Commands that are [`Outcome::NotDone`] can be retried in order. No read is in doubt.
+///
+/// Dropping the future cancels the commands that are still queued at the leader, if it gets the message in time.
 pub(super) fn send(
     core: &Arc<ServerContext>,
     (database, protocol): (Database, Protocol),
@@ -54,10 +56,13 @@ pub(super) fn send(
         };
         let response =
             forward::send(core, (node, database), protocol, (count, &requests), &fence, respond_by);
-        (Request { core: Arc::clone(core), protocol, fence, commands }, response)
+        (
+            Request { core: Arc::clone(core), protocol, fence, commands, awaited_node: Some(node) },
+            response,
+        )
     });
     async move {
-        let Some((request, response)) = sent else { return all_with(Outcome::NotDone, count) };
+        let Some((mut request, response)) = sent else { return all_with(Outcome::NotDone, count) };
         let from_successors = async {
             sleep(CHECK_INTERVAL).await;
             Box::pin(request.replies_from_successors()).await
@@ -67,6 +72,7 @@ pub(super) fn send(
             replies = response => replies,
             replies = from_successors => return replies,
         };
+        request.awaited_node = None;
         if replies.iter().any(|(outcome, _)| *outcome == Outcome::InDoubt) {
             let _late = timeout_at(deadline, Box::pin(request.resolve(&mut replies))).await;
             keep_order(&request.commands, &mut replies);
@@ -93,6 +99,16 @@ struct Request {
     protocol: Protocol,
     fence: Fence,
     commands: Vec<(PartitionId, Effect)>,
+    /// The node that has it, until its response arrives or is lost.
+    awaited_node: Option<NodeId>,
+}
+
+impl Drop for Request {
+    fn drop(&mut self) {
+        if let Some(node) = self.awaited_node {
+            forward::cancel(&self.core, node, self.fence.request);
+        }
+    }
 }
 
 impl Request {

@@ -105,3 +105,22 @@ fn a_counter_is_exact_whenever_its_leader_fails() {
         assert_eq!(send(&mut cluster, (leader % 3 + 1, 1), "GET n"), "8");
     }
 }
+
+#[test]
+fn a_pop_that_is_queued_at_the_leader_is_cancelled_when_its_client_disconnects() {
+    const MOMENT: Duration = Duration::from_millis(50);
+    let (mut cluster, leader) = cluster(1862, 3, 1);
+    let [writer, worker] = [leader, leader % 3 + 1].map(|node| connect(&mut cluster, node, 1));
+    assert_eq!(cluster.send_command(&writer, "DEL {k}"), "1");
+    cluster.send_without_reply(&worker, "BLPOP {k} 0");
+    cluster.wait(MOMENT);
+    // The push wakes the worker, but its entry remains in progress.
+    cluster.hold_tasks_at(leader, Failpoint::BeforeReply);
+    cluster.send_without_reply(&writer, "RPUSH {k} job");
+    cluster.wait(MOMENT);
+    cluster.close_connection(&worker);
+    cluster.wait(MOMENT);
+    cluster.resume(leader);
+    cluster.wait(MOMENT);
+    assert_eq!(send(&mut cluster, (leader, 1), "LRANGE {k} 0 -1"), "[job]");
+}

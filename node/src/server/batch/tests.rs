@@ -128,7 +128,7 @@ async fn forward(node: &Node, terms: Vec<(PartitionId, LeaderTerm)>, requests: &
     Fence { request: RequestId { time: UnixMillis::new(1), nonce: 0 }, terms }.encode(&mut body);
     body.extend(requests);
     let (responder, response) = Responder::local();
-    forwarded::serve(Arc::clone(&node.core), body.into(), responder).await;
+    forwarded::start(&node.core, NodeId::new(1), body.into(), responder);
     response.await.unwrap().unwrap()
 }
 

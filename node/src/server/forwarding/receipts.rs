@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes};
-use scatterhoard_cluster::{ConnectionClass, Target};
+use scatterhoard_cluster::ConnectionClass;
 use scatterhoard_command::encode_reply;
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_store::RecordedReply;
 use tokio::time::Instant;
 
-use crate::peer::forward::{Fence, VERSION, decode_protocol, encode_protocol};
+use crate::peer::forward::{Fence, VERSION, decode_protocol, encode_protocol, target_of};
 use crate::peer::kind::RequestKind;
 use crate::server::context::ServerContext;
 
@@ -52,8 +52,7 @@ pub(super) async fn ask(core: &ServerContext, fence: &Fence, protocol: Protocol)
     }
     let mut body = vec![VERSION, encode_protocol(protocol)];
     fence.encode(&mut body);
-    let target =
-        Target { node, addr: core.cluster_map.newest()?.members.get(&node)?.endpoints.peer };
+    let target = target_of(core, node)?;
     let (kind, deadline) = (RequestKind::Receipts.number(), Instant::now() + ANSWER_TIMEOUT);
     let response = core.peers.call(target, ConnectionClass::Bulk, kind, body.into(), deadline);
     decode_answer(response.await.ok()?)
