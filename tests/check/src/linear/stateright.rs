@@ -44,6 +44,8 @@ impl Keyspace {
     fn incr(&mut self, key: &Bytes, by: i64) -> Answer {
         let text = self.value(key).unwrap_or_else(|| "0".into());
         let number = std::str::from_utf8(&text).ok().and_then(|text| text.parse::<i64>().ok());
+        // Redis rejects other forms of a number, such as "01".
+        let number = number.filter(|number| text == number.to_string());
         let Some(sum) = number.and_then(|number| number.checked_add(by)) else {
             return Answer::Failed;
         };
