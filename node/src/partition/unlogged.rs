@@ -29,6 +29,12 @@ impl Partition {
         (fence, now): (Option<&Fence>, Instant),
     ) -> Option<Reply<'static>> {
         self.group.sole_after()?;
+        // Before the store is locked: a change of the leadership takes these locks in this order.
+        let is_expected =
+            |it| self.forwarded_writes(it, Vec::new()).expects(self.group.leader_term());
+        if !fence.is_none_or(is_expected) {
+            return None;
+        }
         let mut store = self.store.lock();
         // The proposer holds the clock while it depends on the state, and only the proposer evicts.
         let needs_proposer = self.clock.is_held() || self.memory.pressure().excess_bytes > 0;
@@ -39,9 +45,6 @@ impl Partition {
             return None;
         }
         if let Some(fence) = fence {
-            if !self.forwarded_writes(fence, Vec::new()).expects(self.group.leader_term()) {
-                return None;
-            }
             store.skip_receipts(fence.request.time);
         }
         let (step, time) = (self.step(slot, write), self.time(now));

@@ -49,6 +49,9 @@ pub(crate) enum Outcome {
     NotDone,
     /// Cancelled at its deadline, before it was started. No effect, and it is not retried.
     Cancelled,
+    /// A write that a later leader does not have. It may be retried. If the retry is rejected, the outcome is unknown: a
+    /// recovery after quorum loss may use the log of the previous leader.
+    NotCommitted,
     /// Unknown outcome.
     InDoubt,
 }

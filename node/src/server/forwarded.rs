@@ -130,7 +130,7 @@ impl ForwardedReplies {
             self.bytes.put_u8(match outcome {
                 Outcome::Done => 0,
                 Outcome::NotDone => 1,
-                Outcome::InDoubt => 2,
+                Outcome::InDoubt | Outcome::NotCommitted => 2,
                 Outcome::Cancelled => 3,
             });
             self.bytes.put_u32(u32::try_from(length).expect("replies are limited below 4 GiB"));

@@ -39,7 +39,7 @@ pub(super) struct Pipeline {
     pub(super) has_atomic: bool,
 }
 
-/// Sends a pipeline at once. Commands that are [`Outcome::NotDone`] can be retried in order. No read is in doubt.
+/// Sends a pipeline at once. Commands that may be retried can be retried in order. No read is in doubt.
 ///
 /// Dropping the future cancels the commands that are still queued at the leader, if it gets the message in time.
 pub(super) fn send(
@@ -63,17 +63,20 @@ pub(super) fn send(
     });
     async move {
         let Some((mut request, response)) = sent else { return all_with(Outcome::NotDone, count) };
-        let from_successors = async {
+        let mut from_successors = Replies::new();
+        let successors_know_all = async {
             sleep(CHECK_INTERVAL).await;
-            Box::pin(request.replies_from_successors()).await
+            Box::pin(request.ask_successors(&mut from_successors)).await;
         };
         let mut replies = tokio::select! {
             biased;
             replies = response => replies,
-            replies = from_successors => return replies,
+            () = successors_know_all => all_with(Outcome::InDoubt, count),
         };
         request.awaited_node = None;
         if replies.iter().any(|(outcome, _)| *outcome == Outcome::InDoubt) {
+            let known = replies.iter_mut().zip(from_successors);
+            known.filter(|(it, _)| it.0 == Outcome::InDoubt).for_each(|(it, known)| *it = known);
             let _late = timeout_at(deadline, Box::pin(request.resolve(&mut replies))).await;
             keep_order(&request.commands, &mut replies);
         }
@@ -112,22 +115,21 @@ impl Drop for Request {
 }
 
 impl Request {
-    /// Waits until all partitions have new leaders, and these know all outcomes. A leader that is suspended or cut off
-    /// does not close its connections, so its response would only time out.
-    async fn replies_from_successors(&self) -> Replies {
+    /// Waits until all partitions have new leaders, and collects their answers. Returns only if these make the response
+    /// unnecessary. A leader that is suspended or cut off does not close its connections, so that would only time out.
+    async fn ask_successors(&self, replies: &mut Replies) {
         let has_ended = |&(partition, term): &(PartitionId, LeaderTerm)| {
             self.core.routing.load().leadership_of(partition).is_some_and(|(_, it)| it != term)
         };
         let mut routes = self.core.routing.subscribe();
         let _stopped = routes.wait_for(|_| self.fence.terms.iter().all(has_ended)).await.is_err();
-        let mut replies = all_with(Outcome::InDoubt, self.commands.len());
-        self.resolve(&mut replies).await;
-        keep_order(&self.commands, &mut replies);
-        if replies.iter().any(|(it, _)| matches!(it, Outcome::InDoubt | Outcome::Cancelled)) {
-            // The previous leader may still respond, and knows more.
-            std::future::pending::<()>().await;
+        *replies = all_with(Outcome::InDoubt, self.commands.len());
+        self.resolve(replies).await;
+        let mut ordered = replies.clone();
+        keep_order(&self.commands, &mut ordered);
+        if ordered.iter().any(|(it, _)| matches!(it, Outcome::InDoubt | Outcome::Cancelled)) {
+            std::future::pending().await
         }
-        replies
     }
 
     /// Asks the leaders about the writes in doubt, until further answers would not help.
@@ -170,30 +172,43 @@ impl Request {
             match answer.replies.get(&position) {
                 Some(recorded) if recorded.is_empty() => {}
                 Some(recorded) => (*outcome, *reply) = (Outcome::Done, recorded.clone()),
-                None if answer.certainty == Certainty::Complete => *outcome = Outcome::NotDone,
+                None if answer.certainty == Certainty::Complete && command.1 == Effect::Writes => {
+                    *outcome = Outcome::NotCommitted
+                }
                 None => {}
             }
         }
     }
 }
 
-/// Selects the commands without effect that are retried, and cancels the others. A retry must not see the effect of a
-/// later write to its partition, and a retried write would be missing in a later reply.
+/// Prevents the retry of commands that a later one has overtaken. A retry must not see the effect of a later write to its
+/// partition, and a retried write would be missing in a later reply.
 fn keep_order(commands: &[(PartitionId, Effect)], replies: &mut Replies) {
     let (mut written, mut answered) = (BTreeSet::new(), BTreeSet::new());
     for (&(partition, effect), (outcome, _)) in commands.iter().zip(replies).rev() {
-        match (effect, *outcome) {
-            (Effect::Reads, Outcome::NotDone | Outcome::InDoubt)
-            | (Effect::Writes, Outcome::NotDone) => {
-                let is_overtaken = written.contains(&partition)
-                    || effect == Effect::Writes && answered.contains(&partition);
-                *outcome = if is_overtaken { Outcome::Cancelled } else { Outcome::NotDone };
+        let is_overtaken = written.contains(&partition)
+            || effect == Effect::Writes && answered.contains(&partition);
+        *outcome = match (effect, *outcome) {
+            (Effect::Reads, Outcome::InDoubt) | (_, Outcome::NotDone) if is_overtaken => {
+                Outcome::Cancelled
             }
-            (Effect::Writes, Outcome::Done | Outcome::InDoubt) => drop(written.insert(partition)),
-            (Effect::Reads, Outcome::Done) => drop(answered.insert(partition)),
-            (_, Outcome::Cancelled) => {}
+            (Effect::Reads, Outcome::InDoubt) => Outcome::NotDone,
+            (_, Outcome::NotCommitted) if is_overtaken => Outcome::InDoubt,
+            (_, other) => other,
+        };
+        if matches!(outcome, Outcome::Done | Outcome::InDoubt) {
+            match effect {
+                Effect::Writes => written.insert(partition),
+                Effect::Reads => answered.insert(partition),
+            };
         }
     }
+}
+
+/// Returns true if a reply reports that a write was not logged.
+pub(super) fn is_rejection(reply: &[u8]) -> bool {
+    let codes = ["-CLUSTERDOWN", "-NOREPLICAS", "-OOM", "-BUSY ", "-EXECABORT"];
+    codes.iter().any(|code| reply.starts_with(code.as_bytes()))
 }
 
 #[cfg(test)]
@@ -201,7 +216,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::Effect::{Reads, Writes};
-    use super::Outcome::{Cancelled, Done, InDoubt, NotDone};
+    use super::Outcome::{Cancelled, Done, InDoubt, NotCommitted, NotDone};
     use super::*;
 
     #[track_caller]
@@ -224,6 +239,8 @@ mod tests {
     #[test]
     fn a_write_is_not_retried_after_a_later_command_of_its_partition() {
         check(&[(0, Writes, NotDone), (0, Writes, Done)], &[Cancelled, Done]);
+        check(&[(0, Writes, NotCommitted), (0, Writes, Done)], &[InDoubt, Done]);
+        check(&[(0, Writes, NotCommitted), (0, Reads, InDoubt)], &[NotCommitted, NotDone]);
         check(&[(0, Writes, NotDone), (0, Reads, Done)], &[Cancelled, Done]);
         check(&[(0, Writes, NotDone), (0, Writes, Cancelled)], &[NotDone, Cancelled]);
         check(&[(0, Writes, NotDone), (1, Writes, Done)], &[NotDone, Done]);

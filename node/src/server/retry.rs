@@ -336,6 +336,22 @@ impl RetryingExecutor {
 
     /// Serves an operation on one slot. `args` is the whole request, if it contains only this operation.
     async fn serve_one(&self, slot: Slot, op: &Op<'_>, args: Option<Args<'_>>) -> OpOutcome {
+        let mut may_be_logged = false;
+        let served = self.attempt_until_served((slot, op, args), &mut may_be_logged).await;
+        let is_rejected = match &served {
+            OpOutcome::Reply(_) => false,
+            OpOutcome::Encoded(reply) => forwarding::is_rejection(reply),
+            OpOutcome::Refused(_) | OpOutcome::Cancelled => true,
+        };
+        if may_be_logged && is_rejected { OpOutcome::Refused(ErrorReply::InDoubt) } else { served }
+    }
+
+    /// Sets `may_be_logged` after an attempt that is [`Outcome::NotCommitted`].
+    async fn attempt_until_served(
+        &self,
+        (slot, op, args): (Slot, &Op<'_>, Option<Args<'_>>),
+        may_be_logged: &mut bool,
+    ) -> OpOutcome {
         let (mut routes, mut deadline) = (self.core.routing.subscribe(), self.leader_deadline);
         loop {
             if Instant::now() >= self.start_deadline {
@@ -351,7 +367,7 @@ impl RetryingExecutor {
                 Route::Remote { node, .. } => match self.origin {
                     Origin::Cluster => Some(OpOutcome::Refused(self.core.moved(slot, node))),
                     Origin::AnyKey | Origin::Peer => {
-                        match self.serve_remote((node, slot), op, args).await {
+                        match self.serve_remote((node, slot), op, args, may_be_logged).await {
                             // The failover may have used up the time to wait for a leader.
                             None if routes.has_changed().unwrap_or(false) => continue,
                             served => served,
@@ -480,6 +496,7 @@ impl RetryingExecutor {
         (node, slot): (NodeId, Slot),
         op: &Op<'_>,
         args: Option<Args<'_>>,
+        may_be_logged: &mut bool,
     ) -> Option<OpOutcome> {
         if !self.has_room(0) {
             return Some(OpOutcome::Refused(ErrorReply::ReplyTooBig));
@@ -514,6 +531,10 @@ impl RetryingExecutor {
                 })
             }
             Some((Outcome::NotDone, _)) => None,
+            Some((Outcome::NotCommitted, _)) => {
+                *may_be_logged = true;
+                None
+            }
             Some((Outcome::Cancelled, _)) => Some(OpOutcome::Cancelled),
             Some((Outcome::InDoubt, _)) | None => op.failure(WriteError::InDoubt),
         }

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use crate::codec::{FieldReader, put_bytes, put_count};
 use crate::{CorruptEntry, OpError, Reply, Store, UnixMillis, reply_bytes};
 
-/// Maximum memory of the receipts of one replica: about 13,000 short replies. Only the writes that were in progress
+/// Maximum memory of the receipts of one replica: about 12,000 short replies. Only the writes that were in progress
 /// when the leader failed are needed.
 const RECEIPTS_BYTES_MAX: usize = 1 << 20;
 
@@ -123,6 +123,8 @@ struct Record {
     request: RequestId,
     position: u32,
     reply: RecordedReply,
+    /// The latest time of any request up to this record. It never decreases, unlike the time of the request.
+    latest: UnixMillis,
 }
 
 /// The receipts of one replica.
@@ -151,7 +153,7 @@ impl Receipts {
                 [] => RecordedReply::Unknown,
                 _ => RecordedReply::Encoded(reply.into()),
             };
-            self.push(Record { request: *request, position, reply });
+            self.push(*request, position, reply);
         }
     }
 
@@ -163,18 +165,18 @@ impl Receipts {
             _ if reply_bytes(reply) > REPLY_BYTES_MAX => RecordedReply::Unknown,
             _ => RecordedReply::Step(reply.clone()),
         };
-        self.push(Record { request, position, reply });
+        self.push(request, position, reply);
     }
 
-    fn push(&mut self, record: Record) {
-        self.bytes += record.reply.bytes();
+    fn push(&mut self, request: RequestId, position: u32, reply: RecordedReply) {
+        self.bytes += reply.bytes();
         while self.bytes > RECEIPTS_BYTES_MAX
             && let Some(oldest) = self.records.pop_front()
         {
             self.bytes -= oldest.reply.bytes();
             self.discarded_until = self.discarded_until.max(oldest.request.time);
         }
-        self.records.push_back(record);
+        self.records.push_back(Record { request, position, reply, latest: self.latest });
     }
 
     pub(crate) fn latest(&self) -> UnixMillis {
@@ -183,10 +185,12 @@ impl Receipts {
 }
 
 impl Store {
-    /// The recorded replies to the commands of a request. Examines all receipts.
+    /// The recorded replies to the commands of a request. Examines the receipts since it was sent.
     #[must_use]
     pub fn recorded_replies(&self, request: RequestId) -> RecordedReplies<'_> {
-        let records = self.receipts.records.iter().filter(|record| record.request == request);
+        let first = self.receipts.records.partition_point(|record| record.latest < request.time);
+        let records =
+            self.receipts.records.range(first..).filter(|record| record.request == request);
         RecordedReplies {
             replies: records.map(|record| (record.position, &record.reply)).collect(),
             is_complete: request.time > self.receipts.discarded_until,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::Cluster;
+use scatterhoard_tests::sim::{Cluster, Port};
 
 use super::databases::{connect, leader_of, send};
 
@@ -123,4 +123,32 @@ fn a_pop_that_is_queued_at_the_leader_is_cancelled_when_its_client_disconnects()
     cluster.resume(leader);
     cluster.wait(MOMENT);
     assert_eq!(send(&mut cluster, (leader, 1), "LRANGE {k} 0 -1"), "[job]");
+}
+
+#[test]
+fn a_write_gets_its_reply_although_an_earlier_read_cannot_be_retried() {
+    let (mut cluster, leader) = cluster(1863, 5, 0);
+    let voters = cluster.voters_of("k");
+    let node = (1..=5).find(|node| voters.iter().all(|(voter, _)| voter != node));
+    let connection = connect(&mut cluster, node.expect("three nodes have a replica"), 0);
+    cluster.pause_at(leader, Failpoint::BeforeReply);
+    let replies = cluster.send_command(&connection, "LLEN {k}\nLPOP {k}");
+    assert_eq!(replies, "-CLUSTERDOWN Hash slot not served\na");
+}
+
+#[test]
+fn a_rejected_retry_has_an_unknown_outcome() {
+    for commands in ["RPUSH {k} d", "EVAL return(redis.call('RPUSH','{k}','d')) 0"] {
+        let (mut cluster, leader) = cluster(1864, 3, 0);
+        let connection = connect(&mut cluster, leader % 3 + 1, 0);
+        cluster.pause_at(leader, Failpoint::BeforePropose);
+        let client = cluster.spawn_command(&connection, commands);
+        cluster.wait(Duration::from_millis(50));
+        for node in (1..=3).filter(|&node| node != leader) {
+            let admin = cluster.open_connection(node, Port::Cluster);
+            let limit = "CONFIG SET maxmemory-policy noeviction maxmemory 1";
+            assert_eq!(cluster.send_command(&admin, limit), "OK");
+        }
+        assert!(cluster.wait_task(&client).starts_with("-INDOUBT"), "{commands}");
+    }
 }

@@ -116,13 +116,13 @@ impl Batch {
                 PartKind::Remote { batch, index } => put_forwarded(&forwarded[batch], index, out),
             };
             let outcome = match outcome {
-                Outcome::NotDone => {
+                Outcome::NotDone | Outcome::NotCommitted => {
                     if let Some(fence) = &self.fence {
                         executor.set_forwarded(fence, self.position_of(number));
                     }
                     let own = self.own_requests.get(&number).map(Vec::as_slice);
                     let request = own.unwrap_or(&buffer[part.request]);
-                    Box::pin(self.retry(&mut executor, (&part.kind, request), out)).await
+                    Box::pin(self.retry(&mut executor, (&part.kind, request, outcome), out)).await
                 }
                 Outcome::Done | Outcome::Cancelled | Outcome::InDoubt => {
                     self.put_failure(&outcome, out);
@@ -138,7 +138,7 @@ impl Batch {
     async fn retry(
         &self,
         executor: &mut retry::RetryingExecutor,
-        (kind, request): (&PartKind, &[u8]),
+        (kind, request, first): (&PartKind, &[u8], Outcome),
         out: &mut Vec<u8>,
     ) -> Outcome {
         if self.origin == Origin::Peer && matches!(kind, PartKind::Evaluated { .. }) {
@@ -152,6 +152,10 @@ impl Batch {
             .any(|code| out[before..].starts_with(code.as_bytes()));
         if self.origin != Origin::Peer && !is_late {
             executor.renew_deadlines();
+        }
+        if first == Outcome::NotCommitted && forwarding::is_rejection(&out[before..]) {
+            out.truncate(before);
+            self.put_failure(&Outcome::InDoubt, out);
         }
         outcome
     }
@@ -174,7 +178,7 @@ impl Batch {
         let error = match outcome {
             Outcome::Cancelled => ErrorReply::ClusterDown,
             Outcome::InDoubt => ErrorReply::InDoubt,
-            Outcome::Done | Outcome::NotDone => return,
+            Outcome::Done | Outcome::NotDone | Outcome::NotCommitted => return,
         };
         if self.origin != Origin::Peer {
             put_error_reply(&mut Encoder::new(out, self.protocol), &error);

@@ -56,7 +56,7 @@ async fn serve(executor: &RetryingExecutor, args: &[&[u8]]) -> (&'static str, Ve
         Outcome::Done => "done",
         Outcome::NotDone => "not done",
         Outcome::Cancelled => "cancelled",
-        Outcome::InDoubt => "in doubt",
+        Outcome::InDoubt | Outcome::NotCommitted => "in doubt",
     };
     (outcome, out)
 }
