@@ -13,6 +13,11 @@ use tokio_util::sync::CancellationToken;
 pub trait WallClock: Send + Sync + 'static {
     /// The current time. It may be wrong and may jump.
     fn now(&self) -> UnixMillis;
+
+    /// As [`Self::now`], and the part of that millisecond that has passed.
+    fn now_with_fraction(&self) -> (UnixMillis, Duration) {
+        (self.now(), Duration::ZERO)
+    }
 }
 
 /// The system's wall clock.
@@ -20,10 +25,16 @@ pub trait WallClock: Send + Sync + 'static {
 pub struct SystemClock;
 
 impl WallClock for SystemClock {
-    #[expect(clippy::disallowed_methods, reason = "the only place that reads the system clock")]
     fn now(&self) -> UnixMillis {
+        self.now_with_fraction().0
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the only place that reads the system clock")]
+    fn now_with_fraction(&self) -> (UnixMillis, Duration) {
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        UnixMillis::new(since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0)))
+        let since = since.unwrap_or_default();
+        let millis = UnixMillis::new(u64::try_from(since.as_millis()).unwrap_or(0));
+        (millis, Duration::from_nanos((since.subsec_nanos() % 1_000_000).into()))
     }
 }
 
@@ -39,7 +50,7 @@ impl WallClock for SystemClock {
 /// deadlines.
 pub(crate) struct SyncedClock {
     own: Arc<dyn WallClock>,
-    /// Time of the last synchronization and the cluster time at that moment.
+    /// A cluster time, and the instant at which that millisecond began.
     sync: ArcSwapOption<(Instant, UnixMillis)>,
     synced: CancellationToken,
 }
@@ -73,7 +84,8 @@ impl SyncedClock {
 
     /// Uses this node's clock as the cluster time, since no other clock is available.
     pub(crate) fn use_own_clock(&self, now: Instant) {
-        self.set_cluster_time(now, self.own.now());
+        let (own, fraction) = self.own.now_with_fraction();
+        self.set_cluster_time(now.checked_sub(fraction).unwrap_or(now), own);
     }
 
     /// Synchronizes the clock with the readings of other members at `now`. `members_count` is the number of
@@ -93,7 +105,7 @@ impl SyncedClock {
         others: &[ClockReading],
         members_count: usize,
     ) -> Option<i64> {
-        let own = self.own.now();
+        let (own, fraction) = self.own.now_with_fraction();
         let mut clocks: Vec<_> = others.iter().map(|other| other.own).chain([own]).collect();
         clocks.sort_unstable();
         let (lower, upper) = (clocks[(clocks.len() - 1) / 2], clocks[clocks.len() / 2]);
@@ -109,13 +121,26 @@ impl SyncedClock {
             None if clocks.len() >= MEDIAN_COUNT_MIN || clocks.len() >= members_count => lower,
             None => return None,
         };
-        self.set_cluster_time(now, agreed);
+        // A time that is kept must not be set again: each time, it would lose a part of a millisecond.
+        if self.at(now) != Some(agreed) {
+            let fraction = if agreed == own { fraction } else { Duration::ZERO };
+            self.set_cluster_time(now.checked_sub(fraction).unwrap_or(now), agreed);
+        }
         Some(signed(agreed) - signed(own))
     }
 
     /// As [`WallClock::now`], for a caller that has just read the monotonic clock.
     pub(crate) fn time_at(&self, now: Instant) -> UnixMillis {
         self.at(now).unwrap_or_else(|| self.own.now())
+    }
+
+    /// The time at `now`, after the instant at which that millisecond began.
+    pub(crate) fn last_tick(&self, now: Instant) -> (Instant, UnixMillis) {
+        let Some(&(start, time)) = self.sync.load().as_deref() else {
+            return (now, self.own.now());
+        };
+        let since_ms = u64::try_from(now.saturating_duration_since(start).as_millis()).unwrap_or(0);
+        (start + Duration::from_millis(since_ms), time.plus(since_ms))
     }
 
     fn set_cluster_time(&self, now: Instant, time: UnixMillis) {
@@ -162,7 +187,7 @@ const HELD: u64 = 1 << 63;
 #[derive(Debug)]
 pub(crate) struct PartitionClock {
     origin: Instant,
-    /// Partition time at `origin`, in milliseconds. May be negative in theory.
+    /// Partition time at `origin`, in microseconds. May be negative in theory.
     at_origin: AtomicI64,
     /// The latest returned time, and the flag [`HELD`].
     latest: AtomicU64,
@@ -213,7 +238,7 @@ impl PartitionClock {
         }
         let slew_ms = if ahead_ms > FAR_AHEAD_MS_MIN { SLEW_FAR_AHEAD_MS } else { SLEW_MS };
         let slew_ms = i64::try_from(ahead_ms.min(slew_ms)).unwrap_or(0);
-        self.at_origin.fetch_sub(slew_ms, Ordering::SeqCst);
+        self.at_origin.fetch_sub(slew_ms * 1000, Ordering::SeqCst);
     }
 
     /// The time at `now`; never earlier than a time returned before.
@@ -228,17 +253,18 @@ impl PartitionClock {
 
     /// The time at `now`, even while the clock is held.
     pub(crate) fn running_at(&self, now: Instant) -> UnixMillis {
-        let millis = self.at_origin.load(Ordering::Relaxed).saturating_add(self.elapsed(now));
+        let micros = self.at_origin.load(Ordering::Relaxed).saturating_add(self.elapsed_usec(now));
         let latest = self.latest.load(Ordering::SeqCst) & !HELD;
-        UnixMillis::new(u64::try_from(millis).unwrap_or(0).max(latest))
+        UnixMillis::new(u64::try_from(micros / 1000).unwrap_or(0).max(latest))
     }
 
     fn set(&self, now: Instant, time: UnixMillis) {
-        self.at_origin.store(signed(time).saturating_sub(self.elapsed(now)), Ordering::SeqCst);
+        let micros = signed(time).saturating_mul(1000);
+        self.at_origin.store(micros.saturating_sub(self.elapsed_usec(now)), Ordering::SeqCst);
     }
 
-    fn elapsed(&self, now: Instant) -> i64 {
-        let since = now.saturating_duration_since(self.origin).as_millis();
+    fn elapsed_usec(&self, now: Instant) -> i64 {
+        let since = now.saturating_duration_since(self.origin).as_micros();
         i64::try_from(since).unwrap_or(i64::MAX)
     }
 }
@@ -254,6 +280,22 @@ mod tests {
     impl WallClock for ManualClock {
         fn now(&self) -> UnixMillis {
             UnixMillis::new(self.0.load(Ordering::SeqCst))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_clocks_of_a_single_node_lose_no_fractions_of_milliseconds() {
+        let ((_, clock), start) = (clocks(1000), Instant::now());
+        clock.use_own_clock(start);
+        let partition = PartitionClock::new(start + Duration::from_micros(600), clock.now());
+        for step in 1..=1000 {
+            let now = start + Duration::from_micros(2700) * step;
+            clock.sync(now, &[], 1);
+            let (tick, time) = clock.last_tick(now);
+            partition.correct(tick, time);
+            let later = now + Duration::from_micros(500);
+            let expected = UnixMillis::new(1000 + (2700 * u64::from(step) + 500) / 1000);
+            assert_eq!((clock.time_at(later), partition.at(later)), (expected, expected));
         }
     }
 

@@ -13,7 +13,7 @@ use scatterhoard_ring::{ClusterMap, MemberState, NodeId};
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
-use crate::clock::{CORRECTION_INTERVAL, WallClock as _};
+use crate::clock::CORRECTION_INTERVAL;
 use crate::control::context::ControlContext;
 use crate::control::memory_usage::MemoryUsage;
 use crate::control::recovery;
@@ -54,7 +54,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             drain(&core, &map);
         }
         core.publish_meta();
-        let (now, wall) = (Instant::now(), core.wall.now());
+        let (now, wall) = core.wall.last_tick(Instant::now());
         for partition in core.routing.load().all_local() {
             partition.clock.correct(now, wall);
             if partition.leads() && partition.excess_bytes() > 0 {
