@@ -3,6 +3,9 @@
 //! Matching takes at most (length of pattern × length of text) steps for any pattern. Clients choose the
 //! pattern, and Redis's own matcher is exponential in the number of stars.
 
+/// A pattern with more groups of stars before its end matches nothing, as in Redis, which limits its recursion.
+const STARS_COUNT_MAX: usize = 1000;
+
 /// A pattern. All byte strings are valid.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Glob<'a>(&'a [u8]);
@@ -51,11 +54,16 @@ fn matches_by(pattern: &[u8], text: &[u8], fold: impl Fn(u8) -> u8) -> bool {
     let (mut at_pattern, mut at_text) = (0, 0);
     // The pattern position after the last star, and the text position up to which that star matches.
     let mut star: Option<(usize, usize)> = None;
+    let mut stars_count = 0;
     loop {
         if pattern.get(at_pattern) == Some(&b'*') {
             at_pattern += 1;
             if at_pattern == pattern.len() {
                 return true;
+            }
+            stars_count += usize::from(pattern[at_pattern] != b'*');
+            if stars_count > STARS_COUNT_MAX {
+                return false;
             }
             star = Some((at_pattern, at_text));
             continue;

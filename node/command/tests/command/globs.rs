@@ -60,6 +60,12 @@ fn many_stars_do_not_take_for_ever() {
     assert!(Glob::new(&pattern).matches(&text));
 }
 
+#[test]
+fn a_pattern_with_more_than_a_thousand_stars_matches_nothing() {
+    let matches = |count| Glob::new(&b"**?".repeat(count)).matches(&b"a".repeat(count));
+    assert!(matches(1000) && !matches(1001));
+}
+
 /// Simple recursive reference implementation for patterns without classes.
 fn explained(pattern: &[u8], text: &[u8]) -> bool {
     match (pattern, text) {
