@@ -113,6 +113,10 @@ fn keys_are_described_changed_and_invalidated() {
 
     assert_eq!(send("DELETE", "/api/value?key=user:1", ""), done("deleted"));
     assert_eq!(send("GET", "/api/value?key=user:1", "").0, 404);
+    cluster.client().execute_with_retries(&[b"SADD", b"set", b"member"]);
+    let (status, text) = send("GET", "/api/value?key=set", "");
+    assert!(status == 400 && text.starts_with("the value is not a string"), "{status} {text}");
+    assert_eq!(send("DELETE", "/api/value?key=set", ""), done("deleted"));
     let removed_because = |key: &str| {
         let key = get(addr, &format!("/api/key?key={key}"));
         assert_eq!(key["type"], "none", "{key:#}");

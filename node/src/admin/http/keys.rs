@@ -79,6 +79,10 @@ pub(super) async fn value(
             typed_response(StatusCode::OK, "application/octet-stream", body)
         }
         Reply::Null => no_such_key(),
+        Reply::Error(text) if text.starts_with("WRONGTYPE") => {
+            let text = "the value is not a string: /api/key shows its type, and a Redis client can read it\n";
+            text_response(StatusCode::BAD_REQUEST, text.to_owned())
+        }
         other => json_reply(&other),
     }
 }
