@@ -391,7 +391,8 @@ impl Partition {
         self.memory.pressure().is_full || self.group.is_any_follower_full()
     }
 
-    /// The step of a write for the log. The leader sets the memory limit of pending writes, and random numbers.
+    /// The step of a write for the log. The leader sets the memory limit of pending writes, random numbers, and the
+    /// size of the blocks in which streams are trimmed.
     pub(crate) fn step<'a>(&self, slot: Slot, write: &Write<'a>) -> Step<'a> {
         let write = match write {
             &Write::UpdatePending { bucket, request, .. } => Write::UpdatePending {
@@ -399,7 +400,10 @@ impl Partition {
                 request,
                 bytes_max: self.memory.pending_bucket_bytes_max(),
             },
-            other => other.clone().with_nonce(|| self.nonces_count.fetch_add(1, Ordering::Relaxed)),
+            other => other
+                .clone()
+                .with_nonce(|| self.nonces_count.fetch_add(1, Ordering::Relaxed))
+                .with_trim_block(self.memory.settings().stream_block_entries_count()),
         };
         Step { slot, write }
     }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_store::{EventFilter, Policy, UnknownEventClass};
+use scatterhoard_store::{EventFilter, Policy, Trim, UnknownEventClass};
 
 use crate::config::Config;
 
@@ -38,6 +38,9 @@ pub(crate) struct RuntimeConfig {
     slow_count_max: AtomicU64,
     latency_threshold_ms: AtomicU64,
     busy_threshold_ms: AtomicU64,
+    /// True after `CONFIG SET` of `busy_threshold_ms`.
+    is_busy_threshold_set: AtomicBool,
+    stream_block_entries_count: AtomicU64,
     password: Mutex<Option<Arc<[u8]>>>,
     /// True if there is a password. It is read without a lock.
     has_password: AtomicBool,
@@ -58,6 +61,7 @@ pub(crate) enum Setting {
     /// 0: latency is not monitored.
     LatencyThresholdMs(u64),
     BusyThresholdMs(u64),
+    StreamBlockEntriesCount(u64),
     /// 0: no limit.
     TrackedKeysMax(u64),
     /// Empty: no password.
@@ -131,6 +135,8 @@ impl RuntimeConfig {
             slow_count_max: AtomicU64::new(SLOW_COUNT_MAX),
             latency_threshold_ms: AtomicU64::new(0),
             busy_threshold_ms: AtomicU64::new(BUSY_THRESHOLD_MS),
+            is_busy_threshold_set: AtomicBool::new(false),
+            stream_block_entries_count: AtomicU64::new(Trim::BLOCK_ENTRIES_COUNT_MAX),
             password: Mutex::default(),
             has_password: AtomicBool::new(false),
         };
@@ -197,17 +203,34 @@ impl RuntimeConfig {
         self.latency_threshold_ms.load(Ordering::Relaxed)
     }
 
-    /// Time of a script in milliseconds after which writes to its partition get `BUSY` at once.
+    /// Time of a script in milliseconds after which writes to its partition get `BUSY` at once. 0: never.
     pub(crate) fn busy_threshold_ms(&self) -> u64 {
         self.busy_threshold_ms.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_busy_threshold_ms(&self, ms: u64) {
         self.busy_threshold_ms.store(ms, Ordering::Relaxed);
+        self.is_busy_threshold_set.store(true, Ordering::Relaxed);
+    }
+
+    /// Time of a script after which all clients of this node get `BUSY`. `None` unless a threshold was set.
+    pub(crate) fn node_busy_threshold(&self) -> Option<Duration> {
+        let ms = self.busy_threshold_ms();
+        (ms > 0 && self.is_busy_threshold_set.load(Ordering::Relaxed))
+            .then(|| Duration::from_millis(ms))
     }
 
     pub(crate) fn set_latency_threshold_ms(&self, ms: u64) {
         self.latency_threshold_ms.store(ms, Ordering::Relaxed);
+    }
+
+    /// Number of entries that approximate trimming removes together. Redis, `stream-node-max-entries`.
+    pub(crate) fn stream_block_entries_count(&self) -> u64 {
+        self.stream_block_entries_count.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_stream_block_entries_count(&self, count: u64) {
+        self.stream_block_entries_count.store(count, Ordering::Relaxed);
     }
 
     /// Returns true if clients have to authenticate.
@@ -250,6 +273,8 @@ impl Setting {
             }
             "latency-monitor-threshold" => parse_integer(value, 0, i64::MAX)
                 .map(|ms| Self::LatencyThresholdMs(ms.unsigned_abs())),
+            "stream-node-max-entries" => parse_integer(value, 0, i64::MAX)
+                .map(|count| Self::StreamBlockEntriesCount(count.unsigned_abs())),
             "tracking-table-max-keys" => parse_integer(value, 0, i64::MAX)
                 .map(|count| Self::TrackedKeysMax(count.unsigned_abs())),
             "notify-keyspace-events" => {

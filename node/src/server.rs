@@ -14,6 +14,7 @@ mod functions;
 pub(crate) mod internal;
 pub(crate) mod keyspace;
 pub(crate) mod listener;
+mod long_runs;
 mod plan;
 pub(crate) mod reply_size;
 pub(crate) mod retry;

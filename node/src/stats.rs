@@ -1,13 +1,14 @@
 //! Statistics of a node, for `INFO`, `SLOWLOG`, `LATENCY` and metrics.
 //!
 //! Sessions update the counters once for each batch of commands. Only hits and misses are counted for each
-//! read, in counters that threads do not share. No command takes a lock here.
+//! read, in counters that threads do not share. No successful command takes a lock here.
 
 mod commands;
 mod keyspace;
 mod latency;
 mod slow_log;
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -25,11 +26,21 @@ pub(crate) use slow_log::{SlowCommand, SlowLog};
 /// Number of samples for a rate.
 const SAMPLES_COUNT: usize = 8;
 
+/// Maximum number and length of the error codes that are not an [`ErrorCode`]. Scripts can create any.
+const OTHER_CODES_COUNT_MAX: usize = 128;
+const OTHER_CODE_BYTES_MAX: usize = 64;
+
 /// Statistics of a node.
 pub(crate) struct Stats {
     commands: CommandStats,
     keyspace: KeyspaceStats,
     errors: [AtomicU64; ErrorCode::ALL.len()],
+    /// Errors that scripts have received from commands, and not passed on to their clients.
+    caught_errors: [AtomicU64; ErrorCode::ALL.len()],
+    /// Errors with other codes, mostly from scripts. They are also counted as `ERR` in `errors`.
+    other_errors: Mutex<BTreeMap<String, u64>>,
+    /// Number and memory of the cached scripts.
+    cached_scripts: Mutex<(usize, usize)>,
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
     evicted: AtomicU64,
@@ -96,6 +107,9 @@ impl Default for Stats {
             commands: CommandStats::new(),
             keyspace: KeyspaceStats::default(),
             errors: Default::default(),
+            caught_errors: Default::default(),
+            other_errors: Mutex::default(),
+            cached_scripts: Mutex::default(),
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
             evicted: AtomicU64::new(0),
@@ -130,6 +144,16 @@ impl Stats {
         self.commands.count_calls(number, count, each);
     }
 
+    /// Counts a command that a script has executed.
+    pub(crate) fn count_script_call(&self, spec: &'static CommandSpec) {
+        self.commands.count_script_call(self.number(spec));
+    }
+
+    /// Counts an error that a script has received from a command, and not passed on.
+    pub(crate) fn count_caught_error(&self, code: ErrorCode) {
+        self.caught_errors[code as usize].fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Counts a command that was rejected before it was counted as called.
     pub(crate) fn count_rejected(&self, spec: &'static CommandSpec) {
         self.commands.count_rejected(self.number(spec));
@@ -144,6 +168,8 @@ impl Stats {
     /// failed.
     pub(crate) fn count_call_error(&self, spec: &'static CommandSpec, reply: &[u8]) {
         match ErrorCode::from_reply(reply) {
+            // Usually from a command of the script.
+            Some(ErrorCode::OutOfMemory) if !spec.needs_memory() => self.count_failed(spec),
             Some(code) if code.is_rejection() => {
                 self.commands.count_rejected_late(self.number(spec))
             }
@@ -199,7 +225,33 @@ impl Stats {
     pub(crate) fn count_error_reply(&self, reply: &[u8]) {
         if let Some(code) = ErrorCode::from_reply(reply) {
             self.count_error(code);
+            if code == ErrorCode::Err && !reply.starts_with(b"-ERR ") {
+                self.count_other_error(&reply[1..]);
+            }
         }
+    }
+
+    #[cold]
+    fn count_other_error(&self, text: &[u8]) {
+        let code = text.split(u8::is_ascii_whitespace).next().unwrap_or_default();
+        let is_valid = (1..=OTHER_CODE_BYTES_MAX).contains(&code.len())
+            && code.iter().all(|&byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        if is_valid {
+            let (code, mut counts) = (String::from_utf8_lossy(code), self.other_errors.lock());
+            if counts.len() < OTHER_CODES_COUNT_MAX || counts.contains_key(&*code) {
+                *counts.entry(code.into_owned()).or_default() += 1;
+            }
+        }
+    }
+
+    /// Records the number and the memory of the cached scripts.
+    pub(crate) fn set_cached_scripts(&self, count: usize, bytes: usize) {
+        *self.cached_scripts.lock() = (count, bytes);
+    }
+
+    /// The number and the memory of the cached scripts.
+    pub(crate) fn cached_scripts(&self) -> (usize, usize) {
+        *self.cached_scripts.lock()
     }
 
     /// Counts keys that were evicted.
@@ -349,10 +401,27 @@ impl Stats {
         counts.filter(|&(_, count)| count > 0)
     }
 
+    /// As [`Self::errors`], but as in Redis: other codes are separate from `ERR`, and caught errors are included.
+    pub(crate) fn errors_by_name(&self) -> BTreeMap<String, u64> {
+        let mut counts = self.other_errors.lock().clone();
+        let others_count: u64 = counts.values().sum();
+        for code in ErrorCode::ALL {
+            let counters = [&self.errors, &self.caught_errors];
+            let count: u64 =
+                counters.iter().map(|it| it[code as usize].load(Ordering::Relaxed)).sum();
+            let moved_count = if code == ErrorCode::Err { others_count } else { 0 };
+            if count > moved_count {
+                *counts.entry(code.name().to_owned()).or_default() += count - moved_count;
+            }
+        }
+        counts
+    }
+
     /// Resets the counters: `CONFIG RESETSTAT`.
     pub(crate) fn reset(&self) {
         self.commands.reset();
         self.keyspace.reset();
+        self.other_errors.lock().clear();
         let all = [
             &self.bytes_in,
             &self.bytes_out,
@@ -362,7 +431,7 @@ impl Stats {
             &self.reads_confirmed,
             &self.snapshots,
         ];
-        for counter in all.into_iter().chain(&self.errors) {
+        for counter in all.into_iter().chain(&self.errors).chain(&self.caught_errors) {
             counter.store(0, Ordering::Relaxed);
         }
     }
@@ -444,7 +513,7 @@ impl ErrorCode {
     }
 
     /// The code of an encoded reply; `None` if it is not an error.
-    fn from_reply(reply: &[u8]) -> Option<Self> {
+    pub(crate) fn from_reply(reply: &[u8]) -> Option<Self> {
         let word = reply.strip_prefix(b"-")?.split(|&byte| byte == b' ').next()?;
         Some(std::str::from_utf8(word).map_or(Self::Err, Self::from_text))
     }
@@ -509,6 +578,18 @@ mod tests {
         }
         let once: Vec<_> = ErrorCode::ALL.into_iter().map(|code| (code, 1)).collect();
         assert_eq!(stats.errors().collect::<Vec<_>>(), once);
+    }
+
+    #[test]
+    fn a_limited_number_of_other_error_codes_is_counted_by_name() {
+        let stats = Stats::default();
+        for reply in ["-MINE a\r\n", "-MINE\r\n", "-ERR a\r\n", "-ERR\r\n", "-a:b c\r\n"] {
+            stats.count_error_reply(reply.as_bytes());
+        }
+        assert_eq!(stats.errors_by_name(), [("ERR".into(), 3), ("MINE".into(), 2)].into());
+        (0..1000).for_each(|code| stats.count_error_reply(format!("-E{code} a").as_bytes()));
+        assert_eq!(stats.errors_by_name().len(), OTHER_CODES_COUNT_MAX);
+        assert_eq!(stats.errors_by_name().values().sum::<u64>(), 1005);
     }
 
     #[tokio::test(start_paused = true)]

@@ -150,6 +150,8 @@ pub enum ScriptCommand<'a> {
     Load(&'a [u8]),
     /// `SCRIPT EXISTS sha…`: 1 or 0 for each.
     Exists(Vec<&'a [u8]>),
+    /// `SCRIPT SHOW sha`: the source code.
+    Show(&'a [u8]),
     /// `SCRIPT FLUSH`
     Flush,
     /// `SCRIPT KILL` and `FUNCTION KILL`.

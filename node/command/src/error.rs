@@ -39,6 +39,9 @@ pub enum CommandError {
     /// An invalid use of scripts or functions: the whole text, with its code.
     #[error("{0}")]
     Scripting(String),
+    /// A script or function has run for too long, with `SCRIPT` or `FUNCTION`. Returned by the caller.
+    #[error("BUSY Redis is busy running a script. You can only call {0} KILL.")]
+    Busy(&'static str),
     /// `EVALSHA` of a script that is not cached.
     #[error("NOSCRIPT No matching script. Please use EVAL.")]
     NoScript,
@@ -157,9 +160,6 @@ pub enum CommandError {
     /// An unknown or incomplete option of `XCLAIM`, printable.
     #[error("ERR Unrecognized XCLAIM option '{0}'")]
     ClaimOption(String),
-    /// This command has the option `BLOCK` in a script.
-    #[error("ERR {0} command is not allowed with BLOCK option from scripts")]
-    BlockInScript(&'static str),
     /// This operation on sorted sets has a `numkeys` below 1.
     #[error("ERR at least 1 input key is needed for '{0}' command")]
     NoInputKeys(&'static str),

@@ -50,6 +50,8 @@ pub enum SessionCommand<'a> {
         /// Milliseconds: `[0, 2^63)`. 0 means no timeout.
         timeout_ms: u64,
     },
+    /// `WAITAOF 0 replicas milliseconds`: two zeros, because no node writes files.
+    WaitForFiles,
     /// `SUBSCRIBE`, `PSUBSCRIBE` and `SSUBSCRIBE`
     Subscribe {
         /// Kind of the names.

@@ -262,6 +262,12 @@ impl CommandSpec {
         self.flags.has(Flag::NoAuth)
     }
 
+    /// Returns true if Redis accepts the command while a script blocks the server.
+    #[must_use]
+    pub const fn is_allowed_when_busy(&self) -> bool {
+        self.flags.has(Flag::AllowBusy)
+    }
+
     /// Returns true if the command is allowed on a RESP2 connection with subscriptions.
     #[must_use]
     pub fn is_allowed_when_subscribed(&self) -> bool {

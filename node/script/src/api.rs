@@ -5,6 +5,7 @@ mod bit;
 mod cjson;
 mod cmsgpack;
 mod math;
+mod os;
 pub(crate) mod redis;
 mod register;
 mod string;
@@ -55,6 +56,7 @@ pub(crate) fn install(stack: &mut Stack<'_>, globals: Index, load_globals: Index
         ("cmsgpack", cmsgpack::FUNCTIONS),
         ("coroutine", base::COROUTINE_FUNCTIONS),
         ("math", math::FUNCTIONS),
+        ("os", os::FUNCTIONS),
         ("string", string::FUNCTIONS),
         ("struct", structs::FUNCTIONS),
         ("table", table::FUNCTIONS),
@@ -63,17 +65,16 @@ pub(crate) fn install(stack: &mut Stack<'_>, globals: Index, load_globals: Index
     }
     let module = add_module(stack, globals, "cjson", cjson::FUNCTIONS)?;
     cjson::set_constants(stack, module)?;
-    add_redis(stack, globals, redis::FUNCTIONS)?;
-    let module = add_redis(stack, load_globals, register::FUNCTIONS)?;
-    sandbox::reject_unknown_names(stack, module)
-}
-
-fn add_redis(stack: &mut Stack<'_>, globals: Index, functions: Functions) -> Result<Index> {
-    let module = add_module(stack, globals, "redis", functions)?;
+    let module = add_module(stack, globals, "redis", redis::FUNCTIONS)?;
     redis::set_constants(stack, module)?;
     stack.push_field(globals, "redis")?;
     stack.set_field(globals, "server")?;
-    Ok(module)
+    for (name, functions) in register::MODULES {
+        let module = add_module(stack, load_globals, name, functions)?;
+        redis::set_constants(stack, module)?;
+        sandbox::reject_unknown_names(stack, module)?;
+    }
+    Ok(())
 }
 
 /// Creates or extends a global table, and replaces it with a proxy. Pushes the table.

@@ -1,5 +1,7 @@
 //! The interface from a running program to the server.
 
+use std::time::Duration;
+
 use scatterhoard_resp::{Args, Encoder, Protocol};
 
 /// The server, as seen by a running program. A panic in one of the methods aborts the process.
@@ -13,6 +15,9 @@ pub trait Host {
 
     /// Receives a message of `redis.log`.
     fn log(&mut self, level: LogLevel, message: &[u8]);
+
+    /// Monotonic time since any fixed instant, for `os.clock`.
+    fn clock(&self) -> Duration;
 
     /// Returns true if the command exists, for `redis.acl_check_cmd`. `args` is not empty.
     fn has_command(&self, args: Args<'_>) -> bool;
@@ -31,6 +36,10 @@ impl<F: FnMut() -> bool> Host for LoadHost<F> {
     }
 
     fn log(&mut self, _: LogLevel, _: &[u8]) {}
+
+    fn clock(&self) -> Duration {
+        Duration::ZERO
+    }
 
     fn has_command(&self, _: Args<'_>) -> bool {
         false

@@ -1,7 +1,7 @@
 //! `INFO`: the sections and fields of Redis, with CR LF line ends.
 //!
-//! Contains the fields that clients, exporters and dashboards read. Fields of missing features (files,
-//! scripts, channels) are 0 if tools expect them, and omitted otherwise.
+//! Contains the fields that clients, exporters and dashboards read. Fields of missing features (such as
+//! files) are 0 if tools expect them, and omitted otherwise.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -209,8 +209,9 @@ fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("total_system_memory", system);
     lines.put("total_system_memory_human", human_bytes(system));
     lines.put("used_memory_lua", 0);
-    lines.put("used_memory_scripts", 0);
-    lines.put("number_of_cached_scripts", 0);
+    let (scripts_count, scripts_bytes) = core.stats.cached_scripts();
+    lines.put("used_memory_scripts", scripts_bytes);
+    lines.put("number_of_cached_scripts", scripts_count);
     lines.put("maxmemory", max);
     lines.put("maxmemory_human", human_bytes(max));
     lines.put("maxmemory_policy", core.settings.policy());
@@ -242,11 +243,19 @@ pub(crate) fn last_save_secs(core: &AdminContext) -> u64 {
     core.started_at.millis() / 1000
 }
 
+/// Number of write commands that clients and scripts on this node have executed without an error.
+fn writes_count(core: &AdminContext) -> u64 {
+    let is_write =
+        |name| scatterhoard_command::commands().any(|it| it.is_write() && it.name == name);
+    let writes = core.stats.commands().into_iter().filter(|count| is_write(count.name));
+    writes.map(|count| (count.calls + count.script_calls).saturating_sub(count.failed)).sum()
+}
+
 /// There are no files: nothing is loaded or saved.
 fn persistence(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("loading", 0);
     lines.put("async_loading", 0);
-    lines.put("rdb_changes_since_last_save", 0);
+    lines.put("rdb_changes_since_last_save", writes_count(core));
     lines.put("rdb_bgsave_in_progress", 0);
     lines.put("rdb_last_save_time", last_save_secs(core));
     lines.put("rdb_last_bgsave_status", "ok");
@@ -264,7 +273,7 @@ fn persistence(core: &AdminContext, _: Origin, lines: &mut Lines) {
 fn stats(core: &AdminContext, _: Origin, lines: &mut Lines) {
     let (stats, Rates { commands, bytes_in, bytes_out }) = (&core.stats, core.stats.rates());
     let clients = core.client_registry.stats();
-    let errors: u64 = stats.errors().map(|(_, count)| count).sum();
+    let errors: u64 = stats.errors_by_name().values().sum();
     lines.put("total_connections_received", clients.admitted_count);
     lines.put("total_commands_processed", stats.commands_count());
     lines.put("instantaneous_ops_per_sec", commands.round() as u64);
@@ -335,7 +344,8 @@ fn cpu(_: &AdminContext, _: Origin, lines: &mut Lines) {
 
 fn commands(core: &AdminContext, _: Origin, lines: &mut Lines) {
     for count in core.stats.commands() {
-        let CommandCount { name, calls, usec, rejected, failed, .. } = count;
+        let CommandCount { name, calls, script_calls, usec, rejected, failed, .. } = count;
+        let calls = calls + script_calls;
         let each = usec as f64 / calls.max(1) as f64;
         lines.put(
             format_args!("cmdstat_{name}"),
@@ -359,8 +369,8 @@ fn latencies(core: &AdminContext, _: Origin, lines: &mut Lines) {
 }
 
 fn errors(core: &AdminContext, _: Origin, lines: &mut Lines) {
-    for (code, count) in core.stats.errors() {
-        lines.put(format_args!("errorstat_{}", code.name()), format_args!("count={count}"));
+    for (code, count) in core.stats.errors_by_name() {
+        lines.put(format_args!("errorstat_{code}"), format_args!("count={count}"));
     }
 }
 

@@ -113,6 +113,11 @@ fn pubsub(page: &mut MetricsPage, core: &AdminContext) {
 fn clients(page: &mut MetricsPage, core: &AdminContext) {
     let clients = core.client_registry.stats();
     page.gauge("hoard_clients", "Connected clients.", clients.count);
+    page.gauge(
+        "hoard_clients_blocked",
+        "Clients that wait in a blocking command.",
+        clients.blocked_count,
+    );
     page.counter("hoard_clients_total", "Accepted clients.", clients.admitted_count);
     page.counter("hoard_clients_rejected_total", "Rejected clients.", clients.rejected_count);
     page.counter(
@@ -341,7 +346,7 @@ fn commands(page: &mut MetricsPage, core: &AdminContext) {
     }
     let name = "hoard_command_duration_seconds";
     page.family(name, "histogram", "Duration of commands, by name.");
-    for command in &counts {
+    for command in counts.iter().filter(|command| command.calls > 0) {
         page.command_duration(name, command);
     }
 }
@@ -437,6 +442,7 @@ mod tests {
         let mut command = CommandCount {
             name: "get",
             calls: 7,
+            script_calls: 0,
             usec: 3_500_000,
             rejected: 0,
             failed: 0,

@@ -28,6 +28,10 @@ pub(crate) trait Job: Send {
     /// Returns true if it publishes messages when it completes.
     fn has_messages(&self) -> bool;
 
+    /// Returns true if the evaluation has registered keys for its client's tracking. An earlier write of the job ends
+    /// that tracking when it is applied, so the client needs the invalidations for its own writes.
+    fn has_tracked_keys(&self) -> bool;
+
     /// The effects are committed. Returns the encoded replies as bulk strings. Requests after the last reply were
     /// not executed.
     fn complete(self: Box<Self>) -> Vec<Reply<'static>>;

@@ -19,6 +19,10 @@ use crate::runtime_config::RuntimeConfig;
 /// `maxmemory` (see `sweeper.rs`).
 const RECLAIMABLE_BYTES_MIN: u64 = 10 << 20;
 
+/// A lower limit is always exceeded, even without keys. Redis counts its own memory, so that `maxmemory 1` is the
+/// usual way to reject all writes that need memory.
+const LIMIT_BYTES_MIN: u64 = 64;
+
 /// Memory used by the replicas on this node.
 pub(crate) struct NodeMemory {
     settings: Arc<RuntimeConfig>,
@@ -133,6 +137,18 @@ impl NodeMemory {
         }
     }
 
+    /// Returns true if this node rejects writes that need memory.
+    pub(crate) fn is_full(&self) -> bool {
+        match self.settings.maxmemory() {
+            0 => false,
+            1..LIMIT_BYTES_MIN => true,
+            limit => {
+                self.used_bytes().saturating_sub(limit) > self.reclaimable_bytes()
+                    && !self.can_evict()
+            }
+        }
+    }
+
     /// Returns true if the policy allows the eviction of some key on this node.
     pub(crate) fn can_evict(&self) -> bool {
         match self.settings.policy() {
@@ -162,6 +178,11 @@ impl ReplicaMemory {
         update_with_total(&self.reclaiming_count, &self.memory.reclaiming_count, is_reclaiming);
     }
 
+    /// The settings of the node.
+    pub(crate) fn settings(&self) -> &RuntimeConfig {
+        &self.memory.settings
+    }
+
     /// Returns true if the pending writes on this node use up their memory.
     pub(crate) fn is_pending_full(&self) -> bool {
         self.memory.pending_bytes() >= self.memory.settings.pending_max()
@@ -177,13 +198,13 @@ impl ReplicaMemory {
         let limit = self.memory.settings.maxmemory();
         let used = self.memory.used_bytes();
         if limit == 0 || used <= limit {
-            return MemoryPressure::default();
+            return MemoryPressure { excess_bytes: 0, is_full: self.memory.is_full() };
         }
         let own = self.used_bytes.load(Ordering::Relaxed);
         let excess = u128::from(used - limit) * u128::from(own) / u128::from(used);
         MemoryPressure {
             excess_bytes: u64::try_from(excess).unwrap_or(u64::MAX).max(1),
-            is_full: !self.memory.can_evict() && used - limit > self.memory.reclaimable_bytes(),
+            is_full: self.memory.is_full(),
         }
     }
 }

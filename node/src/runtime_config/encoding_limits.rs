@@ -15,7 +15,7 @@ const COUNT: Domain = Domain::Integer(0, i64::MAX);
 const LIST_SIZE: Domain = Domain::Integer(i32::MIN as i64, i32::MAX as i64);
 
 /// Name, value and valid values.
-const LIMITS: [(&str, &str, Domain); 17] = [
+const LIMITS: [(&str, &str, Domain); 16] = [
     ("hash-max-listpack-entries", "512", COUNT),
     ("hash-max-listpack-value", "64", Domain::Bytes),
     ("hash-max-ziplist-entries", "512", COUNT),
@@ -28,7 +28,6 @@ const LIMITS: [(&str, &str, Domain); 17] = [
     ("set-max-listpack-entries", "128", COUNT),
     ("set-max-listpack-value", "64", COUNT),
     ("stream-node-max-bytes", "4096", Domain::Bytes),
-    ("stream-node-max-entries", "100", COUNT),
     ("zset-max-listpack-entries", "128", COUNT),
     ("zset-max-listpack-value", "64", Domain::Bytes),
     ("zset-max-ziplist-entries", "128", COUNT),

@@ -29,7 +29,7 @@ use scatterhoard_resp::{Args, AuthState, Encoder, Limits, Protocol};
 use scatterhoard_ring::Database;
 use tokio::time::Instant;
 
-pub(super) use self::server::put_time;
+pub(super) use self::server::{put_file_counts, put_time};
 use super::retry;
 use super::session::NextAction;
 use super::transaction::Transaction;
@@ -181,6 +181,11 @@ impl ConnectionState {
         }
         if !(self.authenticated || spec.is_allowed_before_auth() || self.is_authorized()) {
             return Err(CommandError::NoAuth);
+        }
+        if self.core.long_runs.has_any()
+            && let Some(threshold) = self.core.settings.node_busy_threshold()
+        {
+            return self.core.long_runs.check(spec, threshold);
         }
         Ok(())
     }

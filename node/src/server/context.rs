@@ -12,6 +12,7 @@ use super::clients::{Client, Clients, TooMany};
 use super::errors::ErrorReply;
 use super::forwarded::ForwardedRequests;
 use super::functions::FunctionCache;
+use super::long_runs::LongRuns;
 use super::scripts::ScriptCache;
 use crate::admin::cluster_view::endpoint_of;
 use crate::admin::context::AdminContext;
@@ -27,6 +28,7 @@ pub(crate) struct ServerContext {
     pub(crate) scripts: ScriptCache,
     pub(crate) functions: FunctionCache,
     pub(crate) forwarded: ForwardedRequests,
+    pub(super) long_runs: LongRuns,
 }
 
 /// The route of a slot.
@@ -47,11 +49,12 @@ pub(crate) enum Route {
 impl ServerContext {
     pub(crate) fn new(admin: Arc<AdminContext>, clients: Arc<Clients>) -> Self {
         Self {
+            scripts: ScriptCache::new(Arc::clone(&admin.stats)),
             admin,
             clients,
-            scripts: ScriptCache::default(),
             functions: FunctionCache::default(),
             forwarded: ForwardedRequests::default(),
+            long_runs: LongRuns::default(),
         }
     }
 

@@ -76,9 +76,6 @@ pub(super) fn submit(
     requests: Vec<u8>,
     forwarded: Option<ForwardedWrites>,
 ) -> PendingWrite {
-    // A key is tracked when it is evaluated, and an earlier write of the job ends the tracking when it is applied.
-    // So the client needs the invalidations for its own writes.
-    let writer = caller.requester.writer.filter(|_| caller.requester.reader.is_none());
     let job = Evaluation {
         core: Arc::clone(core),
         partition: Arc::clone(partition),
@@ -87,9 +84,11 @@ pub(super) fn submit(
         replies: Vec::new(),
         messages: Vec::new(),
         held_bytes: 0,
+        has_tracked_keys: false,
         share: BudgetShare::new(&core.clients.buffers),
         requests,
     };
+    let writer = caller.requester.writer;
     partition.submit_job(job.requests.len(), Box::new(job), Source { writer, forwarded })
 }
 
@@ -112,6 +111,7 @@ struct Evaluation {
     messages: Vec<Message>,
     /// Size of the replies and the messages.
     held_bytes: usize,
+    has_tracked_keys: bool,
     share: BudgetShare,
 }
 
@@ -127,6 +127,8 @@ struct Message {
 enum Abort {
     Timeout,
     Killed,
+    /// As `Killed`, during a function.
+    FunctionKilled,
     /// A script needs too much memory.
     OutOfMemory,
     TooManyWrites,
@@ -148,6 +150,7 @@ impl Job for Evaluation {
             let mut evaluator = Evaluator::new(self, draft, term, place);
             let result = evaluator.evaluate(request.args(), self.caller.protocol, &mut reply);
             let (messages, bytes) = (evaluator.messages, reply.len() + evaluator.messages_bytes);
+            self.has_tracked_keys |= evaluator.has_tracked_keys;
             let has_room = self.share.resize(self.held_bytes + bytes);
             match result.and(has_room.map_err(|_| Abort::ReplyTooBig)) {
                 Ok(()) => {
@@ -192,6 +195,10 @@ impl Job for Evaluation {
         !self.messages.is_empty()
     }
 
+    fn has_tracked_keys(&self) -> bool {
+        self.has_tracked_keys
+    }
+
     fn complete(self: Box<Self>) -> Vec<Reply<'static>> {
         for Message { kind, channel, payload } in &self.messages {
             self.core.pubsub.publish(*kind, channel, payload);
@@ -210,6 +217,9 @@ impl Abort {
             }
             Self::Killed => {
                 out.error("ERR", "Script killed by user with SCRIPT KILL... Nothing was changed")
+            }
+            Self::FunctionKilled => {
+                out.error("ERR", "Script killed by user with FUNCTION KILL... Nothing was changed")
             }
             Self::OutOfMemory => {
                 out.error("ERR", "the script needs too much memory; nothing was changed")
@@ -235,6 +245,7 @@ struct Evaluator<'e> {
     origin: Origin,
     /// The client, if it tracks the keys that it reads.
     reader: Option<TrackingId>,
+    has_tracked_keys: bool,
     draft: &'e mut Draft,
     /// The size of the draft before the request.
     start: DraftSize,
@@ -262,6 +273,7 @@ impl<'e> Evaluator<'e> {
             partition: &job.partition,
             origin: job.caller.origin,
             reader: job.caller.requester.reader,
+            has_tracked_keys: false,
             start: draft.size(),
             draft,
             term,

@@ -104,7 +104,8 @@ async fn execute(
     match command {
         FunctionCommand::Load(source, policy) => {
             let new = load_all(core, vec![source.to_vec()]).await?;
-            change(core, |libraries| add(libraries, &new, policy, origin)).await?;
+            let duplicate = |name: &str| format!("Library '{name}' already exists");
+            change(core, |libraries| add(libraries, &new, policy, origin, duplicate)).await?;
             reply.bulk(new[0].name().as_bytes());
         }
         FunctionCommand::Restore(payload, policy) => {
@@ -112,7 +113,8 @@ async fn execute(
                 || FunctionError::Invalid("DUMP payload version or checksum are wrong".to_owned());
             let sources = restore_functions(payload, Libraries::BYTES_MAX).ok_or_else(invalid)?;
             let new = load_all(core, sources).await?;
-            change(core, |libraries| add(libraries, &new, policy, origin)).await?;
+            let duplicate = |name: &str| format!("Library {name} already exists");
+            change(core, |libraries| add(libraries, &new, policy, origin, duplicate)).await?;
             reply.ok();
         }
         FunctionCommand::Delete(name) => {
@@ -127,7 +129,11 @@ async fn execute(
             reply.ok();
         }
         FunctionCommand::Flush => {
-            change(core, |libraries| add(libraries, &[], LoadPolicy::Flush, origin)).await?;
+            let flush = |libraries: &mut Vec<Arc<Library>>| {
+                libraries.clear();
+                Ok(())
+            };
+            change(core, flush).await?;
             reply.ok();
         }
         FunctionCommand::List { pattern, with_code } => {
@@ -144,7 +150,7 @@ async fn execute(
                 &known.libraries.iter().map(|it| it.source()).collect::<Vec<_>>(),
             ));
         }
-        FunctionCommand::Stats => put_stats(reply, &*known().await),
+        FunctionCommand::Stats => put_stats(core, reply, &*known().await),
     }
     Ok(())
 }
@@ -160,6 +166,9 @@ async fn load_all(
     core: &ServerContext,
     sources: Vec<Vec<u8>>,
 ) -> Result<Vec<Arc<Library>>, FunctionError> {
+    if core.memory.is_full() {
+        return Err(FunctionError::Cluster(ErrorReply::OutOfMemory));
+    }
     check_size(&sources)?;
     core.scripts
         .compile_in_background(move || sources.iter().map(|source| load(source)).collect())
@@ -180,11 +189,13 @@ fn check_size(sources: &[Vec<u8>]) -> Result<(), FunctionError> {
     })
 }
 
+/// `duplicate` creates the error for the name of an existing library.
 fn add(
     libraries: &mut Vec<Arc<Library>>,
     new: &[Arc<Library>],
     policy: LoadPolicy,
     origin: Origin,
+    duplicate: fn(&str) -> String,
 ) -> Result<(), String> {
     if policy == LoadPolicy::Flush {
         libraries.clear();
@@ -197,7 +208,7 @@ fn add(
             Some(old) if policy == LoadPolicy::Replace || is_repeated(old) => {
                 *old = Arc::clone(library)
             }
-            Some(old) => return Err(format!("Library '{}' already exists", old.name())),
+            Some(old) => return Err(duplicate(old.name())),
         }
     }
     let mut names = std::collections::BTreeSet::new();
@@ -263,10 +274,10 @@ fn put_library(reply: &mut Encoder<'_>, library: &Library, code: Option<&[u8]>) 
     }
 }
 
-fn put_stats(reply: &mut Encoder<'_>, compiled: &Compiled) {
+fn put_stats(core: &ServerContext, reply: &mut Encoder<'_>, compiled: &Compiled) {
     reply.map(2);
     reply.bulk(b"running_script");
-    reply.null();
+    core.long_runs.put_function(reply);
     reply.bulk(b"engines");
     reply.map(1);
     reply.bulk(b"LUA");

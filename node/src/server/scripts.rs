@@ -19,6 +19,7 @@ use super::context::ServerContext;
 use crate::control::metadata;
 use crate::origin::Origin;
 use crate::peer::kind::RequestKind;
+use crate::stats::Stats;
 
 /// Maximum size of the cached scripts. Programs that generate scripts would fill any memory.
 const CACHE_BYTES_MAX: usize = 32 << 20;
@@ -36,13 +37,13 @@ pub(super) fn with_engine<T>(run: impl FnOnce(&mut Engine) -> T) -> T {
 }
 
 /// The scripts that were used last on this node.
-#[derive(Default)]
 pub(crate) struct ScriptCache {
     cached: Mutex<CachedScripts>,
     /// Limits the threads for compilations to one.
     compiler: Arc<tokio::sync::Mutex<()>>,
     /// Limits the messages of `redis.log`.
     pub(super) log_limiter: LogLimiter,
+    stats: Arc<Stats>,
 }
 
 struct CachedScripts {
@@ -57,6 +58,11 @@ impl Default for CachedScripts {
 }
 
 impl ScriptCache {
+    pub(super) fn new(stats: Arc<Stats>) -> Self {
+        let (cached, compiler, log_limiter) = Default::default();
+        Self { cached, compiler, log_limiter, stats }
+    }
+
     /// The script with this SHA-1 in hexadecimal.
     pub(super) fn get(&self, sha: &[u8]) -> Option<Arc<Script>> {
         self.cached.lock().by_id.get(&ScriptId::parse(sha)?).cloned()
@@ -121,7 +127,14 @@ impl ScriptCache {
         {
             cached.bytes -= evicted.source().len() + SCRIPT_EXTRA_BYTES;
         }
+        self.stats.set_cached_scripts(cached.by_id.len(), cached.bytes);
         Ok(script)
+    }
+
+    fn clear(&self) {
+        let mut cached = self.cached.lock();
+        *cached = CachedScripts::default();
+        self.stats.set_cached_scripts(0, 0);
     }
 }
 
@@ -168,6 +181,9 @@ pub(super) async fn serve(
             reply.array(shas.len());
             shas.iter().for_each(|sha| reply.integer(core.scripts.get(sha).is_some().into()));
         }
+        ScriptCommand::Show(sha) => {
+            reply.bulk(core.scripts.get(sha).ok_or(CommandError::NoScript)?.source());
+        }
         ScriptCommand::Flush => {
             execute(core, origin, &ScriptRequest::Flush).await;
             reply.ok();
@@ -201,7 +217,7 @@ pub(crate) fn handle_request(core: &ServerContext, request: &ScriptRequest) -> S
     let mut has_killed = false;
     match request {
         ScriptRequest::Load(source) => core.scripts.load_unchecked(source),
-        ScriptRequest::Flush => *core.scripts.cached.lock() = CachedScripts::default(),
+        ScriptRequest::Flush => core.scripts.clear(),
         ScriptRequest::Kill => {
             core.routing.load().all_local().for_each(|it| has_killed |= it.background.kill());
         }

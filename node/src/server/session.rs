@@ -244,13 +244,13 @@ impl Session {
                 return NextAction::Close;
             }
             Err(error) => {
-                self.reject(range, &error);
+                self.reject(args, range, &error);
                 return NextAction::Continue;
             }
         };
         let command = match spec.parse(args, self.batch.wall()) {
             parsed if self.control.transaction.is_open && spec.is_queued_in_transaction() => {
-                self.queue(args, parsed.as_ref().ok(), range);
+                self.queue(spec, args, parsed.as_ref().ok(), range);
                 return NextAction::Continue;
             }
             Ok(command) => command,

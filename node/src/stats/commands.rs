@@ -20,6 +20,8 @@ pub(crate) struct CommandCount {
     pub(crate) name: &'static str,
     /// Calls that were executed.
     pub(crate) calls: u64,
+    /// Calls by scripts. They are not part of `calls`, and their time is that of the script.
+    pub(crate) script_calls: u64,
     pub(crate) usec: u64,
     /// Calls that were rejected before they were executed.
     pub(crate) rejected: u64,
@@ -65,6 +67,7 @@ struct IndexEntry {
 struct CommandCounters {
     name: &'static str,
     calls: AtomicU64,
+    script_calls: AtomicU64,
     usec: AtomicU64,
     rejected: AtomicU64,
     /// Rejected calls that are also included in `calls`.
@@ -90,6 +93,7 @@ impl CommandStats {
         let counters = |spec: &&'static CommandSpec| CommandCounters {
             name: spec.name,
             calls: AtomicU64::new(0),
+            script_calls: AtomicU64::new(0),
             usec: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
             rejected_late: AtomicU64::new(0),
@@ -123,6 +127,10 @@ impl CommandStats {
         counters.buckets[bucket(each)].fetch_add(count, Ordering::Relaxed);
     }
 
+    pub(super) fn count_script_call(&self, number: u16) {
+        self.counters[usize::from(number)].script_calls.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Counts a call that was rejected before it was counted as called.
     pub(super) fn count_rejected(&self, number: u16) {
         self.counters[usize::from(number)].rejected.fetch_add(1, Ordering::Relaxed);
@@ -154,19 +162,23 @@ impl CommandStats {
         let count = |counters: &CommandCounters| CommandCount {
             name: counters.name,
             calls: counters.calls(),
+            script_calls: counters.script_calls.load(Ordering::Relaxed),
             rejected: counters.rejected.load(Ordering::Relaxed),
             failed: counters.failed.load(Ordering::Relaxed),
             usec: counters.usec.load(Ordering::Relaxed),
             buckets: std::array::from_fn(|at| counters.buckets[at].load(Ordering::Relaxed)),
         };
         let counts = self.counters.iter().map(count);
-        counts.filter(|count| count.calls + count.rejected + count.failed > 0).collect()
+        counts
+            .filter(|count| count.calls + count.script_calls + count.rejected + count.failed > 0)
+            .collect()
     }
 
     pub(super) fn reset(&self) {
         for counters in &self.counters {
             let all = [
                 &counters.calls,
+                &counters.script_calls,
                 &counters.usec,
                 &counters.rejected,
                 &counters.rejected_late,

@@ -32,17 +32,6 @@ impl CommandSpec {
             false => request.block_timeout().ok(),
         }
     }
-
-    /// Checks the options of a request from a script.
-    ///
-    /// # Errors
-    /// A read of streams has the option `BLOCK`. Other blocking commands are allowed, and do not wait.
-    pub fn check_script_options(&'static self, args: Args<'_>) -> Result<(), CommandError> {
-        match self.reads_streams() && self.block_timeout(args).is_some() {
-            true => Err(CommandError::BlockInScript(self.name)),
-            false => Ok(()),
-        }
-    }
 }
 
 impl Request<'_> {

@@ -51,8 +51,11 @@ table! { Generic;
         "2.8.0" "Iterates over the keys; returns some keys and the next cursor"
         complexity "O(1) for each call, O(n) for a whole scan" tips nondeterministic_output request_policy:special;
     randomkey [Readonly] "1.0.0" "Returns a random key" tips request_policy:all_shards nondeterministic_output;
-    wait "numreplicas timeout" [NoScript @Connection]
+    wait "numreplicas timeout" [@Connection]
         "3.0.0" "Waits until replicas have the writes of this connection; the timeout is in milliseconds"
+        tips request_policy:all_shards response_policy:agg_min;
+    waitaof "numlocal numreplicas timeout" [@Connection]
+        "7.2.0" "Returns how many nodes have the writes of this connection in a file: none"
         tips request_policy:all_shards response_policy:agg_min;
 }
 
@@ -76,6 +79,23 @@ parsers! { request;
     keys => keyspace(KeyspaceCommand::Keys { pattern: Glob::new(request.word(1)) });
     randomkey => keyspace(KeyspaceCommand::RandomKey);
     wait => session(SessionCommand::Wait { replicas: request.integer(1)?, timeout_ms: request.timeout_ms(2)? });
+}
+
+fn waitaof(request: Request<'_>) -> Parsed<'_> {
+    let local_count = request.integer(1)?;
+    if !(0..=1).contains(&local_count) {
+        return Err(CommandError::Argument("value is out of range, value must between 0 and 1"));
+    }
+    if request.integer(2)? < 0 {
+        return Err(CommandError::Argument("value is out of range, must be positive"));
+    }
+    request.timeout_ms(3)?;
+    match local_count {
+        0 => session(SessionCommand::WaitForFiles),
+        _ => Err(CommandError::Argument(
+            "WAITAOF cannot be used when numlocal is set but appendonly is disabled.",
+        )),
+    }
 }
 
 fn deadline(request: Request<'_>, form: TtlForm) -> Parsed<'_> {

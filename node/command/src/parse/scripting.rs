@@ -31,6 +31,7 @@ table! { Scripting;
             tips request_policy:all_nodes response_policy:all_succeeded;
         exists "sha1 [sha1 ...]" [NoScript] "2.6.0" "Returns which of the scripts are cached"
             complexity "O(n) in the number of scripts" tips request_policy:all_shards response_policy:agg_logical_and;
+        show "sha1" [NoScript Stale] "8.0.0" "Returns the source code of a cached script";
         flush(flush_scripts) "[ASYNC|SYNC]" [NoScript] "2.6.0" "Empties the cache"
             complexity "O(n) in the number of scripts" tips request_policy:all_nodes response_policy:all_succeeded;
         kill [NoScript AllowBusy] "2.6.0" "Stops running scripts; they have no effect"
@@ -63,6 +64,7 @@ parsers! { request;
     eval => call(request, ProgramName::Source(request.word(1)));
     load_script => script(ScriptCommand::Load(request.word(2)));
     exists => script(ScriptCommand::Exists(request.words_from(2)));
+    show => script(ScriptCommand::Show(request.word(2)));
     kill => script(ScriptCommand::Kill);
     delete => function(FunctionCommand::Delete(request.word(2)));
     dump => function(FunctionCommand::Dump);

@@ -14,9 +14,6 @@ use super::{
 };
 use crate::CommandError;
 
-/// The default `LIMIT` of approximate trimming in Redis: 100 nodes.
-const TRIM_LIMIT_DEFAULT: u64 = 10_000;
-
 const INVALID_ID: CommandError =
     CommandError::Argument("Invalid stream ID specified as stream command argument");
 
@@ -197,9 +194,14 @@ impl TrimOptions {
                 "syntax error, LIMIT cannot be used without the special ~ option",
             )),
             (threshold, limit) => {
-                let limit = limit.map_or(TRIM_LIMIT_DEFAULT, or_unlimited);
+                let limit = limit.map_or(Trim::LIMIT_DEFAULT, or_unlimited);
                 let approximate_limit = self.is_approximate.then_some(limit);
-                Ok(threshold.map(|threshold| Trim { threshold, approximate_limit }))
+                let block_entries_count = Trim::BLOCK_ENTRIES_COUNT_MAX;
+                Ok(threshold.map(|threshold| Trim {
+                    threshold,
+                    approximate_limit,
+                    block_entries_count,
+                }))
             }
         }
     }

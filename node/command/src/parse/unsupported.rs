@@ -52,7 +52,6 @@ const ALTERNATIVES: &[(&str, &str)] = &[
         "save bgsave bgrewriteaof",
         "Scatterhoard keeps replicas in memory and writes no files; export keys with SCAN and DUMP",
     ),
-    ("waitaof", "Scatterhoard keeps replicas in memory and writes no files; use WAIT"),
     ("failover", "Scatterhoard elects leaders automatically; use `hoard drain` to empty a node"),
     ("shutdown", "SHUTDOWN is not supported; use `hoard leave`, or send SIGTERM to the node"),
     ("sentinel", "Scatterhoard needs no Sentinel; connect to the any-key port of any node"),

@@ -54,7 +54,7 @@ fn no_unsupported_command_of_redis_7_2_is_unknown() {
         cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|count-failure-reports cluster|delslots \
         cluster|delslotsrange cluster|flushslots cluster|replicate cluster|reset cluster|saveconfig \
         cluster|set-config-epoch cluster|setslot failover lolwut migrate module|load module|loadex module|unload \
-        pfdebug pfselftest psync replconf replicaof restore-asking save shutdown slaveof sync waitaof";
+        pfdebug pfselftest psync replconf replicaof restore-asking save shutdown slaveof sync";
     for name in names.split(' ') {
         let words: Vec<_> = name.split('|').map(word).collect();
         let parsed = parse(Args::from(&words), NOW);
@@ -64,6 +64,12 @@ fn no_unsupported_command_of_redis_7_2_is_unknown() {
 
 #[test]
 fn texts_of_later_versions() {
+    check("waitaof 2 0 0", "ERR value is out of range, value must between 0 and 1");
+    check("waitaof 0 -1 0", "ERR value is out of range, must be positive");
+    check(
+        "waitaof 1 0 0",
+        "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.",
+    );
     check("client setinfo lib-foo x", "ERR Unrecognized option 'lib-foo'");
     check(
         "client setinfo lib-name a␠b",

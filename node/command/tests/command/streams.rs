@@ -1,8 +1,7 @@
 //! Tests of the commands for streams, from the request to the encoded reply.
 
 use scatterhoard_command::{
-    BlockTimeout, Command, CommandError, encode_error, encode_reply, first_stream_id_index, parse,
-    resolve,
+    BlockTimeout, Command, encode_error, encode_reply, first_stream_id_index, parse, resolve,
 };
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_ring::{Slot, SlotRange};
@@ -65,7 +64,7 @@ fn a_plus_reads_the_last_entry_that_exists() {
 }
 
 #[test]
-fn reads_block_only_with_the_option_and_not_in_scripts() {
+fn reads_block_only_with_the_option() {
     for (request, timeout) in [
         ("xread streams block 5", None),
         ("xread block 0 streams k $", Some(BlockTimeout::Never)),
@@ -75,8 +74,6 @@ fn reads_block_only_with_the_option_and_not_in_scripts() {
         let args = Args::from(&words);
         let spec = resolve(args).expect("a command");
         assert_eq!(spec.block_timeout(args), timeout, "{request}");
-        let error = timeout.map(|_| CommandError::BlockInScript(spec.name));
-        assert_eq!(spec.check_script_options(args).err(), error, "{request}");
     }
 }
 

@@ -134,6 +134,9 @@ fn entries_are_those_of_redis() {
             "hoard.wait",
             "hoard.watch",
             "msetex",
+            "script|show",
+            // Allowed in scripts, as in Redis 7.4.
+            "waitaof",
         ]
     );
 }

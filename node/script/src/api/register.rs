@@ -1,4 +1,4 @@
-//! The module `redis` at the top level of a library: `redis.register_function`.
+//! The modules `redis` and `server` at the top level of a library: `register_function`.
 
 use super::Functions;
 use super::redis::{self, fail};
@@ -12,21 +12,24 @@ const METADATA_BYTES_MAX: usize = 1 << 20;
 /// Far more than a library that is written by hand has.
 const FUNCTIONS_COUNT_MAX: usize = 1000;
 
-pub(super) const FUNCTIONS: Functions = &[("log", redis::log), ("register_function", register)];
+/// They differ only in the texts of errors, which name the function as the library has called it.
+pub(super) const MODULES: [(&str, Functions); 2] = [
+    ("redis", &[("log", redis::log), (NAME, |stack| register(stack, "redis.register_function"))]),
+    ("server", &[("log", redis::log), (NAME, |stack| register(stack, "server.register_function"))]),
+];
 
-fn register(stack: &mut Stack<'_>) -> Result<Return> {
+const NAME: &str = "register_function";
+
+fn register(stack: &mut Stack<'_>, called: &str) -> Result<Return> {
     let mut registered = stack.session().registered.borrow_mut();
     let Some(functions) = registered.as_mut() else {
-        return Err(fail(
-            stack,
-            "redis.register_function can only be called on FUNCTION LOAD command",
-        ));
+        return Err(fail(stack, &format!("{called} can only be called on FUNCTION LOAD command")));
     };
     // Both forms leave the callback at index 2.
     let info = match stack.top() {
-        1 => named_arguments(stack)?,
-        2 => positional_arguments(stack)?,
-        _ => return Err(fail(stack, "wrong number of arguments to redis.register_function")),
+        1 => named_arguments(stack, called)?,
+        2 => positional_arguments(stack, called)?,
+        _ => return Err(fail(stack, &format!("wrong number of arguments to {called}"))),
     };
     program::check_name(&info.name).map_err(|text| fail(stack, text))?;
     let (callbacks, key) = (stack.push_stored(Stored::Callbacks)?, info.name.to_ascii_lowercase());
@@ -60,55 +63,45 @@ fn require(stack: &mut Stack<'_>, index: Index, kind: Kind, error: &str) -> Resu
     if stack.kind(index) == kind { Ok(()) } else { Err(fail(stack, error)) }
 }
 
-fn positional_arguments(stack: &mut Stack<'_>) -> Result<FunctionInfo> {
-    let name = text(stack, 1, "first argument to redis.register_function must be a string")?;
-    require(
-        stack,
-        2,
-        Kind::Function,
-        "second argument to redis.register_function must be a function",
-    )?;
+fn positional_arguments(stack: &mut Stack<'_>, called: &str) -> Result<FunctionInfo> {
+    let name = text(stack, 1, &format!("first argument to {called} must be a string"))?;
+    require(stack, 2, Kind::Function, &format!("second argument to {called} must be a function"))?;
     Ok(FunctionInfo { name, description: None, flags: Flags::default() })
 }
 
-fn named_arguments(stack: &mut Stack<'_>) -> Result<FunctionInfo> {
-    let error = "calling redis.register_function with a single argument is only applicable to Lua table \
-                 (representing named arguments).";
+fn named_arguments(stack: &mut Stack<'_>, called: &str) -> Result<FunctionInfo> {
+    let error = &format!(
+        "calling {called} with a single argument is only applicable to Lua table \
+                 (representing named arguments)."
+    );
     require(stack, 1, Kind::Table, error)?;
     let callback = stack.push_nil()?;
     let (mut name, mut description, mut flags) = (None, None, Flags::default());
     stack.each(1, |stack, key, value| {
-        let error = "named argument key given to redis.register_function is not a string";
+        let error = &format!("named argument key given to {called} is not a string");
         let key = text(stack, key, error)?.to_ascii_lowercase();
-        let must_be =
-            |kind| format!("{key} argument given to redis.register_function must be a {kind}");
+        let must_be = |kind| format!("{key} argument given to {called} must be a {kind}");
         match key.as_str() {
             "function_name" => name = Some(text(stack, value, &must_be("string"))?),
             "description" => description = Some(text(stack, value, &must_be("string"))?),
-            "flags" => flags = read_flags(stack, value)?,
+            "flags" => flags = read_flags(stack, value, called)?,
             "callback" => {
                 require(stack, value, Kind::Function, &must_be("function"))?;
                 stack.push_copy(value)?;
                 stack.replace(callback);
             }
-            _ => return Err(fail(stack, "unknown argument given to redis.register_function")),
+            _ => return Err(fail(stack, &format!("unknown argument given to {called}"))),
         }
         Ok(true)
     })?;
-    let name = name
-        .ok_or_else(|| fail(stack, "redis.register_function must get a function name argument"))?;
-    require(
-        stack,
-        callback,
-        Kind::Function,
-        "redis.register_function must get a callback argument",
-    )?;
+    let name =
+        name.ok_or_else(|| fail(stack, &format!("{called} must get a function name argument")))?;
+    require(stack, callback, Kind::Function, &format!("{called} must get a callback argument"))?;
     Ok(FunctionInfo { name, description, flags })
 }
 
-fn read_flags(stack: &mut Stack<'_>, table: Index) -> Result<Flags> {
-    let error =
-        "flags argument to redis.register_function must be a table representing function flags";
+fn read_flags(stack: &mut Stack<'_>, table: Index, called: &str) -> Result<Flags> {
+    let error = &format!("flags argument to {called} must be a table representing function flags");
     require(stack, table, Kind::Table, error)?;
     let mut flags = Flags::default();
     for position in 1.. {

@@ -130,11 +130,19 @@ fn no_reachable_table_can_be_changed() {
             for _, value in pairs(t) do visit(value) end
         end
         visit(_G) visit(getmetatable(''))
-        for name in ('os io debug require dofile loadfile print getfenv setfenv newproxy'):gmatch('%a+') do
+        for name in ('io debug require dofile loadfile print getfenv setfenv newproxy'):gmatch('%a+') do
             assert(rawget(_G, name) == nil)
         end
         return count";
-    assert_eq!(eval(&mut Engine::default(), source).unwrap(), r":11\r\n");
+    assert_eq!(eval(&mut Engine::default(), source).unwrap(), r":12\r\n");
+}
+
+#[test]
+fn the_module_os_has_only_the_clock_of_the_host() {
+    let source =
+        "redis.call('ping') return {os.clock() * 1000, next(os), next(os, 'clock') == nil}";
+    let reply = r"*3\r\n:250\r\n$5\r\nclock\r\n:1\r\n";
+    assert_eq!(eval(&mut Engine::default(), source).unwrap(), reply);
 }
 
 #[test]

@@ -114,3 +114,12 @@ fn the_load_of_a_library_can_be_stopped() {
     let error = engine.load_library_until(source, stop_early).unwrap_err();
     assert!(error.to_string().ends_with("FUNCTION LOAD timeout"), "{error}");
 }
+
+#[test]
+fn errors_name_the_module_through_which_a_library_registers() {
+    for module in ["redis", "server"] {
+        let source = format!("#!lua name=a\n{module}.register_function()");
+        let error = Engine::default().load_library(source.as_bytes()).err().unwrap().to_string();
+        assert!(error.contains(&format!("arguments to {module}.register_function")), "{error}");
+    }
+}

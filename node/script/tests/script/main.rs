@@ -4,6 +4,8 @@ mod attacks;
 mod engines;
 mod recorded;
 
+use std::time::Duration;
+
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_script::{Aborted, Engine, Host, Invocation, LogLevel, Program};
 
@@ -55,6 +57,10 @@ impl Host for Server {
     fn must_stop(&mut self) -> bool {
         self.polls_left = self.polls_left.checked_sub(1).expect("a stopped run does not poll");
         self.polls_left == 0
+    }
+
+    fn clock(&self) -> Duration {
+        Duration::from_millis(250) * self.calls_count as u32
     }
 
     fn log(&mut self, level: LogLevel, message: &[u8]) {

@@ -67,13 +67,13 @@ pub(super) async fn add_jobs(
         }
         let size = draft.size();
         let steps_count = size.steps_count - before.steps_count;
-        let (writer, sender) = (batch.source.writer, batch.result_sender);
+        let writer = batch.source.writer.filter(|_| !job.has_tracked_keys());
         entry.waiters.push(Waiter {
             steps_count,
             begins_with_receipt: false,
             writer,
             job: Some(job),
-            sender,
+            sender: batch.result_sender,
         });
         now = Instant::now();
         let is_full = (size.bytes + size.weight).max(size.copied_bytes) >= ENTRY_BYTES_MAX;

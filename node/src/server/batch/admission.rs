@@ -17,8 +17,8 @@ pub(crate) fn unavailability(
         return Some(ErrorReply::ClusterDown);
     }
     let script_time = partition.background.elapsed()?;
-    (script_time.as_millis() >= core.settings.busy_threshold_ms().into())
-        .then_some(ErrorReply::Busy)
+    let threshold_ms = core.settings.busy_threshold_ms();
+    (threshold_ms > 0 && script_time.as_millis() >= threshold_ms.into()).then_some(ErrorReply::Busy)
 }
 
 /// Reason to reject a write before it is proposed. After the proposal, a write is done or has an unknown

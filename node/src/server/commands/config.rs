@@ -122,6 +122,9 @@ impl ConnectionState {
             Setting::SlowUsec(usec) => settings.set_slow_usec(usec),
             Setting::SlowCountMax(count) => settings.set_slow_count_max(count),
             Setting::BusyThresholdMs(ms) => settings.set_busy_threshold_ms(ms),
+            Setting::StreamBlockEntriesCount(count) => {
+                settings.set_stream_block_entries_count(count)
+            }
             Setting::LatencyThresholdMs(ms) => settings.set_latency_threshold_ms(ms),
             Setting::TrackedKeysMax(count) => self.core.tracking.set_keys_count_limit(count),
             Setting::Password(password) => settings.set_password(&password),
@@ -202,6 +205,7 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, 
         ("save", empty()),
         ("slowlog-log-slower-than", Cow::Owned(settings.slow_usec().to_string())),
         ("slowlog-max-len", number(settings.slow_count_max())),
+        ("stream-node-max-entries", number(settings.stream_block_entries_count())),
         ("timeout", number(0)),
         ("tracking-table-max-keys", number(core.tracking.keys_count_limit())),
     ];

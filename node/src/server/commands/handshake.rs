@@ -61,6 +61,7 @@ impl ConnectionState {
             SessionCommand::Wait { .. } => {
                 reply.integer(acked_replicas_min(&self.core, self.origin))
             }
+            SessionCommand::WaitForFiles => super::put_file_counts(&mut reply),
             SessionCommand::Probe => self.probe(out),
             SessionCommand::Subscribe { kind, names } => self.subscribe(kind, &names, out).await,
             SessionCommand::Unsubscribe { kind, names } => {

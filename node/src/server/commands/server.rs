@@ -108,3 +108,10 @@ pub(in crate::server) fn put_time(reply: &mut Encoder<'_>, now: UnixMillis) {
     reply.bulk((now.millis() / 1000).to_string().as_bytes());
     reply.bulk((now.millis() % 1000 * 1000).to_string().as_bytes());
 }
+
+/// The reply to `WAITAOF`: neither this node nor a replica has a write in a file.
+pub(in crate::server) fn put_file_counts(reply: &mut Encoder<'_>) {
+    reply.array(2);
+    reply.integer(0);
+    reply.integer(0);
+}

@@ -193,6 +193,7 @@ mod tests {
         let mut count = CommandCount {
             name: "get",
             calls: 3,
+            script_calls: 0,
             usec: 40,
             rejected: 0,
             failed: 0,

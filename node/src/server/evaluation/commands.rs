@@ -6,12 +6,12 @@ use scatterhoard_command::{
 };
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Database;
-use scatterhoard_store::{Cursor, Overlay, Read, Reply, Sort, ValueType, Write};
+use scatterhoard_store::{Cursor, Overlay, Read, Reply, Sort, Trim, ValueType, Write};
 use tokio::time::Instant;
 
 use super::{Abort, Evaluator, Message};
 use crate::admin::info;
-use crate::server::commands::put_time;
+use crate::server::commands::{put_file_counts, put_time};
 use crate::server::keyspace::put_page;
 use crate::server::reply_size::reply_bytes;
 
@@ -87,6 +87,7 @@ impl Evaluator<'_> {
         {
             return Ok(());
         }
+        self.has_tracked_keys |= self.reader.is_some();
         self.draft.view(|overlay, store| {
             if let Some((reader, slot)) = self.reader.zip(self.slot) {
                 let ids = (self.partition.replica(), reader);
@@ -104,7 +105,13 @@ impl Evaluator<'_> {
         if self.admit_patterns(write.sort_with_patterns(), out)
             && self.admit_keys(keys_of_write(write), out)?
         {
-            let reply = self.draft.write(write, self.copied_bytes_max());
+            let reply = match self.core.settings.stream_block_entries_count() {
+                // Saves a copy.
+                Trim::BLOCK_ENTRIES_COUNT_MAX => self.draft.write(write, self.copied_bytes_max()),
+                count => {
+                    self.draft.write(&write.clone().with_trim_block(count), self.copied_bytes_max())
+                }
+            };
             encode_reply(out, &reply.ok_or(Abort::TooManyWrites)?);
         }
         Ok(())
@@ -128,12 +135,20 @@ impl Evaluator<'_> {
             {
                 out.ok()
             }
+            SessionCommand::Select { database } if Database::with_index(database).is_none() => {
+                encode_error(out, &CommandError::DatabaseOutOfRange)
+            }
             SessionCommand::Select { .. } => {
                 out.error(
                     "ERR",
                     "a script cannot select another database: databases are replicated separately",
                 );
             }
+            // A committed entry is on at least this many followers.
+            SessionCommand::Wait { .. } => {
+                out.integer((self.partition.group.voters_count() / 2) as i64)
+            }
+            SessionCommand::WaitForFiles => put_file_counts(out),
             SessionCommand::Publish { kind, channel, message } => {
                 let receivers_count = self.core.pubsub.receivers_count(kind, channel);
                 out.integer(i64::try_from(receivers_count).unwrap_or(i64::MAX));

@@ -1,10 +1,11 @@
 //! Runs a script or a function, and executes the commands that it calls.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use scatterhoard_command::{
-    Command, CommandError, MonitorHead, ProgramName, ScriptCall, SessionCommand, encode_error,
-    resolve_name, write_monitor_line,
+    Command, CommandError, CommandSpec, MonitorHead, ProgramName, ScriptCall, SessionCommand,
+    encode_error, resolve, resolve_name, write_monitor_line,
 };
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_script::{Aborted, Flags, Host, Invocation, Library, LogLevel, Program};
@@ -16,6 +17,7 @@ use crate::origin::Origin;
 use crate::partition::job::Place;
 use crate::server::errors::put_error_reply;
 use crate::server::scripts::with_engine;
+use crate::stats::ErrorCode;
 
 /// Memory of a script on the thread of the proposer. A single Lua instruction can copy that much.
 const INLINE_MEMORY_BYTES: usize = 4 << 20;
@@ -88,13 +90,25 @@ impl Evaluator<'_> {
         let invocation =
             Invocation { program, keys, args, protocol, random_seed, memory_bytes_max };
         let is_read_only = call.is_read_only || flags.is_some_and(|flags| flags.no_writes);
+        let core = self.core;
+        let _long_run = (self.place == Place::Background).then(|| core.long_runs.begin(call));
         let mut host = ScriptHost {
             evaluator: self,
             is_read_only,
             is_admitted: flags.is_some(),
             state: Ok(()),
+            last_error: None,
         };
+        let start = out.len();
         let result = with_engine(|engine| engine.run(&invocation, &mut host, out));
+        if let Some(code) = host.last_error
+            && host.last_error != ErrorCode::from_reply(&out[start..])
+        {
+            core.stats.count_caught_error(code);
+        }
+        if host.state == Err(Abort::Killed) && matches!(call.program, ProgramName::Function(_)) {
+            return Err(Abort::FunctionKilled);
+        }
         host.state.and(result.map_err(|aborted| match aborted {
             Aborted::Stopped => Abort::Timeout,
             Aborted::OutOfMemory => Abort::OutOfMemory,
@@ -141,25 +155,55 @@ struct ScriptHost<'h, 'e> {
     is_admitted: bool,
     /// The reason to stop the script, once there is one.
     state: Result<(), Abort>,
+    /// The last error of a command. It is not counted yet, because the script may pass it on to the client.
+    last_error: Option<ErrorCode>,
 }
 
 impl ScriptHost<'_, '_> {
+    /// Writes the reply to a call. Returns false if it was rejected.
+    fn execute(
+        &mut self,
+        spec: Option<&'static CommandSpec>,
+        args: Args<'_>,
+        out: &mut Encoder<'_>,
+    ) -> bool {
+        let (command, needs_memory) = match self.parse(spec, args) {
+            Ok(parsed) => parsed,
+            Err(error) => {
+                encode_error(out, &error);
+                return false;
+            }
+        };
+        let needs_memory = needs_memory.filter(|_| !self.is_admitted);
+        if let Some(error) = needs_memory.and_then(|it| self.evaluator.write_rejection(it)) {
+            put_error_reply(out, &error);
+            return false;
+        }
+        self.evaluator.record_call(args);
+        let executed = self.state.and_then(|()| self.evaluator.execute(&command, out));
+        self.state = executed.and_then(|()| self.evaluator.check_size(0));
+        true
+    }
+
     /// Returns the command, and for a write whether it needs memory.
-    fn parse<'a>(&self, args: Args<'a>) -> Result<(Command<'a>, Option<bool>), CommandError> {
+    fn parse<'a>(
+        &self,
+        spec: Option<&'static CommandSpec>,
+        args: Args<'a>,
+    ) -> Result<(Command<'a>, Option<bool>), CommandError> {
         const READ_ONLY: &str = "Write commands are not allowed from read-only scripts.";
-        let text = match resolve_name(args) {
+        const NOT_ALLOWED: &str = "This Redis command is not allowed from script";
+        let text = match spec {
+            None if matches!(resolve(args), Err(CommandError::Unsupported(_))) => NOT_ALLOWED,
             None => "Unknown Redis command called from script",
             Some(spec) if !spec.accepts(args.len()) => {
                 "Wrong number of args calling Redis command from script"
             }
-            Some(spec) if !spec.is_allowed_in_scripts() => {
-                "This Redis command is not allowed from script"
-            }
+            Some(spec) if !spec.is_allowed_in_scripts() => NOT_ALLOWED,
             Some(spec) if spec.is_write() && self.is_read_only => READ_ONLY,
             Some(_) if args.iter().any(|word| word.len() > self.evaluator.value_bytes_max) => {
                 return Err(CommandError::TooLong);
             }
-            Some(spec) if let Err(error) = spec.check_script_options(args) => return Err(error),
             Some(spec) => match spec.parse(args, self.evaluator.draft.time())? {
                 Command::Session(SessionCommand::Publish { .. }) if self.is_read_only => READ_ONLY,
                 command => return Ok((command, spec.is_write().then(|| spec.needs_memory()))),
@@ -171,22 +215,25 @@ impl ScriptHost<'_, '_> {
 
 impl Host for ScriptHost<'_, '_> {
     fn call(&mut self, args: Args<'_>, protocol: Protocol, reply: &mut Vec<u8>) {
-        let start = reply.len();
-        let mut out = Encoder::new(reply, protocol);
-        let (command, needs_memory) = match self.parse(args) {
-            Ok(parsed) => parsed,
-            Err(error) => return encode_error(&mut out, &error),
-        };
-        let needs_memory = needs_memory.filter(|_| !self.is_admitted);
-        if let Some(error) = needs_memory.and_then(|it| self.evaluator.write_rejection(it)) {
-            return put_error_reply(&mut out, &error);
-        }
-        self.evaluator.record_call(args);
-        let executed = self.state.and_then(|()| self.evaluator.execute(&command, &mut out));
-        self.state = executed.and_then(|()| self.evaluator.check_size(0));
+        let (start, spec) = (reply.len(), resolve_name(args));
+        let was_executed = self.execute(spec, args, &mut Encoder::new(reply, protocol));
         if self.state.is_err() {
             reply.truncate(start);
-            Encoder::new(reply, protocol).null();
+            return Encoder::new(reply, protocol).null();
+        }
+        let (stats, error) = (&self.evaluator.core.stats, ErrorCode::from_reply(&reply[start..]));
+        if let Some(earlier) = error.and_then(|code| self.last_error.replace(code)) {
+            stats.count_caught_error(earlier);
+        }
+        match spec {
+            Some(spec) if was_executed => {
+                stats.count_script_call(spec);
+                if error.is_some() {
+                    stats.count_failed(spec);
+                }
+            }
+            Some(spec) => stats.count_rejected(spec),
+            None => {}
         }
     }
 
@@ -208,6 +255,10 @@ impl Host for ScriptHost<'_, '_> {
                 (None, _) => debug!(%text, "message of a script"),
             },
         }
+    }
+
+    fn clock(&self) -> Duration {
+        self.evaluator.core.started.elapsed()
     }
 
     fn has_command(&self, args: Args<'_>) -> bool {

@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use scatterhoard_command::{
-    AtomicCommand, Command, CommandError, CrossSlot, ScriptCommand, ServerCommand, SessionCommand,
-    TransactionCommand, encode_error, keys_in_transaction, parse, slot_of_keys,
+    AtomicCommand, Command, CommandError, CommandSpec, CrossSlot, ScriptCommand, ServerCommand,
+    SessionCommand, TransactionCommand, encode_error, keys_in_transaction, parse, slot_of_keys,
 };
 use scatterhoard_resp::{Args, Decoded, Encoder, Value, reply_length};
-use scatterhoard_ring::{Database, DatabaseSlot};
+use scatterhoard_ring::{Database, DatabaseSlot, Slot};
 
 use super::{NextAction, Session};
 use crate::origin::Origin;
@@ -19,25 +19,38 @@ use crate::server::transaction::Transaction;
 
 impl Session {
     /// Replies to an unknown or forbidden command, or one with a wrong number of arguments.
-    pub(super) fn reject(&mut self, range: Range<usize>, error: &CommandError) {
+    pub(super) fn reject(&mut self, args: Args<'_>, range: Range<usize>, error: &CommandError) {
         let transaction = &mut self.control.transaction;
         match error {
             CommandError::ExecArity => *transaction = Transaction::default(),
+            CommandError::Busy(_) if args[0].eq_ignore_ascii_case(b"exec") => {
+                *transaction = Transaction::default();
+                let text = format!("EXECABORT Transaction discarded because of: {error}");
+                return self.batch.put_error(range, &CommandError::Scripting(text));
+            }
             _ => transaction.is_aborted = transaction.is_open,
         }
-        self.batch.put_error(range, error);
+        let is_forbidden = transaction.is_open && is_forbidden_in_transaction(args);
+        self.batch
+            .put_error(range, if is_forbidden { &CommandError::NotInTransaction } else { error });
     }
 
     /// Queues a command after `MULTI`. `command` is `None` if its arguments are invalid.
     pub(super) fn queue(
         &mut self,
+        spec: &CommandSpec,
         args: Args<'_>,
         command: Option<&Command<'_>>,
         range: Range<usize>,
     ) {
         let selected = self.control.transaction.selected.unwrap_or(self.control.database());
         let database = self.batch.resolve(selected);
-        if let Some(error) = command.and_then(|command| self.routing_error(database, command)) {
+        let error = command.and_then(|command| {
+            let is_out_of_memory = || spec.needs_memory() && self.lacks_memory(database, command);
+            let error = self.routing_error(database, command);
+            error.or_else(|| is_out_of_memory().then_some(ErrorReply::OutOfMemory))
+        });
+        if let Some(error) = error {
             self.control.transaction.is_aborted = true;
             return self.batch.put_ready(range, |out| put_error_reply(out, &error));
         }
@@ -55,7 +68,7 @@ impl Session {
         let bytes_max = self.control.limits().request_bytes_max;
         match self.control.transaction.queue(database, (args, command), bytes_max) {
             Ok(()) => self.batch.put_ready(range, |out| out.simple("QUEUED")),
-            Err(error) => self.reject(range, &error),
+            Err(error) => self.reject(args, range, &error),
         }
     }
 
@@ -73,6 +86,16 @@ impl Session {
                 Route::Remote { node, .. } => Some(core.moved(slot, node)),
                 Route::Local(_) | Route::Electing | Route::Down | Route::Absent => None,
             },
+        }
+    }
+
+    /// Returns true if this node is full and would execute the command. Other leaders check their memory at `EXEC`.
+    fn lacks_memory(&self, database: Database, command: &Command<'_>) -> bool {
+        let core = self.control.core();
+        core.memory.is_full() && {
+            let slot = slot_of_keys(keys_in_transaction(command).into_iter());
+            let route = core.route(DatabaseSlot { database, slot: slot.unwrap_or(Slot::FIRST) });
+            matches!(route, Route::Local(_) | Route::Absent)
         }
     }
 
@@ -236,4 +259,11 @@ impl Session {
         self.out.extend_from_slice(remaining);
         next
     }
+}
+
+/// Returns true for the unsupported commands that Redis rejects only in a transaction.
+fn is_forbidden_in_transaction(args: Args<'_>) -> bool {
+    let is_named =
+        |name: &str| args.get(0).is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
+    ["save", "shutdown", "sync", "psync"].into_iter().any(is_named)
 }

@@ -89,7 +89,6 @@ const RULES: &[(&str, Rule)] = &[
     ("dump-uncompressed", dump_uncompressed),
     ("restore-overflow", restore_overflow),
     ("long-name", long_name),
-    ("late-oom", late_oom),
     ("hll-cache", hll_cache),
     ("hll-corrupt", hll_corrupt),
     ("options-first", collections::options_first),
@@ -325,10 +324,6 @@ fn several_partitions(it: &Exchange<'_>) -> Option<AfterDifference> {
 fn long_name(it: &Exchange<'_>) -> Option<AfterDifference> {
     let is_long = it.words.iter().any(|word| word.len() > 1024);
     diverged_if(is_long && it.error_reply()?.starts_with("ERR Names cannot be longer"))
-}
-
-fn late_oom(it: &Exchange<'_>) -> Option<AfterDifference> {
-    diverged_if(it.redis.bytes.starts_with(b"-OOM ") && it.hoard.is_queued())
 }
 
 /// The same settings, in any order and ignoring case.

@@ -12,7 +12,7 @@ const ENDLESS: &str = "EVAL \"redis.call('incr', KEYS[1]) while true do end\" 1 
 async fn nothing_of_a_failed_transaction_is_executed() {
     let node = node(None).await;
     let addresses = node.addresses().endpoints();
-    let endings: [&[(&str, &str)]; 7] = [
+    let endings: [&[(&str, &str)]; 8] = [
         &[
             ("GET", "-ERR wrong number of arguments for 'get' command"),
             ("INCR n", QUEUED),
@@ -20,6 +20,7 @@ async fn nothing_of_a_failed_transaction_is_executed() {
         ],
         &[("MGET a b", CROSS_SLOT), ("INCR n", QUEUED), ("EXEC", ABORTED)],
         &[("HOARD.WAIT n 1", "-ERR Command not allowed inside a transaction"), ("EXEC", ABORTED)],
+        &[("SAVE", "-ERR Command not allowed inside a transaction"), ("EXEC", ABORTED)],
         &[("INCR other", QUEUED), ("EXEC", CROSS_SLOT)],
         &[("MULTI", "-ERR MULTI calls can not be nested"), ("DISCARD", "+OK")],
         &[("WATCH n", "-ERR WATCH inside MULTI is not allowed"), ("DISCARD", "+OK")],
@@ -63,7 +64,7 @@ async fn a_long_script_blocks_only_writes_and_has_no_effect_if_it_is_killed() {
         started(Config { script_timeout: Duration::from_mins(5), clients_max: 100, ..config() })
             .await;
     let addr = node.addresses().endpoints().any_key;
-    check(addr, &[("SET n 1", "+OK"), ("CONFIG SET lua-time-limit 10", "+OK")]).await;
+    check(addr, &[("SET n 1", "+OK")]).await;
     let script = tokio::spawn(send_lines(addr, &[ENDLESS, "GET n", "QUIT"]));
     while !send_lines(addr, &["SET {n}x 1", "QUIT"]).await.starts_with("-BUSY") {}
     check(addr, &[("GET n", "$1\r\n1"), ("SET other 1", "+OK"), ("SCRIPT KILL", "+OK")]).await;
@@ -73,6 +74,140 @@ async fn a_long_script_blocks_only_writes_and_has_no_effect_if_it_is_killed() {
         "{replies}"
     );
     check(addr, &[("SCRIPT KILL", "-NOTBUSY No scripts in execution right now.")]).await;
+    node.shutdown().await;
+}
+
+/// Starts a node that is busy after a millisecond, and a request that does not end. Returns its replies.
+async fn busy_node(lines: &'static [&str]) -> (Node, tokio::task::JoinHandle<String>) {
+    let config = Config { script_timeout: Duration::from_mins(5), clients_max: 100, ..config() };
+    let node = started(config).await;
+    let addr = node.addresses().endpoints().any_key;
+    check(addr, &[("CONFIG SET busy-reply-threshold 1", "+OK")]).await;
+    let replies = tokio::spawn(send_lines(addr, lines));
+    while !send_lines(addr, &["PING", "QUIT"]).await.starts_with("-BUSY") {}
+    (node, replies)
+}
+
+#[tokio::test]
+async fn with_a_busy_threshold_a_long_script_rejects_the_commands_of_all_clients() {
+    const BUSY: &str = "-BUSY Redis is busy running a script. You can only call SCRIPT KILL.";
+    let (node, replies) = busy_node(&[ENDLESS, "GET n", "PING", "QUIT"]).await;
+    let addresses = node.addresses().endpoints();
+    let discarded = format!("-EXECABORT Transaction discarded because of: {}", &BUSY[1..]);
+    let exchanges = [
+        ("GET other", BUSY),
+        ("FUNCTION KILL", BUSY),
+        ("MULTI", "+OK"),
+        ("INCR other", BUSY),
+        ("EXEC", &discarded),
+        ("DISCARD", "-ERR DISCARD without MULTI"),
+        ("SCRIPT KILL", "+OK"),
+    ];
+    check(addresses.listen, &exchanges).await;
+    let killed = "-ERR Script killed by user with SCRIPT KILL... Nothing was changed";
+    assert_eq!(replies.await.unwrap(), format!("{killed}\r\n$-1\r\n+PONG\r\n+OK\r\n"));
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_long_function_is_shown_and_killed() {
+    const LOAD: &str = "FUNCTION LOAD \"#!lua name=l\\nredis.register_function('f', function() while 1 do end end)\"";
+    let (node, replies) = busy_node(&[LOAD, "FCALL f 1 k a", "QUIT"]).await;
+    let addr = node.addresses().endpoints().any_key;
+    let stats = send_lines(addr, &["FUNCTION STATS", "QUIT"]).await.replace("\r\n", " ");
+    assert!(stats.contains("name $1 f $7 command *5 $5 fcall $1 f $1 1 $1 k $1 a $11"), "{stats}");
+    let busy = "-BUSY Redis is busy running a script. You can only call FUNCTION KILL.";
+    check(addr, &[("SCRIPT KILL", busy), ("FUNCTION KILL", "+OK")]).await;
+    assert!(replies.await.unwrap().contains("-ERR Script killed by user with FUNCTION KILL"));
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn commands_that_wait_return_at_once_in_scripts() {
+    let node = node(None).await;
+    let call = |words: &str| format!("EVAL \"return redis.pcall(unpack(ARGV))\" 0 {words}");
+    let exchanges = [
+        (&*call("XREAD BLOCK 0 STREAMS s $"), "$-1"),
+        ("XGROUP CREATE s g 0 MKSTREAM", "+OK"),
+        (&call("XREADGROUP GROUP g c BLOCK 0 STREAMS s >"), "$-1"),
+        (&call("WAIT 1 0"), ":0"),
+        (&call("WAITAOF 0 1 0"), "*2\r\n:0\r\n:0"),
+        ("WAITAOF 0 1 0", "*2\r\n:0\r\n:0"),
+        (&call("SELECT 0"), "+OK"),
+        (&call("CLUSTER RESET"), "-ERR This Redis command is not allowed from script"),
+    ];
+    check(node.addresses().endpoints().any_key, &exchanges).await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn commands_and_scripts_trim_streams_in_blocks_of_the_configured_size() {
+    let node = node(None).await;
+    let fill = "EVAL \"for i = 1, 20 do redis.call('xadd', 's', i, 'f', 'v') end\" 1 s";
+    let exchanges = [
+        (fill, "$-1"),
+        ("XTRIM s MAXLEN ~ 15", ":0"),
+        ("CONFIG SET stream-node-max-entries 4", "+OK"),
+        ("XTRIM s MAXLEN ~ 15", ":4"),
+        ("EVAL \"return redis.call('xtrim', 's', 'maxlen', '~', 5)\" 1 s", ":8"),
+        ("DEL s", ":1"),
+        (&fill.replace("20", "500"), "$-1"),
+        ("XTRIM s MAXLEN ~ 0", ":400"),
+    ];
+    check(node.addresses().endpoints().any_key, &exchanges).await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_calls_and_errors_of_scripts_are_counted() {
+    let node = node(None).await;
+    let addr = node.addresses().endpoints().listen;
+    let script = "EVAL \"redis.pcall('get') return redis.pcall('select', 99)\" 1 k";
+    check(addr, &[(script, "-ERR DB index is out of range")]).await;
+    let info = send_lines(addr, &["INFO commandstats errorstats", "QUIT"]).await;
+    let count = |field: &str| {
+        let (_, rest) = info.split_once(field).unwrap_or_else(|| panic!("{field} in {info}"));
+        rest.split(['\r', ',']).next().unwrap().parse::<u64>().unwrap()
+    };
+    // On a slow machine, the script starts again in the background.
+    assert!((1..=2).contains(&count("cmdstat_select:calls=")), "{info}");
+    assert!((2..=4).contains(&count("errorstat_ERR:count=")), "{info}");
+    assert_eq!((count("cmdstat_get:calls="), count("cmdstat_eval:calls=")), (0, 1));
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn cached_scripts_are_shown_and_counted() {
+    const SHOW: &str = "SCRIPT SHOW e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+    let node = node(None).await;
+    let addr = node.addresses().endpoints().any_key;
+    check(addr, &[("EVAL \"return 1\" 0", ":1"), (SHOW, "$8\r\nreturn 1"), ("SET k v", "+OK")])
+        .await;
+    let info = send_lines(addr, &["INFO", "QUIT"]).await;
+    assert!(info.contains("number_of_cached_scripts:1\r"), "{info}");
+    assert!(info.contains("rdb_changes_since_last_save:1\r"), "{info}");
+    let missing = "-NOSCRIPT No matching script. Please use EVAL.";
+    check(addr, &[("SCRIPT FLUSH", "+OK"), (SHOW, missing)]).await;
+    assert!(send_lines(addr, &["INFO", "QUIT"]).await.contains("number_of_cached_scripts:0\r"));
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_empty_node_with_a_tiny_limit_rejects_all_that_needs_memory() {
+    const FULL: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
+    let node = node(None).await;
+    let exchanges = [
+        ("CONFIG SET maxmemory 1", "+OK"),
+        ("SET k v", FULL),
+        ("EVAL \"return redis.pcall('set', 'k', 'v')\" 1 k", FULL),
+        ("FUNCTION LOAD \"#!lua name=l\\nredis.register_function('f', type)\"", FULL),
+        ("MULTI", "+OK"),
+        ("DEL k", QUEUED),
+        ("SET k v", FULL),
+        ("EXEC", ABORTED),
+        ("DEL k", ":0"),
+    ];
+    check(node.addresses().endpoints().any_key, &exchanges).await;
     node.shutdown().await;
 }
 

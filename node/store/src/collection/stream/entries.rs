@@ -2,7 +2,6 @@
 
 use std::ops::RangeInclusive;
 
-use super::NODE_ENTRIES_COUNT;
 use super::id::StreamId;
 use super::layout::{Entry, Header, Key, Stream};
 use super::op::{NewStreamId, StreamCursor, Trim, TrimThreshold};
@@ -75,11 +74,14 @@ pub(super) fn trim(editor: &mut Editor<'_>, trim: Trim) -> usize {
     };
     let mut count = all.len().saturating_sub(kept_count);
     if let Some(count_max) = trim.approximate_limit {
-        // Redis removes whole nodes. Without `XDEL`, a node ends with every 100th added entry, and with the last one.
-        count = count.min(limit(count_max));
+        // Redis removes whole nodes. Without `XDEL`, a node ends with every block of added entries, and with the last one.
+        count = count.min(limit(match count_max {
+            Trim::LIMIT_DEFAULT => trim.block_entries_count.saturating_mul(100),
+            count_max => count_max,
+        }));
         if count < all.len() {
             let end = stream.header().entries_added.wrapping_sub((all.len() - count) as u64);
-            count = count.saturating_sub(limit(end % NODE_ENTRIES_COUNT as u64));
+            count = count.saturating_sub(limit(end % trim.block_entries_count.max(1)));
         }
     }
     if count > 0 {

@@ -5,6 +5,7 @@
 use super::id::StreamId;
 use crate::End;
 use crate::write_codec::logged;
+use crate::{CollectionWrite, Write};
 
 logged! {
     /// A change to a stream. It is not removed with its last entry.
@@ -123,8 +124,32 @@ logged! {
     pub struct Trim {
         /// The entries that must remain.
         pub threshold: TrimThreshold,
-        /// `~`: removes only whole blocks of 100 entries or all entries, and at most this many. `None`: exact.
+        /// `~`: removes only whole blocks or all entries, and at most this many. `None`: exact.
         pub approximate_limit: Option<u64>,
+        /// Number of entries in a block: `stream-node-max-entries` of the leader. See [`Write::with_trim_block`].
+        pub block_entries_count: u64,
+    }
+}
+
+impl Trim {
+    /// The [`Self::approximate_limit`] without the option `LIMIT`. As in Redis, it stands for 100 blocks.
+    pub const LIMIT_DEFAULT: u64 = 0;
+
+    /// The default and the maximum of [`Self::block_entries_count`].
+    pub const BLOCK_ENTRIES_COUNT_MAX: u64 = super::NODE_ENTRIES_COUNT as u64;
+}
+
+impl Write<'_> {
+    /// The same write with this size of blocks, if it trims a stream. 0 and larger sizes stand for the maximum.
+    #[must_use]
+    pub fn with_trim_block(mut self, entries_count: u64) -> Self {
+        if let Self::Collection { op: CollectionWrite::Stream { op }, .. } = &mut self
+            && let StreamWrite::Trim { trim } | StreamWrite::Add { trim: Some(trim), .. } = op
+            && (1..Trim::BLOCK_ENTRIES_COUNT_MAX).contains(&entries_count)
+        {
+            trim.block_entries_count = entries_count;
+        }
+        self
     }
 }
 

@@ -119,7 +119,10 @@ fn claim(ids: impl Iterator<Item = u64>) -> GroupWrite<'static> {
 
 fn trim(count: u64, approximate_limit: Option<u64>) -> Write<'static> {
     let threshold = TrimThreshold::Newest { count };
-    of_stream(KEY, StreamWrite::Trim { trim: Trim { threshold, approximate_limit } })
+    of_stream(
+        KEY,
+        StreamWrite::Trim { trim: Trim { threshold, approximate_limit, block_entries_count: 100 } },
+    )
 }
 
 #[test]
@@ -235,8 +238,11 @@ fn claims_and_entries_are_limited_by_the_size_of_a_reply() {
 #[test]
 fn writes_have_the_events_of_redis() {
     let mut replica = Replica::new();
-    let trim =
-        Some(Trim { threshold: TrimThreshold::Newest { count: 1 }, approximate_limit: None });
+    let trim = Some(Trim {
+        threshold: TrimThreshold::Newest { count: 1 },
+        approximate_limit: None,
+        block_entries_count: 100,
+    });
     let add = StreamWrite::Add {
         id: NewStreamId::Automatic,
         fields: vec![b"f", b"v"],

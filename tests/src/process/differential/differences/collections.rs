@@ -18,7 +18,7 @@ pub(super) fn options_first(it: &Exchange<'_>) -> Option<AfterDifference> {
         Value::Error(text) if text == "ERR syntax error" || text.starts_with("ERR COUNT") => {
             it.has_prefix("georadiusbymember")
         }
-        Value::Error(text) => is_about_key(text) || text.contains("BLOCK option from scripts"),
+        Value::Error(text) => is_about_key(text),
         Value::Null => it.is_command(b"lindex"),
         Value::Integer(0) => it.is_one_of("xdel xack georadiusbymember"),
         Value::Array(items) if items.is_empty() => it.has_prefix("georadiusbymember"),
@@ -120,9 +120,11 @@ pub(super) fn rank_withscore(it: &Exchange<'_>) -> Option<AfterDifference> {
 }
 
 pub(super) fn blocking_in_scripts(it: &Exchange<'_>) -> Option<AfterDifference> {
-    let names = "blpop brpop blmove brpoplpush bzpopmin bzpopmax";
+    let names = "blpop brpop blmove brpoplpush bzpopmin bzpopmax xread xreadgroup wait";
     let Value::Error(redis) = &it.redis.value else { return None };
-    diverged_if(it.is_one_of(names) && redis.contains("not allowed from script"))
+    diverged_if(
+        it.is_one_of(names) && redis.contains("not allowed") && redis.contains("from script"),
+    )
 }
 
 /// Two payloads whose type is not that of a string.
