@@ -47,6 +47,14 @@ impl ReplicaListener for InvalidationListener {
         self.subscribers.entry_applied(entry);
     }
 
+    fn needs_expired_keys(&self) -> bool {
+        self.tracking.has_prefixes()
+    }
+
+    fn keys_expired(&self, keys: &[Arc<[u8]>]) {
+        self.tracking.keys_expired(self.replica, keys);
+    }
+
     fn leadership_gained(&self, term: u64) {
         // Clients track keys of the sharded database only.
         if self.partition.database().is_sharded() {

@@ -259,6 +259,20 @@ impl Tracking {
         }
     }
 
+    /// Returns true if a client tracks a prefix.
+    pub(crate) fn has_prefixes(&self) -> bool {
+        self.has_trackers() && self.table.lock().has_prefixes()
+    }
+
+    /// A replica has removed expired keys: notifies the clients that track their prefixes. The others are notified at
+    /// the deadlines of the keys that they have read.
+    pub(crate) fn keys_expired(&self, replica: ReplicaId, keys: &[Arc<[u8]>]) {
+        let table = self.table.lock();
+        if table.leads(replica) {
+            keys.iter().for_each(|key| table.notify_prefixes(key, None));
+        }
+    }
+
     fn wake_waiters(&self, entry: &AppliedEntry<'_>) {
         if !self.waiters.is_active() {
             return;

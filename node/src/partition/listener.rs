@@ -19,6 +19,12 @@ pub(crate) trait ReplicaListener: Any + Send + Sync {
     /// An entry was applied. The store is unlocked, and the writers have no replies yet.
     fn entry_applied(&self, entry: &AppliedEntry<'_>);
 
+    /// Returns true if the listener needs [`Self::keys_expired`].
+    fn needs_expired_keys(&self) -> bool;
+
+    /// Active expiry has removed these keys while the replica leads. The store is unlocked.
+    fn keys_expired(&self, keys: &[Arc<[u8]>]);
+
     /// The replica is about to lead in this term.
     fn leadership_gained(&self, term: u64);
 

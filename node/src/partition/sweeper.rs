@@ -121,18 +121,27 @@ async fn sweep_each(core: &PartitionContext) -> Round {
     stores.extend(core.sweeper.dropped.lock().iter().map(|store| (Arc::clone(store), None)));
     let mut round = Round { is_done: true, ..Round::default() };
     for (store, partition) in stores {
-        let (stats, has_garbage) = {
+        let led = partition.as_ref().filter(|it| it.leads());
+        let listener = led.map(|it| &it.listener).filter(|it| it.needs_expired_keys());
+        let (stats, has_garbage, expired_keys) = {
             let mut store = store.lock();
-            if partition.as_ref().is_some_and(|it| it.leads()) {
+            if led.is_some() {
                 store.record_events(core.pubsub.event_filter());
             }
+            if listener.is_some() {
+                store.record_expired_keys();
+            }
             let stats = store.run_active_expiry(SLICE_ENTRIES_MAX);
-            if let Some(partition) = partition {
+            let expired_keys = store.take_expired_keys();
+            if let Some(partition) = &partition {
                 partition.memory.update(&store);
                 core.pubsub.notify(partition.id, &store.take_events());
             }
-            (stats, store.garbage_bytes() > 0)
+            (stats, store.garbage_bytes() > 0, expired_keys)
         };
+        if let Some(listener) = listener {
+            listener.keys_expired(&expired_keys);
+        }
         core.stats.expired(stats.keys_count as u64);
         round.add(&stats, has_garbage);
         if stats.examined_count > 0 {

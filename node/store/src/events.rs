@@ -6,11 +6,15 @@
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
+use std::sync::Arc;
 
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::write::Writer;
-use crate::{CorruptEntry, Expiry, ReplaceCause, Reply, SetCondition, Store, UnixMillis, Write};
+use crate::{
+    CollectionWrite, CorruptEntry, Expiry, ListWrite, ReplaceCause, Reply, SetCondition, Store,
+    UnixMillis, Write,
+};
 
 /// The letters of `notify-keyspace-events`, in the order of their bits, which are sent to peers.
 const LETTERS: &str = "g$lshzxetdnKEm";
@@ -94,6 +98,8 @@ const EXPIRED: Event = ('x', "expired");
 pub(crate) struct RecordedEvents {
     filter: EventFilter,
     events: Vec<KeyEvent>,
+    /// `Some` after [`Store::record_expired_keys`].
+    expired_keys: Option<Vec<Arc<[u8]>>>,
 }
 
 impl RecordedEvents {
@@ -109,6 +115,9 @@ impl RecordedEvents {
 
     /// Adds the events for the removal of an item, if it has expired.
     pub(crate) fn add_expiry(&mut self, item: &Item, now: UnixMillis) {
+        if let Some(keys) = &mut self.expired_keys {
+            keys.extend(item.expired_at(now).map(|_| item.key().into()));
+        }
         match item.expired_at(now).filter(|_| self.is_enabled() && !item.is_negative()) {
             None => {}
             deadline if deadline == item.deadline() => self.add(EXPIRED, item.key()),
@@ -128,6 +137,16 @@ impl Store {
         }
     }
 
+    /// Records the keys that active expiry removes, until [`Self::take_expired_keys`].
+    pub fn record_expired_keys(&mut self) {
+        self.removals.events.expired_keys = Some(Vec::new());
+    }
+
+    /// Stops recording expired keys, and returns them. Call it before [`Self::take_events`].
+    pub fn take_expired_keys(&mut self) -> Vec<Arc<[u8]>> {
+        self.removals.events.expired_keys.take().unwrap_or_default()
+    }
+
     /// Stops recording, and returns the events in their order.
     pub fn take_events(&mut self) -> Vec<KeyEvent> {
         std::mem::take(&mut self.removals.events).events
@@ -145,6 +164,8 @@ enum When {
     Confirmed,
     /// The key existed before the write, and no longer does.
     Removed,
+    /// The key exists after the write, and the write has added no event of its own.
+    Unreported,
 }
 
 impl When {
@@ -166,6 +187,7 @@ impl Writer<'_> {
         let candidates = self.candidates(write);
         let keys = candidates.iter().map(|&(key, ..)| key);
         let mut existing: BTreeSet<_> = keys.filter(|key| self.exists(key)).collect();
+        let events_count = self.events.events.len();
         let reply = self.write(write)?;
         if reply.is_error() {
             return Ok(reply);
@@ -177,6 +199,7 @@ impl Writer<'_> {
                 When::Exists => exists,
                 When::Confirmed => exists && reply != Reply::Int(0),
                 When::Removed => !exists && existing.remove(key),
+                When::Unreported => exists && self.events.events.len() == events_count,
             };
             if has_happened {
                 if exists && existing.insert(key) && event != NEW {
@@ -242,6 +265,10 @@ impl Writer<'_> {
             Write::ReserveFilter { key, .. } => vec![(key, ('d', "bf.reserve"), Exists)],
             Write::AddToFilter { key, .. } => vec![(key, ('d', "bf.add"), Exists)],
             Write::AcquireLease { key, .. } | Write::SetTags { key, .. } => vec![(key, SET, Never)],
+            // As in Redis, even if it removes nothing.
+            Write::Collection { key, op: CollectionWrite::List { op: ListWrite::Trim { .. } } } => {
+                vec![(key, ('l', "ltrim"), When::Unreported)]
+            }
             Write::Collection { key, .. } => vec![(key, DEL, Never)],
             Write::MultiKey(ref op) => op.all_keys().map(|key| (key, DEL, Never)).collect(),
             Write::ReleaseLease { .. } | Write::UpdatePending { .. } => Vec::new(),

@@ -25,6 +25,7 @@ const COLLECTION_WRITES: &str = "HSET h a 1 b 2; HMSET h a 1; HSETNX h a 1; HSET
     HINCRBYFLOAT h a 1.5; HDEL h no; HDEL h a; HDEL h b c; \
     LPUSHX {t}l a; RPUSH {t}l a b c d e f g h i j; LPUSH {t}l a; RPUSHX {t}l k; LSET {t}l 0 x; LPOP {t}l 0; \
     LINSERT {t}l BEFORE no y; LINSERT {t}l AFTER x y; LREM {t}l 0 no; LREM {t}l 0 y; LTRIM {t}l 0 -2; LPOP {t}l; \
+    LTRIM {t}l 0 -1; LTRIM {t}no 0 -1; \
     RPOP {t}l 2; BLPOP {t}no {t}l 1; BRPOP {t}l 1; LMOVE {t}l {t}m LEFT RIGHT; RPOPLPUSH {t}m {t}m; \
     BLMOVE {t}m {t}l RIGHT LEFT 1; LMPOP 2 {t}m {t}l LEFT COUNT 2; BLMPOP 1 1 {t}l RIGHT; LTRIM {t}l 1 0; \
     SADD {t}s 1 2 3; SADD {t}s 1; SREM {t}s no; SREM {t}s 1; SMOVE {t}s {t}t 2; SMOVE {t}s {t}s 3; \

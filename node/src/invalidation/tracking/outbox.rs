@@ -1,6 +1,6 @@
 //! Queue of the push messages for one client, until its session sends them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,6 +25,8 @@ const KEY_EXTRA_BYTES: usize = 32;
 pub(super) enum Invalidation {
     /// This key may have changed.
     Key(Arc<[u8]>),
+    /// This key may have changed. The client tracks its first bytes.
+    Prefixed { key: Arc<[u8]>, prefix_bytes: usize },
     /// All keys may have changed.
     All,
     /// The client to which invalidations were redirected has disconnected.
@@ -51,7 +53,8 @@ pub(crate) struct Outbox {
 #[derive(Debug, Default)]
 struct PendingPushes {
     all: bool,
-    keys: BTreeSet<Arc<[u8]>>,
+    /// Each with the length of its tracked prefix, if it has one.
+    keys: BTreeMap<Arc<[u8]>, Option<usize>>,
     keys_bytes: usize,
     broken: Option<u64>,
 }
@@ -99,7 +102,10 @@ impl Outbox {
         {
             let mut pending = self.pending.lock();
             match invalidation {
-                Invalidation::Key(key) => pending.add(key),
+                Invalidation::Key(key) => pending.add(key, None),
+                Invalidation::Prefixed { key, prefix_bytes } => {
+                    pending.add(key, Some(*prefix_bytes))
+                }
                 Invalidation::All => pending.add_all(),
                 Invalidation::Broken { client } => pending.broken = Some(*client),
             }
@@ -128,12 +134,16 @@ impl Outbox {
             std::mem::take(&mut *pending)
         };
         let mut out = Encoder::new(out, protocol);
-        if (pending.all || !pending.keys.is_empty()) && self.put_head(protocol, &mut out) {
-            if pending.all {
-                out.null();
-            } else {
-                out.array(pending.keys.len());
-                pending.keys.iter().for_each(|key| out.bulk(key));
+        if pending.all && self.put_head(protocol, &mut out) {
+            out.null();
+        }
+        // As in Redis: one message for each prefix, and one for each other key.
+        let keys = pending.keys.iter().map(|(key, prefix)| (key, prefix.map(|end| &key[..end])));
+        let keys: Vec<_> = keys.collect();
+        for message in keys.chunk_by(|(_, one), (_, next)| one.is_some() && one == next) {
+            if self.put_head(protocol, &mut out) {
+                out.array(message.len());
+                message.iter().for_each(|(key, _)| out.bulk(key));
             }
         }
         if let (Some(client), Protocol::Resp3) = (pending.broken, protocol) {
@@ -163,8 +173,8 @@ impl Outbox {
 }
 
 impl PendingPushes {
-    fn add(&mut self, key: &Arc<[u8]>) {
-        if self.all || !self.keys.insert(Arc::clone(key)) {
+    fn add(&mut self, key: &Arc<[u8]>, prefix_bytes: Option<usize>) {
+        if self.all || self.keys.insert(Arc::clone(key), prefix_bytes).is_some() {
             return;
         }
         self.keys_bytes += key.len() + KEY_EXTRA_BYTES;
@@ -175,7 +185,7 @@ impl PendingPushes {
 
     fn add_all(&mut self) {
         self.all = true;
-        self.keys = BTreeSet::new();
+        self.keys = BTreeMap::new();
         self.keys_bytes = 0;
     }
 }
@@ -195,12 +205,23 @@ mod tests {
     }
 
     #[test]
-    fn pending_keys_are_sent_once_in_one_message() {
+    fn pending_keys_are_sent_once_in_one_message_for_each_key_or_prefix() {
         let outbox = Outbox::default();
         outbox.put_own(&key("lost"));
         outbox.set_protocol(Protocol::Resp3);
         ["b", "a", "b"].iter().for_each(|name| outbox.put_own(&key(name)));
-        assert_eq!(drained(&outbox, Protocol::Resp3), ">2 $10 invalidate *2 $1 a $1 b ");
+        assert_eq!(
+            drained(&outbox, Protocol::Resp3),
+            ">2 $10 invalidate *1 $1 a >2 $10 invalidate *1 $1 b "
+        );
+        for name in ["a1", "b1", "a2"] {
+            outbox
+                .put_own(&Invalidation::Prefixed { key: name.as_bytes().into(), prefix_bytes: 1 });
+        }
+        assert_eq!(
+            drained(&outbox, Protocol::Resp3),
+            ">2 $10 invalidate *2 $2 a1 $2 a2 >2 $10 invalidate *1 $2 b1 "
+        );
         assert_eq!(drained(&outbox, Protocol::Resp3), "");
         outbox.put_own(&Invalidation::Broken { client: 7 });
         outbox.put_own(&key("a"));
@@ -237,7 +258,7 @@ mod tests {
         for number in 0..10_000 {
             outbox.put_own(&key(&format!("key:{number}")));
             let pending = outbox.pending.lock();
-            let bytes: usize = pending.keys.iter().map(|key| key.len() + KEY_EXTRA_BYTES).sum();
+            let bytes: usize = pending.keys.keys().map(|key| key.len() + KEY_EXTRA_BYTES).sum();
             assert!(bytes <= PENDING_BYTES_MAX, "{bytes}");
         }
         assert_eq!(drained(&outbox, Protocol::Resp3), ">2 $10 invalidate _ ");

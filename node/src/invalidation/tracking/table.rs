@@ -310,12 +310,21 @@ impl TrackingTable {
         writer: Option<TrackingId>,
     ) {
         let shared = self.invalidate_tracked(replica, key, writer);
-        if self.prefixes.is_empty() {
-            return;
+        if self.has_prefixes() {
+            self.notify_prefixes(&shared.unwrap_or_else(|| key.into()), writer);
         }
-        let invalidation = Invalidation::Key(shared.unwrap_or_else(|| key.into()));
-        for (&length, prefixes) in self.prefixes.range(..=key.len()) {
-            for id in prefixes.get(&key[..length]).into_iter().flatten() {
+    }
+
+    /// Returns true if a client tracks a prefix.
+    pub(super) fn has_prefixes(&self) -> bool {
+        !self.prefixes.is_empty()
+    }
+
+    /// Notifies the clients that track a prefix of the key.
+    pub(super) fn notify_prefixes(&self, key: &Key, writer: Option<TrackingId>) {
+        for (&prefix_bytes, prefixes) in self.prefixes.range(..=key.len()) {
+            for id in prefixes.get(&key[..prefix_bytes]).into_iter().flatten() {
+                let invalidation = Invalidation::Prefixed { key: Arc::clone(key), prefix_bytes };
                 notify(&self.trackers, *id, writer, &invalidation);
             }
         }

@@ -46,6 +46,8 @@ impl Session {
         let mut serving = pin!(blocking.serve());
         // As in Redis, a command that need not wait is executed even if the client has closed its side.
         let mut has_waited = false;
+        // Pushes are held back during an attempt, so that those which it causes follow its reply.
+        let mut may_push = false;
         let reply = loop {
             let may_read = has_waited && self.read_ahead.len() < READ_AHEAD_BYTES_MAX;
             let mut input = (&mut self.stream).take(READ_BYTES as u64);
@@ -57,9 +59,10 @@ impl Session {
                     Ok(_) | Err(_) => return NextAction::Close,
                 },
                 reply = &mut serving => break reply,
-                () = poll_fn(|_| ready_if(client.is_blocked())), if !has_waited => has_waited = true,
-                () = self.control.wait_for_pushes() => {
-                    if self.flush().await.is_err() {
+                () = poll_fn(|_| ready_if(client.is_blocked())), if !may_push => (has_waited, may_push) = (true, true),
+                () = self.control.wait_for_pushes(), if may_push => {
+                    may_push = client.is_blocked();
+                    if may_push && self.flush().await.is_err() {
                         return NextAction::Close;
                     }
                 }

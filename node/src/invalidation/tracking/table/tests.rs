@@ -50,9 +50,9 @@ fn received(outbox: &Outbox) -> String {
     let text = String::from_utf8(out).unwrap();
     let parts = text.split("\r\n").filter(|part| !part.starts_with(['>', '$', '*']));
     parts
+        .filter(|part| *part != "invalidate")
         .collect::<Vec<_>>()
         .join(" ")
-        .replace("invalidate", "")
         .replace('_', "all")
         .trim()
         .to_owned()

@@ -1,5 +1,5 @@
-//! Tests with one node over loopback. The expected replies and pushes are those of Redis 7.0.15, with two
-//! differences: pushes follow all replies of a pipeline, and several keys are pushed together.
+//! Tests with one node over loopback. The expected replies and pushes are those of Redis 7.0.15, with one
+//! difference: pushes follow all replies of a pipeline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -140,6 +140,47 @@ async fn an_idle_client_gets_its_invalidations() {
         // On a slow machine the key may have expired already.
         replies => assert!(replies == "_" || replies == format!("$1 1 {}", push("k")), "{replies}"),
     }
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_broadcast_client_is_notified_of_expiry() {
+    let (node, mut reader, _) = node_and_clients().await;
+    reader.check(&[("CLIENT TRACKING ON BCAST PREFIX k NOLOOP", "+OK")]).await;
+    let mut received = reader.send("SET other 1 PX 1; SET k 1 PX 1").await;
+    if received == "+OK +OK" {
+        received = format!("{received} {}", reader.read_push().await);
+    }
+    assert_eq!(received, format!("+OK +OK {}", push("k")));
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn noloop_applies_to_a_script_unless_it_reads() {
+    let (node, mut reader, _) = node_and_clients().await;
+    let invalidated = format!("$1 2 {}", push("k"));
+    reader
+        .check(&[
+            ("CLIENT TRACKING ON NOLOOP", "+OK"),
+            ("GET k", "_"),
+            ("EVAL \"return redis.call('set', 'k', 1)\" 1 k", "+OK"),
+            ("EVAL \"redis.call('set', 'k', 2) return redis.call('get', 'k')\" 1 k", &invalidated),
+        ])
+        .await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_invalidation_of_an_unblocked_move_follows_its_reply() {
+    let (node, mut reader, mut writer) = node_and_clients().await;
+    reader.check(&[("CLIENT TRACKING ON", "+OK"), ("LLEN {t}b", ":0")]).await;
+    let push_when_blocked = async {
+        while !writer.send("INFO clients").await.contains("blocked_clients:1") {}
+        writer.check(&[("RPUSH {t}a x", ":1")]).await;
+    };
+    let (replies, ()) =
+        tokio::join!(reader.send("BLMOVE {t}a {t}b LEFT LEFT 0"), push_when_blocked);
+    assert_eq!(replies, format!("$1 x {}", push("{t}b")));
     node.shutdown().await;
 }
 
