@@ -14,6 +14,7 @@ pub(crate) mod sweeper;
 mod unlogged;
 pub(crate) mod wait_queue;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -22,7 +23,7 @@ use parking_lot::Mutex;
 use scatterhoard_replication::{LeaderLease, RaftReplica, ReadError};
 use scatterhoard_ring::{PartitionId, ReplicaId, Slot, SlotRange};
 use scatterhoard_store::{
-    CollectionWrite, HashWrite, Read, Reply, RequestId, Step, Store, UnixMillis, Write,
+    CollectionWrite, HashWrite, Read, Reply, RequestId, Step, Store, Trim, UnixMillis, Write,
 };
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
@@ -391,21 +392,27 @@ impl Partition {
         self.memory.pressure().is_full || self.group.is_any_follower_full()
     }
 
-    /// The step of a write for the log. The leader sets the memory limit of pending writes, random numbers, and the
-    /// size of the blocks in which streams are trimmed.
+    /// The step of a write for the log.
     pub(crate) fn step<'a>(&self, slot: Slot, write: &Write<'a>) -> Step<'a> {
-        let write = match write {
-            &Write::UpdatePending { bucket, request, .. } => Write::UpdatePending {
+        Step { slot, write: self.prepare(write).into_owned() }
+    }
+
+    /// The write as it is applied. The leader sets the memory limit of pending writes, random numbers, and the size of
+    /// the blocks in which streams are trimmed.
+    fn prepare<'w, 'a>(&self, write: &'w Write<'a>) -> Cow<'w, Write<'a>> {
+        let block_count = self.memory.settings().stream_block_entries_count();
+        Cow::Owned(match *write {
+            Write::UpdatePending { bucket, request, .. } => Write::UpdatePending {
                 bucket,
                 request,
                 bytes_max: self.memory.pending_bucket_bytes_max(),
             },
-            other => other
+            _ if write.needs_nonce() || block_count != Trim::BLOCK_ENTRIES_COUNT_MAX => write
                 .clone()
                 .with_nonce(|| self.nonces_count.fetch_add(1, Ordering::Relaxed))
-                .with_trim_block(self.memory.settings().stream_block_entries_count()),
-        };
-        Step { slot, write }
+                .with_trim_block(block_count),
+            _ => return Cow::Borrowed(write),
+        })
     }
 
     /// The [`weight`] of a write with the current size of its collections, and the size of their elements in its

@@ -40,15 +40,15 @@ impl Partition {
         let needs_proposer = self.clock.is_held() || self.memory.pressure().excess_bytes > 0;
         // The proposer also limits the work between two turns of the event loop.
         let is_long =
-            write.depends_on_size() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
+            write.may_process_many() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
         if needs_proposer || is_long || !self.may_skip_log(&store) {
             return None;
         }
         if let Some(fence) = fence {
             store.skip_receipts(fence.request.time);
         }
-        let (step, time) = (self.step(slot, write), self.time(now));
-        let reply = self.change(&mut store, |store| store.write_unlogged(&step, time));
+        let (write, time) = (self.prepare(write), self.time(now));
+        let reply = self.change(&mut store, |store| store.write_unlogged(slot, &write, time));
         Some(reply.unwrap_or(Reply::Error(OpError::InDoubt)))
     }
 

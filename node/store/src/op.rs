@@ -114,6 +114,15 @@ pub enum Write<'a> {
 }
 
 impl Write<'_> {
+    /// Returns true if [`Self::with_nonce`] changes the write.
+    #[must_use]
+    pub const fn needs_nonce(&self) -> bool {
+        matches!(
+            self,
+            Self::Collection { op: CollectionWrite::Set { op: SetWrite::Pop { .. } }, .. }
+        )
+    }
+
     /// The same write with the number from which it derives random choices, if it makes any. Writes to one key in the
     /// same millisecond should get different numbers.
     #[must_use]

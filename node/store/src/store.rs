@@ -19,7 +19,7 @@ use crate::snapshot::SnapshotCursors;
 use crate::version::Versions;
 use crate::watch::Watches;
 use crate::write::Writer;
-use crate::{OpError, ReplaceCause, Reply, Step, UnixMillis, Write};
+use crate::{OpError, ReplaceCause, Reply, UnixMillis, Write};
 
 /// State machine of a partition, built from its log.
 ///
@@ -177,7 +177,7 @@ impl Store {
                 steps_count += 1;
                 let reply = match &step {
                     LoggedStep::Write(step) => {
-                        let reply = self.apply_step(scope, step)?;
+                        let reply = self.apply_step(scope, step.slot, &step.write)?;
                         self.receipts.record(&reply);
                         reply
                     }
@@ -345,9 +345,10 @@ impl Store {
     pub(crate) fn apply_step(
         &mut self,
         scope: EntryScope,
-        step: &Step<'_>,
+        slot: Slot,
+        write: &Write<'_>,
     ) -> Result<Reply<'static>, CorruptEntry> {
-        let (at, is_due) = self.target(scope, step.slot)?;
+        let (at, is_due) = self.target(scope, slot)?;
         if !is_due {
             return Ok(Reply::Error(OpError::InDoubt));
         }
@@ -376,8 +377,8 @@ impl Store {
                 emptied_key: None,
             };
             let reply = match writer.events.is_enabled() {
-                true => writer.write_with_events(&step.write),
-                false => writer.write(&step.write),
+                true => writer.write_with_events(write),
+                false => writer.write(write),
             };
             (reply, writer.emptied_key)
         });

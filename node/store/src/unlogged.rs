@@ -3,8 +3,10 @@
 //! They count as part of the last applied entry: a later snapshot contains them, and a replay of the log skips
 //! their slots. No snapshot may be in progress, and the store must have applied at least one entry.
 
+use scatterhoard_ring::Slot;
+
 use crate::store::EntryScope;
-use crate::{CorruptEntry, LogEntry, Reply, Step, Store, UnixMillis};
+use crate::{CorruptEntry, LogEntry, Reply, Store, UnixMillis, Write};
 
 impl Store {
     /// Index of the last applied log entry.
@@ -34,13 +36,14 @@ impl Store {
     /// As [`Self::apply`].
     pub fn write_unlogged(
         &mut self,
-        step: &Step<'_>,
+        slot: Slot,
+        write: &Write<'_>,
         now: UnixMillis,
     ) -> Result<Reply<'static>, CorruptEntry> {
         let scope = self.unlogged_scope(now);
         self.versions.last = scope.version;
-        let reply = self.apply_step(scope, step)?;
-        self.record_removed_keys(scope.stamp, &step.write, &reply);
+        let reply = self.apply_step(scope, slot, write)?;
+        self.record_removed_keys(scope.stamp, write, &reply);
         self.mark_touched(scope);
         Ok(reply)
     }

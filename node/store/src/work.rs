@@ -56,6 +56,16 @@ impl Write<'_> {
         !matches!(self.extent(), Extent::Nothing)
     }
 
+    /// Returns true if the write may process several elements that are not among its arguments. A pop of one element
+    /// does not: it costs no more than `GETDEL`.
+    #[must_use]
+    pub fn may_process_many(&self) -> bool {
+        !matches!(
+            (self, self.extent()),
+            (_, Extent::Nothing) | (Self::Collection { .. }, Extent::Returned(1))
+        )
+    }
+
     fn extent(&self) -> Extent {
         match self {
             Self::Collection { op, .. } => op.extent(),

@@ -46,8 +46,8 @@ impl Partition {
 
     pub(crate) fn write(&mut self, write: Write<'_>) -> Reply<'static> {
         if self.is_sole {
-            let step = Step { slot: slot_of(&write), write };
-            return self.store.write_unlogged(&step, self.now).expect("the slot is ours");
+            let reply = self.store.write_unlogged(slot_of(&write), &write, self.now);
+            return reply.expect("the slot is ours");
         }
         self.write_all(vec![write]).remove(0)
     }
