@@ -382,23 +382,23 @@ impl Decoder {
     fn examined(&mut self, _bytes: usize) {}
 }
 
-/// The argument after the name of the command at the start of `bytes`, and the length of that command. For looking
-/// ahead: it checks less than a [`Decoder`], and returns `None` unless the command is complete and has 1 to 7
-/// arguments.
+/// The first four words of the command at the start of `bytes`, and the length of that command. Missing words are
+/// empty. For looking ahead: it checks less than a [`Decoder`], and returns `None` unless the command is complete and
+/// has 1 to 7 arguments.
 #[must_use]
 #[inline]
-pub fn peek_first_argument(bytes: &[u8]) -> Option<(&[u8], usize)> {
+pub fn peek_words(bytes: &[u8]) -> Option<([&[u8]; 4], usize)> {
     let (words_count @ 2..=8, mut end) = short_header(bytes)? else { return None };
-    let mut first = 0..0;
-    for index in 0..words_count {
+    let mut words = [&bytes[..0]; 4];
+    for index in 0..words_count as usize {
         let (length, header_bytes) = short_header(bytes.get(end..)?)?;
         let word = end + header_bytes..end + header_bytes + length as usize;
         end = word.end + Decoder::LINE_END_BYTES;
-        if index == 1 {
-            first = word;
+        if let Some(found) = words.get_mut(index) {
+            *found = bytes.get(word)?;
         }
     }
-    Some((&bytes.get(..end)?[first], end))
+    (end <= bytes.len()).then_some((words, end))
 }
 
 /// Limits all offsets to the range of a [`ArgRange`], and makes the limits consistent.
@@ -504,11 +504,11 @@ mod tests {
     }
 
     #[test]
-    fn peeking_finds_the_first_argument_of_complete_commands_only() {
+    fn peeking_finds_the_first_words_of_complete_commands_only() {
         let set = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2\r\nvv\r\n";
-        assert_eq!(peek_first_argument(&set.repeat(2)), Some((&b"k"[..], set.len())));
-        assert!((0..set.len()).all(|end| peek_first_argument(&set[..end]).is_none()));
-        assert_eq!(peek_first_argument(b"*1\r\n$4\r\nPING\r\n"), None);
+        assert_eq!(peek_words(&set.repeat(2)), Some(([&b"SET"[..], b"k", b"vv", b""], set.len())));
+        assert!((0..set.len()).all(|end| peek_words(&set[..end]).is_none()));
+        assert_eq!(peek_words(b"*1\r\n$4\r\nPING\r\n"), None);
     }
 
     #[test]

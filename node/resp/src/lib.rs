@@ -52,7 +52,7 @@ mod reply;
 mod value;
 
 pub use args::{Args, ArgsIter};
-pub use decoder::{Decoded, Decoder, ProtocolError, Request, peek_first_argument};
+pub use decoder::{Decoded, Decoder, ProtocolError, Request, peek_words};
 pub use encoder::{Double, Encoder, Protocol};
 pub use length::reply_length;
 pub use limits::{AuthState, Limits, ReplyLimits};

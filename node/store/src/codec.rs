@@ -8,6 +8,7 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// LEB128: seven bits per byte, the lowest first.
+#[inline]
 pub(crate) fn put_count(out: &mut Vec<u8>, mut count: usize) {
     while count >= 0x80 {
         out.push(count as u8 | 0x80);

@@ -6,6 +6,7 @@
 
 mod combine;
 pub(crate) mod cost;
+mod cursor;
 pub(crate) mod editor;
 pub(crate) mod geo;
 mod hash;
@@ -27,7 +28,8 @@ pub(crate) mod tree;
 
 use self::op::{CollectionRead, CollectionWrite};
 use self::sequence::Sequence;
-use crate::item::{Item, ValueKind};
+use self::tree::PathPrefetch;
+use crate::item::{Item, ValueKind, prefetch_all};
 use crate::read::Reader;
 use crate::write::{Outcome, Writer};
 use crate::{OpError, Reply, ValueType};
@@ -47,6 +49,7 @@ pub(crate) struct Collection<'s> {
 
 impl<'s> Collection<'s> {
     /// The item must be a collection.
+    #[inline]
     pub(crate) fn new(item: &'s Item, seed: u64) -> Self {
         let records =
             item.tree().map_or_else(|| Sequence::from_value(item.value()), Sequence::Tree);
@@ -67,6 +70,24 @@ impl<'s> Collection<'s> {
                 kind: ValueKind::initial(value_type),
                 seed,
             }),
+        }
+    }
+
+    /// Starts to load the records that an access to the element with this name needs. For a tree, the caller
+    /// continues.
+    pub(crate) fn prefetch(self, name: &[u8]) -> Option<PathPrefetch<'s>> {
+        /// More would displace the records of the other keys of a pipeline.
+        const PACKED_BYTES_MAX: usize = 1024;
+        match (self.records, self.kind) {
+            (Sequence::Packed(records), _) => {
+                let bytes = records.as_bytes();
+                prefetch_all(&bytes[..bytes.len().min(PACKED_BYTES_MAX)]);
+                None
+            }
+            (Sequence::Tree(_), ValueKind::List | ValueKind::Stream) => None,
+            (Sequence::Tree(tree), _) => {
+                Some(PathPrefetch::new(tree, map::prefix_after(self.hash_of(name))))
+            }
         }
     }
 

@@ -48,6 +48,8 @@ unsafe impl Send for Item {}
 unsafe impl Sync for Item {}
 
 const CACHE_LINE_BYTES: usize = 64;
+/// Up to this size, a copy is faster than `realloc`, which has cache misses in the tables of the allocator.
+const COPIED_BYTES_MAX: usize = 1024;
 const ALIGN: usize = 4;
 const VALUE_LEN_AT: usize = 4;
 const FLAGS_AT: usize = 8;
@@ -108,6 +110,7 @@ impl Item {
         self.slice(self.key_at(), self.key_len())
     }
 
+    #[inline]
     pub(crate) fn value(&self) -> &[u8] {
         self.slice(self.value_at(), self.value_len())
     }
@@ -133,8 +136,9 @@ impl Item {
         self.deadline().filter(has_passed).or_else(|| self.last_field_deadline().filter(has_passed))
     }
 
+    #[inline]
     pub(crate) fn is_expired(&self, now: UnixMillis) -> bool {
-        self.expired_at(now).is_some()
+        !self.never_expires() && self.expired_at(now).is_some()
     }
 
     /// The earliest deadline of the item and its fields.
@@ -159,11 +163,13 @@ impl Item {
     }
 
     /// The records of a large collection.
+    #[inline]
     pub(crate) fn tree(&self) -> Option<&Tree> {
         // SAFETY: the item owns the box, which is borrowed as long as `self` is.
         self.tree_pointer().map(|pointer| unsafe { &*pointer })
     }
 
+    #[inline]
     pub(crate) fn tree_mut(&mut self) -> Option<&mut Tree> {
         // SAFETY: the item owns the box, which is borrowed mutably as long as `self` is.
         self.tree_pointer().map(|pointer| unsafe { &mut *pointer })
@@ -194,6 +200,7 @@ impl Item {
     }
 
     /// Size of the allocation, and of the tree.
+    #[inline]
     pub(crate) fn bytes(&self) -> usize {
         size_class(self.bytes_used()) + self.tree().map_or(0, Tree::bytes)
     }
@@ -224,6 +231,7 @@ impl Item {
     }
 
     /// The value, for changes in place.
+    #[inline]
     pub(crate) fn value_mut(&mut self) -> &mut [u8] {
         let (at, len) = (self.value_at(), self.value_len());
         // SAFETY: within the initialised bytes, as for `slice`; borrowed mutably as long as `self` is.
@@ -242,11 +250,17 @@ impl Item {
     /// Replaces a range of the value by bytes of any length.
     pub(crate) fn splice_value(&mut self, range: Range<usize>, bytes: &[u8]) {
         let before = self.value_len();
-        self.extend_value(&[], bytes.len().saturating_sub(range.len()));
+        if bytes.len() > range.len() {
+            self.extend_value(&[], bytes.len() - range.len());
+        }
         let value = self.value_mut();
-        value.copy_within(range.end..before, range.start + bytes.len());
+        if bytes.len() != range.len() {
+            value.copy_within(range.end..before, range.start + bytes.len());
+        }
         value[range.start..][..bytes.len()].copy_from_slice(bytes);
-        self.resize_value(before + bytes.len() - range.len());
+        if bytes.len() < range.len() {
+            self.resize_value(before + bytes.len() - range.len());
+        }
     }
 
     /// The item must not have a tree.
@@ -293,7 +307,14 @@ impl Item {
     fn resize_value(&mut self, value_len: usize) {
         let (before, after) =
             (layout_of(self.bytes_used()), layout_of(self.value_at() + value_len));
-        if before != after {
+        if before != after && after.size() <= COPIED_BYTES_MAX && self.tree_pointer().is_none() {
+            // The old item is dropped with its own header. The copy gets its length below.
+            let mut copy = Self(allocate(after));
+            let kept_bytes = self.value_at() + self.value_len().min(value_len);
+            copy.write(0, &self.access().0.to_ne_bytes());
+            copy.write(VALUE_LEN_AT, self.slice(VALUE_LEN_AT, kept_bytes - VALUE_LEN_AT));
+            *self = copy;
+        } else if before != after {
             // SAFETY: the item was allocated with `before` (invariant), whose alignment is that of `after`;
             // the new size is not zero, and `layout_of` has checked it.
             let pointer = unsafe { realloc(self.0.as_ptr(), before, after.size()) };
@@ -315,6 +336,7 @@ impl Item {
         (flags & FLAG_TREE != 0).then(read)
     }
 
+    #[inline]
     fn key_len(&self) -> usize {
         if self.flags() & FLAG_LONG_KEY == 0 {
             // SAFETY: within the initialised header.
@@ -324,6 +346,7 @@ impl Item {
         u32::from_le_bytes(bytes.try_into().expect("the slice has four bytes")) as usize
     }
 
+    #[inline]
     fn key_at(&self) -> usize {
         let flags = self.flags();
         let extra_bytes = if flags & FLAG_META == 0 { 0 } else { self.meta_bytes() };
@@ -336,6 +359,7 @@ impl Item {
         EntryMeta::len_from_head(self.slice(header_bytes(self.flags()), 1)[0])
     }
 
+    #[inline]
     fn value_at(&self) -> usize {
         self.key_at() + self.key_len()
     }
@@ -393,7 +417,12 @@ pub(crate) fn prefetch<T: ?Sized>(value: &T) {
 /// Starts to load all bytes into the processor's caches.
 #[inline]
 pub(crate) fn prefetch_all(bytes: &[u8]) {
-    bytes.chunks(CACHE_LINE_BYTES).for_each(|line| prefetch_line(line.as_ptr()));
+    let Range { start, end } = bytes.as_ptr_range();
+    let mut line = start.wrapping_sub(start.addr() % CACHE_LINE_BYTES);
+    while line < end {
+        prefetch_line(line);
+        line = line.wrapping_add(CACHE_LINE_BYTES);
+    }
 }
 
 #[inline]
@@ -440,6 +469,7 @@ fn layout_of(bytes: usize) -> Layout {
 
 /// The size class for this number of bytes: steps of 16 up to 128, then four classes per doubling. These are
 /// jemalloc's classes, so the counted size equals the allocated size.
+#[inline]
 pub(crate) fn size_class(bytes: usize) -> usize {
     if bytes <= 128 {
         return bytes.next_multiple_of(16).max(16);
@@ -511,9 +541,9 @@ mod tests {
     fn a_value_changes_in_place_within_its_size_class() {
         let mut item = Item::new(parts(b"key", &[1; 100], None));
         let address = item.address();
-        item.set_value(&[2; 90], ValueKind::Plain);
+        item.set_value(&[2; 105], ValueKind::Plain);
         assert_eq!(item.address(), address);
-        check(&item, parts(b"key", &[2; 90], None));
+        check(&item, parts(b"key", &[2; 105], None));
         item.set_value(&[3; 4000], ValueKind::Plain);
         check(&item, parts(b"key", &[3; 4000], None));
         item.set_value(b"", ValueKind::Plain);

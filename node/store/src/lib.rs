@@ -99,7 +99,7 @@ pub use op::{
 };
 pub use overlay::{ImageTooLarge, Overlay};
 pub use pending::PENDING_BUCKET_BYTES_MAX;
-pub use prefetch::{PREFETCH_KEYS_MAX, prefetch_keys};
+pub use prefetch::{PREFETCH_KEYS_MAX, PrefetchedAccess, prefetch_keys};
 pub use receipts::{Receipt, RecordedReplies, RecordedReply, RequestId};
 pub use removals::{Removal, RemovalCause};
 pub use reply_size::reply_bytes;

@@ -3,27 +3,42 @@
 //!
 //! A key lookup needs five dependent reads. In a store that is larger than the caches, each read takes longer
 //! than all the computation of a step. If the steps run one by one, the processor waits for each read. Here
-//! the reads of the same depth are issued together for all steps, so their latencies overlap. The prefetch
-//! changes no state and returns nothing: it only affects speed.
+//! the reads of the same depth are issued together for all steps, so their latencies overlap. The same is
+//! done for the search of a field or member in a collection. The prefetch changes no state and returns nothing:
+//! it only affects speed.
 
 use scatterhoard_ring::Slot;
 
+use crate::collection::Collection;
+use crate::collection::tree::PathPrefetch;
 use crate::item::prefetch;
 use crate::key_hash::KeyHash;
-use crate::{LoggedStep, Store, Write};
+use crate::{CollectionWrite, HashWrite, LoggedStep, SetWrite, SortedSetWrite, Step, Store, Write};
 
 /// Number of keys that are prefetched together. About the number of reads that a processor has in flight.
 pub const PREFETCH_KEYS_MAX: usize = 16;
 
-/// Loads the items of the first [`PREFETCH_KEYS_MAX`] keys into the processor's caches.
-pub fn prefetch_keys<'a>(keys: impl Iterator<Item = (&'a Store, Slot, &'a [u8])>) {
-    let mut tables = [None; PREFETCH_KEYS_MAX];
-    for (found, (store, slot, key)) in tables.iter_mut().zip(keys) {
+/// An access that follows soon.
+#[derive(Clone, Copy)]
+pub struct PrefetchedAccess<'a> {
+    /// The key with its slot. `None`: the key of the previous access, which is not looked up again.
+    pub key: Option<(Slot, &'a [u8])>,
+    /// The field or member that is probably accessed, if the key has a collection.
+    pub name: &'a [u8],
+}
+
+/// Loads the items of the first [`PREFETCH_KEYS_MAX`] accesses into the processor's caches.
+pub fn prefetch_keys<'a>(accesses: impl Iterator<Item = (&'a Store, &'a PrefetchedAccess<'a>)>) {
+    let (mut all, mut tables) = ([None; PREFETCH_KEYS_MAX], [None; PREFETCH_KEYS_MAX]);
+    for ((kept, found), (store, access)) in all.iter_mut().zip(&mut tables).zip(accesses) {
+        *kept = Some((store, access));
+        let Some((slot, key)) = access.key else { continue };
         let table = store.slot_index(slot).map(|at| &store.slots[at]).inspect(|it| prefetch(*it));
         *found = table.map(|table| (table, KeyHash::new(key, store.seed)));
     }
     let mut buckets = [None; PREFETCH_KEYS_MAX];
-    for (found, &(table, hash)) in buckets.iter_mut().zip(tables.iter().flatten()) {
+    for (found, table) in buckets.iter_mut().zip(&tables) {
+        let Some((table, hash)) = *table else { continue };
         *found = table.bucket_for(hash).inspect(|it| prefetch(*it)).zip(Some(hash));
     }
     for (bucket, _) in buckets.iter().flatten() {
@@ -31,25 +46,58 @@ pub fn prefetch_keys<'a>(keys: impl Iterator<Item = (&'a Store, Slot, &'a [u8])>
     }
     // With a second candidate, because a tag is only one byte.
     let mut items = [[None; 2]; PREFETCH_KEYS_MAX];
-    for (found, (bucket, hash)) in items.iter_mut().zip(buckets.iter().flatten()) {
+    for (found, bucket) in items.iter_mut().zip(&buckets) {
+        let Some((bucket, hash)) = bucket else { continue };
         for (found, item) in found.iter_mut().zip(bucket.tagged(hash.tag())) {
             prefetch(item);
             *found = Some(item);
         }
     }
     items.as_flattened().iter().flatten().for_each(|item| item.prefetch());
+    let (mut paths, mut collection) = ([None; PREFETCH_KEYS_MAX], None);
+    for ((path, items), (store, access)) in paths.iter_mut().zip(&items).zip(all.iter().flatten()) {
+        if let Some((_, key)) = access.key {
+            let mut candidates = items.iter().flatten().filter(|it| it.kind().is_collection());
+            let item = candidates.find(|item| items[1].is_none() || item.key() == key);
+            collection = item.map(|item| Collection::new(item, store.seed));
+        }
+        *path = collection.and_then(|collection| collection.prefetch(access.name));
+    }
+    PathPrefetch::run_all(&mut paths);
 }
 
 impl Store {
     /// Prefetches the first key of each step.
     pub(crate) fn prefetch(&self, steps: &[LoggedStep<'_>]) {
-        prefetch_keys(steps.iter().filter_map(|step| match step {
-            LoggedStep::Write(step) => Some((self, step.slot, first_key(&step.write)?)),
-            LoggedStep::Flush { .. }
-            | LoggedStep::InvalidateTag { .. }
-            | LoggedStep::InvalidatePrefix { .. }
-            | LoggedStep::Receipt(_) => None,
-        }));
+        let mut keys = [None; PREFETCH_KEYS_MAX];
+        for (found, step) in keys.iter_mut().zip(steps) {
+            let LoggedStep::Write(Step { slot, write }) = step else { continue };
+            let name = first_name(write).unwrap_or_default();
+            *found = first_key(write).map(|key| PrefetchedAccess { key: Some((*slot, key)), name });
+        }
+        prefetch_keys(keys.iter().flatten().map(|key| (self, key)));
+    }
+}
+
+/// The first field or member of the most frequent writes to collections.
+fn first_name<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
+    let Write::Collection { op, .. } = write else { return None };
+    match op {
+        CollectionWrite::Hash { op: HashWrite::Set { pairs } } => Some(pairs.first()?.0),
+        CollectionWrite::SortedSet { op: SortedSetWrite::Add { members, .. } } => {
+            Some(members.first()?.1)
+        }
+        CollectionWrite::Hash { op: HashWrite::Add { field: name, .. } }
+        | CollectionWrite::SortedSet { op: SortedSetWrite::Increment { member: name, .. } } => {
+            Some(name)
+        }
+        CollectionWrite::Hash { op: HashWrite::Delete { fields: names } }
+        | CollectionWrite::Set { op: SetWrite::Add { members: names } }
+        | CollectionWrite::Set { op: SetWrite::Remove { members: names } }
+        | CollectionWrite::SortedSet { op: SortedSetWrite::Remove { members: names } } => {
+            names.first().copied()
+        }
+        _ => None,
     }
 }
 
@@ -96,7 +144,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        Expiry, SetCondition, SetReply, Step, UnixMillis, encode_flush, encode_header, encode_step,
+        Expiry, SetCondition, SetReply, UnixMillis, encode_flush, encode_header, encode_step,
     };
 
     const STEPS_COUNT: u16 = 3 * PREFETCH_KEYS_MAX as u16 + 1;

@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 use super::Collection;
+use super::cursor::Cursor;
 use super::records::Records;
-use super::sequence::{COUNT_BYTES, Sequence};
+use super::sequence::{COUNT_BYTES, Sequence, packed_records};
 use super::tree::{Subtree, Tree};
 use crate::access::pseudo_random;
 use crate::events::{DEL, NEW, RecordedEvents};
@@ -37,11 +38,20 @@ struct EditOutcome {
     removed: Vec<Subtree>,
 }
 
+impl EditOutcome {
+    fn count_change(&mut self) {
+        self.is_changed = true;
+        self.work_bytes += SPLICE_WORK_BYTES;
+    }
+}
+
 impl Editor<'_> {
+    #[inline]
     pub(super) fn collection(&self) -> Collection<'_> {
         Collection::new(self.item, self.seed)
     }
 
+    #[inline]
     pub(super) fn records(&self) -> Sequence<'_> {
         self.collection().records
     }
@@ -56,23 +66,37 @@ impl Editor<'_> {
 
     /// Replaces a range of records. A packed collection must stay below 65,536 records.
     pub(super) fn splice(&mut self, range: Range<usize>, new: Records<'_>) {
-        if range.is_empty() && new.len() == 0 {
+        self.splice_at(Cursor::at(range.start), range.len(), new);
+    }
+
+    /// As [`Self::splice`], for `count` records from a cursor on.
+    pub(super) fn splice_at(&mut self, cursor: Cursor, count: usize, new: Records<'_>) {
+        if count == 0 && new.len() == 0 {
             return;
         }
-        self.outcome.is_changed = true;
-        self.outcome.work_bytes += SPLICE_WORK_BYTES;
+        self.outcome.count_change();
         if let Some(tree) = self.item.tree_mut() {
-            return tree.splice(range, new, &mut self.outcome.removed);
+            return tree.splice_at(cursor, count, new, &mut self.outcome.removed);
         }
-        let Sequence::Packed(records) = self.records() else {
-            unreachable!("the item has no tree")
-        };
-        let count = u16::try_from(records.len() - range.len() + new.len())
-            .expect("packed values are small");
-        let offsets = records.offsets(range);
+        let value = self.item.value_mut();
+        let records = packed_records(value);
+        let offsets = cursor.offsets(records, count);
+        let count_after =
+            u16::try_from(records.len() - count + new.len()).expect("packed values are small");
+        value[..COUNT_BYTES].copy_from_slice(&count_after.to_le_bytes());
         self.item
             .splice_value(COUNT_BYTES + offsets.start..COUNT_BYTES + offsets.end, new.as_bytes());
-        self.item.value_mut()[..COUNT_BYTES].copy_from_slice(&count.to_le_bytes());
+    }
+
+    /// Replaces the last bytes of a record, which must have that many. Faster than [`Self::splice_at`].
+    pub(super) fn overwrite_end(&mut self, cursor: Cursor, new: &[u8]) {
+        self.outcome.count_change();
+        if let Some(tree) = self.item.tree_mut() {
+            return tree.overwrite_end(cursor, new);
+        }
+        let value = self.item.value_mut();
+        let end = COUNT_BYTES + cursor.offsets(packed_records(value), 1).end;
+        value[end - new.len()..end].copy_from_slice(new);
     }
 
     pub(super) fn remove(&mut self, range: Range<usize>) {
@@ -142,7 +166,9 @@ impl Writer<'_> {
             }
             return Ok(result);
         };
-        Collection::of_type(Some(self.table.item(at)), value_type, self.seed)?;
+        if self.table.item(at).kind().value_type() != value_type {
+            return Err(OpError::WrongType);
+        }
         let Self { seed, stamp, value_bytes_max, .. } = *self;
         let (events, mut outcome) = (&mut *self.events, EditOutcome::default());
         let (result, is_empty) = self.table.modify(at, |item| {
@@ -159,7 +185,9 @@ impl Writer<'_> {
         });
         debug_assert!(result.is_ok() || !outcome.is_changed, "a rejected write changes nothing");
         self.work_bytes += outcome.work_bytes;
-        self.table.discard(outcome.removed);
+        if !outcome.removed.is_empty() {
+            self.table.discard(outcome.removed);
+        }
         if is_empty {
             self.remove_emptied(key_slot);
         } else if outcome.is_changed {

@@ -107,16 +107,24 @@ pub(super) fn push(editor: &mut Editor<'_>, end: End, values: &[&[u8]]) {
 pub(super) fn pop(editor: &mut Editor<'_>, end: End, count: Option<u64>) -> Outcome {
     let list = editor.records();
     let range = at_end(0..list.count(), end, count.unwrap_or(1));
-    let elements = || list.iter(range.clone(), end);
     let reply = match count {
-        None => elements().next().map_or(Reply::Nil, owned),
+        None => {
+            let Some((element, cursor)) = list.get_with_cursor(range.start) else {
+                return Ok(Reply::Nil);
+            };
+            let reply = owned(element);
+            editor.splice_at(cursor, 1, Records::default());
+            reply
+        }
         Some(_) if list.count() == 0 => Reply::NilArray,
         Some(_) => {
+            let elements = || list.iter(range.clone(), end);
             check_returned(elements(), editor.value_bytes_max)?;
-            Reply::Tuple(elements().map(owned).collect())
+            let reply = Reply::Tuple(elements().map(owned).collect());
+            editor.remove(range);
+            reply
         }
     };
-    editor.remove(range);
     editor.notify(if end == End::Front { "lpop" } else { "rpop" });
     Ok(reply)
 }

@@ -8,13 +8,16 @@
 //! The *rank* of an entry is a score or a deadline. The second part of a tree is an index of the entries that have
 //! one. Packed entries are in the order of insertion, except in sorted sets and in sets of integers.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 
 use super::Collection;
+use super::cursor::{Cursor, Path};
 use super::editor::Editor;
 use super::op::End;
-use super::records::RecordBuffer;
+use super::records::{RecordBuffer, Records};
 use super::sequence::Sequence;
+use super::tree::{PathPrefetch, Tree, prefix_of};
 use crate::item::ValueKind;
 use crate::key_hash::KeyHash;
 use crate::number::parse_integer;
@@ -28,6 +31,8 @@ const PACKED_STRING_BYTES_MAX: usize = 64;
 const HASH_BYTES: usize = size_of::<u32>();
 /// First byte of the records of the index. It is above that of every hash.
 const INDEX_TAG: u8 = 0x80;
+/// Upper bound of the bytes before the name in a record of the index, including its length.
+const INDEXED_BYTES_MAX: usize = 16;
 
 /// A field of a hash, or a member of a set or a sorted set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,6 +49,7 @@ struct Varint {
 }
 
 impl Varint {
+    #[inline]
     fn new(mut number: u64) -> Self {
         let (mut bytes, mut length) = ([0; 10], 0);
         while number >= 0x80 {
@@ -60,6 +66,10 @@ impl Varint {
     /// Removes a number from the start of the bytes.
     #[inline]
     fn take(bytes: &mut &[u8]) -> u64 {
+        if let [byte @ ..0x80, rest @ ..] = *bytes {
+            *bytes = rest;
+            return u64::from(*byte);
+        }
         let (mut number, mut shift) = (0, 0);
         while let Some(&byte) = bytes.split_off_first() {
             number |= u64::from(byte & 0x7f).unbounded_shl(shift);
@@ -87,6 +97,13 @@ impl<'a> Entry<'a> {
         Self { name, rank, value }
     }
 
+    /// The name in [`Self::parse`], without the work for the other parts.
+    #[inline]
+    fn parse_name(mut bytes: &'a [u8]) -> &'a [u8] {
+        let header = Varint::take(&mut bytes);
+        bytes.get(..(header >> 1) as usize).unwrap_or_default()
+    }
+
     fn parse_indexed(record: &'a [u8]) -> Self {
         let parts = record.get(1..).and_then(<[u8]>::split_first_chunk);
         parts.map_or_else(Self::default, |(rank, name)| Self {
@@ -96,6 +113,7 @@ impl<'a> Entry<'a> {
     }
 
     /// Appends the entry as a record. `prefix` is the hash of the name in a tree.
+    #[inline]
     fn encode(self, prefix: &[u8], out: &mut RecordBuffer) {
         let header = Varint::new((self.name.len() as u64) << 1 | u64::from(self.rank.is_some()));
         let rank = self.rank.map(|rank| Varint::new(rank.reverse_bits()));
@@ -111,23 +129,25 @@ fn push_indexed(out: &mut RecordBuffer, rank: u64, name: &[u8]) {
 /// The result of a search for a name.
 #[derive(Clone, Copy)]
 pub(super) struct Found<'s> {
-    /// Position of the entry, or where to insert it if the order does not depend on its rank or number.
-    position: usize,
+    /// Place of the entry, or where to insert it if the order does not depend on its rank or number.
+    cursor: Cursor,
     pub(super) entry: Option<Entry<'s>>,
 }
 
 /// The part of a [`Found`] that a change needs. Valid until the next change.
 #[derive(Clone, Copy)]
 pub(super) struct EntryPlace {
-    position: usize,
+    cursor: Cursor,
     exists: bool,
     rank: Option<u64>,
+    value_bytes: usize,
 }
 
 impl Found<'_> {
     pub(super) fn place(self) -> EntryPlace {
-        let (position, entry) = (self.position, self.entry);
-        EntryPlace { position, exists: entry.is_some(), rank: entry.and_then(|it| it.rank) }
+        let (cursor, exists) = (self.cursor, self.entry.is_some());
+        let Entry { rank, value, .. } = self.entry.unwrap_or_default();
+        EntryPlace { cursor, exists, rank, value_bytes: value.len() }
     }
 }
 
@@ -166,26 +186,25 @@ impl<'s> Collection<'s> {
     }
 
     pub(super) fn find(self, name: &[u8]) -> Found<'s> {
-        fn search<'s>(
-            mut position: usize,
-            entries: impl Iterator<Item = &'s [u8]>,
-            name: &[u8],
-        ) -> Found<'s> {
-            for entry in entries.map(Entry::parse) {
-                // Names often differ only at their end.
-                if entry.name.last() == name.last() && entry.name == name {
-                    return Found { position, entry: Some(entry) };
-                }
-                position += 1;
-            }
-            Found { position, entry: None }
+        match self.records {
+            Sequence::Packed(records) => find_packed(records, name),
+            Sequence::Tree(tree) => find_in_leaf(tree, self.hash_of(name), name)
+                .unwrap_or_else(|| self.find_position(name)),
         }
-        if let Sequence::Packed(records) = self.records {
-            return search(0, records, name);
-        }
+    }
+
+    /// As [`Self::find`] in a tree, but the position is relative to its root.
+    fn find_position(self, name: &[u8]) -> Found<'s> {
         let hash = self.hash_of(name).to_be_bytes();
-        let (position, records) = self.records.seek(&hash);
-        search(position, records.map_while(|record| record.strip_prefix(&hash)), name)
+        let (mut position, records) = self.records.seek(&hash);
+        let entries = records.map_while(|record| record.strip_prefix(&hash)).map(Entry::parse);
+        for entry in entries {
+            if entry.name == name {
+                return Found { cursor: Cursor::at(position), entry: Some(entry) };
+            }
+            position += 1;
+        }
+        Found { cursor: Cursor::at(position), entry: None }
     }
 
     /// The entries that have a rank. The collection must be a sorted set, or a hash with deadlines.
@@ -195,6 +214,47 @@ impl<'s> Collection<'s> {
             start: if self.is_packed() { 0 } else { self.entries_count() },
         }
     }
+}
+
+fn find_packed<'s>(records: Records<'s>, name: &[u8]) -> Found<'s> {
+    let (mut rest, mut entry) = (records, None);
+    while let Some((record, after)) = rest.split_first() {
+        let other = Entry::parse_name(record);
+        // Names often differ only at their end.
+        if other.len() == name.len() && other.last() == name.last() && other == name {
+            entry = Some(Entry::parse(record));
+            break;
+        }
+        rest = after;
+    }
+    Found { cursor: Cursor::before(rest, records, Path::ROOT), entry }
+}
+
+/// Searches the last leaf that may have this hash. Returns `None` if that is not sufficient.
+fn find_in_leaf<'s>(tree: &'s Tree, hash: u32, name: &[u8]) -> Option<Found<'s>> {
+    let (path, leaf) = tree.leaf_below(prefix_after(hash))?;
+    let (mut rest, mut entry) = (leaf, None);
+    while let Some((record, after)) = rest.split_first() {
+        let (other_hash, other) = record.split_first_chunk()?;
+        match u32::from_be_bytes(*other_hash).cmp(&hash) {
+            Ordering::Less => {}
+            Ordering::Equal if Entry::parse_name(other) == name => {
+                entry = Some(Entry::parse(other));
+                break;
+            }
+            // The previous leaf may have this hash, too.
+            Ordering::Equal if rest.len() == leaf.len() => return None,
+            Ordering::Equal => {}
+            Ordering::Greater => break,
+        }
+        rest = after;
+    }
+    Some(Found { cursor: Cursor::before(rest, leaf, path), entry })
+}
+
+/// The lowest [prefix](prefix_of) above those of the records with this hash.
+pub(super) fn prefix_after(hash: u32) -> u64 {
+    (u64::from(hash) + 1) << u32::BITS
 }
 
 /// Entries in the order of their ranks, then of their names. Their values are not available.
@@ -233,7 +293,7 @@ impl<'s> Ranking<'s> {
         if let Sequence::Packed(records) = self.records {
             return records
                 .map(Entry::parse)
-                .take_while(|it| (it.rank, it.name) < (Some(rank), name))
+                .take_while(|it| it.rank < Some(rank) || it.rank == Some(rank) && it.name < name)
                 .count();
         }
         let target = [&[INDEX_TAG], &rank.to_be_bytes()[..], name].concat();
@@ -244,6 +304,9 @@ impl<'s> Ranking<'s> {
 impl Editor<'_> {
     /// Adds or replaces an entry.
     pub(super) fn put(&mut self, mut place: EntryPlace, entry: Entry<'_>) {
+        if place.exists && place.rank == entry.rank && place.value_bytes == entry.value.len() {
+            return self.overwrite_end(place.cursor, entry.value);
+        }
         if self.collection().is_packed() && !self.prepare_packed(place, entry) {
             let entries = self.collection().entries().collect();
             let records = tree_records(self.collection(), entries);
@@ -251,10 +314,10 @@ impl Editor<'_> {
             place = self.collection().find(entry.name).place();
         }
         let (collection, mut record) = (self.collection(), RecordBuffer::default());
-        let replaced = place.position..place.position + usize::from(place.exists);
+        let (cursor, replaced_count) = (place.cursor, usize::from(place.exists));
         if !collection.is_packed() {
             entry.encode(&collection.hash_of(entry.name).to_be_bytes(), &mut record);
-            self.splice(replaced, record.records());
+            self.splice_at(cursor, replaced_count, record.records());
             return self.update_index(entry.name, place.rank, entry.rank);
         }
         entry.encode(&[], &mut record);
@@ -266,20 +329,21 @@ impl Editor<'_> {
                 let number = parse_integer(entry.name);
                 collection.entries().take_while(|it| parse_integer(it.name) < number).count()
             }
-            _ => place.position,
+            _ => cursor.position,
         };
-        if (replaced.start..=replaced.end).contains(&position) {
-            return self.splice(replaced, record.records());
+        if (cursor.position..=cursor.position + replaced_count).contains(&position) {
+            return self.splice_at(cursor, replaced_count, record.records());
         }
-        let position = if position > replaced.start { position - replaced.len() } else { position };
-        self.remove(replaced);
+        let position =
+            if position > cursor.position { position - replaced_count } else { position };
+        self.splice_at(cursor, replaced_count, Records::default());
         self.splice(position..position, record.records());
     }
 
     /// Removes an entry, if it exists.
     pub(super) fn remove_entry(&mut self, place: EntryPlace, name: &[u8]) {
         if place.exists {
-            self.remove(place.position..place.position + 1);
+            self.splice_at(place.cursor, 1, Records::default());
             if !self.collection().is_packed() {
                 self.update_index(name, place.rank, None);
             }
@@ -306,10 +370,11 @@ impl Editor<'_> {
         if range.len() >= collection.entries_count() {
             return self.remove(0..collection.records.count());
         }
-        let found =
-            ranking.iter(range.clone(), End::Front).map(|entry| collection.find(entry.name));
+        let found = ranking
+            .iter(range.clone(), End::Front)
+            .map(|entry| collection.find_position(entry.name));
         let mut positions: Vec<_> =
-            found.filter(|it| it.entry.is_some()).map(|it| it.position).collect();
+            found.filter(|it| it.entry.is_some()).map(|it| it.cursor.position).collect();
         positions.retain(|&position| position < ranking.start);
         positions.sort_unstable();
         positions.dedup();
@@ -365,9 +430,13 @@ impl Editor<'_> {
         if self.collection().kind == ValueKind::Hash {
             self.set_kind(ValueKind::ExpiringHash);
         }
-        let mut buffer = RecordBuffer::default();
+        let mut buffer = RecordBuffer::with_capacity(2 * (INDEXED_BYTES_MAX + name.len()));
         before.into_iter().chain(after).for_each(|rank| push_indexed(&mut buffer, rank, name));
         let mut records = buffer.records();
+        if let Sequence::Tree(tree) = self.records() {
+            let mut targets = records.map(|record| PathPrefetch::new(tree, prefix_of(record)));
+            PathPrefetch::run_all(&mut [targets.next(), targets.next()]);
+        }
         if let Some(old) = before.and_then(|_| records.next()) {
             let (position, mut following) = self.records().seek(old);
             if following.next() == Some(old) {
@@ -393,4 +462,67 @@ fn tree_records(collection: Collection<'_>, entries: Vec<Entry<'_>>) -> RecordBu
     hashed.into_iter().for_each(|(hash, entry)| entry.encode(&hash.to_be_bytes(), &mut records));
     ranked.into_iter().for_each(|(rank, name)| push_indexed(&mut records, rank, name));
     records
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::UnixMillis;
+    use crate::access::Access;
+    use crate::collection::editor::edit_item;
+    use crate::entry_meta::EntryMeta;
+    use crate::events::RecordedEvents;
+    use crate::item::{Item, ItemParts};
+
+    fn edit_large_hash(edit: impl FnOnce(&mut Editor<'_>)) {
+        let mut item = Item::new(ItemParts {
+            key: b"key",
+            value: &[],
+            tree: Some(&Tree::default()),
+            deadline: None,
+            kind: ValueKind::Hash,
+            access: Access(0),
+            meta: EntryMeta::NONE,
+        });
+        edit_item(&mut item, (7, UnixMillis::new(0)), &mut RecordedEvents::default(), edit);
+    }
+
+    fn put(editor: &mut Editor<'_>, name: &[u8], value: &[u8]) {
+        editor.put(editor.collection().find(name).place(), Entry { name, rank: None, value });
+    }
+
+    #[test]
+    fn names_with_equal_hashes_are_found_in_one_leaf_and_in_two() {
+        for value_bytes in [1, 1000] {
+            edit_large_hash(|editor| {
+                let (hash, mut seen) = (editor.collection(), BTreeMap::new());
+                let mut names = (0_u32..).map(u32::to_le_bytes);
+                let pair = names.find_map(|it| Some([seen.insert(hash.hash_of(&it), it)?, it]));
+                let [first, second] = pair.unwrap();
+                for (name, byte) in [(first, 1), (second, 2), (first, 3)] {
+                    put(editor, &name, &vec![byte; value_bytes]);
+                }
+                let values = |editor: &Editor<'_>| {
+                    [first, second].map(|name| Some(editor.collection().get(&name)?.value[0]))
+                };
+                assert_eq!(values(editor), [Some(3), Some(2)]);
+                assert_eq!(editor.remove_named(&[first, first]), 1);
+                assert_eq!(values(editor), [None, Some(2)]);
+            });
+        }
+    }
+
+    #[test]
+    fn a_tree_that_is_too_high_for_a_path_is_searched_by_position() {
+        edit_large_hash(|editor| {
+            let names = || (0..200_000_u32).map(u32::to_le_bytes);
+            names().for_each(|name| put(editor, &name, &[name[0]; 40]));
+            let Sequence::Tree(tree) = editor.records() else { panic!("it stays a tree") };
+            assert!(tree.leaf_below(0).is_none());
+            let hash = editor.collection();
+            assert!(names().all(|name| hash.get(&name).unwrap().value == [name[0]; 40]));
+        });
+    }
 }

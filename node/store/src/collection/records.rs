@@ -1,7 +1,5 @@
 //! Packed records: byte strings, each after its length in LEB128.
 
-use std::ops::Range;
-
 use crate::codec::{FieldReader, put_count};
 
 /// An iterator over packed records. Invariant: `bytes` are exactly `count` records.
@@ -32,22 +30,33 @@ impl<'a> Records<'a> {
         self.bytes
     }
 
+    /// The first record and the others.
+    #[inline]
+    pub(super) fn split_first(mut self) -> Option<(&'a [u8], Self)> {
+        Some((self.next()?, self))
+    }
+
     /// The records without the first `count`.
-    pub(super) fn after(mut self, count: usize) -> Self {
+    #[inline]
+    pub(super) fn after(self, count: usize) -> Self {
         if count >= self.count {
             return Self::default();
         }
+        let mut offset = 0;
         for _ in 0..count {
-            self.next();
+            offset += match self.bytes.get(offset) {
+                Some(&length @ ..0x80) => 1 + usize::from(length),
+                Some(_) => self.bytes.len() - offset - split_long(&self.bytes[offset..]).1.len(),
+                None => break,
+            };
         }
-        self
+        Self::new(self.bytes.get(offset..).unwrap_or_default(), self.count - count)
     }
 
-    /// The offsets of a range of records in [`Self::as_bytes`].
-    pub(super) fn offsets(self, range: Range<usize>) -> Range<usize> {
-        let from_start = self.after(range.start);
-        let from_end = from_start.after(range.len());
-        self.bytes.len() - from_start.bytes.len()..self.bytes.len() - from_end.bytes.len()
+    /// The offset of a record in [`Self::as_bytes`], or their length.
+    #[inline]
+    pub(super) fn offset_of(self, position: usize) -> usize {
+        self.bytes.len() - self.after(position).bytes.len()
     }
 }
 
@@ -61,9 +70,7 @@ impl<'a> Iterator for Records<'a> {
         if first < 0x80 {
             (record, self.bytes) = rest.split_at_checked(first.into())?;
         } else {
-            let mut fields = FieldReader(self.bytes);
-            record = fields.bytes().ok()?;
-            self.bytes = fields.0;
+            (record, self.bytes) = split_long(self.bytes);
         }
         self.count = self.count.saturating_sub(1);
         Some(record)
@@ -76,6 +83,13 @@ impl<'a> Iterator for Records<'a> {
 
 impl ExactSizeIterator for Records<'_> {}
 
+/// The first record and the rest, if its length has several bytes. Separate, so that loops over short records are small.
+#[inline(never)]
+fn split_long(bytes: &[u8]) -> (&[u8], &[u8]) {
+    let mut fields = FieldReader(bytes);
+    fields.bytes().map(|record| (record, fields.0)).unwrap_or_default()
+}
+
 /// Packed records under construction.
 #[derive(Default)]
 pub(crate) struct RecordBuffer {
@@ -84,6 +98,10 @@ pub(crate) struct RecordBuffer {
 }
 
 impl RecordBuffer {
+    pub(super) fn with_capacity(bytes: usize) -> Self {
+        Self { bytes: Vec::with_capacity(bytes), count: 0 }
+    }
+
     /// One record that consists of these parts.
     pub(crate) fn of(parts: &[&[u8]]) -> Self {
         let mut buffer = Self::default();
@@ -92,12 +110,23 @@ impl RecordBuffer {
     }
 
     /// Appends a record that consists of these parts.
+    #[inline]
     pub(crate) fn push(&mut self, parts: &[&[u8]]) {
         const LENGTH_BYTES_MAX: usize = 5;
         let length = parts.iter().map(|part| part.len()).sum();
-        self.bytes.reserve(length + LENGTH_BYTES_MAX);
+        match self.bytes.capacity() {
+            // Growing an empty vector takes twice as long.
+            0 => self.bytes = Vec::with_capacity(length + LENGTH_BYTES_MAX),
+            _ => self.bytes.reserve(length + LENGTH_BYTES_MAX),
+        }
         put_count(&mut self.bytes, length);
-        parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
+        for part in parts {
+            match part {
+                [] => {}
+                [byte] => self.bytes.push(*byte),
+                _ => self.bytes.extend_from_slice(part),
+            }
+        }
         self.count += 1;
     }
 

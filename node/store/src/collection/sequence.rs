@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use super::cursor::Cursor;
 use super::op::End;
 use super::records::Records;
 use super::tree::Tree;
@@ -9,7 +10,7 @@ use super::tree::Tree;
 /// The records of a collection.
 #[derive(Clone, Copy)]
 pub(crate) enum Sequence<'s> {
-    /// The value of an item: see [`Sequence::from_value`].
+    /// The value of an item: see [`packed_records`].
     Packed(Records<'s>),
     Tree(&'s Tree),
 }
@@ -20,13 +21,18 @@ pub(super) const COUNT_BYTES: usize = size_of::<u16>();
 /// Upper bound of the limits of all types for packed values.
 const RECORDS_MAX: usize = 512;
 
+/// A packed value: the number of records as a little-endian `u16`, then the records. An empty value has none.
+#[inline]
+pub(super) fn packed_records(value: &[u8]) -> Records<'_> {
+    value.split_first_chunk().map_or_else(Records::default, |(count, bytes)| {
+        Records::new(bytes, u16::from_le_bytes(*count).into())
+    })
+}
+
 impl<'s> Sequence<'s> {
-    /// A packed value: the number of records as a little-endian `u16`, then the records. An empty value has none.
+    #[inline]
     pub(crate) fn from_value(value: &'s [u8]) -> Self {
-        let parts = value.split_first_chunk();
-        Self::Packed(parts.map_or_else(Records::default, |(count, bytes)| {
-            Records::new(bytes, u16::from_le_bytes(*count).into())
-        }))
+        Self::Packed(packed_records(value))
     }
 
     /// Returns true if this is a packed value with a possible number of records.
@@ -45,7 +51,14 @@ impl<'s> Sequence<'s> {
     }
 
     pub(crate) fn get(self, position: usize) -> Option<&'s [u8]> {
-        self.iter(position..position.saturating_add(1), End::Front).next()
+        self.get_with_cursor(position).map(|(record, _)| record)
+    }
+
+    pub(super) fn get_with_cursor(self, position: usize) -> Option<(&'s [u8], Cursor)> {
+        let (start, chunk) = (position < self.count()).then(|| self.chunk_at(position))?;
+        let mut rest = chunk.after(position - start);
+        let offset = Some(chunk.as_bytes().len() - rest.as_bytes().len());
+        Some((rest.next()?, Cursor { offset, ..Cursor::at(position) }))
     }
 
     pub(crate) fn all(self) -> Iter<'s> {
@@ -59,6 +72,7 @@ impl<'s> Sequence<'s> {
     }
 
     /// In sorted records: the number of those below the target, and an iterator over the others.
+    #[inline]
     pub(crate) fn seek(self, target: &[u8]) -> (usize, Iter<'s>) {
         let (position, ahead) = match self {
             Self::Packed(records) => {

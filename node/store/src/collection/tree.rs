@@ -4,17 +4,21 @@
 //! If the records are sorted, the tree can also be searched by content. Only the sequence of the records is part of
 //! the replicated state: the shape of the tree may differ between replicas.
 
+mod prefetch;
 mod shared;
 
 use std::ops::Range;
 use std::sync::Arc;
 
+pub(crate) use self::prefetch::PathPrefetch;
+use super::cursor::{Cursor, Path};
 use super::records::Records;
 use crate::item::{prefetch_all, size_class};
 
 /// A leaf with several records is split above this size. A leaf is searched linearly.
 const LEAF_BYTES_MAX: usize = if cfg!(test) { 48 } else { 640 };
 const CHILDREN_COUNT_MAX: usize = if cfg!(test) { 4 } else { 32 };
+const _: () = assert!(CHILDREN_COUNT_MAX <= Path::CHILDREN_COUNT_MAX);
 
 /// Allocation of a node with its two reference counts.
 const NODE_BYTES: usize = (size_of::<Node>() + 2 * size_of::<usize>()).next_multiple_of(16);
@@ -40,10 +44,19 @@ pub(crate) struct Subtree {
     prefix: u64,
 }
 
-#[derive(Clone)]
 enum Node {
     Leaf(Vec<u8>),
     Branch(Vec<Subtree>),
+}
+
+/// A clone has the same capacity, so that copy-on-write does not change [`Subtree::bytes`].
+impl Clone for Node {
+    fn clone(&self) -> Self {
+        match self {
+            Self::Leaf(bytes) => Self::Leaf(concatenate(&[bytes], bytes.capacity())),
+            Self::Branch(children) => Self::Branch(concatenate(&[children], children.capacity())),
+        }
+    }
 }
 
 impl Default for Tree {
@@ -65,6 +78,7 @@ impl Tree {
     }
 
     /// Memory of the tree in a box, by the size classes of the allocator.
+    #[inline]
     pub(crate) fn bytes(&self) -> usize {
         size_class(size_of::<Self>()) + self.root.bytes
     }
@@ -87,12 +101,26 @@ impl Tree {
         new: Records<'_>,
         removed: &mut Vec<Subtree>,
     ) {
-        assert!(range.start <= range.end && range.end <= self.count(), "the range is in the tree");
+        assert!(range.start <= range.end, "the range is not reversed");
+        self.splice_at(Cursor::at(range.start), range.len(), new, removed);
+    }
+
+    /// As [`Self::splice`], for `count` records from a cursor on. They must be in the subtree of its path.
+    pub(super) fn splice_at(
+        &mut self,
+        cursor: Cursor,
+        count: usize,
+        new: Records<'_>,
+        removed: &mut Vec<Subtree>,
+    ) {
+        assert!(cursor.position + count <= self.count(), "the range is in the tree");
         self.record_bytes_max = new.map(<[u8]>::len).fold(self.record_bytes_max, usize::max);
         if self.root.is_large_leaf() {
             self.root = Subtree::branch(vec![self.root.clone()]);
         }
-        self.root.splice(range, new, removed);
+        if !self.root.splice(cursor, count, new, removed) {
+            return;
+        }
         while self.root.is_too_large() {
             self.root = Subtree::branch(self.root.split());
         }
@@ -102,6 +130,30 @@ impl Tree {
                 [only] => only.clone(),
                 _ => break,
             };
+        }
+    }
+
+    /// Replaces the last bytes of a record, which must have that many.
+    pub(super) fn overwrite_end(&mut self, cursor: Cursor, new: &[u8]) {
+        assert!(cursor.position < self.count(), "the record is in the tree");
+        self.root.overwrite_end(cursor, new);
+    }
+
+    /// In sorted records: the last leaf that starts below this [prefix](prefix_of), or the first leaf. Faster than
+    /// [`Self::seek`], because it counts no records. Returns `None` if the tree is too high for a path.
+    pub(super) fn leaf_below(&self, prefix: u64) -> Option<(Path, Records<'_>)> {
+        let (mut subtree, mut path) = (&self.root, Path::ROOT);
+        loop {
+            match &*subtree.node {
+                Node::Leaf(bytes) => {
+                    prefetch_leaf(bytes);
+                    return Some((path, Records::new(bytes, subtree.count)));
+                }
+                Node::Branch(children) => {
+                    let at = count_lower(children, prefix).saturating_sub(1);
+                    (subtree, path) = (&children[at], path.join(at)?);
+                }
+            }
         }
     }
 
@@ -127,8 +179,7 @@ impl Tree {
             match &*subtree.node {
                 Node::Leaf(bytes) => break Records::new(bytes, subtree.count),
                 Node::Branch(children) => {
-                    // Unlike those of a binary search, these reads overlap their cache misses.
-                    let lower = children.iter().filter(|it| it.prefix < target_prefix).count();
+                    let lower = count_lower(children, target_prefix);
                     let equal = children[lower..]
                         .iter()
                         .take_while(|it| it.prefix == target_prefix)
@@ -141,7 +192,7 @@ impl Tree {
                 }
             }
         };
-        prefetch_all(&rest.as_bytes()[..rest.as_bytes().len().min(LEAF_BYTES_MAX)]);
+        prefetch_leaf(rest.as_bytes());
         let mut ahead = rest;
         while ahead.next().is_some_and(|record| match prefix_of(record) {
             prefix if prefix == target_prefix => record < target,
@@ -168,8 +219,7 @@ impl Subtree {
     }
 
     fn leaf(records: Records<'_>) -> Self {
-        let mut bytes = Vec::with_capacity(size_class(records.as_bytes().len()));
-        bytes.extend_from_slice(records.as_bytes());
+        let bytes = concatenate(&[records.as_bytes()], size_class(records.as_bytes().len()));
         Self::summarize(Arc::new(Node::Leaf(bytes)), records.len())
     }
 
@@ -189,43 +239,64 @@ impl Subtree {
         }
     }
 
-    /// May leave this node empty or too large: the caller repairs that.
-    fn splice(&mut self, range: Range<usize>, new: Records<'_>, removed: &mut Vec<Self>) {
-        let (count_before, own_bytes_before) = (self.count, self.node.own_bytes());
-        self.count = count_before - range.len() + new.len();
-        let node = Arc::make_mut(&mut self.node);
-        let children_bytes = match node {
+    /// Returns true if the [`Self::fill`] of this node may have changed. It may be empty or too large then: the caller
+    /// repairs that.
+    fn splice(
+        &mut self,
+        cursor: Cursor,
+        count: usize,
+        new: Records<'_>,
+        removed: &mut Vec<Self>,
+    ) -> bool {
+        let count_before = self.count;
+        self.count = count_before - count + new.len();
+        let children = match Arc::make_mut(&mut self.node) {
             Node::Leaf(bytes) => {
-                let offsets = Records::new(bytes, count_before).offsets(range);
+                let offsets = cursor.offsets(Records::new(bytes, count_before), count);
+                let is_resized = offsets.len() != new.as_bytes().len();
                 replace_bytes(bytes, offsets, new.as_bytes());
-                Some(0)
+                (self.bytes, self.prefix) = (self.node.own_bytes(), self.node.prefix());
+                return is_resized;
             }
-            Node::Branch(children) => {
-                let (first, offset) = locate(children, count_before, range.start);
-                let (start, end) = (range.start - offset, range.end - offset);
-                let (child_count, child_bytes) = (children[first].count, children[first].bytes);
-                if range.is_empty() && children[first].is_large_leaf() {
-                    // Beside the record, so that it is not copied.
-                    children.insert(first + start, Self::leaf(new));
-                    repair(children, first + start);
-                    return self.summarize_again();
-                }
-                if end > child_count {
-                    remove_front(children, first + 1, end - child_count, removed);
-                }
-                children[first].splice(start..end.min(child_count), new, removed);
-                let bytes = self.bytes - own_bytes_before - child_bytes + children[first].bytes;
-                let is_repaired = repair(children, first);
-                (end <= child_count && !is_repaired).then_some(bytes)
-            }
+            Node::Branch(children) => children,
         };
-        self.bytes = node.own_bytes() + children_bytes.unwrap_or_else(|| node.children_bytes());
-        self.prefix = node.prefix();
+        let (first, cursor) = descend(children, count_before, cursor);
+        let (start, end) = (cursor.position, cursor.position + count);
+        let child = &mut children[first];
+        let (child_count, child_bytes) = (child.count, child.bytes);
+        if count == 0 && child.is_large_leaf() {
+            // Beside the record, so that it is not copied.
+            children.insert(first + start, Self::leaf(new));
+            repair(children, first + start);
+        } else if end > child_count {
+            remove_front(children, first + 1, end - child_count, removed);
+            children[first].splice(cursor, child_count - start, new, removed);
+            repair(children, first);
+        } else if !(child.splice(cursor, count, new, removed) && repair(children, first)) {
+            // The common case: this node has the same children.
+            self.bytes = self.bytes - child_bytes + children[first].bytes;
+            self.prefix = children[0].prefix;
+            return false;
+        }
+        self.bytes = self.node.own_bytes() + self.node.children_bytes();
+        self.prefix = self.node.prefix();
+        true
     }
 
-    fn summarize_again(&mut self) {
-        (self.bytes, self.prefix) =
-            (self.node.own_bytes() + self.node.children_bytes(), self.node.prefix());
+    fn overwrite_end(&mut self, cursor: Cursor, new: &[u8]) {
+        match Arc::make_mut(&mut self.node) {
+            Node::Leaf(bytes) => {
+                let end = cursor.offsets(Records::new(bytes, self.count), 1).end;
+                bytes[end - new.len()..end].copy_from_slice(new);
+            }
+            Node::Branch(children) => {
+                let (at, cursor) = descend(children, self.count, cursor);
+                children[at].overwrite_end(cursor, new);
+            }
+        }
+        if cursor.position == 0 {
+            self.prefix = self.node.prefix();
+        }
     }
 
     /// Returns true for a leaf whose only record exceeds the size of a leaf.
@@ -313,7 +384,7 @@ impl Node {
 
 /// The first eight bytes as a number. Records with different prefixes have the order of their prefixes.
 #[inline]
-fn prefix_of(record: &[u8]) -> u64 {
+pub(super) fn prefix_of(record: &[u8]) -> u64 {
     u64::from_be_bytes(record.first_chunk().copied().unwrap_or_else(|| {
         let mut padded = [0; 8];
         padded[..record.len()].copy_from_slice(record);
@@ -321,8 +392,35 @@ fn prefix_of(record: &[u8]) -> u64 {
     }))
 }
 
+/// Number of children whose prefix is below this one. Unlike those of a binary search, the reads in each of the two
+/// rounds overlap their cache misses.
+#[inline]
+fn count_lower(children: &[Subtree], prefix: u64) -> usize {
+    const STEP: usize = 4;
+    let groups = children.as_chunks::<STEP>().0;
+    let start = STEP * groups.iter().filter(|group| group[STEP - 1].prefix < prefix).count();
+    start + children[start..].iter().take(STEP - 1).filter(|child| child.prefix < prefix).count()
+}
+
+#[inline]
+fn prefetch_leaf(bytes: &[u8]) {
+    prefetch_all(&bytes[..bytes.len().min(LEAF_BYTES_MAX)]);
+}
+
+/// The child with the place of a cursor, and the cursor relative to it. `count` is the number of records in all
+/// children.
+#[inline]
+fn descend(children: &[Subtree], count: usize, cursor: Cursor) -> (usize, Cursor) {
+    if let Some((at, path)) = cursor.path.split_first() {
+        return (at, Cursor { path, ..cursor });
+    }
+    let (at, start) = locate(children, count, cursor.position);
+    (at, Cursor { position: cursor.position - start, ..cursor })
+}
+
 /// The child with this position, or the last one, and the position of its first record. `count` is the number of
 /// records in all children.
+#[inline]
 fn locate(children: &[Subtree], count: usize, position: usize) -> (usize, usize) {
     let (mut at, mut offset) = (0, 0);
     if position < count / 2 {
@@ -352,7 +450,7 @@ fn remove_front(
     }
     removed.extend(children.drain(first..end));
     if count > 0 {
-        children[first].splice(0..count, Records::default(), removed);
+        children[first].splice(Cursor::at(0), count, Records::default(), removed);
     }
 }
 
@@ -387,8 +485,11 @@ fn repair(children: &mut Vec<Subtree>, at: usize) -> bool {
 /// Keeps the capacity at a size class near the length.
 fn replace_bytes(bytes: &mut Vec<u8>, range: Range<usize>, new: &[u8]) {
     let (length_before, length) = (bytes.len(), bytes.len() - range.len() + new.len());
-    if length > bytes.capacity() {
-        bytes.reserve_exact(size_class(length) - length_before);
+    if !(length..=2 * length + LEAF_BYTES_MAX / 4).contains(&bytes.capacity()) {
+        // Faster than a reallocation, which has to find the size class and to copy, too.
+        *bytes =
+            concatenate(&[&bytes[..range.start], new, &bytes[range.end..]], size_class(length));
+        return;
     }
     if length != length_before {
         bytes.resize(length.max(length_before), 0);
@@ -396,9 +497,12 @@ fn replace_bytes(bytes: &mut Vec<u8>, range: Range<usize>, new: &[u8]) {
         bytes.truncate(length);
     }
     bytes[range.start..][..new.len()].copy_from_slice(new);
-    if bytes.capacity() > 2 * length + LEAF_BYTES_MAX / 4 {
-        bytes.shrink_to(size_class(length));
-    }
+}
+
+fn concatenate<T: Clone>(parts: &[&[T]], capacity: usize) -> Vec<T> {
+    let mut all = Vec::with_capacity(capacity);
+    parts.iter().for_each(|part| all.extend_from_slice(part));
+    all
 }
 
 #[cfg(test)]

@@ -50,6 +50,11 @@ proptest! {
             let range = start..model.len().min(start + count);
             tree.splice(range.clone(), pack(&new).records(), &mut Vec::new());
             model.splice(range, new);
+            if let Some(record) = model.get_mut(start) {
+                let kept_bytes = record.len() / 2;
+                record[kept_bytes..].fill(count as u8);
+                tree.overwrite_end(Cursor::at(start), &record[kept_bytes..]);
+            }
             check(&tree.root);
             prop_assert_eq!(&contents(&tree), &model);
             prop_assert_eq!(&contents(&old), &old_model);
