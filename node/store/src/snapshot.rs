@@ -411,8 +411,7 @@ fn encode_slot(
             SlotProgress { place: Some(0), trees: SentTrees::default() }
         }
     };
-    // Further items wait until the large collections so far are complete.
-    let next_place = place.filter(|_| trees.is_complete());
+    let next_place = place.filter(|_| !trees.delays_items());
     for changed in changed.into_iter().flatten() {
         let range = HashRange { first: changed, last: changed };
         let items = table.items_with_hash(KeyHash::from_place(changed)).map(|item| (changed, item));

@@ -9,6 +9,7 @@ mod shared;
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(crate) use self::prefetch::PathPrefetch;
 use super::cursor::{Cursor, Path};
@@ -29,7 +30,12 @@ pub(crate) struct Tree {
     root: Subtree,
     /// Upper bound of the length of a record.
     record_bytes_max: usize,
+    lineage: Lineage,
 }
+
+/// Equal for a tree and its clones, which may share nodes, even after changes. It has no meaning in another process.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Lineage(u64);
 
 /// A node with a summary, so that a search reads only the nodes on its path. All leaves have the same depth, and
 /// only a root may be empty.
@@ -61,7 +67,9 @@ impl Clone for Node {
 
 impl Default for Tree {
     fn default() -> Self {
-        Self { root: Subtree::leaf(Records::default()), record_bytes_max: 0 }
+        static TREES_COUNT: AtomicU64 = AtomicU64::new(0);
+        let lineage = Lineage(TREES_COUNT.fetch_add(1, Ordering::Relaxed));
+        Self { root: Subtree::leaf(Records::default()), record_bytes_max: 0, lineage }
     }
 }
 
@@ -85,6 +93,10 @@ impl Tree {
 
     pub(crate) fn record_bytes_max(&self) -> usize {
         self.record_bytes_max
+    }
+
+    pub(crate) fn lineage(&self) -> Lineage {
+        self.lineage
     }
 
     pub(crate) fn into_root(self) -> Subtree {

@@ -1,24 +1,28 @@
 //! Transfer of large collections in several pieces.
 //!
 //! ```text
-//! trees   count, removed key*, (1, key, (1, position u64, removed u64, packed records)*, 0)*, 0
+//! trees   count, removed key*, [2, count, (key, source key)*], (1, key, splice*, 0)*, 0
+//! splice  1, position u64, removed u64, packed records
 //! ```
 //! The item of a large collection is sent without its records, as a *shell*. For each such key, the receiver has a
 //! prefix of the records, and the sender has a clone of the version that this prefix belongs to. Each piece brings
 //! the prefix up to date and extends it. Clones share their nodes, so the changes are found without a log, and
 //! writes have no additional work. Both sides keep this state until the slot is complete, or the key has no large tree.
+//!
+//! After a `RENAME` or `COPY`, the new key continues with the state of its *source*. Otherwise the transfer would not
+//! end while a collection is renamed more often than it can be sent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::{CorruptSnapshot, PIECE_BYTES};
-use crate::End;
 use crate::codec::{FieldReader, put_bytes, put_count};
 use crate::collection::records::{RecordBuffer, Records};
 use crate::collection::sequence::Sequence;
 use crate::collection::tree::Tree;
 use crate::item::Item;
 use crate::slot_table::SlotTable;
+use crate::{CorruptEntry, End};
 
 /// A smaller tree is sent as a whole, like a string.
 const LARGE_TREE_BYTES: usize = if cfg!(test) { 2 << 10 } else { 64 << 10 };
@@ -26,6 +30,8 @@ const LARGE_TREE_BYTES: usize = if cfg!(test) { 2 << 10 } else { 64 << 10 };
 /// Size by which changes may enlarge a piece, plus one record. If a collection has changed more, the rest of it is
 /// sent again.
 const CHANGES_BYTES_MAX: usize = 4 << 20;
+
+const SOURCES_TAG: u8 = 2;
 
 /// The tree of an item, if it is sent in parts.
 pub(super) fn large_tree(item: &Item) -> Option<&Tree> {
@@ -38,8 +44,11 @@ pub(super) struct SentTrees {
     sent: BTreeMap<Box<[u8]>, SentTree>,
     /// Keys whose records the receiver may not have completely.
     due: BTreeSet<Box<[u8]>>,
+    /// True if the last piece has started again for a key, because it has another collection.
+    has_restarted: bool,
 }
 
+#[derive(Clone)]
 struct SentTree {
     version: Tree,
     /// The receiver has this many records of `version`.
@@ -56,16 +65,29 @@ impl SentTrees {
         self.due.is_empty()
     }
 
+    /// Returns true if further items wait until the due keys are complete. They do not after a restart: the previous
+    /// collection may now have one of their keys, and its state is only kept if that key is due.
+    pub(super) fn delays_items(&self) -> bool {
+        !self.is_complete() && !self.has_restarted
+    }
+
     /// Appends the changes of all due keys, and further records up to a length of `out`.
     pub(super) fn encode(&mut self, out: &mut Vec<u8>, table: &mut SlotTable, length_max: usize) {
+        let sources = self.continue_from_sources(table);
         let is_removed =
             |key: &[u8]| table.find(table.hash_of(key), key).and_then(large_tree).is_none();
         let removed: Vec<_> = self.sent.extract_if(.., |key, _| is_removed(key)).collect();
         put_count(out, removed.len());
         removed.iter().for_each(|(key, _)| put_bytes(out, key));
         table.discard(removed.into_iter().map(|(_, sent)| sent.version.into_root()));
+        if !sources.is_empty() {
+            out.push(SOURCES_TAG);
+            put_count(out, sources.len());
+            sources.iter().flatten().for_each(|key| put_bytes(out, key));
+        }
         let changes_length_max = out.len() + CHANGES_BYTES_MAX;
         let mut limits = Limits { length_max, changes_length_max, has_progress: false };
+        self.has_restarted = false;
         for key in std::mem::take(&mut self.due) {
             let Some(current) = table.find(table.hash_of(&key), &key).and_then(large_tree).cloned()
             else {
@@ -78,6 +100,8 @@ impl SentTrees {
             out.push(1);
             put_bytes(out, &key);
             let before = self.sent.remove(&key);
+            self.has_restarted |=
+                before.as_ref().is_some_and(|it| it.version.lineage() != current.lineage());
             let count = encode_tree(out, before.as_ref(), &current, &mut limits);
             out.push(0);
             table.discard(before.map(|before| before.version.into_root()));
@@ -87,6 +111,25 @@ impl SentTrees {
             self.sent.insert(key, SentTree { version: current, count });
         }
         out.push(0);
+    }
+
+    /// Gives each due key whose tree was sent under another key the state of that source. Returns these pairs.
+    fn continue_from_sources(&mut self, table: &mut SlotTable) -> Vec<[Box<[u8]>; 2]> {
+        let sources: BTreeMap<_, _> =
+            self.sent.iter().map(|(key, sent)| (sent.version.lineage(), (key, sent))).collect();
+        let find_source = |key: &[u8]| {
+            let lineage = table.find(table.hash_of(key), key).and_then(large_tree)?.lineage();
+            let is_own = self.sent.get(key).is_some_and(|own| own.version.lineage() == lineage);
+            let &(source, sent) = sources.get(&lineage).filter(|_| !is_own)?;
+            Some(([key.into(), source.clone()], sent.clone()))
+        };
+        // All are read before the first is replaced, because keys may have been swapped.
+        let (pairs, states): (Vec<[Box<[u8]>; 2]>, Vec<_>) =
+            self.due.iter().filter_map(|key| find_source(key)).unzip();
+        for ([key, _], sent) in pairs.iter().zip(states) {
+            table.discard(self.sent.insert(key.clone(), sent).map(|old| old.version.into_root()));
+        }
+        pairs
     }
 
     pub(super) fn discard(self, table: &mut SlotTable) {
@@ -204,6 +247,16 @@ impl ReceivedTrees {
         fields: &mut FieldReader<'_>,
     ) -> Result<(), CorruptSnapshot> {
         let removed = fields.list(FieldReader::bytes)?;
+        if let [SOURCES_TAG, rest @ ..] = fields.0 {
+            fields.0 = rest;
+            let copies = fields.list(|fields| {
+                let (key, source) = (fields.bytes()?, self.0.get(fields.bytes()?));
+                Ok((key, source.cloned().ok_or(CorruptEntry("unknown source of a collection"))?))
+            })?;
+            for (key, tree) in copies {
+                table.discard(self.0.insert(key.into(), tree).map(Tree::into_root));
+            }
+        }
         table
             .discard(removed.into_iter().filter_map(|key| self.0.remove(key)).map(Tree::into_root));
         while fields.flag()? {

@@ -172,6 +172,25 @@ fn large_collections_are_sent_in_pieces_even_if_they_grow_faster_than_that() {
 }
 
 #[test]
+fn a_snapshot_ends_while_large_collections_are_renamed_between_all_pieces() {
+    const OTHER: &[u8] = b"{c}other";
+    let to_and_fro: [&[_]; 2] = [&[(LIST, OTHER)], &[(OTHER, LIST)]];
+    let swaps: [&[_]; 2] = [&[(HASH, OTHER), (SORTED, HASH), (OTHER, SORTED)]; 2];
+    for renames in [to_and_fro, swaps] {
+        let mut p = filled(100_000);
+        let mut receiver = Receiver::of(&p);
+        for renames in renames.into_iter().cycle().take(300) {
+            receiver.receive(&mut p);
+            for &(from, to) in renames {
+                assert_eq!(p.write(Write::Rename { from, to, only_if_absent: false }), Reply::Ok);
+            }
+        }
+        assert_eq!(receiver.position, None);
+        assert!(contents(&receiver.complete(&mut p), p.now) == contents(&p.store, p.now));
+    }
+}
+
+#[test]
 fn a_large_collection_is_freed_in_slices_however_it_is_removed() {
     let removals: [fn(&mut Partition); 6] = [
         |p| drop(p.write(Write::Delete { keys: vec![LIST] })),
