@@ -42,7 +42,7 @@ mod prefetch;
 mod read;
 mod receipts;
 mod removals;
-mod reply_size;
+mod reply;
 mod scan;
 mod slot_meta;
 mod slot_table;
@@ -94,15 +94,14 @@ pub use lookup::Lookup;
 pub use op::ReplaceCause;
 pub use op::{
     Content, EntryOptions, ExpireCondition, Expiry, FilterArity, FilterField, FilterLayout,
-    LeaseToken, LookupMode, OpError, Read, Reply, SetCondition, SetReply, Step, TAGS_COUNT_MAX,
-    TtlForm, Write,
+    LeaseToken, LookupMode, Read, SetCondition, SetReply, Step, TAGS_COUNT_MAX, TtlForm, Write,
 };
 pub use overlay::{ImageTooLarge, Overlay};
 pub use pending::PENDING_BUCKET_BYTES_MAX;
 pub use prefetch::{PREFETCH_KEYS_MAX, PrefetchedAccess, prefetch_keys};
 pub use receipts::{Receipt, RecordedReplies, RecordedReply, RequestId};
 pub use removals::{Removal, RemovalCause};
-pub use reply_size::reply_bytes;
+pub use reply::{OpError, Reply, reply_bytes};
 pub use scan::{Cursor, Page};
 pub use slot_table::Usage;
 pub use snapshot::{CorruptSnapshot, SnapshotInstall};
