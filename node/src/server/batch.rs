@@ -10,6 +10,7 @@ mod execute;
 mod near_reads;
 mod prefetch;
 mod remote;
+mod writes;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,9 +24,7 @@ use scatterhoard_command::{
 use scatterhoard_replication::LeaderLease;
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
-use scatterhoard_store::{
-    LeaseToken, MultiKeyWrite, Overlay, Read, Reply, SetReply, UnixMillis, Write, encode_step,
-};
+use scatterhoard_store::{LeaseToken, Overlay, Read, UnixMillis};
 use tokio::time::{Instant, Sleep};
 
 pub(super) use self::admission::{needs_memory, rejection_reason, unavailability};
@@ -41,7 +40,7 @@ use crate::invalidation::near_cache::WriteBarrier;
 use crate::invalidation::tracking::{Requester, TrackingId};
 use crate::origin::Origin;
 use crate::partition::routing_table::RoutingTable;
-use crate::partition::{ForwardedWrites, Partition, weight};
+use crate::partition::{ForwardedWrites, Partition};
 use crate::peer::forward::Fence;
 use crate::server::context::ServerContext;
 
@@ -410,66 +409,6 @@ impl Batch {
         }
     }
 
-    /// Executes a short write at once, if that is possible.
-    fn write_unlogged(
-        &self,
-        partition: &Partition,
-        slot: Slot,
-        write: &Write<'_>,
-    ) -> Option<Reply<'static>> {
-        // It must not overtake a queued write, or a read that may have to be repeated.
-        let must_wait = self.writes.iter().any(|writes| writes.partition.id == partition.id)
-            || self.leases.iter().any(|(leased, _)| leased.id == partition.id);
-        if must_wait || weight(write) > 0 {
-            None
-        } else {
-            partition.write_unlogged(slot, write, (self.fence.as_deref(), self.now))
-        }
-    }
-
-    fn add_to_job(
-        &mut self,
-        partition: &Arc<Partition>,
-        args: Args<'_>,
-        request: Range<usize>,
-    ) -> Queued {
-        if let Some(error) = unavailability(&self.core, partition, self.now) {
-            self.put_ready(request, |out| put_error_reply(out, &error));
-            return Queued::Added;
-        }
-        let batch = self.join_writes(partition);
-        let writes = &mut self.writes[batch];
-        let (index, before) = (writes.steps_count, writes.steps.len());
-        Encoder::new(&mut writes.steps, Protocol::Resp2).request(args);
-        (writes.is_job, writes.steps_count) = (true, index + 1);
-        self.writes_bytes += writes.steps.len() - before;
-        self.push(request, PartKind::Evaluated { batch, index });
-        Queued::Added
-    }
-
-    /// Assigns the next command to the writes to a partition, and returns their index.
-    fn join_writes(&mut self, partition: &Arc<Partition>) -> usize {
-        let known = self.writes.iter().position(|batch| batch.partition.id == partition.id);
-        let batch = known.unwrap_or_else(|| {
-            self.writes.push(PartitionWrites {
-                partition: Arc::clone(partition),
-                is_job: false,
-                steps: Vec::with_capacity(256),
-                steps_count: 0,
-                weight: 0,
-                writer: self.requester.writer,
-                forwarded: self.fence.as_ref().map(|it| partition.forwarded_writes(it, Vec::new())),
-                creates_collection: false,
-            });
-            self.writes.len() - 1
-        });
-        let position = self.fence.is_some().then(|| self.position_of(self.parts.len()));
-        if let Some(forwarded) = &mut self.writes[batch].forwarded {
-            forwarded.positions.extend(position);
-        }
-        batch
-    }
-
     /// Adds a read if the key has a usable value, otherwise a write. After other writes to the partition, it
     /// always adds a write, which checks the key again when it is applied. So the misses of one pipeline go
     /// into the same entry.
@@ -548,48 +487,6 @@ impl Batch {
         Queued::Added
     }
 
-    fn add_write(
-        &mut self,
-        partition: &Arc<Partition>,
-        slot: Slot,
-        write: &Write<'_>,
-        request: Range<usize>,
-    ) {
-        let batch = self.join_writes(partition);
-        let writes = &mut self.writes[batch];
-        let before = writes.steps.len();
-        writes.steps.reserve(request.len());
-        encode_step(&mut writes.steps, &partition.step(slot, write));
-        let index = writes.steps_count;
-        writes.steps_count += 1;
-        let (weight, reply_bytes) = partition.cost(write);
-        // The estimate does not know the elements that earlier steps add.
-        let weight = weight + if write.depends_on_size() { before / 8 } else { 0 };
-        writes.weight += weight;
-        writes.creates_collection |= matches!(
-            write,
-            Write::Copy { .. }
-                | Write::Rename { .. }
-                | Write::Restore { .. }
-                | Write::MultiKey(MultiKeyWrite::Store { .. })
-        );
-        self.writes_bytes += writes.steps.len() - before + weight + reply_bytes;
-        if let Some(key) = replied_key(write) {
-            let length = Read::Length { key };
-            let reply =
-                partition.store.lock().read(slot, &length, partition.time(self.now)).into_owned();
-            if let Reply::Int(length) = reply {
-                self.writes_bytes += usize::try_from(length).unwrap_or(0);
-            }
-        }
-        if let Write::UpdatePending { request, .. } = write
-            && scatterhoard_pending::Request::has_long_reply(request)
-        {
-            self.writes_bytes += partition.store.lock().slot_usage(slot).pending_bytes;
-        }
-        self.push(request, PartKind::Write { batch, index });
-    }
-
     /// Postpones a command, and all later commands for its partition.
     fn postpone(&mut self, partition: PartitionId, request: Range<usize>) {
         self.postponed.push(partition);
@@ -616,52 +513,6 @@ pub(crate) fn register_lease(
     let store = partition.store.lock();
     let time = partition.time(Instant::now());
     core.tracking.register((partition.replica(), reader), &store, read, time);
-}
-
-/// The key whose value is in the reply to a write. As with reads, a short request may have a large reply.
-fn replied_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
-    match write {
-        Write::Set { key, reply: SetReply::OldValue, .. }
-        | Write::SetWithOptions { key, reply: SetReply::OldValue, .. }
-        | Write::GetExpire { key, .. }
-        | Write::GetDelete { key }
-        | Write::AddFloat { key, .. }
-        | Write::AcquireLease { key, .. } => Some(key),
-        Write::Set { reply: SetReply::Done | SetReply::Count | SetReply::Version, .. }
-        | Write::SetWithOptions {
-            reply: SetReply::Done | SetReply::Count | SetReply::Version,
-            ..
-        }
-        | Write::SetMany { .. }
-        | Write::SetManyIfAbsent { .. }
-        | Write::Add { .. }
-        | Write::Append { .. }
-        | Write::SetRange { .. }
-        | Write::DeleteIfEqual { .. }
-        | Write::DeleteIf { .. }
-        | Write::Restore { .. }
-        | Write::SetBit { .. }
-        | Write::UpdateFields { .. }
-        | Write::SetManyWithExpiry { .. }
-        | Write::CombineBits { .. }
-        | Write::AddToHyperLogLog { .. }
-        | Write::MergeHyperLogLogs { .. }
-        | Write::Delete { .. }
-        | Write::Expire { .. }
-        | Write::Persist { .. }
-        | Write::Collection { .. }
-        | Write::MultiKey(_)
-        | Write::Rename { .. }
-        | Write::Copy { .. }
-        | Write::Replace { .. }
-        | Write::Fill { .. }
-        | Write::ReleaseLease { .. }
-        | Write::SetTags { .. }
-        | Write::ReserveFilter { .. }
-        | Write::AddToFilter { .. }
-        | Write::UpdatePending { .. }
-        | Write::Evict { .. } => None,
-    }
 }
 
 #[cfg(test)]
