@@ -273,7 +273,7 @@ impl NodeConnection {
     /// Enables tracking on a new connection that is not in use yet.
     ///
     /// # Errors
-    /// The connection is lost. A server that refuses tracking is not an error: it can still be used.
+    /// The connection is lost, or the server is busy. A server that refuses tracking is not an error: it can still be used.
     async fn enable_tracking(&self, live: &mut Live) -> Result<(), String> {
         let Some(handler) = &self.tracking_handler else { return Ok(()) };
         let mut track = redis::cmd("CLIENT");
@@ -284,6 +284,9 @@ impl NodeConnection {
             Err(error) => Some(error.code().ok_or_else(|| error.to_string())?.to_owned()),
         };
         if let Some(code) = refused {
+            if code == "BUSY" {
+                return Err("the server is busy with a script".to_owned());
+            }
             warn!(address = ?self.address, code, "client tracking rejected by the server; near caching disabled");
             return Ok(());
         }

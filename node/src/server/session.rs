@@ -244,6 +244,7 @@ impl Session {
                 return NextAction::Close;
             }
             Err(error) => {
+                self.control.skip_caching(args);
                 self.reject(args, range, &error);
                 return NextAction::Continue;
             }
@@ -255,6 +256,7 @@ impl Session {
             }
             Ok(command) => command,
             Err(error) => {
+                self.control.skip_caching(args);
                 self.control.count_failed(spec);
                 self.batch.put_error(range, &error);
                 return NextAction::Continue;

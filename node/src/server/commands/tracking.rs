@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use scatterhoard_command::{Command, CommandError, SessionCommand, TrackingOptions};
-use scatterhoard_resp::Encoder;
+use scatterhoard_resp::{Args, Encoder};
 use tokio::time::Instant;
 
 use super::ConnectionState;
@@ -82,6 +82,11 @@ impl ConnectionState {
             TrackingMode::Reads(OptMode::OptOut) => !caching,
         };
         Requester { reader: tracks.then_some(tracker.id), writer, near: false }
+    }
+
+    /// A command was not executed. As in Redis, it still uses up `CLIENT CACHING`, unless it is `CLIENT` itself.
+    pub(in crate::server) fn skip_caching(&mut self, args: Args<'_>) {
+        self.caching &= self.transaction.is_open || args[0].eq_ignore_ascii_case(b"client");
     }
 
     /// Ends the session: its tracking and subscriptions end, and no invalidations are sent through it.

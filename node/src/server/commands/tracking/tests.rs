@@ -260,6 +260,10 @@ async fn optin_and_optout_select_the_tracked_reads() {
         .await;
     writer.check(&[("SET k 2", "+OK"), ("SET j 2", "+OK")]).await;
     assert_eq!(reader.invalidated_keys().await, "j");
+    let rejected = "+OK -ERR wrong number of arguments for 'get' command $1 2";
+    reader.check(&[("CLIENT CACHING NO; GET; GET k", rejected)]).await;
+    writer.check(&[("SET k 3", "+OK")]).await;
+    assert_eq!(reader.invalidated_keys().await, "k");
     node.shutdown().await;
 }
 
