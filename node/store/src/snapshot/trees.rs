@@ -115,8 +115,11 @@ impl SentTrees {
 
     /// Gives each due key whose tree was sent under another key the state of that source. Returns these pairs.
     fn continue_from_sources(&mut self, table: &mut SlotTable) -> Vec<[Box<[u8]>; 2]> {
+        // Of several copies, the one that the receiver has most of: the last one remains in the map.
+        let mut states: Vec<_> = self.sent.iter().collect();
+        states.sort_by_key(|(_, sent)| sent.count);
         let sources: BTreeMap<_, _> =
-            self.sent.iter().map(|(key, sent)| (sent.version.lineage(), (key, sent))).collect();
+            states.into_iter().map(|(key, sent)| (sent.version.lineage(), (key, sent))).collect();
         let find_source = |key: &[u8]| {
             let lineage = table.find(table.hash_of(key), key).and_then(large_tree)?.lineage();
             let is_own = self.sent.get(key).is_some_and(|own| own.version.lineage() == lineage);

@@ -191,6 +191,25 @@ fn a_snapshot_ends_while_large_collections_are_renamed_between_all_pieces() {
 }
 
 #[test]
+fn a_snapshot_ends_while_a_large_collection_with_an_incomplete_copy_is_renamed() {
+    let mut p = filled(100_000);
+    p.write(Write::Delete { keys: vec![HASH, SORTED, SET] });
+    let mut receiver = Receiver::of(&p);
+    receiver.receive(&mut p);
+    // Several copies, so that some have places which were sent already.
+    for number in 0..4 {
+        let copy = format!("{{c}}z{number}");
+        p.write(Write::Copy { from: LIST, to: copy.as_bytes(), replace: false });
+    }
+    for (from, to) in [(LIST, &b"{c}a"[..]), (b"{c}a", LIST)].into_iter().cycle().take(300) {
+        receiver.receive(&mut p);
+        assert_eq!(p.write(Write::Rename { from, to, only_if_absent: false }), Reply::Ok);
+    }
+    assert_eq!(receiver.position, None);
+    assert!(contents(&receiver.complete(&mut p), p.now) == contents(&p.store, p.now));
+}
+
+#[test]
 fn a_large_collection_is_freed_in_slices_however_it_is_removed() {
     let removals: [fn(&mut Partition); 6] = [
         |p| drop(p.write(Write::Delete { keys: vec![LIST] })),
