@@ -39,8 +39,7 @@ impl Partition {
         // The proposer holds the clock while it depends on the state, and only the proposer evicts.
         let needs_proposer = self.clock.is_held() || self.memory.pressure().excess_bytes > 0;
         // The proposer also limits the work between two turns of the event loop.
-        let is_long =
-            write.may_process_many() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
+        let is_long = write.needs_estimate() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
         if needs_proposer || is_long || !self.may_skip_log(&store) {
             return None;
         }

@@ -10,7 +10,10 @@ use crate::dump::restored_length;
 use crate::hyperloglog::REGISTERS_WORK_BYTES;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
-use crate::{MultiKeyRead, Read, SetCondition, Store, Write};
+use crate::{
+    CollectionWrite, ListWrite, MultiKeyRead, Read, SetCondition, SetWrite, SortedSetWrite, Store,
+    Write,
+};
 
 /// Cost of a decompressed byte, and of a cell in the table of `LCS`.
 const LOOP_FACTOR: usize = 4;
@@ -56,14 +59,20 @@ impl Write<'_> {
         !matches!(self.extent(), Extent::Nothing)
     }
 
-    /// Returns true if the write may process several elements that are not among its arguments. A pop of one element
-    /// does not: it costs no more than `GETDEL`.
+    /// Returns true if the write needs an estimate before it is executed at once. A pop of one element does not: like
+    /// `GETDEL`, it removes what it copies.
     #[must_use]
-    pub fn may_process_many(&self) -> bool {
-        !matches!(
-            (self, self.extent()),
-            (_, Extent::Nothing) | (Self::Collection { .. }, Extent::Returned(1))
-        )
+    pub fn needs_estimate(&self) -> bool {
+        let pops_one = matches!(
+            self,
+            Self::Collection {
+                op: CollectionWrite::List { op: ListWrite::Pop { count: None, .. } }
+                    | CollectionWrite::Set { op: SetWrite::Pop { count: None, .. } }
+                    | CollectionWrite::SortedSet { op: SortedSetWrite::Pop { count: None, .. } },
+                ..
+            }
+        );
+        !pops_one && self.depends_on_size()
     }
 
     fn extent(&self) -> Extent {
