@@ -39,7 +39,8 @@ pub(super) struct Pipeline {
     pub(super) has_atomic: bool,
 }
 
-/// Sends a pipeline at once. Commands that may be retried can be retried in order. No read is in doubt.
+/// Sends a pipeline at once. The caller retries the commands that are `NotDone` or `NotCommitted`, in order. No read is
+/// `InDoubt`.
 ///
 /// Dropping the future cancels the commands that are still queued at the leader, if it gets the message in time.
 pub(super) fn send(
@@ -116,7 +117,7 @@ impl Drop for Request {
 
 impl Request {
     /// Waits until all partitions have new leaders, and collects their answers. Returns only if these make the response
-    /// unnecessary. A leader that is suspended or cut off does not close its connections, so that would only time out.
+    /// unnecessary. Without this, a request to a suspended or cut-off leader would wait until its deadline.
     async fn ask_successors(&self, replies: &mut Replies) {
         let has_ended = |&(partition, term): &(PartitionId, LeaderTerm)| {
             self.core.routing.load().leadership_of(partition).is_some_and(|(_, it)| it != term)

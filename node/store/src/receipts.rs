@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use crate::codec::{FieldReader, put_bytes, put_count};
 use crate::{CorruptEntry, OpError, Reply, Store, UnixMillis, reply_bytes};
 
-/// Maximum memory of the receipts of one replica: about 12,000 short replies. Only the writes that were in progress
+/// Maximum memory of the receipts of one replica: about 16,000 short replies. Only the writes that were in progress
 /// when the leader failed are needed.
 const RECEIPTS_BYTES_MAX: usize = 1 << 20;
 
