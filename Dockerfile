@@ -1,4 +1,4 @@
-# The binary `hoard` in a small image, which runs a node: docker build -t hoard:0.1.0 .
+# The binary `hoard` in a small image, which runs a node: docker build -t hoard:0.1.1 .
 # docs/deployment.md shows how to run it in Kubernetes.
 
 FROM rust:1.95-slim-bookworm AS build
