@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ClusterMap, Epoch, Generation, GroupId, InvariantError, Libraries, Member, MemberState, NodeId,
-    Partition, PartitionId, Placement, RemovedMember, Replica, ReplicaId, SlotRange,
+    ClusterMap, ClusterVersion, Epoch, Generation, GroupId, InvariantError, Libraries, Member,
+    MemberState, NodeId, Partition, PartitionId, Placement, RemovedMember, Replica, ReplicaId,
+    SlotRange,
 };
 
 /// One entry of the controller's log.
@@ -91,6 +92,16 @@ pub enum MapChange {
         /// The source code of all libraries.
         sources: Vec<Vec<u8>>,
     },
+    /// Admits only nodes that support a cluster version from now on. All members must support it.
+    RequireVersion {
+        /// The version.
+        version: ClusterVersion,
+    },
+    /// Allows the features of the required version. Every member must have the map with the requirement.
+    ActivateVersion {
+        /// The required version.
+        version: ClusterVersion,
+    },
 }
 
 /// Reason why a change was rejected. The map is unchanged, including its epoch. Every controller replica
@@ -150,6 +161,23 @@ pub enum ChangeError {
         /// Its current generation.
         current: Generation,
     },
+    /// A node lacks a cluster version that is required, or is to be.
+    #[error(
+        "{name} runs release {release}, which supports cluster versions up to {version_max}, not {version}"
+    )]
+    OldRelease {
+        /// The name of the node.
+        name: String,
+        /// Its release.
+        release: String,
+        /// The highest version that it supports.
+        version_max: ClusterVersion,
+        /// The version that it lacks.
+        version: ClusterVersion,
+    },
+    /// No version can be required while a removed member, with this name, may still vote.
+    #[error("the removed member {0} may still have a vote")]
+    RemovedMemberRemains(String),
     /// The change was made for a state that is no longer current.
     #[error("another change came first")]
     Outdated,
@@ -204,6 +232,8 @@ impl ClusterMap {
                 }
                 next.libraries = Libraries { epoch: next.epoch, sources: sources.clone() };
             }
+            MapChange::RequireVersion { version } => next.require_version(*version)?,
+            MapChange::ActivateVersion { version } => next.activate_version(*version)?,
         }
         next.check()?;
         *self = next;
@@ -214,6 +244,7 @@ impl ClusterMap {
         if self.members.contains_key(&member.node) {
             return Err(ChangeError::AlreadyMember(member.node));
         }
+        self.check_version_of(member)?;
         if let Some(old) = replaces {
             self.members.remove(&old).ok_or(ChangeError::NotMember(old))?;
             self.replace_node(old, member.node);

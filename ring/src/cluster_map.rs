@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::socket_addr;
 use crate::{
     ClusterId, Database, Epoch, Generation, GroupId, InvariantError, NodeId, PartitionId,
-    ReplicaId, Slot, SlotRange,
+    ReplicaId, Slot, SlotRange, Versions,
 };
 
 /// Maximum number of partitions. Idle groups cost heartbeats, and every replication round has a fixed cost,
@@ -31,6 +31,8 @@ pub struct ClusterMap {
     pub cluster: ClusterId,
     /// Version of this map.
     pub epoch: Epoch,
+    /// The cluster version that members must support, and the one that they use.
+    pub versions: Versions,
     /// Settings that all members share.
     pub settings: ClusterSettings,
     /// All nodes that the controller admitted and did not remove.
@@ -163,7 +165,7 @@ pub struct Member {
     pub endpoints: Endpoints,
     /// Active or leaving.
     pub state: MemberState,
-    /// Version of the node's program. At most 64 bytes.
+    /// Version of the node's program, in the form of [`Build`](crate::Build). At most 64 bytes.
     pub version: String,
     /// Epoch of the first map with this member. Set by the map; the value from a joining node is ignored.
     pub admitted: Epoch,
@@ -289,7 +291,7 @@ impl Placement {
 
 impl ClusterMap {
     /// Creates the first map of a cluster: the bootstrap node has the only replica of the controller and of
-    /// every partition.
+    /// every partition. The cluster has the highest version that this node supports.
     ///
     /// The slots are divided as evenly as possible into `partitions`: `1..=1024`.
     ///
@@ -329,6 +331,7 @@ impl ClusterMap {
         let map = Self {
             cluster,
             epoch,
+            versions: Versions::at(bootstrap_node.build().version_max),
             settings,
             members: BTreeMap::from([(node, Member { admitted: epoch, ..bootstrap_node })]),
             removed_members: BTreeMap::new(),
@@ -373,6 +376,7 @@ impl ClusterMap {
         let Parts {
             cluster,
             epoch,
+            versions,
             settings,
             members,
             removed_members: absent,
@@ -384,6 +388,7 @@ impl ClusterMap {
         Self {
             cluster,
             epoch,
+            versions,
             settings,
             members,
             removed_members: absent,
@@ -494,6 +499,7 @@ impl ClusterMap {
 pub(crate) struct Parts {
     pub(crate) cluster: ClusterId,
     pub(crate) epoch: Epoch,
+    pub(crate) versions: Versions,
     pub(crate) settings: ClusterSettings,
     pub(crate) members: BTreeMap<NodeId, Member>,
     pub(crate) removed_members: BTreeMap<NodeId, RemovedMember>,
@@ -550,6 +556,7 @@ mod tests {
         let ClusterMap {
             cluster,
             epoch,
+            versions,
             settings,
             members,
             removed_members,
@@ -567,6 +574,7 @@ mod tests {
         let parts = Parts {
             cluster,
             epoch,
+            versions,
             settings,
             members,
             removed_members,

@@ -7,23 +7,23 @@
 //! # Changing a message
 //!
 //! bincode writes the fields of a type in their order and without names, and the variants of an enum by their
-//! number. So every change of a type, or of a type inside it, needs a new [`Versioned::VERSION`]. Tests
-//! compare the bytes of each type with recorded ones. Nodes reject other versions with
-//! [`DecodeError::Version`].
+//! number. So the form that a release has sent never changes: nodes of that release may be members, or join later.
+//! Tests compare the bytes of each type with recorded ones.
 //!
-//! To let nodes of two successive releases work together, the later release keeps the previous form of the
-//! type under another name. It decodes both, and sends the previous one as long as the cluster map contains a
-//! member of the previous release ([`Member::version`]).
+//! Add a variant at the end of an enum, or a new type. Send it only if the active cluster version allows it
+//! ([`Versions::allows`]), and decode all forms at any time.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use serde::de::Error as _;
+use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::cluster_map::Parts;
 use crate::{
-    ClusterId, ClusterMap, ClusterSettings, Epoch, Libraries, MapChange, Member, NodeId, Partition,
-    PartitionId, Placement, RemovedMember, ReplicaId,
+    ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Epoch, Generation, Libraries,
+    MapChange, Member, NodeId, Partition, PartitionId, Placement, RemovedMember, ReplicaId,
+    Versions,
 };
 
 /// Maximum length of an encoded value. The largest map, 450 members and 1024 partitions of 7 replicas, needs
@@ -32,7 +32,7 @@ pub const ENCODED_BYTES_MAX: usize = 16 << 20;
 
 /// A type that is encoded on its own, and not only as a part of others.
 pub trait Versioned {
-    /// Version of the encoding. Incremented with each change of the type.
+    /// Version of the encoding. Nodes reject all others.
     const VERSION: u8 = 1;
 }
 
@@ -126,10 +126,21 @@ impl ClusterMap {
 
 impl Versioned for MapChange {}
 
+/// No partition has this generation.
+const NO_GENERATION: Generation = Generation::new(0);
+
 impl MapChange {
     /// Encodes the change.
+    ///
+    /// [`MapChange::RequireVersion`] can follow the admission of a node of release 0.1.0 in the log, and an unknown
+    /// change would stop the controller's replica there. So it is written as a change that this release always rejects.
+    /// All other replicas reject it, too, as long as that node may have a vote.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        if let Self::RequireVersion { version } = self {
+            let partition = PartitionId::new(version.number());
+            return encode(&Self::OpenDatabase { partition, generation: NO_GENERATION });
+        }
         encode(self)
     }
 
@@ -138,14 +149,22 @@ impl MapChange {
     /// # Errors
     /// The bytes have another version, or are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        decode(bytes)
+        Ok(match decode(bytes)? {
+            Self::OpenDatabase { partition, generation: NO_GENERATION } => {
+                Self::RequireVersion { version: ClusterVersion::new(partition.number()) }
+            }
+            change => change,
+        })
     }
 }
 
-/// Encoded form of a cluster map: without fields that follow from others.
+/// Start of a map that requires more than the first cluster version. Its versions follow, then the first form, which
+/// starts with the cluster id. No cluster has this id, so both forms can stand in any message.
+const VERSIONS_FOLLOW: ClusterId = ClusterId::new(0);
+
+/// The first form of a cluster map after the cluster id: without fields that follow from others.
 #[derive(Serialize, Deserialize)]
 struct EncodedMap {
-    cluster: ClusterId,
     epoch: Epoch,
     settings: ClusterSettings,
     members: Vec<Member>,
@@ -159,7 +178,6 @@ struct EncodedMap {
 impl From<&ClusterMap> for EncodedMap {
     fn from(map: &ClusterMap) -> Self {
         Self {
-            cluster: map.cluster,
             epoch: map.epoch,
             settings: map.settings,
             members: map.members.values().cloned().collect(),
@@ -172,23 +190,22 @@ impl From<&ClusterMap> for EncodedMap {
     }
 }
 
-impl TryFrom<EncodedMap> for ClusterMap {
-    type Error = String;
-
-    fn try_from(map: EncodedMap) -> Result<Self, String> {
-        let members = map.members.into_iter().map(|member| (member.node, member)).collect();
+impl EncodedMap {
+    fn into_map(self, cluster: ClusterId, versions: Versions) -> Result<ClusterMap, String> {
+        let members = self.members.into_iter().map(|member| (member.node, member)).collect();
         let parts = Parts {
-            cluster: map.cluster,
-            epoch: map.epoch,
-            settings: map.settings,
+            cluster,
+            epoch: self.epoch,
+            versions,
+            settings: self.settings,
             members: to_ordered_map(members)?,
-            removed_members: to_ordered_map(map.removed_members)?,
-            partitions: to_ordered_map(map.partitions)?,
-            controller: map.controller,
-            libraries: map.libraries,
-            next_replica: map.next_replica,
+            removed_members: to_ordered_map(self.removed_members)?,
+            partitions: to_ordered_map(self.partitions)?,
+            controller: self.controller,
+            libraries: self.libraries,
+            next_replica: self.next_replica,
         };
-        Self::from_parts(parts).map_err(|error| format!("invalid cluster map: {error}"))
+        ClusterMap::from_parts(parts).map_err(|error| format!("invalid cluster map: {error}"))
     }
 }
 
@@ -202,14 +219,51 @@ fn to_ordered_map<K: Ord, V>(entries: Vec<(K, V)>) -> Result<BTreeMap<K, V>, Str
 
 impl Serialize for ClusterMap {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        EncodedMap::from(self).serialize(serializer)
+        let (Versions { required, active }, rest) = (self.versions, EncodedMap::from(self));
+        if required == ClusterVersion::FIRST {
+            (self.cluster, rest).serialize(serializer)
+        } else {
+            (VERSIONS_FOLLOW, required, active, self.cluster, rest).serialize(serializer)
+        }
     }
 }
 
 impl<'de> Deserialize<'de> for ClusterMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        EncodedMap::deserialize(deserializer)?.try_into().map_err(D::Error::custom)
+        // The length of the longer form. bincode does not write it, and reads only the elements that are requested.
+        deserializer.deserialize_tuple(5, MapVisitor)
     }
+}
+
+/// Reads either form of a cluster map.
+struct MapVisitor;
+
+impl<'de> Visitor<'de> for MapVisitor {
+    type Value = ClusterMap;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a cluster map")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<ClusterMap, A::Error> {
+        let mut cluster = next_field(&mut fields)?;
+        let mut versions = Versions::at(ClusterVersion::FIRST);
+        if cluster == VERSIONS_FOLLOW {
+            let required = next_field(&mut fields)?;
+            if required <= ClusterVersion::FIRST || ClusterVersion::LATEST < required {
+                let text = format!("the cluster map needs cluster version {required}");
+                return Err(A::Error::custom(text));
+            }
+            versions = Versions { required, active: next_field(&mut fields)? };
+            cluster = next_field(&mut fields)?;
+        }
+        let rest: EncodedMap = next_field(&mut fields)?;
+        rest.into_map(cluster, versions).map_err(A::Error::custom)
+    }
+}
+
+fn next_field<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(fields: &mut A) -> Result<T, A::Error> {
+    fields.next_element()?.ok_or_else(|| A::Error::custom("a field is missing"))
 }
 
 /// Encodes a socket address for `#[serde(with = "…")]`. serde's own encoding loses the scope of an IPv6
@@ -266,8 +320,7 @@ mod tests {
         set_placement, single_node_map, try_apply_change,
     };
     use crate::{
-        Configuration, Generation, GroupId, InvariantError, LeaderReport, LogPosition, Replica,
-        ReplicaInfo,
+        Configuration, GroupId, InvariantError, LeaderReport, LogPosition, Replica, ReplicaInfo,
     };
 
     fn malformed(text: &str) -> DecodeError {
@@ -388,7 +441,8 @@ mod tests {
 
         let mut unordered = EncodedMap::from(&example());
         unordered.partitions.swap(0, 1);
-        assert_eq!(ClusterMap::try_from(unordered), Err("entries are not ascending".to_owned()));
+        let decoded = unordered.into_map(map.cluster, map.versions);
+        assert_eq!(decoded, Err("entries are not ascending".to_owned()));
     }
 
     #[test]
@@ -432,14 +486,17 @@ mod tests {
 
         #[test]
         fn garbage_is_an_error_or_a_sound_table(
-            mut bytes in prop::collection::vec(any::<u8>(), 0..300),
+            valid_part in any::<prop::sample::Index>(),
+            garbage in prop::collection::vec(any::<u8>(), 0..300),
         ) {
-            if let Some(first) = bytes.first_mut() {
-                *first = 1;
+            // Garbage alone would hardly get past the first fields.
+            let valid = example().encode();
+            let start = &valid[..=valid_part.index(valid.len())];
+            match ClusterMap::decode(&[start, &garbage].concat()) {
+                Ok(map) => prop_assert_eq!(map.check(), Ok(())),
+                Err(error) => prop_assert!(matches!(error, DecodeError::Malformed(_)), "{error}"),
             }
-            if let Ok(map) = ClusterMap::decode(&bytes) {
-                prop_assert_eq!(map.check(), Ok(()));
-            }
+            let bytes = [&[1], &garbage[..]].concat();
             let _ = (MapChange::decode(&bytes), decode::<LeaderReport>(&bytes), decode::<Vec<ReplicaInfo>>(&bytes));
         }
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster_map::{PARTITIONS_MAX, REPLICAS_MAX};
 use crate::{
-    ClusterMap, ClusterSettings, Database, GroupId, Libraries, Member, NodeId, PartitionId,
-    Placement, ReplicaId, Slot, SlotRange,
+    ClusterMap, ClusterSettings, ClusterVersion, Database, GroupId, Libraries, Member, NodeId,
+    PartitionId, Placement, ReplicaId, Slot, SlotRange, Versions,
 };
 
 /// Maximum length of a name, a zone or a version, in bytes: they are part of gossip datagrams and metric
@@ -88,6 +88,12 @@ pub enum InvariantError {
     /// A placement is newer than the map.
     #[error("the placement of {0:?} is newer than the cluster map")]
     Epoch(GroupId),
+    /// The id of the cluster is zero, which stands for "unknown".
+    #[error("the cluster id is zero")]
+    ClusterId,
+    /// `1 <= active <= required`, and all members support the required version.
+    #[error("the cluster versions do not match each other or the members")]
+    Versions,
 }
 
 impl ClusterMap {
@@ -97,7 +103,11 @@ impl ClusterMap {
     /// The first violated invariant.
     pub fn check(&self) -> Result<(), InvariantError> {
         self.settings.check()?;
+        require(self.cluster.number() != 0, || InvariantError::ClusterId)?;
         check_members(&self.members)?;
+        let Versions { required, active } = self.versions;
+        let ascending = [ClusterVersion::FIRST, active, required, self.supported_version()];
+        require(ascending.is_sorted(), || InvariantError::Versions)?;
         let is_past = self.members.values().all(|member| member.admitted <= self.epoch);
         require(is_past, || InvariantError::MemberEpoch)?;
         self.check_removed_members()?;

@@ -12,6 +12,7 @@ mod invariants;
 mod plan;
 mod preference;
 mod quorum_loss;
+mod version;
 
 pub use change::{ChangeError, MapChange};
 pub use cluster_map::{
@@ -31,3 +32,4 @@ pub use scatterhoard_slots::{
     ClusterId, Database, DatabaseSlot, Epoch, Generation, GroupId, NodeId, PartitionId, ReplicaId,
     Slot, SlotRange,
 };
+pub use version::{Build, ClusterVersion, Feature, UpgradeState, Versions};

@@ -1,0 +1,221 @@
+//! The cluster version: the newest messages and log steps that members may send.
+//!
+//! Nodes of different releases work together, because each release reads all its versions at any time, and writes
+//! only what the *active* version has. Senders and proposers check this; applying an entry never does, because a
+//! follower may get the cluster map later than its leader.
+//!
+//! An upgrade has two steps. *Requiring* a version keeps out the releases that lack it, and ends the possibility of a
+//! rollback. *Activating* it follows when every member has the map with the requirement: then no recovery of the
+//! controller can return to a map that would admit such a release.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{ChangeError, ClusterMap, Member};
+
+/// A version of everything that nodes exchange. Independent of the number of a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ClusterVersion(u16);
+
+impl ClusterVersion {
+    /// The version of release 0.1.0. Every release supports it.
+    pub const FIRST: Self = Self(1);
+
+    /// The highest version of this release.
+    pub const LATEST: Self = Self(2);
+
+    /// The version with this number.
+    #[must_use]
+    pub const fn new(number: u16) -> Self {
+        Self(number)
+    }
+
+    /// Its number.
+    #[must_use]
+    pub const fn number(self) -> u16 {
+        self.0
+    }
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// Something that nodes of the first version cannot read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// Multiplication of counters in queues of pending writes.
+    Multiplication,
+}
+
+impl Feature {
+    /// The first version with this feature.
+    #[must_use]
+    pub const fn version(self) -> ClusterVersion {
+        match self {
+            Self::Multiplication => ClusterVersion(2),
+        }
+    }
+
+    /// Its name, for error messages.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Multiplication => "multiplication of counters",
+        }
+    }
+}
+
+/// The versions of a cluster: `1 <= active <= required`. Neither decreases within a generation of the controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Versions {
+    /// Every member supports this version, and no other node is admitted.
+    pub required: ClusterVersion,
+    /// The features of this version may be used.
+    pub active: ClusterVersion,
+}
+
+impl Versions {
+    /// The versions of a cluster that requires and uses this one.
+    #[must_use]
+    pub const fn at(version: ClusterVersion) -> Self {
+        Self { required: version, active: version }
+    }
+
+    /// Returns true if the feature may be sent and proposed.
+    #[must_use]
+    pub fn allows(self, feature: Feature) -> bool {
+        feature.version() <= self.active
+    }
+}
+
+/// The program of a member, as [`Member::version`] states it: `0.1.1+v1-2`, or `0.1.1+v1-2.manual`.
+///
+/// It is a text because controllers of release 0.1.0 store that unchanged. Changes of the cluster map depend on its
+/// meaning, so later releases may only add words, separated by dots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Build<'a> {
+    /// The number of the release.
+    pub release: &'a str,
+    /// The highest cluster version that it supports.
+    pub version_max: ClusterVersion,
+    /// True if the cluster is upgraded only at the request of an operator, as long as it has this member.
+    pub is_manual: bool,
+}
+
+impl<'a> Build<'a> {
+    /// Parses the text. Without a valid suffix, it states the first version.
+    #[must_use]
+    pub fn parse(text: &'a str) -> Self {
+        let (release, suffix) = text.split_once('+').unwrap_or((text, ""));
+        let mut words = suffix.split('.');
+        let number = words.next().and_then(|range| range.strip_prefix("v1-")?.parse().ok());
+        let version_max = ClusterVersion(number.unwrap_or(0)).max(ClusterVersion::FIRST);
+        Self { release, version_max, is_manual: words.any(|word| word == "manual") }
+    }
+}
+
+impl fmt::Display for Build<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let manual = if self.is_manual { ".manual" } else { "" };
+        write!(f, "{}+v1-{}{manual}", self.release, self.version_max)
+    }
+}
+
+impl Member {
+    /// The program of this member.
+    #[must_use]
+    pub fn build(&self) -> Build<'_> {
+        Build::parse(&self.version)
+    }
+}
+
+/// Progress of an upgrade, as far as the cluster map shows it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UpgradeState {
+    /// No member supports more than the active version.
+    Complete,
+    /// Only some members support this version.
+    Mixed(ClusterVersion),
+    /// All members support this version, and it is not required yet.
+    Supported(ClusterVersion),
+    /// This version is required, and not active yet.
+    Required(ClusterVersion),
+}
+
+impl ClusterMap {
+    /// The highest version that all members support.
+    #[must_use]
+    pub fn supported_version(&self) -> ClusterVersion {
+        self.member_versions().min().unwrap_or(self.versions.required)
+    }
+
+    /// Progress of an upgrade.
+    #[must_use]
+    pub fn upgrade_state(&self) -> UpgradeState {
+        let Versions { required, active } = self.versions;
+        let supported = self.supported_version();
+        match self.member_versions().max() {
+            _ if active < required => UpgradeState::Required(required),
+            _ if required < supported => UpgradeState::Supported(supported),
+            Some(highest) if required < highest => UpgradeState::Mixed(highest),
+            Some(_) | None => UpgradeState::Complete,
+        }
+    }
+
+    /// Checks that a node supports the required version. Otherwise it could not read the cluster map, and would get
+    /// replicas that it never opens.
+    ///
+    /// # Errors
+    /// It does not.
+    pub fn check_version_of(&self, member: &Member) -> Result<(), ChangeError> {
+        check_support(member, self.versions.required)
+    }
+
+    pub(crate) fn require_version(&mut self, version: ClusterVersion) -> Result<(), ChangeError> {
+        if version <= self.versions.required {
+            return Err(ChangeError::Unchanged);
+        }
+        self.members.values().try_for_each(|member| check_support(member, version))?;
+        // Its release is not recorded, and it may still vote and receive entries.
+        if let Some(removed) = self.removed_members.values().next() {
+            return Err(ChangeError::RemovedMemberRemains(removed.name.clone()));
+        }
+        self.versions.required = version;
+        Ok(())
+    }
+
+    pub(crate) fn activate_version(&mut self, version: ClusterVersion) -> Result<(), ChangeError> {
+        if version <= self.versions.active {
+            return Err(ChangeError::Unchanged);
+        }
+        if version != self.versions.required {
+            return Err(ChangeError::Outdated);
+        }
+        self.versions.active = version;
+        Ok(())
+    }
+
+    fn member_versions(&self) -> impl Iterator<Item = ClusterVersion> {
+        self.members.values().map(|member| member.build().version_max)
+    }
+}
+
+fn check_support(member: &Member, version: ClusterVersion) -> Result<(), ChangeError> {
+    let Build { release, version_max, .. } = member.build();
+    if version <= version_max {
+        return Ok(());
+    }
+    Err(ChangeError::OldRelease {
+        name: member.name.clone(),
+        release: release.to_owned(),
+        version_max,
+        version,
+    })
+}
+
+#[cfg(test)]
+mod tests;
