@@ -114,7 +114,7 @@ pub(crate) enum SealError {
     Mac,
 }
 
-const MAGIC: [u8; 4] = *b"Hrdg";
+pub(crate) const MAGIC: [u8; 4] = *b"Hrdg";
 const VERSION: u8 = 1;
 const MAC_BYTES: usize = 16;
 

@@ -11,19 +11,22 @@ use scatterhoard_ring::{ClusterId, NodeId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::auth::{Nonce, PROOF_BYTES, Proof, Role, constant_time_eq, proof};
+use crate::foreign_port;
 use crate::{BoxStream, ConnectionClass, Secret};
 
-/// Version of the whole protocol on peer connections. Nodes of different versions do not connect.
+/// Version of the handshake and the frames. Nodes of different versions do not connect, so it must stay as it is, or
+/// no cluster can be upgraded. New messages wait for a [cluster version](scatterhoard_ring::ClusterVersion).
 pub(crate) const WIRE_VERSION: u16 = 6;
 
 /// Maximum length of texts in a handshake; longer ones are cut.
 pub(crate) const TEXT_BYTES_MAX: usize = 64;
 
-const MAGIC: [u8; 4] = *b"Hrdp";
+pub(crate) const MAGIC: [u8; 4] = *b"Hrdp";
 const PACKET_HEADER_BYTES: usize = 8;
 const PAYLOAD_BYTES_MAX: usize = 1024;
 const REFUSAL_BYTES_MAX: usize = 512;
 const SECRETS_DIFFER: &str = "the secrets of the two nodes differ";
+const OTHER_CLUSTER: &str = "cluster ";
 const WELCOME: u8 = 0;
 const REFUSED: u8 = 1;
 
@@ -58,6 +61,9 @@ pub(crate) enum HandshakeError {
     /// Rejected by this end.
     #[error("{0}")]
     RefusedLocally(String),
+    /// Rejected by this end, the callee: the caller is a member of a cluster with which this node cannot talk.
+    #[error("{0}")]
+    IncompatibleMember(String),
     #[error("{0}")]
     Io(#[from] io::Error),
 }
@@ -109,7 +115,10 @@ pub(crate) async fn accept(
     secret: Option<&Secret>,
 ) -> Result<(Hello, ConnectionClass), HandshakeError> {
     let result = check_caller(stream, own, secret).await;
-    if let Err(HandshakeError::RefusedLocally(reason)) = &result {
+    if let Err(
+        HandshakeError::RefusedLocally(reason) | HandshakeError::IncompatibleMember(reason),
+    ) = &result
+    {
         let mut rejection = vec![REFUSED];
         let end = reason.floor_char_boundary(REFUSAL_BYTES_MAX);
         rejection.extend_from_slice(&reason.as_bytes()[..end]);
@@ -125,9 +134,13 @@ async fn check_caller(
 ) -> Result<(Hello, ConnectionClass), HandshakeError> {
     let rejected = |reason: &str| HandshakeError::RefusedLocally(reason.to_owned());
     let hello = read_packet(stream).await?;
+    let incompatible = |reason: &str| match is_from_member(&hello.payload) {
+        true => HandshakeError::IncompatibleMember(reason.to_owned()),
+        false => rejected(reason),
+    };
     if hello.version != WIRE_VERSION {
         let version = hello.version;
-        return Err(HandshakeError::RefusedLocally(format!(
+        return Err(incompatible(&format!(
             "wire version {version} does not talk to {WIRE_VERSION} (build {})",
             own.build
         )));
@@ -137,7 +150,7 @@ async fn check_caller(
     let target = decode_target(&mut input).ok_or_else(malformed)?;
     let peer = decode_hello(&mut input).ok_or_else(malformed)?;
     if let Some(reason) = rejection_reason(&peer, own) {
-        return Err(HandshakeError::RefusedLocally(reason));
+        return Err(incompatible(&reason));
     }
     if target.node.number() != 0 && target.node != own.node {
         let reason = format!("this is node {}, not {}", own.node, target.node);
@@ -152,12 +165,24 @@ async fn check_caller(
 
     let caller_proof = read_packet(stream).await?;
     let caller_proof =
-        Proof::try_from(&caller_proof.payload[..]).map_err(|_| rejected(SECRETS_DIFFER))?;
+        Proof::try_from(&caller_proof.payload[..]).map_err(|_| incompatible(SECRETS_DIFFER))?;
     if !constant_time_eq(caller_proof, proof(secret, Role::Caller, &hello.payload, &welcome)) {
-        return Err(rejected(SECRETS_DIFFER));
+        return Err(incompatible(SECRETS_DIFFER));
     }
     write_packet(stream, &[WELCOME]).await?;
     Ok((peer, target.class))
+}
+
+/// Returns true if a hello has a cluster id. All wire versions have it at the same place.
+fn is_from_member(mut hello: &[u8]) -> bool {
+    decode_target(&mut hello).is_some() && hello.try_get_u128().is_ok_and(|cluster| cluster != 0)
+}
+
+/// Returns true if the text of an [`RpcError::Refused`](crate::RpcError::Refused) says that the node is a member of
+/// another cluster. A rejection has no code, only a text that is the same in all releases.
+#[must_use]
+pub fn is_other_cluster(reason: &str) -> bool {
+    reason.starts_with(OTHER_CLUSTER)
 }
 
 /// Reason why two nodes must not connect, if there is one. Both ends use the same rules and texts, so the
@@ -165,7 +190,10 @@ async fn check_caller(
 fn rejection_reason(caller: &Hello, callee: &Hello) -> Option<String> {
     let known = |cluster: ClusterId| cluster.number() != 0;
     if known(caller.cluster) && known(callee.cluster) && caller.cluster != callee.cluster {
-        return Some(format!("cluster {} does not talk to {}", callee.cluster, caller.cluster));
+        return Some(format!(
+            "{OTHER_CLUSTER}{} does not talk to {}",
+            callee.cluster, caller.cluster
+        ));
     }
     match (caller.has_secret, callee.has_secret) {
         (true, true) | (false, false) => {}
@@ -261,7 +289,7 @@ async fn read_packet(stream: &mut BoxStream) -> Result<Packet, HandshakeError> {
     stream.read_exact(&mut envelope).await?;
     let mut input = &envelope[..];
     if !input.starts_with(&MAGIC) {
-        return Err(HandshakeError::RefusedLocally("not a Scatterhoard peer".to_owned()));
+        return Err(HandshakeError::RefusedLocally(foreign_port::describe(&envelope).to_owned()));
     }
     input.advance(MAGIC.len());
     let (version, len) = (input.get_u16(), usize::from(input.get_u16()));
@@ -431,6 +459,27 @@ mod tests {
         let (rejection, accepted) = tokio::join!(old, accepting);
         assert!(rejection.contains("wire version 99 does not talk to 6"), "{rejection}");
         assert!(accepted.is_err());
+    }
+
+    #[tokio::test]
+    async fn the_callee_distinguishes_incompatible_members_from_other_callers() {
+        let (right, wrong) = (Secret::parse(b"a").unwrap(), Secret::parse(b"b").unwrap());
+        let own = Hello { has_secret: true, ..hello_of(0, 2) };
+        for (cluster, secret) in [(5, Some(&wrong)), (5, None), (0, Some(&wrong)), (0, None)] {
+            let (caller_end, callee_end) = tokio::io::duplex(4096);
+            let (mut caller_end, mut callee_end): (BoxStream, BoxStream) =
+                (Box::new(caller_end), Box::new(callee_end));
+            let caller = Hello { has_secret: secret.is_some(), ..hello_of(cluster, 1) };
+            let target = DialTarget { node: NodeId::new(0), class: ConnectionClass::Control };
+            let (_, accepted) = tokio::join!(
+                connect(&mut caller_end, &caller, target, secret),
+                accept(&mut callee_end, &own, Some(&right))
+            );
+            let error = accepted.unwrap_err();
+            assert_eq!(matches!(error, HandshakeError::IncompatibleMember(_)), cluster != 0);
+            assert!(!is_other_cluster(&error.to_string()));
+        }
+        assert!(is_other_cluster(&rejection_reason(&hello_of(5, 1), &hello_of(6, 2)).unwrap()));
     }
 
     proptest! {

@@ -263,7 +263,9 @@ impl Outbound {
             Err(_) => Err(unsent("handshake timed out")),
             Ok(Err(HandshakeError::Io(error))) => Err(unsent(&error.to_string())),
             Ok(Err(
-                HandshakeError::RefusedByPeer(reason) | HandshakeError::RefusedLocally(reason),
+                HandshakeError::RefusedByPeer(reason)
+                | HandshakeError::RefusedLocally(reason)
+                | HandshakeError::IncompatibleMember(reason),
             )) => {
                 if let Some(suppressed) = shared.log_limiter.allow() {
                     warn!(addr = %self.key.addr, reason, suppressed, "peer refused");

@@ -2,7 +2,7 @@
 //! connected, and closes everything at shutdown.
 
 use std::future::Future;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +35,15 @@ pub struct Identity {
     pub secret: Option<Secret>,
     /// Version of the program, for the texts of rejections. Cut to 64 bytes.
     pub build: String,
+}
+
+/// A caller that claimed to be a member of a cluster, and was rejected. It has not authenticated.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IncompatibleMember {
+    /// Its machine.
+    pub ip: IpAddr,
+    /// The reason for the rejection, such as another wire version or secret.
+    pub reason: String,
 }
 
 /// Resource limits of peer connections. Everything that a peer can make this process allocate is limited
@@ -254,6 +263,12 @@ impl Peers {
         self.0.is_refusing(addr)
     }
 
+    /// The last member of an incompatible cluster that has contacted this node.
+    #[must_use]
+    pub fn incompatible_member(&self) -> Option<IncompatibleMember> {
+        self.0.incompatible_member.lock().clone()
+    }
+
     /// Waits, after shutdown, until the tasks of all connections have finished.
     pub async fn wait_stopped(&self) {
         self.0.tasks.wait().await;
@@ -313,6 +328,11 @@ impl Peers {
                 HandshakeError::RefusedByPeer(reason) | HandshakeError::RefusedLocally(reason),
             )) => {
                 self.warn(addr, &reason);
+            }
+            Ok(Err(HandshakeError::IncompatibleMember(reason))) => {
+                self.warn(addr, &reason);
+                *self.0.incompatible_member.lock() =
+                    Some(IncompatibleMember { ip: addr.ip(), reason });
             }
             Ok(Err(HandshakeError::Io(error))) => debug!(%addr, %error, "handshake failed"),
             Err(_) => self.warn(addr, "handshake timed out"),

@@ -20,7 +20,8 @@ use crate::log_limiter::LogLimiter;
 use crate::outbound::Outbound;
 use crate::tasks::Tasks;
 use crate::{
-    ConnectionClass, Identity, Network, PeerLimits, RpcError, Secret, Target, Ticker, auth,
+    ConnectionClass, Identity, IncompatibleMember, Network, PeerLimits, RpcError, Secret, Target,
+    Ticker, auth,
 };
 
 /// Maximum number of outbound connections. Each may hold queues; more peers than that indicate an error.
@@ -46,6 +47,8 @@ pub(crate) struct Registry {
     pub(crate) shutdown: CancellationToken,
     pub(crate) tasks: Tasks,
     pub(crate) ticker: Ticker,
+    /// The last caller that was a member of an incompatible cluster.
+    pub(crate) incompatible_member: Mutex<Option<IncompatibleMember>>,
     node: NodeId,
     build: String,
     /// Cluster and timers, which are known only some time after the start.
@@ -97,6 +100,7 @@ impl Registry {
             shutdown,
             tasks: Tasks::default(),
             ticker: Ticker::new(Instant::now()),
+            incompatible_member: Mutex::default(),
             node: identity.node,
             build: identity.build,
             cluster_and_timers: RwLock::new((identity.cluster, String::new())),
