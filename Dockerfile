@@ -8,6 +8,8 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
+# For `hoard version`: --build-arg HOARD_COMMIT=$(git rev-parse --short HEAD)
+ARG HOARD_COMMIT
 RUN cargo build --release --locked --package scatterhoard --bin hoard
 
 # The same Debian as above: the binary needs its C library.

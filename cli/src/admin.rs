@@ -176,6 +176,22 @@ pub(crate) fn create_cluster(args: &AdminArgs) -> anyhow::Result<ExitCode> {
     response_error(&args.http, &response)
 }
 
+/// `hoard upgrade`.
+pub(crate) fn upgrade(args: &AdminArgs) -> anyhow::Result<ExitCode> {
+    let response = post(args, "/api/upgrade")?;
+    match response.status {
+        200 => {
+            print_text(&response.text);
+            Ok(ExitCode::SUCCESS)
+        }
+        404 => bail!(
+            "the node at {} runs an earlier release: install the new one on all nodes first",
+            args.http
+        ),
+        _ => response_error(&args.http, &response),
+    }
+}
+
 /// Requests that a node leaves, and optionally waits until it has left. `None`: the contacted node.
 fn request_leave(
     admin: &AdminArgs,

@@ -25,7 +25,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use clap::error::ErrorKind;
-use scatterhoard_node::StartError;
+use scatterhoard_node::{ClusterVersion, StartError};
 
 use crate::args::{Cli, Command, one_line};
 use crate::settings::SettingsError;
@@ -76,10 +76,15 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Recover(args) => admin::recover(&args),
         Command::Queues(args) => queues::run(&args),
         Command::Bootstrap(args) => admin::create_cluster(&args),
+        Command::Upgrade(args) => admin::upgrade(&args),
         Command::Completions(args) => Ok(generated::print_completions(args.shell)),
         Command::Man(args) => generated::write_man_pages(&args.dir),
         Command::Version => {
-            print_text(&format!("hoard {}\n", env!("CARGO_PKG_VERSION")));
+            let (release, commit) = (env!("CARGO_PKG_VERSION"), env!("HOARD_COMMIT"));
+            let (first, latest) = (ClusterVersion::FIRST, ClusterVersion::LATEST);
+            print_text(&format!(
+                "hoard {release} (commit {commit}, cluster versions {first} to {latest})\n"
+            ));
             Ok(ExitCode::SUCCESS)
         }
     }

@@ -207,6 +207,7 @@ impl NodeSettings {
             protected_mode: self.protected_mode.or(under.protected_mode),
             state_dir: self.state_dir.or(under.state_dir),
             leave_timeout: self.leave_timeout.or(under.leave_timeout),
+            auto_upgrade: self.auto_upgrade.or(under.auto_upgrade),
             replicas: self.replicas.or(under.replicas),
             min_replicas: self.min_replicas.or(under.min_replicas),
             partitions: self.partitions.or(under.partitions),
@@ -285,6 +286,10 @@ pub(crate) fn config(settings: NodeSettings) -> Result<Config, SettingsError> {
         write_timeout: span(settings.write_timeout, default.write_timeout),
         keyspace_events: settings.notify_keyspace_events.unwrap_or(default.keyspace_events),
         leave_timeout: span(settings.leave_timeout, default.leave_timeout),
+        auto_upgrade_after: default
+            .auto_upgrade_after
+            .filter(|_| settings.auto_upgrade.is_none_or(|it| it.0)),
+        cluster_version_max: default.cluster_version_max,
     })
 }
 

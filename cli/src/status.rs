@@ -35,7 +35,8 @@ fn parse(response: &str) -> anyhow::Result<Status> {
     let response: serde_json::Value =
         serde_json::from_str(response).context("not a response of a Scatterhoard node")?;
     if response["cluster"].is_null() {
-        anyhow::bail!("this node is not a member of a cluster yet");
+        let reason = response["not_ready"][0].as_str();
+        anyhow::bail!("this node is {}", reason.unwrap_or("not a member of a cluster yet"));
     }
     let mut status = Status::deserialize(response)
         .context("unsupported response format: the node has another version")?;
@@ -49,6 +50,8 @@ struct Status {
     cluster: String,
     epoch: String,
     name: String,
+    /// Older nodes do not send this field.
+    cluster_version: Option<ClusterVersion>,
     controller: Controller,
     members: Vec<Member>,
     partitions: Vec<Partition>,
@@ -56,6 +59,11 @@ struct Status {
     /// Replicas on the queried node whose Raft core failed. Older nodes do not send this field.
     #[serde(default)]
     failed_replicas: Vec<FailedReplica>,
+}
+
+#[derive(Deserialize)]
+struct ClusterVersion {
+    text: String,
 }
 
 /// A Raft group without a quorum that waits for nodes. Only the controller leader reports it.
@@ -83,6 +91,7 @@ struct Member {
     node: String,
     name: String,
     zone: String,
+    version: String,
     state: String,
     alive: bool,
     /// Time since the member became too slow to lead. Older nodes do not send this field.
@@ -173,13 +182,16 @@ impl Status {
         let leader = self.controller.leader.as_deref().unwrap_or("none");
         let mut page =
             format!("cluster {}, epoch {}, seen by {}\n", self.cluster, self.epoch, self.name);
+        if let Some(version) = &self.cluster_version {
+            let _infallible = writeln!(page, "{}", version.text);
+        }
         let _infallible = writeln!(
             page,
             "controller led by {leader}, voters {}\n",
             format_names(&self.controller.voters)
         );
         page += &format_table(
-            &["MEMBER", "STATE", "ZONE", "LISTENS ON", "LEADS", "REPLICAS", "NODE"],
+            &["MEMBER", "STATE", "ZONE", "LISTENS ON", "LEADS", "REPLICAS", "NODE", "RELEASE"],
             self.members.iter().map(Member::row),
         );
         page.push('\n');
@@ -255,6 +267,8 @@ impl Member {
             self.leads.to_string(),
             self.replicas.to_string(),
             self.node.clone(),
+            // Older nodes pass on the whole text of the cluster map.
+            self.version.split('+').next().unwrap_or_default().to_owned(),
         ]
     }
 }

@@ -29,7 +29,9 @@ fn help_and_version_are_printed() {
     assert!(out.contains("hoard node --join HOST:PORT"), "{out}");
     let (code, version, _) = hoard(&["version"], &[]);
     assert_eq!(code, Some(0));
-    assert_eq!(version, hoard(&["--version"], &[]).1);
+    let details = version.strip_prefix(hoard(&["--version"], &[]).1.trim_end()).unwrap();
+    assert!(details.starts_with(" (commit "), "{version}");
+    assert!(details.ends_with(", cluster versions 1 to 2)\n"), "{version}");
     let (code, _, err) = hoard(&[], &[]);
     assert_eq!(code, Some(2));
     assert!(err.contains("Usage: hoard <COMMAND>"), "{err}");

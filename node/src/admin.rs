@@ -14,3 +14,4 @@ pub(crate) mod readiness;
 pub(crate) mod scale;
 pub(crate) mod status;
 mod summary;
+pub(crate) mod versions;

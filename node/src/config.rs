@@ -5,10 +5,12 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use scatterhoard_cluster::Secret;
-use scatterhoard_ring::{ClusterSettings, Sharding};
+use scatterhoard_ring::{ClusterSettings, ClusterVersion, Sharding};
 use scatterhoard_store::{EventFilter, Policy};
 
 /// Startup configuration of a node. Created from the command line, or by a test.
+///
+/// Later releases add fields, so complete a literal with `..Config::default()`.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Name of the node for users; it stays the same after a restart. Default: the peer address. `1..=64`
@@ -99,6 +101,11 @@ pub struct Config {
     pub script_timeout: Duration,
     /// Timeout for leaving the cluster.
     pub leave_timeout: Duration,
+    /// Time for which all members must support a higher cluster version before the cluster changes to it. `None`: it
+    /// waits for an operator, as long as this node is a member.
+    pub auto_upgrade_after: Option<Duration>,
+    /// The highest cluster version that this node offers. With a lower one, it acts like an earlier release.
+    pub cluster_version_max: ClusterVersion,
 }
 
 impl Config {
@@ -224,6 +231,8 @@ impl Default for Config {
             any_key_database_0: Sharding::Sharded,
             script_timeout: Duration::from_secs(10),
             leave_timeout: Duration::from_secs(20),
+            auto_upgrade_after: Some(Duration::from_mins(10)),
+            cluster_version_max: ClusterVersion::LATEST,
         }
     }
 }

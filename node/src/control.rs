@@ -18,3 +18,4 @@ pub(crate) mod messages;
 pub(crate) mod metadata;
 pub(crate) mod recovery;
 pub(crate) mod state_file;
+pub(crate) mod upgrade;

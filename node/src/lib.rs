@@ -30,5 +30,5 @@ pub use control::messages::fuzz;
 pub use control::state_file::{StateDir, SystemStateDir};
 pub use node::{Addresses, Environment, Node};
 pub use scatterhoard_cluster::{Secret, SecretError};
-pub use scatterhoard_ring::Sharding;
+pub use scatterhoard_ring::{ClusterVersion, Sharding};
 pub use start_error::StartError;

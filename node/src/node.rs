@@ -38,6 +38,7 @@ use crate::control::membership::LeaveProgress;
 use crate::control::recovery;
 use crate::control::state_file;
 use crate::control::state_file::StateDir;
+use crate::control::upgrade;
 use crate::invalidation::context::InvalidationContext;
 use crate::invalidation::listener::InvalidationListener;
 use crate::invalidation::near_cache::NearCache;
@@ -195,6 +196,7 @@ impl Node {
             core.tasks.spawn(controller::send_reports(Arc::clone(core)));
             core.tasks.spawn(recovery::serve(Arc::clone(core)));
             core.tasks.spawn(maintenance::serve(Arc::clone(core)));
+            core.tasks.spawn(upgrade::serve(Arc::clone(core)));
             core.tasks.spawn(sweeper::serve(Arc::clone(core)));
             core.tasks.spawn(clock_sync::serve(Arc::clone(core)));
             core.tasks.spawn(tracking::serve(Arc::clone(core)));

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use scatterhoard_cluster::{Network, Peers, Tasks};
 use scatterhoard_replication::ClusterMapWatch;
-use scatterhoard_ring::{Endpoints, NodeId};
+use scatterhoard_ring::{Build, ClusterVersion, Endpoints, Feature, NodeId};
 use scatterhoard_store::UnixMillis;
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
@@ -55,6 +55,21 @@ impl Shared {
     /// The name of this node, if no other process can have it at the same time.
     pub(crate) fn exclusive_name(&self) -> Option<&str> {
         self.config.exclusive_name.then_some(&self.name)
+    }
+
+    /// The program of this node, for the cluster map.
+    pub(crate) fn build(&self) -> Build<'static> {
+        let Config { cluster_version_max, auto_upgrade_after, .. } = self.config;
+        Build {
+            release: VERSION,
+            version_max: cluster_version_max.min(ClusterVersion::LATEST),
+            is_manual: auto_upgrade_after.is_none(),
+        }
+    }
+
+    /// Returns true if all members can read a feature, so that this node may send or propose it.
+    pub(crate) fn allows(&self, feature: Feature) -> bool {
+        self.cluster_map.newest().is_some_and(|map| map.versions.allows(feature))
     }
 
     /// Sleeps for at most `interval`, and wakes up together with other periodic tasks.

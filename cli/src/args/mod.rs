@@ -110,13 +110,21 @@ pub(crate) enum Command {
     /// Let a waiting node create a cluster without the nodes that do not answer
     ///
     /// A node with known addresses creates a cluster only after all of them have answered that they know of
-    /// none. Use this command if some of them will never start.
+    /// none. Use this command if some of them will never start. It fails if one of them refuses this node.
     ///
     /// Exits with 0 if this node created a cluster, and with 1 if it joined one. If several nodes that know
     /// and reach each other get this command at the same time, one creates a cluster and the others join it.
     /// Without a connection between them this cannot be guaranteed, and each may create one: send the command
     /// to one node only.
     Bootstrap(AdminArgs),
+    /// Complete a rolling upgrade: activate the highest cluster version that all members support
+    ///
+    /// First install the new release on one node after the other. Until this command, a node can return to its
+    /// earlier release, and new features are refused; afterwards it cannot. With --auto-upgrade yes, the cluster
+    /// does the same by itself after ten minutes.
+    ///
+    /// Exits with 0 if the version is active, and with 1 and the reason if it is not.
+    Upgrade(AdminArgs),
     /// Print completions of the command line for a shell
     ///
     /// For example, for the bash of one user: hoard completions bash >
@@ -124,7 +132,7 @@ pub(crate) enum Command {
     Completions(CompletionsArgs),
     /// Write man pages of all commands
     Man(ManArgs),
-    /// Print the version
+    /// Print the release, its commit, and the cluster versions that it supports
     Version,
 }
 

@@ -140,6 +140,12 @@ pub(crate) struct NodeSettings {
     #[serde(deserialize_with = "written")]
     pub(crate) leave_timeout: Option<HumanDuration>,
 
+    /// yes or no: change to a higher cluster version after all members have supported it for ten minutes, which
+    /// ends the possibility of a rollback. With no on any member, the cluster waits for `hoard upgrade` [default: yes]
+    #[arg(long, env = "HOARD_AUTO_UPGRADE", value_name = "yes|no", help_heading = CLUSTER)]
+    #[serde(deserialize_with = "written")]
+    pub(crate) auto_upgrade: Option<YesNo>,
+
     /// Number of replicas of every key, 1 to 7 [default: 3]
     #[arg(long, env = "HOARD_REPLICAS", value_name = "N", help_heading = BOOTSTRAP)]
     #[serde(deserialize_with = "written")]

@@ -6,7 +6,7 @@ use crate::settings::tests::refused_line;
 use crate::units::ByteSize;
 
 /// All flags of `hoard node`.
-const NODE_FLAGS: [&str; 41] = [
+const NODE_FLAGS: [&str; 42] = [
     "--listen",
     "--any-key",
     "--http",
@@ -43,6 +43,7 @@ const NODE_FLAGS: [&str; 41] = [
     "--script-timeout",
     "--any-key-database-0",
     "--leave-timeout",
+    "--auto-upgrade",
     "--max-clients",
     "--notify-keyspace-events",
     "--threads",

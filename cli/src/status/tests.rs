@@ -4,17 +4,18 @@ use super::*;
 const RESPONSE: &str = r#"{
   "cluster": "0000000000000000000000000000abcd", "epoch": "1.23",
   "node": "00000000000000a1", "name": "a",
+  "cluster_version": {"active": 1, "text": "Cluster version 1 is active."},
   "controller": {"leader": "a", "voters": ["a", "b", "c"]},
   "members": [
     {"node": "00000000000000a1", "name": "a", "zone": "east", "state": "active", "alive": true,
      "listen": "127.0.0.1:7001", "any_key": "127.0.0.1:8001", "http": "127.0.0.1:9001",
-     "peer": "127.0.0.1:17001", "leads": 1, "replicas": 2},
+     "peer": "127.0.0.1:17001", "leads": 1, "replicas": 2, "version": "0.1.1"},
     {"node": "00000000000000b2", "name": "b", "zone": "", "state": "leaving", "alive": true,
      "listen": "127.0.0.1:7002", "any_key": "127.0.0.1:8002", "http": "127.0.0.1:9002",
-     "peer": "127.0.0.1:17002", "leads": 0, "replicas": 1},
+     "peer": "127.0.0.1:17002", "leads": 0, "replicas": 1, "version": "0.1.1+v1-2"},
     {"node": "00000000000000c3", "name": "c", "zone": "", "state": "active", "alive": false,
      "listen": "127.0.0.1:7003", "any_key": "127.0.0.1:8003", "http": "127.0.0.1:9003",
-     "peer": "127.0.0.1:17003", "leads": 0, "replicas": 2}
+     "peer": "127.0.0.1:17003", "leads": 0, "replicas": 2, "version": "0.1.0"}
   ],
   "partitions": [
     {"id": 0, "slots": [0, 8191], "generation": 1, "leader": "a", "term": 3,
@@ -33,12 +34,13 @@ fn the_status_lists_all_problems() {
         parse(RESPONSE).unwrap().render(),
         "\
 cluster 0000000000000000000000000000abcd, epoch 1.23, seen by a
+Cluster version 1 is active.
 controller led by a, voters a b c
 
-MEMBER  STATE     ZONE  LISTENS ON      LEADS  REPLICAS  NODE
-a       active    east  127.0.0.1:7001  1      2         00000000000000a1
-b       leaving   -     127.0.0.1:7002  0      1         00000000000000b2
-c       not seen  -     127.0.0.1:7003  0      2         00000000000000c3
+MEMBER  STATE     ZONE  LISTENS ON      LEADS  REPLICAS  NODE              RELEASE
+a       active    east  127.0.0.1:7001  1      2         00000000000000a1  0.1.1
+b       leaving   -     127.0.0.1:7002  0      1         00000000000000b2  0.1.1
+c       not seen  -     127.0.0.1:7003  0      2         00000000000000c3  0.1.0
 
 PARTITION  SLOTS       LEADER  VOTERS  JOINING  KEYS  TERM  NOTE
 p0         0-8191      a       a b c   -        12    3

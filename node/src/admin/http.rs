@@ -34,12 +34,14 @@ use crate::admin::metrics;
 use crate::admin::readiness;
 use crate::admin::scale;
 use crate::admin::status;
+use crate::admin::versions::VersionStatus;
 use crate::bind::ACCEPT_PAUSE;
 use crate::control::controller_client;
 use crate::control::controller_client::LeaveMode;
 use crate::control::health;
 use crate::control::messages::InspectRequest;
 use crate::control::recovery;
+use crate::control::upgrade::{self, UpgradeError};
 
 /// Maximum number of connections. Scrapers and load balancers need a handful. Above it, the oldest connection
 /// of the address that has the most is closed, so that health checks always get a response.
@@ -184,6 +186,7 @@ async fn handle_request(
             None => missing_node_response(),
         },
         Operation::Bootstrap => create_cluster(core).await,
+        Operation::Upgrade => upgrade_cluster(core).await,
         Operation::LostGroups => lost_groups_response(core).await,
         Operation::NodeEnded => match query_value(query, "node") {
             Some(name) => confirm_node_ended(core, &name).await,
@@ -288,12 +291,19 @@ async fn create_cluster(core: &AdminContext) -> Response<Body> {
     if maps.borrow_and_update().is_some() {
         return text_response(StatusCode::CONFLICT, "a member of a cluster already\n".to_owned());
     }
+    let refusal = || {
+        let text = format!("no cluster created: {}\n", core.bootstrap.refusal()?);
+        Some(text_response(StatusCode::CONFLICT, text))
+    };
+    if let Some(response) = refusal() {
+        return response;
+    }
     core.bootstrap.request_create();
     let member = maps.wait_for(Option::is_some);
     let member = tokio::time::timeout(BOOTSTRAP_TIMEOUT, member).await.ok().and_then(Result::ok);
     let Some(cluster) = member.and_then(|map| map.as_ref().map(|map| map.cluster)) else {
         let text = "request accepted, but no cluster created yet; see the log for the reason\n";
-        return text_response(StatusCode::ACCEPTED, text.to_owned());
+        return refusal().unwrap_or_else(|| text_response(StatusCode::ACCEPTED, text.to_owned()));
     };
     match core.bootstrap.unanswered_at_create() {
         Some(unanswered) if unanswered.is_empty() => {
@@ -314,6 +324,18 @@ async fn create_cluster(core: &AdminContext) -> Response<Body> {
             text_response(StatusCode::CONFLICT, text)
         }
     }
+}
+
+async fn upgrade_cluster(core: &Arc<AdminContext>) -> Response<Body> {
+    let (status, text) = match core.cluster_map.newest() {
+        None => (StatusCode::SERVICE_UNAVAILABLE, core.bootstrap.not_member_text()),
+        Some(_) => match upgrade::request(core).await {
+            Ok(map) => (StatusCode::OK, VersionStatus::of(core, &map).text),
+            Err(UpgradeError::OldMembers(reason)) => (StatusCode::CONFLICT, reason),
+            Err(UpgradeError::Waiting(reason)) => (StatusCode::SERVICE_UNAVAILABLE, reason),
+        },
+    };
+    text_response(status, format!("{text}\n"))
 }
 
 /// The Raft groups that cannot recover automatically, one per line.

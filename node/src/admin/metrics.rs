@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use crate::admin::context::AdminContext;
 use crate::admin::readiness;
 use crate::admin::status;
+use crate::admin::versions::VersionStatus;
 use crate::clock::WallClock as _;
 use crate::control::memory_usage::MemoryUsage;
 use crate::invalidation::listener::subscribers_of;
@@ -32,6 +33,7 @@ pub(crate) fn text(core: &AdminContext) -> String {
     ready(&mut page, core);
     if let Some(map) = &map {
         cluster(&mut page, core, map);
+        versions(&mut page, core, map);
     }
     page.counter(
         "hoard_partitions_recovered_total",
@@ -93,6 +95,35 @@ fn cluster(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
         "hoard_partitions_unavailable",
         "Partitions for which this node rejects commands, because it reaches no leader.",
         unavailable_count,
+    );
+}
+
+fn versions(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
+    let status = VersionStatus::of(core, map);
+    page.gauge("hoard_cluster_version", "The active cluster version.", status.active);
+    page.gauge(
+        "hoard_cluster_version_required",
+        "The cluster version that a node needs to join.",
+        status.required,
+    );
+    page.gauge(
+        "hoard_cluster_version_max",
+        "The highest cluster version that this node supports.",
+        core.build().version_max,
+    );
+    page.gauge(
+        "hoard_rollback_possible",
+        "1 during an upgrade, while nodes can return to their earlier release.",
+        u8::from(status.rollback_possible),
+    );
+    page.gauge(
+        "hoard_rollback_remaining_seconds",
+        "Time until the automatic upgrade ends that; +Inf if none is scheduled.",
+        match (status.upgrade_in_seconds, status.rollback_possible) {
+            (Some(seconds), _) => seconds.to_string(),
+            (None, true) => "+Inf".to_owned(),
+            (None, false) => "0".to_owned(),
+        },
     );
 }
 

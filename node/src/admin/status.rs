@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use crate::admin::context::AdminContext;
 use crate::admin::readiness;
 use crate::admin::summary::{Facts, Summary};
+use crate::admin::versions::VersionStatus;
 use crate::clock::WallClock as _;
 use crate::control::health;
 use crate::partition::memory;
@@ -247,7 +248,12 @@ fn partition_mismatch(
 /// The complete status as JSON, for `hoard status` and other programs.
 pub(crate) fn json(core: &AdminContext) -> Value {
     let Some(map) = core.cluster_map.newest() else {
-        return json!({ "cluster": null, "node": core.node.to_string(), "name": core.name });
+        return json!({
+            "cluster": null,
+            "node": core.node.to_string(),
+            "name": core.name,
+            "not_ready": [core.bootstrap.not_member_text()],
+        });
     };
     let name_of = |node: NodeId| map.members.get(&node).map(|member| member.name.clone());
     let routes = core.routing.load();
@@ -261,6 +267,7 @@ pub(crate) fn json(core: &AdminContext) -> Value {
         "node": core.node.to_string(),
         "name": core.name,
         "version": crate::shared::VERSION,
+        "cluster_version": VersionStatus::of(core, &map),
         "wall_clock_ms": core.wall.reading(Instant::now()).own.millis(),
         "summary": {
             "level": summary.level,
@@ -372,7 +379,9 @@ fn members(
             "node": member.node.to_string(),
             "name": member.name,
             "zone": member.zone,
-            "version": member.version,
+            "version": member.build().release,
+            "cluster_version_max": member.build().version_max.number(),
+            "auto_upgrade": !member.build().is_manual,
             "state": match member.state {
                 MemberState::Active => "active",
                 MemberState::Leaving => "leaving",

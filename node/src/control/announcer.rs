@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_cluster::{RpcError, Target};
+use scatterhoard_cluster::{RpcError, Target, is_other_cluster};
 use scatterhoard_ring::codec::encode;
 use scatterhoard_ring::{ClusterMap, NodeId};
 use tokio::time::Instant;
@@ -99,7 +99,10 @@ async fn announce(core: Arc<ControlContext>, addresses: Arc<Mutex<Addresses>>, a
     let to = Target { node: NodeId::new(0), addr };
     let (kind, by) = (RequestKind::Discover.number(), Instant::now() + TIMEOUT);
     let body = encode(&membership::discover_request(&core)).into();
-    if let Err(RpcError::Refused(reason)) = core.peers.call_once(to, kind, body, by).await {
+    // A node that refuses for another reason may be restarted with the right secret, and has to be told again.
+    if let Err(RpcError::Refused(reason)) = core.peers.call_once(to, kind, body, by).await
+        && is_other_cluster(&reason)
+    {
         tracing::debug!(%addr, reason, "address of a former member now belongs to another cluster");
         addresses.lock().former.remove(&addr);
     }

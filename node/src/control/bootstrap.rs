@@ -7,12 +7,15 @@
 //! one: by its own query, or by being queried. A node that creates a cluster reports this until others can
 //! join it.
 //!
+//! A node that another one refuses creates no cluster: the other one may have a cluster, and cannot say so.
+//!
 //! Everything here is pure; `membership.rs` sends queries, waits and creates the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use parking_lot::Mutex;
+use scatterhoard_cluster::IncompatibleMember;
 use scatterhoard_ring::ClusterId;
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +45,8 @@ pub(crate) enum DiscoverResult {
     Creating,
     /// The node has no cluster.
     Searching,
+    /// The handshake was rejected, or the address is not a peer port.
+    Refused,
     /// No process has listened at the address for some seconds.
     Stopped,
     /// No information.
@@ -63,6 +68,8 @@ struct State {
     rivals: BTreeSet<SocketAddr>,
     /// Addresses that did not answer before this node created a cluster.
     unanswered: BTreeSet<SocketAddr>,
+    /// The refusals of the last round, as text.
+    refusal: Option<String>,
     /// Reason why this node is not a member yet.
     wait_reason: String,
 }
@@ -118,6 +125,11 @@ impl Bootstrap {
         state.rivals.clear();
     }
 
+    /// The reason why other nodes refused this one in the last round, if any did.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        self.0.lock().refusal.clone()
+    }
+
     /// Advances to the next phase. Must be called after all other nodes were queried and none objected.
     /// Returns true if this node must create the cluster now.
     pub(crate) fn advance(&self, unanswered: BTreeSet<SocketAddr>) -> bool {
@@ -165,11 +177,16 @@ impl Bootstrap {
         let mut state = self.0.lock();
         for (&addr, answer) in &round.answers {
             match answer {
-                DiscoverResult::Member(_) | DiscoverResult::Creating => state.rivals.insert(addr),
+                DiscoverResult::Member(_) | DiscoverResult::Creating | DiscoverResult::Refused => {
+                    state.rivals.insert(addr)
+                }
                 DiscoverResult::Searching | DiscoverResult::Stopped => state.rivals.remove(&addr),
                 DiscoverResult::Unresponsive => false,
             };
         }
+        state.refusal.clone_from(&round.refusal);
+        // The request has failed, so it must not take effect when the refusing node stops.
+        state.is_requested &= round.refusal.is_none();
         round.decide(state.is_requested, &state.rivals)
     }
 }
@@ -193,6 +210,10 @@ pub(crate) struct DiscoveryRound {
     pub(crate) has_exclusive_name: bool,
     /// Results of the queries to all other nodes, including callers.
     pub(crate) answers: BTreeMap<SocketAddr, DiscoverResult>,
+    /// The reasons for the results [`DiscoverResult::Refused`], as text.
+    pub(crate) refusal: Option<String>,
+    /// A member of another cluster that has contacted this node since its start, and cannot talk to it.
+    pub(crate) incompatible_member: Option<IncompatibleMember>,
 }
 
 /// Next step of a node without a cluster.
@@ -204,6 +225,8 @@ pub(crate) enum BootstrapStep {
     Create,
     /// Query again, for this reason.
     Wait(String),
+    /// Query again. The reason is a mistake in a configuration, which a new cluster would only hide.
+    Incompatible(String),
 }
 
 impl DiscoveryRound {
@@ -234,6 +257,9 @@ impl DiscoveryRound {
         if let Some((cluster, addr)) = self.known_cluster() {
             return BootstrapStep::Join(cluster, addr);
         }
+        if let Some(refusal) = &self.refusal {
+            return BootstrapStep::Incompatible(refusal.clone());
+        }
         if let Some(addr) = self.with_result(|answer| answer == DiscoverResult::Creating).next() {
             return BootstrapStep::Wait(format!("{addr} is creating a cluster"));
         }
@@ -246,6 +272,15 @@ impl DiscoveryRound {
                     "no answer from {missing:?}, which may have a cluster"
                 )),
             };
+        }
+        // A node with a `--join` list asks its cluster itself. The caller has not authenticated, so an operator can
+        // overrule it.
+        if let Some(IncompatibleMember { ip, reason }) = &self.incompatible_member
+            && !self.lists_others()
+        {
+            return BootstrapStep::Incompatible(format!(
+                "a member of an existing cluster at {ip} expects this node, but cannot talk to it: {reason}"
+            ));
         }
         if !self.unresolved.is_empty() {
             // A node whose name cannot be resolved may have created a cluster already.
@@ -267,10 +302,13 @@ impl DiscoveryRound {
         self.decide_creator()
     }
 
+    fn lists_others(&self) -> bool {
+        self.join_addresses.iter().any(|&addr| addr != self.me)
+    }
+
     /// Decides when all nodes have answered and none has a cluster.
     fn decide_creator(&self) -> BootstrapStep {
-        let lists_others = self.join_addresses.iter().any(|&addr| addr != self.me);
-        if (!lists_others || self.has_exclusive_name) && !self.contact_wait_over {
+        if (!self.lists_others() || self.has_exclusive_name) && !self.contact_wait_over {
             return BootstrapStep::Wait(
                 "members of an existing cluster may contact this node".to_owned(),
             );
@@ -295,6 +333,7 @@ impl DiscoveryRound {
             DiscoverResult::Member(cluster) => Some((*cluster, addr)),
             DiscoverResult::Creating
             | DiscoverResult::Searching
+            | DiscoverResult::Refused
             | DiscoverResult::Stopped
             | DiscoverResult::Unresponsive => None,
         });

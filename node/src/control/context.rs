@@ -19,6 +19,7 @@ use crate::control::health::HealthMonitor;
 use crate::control::join_list::JoinList;
 use crate::control::recovery::Recovery;
 use crate::control::state_file::StateDir;
+use crate::control::upgrade::UpgradeTimer;
 use crate::invalidation::context::InvalidationContext;
 use crate::partition::replicas::LocalReplica;
 use crate::peer::kind::RequestKind;
@@ -45,6 +46,7 @@ pub(crate) struct ControlContext {
     pub(crate) state_dir: Option<Arc<dyn StateDir>>,
     /// Recovery state of Raft groups that have lost their quorum.
     pub(crate) recovery: Recovery,
+    pub(crate) upgrade_timer: UpgradeTimer,
     /// Cancelled when the cluster has removed this node.
     pub(crate) removed: CancellationToken,
 }
@@ -66,6 +68,7 @@ impl ControlContext {
             bootstrap: Bootstrap::default(),
             state_dir,
             recovery: Recovery::default(),
+            upgrade_timer: UpgradeTimer::default(),
             removed: CancellationToken::new(),
         }
     }

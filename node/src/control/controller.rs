@@ -75,6 +75,11 @@ impl LeaderReportStore {
         }
     }
 
+    /// Returns true if a member is known to have a cluster map of this epoch, or a later one.
+    pub(crate) fn has_map(&self, node: NodeId, epoch: Epoch) -> bool {
+        self.map_epochs.lock().get(&node).is_some_and(|&known| known >= epoch)
+    }
+
     /// Records that a member leaves even if no other member can take over its replicas.
     pub(crate) fn record_departing(&self, node: NodeId) {
         if self.departing.lock().insert(node) {

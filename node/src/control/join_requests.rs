@@ -47,6 +47,11 @@ pub(crate) async fn handle_join(core: &Arc<ControlContext>, request: JoinRequest
     if map.members.contains_key(&member.node) {
         return admitted(&map);
     }
+    if let Err(error) = map.check_version_of(&member) {
+        return JoinResponse::Refused(format!(
+            "{error}. The cluster requires that version, so a rollback is not possible: install a later release"
+        ));
+    }
     let is_name_exclusive = match verify_peer_address(core, &member).await {
         Ok(exclusive_name) => exclusive_name.as_ref() == Some(&member.name),
         Err(reason) => return JoinResponse::Retry(reason),

@@ -127,7 +127,9 @@ pub(crate) async fn fetch_map(core: &ControlContext, addr: SocketAddr) {
 /// Adopts a cluster map from a peer if it is newer.
 pub(crate) fn receive_map(core: &ControlContext, map: ClusterMap) {
     let epoch = map.epoch;
-    if core.cluster_map.adopt(Arc::new(map)) {
+    // A node that acts like an earlier release cannot read such a map.
+    let is_supported = map.versions.required <= core.build().version_max;
+    if is_supported && core.cluster_map.adopt(Arc::new(map)) {
         info!(%epoch, "cluster map adopted");
     }
 }

@@ -15,7 +15,9 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream;
-use scatterhoard_cluster::{Gossip, GossipConfig, RpcError, Target};
+use scatterhoard_cluster::{
+    Gossip, GossipConfig, GossipSenders, IncompatibleMember, RpcError, Target, probe_port,
+};
 use scatterhoard_replication::ControllerStateMachine;
 use scatterhoard_ring::codec::{decode, encode};
 use scatterhoard_ring::{
@@ -35,7 +37,6 @@ use crate::control::messages::{DiscoverRequest, DiscoverResponse, JoinRequest, J
 use crate::control::state_file::{self, KnownMembers};
 use crate::partition::replicas;
 use crate::peer::kind::RequestKind;
-use crate::shared::VERSION;
 use crate::start_error::StartError;
 
 /// Pause between rounds of requests.
@@ -78,6 +79,7 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
                 if !unanswered.is_empty() {
                     warn!(?unanswered, "creating a cluster without nodes that did not answer");
                 }
+                drop(discovery);
                 return create_cluster(core, &round.answered()).await;
             }
             // This node is now a candidate. It contacts all others again, because they may be candidates,
@@ -85,6 +87,7 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
             BootstrapStep::Create => continue,
             BootstrapStep::Join(cluster, addr) => {
                 core.bootstrap.withdraw();
+                discovery.gossip = None;
                 match join(core, cluster, addr).await? {
                     None => return Ok(()),
                     Some(reason) => reason,
@@ -92,7 +95,12 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
             }
             BootstrapStep::Wait(reason) => {
                 core.bootstrap.withdraw();
-                discovery.with_advice(core, &reason)
+                let advice = "`hoard bootstrap` creates a cluster without nodes that do not answer";
+                discovery.with_state_file(core, format!("{reason}; {advice}"))
+            }
+            BootstrapStep::Incompatible(reason) => {
+                core.bootstrap.withdraw();
+                discovery.with_state_file(core, reason)
             }
         };
         core.bootstrap.set_wait_reason(&reason);
@@ -110,6 +118,10 @@ struct Discovery {
     remembered: Option<KnownMembers>,
     /// Start of the period in which an address has refused all connections.
     refused_since: BTreeMap<SocketAddr, Instant>,
+    /// Open while a node without other addresses in `--join` searches.
+    gossip: Option<GossipSenders>,
+    /// A node that has sent gossip, and refuses this one.
+    incompatible_sender: Option<IncompatibleMember>,
     /// Number of rounds so far, with a pause after each.
     rounds_count: u32,
     started_at: Instant,
@@ -121,6 +133,8 @@ impl Discovery {
         Self {
             remembered,
             refused_since: BTreeMap::new(),
+            gossip: None,
+            incompatible_sender: None,
             rounds_count: 0,
             started_at: Instant::now(),
             last_logged: None,
@@ -132,6 +146,9 @@ impl Discovery {
         let by = Instant::now() + REQUEST_TIMEOUT;
         let Addresses { resolved, unresolved } = core.join_list.resolve(&core.net, by).await;
         let me = core.endpoints.peer;
+        if resolved.iter().all(|&addr| addr == me) {
+            self.query_gossip_senders(core).await;
+        }
         let previous_members = self.remembered.as_ref().map(|it| it.members.clone());
         let mut others = core.bootstrap.callers();
         others.extend(resolved.iter().chain(previous_members.iter().flatten()));
@@ -139,6 +156,7 @@ impl Discovery {
         let now = Instant::now();
         let requests: Vec<_> = others.iter().map(|&addr| discover(core, addr)).collect();
         let results: Vec<_> = stream::iter(requests).buffered(REQUESTS_COUNT_MAX).collect().await;
+        let refusal = describe_refusals(others.iter().zip(&results));
         let answers = others
             .iter()
             .zip(results)
@@ -156,6 +174,30 @@ impl Discovery {
             contact_wait_over: contactable_for >= core.config.contact_timeout,
             has_exclusive_name: core.exclusive_name().is_some(),
             answers,
+            refusal,
+            incompatible_member: core
+                .peers
+                .incompatible_member()
+                .or(self.incompatible_sender.clone()),
+        }
+    }
+
+    /// Checks if the nodes that gossip to this address would talk to this node. Members of the first release do not
+    /// connect to a node that has left; later ones announce their cluster.
+    async fn query_gossip_senders(&mut self, core: &ControlContext) {
+        if self.gossip.is_none() {
+            // If the port is in use, the start of gossip reports that.
+            self.gossip = GossipSenders::bind(&*core.net, core.bound.peer).await.ok();
+        }
+        let Some(gossip) = self.gossip.as_ref().filter(|_| self.incompatible_sender.is_none())
+        else {
+            return;
+        };
+        let query = |addr| async move { (addr, discover(core, addr).await) };
+        for (addr, result) in join_all(gossip.take().await.into_iter().map(query)).await {
+            if let Err(DialFailure::Rejected(reason)) = result {
+                self.incompatible_sender = Some(IncompatibleMember { ip: addr.ip(), reason });
+            }
         }
     }
 
@@ -179,6 +221,10 @@ impl Discovery {
                 self.refused_since.remove(&addr);
                 DiscoverResult::Unresponsive
             }
+            Err(DialFailure::Rejected(_)) => {
+                self.refused_since.remove(&addr);
+                DiscoverResult::Refused
+            }
             Ok(answer) => {
                 self.refused_since.remove(&addr);
                 answer
@@ -186,14 +232,11 @@ impl Discovery {
         }
     }
 
-    /// Adds the possible action of an operator to a reason to wait.
-    fn with_advice(&self, core: &ControlContext, reason: &str) -> String {
-        let advice = "`hoard bootstrap` creates a cluster without nodes that do not answer";
+    /// Adds the path of the state file to a reason to wait, if addresses came from there.
+    fn with_state_file(&self, core: &ControlContext, reason: String) -> String {
         match self.remembered.as_ref().and_then(|_| state_file::path(core)) {
-            Some(path) => {
-                format!("{reason}; {advice}; members are remembered in {}", path.display())
-            }
-            None => format!("{reason}; {advice}"),
+            Some(path) => format!("{reason}; members are remembered in {}", path.display()),
+            None => reason,
         }
     }
 
@@ -212,6 +255,24 @@ enum DialFailure {
     /// No process listens on the port.
     Refused,
     Unresponsive,
+    /// A process listens, but does not talk to this node, for this reason.
+    Rejected(String),
+}
+
+/// The rejections among the results of a round, each reason once with its addresses.
+fn describe_refusals<'a>(
+    results: impl Iterator<Item = (&'a SocketAddr, &'a Result<DiscoverResult, DialFailure>)>,
+) -> Option<String> {
+    let mut by_reason = BTreeMap::<&str, Vec<String>>::new();
+    for (addr, result) in results {
+        if let Err(DialFailure::Rejected(reason)) = result {
+            by_reason.entry(reason).or_default().push(addr.to_string());
+        }
+    }
+    let texts = by_reason
+        .iter()
+        .map(|(reason, addrs)| format!("refused by {}: {reason}", addrs.join(", ")));
+    (!by_reason.is_empty()).then(|| texts.collect::<Vec<_>>().join("; "))
 }
 
 async fn discover(core: &ControlContext, addr: SocketAddr) -> Result<DiscoverResult, DialFailure> {
@@ -227,8 +288,7 @@ async fn discover(core: &ControlContext, addr: SocketAddr) -> Result<DiscoverRes
         Ok(response) => response,
         Err(error) => {
             tracing::debug!(%addr, %error, "discovery request failed");
-            let refused = matches!(error, RpcError::NotSent(_)) && core.peers.is_refusing(addr);
-            return Err(if refused { DialFailure::Refused } else { DialFailure::Unresponsive });
+            return Err(dial_failure(core, addr, error).await);
         }
     };
     let response: DiscoverResponse = decode(&response).map_err(|error| {
@@ -241,6 +301,21 @@ async fn discover(core: &ControlContext, addr: SocketAddr) -> Result<DiscoverRes
         (None, Phase::Searching) => DiscoverResult::Searching,
         (None, Phase::Candidate | Phase::Creating) => DiscoverResult::Creating,
     })
+}
+
+async fn dial_failure(core: &ControlContext, addr: SocketAddr, error: RpcError) -> DialFailure {
+    match error {
+        RpcError::Refused(reason) => DialFailure::Rejected(reason),
+        RpcError::NotSent(_) if core.peers.is_refusing(addr) => DialFailure::Refused,
+        // The port has accepted the connection, and not answered the handshake.
+        RpcError::DeadlineExceeded { sent: false } => match probe_port(&*core.net, addr).await {
+            Some(description) => DialFailure::Rejected(description.to_owned()),
+            None => DialFailure::Unresponsive,
+        },
+        RpcError::NotSent(_) | RpcError::NoReply | RpcError::DeadlineExceeded { sent: true } => {
+            DialFailure::Unresponsive
+        }
+    }
 }
 
 /// The discovery request of this node, with its present state.
@@ -295,6 +370,16 @@ async fn join(
     cluster: ClusterId,
     first: SocketAddr,
 ) -> Result<Option<String>, StartError> {
+    let to = Target { node: NodeId::new(0), addr: first };
+    let by = Instant::now() + 4 * REQUEST_TIMEOUT;
+    let map = match core.call(to, RequestKind::FetchMap, Bytes::new(), by).await {
+        Ok(map) => map,
+        Err(error) => return Ok(Some(format!("join request to {first} failed: {error}"))),
+    };
+    // If the map is of a later cluster version, the controller refuses this node, and says why.
+    if let Ok(map) = ClusterMap::decode(&map) {
+        check_settings(core, &map.settings)?;
+    }
     let request = Bytes::from(encode(&JoinRequest { member: own_member(core) }));
     let mut addr = first;
     for _ in 0..4 {
@@ -323,13 +408,9 @@ async fn join(
     Ok(Some("the controller has no leader".to_owned()))
 }
 
-/// Common steps after a node creates or joins a cluster: set the cluster id, start gossip, adopt the cluster
-/// map.
-async fn start_membership(
-    core: &Arc<ControlContext>,
-    map: &Arc<ClusterMap>,
-) -> Result<(), StartError> {
-    let settings = &map.settings;
+/// Checks that this node can work with the settings of a cluster. Must precede the join request: a member that stops
+/// at once would get replicas, and count as a failed node.
+fn check_settings(core: &ControlContext, settings: &ClusterSettings) -> Result<(), StartError> {
     if settings.value_bytes_max as usize > core.config.value_bytes_max {
         return Err(StartError::Refused(format!(
             "the cluster allows values of {} bytes, more than this node accepts from its peers: \
@@ -337,6 +418,16 @@ async fn start_membership(
             settings.value_bytes_max
         )));
     }
+    Ok(())
+}
+
+/// Common steps after a node creates or joins a cluster: set the cluster id, start gossip, adopt the cluster
+/// map.
+async fn start_membership(
+    core: &Arc<ControlContext>,
+    map: &Arc<ClusterMap>,
+) -> Result<(), StartError> {
+    let settings = &map.settings;
     let timers = [settings.heartbeat_ms, settings.election_ms_min, settings.election_ms_max];
     core.peers.set_timers(&format!("{timers:?}"));
     core.peers.set_cluster(map.cluster);
@@ -380,7 +471,7 @@ fn own_member(core: &ControlContext) -> Member {
         endpoints: core.endpoints,
         state: MemberState::Active,
         admitted: Epoch::default(),
-        version: VERSION.to_owned(),
+        version: core.build().to_string(),
         hostname: core.config.hostname.clone(),
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use scatterhoard_ring::codec::{Versioned, socket_addr};
 use scatterhoard_ring::{
-    ClusterId, ClusterMap, Epoch, GroupId, LABEL_BYTES_MAX, LeaderReport, Member, NodeId,
-    PartitionId, ReplicaId, ReplicaInfo,
+    ClusterId, ClusterMap, ClusterVersion, Epoch, GroupId, LABEL_BYTES_MAX, LeaderReport, Member,
+    NodeId, PartitionId, ReplicaId, ReplicaInfo,
 };
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -201,6 +201,8 @@ pub(crate) enum MetadataAction {
         replaces: Epoch,
         sources: Vec<Vec<u8>>,
     },
+    /// Starts an upgrade. Sent only if all members support the version.
+    RequireVersion(ClusterVersion),
 }
 
 /// Answer to a [`MetadataRequest`].

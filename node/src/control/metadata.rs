@@ -156,6 +156,7 @@ async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(
         MetadataAction::SetLibraries { replaces, sources } => {
             MapChange::SetLibraries { replaces, sources }
         }
+        MetadataAction::RequireVersion(version) => MapChange::RequireVersion { version },
     };
     match controller_client::propose(core, &change).await {
         Ok(Ok(_)) => Ok(()),

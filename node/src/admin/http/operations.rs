@@ -25,6 +25,7 @@ pub(super) enum Operation {
     Drain,
     NodeEnded,
     Bootstrap,
+    Upgrade,
     Key,
     TopKeys,
     Queues,
@@ -36,7 +37,7 @@ pub(super) enum Operation {
     ReleaseLeaderships,
 }
 
-const OPERATIONS: [(Method, &str, Operation); 26] = [
+const OPERATIONS: [(Method, &str, Operation); 27] = [
     (Method::GET, "/", Operation::Page),
     (Method::GET, "/api/openapi.json", Operation::Document),
     (Method::GET, "/health", Operation::Health),
@@ -54,6 +55,7 @@ const OPERATIONS: [(Method, &str, Operation); 26] = [
     (Method::POST, "/api/drain", Operation::Drain),
     (Method::POST, "/api/node-ended", Operation::NodeEnded),
     (Method::POST, "/api/bootstrap", Operation::Bootstrap),
+    (Method::POST, "/api/upgrade", Operation::Upgrade),
     (Method::GET, "/api/key", Operation::Key),
     (Method::GET, "/api/top-keys", Operation::TopKeys),
     (Method::GET, "/api/queues", Operation::Queues),
@@ -101,6 +103,7 @@ impl Operation {
             | Self::Drain
             | Self::NodeEnded
             | Self::Bootstrap
+            | Self::Upgrade
             | Self::SetValue
             | Self::DeleteValue
             | Self::Invalidate

@@ -28,6 +28,8 @@ fn round(
         contact_wait_over: true,
         has_exclusive_name: false,
         answers: answers.iter().map(|&(number, answer)| (at(number), answer)).collect(),
+        refusal: answers.iter().any(|it| it.1 == DiscoverResult::Refused).then(|| "no".to_owned()),
+        incompatible_member: None,
     }
 }
 
@@ -59,6 +61,34 @@ fn the_lowest_of_a_list_creates_once_all_have_answered() {
     waits(&round(&[2, 3], None, &[(3, Stopped)]), "no answer from {10.0.0.3:16379}");
     let unresolved = vec!["cache-4:16379".to_owned()];
     waits(&DiscoveryRound { unresolved, ..round(&[2], None, &[]) }, "cannot resolve");
+}
+
+#[test]
+fn a_refused_node_creates_no_cluster_even_on_request() {
+    use DiscoverResult::{Member, Refused, Stopped, Unresponsive};
+    let incompatible = BootstrapStep::Incompatible("no".to_owned());
+    let bootstrap = Bootstrap::default();
+    assert_eq!(bootstrap.decide(&round(&[], Some(&[3]), &[(3, Refused)])), incompatible);
+    bootstrap.request_create();
+    assert_eq!(bootstrap.decide(&round(&[2, 3], None, &[(3, Refused)])), incompatible);
+    for later in [Unresponsive, Stopped] {
+        let step = bootstrap.decide(&round(&[2, 3], None, &[(3, later)]));
+        assert!(matches!(step, BootstrapStep::Wait(_)), "{step:?}");
+    }
+    let step = bootstrap.decide(&round(&[1, 3], None, &[(1, Refused), (3, Member(OLD))]));
+    assert_eq!(step, BootstrapStep::Join(OLD, at(3)));
+}
+
+#[test]
+fn a_node_without_a_list_creates_no_cluster_after_an_incompatible_member_has_called() {
+    let caller = Some(IncompatibleMember { ip: at(1).ip(), reason: "no".to_owned() });
+    let alone = DiscoveryRound { incompatible_member: caller.clone(), ..round(&[], None, &[]) };
+    let bootstrap = Bootstrap::default();
+    assert!(matches!(bootstrap.decide(&alone), BootstrapStep::Incompatible(_)));
+    bootstrap.request_create();
+    assert_eq!(bootstrap.decide(&alone), BootstrapStep::Create);
+    let listed = round(&[2, 3], None, &[(3, DiscoverResult::Searching)]);
+    creates(&DiscoveryRound { incompatible_member: caller, ..listed });
 }
 
 #[test]
@@ -189,7 +219,9 @@ impl Node {
         };
         match self.bootstrap.decide(&round) {
             BootstrapStep::Create => self.created |= self.bootstrap.advance(BTreeSet::new()),
-            BootstrapStep::Join(..) | BootstrapStep::Wait(_) => self.bootstrap.withdraw(),
+            BootstrapStep::Join(..) | BootstrapStep::Wait(_) | BootstrapStep::Incompatible(_) => {
+                self.bootstrap.withdraw();
+            }
         }
     }
 }

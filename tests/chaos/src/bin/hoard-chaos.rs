@@ -85,7 +85,7 @@ fn main() -> ExitCode {
 
 fn run_hoard(cli: &Cli) -> anyhow::Result<ExitCode> {
     let program = hoard_path(cli)?;
-    let output = Command::new(&program).arg("version").output();
+    let output = Command::new(&program).arg("--version").output();
     let output = output.with_context(|| format!("cannot run {}", program.display()))?;
     let version = String::from_utf8_lossy(&output.stdout);
     let version = version.trim().strip_prefix("hoard ");

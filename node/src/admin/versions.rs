@@ -1,0 +1,72 @@
+//! The cluster version for operators: its numbers, the progress of an upgrade, and whether a rollback is possible.
+
+use std::time::Duration;
+
+use scatterhoard_ring::{ClusterMap, ClusterVersion, UpgradeState};
+use serde::Serialize;
+
+use crate::admin::context::AdminContext;
+use crate::control::upgrade;
+
+/// The field `cluster_version` of the status.
+#[derive(Serialize)]
+pub(crate) struct VersionStatus {
+    pub(crate) active: u16,
+    pub(crate) required: u16,
+    /// The highest version that all members support.
+    pub(crate) supported: u16,
+    /// True while members that have a newer release can return to the one before.
+    pub(crate) rollback_possible: bool,
+    /// Time until the automatic upgrade, if one is scheduled.
+    pub(crate) upgrade_in_seconds: Option<u64>,
+    pub(crate) text: String,
+}
+
+impl VersionStatus {
+    pub(crate) fn of(core: &AdminContext, map: &ClusterMap) -> Self {
+        let (state, left) = (map.upgrade_state(), upgrade::automatic_in(core, map));
+        let progress = match state {
+            UpgradeState::Complete if map.versions.required == ClusterVersion::FIRST => {
+                String::new()
+            }
+            UpgradeState::Complete => {
+                " No rollback to a release without it is possible.".to_owned()
+            }
+            UpgradeState::Mixed(version) => {
+                let old = upgrade::names(map, |member| member.build().version_max < version);
+                format!(
+                    " Version {version} needs the new release on {old}. A rollback is possible."
+                )
+            }
+            UpgradeState::Supported(version) => {
+                let when = schedule(core, map, left);
+                format!(" A rollback is possible until the upgrade to version {version}, {when}.")
+            }
+            UpgradeState::Required(version) => {
+                format!(
+                    " Version {version} waits for all members to confirm it. No rollback is possible."
+                )
+            }
+        };
+        Self {
+            active: map.versions.active.number(),
+            required: map.versions.required.number(),
+            supported: map.supported_version().number(),
+            rollback_possible: matches!(state, UpgradeState::Mixed(_) | UpgradeState::Supported(_)),
+            upgrade_in_seconds: left.map(|left| left.as_secs()),
+            text: format!("Cluster version {} is active.{progress}", map.versions.active),
+        }
+    }
+}
+
+/// The time of an upgrade that all members support, as the end of a sentence.
+fn schedule(core: &AdminContext, map: &ClusterMap, left: Option<Duration>) -> String {
+    match left.map(|left| left.as_secs()) {
+        None => "which `hoard upgrade` starts".to_owned(),
+        Some(0) => match upgrade::obstacle(core, map) {
+            Some(obstacle) => format!("which is delayed: {obstacle}"),
+            None => "which is due".to_owned(),
+        },
+        Some(seconds) => format!("in about {} min or by `hoard upgrade`", seconds.div_ceil(60)),
+    }
+}
