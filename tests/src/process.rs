@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub use binary::{hoard_chaos_path, hoard_path, hoard_writer_path};
+pub use binary::{hoard_chaos_path, hoard_path, hoard_writer_path, release_path};
 use client::Client;
 use node::Node;
 pub use program::{Program, receive_first_line};
@@ -77,9 +77,7 @@ impl Cluster {
     /// If it does not become ready.
     #[must_use]
     pub fn with_flags(nodes_count: usize, flags: &[&str]) -> Self {
-        Self::at_ip(Ipv4Addr::LOCALHOST.into(), nodes_count, |_, _| {
-            flags.iter().map(|&flag| flag.to_owned()).collect()
-        })
+        Self::of_binary(hoard_path(), nodes_count, flags)
     }
 
     /// Creates a cluster at one of this machine's addresses, and waits until it is ready. `flags` returns
@@ -89,6 +87,26 @@ impl Cluster {
     /// If it does not become ready.
     #[must_use]
     pub fn at_ip(
+        ip: IpAddr,
+        nodes_count: usize,
+        flags: impl Fn(usize, Ports) -> Vec<String>,
+    ) -> Self {
+        Self::create(hoard_path(), ip, nodes_count, flags)
+    }
+
+    /// As [`Self::with_flags`], with the binary of another release.
+    ///
+    /// # Panics
+    /// If it does not become ready.
+    #[must_use]
+    pub fn of_binary(binary: &Path, nodes_count: usize, flags: &[&str]) -> Self {
+        Self::create(binary, Ipv4Addr::LOCALHOST.into(), nodes_count, |_, _| {
+            flags.iter().map(|&flag| flag.to_owned()).collect()
+        })
+    }
+
+    fn create(
+        binary: &Path,
         ip: IpAddr,
         nodes_count: usize,
         flags: impl Fn(usize, Ports) -> Vec<String>,
@@ -110,7 +128,7 @@ impl Cluster {
         });
         let mut cluster = Self { nodes: nodes.collect(), reaper: Reaper::watch(&dir), dir, block };
         for i in 0..nodes_count {
-            cluster.start(i);
+            cluster.start_binary(i, binary);
         }
         cluster.wait_ready();
         cluster
@@ -213,12 +231,39 @@ impl Cluster {
         self.nodes[node].log()
     }
 
+    /// The status that a node reports; null if it does not answer.
+    #[must_use]
+    pub fn status(&self, node: usize) -> serde_json::Value {
+        let response = http_get(self.ports(node).http(), "/api/status").ok();
+        response.and_then(|it| serde_json::from_str(&it.body).ok()).unwrap_or_default()
+    }
+
+    /// Number of members that a node reports.
+    #[must_use]
+    pub fn members_count(&self, node: usize) -> usize {
+        self.status(node)["members"].as_array().map_or(0, Vec::len)
+    }
+
+    /// Runs a command of `hoard` that contacts a node over HTTP.
+    #[must_use]
+    pub fn hoard(&self, node: usize, command: &str) -> tool::ToolOutput {
+        tool::run(hoard_path(), [command, "--http", &self.ports(node).http().to_string()])
+    }
+
     /// Starts a stopped node with its previous flags. Does not wait.
     ///
     /// # Panics
     /// If it runs already, or cannot be started.
     pub fn start(&mut self, node: usize) {
-        self.nodes[node].start(hoard_path());
+        self.start_binary(node, hoard_path());
+    }
+
+    /// As [`Self::start`], with the binary of another release.
+    ///
+    /// # Panics
+    /// If it runs already, or cannot be started.
+    pub fn start_binary(&mut self, node: usize, binary: &Path) {
+        self.nodes[node].start(binary);
     }
 
     /// Ends a node at once, as `kill -9` does, and returns when the process has exited.

@@ -33,6 +33,18 @@ pub fn hoard_writer_path() -> &'static Path {
     BINARY.get_or_init(|| build("hoard-writer"))
 }
 
+/// The node binary of an earlier release, built from the git history by `scripts/release-binary`.
+///
+/// # Panics
+/// If it cannot be built.
+#[must_use]
+pub fn release_path(commit: &str) -> PathBuf {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/release-binary");
+    let output = Command::new(script).arg(commit).output().expect("the script runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    PathBuf::from(String::from_utf8_lossy(&output.stdout).trim_end())
+}
+
 /// Builds a program with the same options as the workspace's tests, so that most of it is already compiled.
 /// It then contains the simulation hooks, which are inactive.
 fn build(name: &str) -> PathBuf {

@@ -46,8 +46,8 @@ impl Node {
         let child = command
             .arg("node")
             .args(self.ports.flags())
-            .arg("--state-dir")
-            .arg(&self.home)
+            // Not a flag, because the first release has no state file.
+            .env("HOARD_STATE_DIR", &self.home)
             .args(&self.flags)
             .stdin(Stdio::null())
             .stdout(log.try_clone().expect("the descriptor can be duplicated"))

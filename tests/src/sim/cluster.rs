@@ -5,6 +5,7 @@ mod builder;
 mod cores;
 mod pause_points;
 mod pods;
+mod upgrades;
 
 use std::collections::BTreeSet;
 use std::future::Future;

@@ -114,6 +114,11 @@ impl Host {
         self.config.borrow_mut().join = join;
     }
 
+    /// Changes the configuration of the next process.
+    pub(super) fn configure(&self, change: impl FnOnce(&mut Config)) {
+        change(&mut self.config.borrow_mut());
+    }
+
     pub(super) fn join(&self) -> Vec<String> {
         self.config.borrow().join.clone()
     }
@@ -165,7 +170,7 @@ impl Host {
         } else if self.start_requested.take() {
             *process = self.start_process();
             if process.is_some() {
-                invariants.process_started(self.number);
+                invariants.process_started(self.number, self.config.borrow().cluster_version_max);
             }
             self.start_requested.set(process.is_none());
         }

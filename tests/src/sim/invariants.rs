@@ -16,6 +16,7 @@ mod no_premature_drop;
 mod replica_ids;
 mod replicas;
 mod slices;
+mod versions;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -26,7 +27,7 @@ use std::rc::Rc;
 use scatterhoard_replication::failpoints::{
     self, Failpoint, GroupIncarnation, Observer, TraceEvent,
 };
-use scatterhoard_ring::ReplicaId;
+use scatterhoard_ring::{ClusterVersion, ReplicaId};
 
 use super::clock::elapsed;
 use super::process;
@@ -72,6 +73,7 @@ struct State {
     handovers: handovers::Handovers,
     memberships: memberships::Memberships,
     replicas: replicas::Replicas,
+    versions: versions::Versions,
     violations: Vec<String>,
 }
 
@@ -100,6 +102,7 @@ impl Invariants {
             handovers: handovers::Handovers::default(),
             memberships: memberships::Memberships::default(),
             replicas: replicas::Replicas::default(),
+            versions: versions::Versions::default(),
             violations: Vec::new(),
         };
         let audit = Self(Rc::new(RefCell::new(state)));
@@ -113,11 +116,13 @@ impl Invariants {
         state.invariants = invariants();
         state.memberships = memberships::Memberships::default();
         state.replicas = replicas::Replicas::default();
+        state.versions = versions::Versions::default();
     }
 
     /// Records that a host has a new process.
-    pub(super) fn process_started(&self, host: usize) {
+    pub(super) fn process_started(&self, host: usize, version_max: ClusterVersion) {
         let mut state = self.0.borrow_mut();
+        state.versions.set_supported(host, version_max);
         *state.process_numbers.entry(host).or_default() += 1;
         state.handovers.set_starved(host, false);
     }
@@ -218,6 +223,7 @@ impl Observer for Invariants {
             handovers,
             memberships,
             replicas,
+            versions,
             violations: broken,
             ..
         } = &mut *state;
@@ -227,7 +233,7 @@ impl Observer for Invariants {
         memberships.on_event(process, event);
         replicas.on_event(process, event);
         let invariants = invariants.iter_mut().map(|invariant| &mut **invariant);
-        for invariant in invariants.chain([handovers as &mut dyn Invariant]) {
+        for invariant in invariants.chain([handovers as &mut dyn Invariant, versions]) {
             if let Err(reason) = invariant.on_event(process, event) {
                 broken.push(format!("at {:.3} on {process}: {reason}", elapsed().as_secs_f64()));
             }

@@ -53,13 +53,13 @@ pub(super) async fn drain(node: IpAddr, name: &str) -> bool {
     matches!(response, Ok(Ok(page)) if page.starts_with("HTTP/1.1 202"))
 }
 
-/// Timeout for the creation of a cluster.
-const CREATE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Timeout for the creation or the upgrade of a cluster.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Requests a node to create a cluster without unresponsive nodes. Returns true if it succeeded.
-pub(super) async fn create(node: IpAddr) -> bool {
-    let response = send_request(SocketAddr::new(node, HTTP), "POST", "/api/bootstrap");
-    matches!(timeout(CREATE_TIMEOUT, response).await, Ok(Ok(page)) if page.starts_with("HTTP/1.1 200"))
+/// Requests a change from a node. Returns true if it succeeded.
+pub(super) async fn post(node: IpAddr, path: &str) -> bool {
+    let response = send_request(SocketAddr::new(node, HTTP), "POST", path);
+    matches!(timeout(CHANGE_TIMEOUT, response).await, Ok(Ok(page)) if page.starts_with("HTTP/1.1 200"))
 }
 
 /// Returns true if a node reports that it can serve clients.

@@ -22,4 +22,5 @@ mod recovery;
 mod scans;
 mod slow;
 mod transactions;
+mod upgrades;
 mod write_behind;

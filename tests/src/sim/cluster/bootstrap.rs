@@ -21,7 +21,7 @@ impl Cluster {
     pub fn request_create(&mut self, node: usize) -> Task<bool> {
         self.record_event(format!("n{node} is asked to create a cluster"));
         let ip = self.host(node).ip;
-        self.spawn(MONITOR_HOST, async move { status::create(ip).await })
+        self.spawn(MONITOR_HOST, async move { status::post(ip, "/api/bootstrap").await })
     }
 
     /// Returns true if a node reports that it can serve clients.

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use scatterhoard_node::{AnyKeyReads, Config};
+use scatterhoard_node::{AnyKeyReads, ClusterVersion, Config};
 use scatterhoard_store::Policy;
 use turmoil::Sim;
 
@@ -115,6 +115,13 @@ impl ClusterBuilder {
     #[must_use]
     pub fn near_reads(mut self) -> Self {
         self.config.any_key_reads = AnyKeyReads::Near;
+        self
+    }
+
+    /// The highest cluster version that the nodes support. By default the latest.
+    #[must_use]
+    pub fn version_max(mut self, version: ClusterVersion) -> Self {
+        self.config.cluster_version_max = version;
         self
     }
 

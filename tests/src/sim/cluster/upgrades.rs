@@ -1,0 +1,44 @@
+//! Releases of nodes, and the cluster version.
+
+use std::time::Duration;
+
+use scatterhoard_node::ClusterVersion;
+
+use super::{Cluster, MONITOR_HOST, Task};
+use crate::sim::status;
+
+impl Cluster {
+    /// Installs a release with this highest cluster version on a node, effective from its next start. With
+    /// `auto_upgrade_after`, it upgrades the cluster by itself.
+    pub fn install(
+        &mut self,
+        node: usize,
+        version_max: ClusterVersion,
+        auto_upgrade_after: Option<Duration>,
+    ) {
+        self.record_event(format!("n{node} gets a release of cluster version {version_max}"));
+        self.host(node).configure(|config| {
+            config.cluster_version_max = version_max;
+            config.auto_upgrade_after = auto_upgrade_after;
+        });
+    }
+
+    /// Sends `hoard upgrade` to a node. The result is true if the node reports success.
+    pub fn request_upgrade(&mut self, node: usize) -> Task<bool> {
+        self.record_event(format!("n{node} is asked to upgrade the cluster"));
+        let ip = self.host(node).ip;
+        self.spawn(MONITOR_HOST, async move { status::post(ip, "/api/upgrade").await })
+    }
+
+    /// The required and the active cluster version, as a node reports them.
+    ///
+    /// # Panics
+    /// If the node is not a member.
+    #[track_caller]
+    pub fn versions(&mut self, node: usize) -> (u64, u64) {
+        (
+            self.metric(node, "hoard_cluster_version_required"),
+            self.metric(node, "hoard_cluster_version"),
+        )
+    }
+}

@@ -1,0 +1,52 @@
+//! A process gets nothing of a cluster version that it does not support, and a version that was active stays required.
+//!
+//! Simulated nodes of an earlier release run the present code, which can read everything. A real one would stop.
+
+use std::collections::BTreeMap;
+
+use scatterhoard_replication::failpoints::TraceEvent;
+use scatterhoard_ring::{ClusterVersion, Epoch};
+
+use super::{Invariant, ProcessId};
+
+#[derive(Default)]
+pub(super) struct Versions {
+    /// The highest version of each host's process.
+    supported: BTreeMap<usize, ClusterVersion>,
+    /// The first epoch at which each version was active.
+    active_since: BTreeMap<ClusterVersion, Epoch>,
+}
+
+impl Versions {
+    pub(super) fn set_supported(&mut self, host: usize, version: ClusterVersion) {
+        self.supported.insert(host, version);
+    }
+
+    fn check_supported(&self, process: ProcessId, needed: ClusterVersion) -> Result<(), String> {
+        match self.supported.get(&process.host) {
+            Some(&supported) if supported < needed => {
+                Err(format!("got data of cluster version {needed}, but supports only {supported}"))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+impl Invariant for Versions {
+    fn on_event(&mut self, process: ProcessId, event: &TraceEvent<'_>) -> Result<(), String> {
+        let (TraceEvent::MapChanged { cluster_map: map }
+        | TraceEvent::MapAdopted { cluster_map: map }) = event
+        else {
+            return Ok(());
+        };
+        self.active_since.entry(map.versions.active).or_insert(map.epoch);
+        let mut earlier = self.active_since.iter().filter(|&(_, &since)| since <= map.epoch);
+        if let Some((active, _)) = earlier.find(|&(&active, _)| map.versions.required < active) {
+            return Err(format!(
+                "cluster map {} does not require the active version {active}",
+                map.epoch
+            ));
+        }
+        self.check_supported(process, map.versions.required)
+    }
+}
