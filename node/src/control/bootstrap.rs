@@ -277,6 +277,7 @@ impl DiscoveryRound {
         // overrule it.
         if let Some(IncompatibleMember { ip, reason }) = &self.incompatible_member
             && !self.lists_others()
+            && !self.has_previous_cluster_ended()
         {
             return BootstrapStep::Incompatible(format!(
                 "a member of an existing cluster at {ip} expects this node, but cannot talk to it: {reason}"
@@ -300,6 +301,17 @@ impl DiscoveryRound {
             return BootstrapStep::Wait(format!("no answer from {missing:?}"));
         }
         self.decide_creator()
+    }
+
+    /// True if this node remembers members, and none of them has a cluster any longer.
+    fn has_previous_cluster_ended(&self) -> bool {
+        let has_none = |addr| {
+            matches!(
+                self.answers.get(addr),
+                Some(DiscoverResult::Searching | DiscoverResult::Stopped)
+            )
+        };
+        self.previous_members.as_ref().is_some_and(|it| !it.is_empty() && it.iter().all(has_none))
     }
 
     fn lists_others(&self) -> bool {

@@ -120,6 +120,8 @@ struct Discovery {
     refused_since: BTreeMap<SocketAddr, Instant>,
     /// Open while a node without other addresses in `--join` searches.
     gossip: Option<GossipSenders>,
+    /// Nodes that have sent gossip, and answered that they have a cluster.
+    gossiping_members: BTreeSet<SocketAddr>,
     /// A node that has sent gossip, and refuses this one.
     incompatible_sender: Option<IncompatibleMember>,
     /// Number of rounds so far, with a pause after each.
@@ -134,6 +136,7 @@ impl Discovery {
             remembered,
             refused_since: BTreeMap::new(),
             gossip: None,
+            gossiping_members: BTreeSet::new(),
             incompatible_sender: None,
             rounds_count: 0,
             started_at: Instant::now(),
@@ -152,6 +155,7 @@ impl Discovery {
         let previous_members = self.remembered.as_ref().map(|it| it.members.clone());
         let mut others = core.bootstrap.callers();
         others.extend(resolved.iter().chain(previous_members.iter().flatten()));
+        others.extend(&self.gossiping_members);
         others.remove(&me);
         let now = Instant::now();
         let requests: Vec<_> = others.iter().map(|&addr| discover(core, addr)).collect();
@@ -182,21 +186,24 @@ impl Discovery {
         }
     }
 
-    /// Checks if the nodes that gossip to this address would talk to this node. Members of the first release do not
-    /// connect to a node that has left; later ones announce their cluster.
+    /// Queries the nodes that gossip to this address: they expect a member here. Not all of them announce their
+    /// cluster. Those of e9a73d1 never do, and those of 5078941 stop after a refusal.
     async fn query_gossip_senders(&mut self, core: &ControlContext) {
         if self.gossip.is_none() {
             // If the port is in use, the start of gossip reports that.
             self.gossip = GossipSenders::bind(&*core.net, core.bound.peer).await.ok();
         }
-        let Some(gossip) = self.gossip.as_ref().filter(|_| self.incompatible_sender.is_none())
-        else {
-            return;
-        };
+        let Some(gossip) = &self.gossip else { return };
         let query = |addr| async move { (addr, discover(core, addr).await) };
         for (addr, result) in join_all(gossip.take().await.into_iter().map(query)).await {
-            if let Err(DialFailure::Rejected(reason)) = result {
-                self.incompatible_sender = Some(IncompatibleMember { ip: addr.ip(), reason });
+            match result {
+                Ok(DiscoverResult::Member(_)) => {
+                    self.gossiping_members.insert(addr);
+                }
+                Err(DialFailure::Rejected(reason)) => {
+                    self.incompatible_sender = Some(IncompatibleMember { ip: addr.ip(), reason });
+                }
+                Ok(_) | Err(DialFailure::Refused | DialFailure::Unresponsive) => {}
             }
         }
     }

@@ -1,9 +1,12 @@
 //! A node that is refused names the reason, and never creates a cluster of its own.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
-use scatterhoard_tests::process::{Cluster, http_get, release_path, sleep_for, wait_until};
+use scatterhoard_tests::process::{
+    Cluster, hoard_path, http_get, release_path, sleep_for, wait_until,
+};
 use serde_json::Value as Json;
 
 /// Timeout for a node on a busy machine to start and contact others.
@@ -35,20 +38,25 @@ fn a_wrong_secret_or_port_in_the_join_list_is_named_and_cannot_be_overruled() {
 
 #[test]
 fn a_node_without_a_list_notices_members_with_another_secret() {
-    let mut cluster = Cluster::new(1);
+    notices_members_with_another_secret(hoard_path());
+}
+
+#[test]
+fn a_node_without_a_list_notices_earlier_members_with_another_secret() {
+    notices_members_with_another_secret(&release_path("5078941"));
+}
+
+fn notices_members_with_another_secret(members: &Path) {
+    let mut cluster = Cluster::of_binary(members, 2, &[]);
     let (right, wrong) = (secret_file(&cluster, "right"), secret_file(&cluster, "wrong"));
-    cluster.kill(0);
+    (0..2).for_each(|node| cluster.kill(node));
+    let first = cluster.ports(0).peer().to_string();
     cluster.set_flags(0, &["--secret-file", &right]);
-    cluster.start(0);
-    let second = cluster.add_node(&[
-        "--join",
-        &cluster.ports(0).peer().to_string(),
-        "--secret-file",
-        &right,
-    ]);
-    wait_until("it is a member", TIMEOUT, || cluster.status(second)["cluster"].is_string());
+    cluster.set_flags(1, &["--secret-file", &right, "--join", &first]);
+    (0..2).for_each(|node| cluster.start_binary(node, members));
+    wait_until("both are members", TIMEOUT, || cluster.members_count(1) == 2);
     cluster.wait_ready();
-    let created = cluster.status(second)["cluster"].clone();
+    let created = cluster.status(1)["cluster"].clone();
 
     assert!(cluster.stop(0).success());
     let state_file = format!("1/127.0.0.1_{}.toml", cluster.ports(0).peer().port());

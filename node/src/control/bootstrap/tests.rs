@@ -88,7 +88,10 @@ fn a_node_without_a_list_creates_no_cluster_after_an_incompatible_member_has_cal
     bootstrap.request_create();
     assert_eq!(bootstrap.decide(&alone), BootstrapStep::Create);
     let listed = round(&[2, 3], None, &[(3, DiscoverResult::Searching)]);
-    creates(&DiscoveryRound { incompatible_member: caller, ..listed });
+    creates(&DiscoveryRound { incompatible_member: caller.clone(), ..listed });
+    // All members have restarted since, with the new secret of this node.
+    let restarted = round(&[], Some(&[3]), &[(3, DiscoverResult::Searching)]);
+    creates(&DiscoveryRound { incompatible_member: caller, ..restarted });
 }
 
 #[test]
