@@ -5,6 +5,7 @@ mod access;
 mod keys;
 mod live;
 mod operations;
+mod parameters;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -125,7 +126,7 @@ async fn respond(
     core: &Arc<AdminContext>,
     commands: &dyn CommandExecutor,
     from: SocketAddr,
-    request: Request<Incoming>,
+    mut request: Request<Incoming>,
 ) -> Response<Body> {
     let operation = Operation::find(request.method(), request.uri().path());
     let is_private = operation.is_ok_and(Operation::is_private);
@@ -133,10 +134,23 @@ async fn respond(
         return denied_response(core, from, &reason);
     }
     match operation {
-        Ok(operation) => handle_request(core, commands, operation, request).await,
+        Ok(operation) => {
+            let query = request.uri().query().unwrap_or_default();
+            let checked = parameters::check_query(operation, query);
+            match checked.and(parameters::check_body(operation, request.body_mut()).await) {
+                Ok(()) => handle_request(core, commands, operation, request).await,
+                Err(reason) => text_response(StatusCode::BAD_REQUEST, format!("{reason}\n")),
+            }
+        }
         Err(status) => {
             let reason = status.canonical_reason().unwrap_or_default().to_lowercase();
-            text_response(status, format!("{reason}\n"))
+            let mut response = text_response(status, format!("{reason}\n"));
+            if status == StatusCode::METHOD_NOT_ALLOWED {
+                let methods = Operation::methods_of(request.uri().path());
+                let methods = methods.parse().expect("names of methods are valid in a header");
+                response.headers_mut().insert(header::ALLOW, methods);
+            }
+            response
         }
     }
 }

@@ -279,7 +279,13 @@ fn every_documented_operation_is_protected_and_has_a_documented_response() {
     let paths = document["paths"].as_object().expect("an object").iter();
     let operations = paths.flat_map(|(path, methods)| {
         methods.as_object().expect("an object").iter().map(move |(method, operation)| {
-            (format!("{} {path}?key=k&node=nobody&nodes=3", method.to_uppercase()), operation)
+            let query = match path.trim_start_matches("/api/") {
+                "key" | "value" | "invalidate" => "key=k",
+                "drain" | "node-ended" => "node=nobody",
+                "scale" => "nodes=3",
+                _ => "",
+            };
+            (format!("{} {path}?{query}", method.to_uppercase()), operation)
         })
     });
     let mut operations: Vec<_> = operations.collect();
@@ -362,4 +368,21 @@ fn top_prints_the_members_and_each_table() {
         let output = run(hoard_path(), args).expect_success();
         assert!(output.contains("OPS/S") && output.contains(expected), "{output}");
     }
+}
+
+#[test]
+fn a_change_with_input_that_would_be_ignored_is_rejected() {
+    let cluster = Cluster::new(1);
+    let (addr, mut client) = (cluster.ports(0).http(), cluster.client());
+    assert_eq!(client.execute_with_retries(&[b"SET", b"user:1", b"v"]), Reply::ok());
+    for (path, body, named) in [
+        ("/api/invalidate?prefix=user:1&database=1", "", "db, key"),
+        ("/api/invalidate?prefix=user:1", "db=1", "into the URL"),
+        ("/api/leave?node=other", "", "has none"),
+    ] {
+        let response = http_request(addr, "POST", path, body).expect("it answers");
+        assert_eq!(response.status, 400, "{path}");
+        assert!(response.body.contains(named), "{}", response.body);
+    }
+    assert_eq!(client.execute_with_retries(&[b"GET", b"user:1"]), Reply::bulk("v"));
 }

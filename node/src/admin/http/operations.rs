@@ -79,6 +79,16 @@ impl Operation {
         operation.map(|(_, _, operation)| *operation).ok_or(StatusCode::METHOD_NOT_ALLOWED)
     }
 
+    /// The methods of a path, as the header `Allow` lists them.
+    pub(super) fn methods_of(path: &str) -> String {
+        let with_path = OPERATIONS.iter().filter(|(_, known, _)| *known == path);
+        let names =
+            with_path.map(
+                |(method, _, _)| if method == Method::GET { "GET, HEAD" } else { method.as_str() },
+            );
+        names.collect::<Vec<_>>().join(", ")
+    }
+
     /// Returns true if the response contains data of clients, which needs the admin token or the password.
     pub(super) fn is_private(self) -> bool {
         match self {
@@ -132,11 +142,37 @@ mod tests {
     }
 
     #[test]
+    fn the_document_describes_exactly_the_accepted_parameters() {
+        let document: serde_json::Value = serde_json::from_str(DOCUMENT).expect("valid JSON");
+        for (method, path, operation) in &OPERATIONS {
+            let Some(names) = super::super::parameters::names_of(*operation) else {
+                assert_eq!(method, Method::GET, "{path}");
+                continue;
+            };
+            let description = &document["paths"][path][method.as_str().to_lowercase()];
+            let parameters = description["parameters"].as_array().expect("parameters").iter();
+            let resolved = parameters.map(|it| match it["$ref"].as_str() {
+                Some(reference) => document.pointer(&reference[1..]).expect("a valid reference"),
+                None => it,
+            });
+            let described =
+                resolved.filter(|it| it["in"] == "query").filter_map(|it| it["name"].as_str());
+            assert_eq!(
+                described.collect::<BTreeSet<_>>(),
+                names.iter().copied().collect(),
+                "{path}"
+            );
+            assert!(description["responses"]["400"].is_object(), "{path}");
+        }
+    }
+
+    #[test]
     fn unknown_paths_and_methods_are_errors() {
         let find = |method, path| Operation::find(&method, path);
         assert_eq!(find(Method::GET, "/api/status"), Ok(Operation::Status));
         assert_eq!(find(Method::HEAD, "/health"), Ok(Operation::Health));
         assert_eq!(find(Method::GET, "/api/leave"), Err(StatusCode::METHOD_NOT_ALLOWED));
         assert_eq!(find(Method::GET, "/api"), Err(StatusCode::NOT_FOUND));
+        assert_eq!(Operation::methods_of("/api/value"), "GET, HEAD, PUT, DELETE");
     }
 }
