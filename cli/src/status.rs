@@ -52,6 +52,9 @@ struct Status {
     name: String,
     /// Older nodes do not send this field.
     cluster_version: Option<ClusterVersion>,
+    summary: Option<Summary>,
+    /// Older nodes do not send this field.
+    tolerated_failures: Option<u64>,
     controller: Controller,
     members: Vec<Member>,
     partitions: Vec<Partition>,
@@ -59,6 +62,12 @@ struct Status {
     /// Replicas on the queried node whose Raft core failed. Older nodes do not send this field.
     #[serde(default)]
     failed_replicas: Vec<FailedReplica>,
+}
+
+#[derive(Deserialize)]
+struct Summary {
+    level: String,
+    text: String,
 }
 
 #[derive(Deserialize)]
@@ -200,6 +209,9 @@ impl Status {
             self.partitions.iter().map(Partition::row),
         );
         page.push('\n');
+        if let Some(count) = self.tolerated_failures {
+            let _infallible = writeln!(page, "further node failures tolerated: {count}");
+        }
         page += &self.render_problems();
         page
     }
@@ -245,6 +257,9 @@ impl Status {
                 let _infallible = write!(lines, "; not replaced: {reason}");
             }
             lines.push('\n');
+        }
+        if let Some(summary) = self.summary.as_ref().filter(|summary| summary.level != "ok") {
+            let _infallible = writeln!(lines, "{}", summary.text);
         }
         if lines.is_empty() { "all is well\n".to_owned() } else { lines }
     }

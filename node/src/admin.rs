@@ -11,6 +11,7 @@ pub(crate) mod inspect;
 pub(crate) mod metrics;
 pub(crate) mod monitor;
 pub(crate) mod readiness;
+mod risks;
 pub(crate) mod scale;
 pub(crate) mod status;
 mod summary;

@@ -16,6 +16,7 @@ use crate::admin::auth_throttle::AuthThrottle;
 use crate::admin::events::EventLog;
 use crate::admin::history::History;
 use crate::admin::readiness::Readiness;
+use crate::admin::risks::StalledQueues;
 use crate::control::context::ControlContext;
 use crate::stats::Stats;
 
@@ -27,6 +28,7 @@ pub(crate) struct AdminContext {
     control: Arc<ControlContext>,
     /// Times since which partitions have had no leader.
     pub(crate) readiness: Readiness,
+    pub(super) stalled_queues: StalledQueues,
     pub(crate) auth_throttle: AuthThrottle,
     /// Limits the warnings about HTTP requests that were denied.
     pub(crate) denied_log_limiter: LogLimiter,
@@ -119,6 +121,7 @@ impl AdminContext {
         Self {
             control,
             readiness: Readiness::default(),
+            stalled_queues: StalledQueues::default(),
             auth_throttle: AuthThrottle::default(),
             denied_log_limiter: LogLimiter::default(),
             events: EventLog::default(),

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::admin::context::AdminContext;
 use crate::admin::readiness;
+use crate::admin::risks;
 use crate::admin::summary::{Facts, Summary};
 use crate::admin::versions::VersionStatus;
 use crate::clock::WallClock as _;
@@ -260,7 +261,8 @@ pub(crate) fn json(core: &AdminContext) -> Value {
     let leaders = leaders(core, &map);
     let controller_leader = routes.leader_of(GroupId::Controller).and_then(name_of);
     let reasons = not_ready(core, &BTreeSet::new());
-    let summary = facts(core, &map, &leaders, reasons.clone()).summary();
+    let facts = facts(core, &map, &leaders, reasons.clone());
+    let summary = facts.summary();
     json!({
         "cluster": map.cluster.to_string(),
         "epoch": map.epoch.to_string(),
@@ -275,6 +277,8 @@ pub(crate) fn json(core: &AdminContext) -> Value {
             "command": summary.command,
             "since_ms": core.events.level_since().map(UnixMillis::millis),
         },
+        "missing_replicas": facts.missing_replicas,
+        "tolerated_failures": facts.tolerated_failures,
         "ready": reasons.is_empty(),
         "not_ready": reasons,
         "node_ready": readiness::not_ready(core).is_empty(),
@@ -337,6 +341,9 @@ fn facts(
         members_count: map.members.len(),
         partitions_count: map.partitions.len(),
         replicas: usize::from(map.settings.replicas).min(active_count),
+        missing_replicas: usize::from(map.settings.replicas).saturating_sub(active_count),
+        tolerated_failures: risks::tolerated_failures(core, map),
+        stalled_queue: risks::stalled_queue(core),
         lost_groups: core
             .recovery
             .lost_groups()

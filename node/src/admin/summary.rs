@@ -1,5 +1,7 @@
 //! Summary: the most important fact about the cluster in one sentence, with the command that helps.
 
+use std::time::Duration;
+
 use serde::Serialize;
 
 /// State of the cluster, for colours and exit codes.
@@ -29,6 +31,12 @@ pub(super) struct Facts {
     pub(super) partitions_count: usize,
     /// Planned number of replicas of each partition.
     pub(super) replicas: usize,
+    /// Replicas that each partition lacks, because there are fewer members than `--replicas`.
+    pub(super) missing_replicas: usize,
+    /// Number of further nodes that may fail before some Raft group has no majority.
+    pub(super) tolerated_failures: usize,
+    /// A queue of pending writes that makes no progress, and the age of its oldest write.
+    pub(super) stalled_queue: Option<(String, Duration)>,
     /// Raft groups that wait for nodes, because a majority of their replicas is lost.
     pub(super) lost_groups: Vec<String>,
     pub(super) leaderless_count: usize,
@@ -63,9 +71,19 @@ impl Facts {
         };
         let text = match self.replicas {
             1 => format!("{members}. There are no replicas: data is lost if a node fails."),
-            count => format!("{members}, and each partition has {count} replicas."),
+            count => {
+                format!("{members}, and each partition has {count} replicas. {}", self.tolerance())
+            }
         };
         Summary { level: Level::Ok, text, command: None }
+    }
+
+    fn tolerance(&self) -> String {
+        match self.tolerated_failures {
+            0 => "The next failure can stop the cluster.".to_owned(),
+            1 => "One more node may fail.".to_owned(),
+            count => format!("{count} more nodes may fail."),
+        }
     }
 
     /// The reason why requests fail, and a command that helps.
@@ -102,7 +120,10 @@ impl Facts {
         if !self.failed_members.is_empty() {
             let does = if self.failed_members.len() == 1 { "does" } else { "do" };
             let failed = names(&self.failed_members);
-            let text = format!("All requests are served, but {failed} {does} not respond.");
+            let text = format!(
+                "All requests are served, but {failed} {does} not respond. {}",
+                self.tolerance()
+            );
             return Some((text, Some("hoard status")));
         }
         if self.missing_bytes > 0 {
@@ -115,6 +136,22 @@ impl Facts {
         if !self.leaving_members.is_empty() {
             let members = names(&self.leaving_members);
             return Some((format!("All requests are served. Leaving: {members}."), None));
+        }
+        // A single node is a complete setup for development, and its summary says what that means.
+        if self.missing_replicas > 0 && self.members_count > 1 {
+            let (replicas, wanted) = (self.replicas, self.replicas + self.missing_replicas);
+            let text = format!(
+                "All requests are served, but each partition has {replicas} of {wanted} replicas. {}",
+                self.tolerance()
+            );
+            return Some((text, Some("hoard node --join ADDRESS")));
+        }
+        if let Some((queue, age)) = &self.stalled_queue {
+            let text = format!(
+                "All requests are served, but the queue {queue} has a write that has waited {} min for its database.",
+                age.as_secs() / 60
+            );
+            return Some((text, Some("hoard queues")));
         }
         if !self.slow_members.is_empty() {
             let members = names(&self.slow_members);
@@ -140,7 +177,13 @@ mod tests {
     use super::*;
 
     fn facts() -> Facts {
-        Facts { members_count: 3, partitions_count: 8, replicas: 3, ..Facts::default() }
+        Facts {
+            members_count: 3,
+            partitions_count: 8,
+            replicas: 3,
+            tolerated_failures: 1,
+            ..Facts::default()
+        }
     }
 
     fn check(facts: &Facts, level: Level, text: &str, command: Option<&str>) {
@@ -151,12 +194,32 @@ mod tests {
 
     #[test]
     fn a_healthy_cluster_needs_no_command() {
-        let text = "All 3 members are healthy, and each partition has 3 replicas.";
+        let text =
+            "All 3 members are healthy, and each partition has 3 replicas. One more node may fail.";
         check(&facts(), Level::Ok, text, None);
-        let one = Facts { members_count: 1, replicas: 1, ..facts() };
+        let one = Facts { members_count: 1, replicas: 1, missing_replicas: 2, ..facts() };
         let text =
             "The only member is healthy. There are no replicas: data is lost if a node fails.";
         check(&one, Level::Ok, text, None);
+    }
+
+    #[test]
+    fn missing_replicas_and_stalled_queues_need_attention() {
+        let two = Facts {
+            members_count: 2,
+            replicas: 2,
+            missing_replicas: 1,
+            tolerated_failures: 0,
+            ..facts()
+        };
+        let text = "All requests are served, but each partition has 2 of 3 replicas. The next failure can stop the cluster.";
+        check(&two, Level::Warning, text, Some("hoard node --join ADDRESS"));
+        let stalled = Facts {
+            stalled_queue: Some(("likes".to_owned(), Duration::from_secs(130))),
+            ..facts()
+        };
+        let text = "All requests are served, but the queue likes has a write that has waited 2 min for its database.";
+        check(&stalled, Level::Warning, text, Some("hoard queues"));
     }
 
     #[test]
@@ -167,7 +230,7 @@ mod tests {
             not_ready: vec!["n1 is not connected".to_owned()],
             ..facts()
         };
-        let text = "All requests are served, but n1 and n2 do not respond.";
+        let text = "All requests are served, but n1 and n2 do not respond. One more node may fail.";
         check(&facts, Level::Warning, text, Some("hoard status"));
         facts.leaderless_count = 2;
         let text = "2 of 8 partitions serve no requests: they have no leader.";

@@ -97,3 +97,20 @@ fn run_command(words: &[&str], cluster: &Cluster, node: usize) -> String {
     let http = cluster.ports(node).http().to_string();
     run(hoard_path(), words.iter().copied().chain(["--http", &http])).expect_success()
 }
+
+#[test]
+fn a_cluster_that_has_removed_a_failed_node_is_not_shown_as_healthy() {
+    let mut cluster = Cluster::with_flags(3, &["--replace-after", "3s"]);
+    let timeout = Duration::from_secs(60);
+    wait_until("one failure is tolerated", timeout, || {
+        cluster.status(0)["tolerated_failures"] == 1
+    });
+    cluster.kill(2);
+    wait_until("it is removed", timeout, || cluster.members_count(0) == 2);
+    cluster.wait_ready();
+    let status = cluster.status(0);
+    assert_eq!(status["summary"]["level"], "warning");
+    assert_eq!([&status["missing_replicas"], &status["tolerated_failures"]], [1, 0]);
+    let text = cluster.hoard(0, "status").expect_success();
+    assert!(text.contains("has 2 of 3 replicas") && !text.contains("all is well"), "{text}");
+}
