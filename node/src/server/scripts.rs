@@ -21,8 +21,12 @@ use crate::origin::Origin;
 use crate::peer::kind::RequestKind;
 use crate::stats::Stats;
 
-/// Maximum size of the cached scripts. Programs that generate scripts would fill any memory.
-const CACHE_BYTES_MAX: usize = 32 << 20;
+/// Maximum size of the scripts from `EVAL`. Programs that generate scripts would fill any memory.
+const EVALUATED_BYTES_MAX: usize = 32 << 20;
+
+/// Maximum size of the scripts from `SCRIPT LOAD`. Redis keeps them all, and programs rely on that in transactions, where
+/// `NOSCRIPT` comes after the other commands have had their effect. So only more of them can displace them.
+const LOADED_BYTES_MAX: usize = 128 << 20;
 
 /// Memory of a cached script in addition to its source code.
 const SCRIPT_EXTRA_BYTES: usize = 256;
@@ -46,14 +50,51 @@ pub(crate) struct ScriptCache {
     stats: Arc<Stats>,
 }
 
+/// Each script is in one of the two pools.
 struct CachedScripts {
-    by_id: LruCache<ScriptId, Arc<Script>>,
-    bytes: usize,
+    loaded: Pool,
+    evaluated: Pool,
 }
 
 impl Default for CachedScripts {
     fn default() -> Self {
-        Self { by_id: LruCache::unbounded(), bytes: 0 }
+        Self { loaded: Pool::new(LOADED_BYTES_MAX), evaluated: Pool::new(EVALUATED_BYTES_MAX) }
+    }
+}
+
+impl CachedScripts {
+    fn get(&mut self, id: ScriptId) -> Option<Arc<Script>> {
+        self.loaded.by_id.get(&id).or_else(|| self.evaluated.by_id.get(&id)).cloned()
+    }
+}
+
+/// Scripts up to a size. Those that were not used for the longest time are evicted.
+struct Pool {
+    by_id: LruCache<ScriptId, Arc<Script>>,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+impl Pool {
+    fn new(bytes_max: usize) -> Self {
+        Self { by_id: LruCache::unbounded(), bytes: 0, bytes_max }
+    }
+
+    fn insert(&mut self, script: Arc<Script>) {
+        self.remove(script.id());
+        self.bytes += script.source().len() + SCRIPT_EXTRA_BYTES;
+        self.by_id.put(script.id(), script);
+        while self.bytes > self.bytes_max
+            && let Some((&oldest, _)) = self.by_id.peek_lru()
+        {
+            self.remove(oldest);
+        }
+    }
+
+    fn remove(&mut self, id: ScriptId) {
+        if let Some(script) = self.by_id.pop(&id) {
+            self.bytes -= script.source().len() + SCRIPT_EXTRA_BYTES;
+        }
     }
 }
 
@@ -65,7 +106,7 @@ impl ScriptCache {
 
     /// The script with this SHA-1 in hexadecimal.
     pub(super) fn get(&self, sha: &[u8]) -> Option<Arc<Script>> {
-        self.cached.lock().by_id.get(&ScriptId::parse(sha)?).cloned()
+        self.cached.lock().get(ScriptId::parse(sha)?)
     }
 
     /// Adds the scripts of a command that another node evaluates. The next leader may ask for them.
@@ -113,22 +154,31 @@ impl ScriptCache {
         // A larger source is rejected, and its hash would take long.
         let id = (source.len() <= SOURCE_BYTES_MAX).then(|| ScriptId::of(source));
         if let Some(id) = id
-            && let Some(script) = self.cached.lock().by_id.get(&id)
+            && let Some(script) = self.cached.lock().get(id)
         {
-            return Ok(Arc::clone(script));
+            return Ok(script);
         }
         let script = Arc::new(create(source)?);
         let mut cached = self.cached.lock();
-        if cached.by_id.put(script.id(), Arc::clone(&script)).is_none() {
-            cached.bytes += source.len() + SCRIPT_EXTRA_BYTES;
+        if !cached.loaded.by_id.contains(&script.id()) {
+            cached.evaluated.insert(Arc::clone(&script));
         }
-        while cached.bytes > CACHE_BYTES_MAX
-            && let Some((_, evicted)) = cached.by_id.pop_lru()
-        {
-            cached.bytes -= evicted.source().len() + SCRIPT_EXTRA_BYTES;
-        }
-        self.stats.set_cached_scripts(cached.by_id.len(), cached.bytes);
+        self.publish_size(&cached);
         Ok(script)
+    }
+
+    /// Adds the script of a `SCRIPT LOAD`, without compiling it.
+    pub(super) fn keep(&self, source: &[u8]) {
+        let Ok(script) = Script::parse(source) else { return };
+        let mut cached = self.cached.lock();
+        cached.evaluated.remove(script.id());
+        cached.loaded.insert(Arc::new(script));
+        self.publish_size(&cached);
+    }
+
+    fn publish_size(&self, CachedScripts { loaded, evaluated }: &CachedScripts) {
+        let count = loaded.by_id.len() + evaluated.by_id.len();
+        self.stats.set_cached_scripts(count, loaded.bytes + evaluated.bytes);
     }
 
     fn clear(&self) {
@@ -216,11 +266,36 @@ async fn execute(core: &ServerContext, origin: Origin, request: &ScriptRequest) 
 pub(crate) fn handle_request(core: &ServerContext, request: &ScriptRequest) -> ScriptResponse {
     let mut has_killed = false;
     match request {
-        ScriptRequest::Load(source) => core.scripts.load_unchecked(source),
+        ScriptRequest::Load(source) => core.scripts.keep(source),
         ScriptRequest::Flush => core.scripts.clear(),
         ScriptRequest::Kill => {
             core.routing.load().all_local().for_each(|it| has_killed |= it.background.kill());
         }
     }
     ScriptResponse { has_killed }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scripts_from_eval_do_not_evict_loaded_ones() {
+        let cache = ScriptCache::new(Arc::default());
+        let is_cached =
+            |source: &[u8]| cache.get(ScriptId::of(source).to_string().as_bytes()).is_some();
+        cache.keep(b"return 1");
+        cache.load_unchecked(b"return 1");
+        cache.load_unchecked(b"return 2");
+        cache.keep(b"return 2");
+        cache.load_unchecked(b"return 3");
+        for number in 0..1800 {
+            cache.load_unchecked(format!("return {number:020000}").as_bytes());
+        }
+        assert_eq!(
+            [b"return 1", b"return 2", b"return 3"].map(|it| is_cached(it)),
+            [true, true, false]
+        );
+        assert!(cache.cached.lock().evaluated.bytes <= EVALUATED_BYTES_MAX);
+    }
 }

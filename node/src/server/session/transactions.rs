@@ -61,7 +61,7 @@ impl Session {
             }
             // Later commands of the transaction may need the script.
             Some(Command::Server(ServerCommand::Script(ScriptCommand::Load(source)))) => {
-                self.control.core().scripts.load_unchecked(source);
+                self.control.core().scripts.keep(source);
             }
             Some(_) | None => {}
         }
