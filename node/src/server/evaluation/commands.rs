@@ -1,8 +1,9 @@
 //! Single commands inside scripts and transactions.
 
 use scatterhoard_command::{
-    Command, CommandError, Glob, KeyspaceCommand, ScanKind, ServerCommand, SessionCommand,
-    encode_error, encode_reply, keys_of_read, keys_of_write, write_query,
+    Command, CommandError, Glob, KeyspaceCommand, PubSubQuery, ScanKind, ServerCommand,
+    SessionCommand, TopicKind, encode_error, encode_reply, keys_of_read, keys_of_write,
+    write_query,
 };
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Database;
@@ -11,6 +12,8 @@ use tokio::time::Instant;
 
 use super::{Abort, Evaluator, Message};
 use crate::admin::info;
+use crate::origin::Origin;
+use crate::pubsub::{Name, Scope};
 use crate::server::commands::{put_file_counts, put_time};
 use crate::server::keyspace::put_page;
 use crate::server::reply_size::reply_bytes;
@@ -61,6 +64,7 @@ impl Evaluator<'_> {
                 Ok(()) => self.keyspace(command, out)?,
                 Err(error) => encode_error(out, &error),
             },
+            Command::Session(SessionCommand::PubSub(query)) => self.query_pubsub(query, out)?,
             Command::Session(command) => self.session(command, out),
             Command::Server(ServerCommand::Time) => {
                 put_time(out, self.partition.clock.running_at(Instant::now()))
@@ -160,6 +164,51 @@ impl Evaluator<'_> {
                 });
             }
             _ => encode_error(out, &NOT_ALLOWED),
+        }
+    }
+
+    fn query_pubsub(&self, query: &PubSubQuery<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
+        // Requests from peers come from the any-key port.
+        let scope = if self.origin == Origin::Cluster { Scope::Node } else { Scope::Cluster };
+        match query {
+            PubSubQuery::SubscribersCounts { kind, channels } => {
+                out.array(2 * channels.len());
+                for channel in channels.iter() {
+                    out.bulk(channel);
+                    out.integer(self.core.pubsub.subscribers_count(scope, *kind, channel) as i64);
+                }
+            }
+            PubSubQuery::PatternsCount => {
+                out.integer(self.list_topics(scope, TopicKind::Pattern, None)?.len() as i64);
+            }
+            PubSubQuery::Channels { kind, pattern } => {
+                let names = self.list_topics(scope, *kind, *pattern)?;
+                out.array(names.len());
+                names.iter().for_each(|name| out.bulk(name));
+            }
+        }
+        Ok(())
+    }
+
+    fn list_topics(
+        &self,
+        scope: Scope,
+        kind: TopicKind,
+        pattern: Option<Glob<'_>>,
+    ) -> Result<Vec<Name>, Abort> {
+        let (mut names, mut last, mut bytes) = (Vec::new(), None::<Name>, 0);
+        loop {
+            let page = self.core.pubsub.names_after(scope, kind, last.as_deref());
+            let Some(end) = page.last() else { return Ok(names) };
+            last = Some(end.clone());
+            for name in page {
+                self.check_time()?;
+                if pattern.is_none_or(|pattern| pattern.matches(&name)) {
+                    bytes += name.len();
+                    self.check_size(bytes)?;
+                    names.push(name);
+                }
+            }
         }
     }
 

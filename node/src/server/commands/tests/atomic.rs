@@ -280,3 +280,20 @@ async fn the_error_of_a_script_is_no_redirection() {
     .await;
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_script_can_query_subscriptions() {
+    let node = node(None).await;
+    let addr = node.addresses().endpoints().any_key;
+    let mut subscriber = SystemNet.connect(addr).await.unwrap();
+    subscriber.write_all(b"SUBSCRIBE ch\r\n").await.unwrap();
+    subscriber.read_exact(&mut [0; 31]).await.unwrap();
+    let exchanges = [
+        ("EVAL \"return redis.call('PUBSUB', 'NUMSUB', 'ch')\" 0", "*2\r\n$2\r\nch\r\n:1"),
+        ("EVAL \"return redis.call('PUBSUB', 'CHANNELS', 'c*')\" 0", "*1\r\n$2\r\nch"),
+        ("EVAL \"return redis.call('PUBSUB', 'CHANNELS', 'x*')\" 0", "*0"),
+        ("EVAL \"return redis.call('PUBSUB', 'NUMPAT')\" 0", ":0"),
+    ];
+    check(addr, &exchanges).await;
+    node.shutdown().await;
+}
