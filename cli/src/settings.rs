@@ -221,6 +221,8 @@ impl NodeSettings {
             requirepass: self.requirepass.or(under.requirepass),
             notify_keyspace_events: self.notify_keyspace_events.or(under.notify_keyspace_events),
             max_clients: self.max_clients.or(under.max_clients),
+            tcp_keepalive: self.tcp_keepalive.or(under.tcp_keepalive),
+            timeout: self.timeout.or(under.timeout),
             any_key_database_0: self.any_key_database_0.or(under.any_key_database_0),
             script_timeout: self.script_timeout.or(under.script_timeout),
             write_timeout: self.write_timeout.or(under.write_timeout),
@@ -272,6 +274,8 @@ pub(crate) fn config(settings: NodeSettings) -> Result<Config, SettingsError> {
             .max_clients
             .map_or(default.clients_max, |n| n.into_number::<u32>() as usize),
         clients_limit: default.clients_limit,
+        tcp_keepalive: settings.tcp_keepalive.map_or(default.tcp_keepalive, |it| it.0),
+        idle_timeout: settings.timeout.map_or(default.idle_timeout, |it| it.0),
         requirepass: settings.requirepass.filter(|password| !password.is_empty()),
         secret: settings.secret_file.map(read_secret).transpose()?,
         admin_token: settings.admin_token_file.map(read_token).transpose()?,

@@ -14,6 +14,10 @@ pub(crate) struct ByteSize(pub(crate) u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct HumanDuration(pub(crate) Duration);
 
+/// A duration of a setting that Redis has, too: a plain number is seconds, as there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Seconds(pub(crate) Duration);
+
 /// Reason why a text is not a valid size or duration.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub(crate) enum UnitError {
@@ -21,6 +25,8 @@ pub(crate) enum UnitError {
     Size,
     #[error("a time is a whole number and a unit, such as 200ms, 30s or 5m")]
     Time,
+    #[error("expected whole seconds, such as 300 or 5m")]
+    Seconds,
     #[error("too large")]
     TooLarge,
 }
@@ -78,6 +84,17 @@ impl FromStr for HumanDuration {
             return Err(UnitError::TooLarge);
         }
         Ok(Self(Duration::from_millis(ms)))
+    }
+}
+
+impl FromStr for Seconds {
+    type Err = UnitError;
+
+    fn from_str(text: &str) -> Result<Self, UnitError> {
+        match text.parse().or_else(|_| format!("{text}s").parse()) {
+            Ok(HumanDuration(time)) if time.subsec_nanos() == 0 => Ok(Self(time)),
+            Ok(_) | Err(_) => Err(UnitError::Seconds),
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -26,6 +27,16 @@ pub trait Listener: Send {
     /// An error means that this attempt failed, not that the listener is unusable: a process out of file
     /// descriptors gets one for each attempt. The caller waits before it retries.
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxStream, SocketAddr)>>;
+
+    /// As [`Self::accept`], with TCP keepalive if the network has it: the connection fails if the other machine has
+    /// vanished for twice the time that `idle` returns when the connection arrives. Zero: no keepalive.
+    fn accept_with_keepalive<'a>(
+        &'a mut self,
+        idle: &'a (dyn Fn() -> Duration + Sync),
+    ) -> BoxFuture<'a, io::Result<(BoxStream, SocketAddr)>> {
+        let _ = idle;
+        self.accept()
+    }
 
     /// The local address; with the port that the system chose if port 0 was requested.
     fn local_addr(&self) -> io::Result<SocketAddr>;
@@ -66,10 +77,12 @@ pub use system::SystemNet;
 
 #[expect(clippy::disallowed_types, reason = "this abstraction wraps tokio's sockets")]
 mod system {
+    use socket2::{SockRef, TcpKeepalive};
     use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 
     use super::{
-        BACKLOG, BoxFuture, BoxStream, Datagrams, FutureExt, Listener, Network, SocketAddr, io,
+        BACKLOG, BoxFuture, BoxStream, Datagrams, Duration, FutureExt, Listener, Network,
+        SocketAddr, io,
     };
 
     /// The operating system's network.
@@ -119,11 +132,28 @@ mod system {
         }
     }
 
+    /// Three probes within the idle time, as in Redis. Linux counts whole seconds, up to 32,767.
+    fn keepalive(idle: Duration) -> Option<TcpKeepalive> {
+        let seconds = |time: Duration| Duration::from_secs(time.as_secs().clamp(1, 32_767));
+        let probes = TcpKeepalive::new().with_time(seconds(idle)).with_interval(seconds(idle / 3));
+        (!idle.is_zero()).then(|| probes.with_retries(3))
+    }
+
     impl Listener for TcpListener {
         fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxStream, SocketAddr)>> {
+            self.accept_with_keepalive(&|| Duration::ZERO)
+        }
+
+        fn accept_with_keepalive<'a>(
+            &'a mut self,
+            idle: &'a (dyn Fn() -> Duration + Sync),
+        ) -> BoxFuture<'a, io::Result<(BoxStream, SocketAddr)>> {
             async move {
                 let (stream, from) = TcpListener::accept(self).await?;
                 stream.set_nodelay(true)?;
+                if let Some(keepalive) = keepalive(idle()) {
+                    SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+                }
                 Ok((Box::new(stream) as BoxStream, from))
             }
             .boxed()

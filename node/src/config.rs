@@ -69,6 +69,10 @@ pub struct Config {
     pub clients_max: usize,
     /// Upper limit for `CONFIG SET maxclients`, from the file descriptor limit of the process.
     pub clients_limit: usize,
+    /// Time without data after which the machine of a client is probed. Zero: never.
+    pub tcp_keepalive: Duration,
+    /// Time without a request after which a client is disconnected. Zero: never.
+    pub idle_timeout: Duration,
     /// Password of the default user, if one is required. Also protects HTTP requests that change something.
     pub requirepass: Option<String>,
     /// Token for HTTP requests that change something or return data of clients. Without it they need `requirepass`.
@@ -217,6 +221,8 @@ impl Default for Config {
             value_bytes_max: 64 << 20,
             clients_max: 10_000,
             clients_limit: usize::MAX,
+            tcp_keepalive: Duration::from_secs(300),
+            idle_timeout: Duration::ZERO,
             requirepass: None,
             admin_token: None,
             secret: None,

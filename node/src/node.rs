@@ -326,6 +326,7 @@ impl Ports {
         core.tasks.spawn(async move { peers.serve(self.peer, service).await });
         core.tasks.spawn(listener::serve(Arc::clone(core), self.listen, Origin::Cluster));
         core.tasks.spawn(listener::serve(Arc::clone(core), self.any_key, Origin::AnyKey));
+        core.tasks.spawn(listener::close_idle_clients(Arc::clone(core)));
         let commands = Arc::new(InternalExecutor(Arc::clone(core)));
         core.tasks.spawn(http::serve(Arc::clone(&core.admin), commands, self.http));
     }

@@ -41,6 +41,8 @@ pub(crate) struct RuntimeConfig {
     /// True after `CONFIG SET` of `busy_threshold_ms`.
     is_busy_threshold_set: AtomicBool,
     stream_block_entries_count: AtomicU64,
+    tcp_keepalive_secs: AtomicU64,
+    idle_timeout_secs: AtomicU64,
     password: Mutex<Option<Arc<[u8]>>>,
     /// True if there is a password. It is read without a lock.
     has_password: AtomicBool,
@@ -62,6 +64,9 @@ pub(crate) enum Setting {
     LatencyThresholdMs(u64),
     BusyThresholdMs(u64),
     StreamBlockEntriesCount(u64),
+    /// 0: off, as for the next one.
+    TcpKeepaliveSecs(u64),
+    IdleTimeoutSecs(u64),
     /// 0: no limit.
     TrackedKeysMax(u64),
     /// Empty: no password.
@@ -137,6 +142,8 @@ impl RuntimeConfig {
             busy_threshold_ms: AtomicU64::new(BUSY_THRESHOLD_MS),
             is_busy_threshold_set: AtomicBool::new(false),
             stream_block_entries_count: AtomicU64::new(Trim::BLOCK_ENTRIES_COUNT_MAX),
+            tcp_keepalive_secs: AtomicU64::new(config.tcp_keepalive.as_secs()),
+            idle_timeout_secs: AtomicU64::new(config.idle_timeout.as_secs()),
             password: Mutex::default(),
             has_password: AtomicBool::new(false),
         };
@@ -233,6 +240,24 @@ impl RuntimeConfig {
         self.stream_block_entries_count.store(count, Ordering::Relaxed);
     }
 
+    /// Time without data after which the machine of a new client is probed. Zero: never.
+    pub(crate) fn tcp_keepalive(&self) -> Duration {
+        Duration::from_secs(self.tcp_keepalive_secs.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_tcp_keepalive_secs(&self, seconds: u64) {
+        self.tcp_keepalive_secs.store(seconds, Ordering::Relaxed);
+    }
+
+    /// Time without a request after which a client is disconnected. Zero: never.
+    pub(crate) fn idle_timeout(&self) -> Duration {
+        Duration::from_secs(self.idle_timeout_secs.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn set_idle_timeout_secs(&self, seconds: u64) {
+        self.idle_timeout_secs.store(seconds, Ordering::Relaxed);
+    }
+
     /// Returns true if clients have to authenticate.
     pub(crate) fn has_password(&self) -> bool {
         self.has_password.load(Ordering::Relaxed)
@@ -275,6 +300,10 @@ impl Setting {
                 .map(|ms| Self::LatencyThresholdMs(ms.unsigned_abs())),
             "stream-node-max-entries" => parse_integer(value, 0, i64::MAX)
                 .map(|count| Self::StreamBlockEntriesCount(count.unsigned_abs())),
+            "tcp-keepalive" => parse_integer(value, 0, i32::MAX.into())
+                .map(|seconds| Self::TcpKeepaliveSecs(seconds.unsigned_abs())),
+            "timeout" => parse_integer(value, 0, i32::MAX.into())
+                .map(|seconds| Self::IdleTimeoutSecs(seconds.unsigned_abs())),
             "tracking-table-max-keys" => parse_integer(value, 0, i64::MAX)
                 .map(|count| Self::TrackedKeysMax(count.unsigned_abs())),
             "notify-keyspace-events" => {

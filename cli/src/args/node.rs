@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, de};
 
 use super::values::{BoundedInt, EndpointType, EvictionPolicy, LogFilter, ReadMode, YesNo};
 use crate::address::{Advertised, Host, ListenAddr, RemoteAddr};
-use crate::units::{ByteSize, HumanDuration};
+use crate::units::{ByteSize, HumanDuration, Seconds};
 
 #[derive(Args)]
 pub(crate) struct NodeArgs {
@@ -221,6 +221,18 @@ pub(crate) struct NodeSettings {
     #[arg(long, env = "HOARD_MAX_CLIENTS", value_name = "N", help_heading = CLIENTS)]
     #[serde(deserialize_with = "written")]
     pub(crate) max_clients: Option<BoundedInt<1, 1_000_000>>,
+
+    /// Seconds without data after which the machine of a client is probed. If it has vanished, its connection is
+    /// closed after twice this time. 0: never [default: 300]
+    #[arg(long, env = "HOARD_TCP_KEEPALIVE", value_name = "SECONDS", help_heading = CLIENTS)]
+    #[serde(deserialize_with = "written")]
+    pub(crate) tcp_keepalive: Option<Seconds>,
+
+    /// Seconds without a request after which a client is disconnected, unless it is blocked or has subscriptions.
+    /// 0: never [default: 0]
+    #[arg(long, env = "HOARD_TIMEOUT", value_name = "SECONDS", help_heading = CLIENTS)]
+    #[serde(deserialize_with = "written")]
+    pub(crate) timeout: Option<Seconds>,
 
     /// Keyspace notifications to publish, with the letters of Redis: for example Ex for expired keys, or KEA.
     /// Use the same on all nodes [default: none]

@@ -6,7 +6,7 @@ use crate::settings::tests::refused_line;
 use crate::units::ByteSize;
 
 /// All flags of `hoard node`.
-const NODE_FLAGS: [&str; 42] = [
+const NODE_FLAGS: [&str; 44] = [
     "--listen",
     "--any-key",
     "--http",
@@ -45,6 +45,8 @@ const NODE_FLAGS: [&str; 42] = [
     "--leave-timeout",
     "--auto-upgrade",
     "--max-clients",
+    "--tcp-keepalive",
+    "--timeout",
     "--notify-keyspace-events",
     "--threads",
     "--log",

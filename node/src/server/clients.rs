@@ -87,6 +87,8 @@ pub(crate) struct Client {
     last_command: AtomicU16,
     /// Time of the last received data, in milliseconds after `connected`.
     last_active_ms: AtomicU64,
+    /// Time since when all requests have their replies, in milliseconds after `connected`; [`SERVING`] until then.
+    served_ms: AtomicU64,
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
     commands_count: AtomicU64,
@@ -135,6 +137,7 @@ pub(crate) struct BatchStats {
 }
 
 const NO_COMMAND: u16 = u16::MAX;
+const SERVING: u64 = u64::MAX;
 
 impl Clients {
     /// Creates an empty registry with a limit.
@@ -192,6 +195,7 @@ impl Clients {
             details: Mutex::default(),
             last_command: AtomicU16::new(NO_COMMAND),
             last_active_ms: AtomicU64::new(0),
+            served_ms: AtomicU64::new(0),
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
             commands_count: AtomicU64::new(0),
@@ -373,10 +377,25 @@ impl ClientPause {
 impl Client {
     /// Records received bytes.
     pub(crate) fn record_received(&self, bytes: usize, now: Instant) {
-        let active = now.saturating_duration_since(self.connected).as_millis();
-        let active = u64::try_from(active).unwrap_or(u64::MAX);
-        self.last_active_ms.store(active, Ordering::Relaxed);
+        self.last_active_ms.store(self.age_ms(now), Ordering::Relaxed);
+        self.served_ms.store(SERVING, Ordering::Relaxed);
         add(&self.bytes_in, bytes as u64);
+    }
+
+    /// Records that the session waits for the next request.
+    pub(crate) fn record_served(&self, now: Instant) {
+        self.served_ms.store(self.age_ms(now), Ordering::Relaxed);
+    }
+
+    /// Returns true if the session has waited this long for a request. As in Redis, subscribers and monitors may wait
+    /// for ever.
+    pub(crate) fn has_timed_out(&self, timeout: Duration, now: Instant) -> bool {
+        let waited_ms = self.age_ms(now).saturating_sub(self.served_ms.load(Ordering::Relaxed));
+        Duration::from_millis(waited_ms) > timeout && !self.is_subscribed() && !self.is_monitor()
+    }
+
+    fn age_ms(&self, now: Instant) -> u64 {
+        u64::try_from(now.saturating_duration_since(self.connected).as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Records the current command, by its number from [`Stats::number`].

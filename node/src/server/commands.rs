@@ -173,6 +173,11 @@ impl ConnectionState {
         self.client.record_batch(BatchStats { bytes_out: bytes as u64, ..batch });
     }
 
+    /// Records that all replies are sent, and the session waits for the next request.
+    pub(super) fn begin_wait(&self) {
+        self.client.record_served(self.began);
+    }
+
     /// Returns an error if the client may not use this command.
     pub(super) fn check_allowed(&self, spec: &'static CommandSpec) -> Result<(), CommandError> {
         if self.subscribed && self.protocol == Protocol::Resp2 && !spec.is_allowed_when_subscribed()

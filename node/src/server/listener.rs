@@ -1,4 +1,4 @@
-//! Listeners of the client ports.
+//! Listeners of the client ports, and the timeout of idle clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use scatterhoard_cluster::{BoxStream, Listener, LogLimiter};
 use scatterhoard_resp::{Encoder, Protocol};
 use tokio::io::AsyncWriteExt;
+use tokio::time::Instant;
 use tracing::warn;
 
 use crate::bind::ACCEPT_PAUSE;
@@ -16,6 +17,9 @@ use crate::server::session;
 /// Time for sending the error to a rejected client.
 const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Interval between two searches for idle clients.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Accepts clients until shutdown.
 pub(crate) async fn serve(
     core: Arc<ServerContext>,
@@ -23,11 +27,12 @@ pub(crate) async fn serve(
     origin: Origin,
 ) {
     let log_limiter = LogLimiter::default();
+    let keepalive = || core.settings.tcp_keepalive();
     loop {
         let accepted = tokio::select! {
             biased;
             () = core.shutdown.cancelled() => return,
-            accepted = listener.accept() => accepted,
+            accepted = listener.accept_with_keepalive(&keepalive) => accepted,
         };
         let (stream, addr) = match accepted {
             Ok(accepted) => accepted,
@@ -51,6 +56,19 @@ pub(crate) async fn serve(
             Err(_) => {
                 core.tasks.spawn(reject_client(stream));
             }
+        }
+    }
+}
+
+/// Closes the clients that are idle for longer than the setting `timeout`, until shutdown.
+pub(crate) async fn close_idle_clients(core: Arc<ServerContext>) {
+    while core.shutdown.run_until_cancelled(core.tick(IDLE_CHECK_INTERVAL)).await.is_some() {
+        let (timeout, now) = (core.settings.idle_timeout(), Instant::now());
+        if !timeout.is_zero() {
+            let clients = core.clients.all().into_iter();
+            clients
+                .filter(|client| client.has_timed_out(timeout, now))
+                .for_each(|it| it.killed.cancel());
         }
     }
 }

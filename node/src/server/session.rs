@@ -124,6 +124,7 @@ impl Session {
                 buffer.extend(std::mem::take(&mut self.read_ahead));
                 continue;
             }
+            self.control.begin_wait();
             loop {
                 let read = tokio::select! {
                     biased;

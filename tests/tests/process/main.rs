@@ -11,6 +11,7 @@ mod clients;
 mod differential;
 mod failover;
 mod http_api;
+mod idle_clients;
 mod introspection;
 mod leaving;
 mod levels;

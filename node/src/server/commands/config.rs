@@ -126,6 +126,8 @@ impl ConnectionState {
                 settings.set_stream_block_entries_count(count)
             }
             Setting::LatencyThresholdMs(ms) => settings.set_latency_threshold_ms(ms),
+            Setting::TcpKeepaliveSecs(seconds) => settings.set_tcp_keepalive_secs(seconds),
+            Setting::IdleTimeoutSecs(seconds) => settings.set_idle_timeout_secs(seconds),
             Setting::TrackedKeysMax(count) => self.core.tracking.set_keys_count_limit(count),
             Setting::Password(password) => settings.set_password(&password),
             Setting::KeyspaceEvents(filter) => {
@@ -148,7 +150,6 @@ fn immutable_reason(name: &str) -> &'static str {
         "save" | "appendonly" => {
             "not supported: nothing is written to disk; replicas are on other nodes"
         }
-        "timeout" => "not supported: idle connections are not closed",
         _ => "can't set immutable config",
     }
 }
@@ -206,7 +207,8 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, 
         ("slowlog-log-slower-than", Cow::Owned(settings.slow_usec().to_string())),
         ("slowlog-max-len", number(settings.slow_count_max())),
         ("stream-node-max-entries", number(settings.stream_block_entries_count())),
-        ("timeout", number(0)),
+        ("tcp-keepalive", number(settings.tcp_keepalive().as_secs())),
+        ("timeout", number(settings.idle_timeout().as_secs())),
         ("tracking-table-max-keys", number(core.tracking.keys_count_limit())),
     ];
     all.extend(encoding_limits::all().map(|(name, value)| (name, Cow::Borrowed(value))));
