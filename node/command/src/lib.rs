@@ -34,6 +34,7 @@ mod pubsub;
 mod reply;
 mod server;
 mod session;
+mod slow_log;
 mod spec;
 mod split;
 mod table;
@@ -68,6 +69,7 @@ pub use server::{
     ServerCommand, SlowLogCommand,
 };
 pub use session::{Credentials, Hello, SessionCommand};
+pub use slow_log::slow_log_words;
 pub use spec::CommandSpec;
 pub use split::{Merge, Split, split_read, split_write};
 pub use table::commands;

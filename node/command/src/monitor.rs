@@ -10,6 +10,9 @@ use crate::CommandSpec;
 /// A line is truncated at about this length. Escaping the largest request would delay heartbeats.
 const LINE_BYTES_MAX: usize = 1 << 20;
 
+/// Stands for a credential.
+pub(crate) const REDACTED: &[u8] = b"(redacted)";
+
 /// The circumstances of a command.
 pub struct MonitorHead<'a> {
     /// Time of the command.
@@ -34,7 +37,7 @@ pub fn write_monitor_line(
     let (seconds, millis) = (time.millis() / 1000, time.millis() % 1000);
     out.extend_from_slice(format!("+{seconds}.{millis:03}000 [{database} {source}]").as_bytes());
     for (index, word) in args.iter().enumerate() {
-        let word = if is_secret(spec, args, index) { b"(redacted)" } else { word };
+        let word = if is_secret(spec, args, index) { REDACTED } else { word };
         out.extend_from_slice(b" \"");
         let is_complete = word.iter().all(|&byte| {
             put_escaped(out, byte);
@@ -50,11 +53,15 @@ pub fn write_monitor_line(
 }
 
 /// Does not depend on the parser, so that an invalid `HELLO` reveals nothing either.
-fn is_secret(spec: &CommandSpec, args: Args<'_>, index: usize) -> bool {
-    let is_auth = |at| args.get(at).is_some_and(|word| word.eq_ignore_ascii_case(b"auth"));
+pub(crate) fn is_secret(spec: &CommandSpec, args: Args<'_>, index: usize) -> bool {
+    let is = |at, name: &[u8]| args.get(at).is_some_and(|word| word.eq_ignore_ascii_case(name));
     match spec.name {
         "auth" => index > 0,
-        "hello" => (index.saturating_sub(2)..index).any(is_auth),
+        "hello" => (index.saturating_sub(2)..index).any(|at| is(at, b"auth")),
+        "config|set" => {
+            index > 2 && (is(index - 1, b"requirepass") || is(index - 1, b"masterauth"))
+        }
+        "acl|setuser" => index > 2,
         _ => false,
     }
 }

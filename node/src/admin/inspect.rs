@@ -144,14 +144,10 @@ fn statistics(core: &AdminContext) -> Value {
 
 fn slow_commands(core: &AdminContext) -> Value {
     let entries = core.stats.slow_log.newest(SLOW_COUNT_MAX).into_iter().map(|entry| {
-        let commands = entry.commands.iter().map(|&(name, count)| match count {
-            1 => name.to_owned(),
-            count => format!("{name} ({count} times)"),
-        });
         json!({
             "time_ms": entry.at.millis(),
             "duration_usec": entry.duration.as_micros() as u64,
-            "commands": commands.collect::<Vec<_>>().join(", "),
+            "commands": String::from_utf8_lossy(&entry.words.join(&b' ')),
             "client": entry.addr.to_string(),
             "client_name": entry.client_name,
         })

@@ -18,6 +18,7 @@ mod slowlog;
 mod tests;
 mod tracking;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ use crate::origin::Origin;
 use crate::server::clients::{BatchStats, Client};
 use crate::server::context::ServerContext;
 use crate::server::keyspace;
-use crate::stats::{ErrorCode, SlowCommand};
+use crate::stats::ErrorCode;
 
 /// Maximum number of different commands that are counted separately in a batch. A batch with more is counted
 /// in parts.
@@ -74,6 +75,11 @@ pub(super) struct ConnectionState {
     /// Commands of the current batch, by number, in the order of their first call.
     runs: Vec<CommandRun>,
     last: Option<(&'static CommandSpec, usize)>,
+    /// Position of these commands in the request buffer.
+    requests: Range<usize>,
+    /// Position of the last of them.
+    last_request_at: usize,
+    slow_requests: Vec<slowlog::SlowRequests>,
 }
 
 /// Calls of one command in one batch.
@@ -120,6 +126,9 @@ impl ConnectionState {
             began: Instant::now(),
             runs: Vec::with_capacity(RUNS_COUNT_MAX),
             last: None,
+            requests: 0..0,
+            last_request_at: 0,
+            slow_requests: Vec::new(),
         }
     }
 
@@ -224,24 +233,32 @@ impl ConnectionState {
         }
     }
 
-    /// Counts a call.
-    pub(super) fn count_call(&mut self, spec: &'static CommandSpec) {
-        if let Some((last, at)) = self.last
-            && std::ptr::eq(last, spec)
-        {
-            self.runs[at].count += 1;
-            return;
-        }
+    /// Counts a call, which has this position in the request buffer.
+    pub(super) fn count_call(&mut self, spec: &'static CommandSpec, request: Range<usize>) {
+        let at = match self.last {
+            Some((last, at)) if std::ptr::eq(last, spec) => at,
+            Some(_) | None => self.find_run(spec, request.start),
+        };
+        self.runs[at].count += 1;
+        self.requests.end = request.end;
+        self.last_request_at = request.start;
+    }
+
+    /// The index in `runs` for a command that differs from the one before.
+    fn find_run(&mut self, spec: &'static CommandSpec, request_at: usize) -> usize {
         let number = self.core.stats.number(spec);
         let at = self.runs.iter().position(|run| run.number == number).unwrap_or_else(|| {
             if self.runs.len() == RUNS_COUNT_MAX {
                 self.count_early();
             }
+            if self.runs.is_empty() {
+                self.requests.start = request_at;
+            }
             self.runs.push(CommandRun { number, count: 0 });
             self.runs.len() - 1
         });
-        self.runs[at].count += 1;
         self.last = Some((spec, at));
+        at
     }
 
     /// Counts an error reply that was created elsewhere.
@@ -357,7 +374,7 @@ impl ConnectionState {
             for run in &self.runs {
                 self.core.stats.count_calls(run.number, run.count, each);
             }
-            self.record_latency(duration, each);
+            self.record_latency(each);
         }
         self.runs.clear();
         BatchStats { commands_count: count, bytes_out: 0 }
@@ -384,9 +401,14 @@ impl ConnectionState {
             run.count -= 1;
         }
         self.runs.retain(|run| run.count > 0);
+        let own_request = self.last_request_at..self.requests.end;
+        if own.is_some() {
+            self.requests.end = own_request.start;
+        }
         let batch = self.record_batch(before);
         self.client.record_batch(batch);
         if let Some(number) = own {
+            self.requests = own_request;
             self.runs.push(CommandRun { number, count: 1 });
             let batch = self.record_batch(duration);
             self.client.record_batch(batch);
@@ -395,23 +417,12 @@ impl ConnectionState {
     }
 
     /// Logs the batch if its commands were too slow on average.
-    fn record_latency(&self, duration: Duration, each: Duration) {
+    fn record_latency(&mut self, each: Duration) {
         let settings = &self.core.settings;
         let (slow_usec, spike_ms) = (settings.slow_usec(), settings.latency_threshold_ms());
         if u64::try_from(slow_usec).is_ok_and(|usec| each >= Duration::from_micros(usec)) {
-            let commands = self.runs.iter();
-            let entry = SlowCommand {
-                id: 0,
-                at: self.core.wall.now(),
-                duration,
-                commands: commands
-                    .map(|run| (self.core.stats.name_of(run.number), run.count))
-                    .collect(),
-                addr: self.client.addr,
-                client_name: self.client.details().name,
-            };
-            let count_max = usize::try_from(settings.slow_count_max()).unwrap_or(usize::MAX);
-            self.core.stats.slow_log.add(entry, count_max);
+            self.slow_requests
+                .push(slowlog::SlowRequests { range: self.requests.clone(), duration: each });
         }
         if spike_ms > 0 && each >= Duration::from_millis(spike_ms) {
             let ms = u64::try_from(each.as_millis()).unwrap_or(u64::MAX);

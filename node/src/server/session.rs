@@ -101,11 +101,12 @@ impl Session {
                 return;
             }
             let (consumed, needed, next) = self.serve_buffered(&mut decoder, &buffer).await;
+            self.control.end_batch(0);
+            self.control.log_slow_commands(&buffer);
             buffer.drain(..consumed);
             if next == NextAction::Continue && (1..=IDLE_BYTES_MAX).contains(&self.out.len()) {
                 // All ready sessions execute first, and then all write. So a client with many connections is woken
                 // less often.
-                self.control.end_batch(0);
                 yield_to_ready_tasks().await;
             }
             if self.flush().await.is_err() || next == NextAction::Close {
@@ -238,7 +239,7 @@ impl Session {
         range: Range<usize>,
         buffer: &[u8],
     ) -> NextAction {
-        let spec = match self.resolve(args) {
+        let spec = match self.resolve(args, range.clone()) {
             Ok(spec) => spec,
             Err(_) if is_http(args) => {
                 self.log_http();
@@ -290,6 +291,8 @@ impl Session {
             // Earlier replies are sent first, so that they do not wait for this command.
             return NextAction::Close;
         }
+        // The command may read the slow log.
+        self.control.log_slow_commands(buffer);
         let before = self.out.len();
         let next = self.serve_alone(args, command).await;
         self.drop_suppressed(before);
@@ -375,11 +378,15 @@ impl Session {
     }
 
     /// Finds a command, checks that the client may use it, and counts it.
-    fn resolve(&mut self, args: Args<'_>) -> Result<&'static CommandSpec, CommandError> {
+    fn resolve(
+        &mut self,
+        args: Args<'_>,
+        range: Range<usize>,
+    ) -> Result<&'static CommandSpec, CommandError> {
         let allowed =
             resolve(args).and_then(|spec| self.control.check_allowed(spec).map(|()| spec));
         let spec = allowed.inspect_err(|_| self.control.count_rejected(args))?;
-        self.control.count_call(spec);
+        self.control.count_call(spec, range);
         self.control.feed_monitors(spec, args);
         self.batch.set_spec(spec);
         Ok(spec)

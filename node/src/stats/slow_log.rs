@@ -1,7 +1,6 @@
-//! Slow log of command batches: `SLOWLOG`.
+//! The slow log: `SLOWLOG`.
 //!
-//! A batch is timed as a whole, from reading it until its replies are ready. This includes the time that it
-//! waits for other nodes. Only the names of commands are stored, because keys and values may be secrets.
+//! The time of a command lasts from reading it until its reply is ready, and includes the wait for other nodes.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -20,15 +19,15 @@ struct Entries {
     next_id: u64,
 }
 
-/// A slow batch.
+/// A slow command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SlowCommand {
     /// Ascending; assigned by the log.
     pub(crate) id: u64,
     pub(crate) at: UnixMillis,
     pub(crate) duration: Duration,
-    /// Names of its commands with their number of calls, in the order of the first call.
-    pub(crate) commands: Vec<(&'static str, u64)>,
+    /// See [`scatterhoard_command::slow_log_words`].
+    pub(crate) words: Vec<Vec<u8>>,
     pub(crate) addr: SocketAddr,
     pub(crate) client_name: String,
 }
@@ -67,7 +66,7 @@ mod tests {
             id: 0,
             at: UnixMillis::new(1),
             duration: Duration::from_millis(20),
-            commands: vec![(name, 1)],
+            words: vec![name.into()],
             addr: SocketAddr::from(([127, 0, 0, 1], 1)),
             client_name: String::new(),
         }
@@ -79,8 +78,8 @@ mod tests {
         for name in ["get", "set", "keys"] {
             log.add(entry(name), 2);
         }
-        let ids: Vec<_> = log.newest(10).iter().map(|it| (it.id, it.commands[0].0)).collect();
-        assert_eq!(ids, [(2, "keys"), (1, "set")]);
+        let ids: Vec<_> = log.newest(10).iter().map(|it| (it.id, it.words.concat())).collect();
+        assert_eq!(ids, [(2, b"keys".to_vec()), (1, b"set".to_vec())]);
         assert_eq!(log.newest(1).len(), 1);
         log.reset();
         assert_eq!(log.len(), 0);

@@ -360,7 +360,7 @@ fn top_prints_the_members_and_each_table() {
         ("events", "was set to 0"),
         ("partitions", "FOLLOWERS"),
         ("keys", "cart\u{fffd}[2J"),
-        ("slow-commands", "set"),
+        ("slow-commands", "SET cart\u{fffd}[2J v"),
         ("clients", "shop"),
         ("queues", "DEAD LETTERS"),
     ] {

@@ -1,12 +1,51 @@
 //! `SLOWLOG` and `LATENCY`: reports about slow commands.
 
-use scatterhoard_command::{LatencyCommand, SlowLogCommand};
-use scatterhoard_resp::Encoder;
+use std::ops::Range;
+use std::time::Duration;
+
+use scatterhoard_command::{LatencyCommand, SlowLogCommand, resolve, slow_log_words};
+use scatterhoard_resp::{Decoded, Decoder, Encoder};
 
 use super::ConnectionState;
+use crate::clock::WallClock as _;
 use crate::stats::{CommandCount, LatencyEvents, SlowCommand, bucket_usec_max};
 
+/// Commands in the request buffer that were slow, and are not in the log yet.
+pub(super) struct SlowRequests {
+    pub(super) range: Range<usize>,
+    /// The average time of each.
+    pub(super) duration: Duration,
+}
+
 impl ConnectionState {
+    /// Adds the slow commands to the log. Must be called before the request buffer changes.
+    pub(in crate::server) fn log_slow_commands(&mut self, buffer: &[u8]) {
+        if !self.slow_requests.is_empty() {
+            self.add_to_slow_log(buffer);
+        }
+    }
+
+    /// Decodes the requests again, so that fast commands need not keep their words.
+    #[cold]
+    fn add_to_slow_log(&mut self, buffer: &[u8]) {
+        let count_max = usize::try_from(self.core.settings.slow_count_max()).unwrap_or(usize::MAX);
+        let (at, addr, client_name) =
+            (self.core.wall.now(), self.client.addr, self.client.details().name);
+        for SlowRequests { range, duration } in std::mem::take(&mut self.slow_requests) {
+            let mut decoder = Decoder::new(self.limits());
+            let mut rest = buffer.get(range).unwrap_or_default();
+            while let Ok(Decoded::Request(request)) = decoder.decode(rest) {
+                if let Ok(spec) = resolve(request.args()) {
+                    let (words, client_name) =
+                        (slow_log_words(spec, request.args()), client_name.clone());
+                    let entry = SlowCommand { id: 0, at, duration, words, addr, client_name };
+                    self.core.stats.slow_log.add(entry, count_max);
+                }
+                rest = &rest[request.bytes_consumed()..];
+            }
+        }
+    }
+
     pub(super) fn serve_slow_log(&self, command: SlowLogCommand, reply: &mut Encoder<'_>) {
         let log = &self.core.stats.slow_log;
         match command {
@@ -104,13 +143,8 @@ fn put_slow(reply: &mut Encoder<'_>, entry: &SlowCommand) {
     reply.integer(i64::try_from(entry.id).unwrap_or(i64::MAX));
     reply.integer(i64::try_from(entry.at.millis() / 1000).unwrap_or(i64::MAX));
     reply.integer(i64::try_from(entry.duration.as_micros()).unwrap_or(i64::MAX));
-    reply.array(entry.commands.len());
-    for (name, count) in &entry.commands {
-        match count {
-            1 => reply.bulk(name.as_bytes()),
-            count => reply.bulk(format!("{name} (x{count})").as_bytes()),
-        }
-    }
+    reply.array(entry.words.len());
+    entry.words.iter().for_each(|word| reply.bulk(word));
     reply.bulk(entry.addr.to_string().as_bytes());
     reply.bulk(entry.client_name.as_bytes());
 }
@@ -173,7 +207,7 @@ mod tests {
             id: 7,
             at: UnixMillis::new(1_700_000_000_123),
             duration: Duration::from_millis(20),
-            commands: vec![("get", 3), ("set", 1)],
+            words: vec![b"get".to_vec(), b"k".to_vec()],
             addr: SocketAddr::from(([127, 0, 0, 1], 4000)),
             client_name: "worker".into(),
         };
@@ -181,7 +215,7 @@ mod tests {
             Value::Integer(7),
             Value::Integer(1_700_000_000),
             Value::Integer(20_000),
-            Value::Array(vec![bulk("get (x3)"), bulk("set")]),
+            Value::Array(vec![bulk("get"), bulk("k")]),
             bulk("127.0.0.1:4000"),
             bulk("worker"),
         ]);

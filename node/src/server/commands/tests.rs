@@ -380,7 +380,7 @@ async fn errors(addr: SocketAddr) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn the_slow_log_contains_no_keys() {
+async fn the_slow_log_has_the_words_of_the_slow_command_of_a_pipeline() {
     let node = node(None).await;
     let addr = node.addresses().endpoints().listen;
     // Much longer than the other commands take, even on a loaded machine.
@@ -396,9 +396,32 @@ async fn the_slow_log_contains_no_keys() {
     assert_eq!(replies, "+OK\r\n+OK\r\n+OK\r\n$1\r\nv\r\n:1\r\n+OK\r\n");
     let entry = send_lines(addr, &["SLOWLOG GET", "QUIT"]).await;
     assert!(entry.starts_with("*1\r\n*6\r\n:0\r\n:"), "{entry}");
-    assert!(entry.contains("*1\r\n$11\r\ndebug|sleep\r\n"), "{entry}");
+    assert!(entry.contains("*3\r\n$5\r\nDEBUG\r\n$5\r\nSLEEP\r\n$3\r\n0.4\r\n"), "{entry}");
     assert!(!entry.contains("secret"), "{entry}");
     check(addr, &[("SLOWLOG RESET", "+OK"), ("SLOWLOG LEN", ":0"), ("LATENCY LATEST", "*0")]).await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn the_slow_log_has_keys_and_no_passwords() {
+    let node = node(None).await;
+    let addr = node.addresses().endpoints().listen;
+    let lines = [
+        "CONFIG SET slowlog-log-slower-than 0",
+        "SET key1 v",
+        "NOSUCH",
+        "GET key2",
+        "AUTH secret",
+        "QUIT",
+    ];
+    send_lines(addr, &lines).await;
+    let entries = send_lines(addr, &["SLOWLOG GET -1", "QUIT"]).await;
+    for words in
+        ["$3\r\nSET\r\n$4\r\nkey1\r\n$1\r\nv", "GET\r\n$4\r\nkey2", "AUTH\r\n$10\r\n(redacted)"]
+    {
+        assert_eq!(entries.matches(words).count(), 1, "{words}: {entries}");
+    }
+    assert!(!entries.contains("secret") && !entries.contains("NOSUCH"), "{entries}");
     node.shutdown().await;
 }
 
