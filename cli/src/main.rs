@@ -19,15 +19,16 @@ mod settings;
 mod status;
 mod top;
 mod units;
+mod variables;
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::Parser;
 use clap::error::ErrorKind;
 use scatterhoard_node::{ClusterVersion, StartError};
 
-use crate::args::{Cli, Command, one_line};
+use crate::args::{Command, one_line};
 use crate::settings::SettingsError;
 
 #[global_allocator]
@@ -49,14 +50,15 @@ pub static JEMALLOC_CONF: &[u8; 111] = b"background_thread:true,max_background_t
 const EXIT_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let args: Vec<OsString> = std::env::args_os().collect();
+    let cli = match variables::parse(&args) {
         Ok(cli) => cli,
-        Err(error) => return print_usage_error(&error),
+        Err(error) => return print_usage_error(&error, &args),
     };
     match run(cli.command) {
         Ok(code) => code,
         Err(error) => {
-            eprintln!("hoard: {error:#}");
+            print_error(&format!("{error:#}"), &args);
             let usage = error.downcast_ref().is_some_and(SettingsError::is_usage)
                 || matches!(error.downcast_ref(), Some(StartError::Unprotected { .. }));
             if usage { EXIT_USAGE.into() } else { ExitCode::FAILURE }
@@ -95,8 +97,12 @@ fn print_text(text: &str) {
     let _unread = std::io::stdout().write_all(text.as_bytes());
 }
 
+fn print_error(message: &str, args: &[OsString]) {
+    eprintln!("hoard: {}", variables::explain(message, args));
+}
+
 /// Prints help and version unchanged, and an error as one line, for the log of a supervisor.
-fn print_usage_error(error: &clap::Error) -> ExitCode {
+fn print_usage_error(error: &clap::Error, args: &[OsString]) -> ExitCode {
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             // Fails only if stdout is closed.
@@ -108,7 +114,7 @@ fn print_usage_error(error: &clap::Error) -> ExitCode {
             EXIT_USAGE.into()
         }
         _ => {
-            eprintln!("hoard: {}", one_line(error));
+            print_error(&one_line(error), args);
             EXIT_USAGE.into()
         }
     }

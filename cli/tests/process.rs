@@ -51,6 +51,35 @@ fn a_variable_wins_over_the_file_and_a_flag_over_the_variable() {
 }
 
 #[test]
+fn an_empty_variable_is_unset_and_an_invalid_one_is_named() {
+    // Protected mode passes only with the password. Then the node fails at its peer port, which is in use.
+    let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("password.toml");
+    fs::write(&file, "requirepass = 'p'\nlisten = '192.0.2.1:7001'\n").unwrap();
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let peer = taken.local_addr().unwrap().to_string();
+    let args = ["node", "--log", "off", "--peer", &peer, "--config", file.to_str().unwrap()];
+    assert_error(
+        &args,
+        &[("HOARD_REQUIREPASS", ""), ("HOARD_MAXMEMORY", "")],
+        1,
+        "cannot listen on",
+    );
+
+    assert_error(
+        &["node"],
+        &[("HOARD_REPLICAS", "many")],
+        2,
+        "--replicas comes from HOARD_REPLICAS",
+    );
+    let variables = [("HOARD_MIN_REPLICAS", "3"), ("HOARD_REPLICAS", "5")];
+    let (_, _, error) = hoard(&["node", "--replicas=2"], &variables);
+    assert!(
+        error.ends_with("--replicas 2; --min-replicas comes from HOARD_MIN_REPLICAS\n"),
+        "{error}"
+    );
+}
+
+#[test]
 fn a_mistake_is_one_line_and_exits_with_2() {
     assert_error(&["node", "--no-such-flag"], &[], 2, "--no-such-flag");
     assert_error(&["nod"], &[], 2, "a similar subcommand exists: 'node'");
