@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use scatterhoard_node::{Config, Environment, Node, StartError, StateDir, SystemStateDir};
+use scatterhoard_node::{Config, Environment, Node, Secret, StartError, StateDir, SystemStateDir};
 use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{info, warn};
@@ -67,6 +67,9 @@ async fn serve(config: Config, state_dir: Option<PathBuf>) -> anyhow::Result<Exi
     let leave_timeout = config.leave_timeout;
     let loopback = config.peer.ip().is_loopback();
     let join_flags = join_flags(&config);
+    if let Some(warning) = config.secret.as_ref().and_then(Secret::warning) {
+        warn!("{warning}");
+    }
     if state_dir.is_none() && !config.exclusive_name {
         warn!(
             "no directory for the state file (--state-dir): after a restart this node may not find its cluster"

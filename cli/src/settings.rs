@@ -1,6 +1,7 @@
 //! Merges a node's settings from flags, environment variables, the configuration file and defaults, in this
 //! order of precedence, and derives the dependent settings. Does not start the node.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
 use std::fs;
@@ -10,6 +11,8 @@ use std::time::Duration;
 
 use scatterhoard_cluster::{Secret, SecretError};
 use scatterhoard_node::{Config, PreferredEndpoint};
+use serde::de::IgnoredAny;
+use toml::Spanned;
 
 use crate::address::{Advertised, Host, ListenAddr};
 use crate::args::{BoundedInt, LogFilter, NodeArgs, NodeSettings, YesNo};
@@ -19,6 +22,9 @@ use crate::units::{ByteSize, HumanDuration};
 const ANY_KEY_OFFSET: u16 = 1000;
 const HTTP_OFFSET: u16 = 2000;
 const PEER_OFFSET: u16 = 10_000;
+
+/// Editors on Windows begin a file with it.
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Bounds of `--max-value`. Clients need short arguments in any case; the default of Redis
 /// (`proto-max-bulk-len`) is 512mb.
@@ -154,10 +160,16 @@ fn state_dir_default(
 fn read_file(path: &Path) -> Result<NodeSettings, SettingsError> {
     let text = fs::read_to_string(path)
         .map_err(|error| SettingsError::ConfigUnreadable { path: path.to_owned(), error })?;
-    parse(&text).map_err(|FileError { line, message }| SettingsError::Config {
-        location: format!("{}:{line}", path.display()),
-        message,
-    })
+    let mut settings = parse(&text).map_err(|FileError { line, message }| {
+        SettingsError::Config { location: format!("{}:{line}", path.display()), message }
+    })?;
+    let paths =
+        [&mut settings.secret_file, &mut settings.admin_token_file, &mut settings.state_dir];
+    // A path that exists from the working directory keeps the meaning that it has in release 0.1.0.
+    for relative in paths.into_iter().flatten().filter(|it| !it.exists()) {
+        *relative = path.parent().unwrap_or(path).join(&*relative);
+    }
+    Ok(settings)
 }
 
 /// A syntax or value error in a configuration file, with its position.
@@ -169,9 +181,16 @@ pub(crate) struct FileError {
     pub(crate) message: String,
 }
 
-/// Parses a configuration file.
+/// Parses a configuration file. Its keys may have underscores and capitals, as the variables do.
 pub(crate) fn parse(text: &str) -> Result<NodeSettings, FileError> {
-    toml::from_str(text).map_err(|error| {
+    let mut text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text).to_owned();
+    let keys = toml::from_str::<BTreeMap<Spanned<String>, IgnoredAny>>(&text).unwrap_or_default();
+    for span in keys.keys().map(Spanned::span) {
+        // The length stays the same, and so do the positions of later keys and of errors.
+        let key = text[span.clone()].replace('_', "-").to_ascii_lowercase();
+        text.replace_range(span, &key);
+    }
+    toml::from_str(&text).map_err(|error| {
         let line = error.span().map_or(1, |span| {
             1 + text.bytes().take(span.start).filter(|&byte| byte == b'\n').count()
         });
@@ -441,7 +460,7 @@ fn read_secret(path: PathBuf) -> Result<Secret, SettingsError> {
 
 /// Reads a token. White space around it is ignored.
 fn read_token(path: PathBuf) -> Result<String, SettingsError> {
-    match fs::read_to_string(&path) {
+    match fs::read_to_string(&path).map(|content| content.replace(BYTE_ORDER_MARK, "")) {
         Ok(content) if content.trim().is_empty() => {
             Err(SettingsError::Secret { path, error: SecretError::Empty })
         }

@@ -5,11 +5,12 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// A number of bytes, in the syntax of the Redis configuration: `1k` is 1000, `1kb` is 1024, and so on for
-/// `m`, `mb`, `g`, `gb`, `t`, `tb`, in upper or lower case; a plain number is bytes.
+/// `m`, `mb`, `g`, `gb`, `t`, `tb`, in upper or lower case; a plain number is bytes. `KiB` and `Ki` are `kb`. A fraction
+/// is rounded down to whole bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ByteSize(pub(crate) u64);
 
-/// A duration: a whole number and `ms`, `s`, `m`, `h` or `d`. A plain number is rejected, because many
+/// A duration: a number and `ms`, `s`, `m`, `h` or `d`. A plain number is rejected, because many
 /// readers would assume seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct HumanDuration(pub(crate) Duration);
@@ -21,9 +22,9 @@ pub(crate) struct Seconds(pub(crate) Duration);
 /// Reason why a text is not a valid size or duration.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub(crate) enum UnitError {
-    #[error("a size is a whole number and a unit, such as 512kb, 64mb or 1gb")]
+    #[error("a size is a number and a unit, such as 512kb, 64mb or 1.5gb")]
     Size,
-    #[error("a time is a whole number and a unit, such as 200ms, 30s or 5m")]
+    #[error("a time is a number and a unit, such as 200ms, 30s or 5m")]
     Time,
     #[error("expected whole seconds, such as 300 or 5m")]
     Seconds,
@@ -37,19 +38,18 @@ impl FromStr for ByteSize {
     fn from_str(text: &str) -> Result<Self, UnitError> {
         let (number, unit) = split(text).ok_or(UnitError::Size)?;
         let bytes_per_unit: u64 = match unit.to_ascii_lowercase().as_str() {
-            "" | "b" => 1,
+            "" | "b" if !number.contains('.') => 1,
             "k" => 1000,
-            "kb" => 1 << 10,
+            "kb" | "kib" | "ki" => 1 << 10,
             "m" => 1_000_000,
-            "mb" => 1 << 20,
+            "mb" | "mib" | "mi" => 1 << 20,
             "g" => 1_000_000_000,
-            "gb" => 1 << 30,
+            "gb" | "gib" | "gi" => 1 << 30,
             "t" => 1_000_000_000_000,
-            "tb" => 1 << 40,
+            "tb" | "tib" | "ti" => 1 << 40,
             _ => return Err(UnitError::Size),
         };
-        let number: u64 = number.parse().map_err(|_| UnitError::TooLarge)?;
-        number.checked_mul(bytes_per_unit).map(Self).ok_or(UnitError::TooLarge)
+        multiply(number, bytes_per_unit).map(Self).ok_or(UnitError::TooLarge)
     }
 }
 
@@ -78,8 +78,7 @@ impl FromStr for HumanDuration {
             "d" => 86_400_000,
             _ => return Err(UnitError::Time),
         };
-        let number: u64 = number.parse().map_err(|_| UnitError::TooLarge)?;
-        let ms = number.checked_mul(ms_per_unit).ok_or(UnitError::TooLarge)?;
+        let ms = multiply(number, ms_per_unit).ok_or(UnitError::TooLarge)?;
         if ms > MS_MAX {
             return Err(UnitError::TooLarge);
         }
@@ -101,12 +100,22 @@ impl FromStr for Seconds {
 /// Ten years, so that any configured duration can be added to any clock value.
 const MS_MAX: u64 = 3650 * 86_400_000;
 
-/// Splits a text into its leading digits and the rest. `None` if it does not begin with a digit.
+/// Splits a text into its leading decimal number and the rest. `None` if it does not begin with one.
 fn split(text: &str) -> Option<(&str, &str)> {
     let text = text.trim();
-    let digits_end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits_end);
-    (!number.is_empty()).then(|| (number, unit.trim_start()))
+    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
+    let (number, unit) = text.split_at(end);
+    let is_valid =
+        number.split('.').all(|digits| !digits.is_empty()) && number.matches('.').count() <= 1;
+    is_valid.then(|| (number, unit.trim_start()))
+}
+
+/// The product of a number from [`split`] and a factor, rounded down. `None`: too large.
+fn multiply(number: &str, factor: u64) -> Option<u64> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits: u128 = [whole, fraction].concat().parse().ok()?;
+    let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+    (digits.checked_mul(factor.into())? / divisor).try_into().ok()
 }
 
 #[cfg(test)]
@@ -128,13 +137,19 @@ mod tests {
         check("2g", 2_000_000_000);
         check("1tb", 1 << 40);
         check(" 5 gb ", 5 << 30);
+        check("4GiB", 4 << 30);
+        check("512Mi", 512 << 20);
+        check("1.5gb", 3 << 29);
+        check("0.1kb", 102);
     }
 
     #[test]
     fn invalid_sizes_are_rejected() {
         let check =
             |text: &str, error| assert_eq!(text.parse::<ByteSize>().unwrap_err(), error, "{text}");
-        for text in ["", "mb", "-1", "1.5gb", "1pb", "1 g b", "0x10", "30s"] {
+        for text in
+            ["", "mb", "-1", "1.5", "1,5gb", "1.gb", "1.2.3gb", "1pb", "1 g b", "0x10", "30s"]
+        {
             check(text, UnitError::Size);
         }
         check("99999999999999999999", UnitError::TooLarge);
@@ -150,9 +165,20 @@ mod tests {
         check("0s", 0);
         check("30s", 30_000);
         check("30 S", 30_000);
+        check("1.5s", 1500);
         check("5m", 300_000);
         check("2h", 7_200_000);
         check("1d", 86_400_000);
+    }
+
+    #[test]
+    fn seconds_need_no_unit() {
+        for text in ["300", "300s", "5m"] {
+            assert_eq!(text.parse(), Ok(Seconds(Duration::from_secs(300))), "{text}");
+        }
+        for text in ["500ms", "-1", "0.5", ""] {
+            assert_eq!(text.parse::<Seconds>(), Err(UnitError::Seconds), "{text}");
+        }
     }
 
     #[test]
@@ -160,7 +186,7 @@ mod tests {
         let check = |text: &str, error| {
             assert_eq!(text.parse::<HumanDuration>().unwrap_err(), error, "{text}")
         };
-        for text in ["", "30", "s", "-1s", "1.5s", "1w", "64mb"] {
+        for text in ["", "30", "s", "-1s", "1w", "64mb"] {
             check(text, UnitError::Time);
         }
         check("99999999999999999999s", UnitError::TooLarge);

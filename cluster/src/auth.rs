@@ -22,6 +22,7 @@ pub struct Secret {
     handshake: [u8; 32],
     gossip: [u8; 32],
     nonce: [u8; 32],
+    has_byte_order_mark: bool,
 }
 
 /// Reason why a secret is invalid.
@@ -31,6 +32,9 @@ pub enum SecretError {
     #[error("the secret is empty")]
     Empty,
 }
+
+/// Of UTF-8, and of UTF-16 in both orders. Editors on Windows write them.
+const BYTE_ORDER_MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 
 impl Secret {
     /// Parses the content of a secret file. White space around it is ignored, for example a newline that an
@@ -44,7 +48,18 @@ impl Secret {
             handshake: blake3::derive_key("scatterhoard peer handshake v1", content),
             gossip: blake3::derive_key("scatterhoard gossip datagram v1", content),
             nonce: blake3::derive_key("scatterhoard handshake nonce v1", content),
+            has_byte_order_mark: BYTE_ORDER_MARKS.iter().any(|mark| content.starts_with(mark)),
         })
+    }
+
+    /// A warning about the content of the file, if it may differ from the same text in another file.
+    ///
+    /// The mark cannot be ignored: members of release 0.1.0 with the same file would refuse this node.
+    #[must_use]
+    pub fn warning(&self) -> Option<&'static str> {
+        self.has_byte_order_mark.then_some(
+            "the secret file of this node begins with a byte order mark, which counts as a part of the secret",
+        )
     }
 }
 

@@ -97,7 +97,9 @@ pub(crate) async fn connect(
             read_response(stream).await
         };
         let _ignored = rejection.await;
-        return Err(HandshakeError::RefusedLocally(SECRETS_DIFFER.to_owned()));
+        let reasons: Vec<_> =
+            [SECRETS_DIFFER].into_iter().chain(secret.and_then(Secret::warning)).collect();
+        return Err(HandshakeError::RefusedLocally(reasons.join("; ")));
     }
     if target.node.number() != 0 && target.node != peer.node {
         let reason = format!("found node {}, expected {}", peer.node, target.node);
@@ -412,6 +414,9 @@ mod tests {
             (callee.unwrap_err(), caller.unwrap_err()),
             (differ.to_owned(), differ.to_owned())
         );
+        let marked = Secret::parse(b"\xef\xbb\xbfa\r\n").unwrap();
+        let (callee, _) = connect_nodes((&a, Some(&marked)), 2, (&b, Some(&secret_a))).await;
+        assert!(callee.unwrap_err().contains("byte order mark"));
         // A caller that ignores the callee's proof is rejected because of its own.
         let (left, right) = tokio::io::duplex(4096);
         let (mut left, mut right): (BoxStream, BoxStream) = (Box::new(left), Box::new(right));

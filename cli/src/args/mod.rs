@@ -9,6 +9,7 @@
 mod admin;
 mod bench;
 mod generated;
+mod memory_size;
 mod node;
 mod queues;
 #[cfg(test)]
@@ -35,8 +36,10 @@ pub(crate) use self::values::{BoundedInt, LogFilter, YesNo};
 #[derive(Parser)]
 #[command(name = "hoard", version, args_override_self = true, arg_required_else_help = true)]
 #[command(disable_help_subcommand = true, max_term_width = 100)]
-#[command(after_help = "Times are written 200ms, 30s, 5m; sizes 512kb, 64mb, 1gb. \
-`hoard COMMAND --help` explains a command.")]
+#[command(
+    after_help = "Times are written 200ms, 30s, 5m; sizes 512kb, 64mb, 1.5gb; limits of memory also 50%. \
+`hoard COMMAND --help` explains a command."
+)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,

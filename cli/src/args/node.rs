@@ -8,6 +8,7 @@ use clap::Args;
 use scatterhoard_node::Sharding;
 use serde::{Deserialize, Deserializer, de};
 
+use super::memory_size::MemorySize;
 use super::values::{BoundedInt, EndpointType, EvictionPolicy, LogFilter, ReadMode, YesNo};
 use crate::address::{Advertised, Host, ListenAddr, RemoteAddr};
 use crate::units::{ByteSize, HumanDuration, Seconds};
@@ -18,7 +19,7 @@ pub(crate) struct NodeArgs {
     ///
     /// Its keys are the names of the flags below: `listen = "10.0.0.5:6379"`, `maxmemory = "1gb"`, `join =
     /// ["10.0.0.6:16379"]`. A flag overrides its variable, the variable overrides the file, and the file
-    /// overrides the default. An unknown key is an error.
+    /// overrides the default. An unknown key is an error. Paths in the file are relative to its directory.
     #[arg(long, env = "HOARD_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 
@@ -177,7 +178,7 @@ pub(crate) struct NodeSettings {
     /// Memory for keys and values, including all replicas on this node; 0 is no limit [default: 0]
     #[arg(long, env = "HOARD_MAXMEMORY", value_name = "SIZE", help_heading = MEMORY)]
     #[serde(deserialize_with = "written")]
-    pub(crate) maxmemory: Option<ByteSize>,
+    pub(crate) maxmemory: Option<MemorySize>,
 
     /// Eviction policy when --maxmemory is used up: noeviction (writes are rejected), allkeys-lru,
     /// allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random or volatile-ttl [default:
@@ -195,13 +196,13 @@ pub(crate) struct NodeSettings {
     /// --maxmemory. Above it, new writes are rejected until others have been written [default: 64mb]
     #[arg(long, env = "HOARD_PENDING_MAX", value_name = "SIZE", help_heading = MEMORY)]
     #[serde(deserialize_with = "written")]
-    pub(crate) pending_max: Option<ByteSize>,
+    pub(crate) pending_max: Option<MemorySize>,
 
     /// Memory for cached values of keys that other nodes lead, in addition to --maxmemory; used only for
     /// clients that allow near reads. 0 disables the cache [default: 64mb]
     #[arg(long, env = "HOARD_NEAR_CACHE_BYTES", value_name = "SIZE", help_heading = MEMORY)]
     #[serde(deserialize_with = "written")]
-    pub(crate) near_cache_bytes: Option<ByteSize>,
+    pub(crate) near_cache_bytes: Option<MemorySize>,
 
     /// Not supported in this release: keys are stored in memory, in several replicas. Setting a directory is
     /// an error, so that nobody relies on it
@@ -319,13 +320,28 @@ where
     text.parse().map(Some).map_err(|error: T::Err| de::Error::custom(format!("`{text}`: {error}")))
 }
 
-/// Parses a list of strings in the file, each like its flag.
+/// Parses addresses in the file: a list, or one string with commas as in the flag.
 fn list<'de, D>(deserializer: D) -> Result<Option<Vec<RemoteAddr>>, D::Error>
 where
     D: Deserializer<'de>,
 {
-    let parse = |text: String| {
-        text.parse().map_err(|error| de::Error::custom(format!("`{text}`: {error}")))
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected \"HOST:PORT\", or a list of these")]
+    enum Texts {
+        One(String),
+        Several(Vec<String>),
+    }
+
+    let texts = match Texts::deserialize(deserializer)? {
+        Texts::One(text) => vec![text],
+        Texts::Several(texts) => texts,
     };
-    Vec::deserialize(deserializer)?.into_iter().map(parse).collect::<Result<_, _>>().map(Some)
+    let parse =
+        |text: &str| text.parse().map_err(|error| de::Error::custom(format!("`{text}`: {error}")));
+    texts
+        .iter()
+        .flat_map(|text| text.split_terminator(','))
+        .map(parse)
+        .collect::<Result<_, _>>()
+        .map(Some)
 }

@@ -155,7 +155,7 @@ fn an_invalid_command_line_gives_a_one_line_error() {
     );
     check(
         "node --write-timeout 2",
-        "invalid value '2' for '--write-timeout <TIME>': a time is a whole number and a unit, such as \
+        "invalid value '2' for '--write-timeout <TIME>': a time is a number and a unit, such as \
          200ms, 30s or 5m (try --help)",
     );
     check("drain", "the following required arguments were not provided: <NODE> (try --help)");

@@ -3,7 +3,10 @@
 use std::str::FromStr;
 
 use scatterhoard_node::{AnyKeyReads, PreferredEndpoint};
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+
+/// Beginnings of the names of the crates that write to the log.
+const CRATES: [&str; 4] = ["hoard", "scatterhoard", "openraft", "chitchat"];
 
 /// A whole number from `MIN` to `MAX`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,9 +39,9 @@ impl FromStr for YesNo {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "yes" => Ok(Self(true)),
-            "no" => Ok(Self(false)),
+        match text.trim().to_ascii_lowercase().as_str() {
+            "yes" | "true" | "on" | "1" => Ok(Self(true)),
+            "no" | "false" | "off" | "0" => Ok(Self(false)),
             _ => Err("expected yes or no".to_owned()),
         }
     }
@@ -123,7 +126,26 @@ impl FromStr for LogFilter {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let log = Self(text.trim().to_ascii_lowercase());
+        let text = text.trim().to_ascii_lowercase();
+        // The levels of Redis.
+        let log = Self(match text.as_str() {
+            "nothing" => "off".to_owned(),
+            "warning" => "warn".to_owned(),
+            "notice" => "info".to_owned(),
+            "verbose" => "debug".to_owned(),
+            _ => text,
+        });
+        // Any other word would be taken for the name of a crate, and turn the log off.
+        let is_known = |word: &str| {
+            word.contains('=')
+                || word.parse::<LevelFilter>().is_ok()
+                || CRATES.iter().any(|name| word.starts_with(name))
+        };
+        if let Some(word) = log.0.split(',').find(|word| !is_known(word)) {
+            return Err(format!(
+                "`{word}` is no level: expected error, warn, info, debug, trace or off, or CRATE=LEVEL"
+            ));
+        }
         match log.directives().parse::<Targets>() {
             Ok(_) if !log.0.is_empty() => Ok(log),
             Ok(_) => Err("expected a level or a filter".to_owned()),

@@ -135,6 +135,33 @@ fn a_list_to_join_is_written_with_commas() {
 }
 
 #[test]
+fn a_file_as_people_write_it_gives_the_same_settings() {
+    let token = TempFile::with("\u{feff}token\r\n");
+    let file = format!(
+        "\u{feff}maxmemory_policy = 'allkeys-lru'\r\nMAXMEMORY = '1.5GiB'\r\njoin = 'a:1, b:2'\r\nlog = 'Warning'\r\n\
+         requirepass = \"\"\"\na_b = C\"\"\"\nadmin_token_file = {:?}\nprotected-mode = 'False'",
+        token.0.file_name().unwrap()
+    );
+    let Settings { config, log, .. } = settings("", Some(&file)).unwrap();
+    assert_eq!((config.maxmemory_policy.name(), config.maxmemory), ("allkeys-lru", 3 << 29));
+    assert_eq!(config.join, ["a:1", "b:2"]);
+    assert_eq!(log, "warn".parse().unwrap());
+    assert_eq!(config.requirepass.as_deref(), Some("a_b = C"));
+    assert_eq!(config.admin_token.as_deref(), Some("token"));
+    assert!(!config.protected_mode);
+}
+
+#[test]
+fn a_word_that_is_no_level_does_not_turn_the_log_off() {
+    for text in ["wran", "info,quiet"] {
+        assert!(text.parse::<LogFilter>().unwrap_err().contains("is no level"), "{text}");
+    }
+    for text in ["off", "scatterhoard_cluster", "warn,hyper=debug"] {
+        assert!(text.parse::<LogFilter>().is_ok(), "{text}");
+    }
+}
+
+#[test]
 fn an_error_in_the_file_is_reported_with_its_line() {
     let check = |file: &str, location: &str, message: &str| {
         let (line, is_usage) = refused("", Some(file));
@@ -148,7 +175,7 @@ fn an_error_in_the_file_is_reported_with_its_line() {
     check(
         "write-timeout = 2",
         ":1",
-        "`2`: a time is a whole number and a unit, such as 200ms, 30s or 5m",
+        "`2`: a time is a number and a unit, such as 200ms, 30s or 5m",
     );
     check("join = ['x']", ":1", "`x`: expected HOST:PORT, such as 10.0.0.5:16379");
     let (line, _) = refused("", Some("zone = "));
