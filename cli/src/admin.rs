@@ -12,6 +12,7 @@ use ureq::RequestBuilder;
 use crate::args::{AdminArgs, DrainArgs, HttpAddr, LeaveArgs, ReadyArgs, RecoverArgs};
 use crate::print_text;
 use crate::progress::{self, LeaveObserver, Leaving};
+use crate::terminal;
 use crate::units::HumanDuration;
 
 /// Timeout for a query.
@@ -107,7 +108,7 @@ pub(crate) fn ready(args: &ReadyArgs) -> anyhow::Result<ExitCode> {
             return report_not_ready(&args.admin.http, &response?);
         }
         spinner.set_message(match &response {
-            Ok(response) => response.text.lines().next().unwrap_or_default().to_owned(),
+            Ok(response) => terminal::plain_line(response.text.lines().next().unwrap_or_default()),
             Err(error) => error.to_string(),
         });
         spinner.tick();

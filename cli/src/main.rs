@@ -17,6 +17,7 @@ mod queues;
 mod redis_connection;
 mod settings;
 mod status;
+mod terminal;
 mod top;
 mod units;
 mod variables;
@@ -92,13 +93,13 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Prints to stdout. Errors are ignored, because a closed pipe is not a failure.
+/// Prints to stdout, without control characters. Errors are ignored, because a closed pipe is not a failure.
 fn print_text(text: &str) {
-    let _unread = std::io::stdout().write_all(text.as_bytes());
+    let _unread = std::io::stdout().write_all(terminal::plain_text(text).as_bytes());
 }
 
 fn print_error(message: &str, args: &[OsString]) {
-    eprintln!("hoard: {}", variables::explain(message, args));
+    eprintln!("hoard: {}", terminal::plain_line(&variables::explain(message, args)));
 }
 
 /// Prints help and version unchanged, and an error as one line, for the log of a supervisor.

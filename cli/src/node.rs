@@ -13,6 +13,8 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{info, warn};
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
+use tracing_subscriber::field::MakeExt as _;
+use tracing_subscriber::fmt::format::debug_fn;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
@@ -20,6 +22,7 @@ use crate::args::{LogFilter, NodeArgs};
 use crate::fd_limit;
 use crate::print_text;
 use crate::settings::Settings;
+use crate::terminal;
 
 /// Maximum number of log lines that wait to be written. Further lines are discarded.
 const LOG_LINES_MAX: usize = 10_000;
@@ -56,6 +59,7 @@ fn start_log(log: &LogFilter) -> WorkerGuard {
     let writer = NonBlockingBuilder::default().buffered_lines_limit(LOG_LINES_MAX);
     let (writer, guard) = writer.finish(std::io::stderr());
     let lines = tracing_subscriber::fmt::layer()
+        .fmt_fields(debug_fn(terminal::write_log_field).delimited(" "))
         .with_writer(writer)
         .with_ansi(std::io::stderr().is_terminal());
     tracing_subscriber::registry().with(lines).with(log.targets()).init();

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::admin;
 use crate::args::StatusArgs;
-use crate::print_text;
+use crate::{print_text, terminal};
 
 /// Prints the cluster status and its problems. Exits with 0 if the node answered, even if there are problems.
 pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
@@ -32,8 +32,9 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn parse(response: &str) -> anyhow::Result<Status> {
-    let response: serde_json::Value =
+    let mut response: serde_json::Value =
         serde_json::from_str(response).context("not a response of a Scatterhoard node")?;
+    terminal::make_plain(&mut response);
     if response["cluster"].is_null() {
         let reason = response["not_ready"][0].as_str();
         anyhow::bail!("this node is {}", reason.unwrap_or("not a member of a cluster yet"));

@@ -123,7 +123,7 @@ fn number(value: &Value, format: impl Fn(f64) -> String) -> String {
 fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
-        Value::String(text) => text.replace(char::is_control, "\u{fffd}"),
+        Value::String(text) => crate::terminal::plain_line(text),
         other => other.to_string(),
     }
 }

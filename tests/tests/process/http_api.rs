@@ -386,3 +386,33 @@ fn a_change_with_input_that_would_be_ignored_is_rejected() {
     }
     assert_eq!(client.execute_with_retries(&[b"GET", b"user:1"]), Reply::bulk("v"));
 }
+
+#[test]
+fn a_listed_key_can_be_opened_whatever_its_bytes_and_length() {
+    let cluster = Cluster::new(1);
+    let (addr, mut client) = (cluster.ports(0).http(), cluster.client());
+    for key in [&b"a\xff\n+b"[..], &[b'k'; 600]] {
+        assert_eq!(client.execute_with_retries(&[b"SET", key, b"v"]), Reply::ok());
+    }
+    let top = get(addr, "/api/top-keys?count=10");
+    let listed = top["largest"].as_array().expect("a list");
+    assert_eq!(listed.len(), 2);
+    for key in listed {
+        let key = key["encoded_key"].as_str().expect("a text");
+        assert_eq!(get(addr, &format!("/api/key?key={key}"))["type"], "string");
+    }
+}
+
+#[test]
+fn control_characters_in_a_name_reach_no_terminal_or_log() {
+    let mut cluster = Cluster::new(1);
+    let seed = cluster.ports(0).peer().to_string();
+    let node = cluster.add_node(&["--join", &seed, "--name", "a\x1b[2J\nforged"]);
+    wait_until("it is a member", TIMEOUT, || cluster.members_count(0) == 2);
+    cluster.wait_ready();
+    let status = cluster.hoard(node, "status").expect_success();
+    for text in [status, cluster.log(0), cluster.log(node)] {
+        assert!(!text.contains('\x1b') && !text.contains("\nforged"), "{text}");
+    }
+    assert!(cluster.log(0).contains("name=a\u{fffd}[2J\u{fffd}forged"));
+}

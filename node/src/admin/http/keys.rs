@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::StatusCode;
 use hyper::body::Incoming;
-use percent_encoding::percent_decode;
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode, percent_encode};
 use scatterhoard_resp::Value as Reply;
 use scatterhoard_ring::Database;
 use serde_json::{Value, json};
@@ -35,7 +35,25 @@ pub(super) async fn inspect(commands: &dyn CommandExecutor, query: &str) -> Resp
 pub(super) async fn top_keys(commands: &dyn CommandExecutor, query: &str) -> Response {
     let Some(database) = query_database(query) else { return invalid_database() };
     let count = query_bytes(query, "count").unwrap_or_else(|| b"20".to_vec());
-    json_reply(&commands.execute(database, &[b"HOARD.TOPKEYS", &count]).await)
+    let mut reply = commands.execute(database, &[b"HOARD.TOPKEYS", &count]).await;
+    add_encoded_keys(&mut reply);
+    json_reply(&reply)
+}
+
+/// Adds each key in its form for a query, because JSON cannot hold all bytes.
+fn add_encoded_keys(reply: &mut Reply) {
+    match reply {
+        Reply::Array(values) => values.iter_mut().for_each(add_encoded_keys),
+        Reply::Map(fields) => {
+            fields.iter_mut().for_each(|(_, value)| add_encoded_keys(value));
+            let key = fields.iter().find(|(name, _)| to_json(name) == "key");
+            if let Some((_, Reply::Bulk(key))) = key {
+                let encoded = percent_encode(key, NON_ALPHANUMERIC).to_string();
+                fields.push((Reply::Bulk("encoded-key".into()), Reply::Bulk(encoded.into())));
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Statistics of the queues of pending writes to databases.

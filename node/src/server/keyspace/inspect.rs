@@ -16,8 +16,11 @@ use crate::origin::Origin;
 use crate::partition::Partition;
 use crate::server::context::ServerContext;
 
-/// Longer keys are truncated in [`TopKeys`], which limits its size to about half a megabyte.
-const KEY_BYTES_MAX: usize = 256;
+/// Length at which keys are truncated in [`TopKeys`] with this many keys of each kind. It limits the size to about half
+/// a megabyte. A key of 4 KiB still fits into the URL of a request.
+fn key_bytes_max(count: usize) -> usize {
+    (256_000 / count.max(1)).clamp(256, 4096)
+}
 
 /// Fields of a reply, with their names.
 pub(super) type Fields = Vec<(String, Field)>;
@@ -182,7 +185,7 @@ impl TopKeys {
         self.examined_count += 1;
         let (memory_bytes, frequency) = (info.memory_bytes as u64, info.frequency);
         let new = || TopKey {
-            key: key[..key.len().min(KEY_BYTES_MAX)].to_vec(),
+            key: key[..key.len().min(key_bytes_max(count))].to_vec(),
             memory_bytes,
             frequency,
         };
@@ -287,7 +290,8 @@ mod tests {
 
     #[test]
     fn long_keys_are_truncated() {
-        assert_eq!(top(&[(&"k".repeat(1 << 20), 1, 1)]).largest[0].key.len(), KEY_BYTES_MAX);
+        assert_eq!(top(&[(&"k".repeat(1 << 20), 1, 1)]).largest[0].key.len(), 4096);
+        assert_eq!(key_bytes_max(1000), 256);
     }
 
     #[test]
