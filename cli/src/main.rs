@@ -39,6 +39,9 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 /// while the node is idle (Redis has the same, `jemalloc-bg-thread`). Four arenas are enough for the few
 /// threads. Freed pages are returned to the system within 5 s, not 10 as by default; for keys that expire
 /// together, the time of active expiry is added.
+///
+/// Only on Linux: jemalloc fails to start with these options where it has no background threads, as on macOS.
+#[cfg(target_os = "linux")]
 #[expect(
     unsafe_code,
     reason = "jemalloc reads a C string from this symbol; no other symbol has this name"
