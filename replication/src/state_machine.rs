@@ -45,7 +45,7 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Starts to update this state from another replica's snapshot.
     fn begin_install(self: Arc<Self>, missing: MissingPart) -> Box<dyn SnapshotInstaller>;
 
-    /// The highest index of a snapshot piece that has changed the state, even if its snapshot was not completed.
+    /// The newest entry that a snapshot piece has brought into the state, even if its snapshot was not completed.
     fn installed_index(&self) -> u64 {
         0
     }

@@ -146,8 +146,9 @@ struct ReceivedSnapshot {
 impl SnapshotInstaller for ReceivedSnapshot {
     fn install_piece(&mut self, index: u64, piece: &[u8]) -> Result<(), Corrupt> {
         let mut store = self.state_machine.store.lock();
-        self.state_machine.installed_index.fetch_max(index, Ordering::Relaxed);
         let installed = store.install_piece(&mut self.install, index, piece);
+        let newest = index.max(self.install.newest_index());
+        self.state_machine.installed_index.fetch_max(newest, Ordering::Relaxed);
         self.state_machine.memory.update(&store);
         if store.may_reclaim() {
             self.state_machine.sweeper.wake();

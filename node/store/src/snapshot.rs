@@ -142,15 +142,23 @@ pub struct SnapshotInstall {
     slots_arrived: usize,
     /// A slot that has arrived in part.
     partial_slot: Option<(usize, SlotTable, ReceivedTrees)>,
+    newest_index: u64,
 }
 
 impl SnapshotInstall {
+    /// The newest log entry whose effect an installed slot contains. It can be later than the index of its piece, which
+    /// the sender reads before it makes the piece.
+    #[must_use]
+    pub fn newest_index(&self) -> u64 {
+        self.newest_index
+    }
+
     /// Installation without pieces: the store is complete up to an index and needs only the later log
     /// entries.
     #[must_use]
     pub fn entries_only(store: &Store) -> Self {
         let (stamp, versions) = (store.stamp(), store.versions);
-        Self { stamp, versions, slots_arrived: store.slots.len(), partial_slot: None }
+        Self { stamp, versions, slots_arrived: store.slots.len(), ..Self::default() }
     }
 }
 
@@ -361,6 +369,7 @@ impl Store {
         self.clear_unsent(install, at, index);
         install.slots_arrived = at + 1;
         if self.applied_index < index {
+            install.newest_index = install.newest_index.max(applied);
             self.update_slot(at, |old| old.replace(table));
         }
         Ok(())

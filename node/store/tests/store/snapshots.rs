@@ -56,6 +56,18 @@ fn tagged(number: usize) -> Vec<u8> {
 }
 
 #[test]
+fn a_piece_that_is_newer_than_its_index_says_so() {
+    let mut p = Partition::new();
+    for key in [b"a", b"b", b"c"] {
+        p.set(key, b"v");
+    }
+    let (mut piece, mut install) = (Vec::new(), SnapshotInstall::default());
+    assert_eq!(p.store.snapshot_piece(0, &mut piece), None);
+    empty().install_piece(&mut install, 1, &piece).unwrap();
+    assert_eq!(install.newest_index(), 3);
+}
+
+#[test]
 fn a_store_of_many_small_slots_comes_over_in_full_pieces() {
     let mut p = Partition::new();
     for number in 0..6000 {
