@@ -186,11 +186,17 @@ impl Writer<'_> {
         }
         let mut replies = Vec::new();
         let mut update = |item: &mut Item| {
+            let mut is_changed = item.value().len() < length;
             item.write_value(length, b"");
-            replies.extend(ops.iter().map(|(field, op)| field.apply(item.value_mut(), *op)));
+            for (field, op) in ops {
+                let before = field.get(item.value());
+                replies.push(field.apply(item.value_mut(), *op));
+                is_changed |= field.get(item.value()) != before;
+            }
+            is_changed
         };
         match at {
-            Some(at) => self.modify(key_slot, at, update),
+            Some(at) => self.modify_if_changed(key_slot, at, update),
             None => {
                 let mut item = self.new_item(key, NewEntry::plain(b"", None));
                 update(&mut item);

@@ -435,13 +435,29 @@ impl Writer<'_> {
         at: EntryRef,
         change: impl FnOnce(&mut Item),
     ) {
+        self.modify_if_changed(key_slot, at, |item| {
+            change(item);
+            true
+        });
+    }
+
+    /// As [`Self::modify`]. If `change` returns false, the value is as before, and `WATCH` does not notice the write.
+    pub(crate) fn modify_if_changed(
+        &mut self,
+        key_slot: KeySlot<'_>,
+        at: EntryRef,
+        change: impl FnOnce(&mut Item) -> bool,
+    ) {
         let stamp = self.stamp;
         self.table.revoke_lease(key_slot.key);
-        (self.on_change)(key_slot.key, key_slot.hash);
-        self.table.modify(at, |item| {
-            change(item);
+        let is_changed = self.table.modify(at, |item| {
+            let is_changed = change(item);
             item.set_access(item.access().touched(stamp, pseudo_random(key_slot.hash.0, stamp)));
+            is_changed
         });
+        if is_changed {
+            (self.on_change)(key_slot.key, key_slot.hash);
+        }
     }
 
     /// Removes the item. Voids the lease even if there is no item: the value that is being loaded may be the

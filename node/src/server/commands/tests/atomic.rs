@@ -297,3 +297,19 @@ async fn a_script_can_query_subscriptions() {
     check(addr, &exchanges).await;
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn only_a_change_of_bits_fails_a_watching_transaction() {
+    let node = node(None).await;
+    let addr = node.addresses().endpoints().any_key;
+    check(addr, &[("SETBIT k 1 1", ":0")]).await;
+    for (write, executed) in [
+        (("SETBIT k 1 1", ":1"), "*0"),
+        (("BITFIELD k INCRBY u4 0 0", "*1\r\n:4"), "*0"),
+        (("SETBIT k 2 1", ":0"), "*-1"),
+        (("SETBIT k 99 0", ":0"), "*-1"),
+    ] {
+        check(addr, &[("WATCH k", "+OK"), write, ("MULTI", "+OK"), ("EXEC", executed)]).await;
+    }
+    node.shutdown().await;
+}
