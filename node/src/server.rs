@@ -16,6 +16,7 @@ pub(crate) mod keyspace;
 pub(crate) mod listener;
 mod long_runs;
 mod plan;
+mod push_turns;
 pub(crate) mod reply_size;
 pub(crate) mod retry;
 pub(crate) mod scripts;

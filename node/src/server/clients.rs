@@ -30,6 +30,7 @@ use crate::invalidation::tracking::{Outbox, TrackingClient, TrackingMode};
 use crate::origin::Origin;
 use crate::pubsub::{Monitors, Scope, Subscriber};
 use crate::server::buffer::BufferBudget;
+use crate::server::push_turns::PushTurns;
 use crate::server::transaction::Transaction;
 use crate::stats::Stats;
 
@@ -55,6 +56,7 @@ pub(crate) struct Clients {
     /// Limits the warnings about clients that send HTTP.
     pub(crate) http_log_limiter: LogLimiter,
     pub(crate) monitors: Monitors,
+    pub(super) push_turns: PushTurns,
 }
 
 #[derive(Default)]
@@ -153,6 +155,7 @@ impl Clients {
             buffers: Arc::default(),
             http_log_limiter: LogLimiter::default(),
             monitors: Monitors::default(),
+            push_turns: PushTurns::default(),
         }
     }
 

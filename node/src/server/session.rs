@@ -131,6 +131,7 @@ impl Session {
                     biased;
                     read = self.stream.read_buf(&mut buffer) => read,
                     () = self.control.wait_for_pushes() => {
+                        self.control.core().clients.push_turns.wait().await;
                         if self.flush().await.is_err() {
                             return;
                         }
@@ -454,7 +455,7 @@ impl Session {
             if left_bytes == 0 {
                 return Ok(());
             }
-            tokio::task::yield_now().await;
+            self.control.core().clients.push_turns.wait().await;
         }
     }
 
