@@ -1,4 +1,4 @@
-# A cluster of three nodes. docs/deployment.md explains what is here, and what to change.
+# A cluster of three nodes. docs/kubernetes.md explains what is here, and what to change.
 #
 # It needs an image of the Dockerfile in this repository, and a Secret:
 #   kubectl create secret generic hoard \
