@@ -1,4 +1,11 @@
 //! Invalidation of cached values: client tracking, and the near cache of this node.
+//!
+//! 1. A read registers its key while the store is locked, before the value is read: for a client in `tracking.rs`, for
+//!    another node in `near_cache/subscribers.rs`.
+//! 2. After an entry was applied and the store unlocked, `listener.rs` passes it to both, before the writer gets its reply.
+//! 3. Clients get a push message. Other nodes poll the leader, which answers under its lease. An answer proves freshness
+//!    from the send time of its request on.
+//! 4. If a node stops leading, or its lease expires, its tracking clients must drop everything.
 
 pub(crate) mod context;
 pub(crate) mod listener;

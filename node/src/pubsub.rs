@@ -5,6 +5,10 @@
 //! sent and no timer runs while pub/sub is not used.
 //!
 //! [`broker`] has the state and makes the decisions. This file adds the lock and the waiting.
+//!
+//! A message is queued for the local subscribers, and for each peer that has subscribers or whose subscriptions are not
+//! known yet (`link.rs`). One task per peer (`tasks.rs`) sends changes and messages in numbered batches, one at a time,
+//! with retries. Keyspace notifications take the same way; the leader's store records them while it applies an entry.
 
 mod broker;
 mod link;

@@ -1,6 +1,7 @@
 //! Replica movement and balance while a cluster grows node by node.
 //!
-//! Prints the table of `docs/placement.md`: `cargo run --release -p scatterhoard-ring --example movement`.
+//! Equal nodes in one zone join one after the other, and after each join the plan is followed to its end. The table is a
+//! calculation, and the same in every run: `cargo run --release -p scatterhoard-ring --example movement`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

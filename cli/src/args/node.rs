@@ -266,7 +266,7 @@ pub(crate) struct NodeSettings {
     #[serde(deserialize_with = "written")]
     pub(crate) near_max_staleness: Option<HumanDuration>,
 
-    /// Number of worker threads, 1 to 256. One thread needs 20 to 30 % less CPU per command than two, because
+    /// Number of worker threads, 1 to 256. One thread needs less CPU per command than two, because
     /// there is no communication between threads and batches are larger; to use more cores, first run more
     /// nodes [default: 1]
     #[arg(long, env = "HOARD_THREADS", value_name = "N", help_heading = PROCESS)]

@@ -1,5 +1,9 @@
 //! Controller: plans changes of the cluster map from leaders' reports and gossip, and removes members that
 //! are unresponsive for long enough. Runs on every node, but acts only on the controller's leader.
+//!
+//! After a join, the planned replicas are opened empty on the new node, and wait. The leader of each group adds them as
+//! learners, sends a snapshot, and makes them voters once they have caught up. An old replica is closed only with proof: a
+//! committed membership without it, or a newer generation. Leaving is the same in the other direction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

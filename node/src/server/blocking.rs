@@ -3,6 +3,12 @@
 //! An attempt is the command without blocking, and has the guarantees of any other command. While a client waits, it
 //! has only a ticket in the leader's [`WaitQueue`](crate::partition::wait_queue::WaitQueue). So its wait can end at any
 //! time without an effect, and continues at the next leader without an error.
+//!
+//! 1. The parser returns a pop that does not block. Scripts, transactions and forwarded requests execute only that.
+//! 2. The session watches its connection, while this module asks the leader for the client's turn. A client that has to
+//!    wait gets a ticket, which it renews each second and at each new leader.
+//! 3. The store records writes to awaited keys. After such an entry, the queue wakes the first client of the key.
+//! 4. That client executes the pop, and gives up its ticket. This wakes the next one if elements are left.
 
 mod streams;
 mod ticket;

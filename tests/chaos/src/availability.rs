@@ -1,5 +1,8 @@
 //! Availability check: finds partitions that accepted no writes although a majority of their replicas was
 //! healthy: running, connected and not slow. Pure functions.
+//!
+//! A node is not healthy during a fault that affects it, and afterwards until the cluster has been complete again. A
+//! measured outage is an upper bound: a probe may still wait for a faulty node when others accept writes again.
 
 use std::collections::{BTreeMap, BTreeSet};
 

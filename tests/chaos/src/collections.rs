@@ -2,6 +2,11 @@
 //!
 //! All clients use one key of each type. They switch to a new key before its history becomes too hard to check:
 //! when it is long, or has too many writes that are in doubt or may still end in doubt.
+//!
+//! Each order of the pushes in doubt gives another list, so the search grows with the factorial of their number.
+//!
+//! The elements of lists are unique, so a lost, repeated or reordered one is detected. `BLPOP` counts as an `LPOP` at some
+//! time during its wait. Only a pop in doubt may take an element that no client gets.
 
 use bytes::Bytes;
 use parking_lot::Mutex;

@@ -3,6 +3,10 @@
 //!
 //! Chaos runs and the simulation share this code: sockets and time are behind [`Transport`]. A list is a string
 //! of tokens. Lists have no TTL, so `volatile-*` policies never evict them; other policies cannot be used.
+//!
+//! After `-INDOUBT`, a timeout or a lost connection, a transaction may take effect as a whole at any later time. After a
+//! rejection, or nil after `WATCH`, it must never take effect. An unexpected error fails the run. Clients also watch keys
+//! with a short TTL: if such a key existed after `WATCH` and was missing before `MULTI`, `EXEC` must fail.
 
 pub(crate) mod blocking;
 mod client;

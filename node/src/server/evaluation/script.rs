@@ -19,7 +19,8 @@ use crate::server::errors::put_error_reply;
 use crate::server::scripts::with_engine;
 use crate::stats::ErrorCode;
 
-/// Memory of a script on the thread of the proposer. A single Lua instruction can copy that much.
+/// Memory of a script on the thread of the proposer. A single Lua instruction can copy that much, or compare it:
+/// `<` takes about 12 ms per MiB of NUL bytes.
 const INLINE_MEMORY_BYTES: usize = 4 << 20;
 
 /// Memory of a script in the background, in addition to two of the largest values.

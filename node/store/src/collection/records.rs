@@ -1,4 +1,7 @@
 //! Packed records: byte strings, each after its length in LEB128.
+//!
+//! Rejected: integers in binary. Replies, searches and combinations borrow the bytes of an element, and each of them would
+//! need a conversion.
 
 use crate::codec::{FieldReader, put_count};
 

@@ -3,6 +3,8 @@
 //! A clone takes constant time and shares all nodes, so scripts, `COPY` and snapshots do not copy a collection.
 //! If the records are sorted, the tree can also be searched by content. Only the sequence of the records is part of
 //! the replicated state: the shape of the tree may differ between replicas.
+//!
+//! Rejected, because searches were not faster: leaves of 320 bytes, 16 children, and a binary search in branches.
 
 mod prefetch;
 mod shared;

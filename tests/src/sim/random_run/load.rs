@@ -1,4 +1,6 @@
 //! Background data of a random run, in addition to the few keys whose history is checked.
+//!
+//! In a full cluster, the checker accepts a missing value only for keys that the eviction policy may evict.
 
 use std::time::Duration;
 
