@@ -36,7 +36,9 @@ fn names_in_table() -> BTreeSet<&'static str> {
 
 #[test]
 fn each_command_in_the_table_is_listed_once() {
-    let mut shared = [listed("Supported", 1), listed("Commands with differences", 0)].concat();
+    let mut shared = listed("Supported", 1);
+    shared.extend(listed("Commands with differences", 0));
+    shared.extend(listed("Commands that always fail", 0));
     let mut later = listed("Later commands", 0);
     shared.sort_unstable();
     later.sort_unstable();
