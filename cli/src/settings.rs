@@ -91,7 +91,7 @@ pub(crate) enum SettingsError {
     #[error("--{flag} has {bytes} bytes, and may have {}", Config::LABEL_BYTES_MAX)]
     Label { flag: &'static str, bytes: usize },
     #[error(
-        "--data-dir {}: data directories come with a later release; this one keeps keys in memory only",
+        "--data-dir {}: not supported; keys are kept in memory only",
         path.display()
     )]
     DataDir { path: PathBuf },

@@ -84,7 +84,7 @@ fn a_mistake_is_one_line_and_exits_with_2() {
     assert_error(&["node", "--no-such-flag"], &[], 2, "--no-such-flag");
     assert_error(&["nod"], &[], 2, "a similar subcommand exists: 'node'");
     assert_error(&["node"], &[("HOARD_REPLICAS", "many")], 2, "--replicas");
-    assert_error(&["node", "--data-dir", "/tmp"], &[], 2, "later release");
+    assert_error(&["node", "--data-dir", "/tmp"], &[], 2, "memory only");
     for setting in [["--listen", "10.0.0.5:7001"], ["--protected-mode", "maybe"]] {
         assert_error(
             &["node", "--state-dir", "/tmp", setting[0], setting[1]],

@@ -215,8 +215,7 @@ fn invalid_settings_are_rejected() {
         |flags: &str, message: &str| assert_eq!(refused(flags, None), (message.to_owned(), true));
     check(
         "--data-dir /var/lib/hoard",
-        "--data-dir /var/lib/hoard: data directories come with a later release; this one keeps keys in \
-         memory only",
+        "--data-dir /var/lib/hoard: not supported; keys are kept in memory only",
     );
     check("--min-replicas 4", "--min-replicas 4 is more than --replicas 3");
     check("--max-value 1b", "--max-value 1 is not between 1kb and 512mb");
