@@ -1,4 +1,7 @@
 //! Sends Raft messages: implements openraft's network calls with peer connections.
+//!
+//! All followers get each entry at once. Sending to the second one less often would save CPU, but a recovery from that
+//! replica would lose more writes.
 
 use std::future::Future;
 use std::net::SocketAddr;
