@@ -19,6 +19,7 @@ mod settings;
 mod status;
 mod terminal;
 mod top;
+mod transfer;
 mod units;
 mod variables;
 
@@ -81,6 +82,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Leave(args) => admin::leave(&args),
         Command::Recover(args) => admin::recover(&args),
         Command::Queues(args) => queues::run(&args),
+        Command::Import(args) => transfer::import(&args),
         Command::Bootstrap(args) => admin::create_cluster(&args),
         Command::Upgrade(args) => admin::upgrade(&args),
         Command::Completions(args) => Ok(generated::print_completions(args.shell)),

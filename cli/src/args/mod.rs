@@ -9,6 +9,7 @@
 mod admin;
 mod bench;
 mod generated;
+mod import;
 mod memory_size;
 mod node;
 mod queues;
@@ -23,6 +24,7 @@ pub(crate) use self::admin::{
 };
 pub(crate) use self::bench::{BenchArgs, BenchCommand};
 pub(crate) use self::generated::{CompletionsArgs, ManArgs};
+pub(crate) use self::import::ImportArgs;
 pub(crate) use self::node::{NodeArgs, NodeSettings};
 pub(crate) use self::queues::{DeadLetterName, QueuesArgs, QueuesCommand, SelectionArgs};
 #[cfg(any(test, fuzzing))]
@@ -110,6 +112,13 @@ pub(crate) enum Command {
     /// For each queue: the rows and operations that wait for a worker, their memory, the age of the oldest one, the
     /// rejected rows (dead letters), and the last error of a worker.
     Queues(QueuesArgs),
+    /// Copy the keys and functions of a running Redis, Valkey or Scatterhoard into a cluster
+    ///
+    /// Copies all databases with their deadlines, and of a cluster all shards. The source is only read. Stop its writers
+    /// first: later changes are not copied.
+    ///
+    /// Lists everything that was left out, and then exits with 1.
+    Import(ImportArgs),
     /// Let a waiting node create a cluster without the nodes that do not answer
     ///
     /// A node with known addresses creates a cluster only after all of them have answered that they know of

@@ -1,0 +1,47 @@
+//! Arguments of `hoard import`.
+//!
+//! URLs stay text here: clap repeats an invalid or unexpected value in its error, and a URL may contain a password.
+
+use clap::Args;
+
+#[derive(Args)]
+#[command(
+    after_help = "A URL is redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], HOST:PORT, or a port. \
+For a URL with a password, use the variable: other users of the machine can see flags.
+
+Examples:
+  hoard import --from redis://old:6379 --to redis://new:7379        all databases
+  hoard import --from redis://old:6379/0 --to redis://new:7379/1    database 0 into database 1"
+)]
+pub(crate) struct ImportArgs {
+    /// The source: a server, or any node of a cluster. With /DATABASE, only that database is copied
+    #[arg(long, env = "HOARD_IMPORT_FROM", value_name = "URL", hide_env_values = true)]
+    pub(crate) from: String,
+
+    /// The target: the any-key port of a node. With /DATABASE, the keys go into that database. Repeat the flag with other
+    /// nodes of the cluster, to continue with them if this one fails
+    #[arg(
+        long,
+        env = "HOARD_IMPORT_TO",
+        value_name = "URL",
+        hide_env_values = true,
+        required = true
+    )]
+    pub(crate) to: Vec<String>,
+
+    /// Accept a target that has keys. Keys and function libraries with the same names are overwritten; others stay
+    #[arg(long)]
+    pub(crate) replace: bool,
+
+    /// Exit with 0 although unsupported data was left out, such as the types of modules. It is still listed
+    #[arg(long)]
+    pub(crate) skip_unsupported: bool,
+
+    /// Copy keys that have tags, without their tags. HOARD.INVALIDATE TAG does not remove such copies
+    #[arg(long)]
+    pub(crate) drop_tags: bool,
+
+    /// Arguments without a flag, which are rejected
+    #[arg(hide = true)]
+    pub(crate) unexpected: Vec<String>,
+}

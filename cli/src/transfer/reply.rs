@@ -1,0 +1,131 @@
+//! Conversion of RESP2 replies to the types that a command should return.
+
+use scatterhoard_resp::Value;
+
+use super::report::printable;
+
+/// A reply that does not have the expected type.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BadReply {
+    #[error("{}", printable(.0.as_bytes()))]
+    Error(String),
+    #[error("a reply in an unknown format")]
+    Unexpected,
+}
+
+/// The first word of an error, such as `MOVED`.
+pub(super) fn error_code(text: &str) -> &str {
+    text.split_once(' ').map_or(text, |(code, _)| code)
+}
+
+/// Returns true if the server lacks the command. Redis has no error code for that.
+pub(super) fn is_unknown_command(reply: &Value) -> bool {
+    matches!(reply, Value::Error(text) if text.starts_with("ERR unknown command"))
+}
+
+/// The first error of a server that cannot serve a command at present, such as one without a leader.
+pub(super) fn temporary_error(replies: &[Value]) -> Option<String> {
+    const CODES: [&str; 7] =
+        ["CLUSTERDOWN", "INDOUBT", "NOREPLICAS", "TRYAGAIN", "LOADING", "BUSY", "MASTERDOWN"];
+    replies.iter().find_map(|reply| match reply {
+        Value::Error(text) if CODES.contains(&error_code(text)) => Some(printable(text.as_bytes())),
+        _ => None,
+    })
+}
+
+/// Any reply except an error.
+pub(super) fn success(reply: Value) -> Result<Value, BadReply> {
+    match reply {
+        Value::Error(text) => Err(BadReply::Error(text)),
+        reply => Ok(reply),
+    }
+}
+
+pub(super) fn bytes(reply: Value) -> Result<Vec<u8>, BadReply> {
+    match success(reply)? {
+        Value::Bulk(bytes) => Ok(bytes),
+        Value::Simple(text) => Ok(text.into_bytes()),
+        _ => Err(BadReply::Unexpected),
+    }
+}
+
+pub(super) fn text(reply: Value) -> Result<String, BadReply> {
+    bytes(reply).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// `None` for a negative integer or null, which mean "unknown" or "never".
+pub(super) fn optional_number(reply: Value) -> Result<Option<u64>, BadReply> {
+    match success(reply)? {
+        Value::Integer(number) => Ok(number.try_into().ok()),
+        Value::Null => Ok(None),
+        _ => Err(BadReply::Unexpected),
+    }
+}
+
+pub(super) fn number(reply: Value) -> Result<u64, BadReply> {
+    optional_number(reply)?.ok_or(BadReply::Unexpected)
+}
+
+pub(super) fn array(reply: Value) -> Result<Vec<Value>, BadReply> {
+    match success(reply)? {
+        Value::Array(values) => Ok(values),
+        _ => Err(BadReply::Unexpected),
+    }
+}
+
+/// The first elements of an array. Later versions of a server may append others.
+pub(super) fn tuple<const COUNT: usize>(reply: Value) -> Result<[Value; COUNT], BadReply> {
+    let mut values = array(reply)?;
+    values.truncate(COUNT);
+    values.try_into().map_err(|_| BadReply::Unexpected)
+}
+
+pub(super) fn strings(reply: Value) -> Result<Vec<Vec<u8>>, BadReply> {
+    array(reply)?.into_iter().map(bytes).collect()
+}
+
+/// The elements of a flat list of pairs.
+pub(super) fn pairs<T>(values: Vec<T>) -> impl Iterator<Item = (T, T)> {
+    let mut values = values.into_iter();
+    std::iter::from_fn(move || values.next().zip(values.next()))
+}
+
+/// The reply to `TIME`, in Unix milliseconds.
+pub(super) fn time_ms(reply: Value) -> Result<u64, BadReply> {
+    let parse = |part| text(part)?.parse::<u64>().map_err(|_| BadReply::Unexpected);
+    let [seconds, micros] = tuple(reply)?;
+    Ok(parse(seconds)?.saturating_mul(1000).saturating_add(parse(micros)? / 1000))
+}
+
+/// A map: an array of names and values.
+pub(super) struct Fields(Vec<(Value, Value)>);
+
+impl Fields {
+    pub(super) fn new(reply: Value) -> Result<Self, BadReply> {
+        Ok(Self(pairs(array(reply)?).collect()))
+    }
+
+    /// Removes the value of a field. Null if there is none.
+    pub(super) fn take(&mut self, name: &str) -> Value {
+        let is_name = |it: &Value| match it {
+            Value::Bulk(bytes) => bytes == name.as_bytes(),
+            Value::Simple(text) => text == name,
+            _ => false,
+        };
+        let position = self.0.iter().position(|(it, _)| is_name(it));
+        position.map_or(Value::Null, |position| self.0.swap_remove(position).1)
+    }
+}
+
+/// The replies to a pipeline, in the order of its commands.
+pub(super) struct Replies(std::vec::IntoIter<Value>);
+
+impl Replies {
+    pub(super) fn new(replies: Vec<Value>) -> Self {
+        Self(replies.into_iter())
+    }
+
+    pub(super) fn take(&mut self) -> Value {
+        self.0.next().expect("each command has a reply")
+    }
+}

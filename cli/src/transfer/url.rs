@@ -1,0 +1,142 @@
+//! URLs of servers. Neither their errors nor their text contain credentials.
+
+use std::fmt;
+use std::str::FromStr;
+
+use percent_encoding::percent_decode_str;
+
+use crate::address::RemoteAddr;
+
+const DEFAULT_PORT: u16 = 6379;
+
+/// `[redis://][[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`, or only a port.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Url {
+    pub(super) addr: RemoteAddr,
+    pub(super) credentials: Option<Credentials>,
+    pub(super) database: Option<u32>,
+}
+
+/// The arguments of `AUTH`.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Credentials {
+    pub(super) user: Option<Vec<u8>>,
+    pub(super) password: Vec<u8>,
+}
+
+/// Reason why a text is not a valid URL.
+#[derive(Debug, thiserror::Error, PartialEq, Eq)]
+pub(super) enum UrlError {
+    #[error(
+        "TLS (rediss://) is not supported; use a port without TLS, or a tunnel such as stunnel"
+    )]
+    Tls,
+    #[error("only URLs that start with redis:// or valkey:// are supported")]
+    Scheme,
+    #[error("options after ? are not supported; write redis://USER:PASSWORD@HOST:PORT/DATABASE")]
+    Options,
+    #[error("expected the number of a database after the /")]
+    Database,
+    #[error("expected redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], HOST:PORT, or a port")]
+    Address,
+}
+
+impl FromStr for Url {
+    type Err = UrlError;
+
+    fn from_str(text: &str) -> Result<Self, UrlError> {
+        let rest = strip_scheme(text.trim())?;
+        // The last `@`, because people paste passwords with `@`, `/` and `?` without encoding them.
+        let (credentials, location) = rest.rsplit_once('@').unwrap_or(("", rest));
+        if location.contains('?') || ["?password=", "&password="].iter().any(|it| rest.contains(it))
+        {
+            return Err(UrlError::Options);
+        }
+        let (addr, database) = location.split_once('/').unwrap_or((location, ""));
+        let database = match database.trim_end_matches('/') {
+            "" => None,
+            number => Some(number.parse().map_err(|_| UrlError::Database)?),
+        };
+        Ok(Self { addr: parse_addr(addr)?, credentials: parse_credentials(credentials), database })
+    }
+}
+
+impl fmt::Display for Url {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.addr.fmt(f)
+    }
+}
+
+fn strip_scheme(text: &str) -> Result<&str, UrlError> {
+    let Some((scheme, rest)) = text.split_once("://") else { return Ok(text) };
+    match scheme.to_ascii_lowercase().as_str() {
+        "redis" | "valkey" => Ok(rest),
+        "rediss" | "valkeys" => Err(UrlError::Tls),
+        _ => Err(UrlError::Scheme),
+    }
+}
+
+fn parse_addr(text: &str) -> Result<RemoteAddr, UrlError> {
+    let addr = if text.bytes().all(|byte| byte.is_ascii_digit()) {
+        format!("127.0.0.1:{text}")
+    } else if text.starts_with(':') {
+        format!("127.0.0.1{text}")
+    } else if text.ends_with(']') || !text.contains(':') {
+        format!("{text}:{DEFAULT_PORT}")
+    } else {
+        text.to_owned()
+    };
+    addr.parse().map_err(|_| UrlError::Address)
+}
+
+/// As in `redis-cli`, a text without `:` is a password.
+fn parse_credentials(text: &str) -> Option<Credentials> {
+    let decode = |text| percent_decode_str(text).collect::<Vec<u8>>();
+    let (user, password) = text.split_once(':').unwrap_or(("", text));
+    let user = (!user.is_empty()).then(|| decode(user));
+    (user.is_some() || !password.is_empty())
+        .then(|| Credentials { user, password: decode(password) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_are_parsed_as_people_write_them() {
+        for (text, addr, user, password, database) in [
+            ("redis://a.example:7000/3", "a.example:7000", "", "", Some(3)),
+            (" REDIS://a/ ", "a:6379", "", "", None),
+            ("valkey://[::1]", "[::1]:6379", "", "", None),
+            ("[::1]:7000/0", "[::1]:7000", "", "", Some(0)),
+            ("7379", "127.0.0.1:7379", "", "", None),
+            (":7379/1", "127.0.0.1:7379", "", "", Some(1)),
+            ("redis://:pw@a:1", "a:1", "", "pw", None),
+            ("redis://pw@a:1", "a:1", "", "pw", None),
+            ("redis://:@a:1", "a:1", "", "", None),
+            ("redis://u%3a:p%40%2F+w@a:1/2", "a:1", "u:", "p@/+w", Some(2)),
+            ("redis://u:p@s/s:w?#50%off@a:1", "a:1", "u", "p@s/s:w?#50%off", None),
+        ] {
+            let url: Url = text.parse().unwrap();
+            assert_eq!((url.to_string().as_str(), url.database), (addr, database), "{text}");
+            let found = url.credentials.map(|it| (it.user.unwrap_or_default(), it.password));
+            assert_eq!(found, (!password.is_empty()).then(|| (user.into(), password.into())));
+        }
+    }
+
+    #[test]
+    fn an_invalid_url_names_its_mistake() {
+        for (text, error) in [
+            ("rediss://:pw@a", UrlError::Tls),
+            ("unix:///run/redis.sock", UrlError::Scheme),
+            ("redis://a?db=1", UrlError::Options),
+            ("redis://a?password=p@w", UrlError::Options),
+            ("redis://a/one", UrlError::Database),
+            ("redis://user:pw", UrlError::Address),
+            ("a:70000", UrlError::Address),
+            ("", UrlError::Address),
+        ] {
+            assert_eq!(text.parse::<Url>().err(), Some(error), "{text}");
+        }
+    }
+}
