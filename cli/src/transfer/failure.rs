@@ -68,6 +68,11 @@ pub(super) struct Retries {
 }
 
 impl Retries {
+    /// Returns true until the first call of [`Self::wait`].
+    pub(super) fn is_first_failure(&self) -> bool {
+        self.failures_count == 0
+    }
+
     /// Pauses before the next attempt, or returns the reason of the failure if there have been enough.
     pub(super) fn wait(&mut self, reason: &str) -> anyhow::Result<()> {
         let elapsed = self.first_failed_at.get_or_insert_with(Instant::now).elapsed();

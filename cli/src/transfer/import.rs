@@ -83,7 +83,9 @@ fn open_sink(nodes: &[Url], source: &mut Source) -> anyhow::Result<Sink> {
     let connections = nodes.iter().map(|url| connect_to_target(url, source).context("--to"));
     let mut others = connections.collect::<anyhow::Result<Vec<_>>>()?;
     let mut sink = Sink::new(nodes.to_vec(), others.remove(0)).context("--to")?;
-    if others.is_empty() && !source.info.is_scatterhoard() {
+    // A proxy does not tell what is behind it.
+    let may_be_target = source.info.is_scatterhoard() || source.info.run_id().is_none();
+    if others.is_empty() && !may_be_target {
         return Ok(sink);
     }
     sink.with_marker(|key| {

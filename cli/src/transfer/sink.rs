@@ -43,7 +43,7 @@ pub(super) struct Sink {
     database: u32,
     value_bytes_max: usize,
     expected: BTreeMap<u32, ExpectedKeys>,
-    /// Number of times that a key was sent again.
+    /// Number of keys that were sent more than once.
     pub(super) resent_count: u64,
 }
 
@@ -140,7 +140,9 @@ impl Sink {
                 }
             }
             let Some(reason) = interruption else { break };
-            self.resent_count += left.len() as u64;
+            if retries.is_first_failure() {
+                self.resent_count += left.len() as u64;
+            }
             retries.wait(&reason)?;
         }
         for (record, _) in records.iter().zip(&outcomes).filter(|(_, outcome)| outcome.is_ok()) {
@@ -167,7 +169,7 @@ impl Sink {
             has_sent |= upload.has_sent();
             match result {
                 Err(KeyFailure::Target(Failure::Interrupted(reason))) => {
-                    self.resent_count += 1;
+                    self.resent_count += u64::from(retries.is_first_failure());
                     retries.wait(&reason).map_err(fatal)?;
                 }
                 Ok(()) | Err(KeyFailure::Target(_)) => return result,

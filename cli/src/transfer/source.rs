@@ -92,6 +92,9 @@ impl Source {
         }
         let has_inspect = info.is_scatterhoard()
             && !reply::is_unknown_command(&connection.query_one(&[b"HOARD.INSPECT", b"key"])?);
+        if let Some(database @ 1..) = url.database {
+            connection.select(database)?;
+        }
         let dialect = Dialect {
             has_expire_time: info.has_expire_time(),
             has_soft_deadlines: info.is_scatterhoard(),

@@ -12,6 +12,7 @@ mod differential;
 mod failover;
 mod http_api;
 mod idle_clients;
+mod import;
 mod introspection;
 mod leaving;
 mod levels;
