@@ -223,7 +223,7 @@ fn import_with_fault(disturb: impl FnOnce(&mut Cluster)) {
         source.run("CLIENT PAUSE 1000");
         assert!(target.number("LLEN list") < LENGTH, "the import was not interrupted");
         disturb(&mut cluster);
-        running.join().unwrap().expect_success()
+        running.join().expect("the import ends in time").expect_success()
     });
     assert!(out.starts_with("copied 3001 keys") && out.contains("sent again"), "{out}");
     for database in [1, 2] {
