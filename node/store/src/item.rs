@@ -469,6 +469,9 @@ fn layout_of(bytes: usize) -> Layout {
 
 /// The size class for this number of bytes: steps of 16 up to 128, then four classes per doubling. These are
 /// jemalloc's classes, so the counted size equals the allocated size.
+///
+/// The limits of leases and pending writes count names by these classes. Replicas must agree on those, so other classes
+/// need another function.
 #[inline]
 pub(crate) fn size_class(bytes: usize) -> usize {
     if bytes <= 128 {

@@ -21,6 +21,9 @@ pub const PENDING_BUCKET_BYTES_MAX: u32 = 256 << 10;
 /// Memory limit of a slot, in buckets that have reached their limit. Names of buckets have no hash tag, so a slot
 /// rarely has more than one.
 const FULL_BUCKETS_MAX: usize = 4;
+/// Size of a [`StoredBucket`] and the pointer to its name. It *must never* change, so it is not computed with `size_of`:
+/// replicas of different releases must find a slot full at the same step.
+const STORED_BUCKET_BYTES: usize = 208;
 /// A bucket without content is removed when it was not used for this time. No read from a database takes that
 /// long, so nobody compares its result with the last confirmed batch any more.
 const BUCKET_IDLE_MS: u64 = PRODUCER_IDLE_MS;
@@ -51,7 +54,7 @@ impl StoredBucket {
     }
 
     fn measure(&self, name: &[u8]) -> usize {
-        size_of::<(Box<[u8]>, Self)>() + size_class(name.len()) + self.bucket.memory_bytes()
+        STORED_BUCKET_BYTES + size_class(name.len()) + self.bucket.memory_bytes()
     }
 }
 

@@ -17,6 +17,9 @@ use crate::{LeaseToken, UnixMillis};
 /// Memory limit for the leases of one slot, in bytes: a few thousand leases. All leases of a slot are sent
 /// with each piece of it, so this limits how far a snapshot piece can exceed its intended size.
 pub(crate) const LEASES_BYTES_MAX: usize = 512 << 10;
+/// Size of a lease in its B-tree, without the bytes of its key. It *must never* change, so it is not computed with
+/// `size_of`: replicas of different releases must refuse the same lease.
+const LEASE_BYTES: usize = 60;
 /// Number of tags that can be invalidated in a slot while it has live leases; one more voids the leases.
 const RECENT_TAGS_MAX: usize = 1024;
 /// Minimum limit for the invalidated tags of a slot. The limit is the number of items with tags if that is
@@ -250,5 +253,5 @@ fn tag_bit(tag: Tag) -> u64 {
 }
 
 fn lease_bytes(key: &[u8]) -> usize {
-    tree_bytes(size_of::<(Box<[u8]>, LoadLease)>()) + size_class(key.len())
+    LEASE_BYTES + size_class(key.len())
 }

@@ -9,6 +9,7 @@ use crate::codec::{InvalidEncoding, Reader, VERSION, put_count, put_u64};
 use crate::producers::Producers;
 use crate::query::{error, put_error};
 use crate::reply::row_bytes;
+use crate::sizes::BUCKET_BYTES;
 use crate::{
     Answer, Batch, BatchNumber, BatchRow, Changes, DEAD_LETTERS_PAGE, DeadLetter, DeadLetterId,
     DeadLetterSelection, MergeError, OPERATION_BYTES_MAX, Operation, Outcome, Outcomes, PendingRow,
@@ -124,7 +125,7 @@ impl Bucket {
     /// Estimated memory use, from the contents only, so it is the same on all replicas.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + self.bytes + self.producers.memory_bytes() + ERROR_BYTES_MAX
+        BUCKET_BYTES + self.bytes + self.producers.memory_bytes() + ERROR_BYTES_MAX
     }
 
     /// Returns true if the bucket can be removed: there is nothing pending, no dead letter, no lease, and no producer

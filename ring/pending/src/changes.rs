@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::codec::{InvalidEncoding, Reader, heap_bytes, put_count, put_u64};
+use crate::codec::{InvalidEncoding, Reader, put_count, put_u64};
 use crate::operation::{identifier, put_identifier};
+use crate::sizes::{CHANGE_BYTES, NAME_BYTES, heap_bytes};
 use crate::{
     ApplyError, ColumnChange, ColumnOperation, Identifier, MergeError, Operation, Statement, Value,
 };
@@ -223,13 +224,11 @@ impl Change {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        size_of::<Self>()
+        CHANGE_BYTES
             + match self {
                 Self::Update(columns) | Self::Put(columns) => {
                     let column_bytes = |(name, change): &(Identifier<'_>, ColumnChange)| {
-                        size_of::<Identifier<'_>>()
-                            + heap_bytes(name.as_str().len())
-                            + change.memory_bytes()
+                        NAME_BYTES + heap_bytes(name.as_str().len()) + change.memory_bytes()
                     };
                     columns.iter().map(column_bytes).sum()
                 }

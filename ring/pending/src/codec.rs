@@ -18,12 +18,6 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Estimated size of an allocation. It depends on the length only, not on the capacity, so it is the same on all replicas.
-/// Everything that is encoded takes more memory than bytes in the encoding.
-pub(crate) fn heap_bytes(length: usize) -> usize {
-    length + 16
-}
-
 pub(crate) fn put_u64(out: &mut Vec<u8>, number: u64) {
     out.extend_from_slice(&number.to_le_bytes());
 }

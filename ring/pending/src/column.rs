@@ -3,8 +3,12 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::codec::{InvalidEncoding, Reader, heap_bytes, put_bytes, put_count};
+use crate::codec::{InvalidEncoding, Reader, put_bytes, put_count};
 use crate::json::Node;
+use crate::sizes::{
+    COLUMN_CHANGE_BYTES, JSON_BYTES, LIST_CHANGE_BYTES, MAP_CHANGE_BYTES, NAME_BYTES, VALUE_BYTES,
+    heap_bytes,
+};
 use crate::{ColumnOperation, Json, Value};
 
 /// All operations on one column, merged into one change with the same result.
@@ -124,19 +128,15 @@ impl ColumnChange {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        size_of::<Self>()
+        COLUMN_CHANGE_BYTES
             + match self {
-                Self::Set(value) => value.memory_bytes() - size_of::<Value>(),
+                Self::Set(value) => value.memory_bytes() - VALUE_BYTES,
                 Self::Add(_) => 0,
                 Self::List(list) => {
-                    heap_bytes(size_of::<ListChange>())
-                        + option_bytes(&list.start)
-                        + list.elements_bytes
+                    heap_bytes(LIST_CHANGE_BYTES) + option_bytes(&list.start) + list.elements_bytes
                 }
                 Self::Map(map) => {
-                    heap_bytes(size_of::<MapChange>())
-                        + option_bytes(&map.start)
-                        + map.members_bytes
+                    heap_bytes(MAP_CHANGE_BYTES) + option_bytes(&map.start) + map.members_bytes
                 }
             }
     }
@@ -302,7 +302,7 @@ impl MapChange {
     }
 
     fn set(&mut self, key: String, value: Option<Json>) {
-        let key_bytes = size_of::<String>() + heap_bytes(key.len());
+        let key_bytes = NAME_BYTES + heap_bytes(key.len());
         self.members_bytes += key_bytes + option_bytes(&value);
         if let Some(replaced) = self.members.insert(key, value) {
             self.members_bytes -= key_bytes + option_bytes(&replaced);
@@ -359,7 +359,7 @@ const LIST: u8 = 2;
 const MAP: u8 = 3;
 
 fn json_bytes(json: &Json) -> usize {
-    size_of::<Json>() + heap_bytes(json.as_str().len())
+    JSON_BYTES + heap_bytes(json.as_str().len())
 }
 
 fn put_json(out: &mut Vec<u8>, json: &Json) {
@@ -367,7 +367,7 @@ fn put_json(out: &mut Vec<u8>, json: &Json) {
 }
 
 fn option_bytes(json: &Option<Json>) -> usize {
-    json.as_ref().map_or(size_of::<Json>(), json_bytes)
+    json.as_ref().map_or(JSON_BYTES, json_bytes)
 }
 
 fn put_start(out: &mut Vec<u8>, json: &Option<Json>) {

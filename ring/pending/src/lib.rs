@@ -26,6 +26,7 @@ mod query;
 mod reply;
 mod request;
 mod row;
+mod sizes;
 mod value;
 
 pub use bucket::{Bucket, Context, ERROR_BYTES_MAX, LEASE_MS_MAX};

@@ -1,6 +1,7 @@
 //! Operations on a row, as producers send them.
 
-use crate::codec::{InvalidEncoding, Reader, heap_bytes, put_bytes, put_count, put_u64};
+use crate::codec::{InvalidEncoding, Reader, put_bytes, put_count, put_u64};
+use crate::sizes::heap_bytes;
 use crate::{Identifier, Json, Value};
 
 /// Maximum size of one operation. A longer one is [`Outcome::Invalid`](crate::Outcome::Invalid).

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::codec::{InvalidEncoding, Reader, put_count, put_u64};
+use crate::sizes::PRODUCER_BYTES;
 use crate::{Context, Outcomes, ProducerId, Refusal};
 
 /// A producer is removed after it was idle for this time: one hour.
@@ -75,9 +76,7 @@ impl Producers {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        let producer_bytes = |producer: &Producer| {
-            size_of::<(ProducerId, Producer)>() + producer.outcomes.heap_bytes()
-        };
+        let producer_bytes = |producer: &Producer| PRODUCER_BYTES + producer.outcomes.heap_bytes();
         self.0.values().map(producer_bytes).sum()
     }
 

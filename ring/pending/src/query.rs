@@ -1,6 +1,7 @@
 //! Queries of a bucket: reads without an effect.
 
 use crate::codec::{InvalidEncoding, Reader, VERSION, put_bytes, put_count, put_u64};
+use crate::sizes::DEAD_LETTER_BYTES;
 use crate::{ApplyError, BatchNumber, BatchRow, Changes, DeadLetterId, Row, RowContent};
 
 /// Maximum number of dead letters in one answer.
@@ -110,7 +111,7 @@ impl PendingRow {
 
 impl DeadLetter {
     pub(crate) fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + self.row.memory_bytes() + self.error.len()
+        DEAD_LETTER_BYTES + self.row.memory_bytes() + self.error.len()
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::codec::{InvalidEncoding, Reader, VERSION, heap_bytes, put_bytes, put_count, put_u64};
+use crate::codec::{InvalidEncoding, Reader, VERSION, put_bytes, put_count, put_u64};
+use crate::sizes::{BATCH_ROW_BYTES, heap_bytes};
 use crate::{BatchNumber, Changes, ProducerId, Row, WorkerToken};
 
 /// Reply to a [`Request`](crate::Request).
@@ -296,5 +297,5 @@ pub(crate) fn put_row(
 
 /// Memory use of a row without its changes.
 pub(crate) fn row_bytes(row: &[u8]) -> usize {
-    size_of::<BatchRow>() + heap_bytes(row.len())
+    BATCH_ROW_BYTES + heap_bytes(row.len())
 }

@@ -1,7 +1,8 @@
 //! Values of columns, keys and parameters.
 
-use crate::codec::{InvalidEncoding, Reader, heap_bytes, put_bytes};
+use crate::codec::{InvalidEncoding, Reader, put_bytes};
 use crate::json::Json;
+use crate::sizes::{VALUE_BYTES, heap_bytes};
 
 /// A value as the application passed it. It reaches the database without any conversion: `Int(17)` and `Text("17")`
 /// are different values, and different rows if they are part of a key.
@@ -65,7 +66,7 @@ impl Value {
 
     /// Memory use, see [`heap_bytes`].
     pub(crate) fn memory_bytes(&self) -> usize {
-        size_of::<Self>()
+        VALUE_BYTES
             + match self {
                 Self::Null | Self::Bool(_) | Self::Int(_) | Self::Float(_) | Self::Timestamp(_) => {
                     0
