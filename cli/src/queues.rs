@@ -6,8 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail};
 use scatterhoard_pending::{
-    Answer, Change, ColumnChange, Columns, DeadLetter, DeadLetterId, DeadLetterSelection, Json,
-    Query, Reply, Request, Row, Value as Cell,
+    Answer, Change, ColumnChange, Columns, DeadLetter, DeadLetterId, DeadLetterSelection, Factors,
+    Json, Query, Reply, Request, Row, Value as Cell,
 };
 use scatterhoard_resp::Value;
 
@@ -138,7 +138,7 @@ fn dead_letters(connection: &mut RedisConnection, bucket: &str) -> anyhow::Resul
 }
 
 fn dead_letter_row(bucket: &str, letter: &DeadLetter, now_ms: u64) -> Vec<String> {
-    let changes: Vec<_> = letter.row.changes.as_slice().iter().map(format_change).collect();
+    let changes: Vec<_> = letter.row.changes.iter().map(format_change).collect();
     vec![
         format!("{bucket}-{}", letter.id.0),
         format_row(&letter.row.row),
@@ -204,10 +204,10 @@ fn format_row(row: &Row<'_>) -> String {
 }
 
 /// `update likes += 3, title = "Tea"`
-fn format_change(change: &Change) -> String {
+fn format_change((change, factors): (&Change, &Factors)) -> String {
     match change {
-        Change::Update(columns) => format!("update {}", format_columns(columns)),
-        Change::Put(columns) => format!("put {}", format_columns(columns)),
+        Change::Update(columns) => format!("update {}", format_columns(columns, factors)),
+        Change::Put(columns) => format!("put {}", format_columns(columns, factors)),
         Change::Delete => "delete".to_owned(),
         Change::Statement { statement, .. } => {
             let parameters: Vec<_> = statement.parameters.iter().map(format_cell).collect();
@@ -216,12 +216,15 @@ fn format_change(change: &Change) -> String {
     }
 }
 
-fn format_columns(columns: &Columns) -> String {
+fn format_columns(columns: &Columns, factors: &Factors) -> String {
     let mut parts = Vec::new();
     for (name, change) in columns {
         match change {
             ColumnChange::Set(value) => parts.push(format!("{name} = {}", format_cell(value))),
-            ColumnChange::Add(amount) => parts.push(format!("{name} += {amount}")),
+            ColumnChange::Add(amount) => parts.push(match factors.of(name) {
+                Some(factor) => format!("{name} = {name} * {factor} + {amount}"),
+                None => format!("{name} += {amount}"),
+            }),
             ColumnChange::List(list) => {
                 parts.extend(list.start().map(|it| format!("{name} = {}", format_json(it))));
                 parts.extend(list.removed().map(|it| format!("{name} remove {}", format_json(it))));

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use scatterhoard_pending::{Bucket, Context, PRODUCER_IDLE_MS, Query, Refusal, Request};
+use scatterhoard_pending::{Bucket, Context, PRODUCER_IDLE_MS, Query, Refusal, Request, RequestV2};
 
 use crate::bucket::NEVER;
 use crate::codec::{FieldReader, put_bytes, put_count};
@@ -95,14 +95,14 @@ impl PendingBuckets {
     fn apply(
         &mut self,
         name: &[u8],
-        request: Request<'_>,
+        request: RequestV2<'_>,
         context: Context,
     ) -> scatterhoard_pending::Reply {
         // First, so that the available memory depends on the log only, not on when active expiry ran.
         self.remove_idle(UnixMillis::new(context.now_ms));
         let is_new = !self.buckets.contains_key(name);
         let is_full = self.bytes >= context.bytes_max * FULL_BUCKETS_MAX;
-        if is_full && (is_new || request == Request::Register) {
+        if is_full && (is_new || request == RequestV2::V1(Request::Register)) {
             return scatterhoard_pending::Reply::Refused(Refusal::TooManyProducers);
         }
         if is_new {
@@ -179,7 +179,7 @@ impl Writer<'_> {
         bytes_max: u32,
     ) -> Result<Reply<'static>, CorruptEntry> {
         let request =
-            Request::decode(request).map_err(|_| CorruptEntry("invalid request to a queue"))?;
+            RequestV2::decode(request).map_err(|_| CorruptEntry("invalid request to a queue"))?;
         let (now_ms, version) = (self.stamp.millis(), self.version);
         let context = Context { now_ms, version, bytes_max: bytes_max as usize };
         let reply = self.table.update_pending(|pending| pending.apply(bucket, request, context));

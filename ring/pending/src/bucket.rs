@@ -12,14 +12,19 @@ use crate::reply::row_bytes;
 use crate::sizes::BUCKET_BYTES;
 use crate::{
     Answer, Batch, BatchNumber, BatchRow, Changes, DEAD_LETTERS_PAGE, DeadLetter, DeadLetterId,
-    DeadLetterSelection, MergeError, OPERATION_BYTES_MAX, Operation, Outcome, Outcomes, PendingRow,
-    Query, Refusal, Reply, Request, Row, Statistics, WorkerId, WorkerToken,
+    DeadLetterSelection, MergeError, OPERATION_BYTES_MAX, OperationV2, Outcome, Outcomes,
+    PendingRow, ProducerId, Query, Refusal, Reply, Request, RequestV2, Row, Statistics, WorkerId,
+    WorkerToken,
 };
 
 /// Longest lease of a worker: 10 minutes.
 pub const LEASE_MS_MAX: u64 = 600_000;
 /// Maximum length of a stored error message, in bytes.
 pub const ERROR_BYTES_MAX: usize = 512;
+
+/// A newer worker is refused once, too, before it repeats its request. So only a longer wait is an error.
+const NEWER_WORKER_WAIT_MS: u64 = 10_000;
+const NEWER_WORKER_NEEDED: &str = "a multiplication or a statement with a value has waited for a worker of version 0.1.1 or later";
 
 /// The arguments of a step that come from the log, so that all replicas use the same.
 #[derive(Clone, Copy, Debug)]
@@ -66,31 +71,37 @@ struct Lease {
 }
 
 impl Bucket {
-    /// Applies a request.
-    pub fn apply(&mut self, request: Request<'_>, context: &Context) -> Reply {
+    /// Applies a [`Request`] or a [`RequestV2`].
+    pub fn apply<'a>(&mut self, request: impl Into<RequestV2<'a>>, context: &Context) -> Reply {
+        match request.into() {
+            RequestV2::V1(request) => self.apply_v1(request, context),
+            RequestV2::Write { producer, sequence, operations } => {
+                self.write(producer, sequence, operations, context)
+            }
+            RequestV2::Take { worker, lease_ms, rows_max, error } => {
+                match self.grant_lease(worker, lease_ms, error, context) {
+                    Ok(token) => self.take(token, rows_max, u32::MAX, context),
+                    Err(until_ms) => Reply::Busy { until_ms },
+                }
+            }
+        }
+    }
+
+    fn apply_v1(&mut self, request: Request<'_>, context: &Context) -> Reply {
         match request {
             Request::Register => match self.producers.register(context) {
                 Some(producer) => Reply::Registered(producer),
                 None => Reply::Refused(Refusal::TooManyProducers),
             },
             Request::Write { producer, sequence, operations } => {
-                match self.producers.begin(producer, sequence, context.now_ms) {
-                    Ok(None) => {}
-                    Ok(Some(recorded)) => return Reply::Written(recorded),
-                    Err(refusal) => return Reply::Refused(refusal),
-                }
-                let outcomes = operations
-                    .into_iter()
-                    .map(|(row, operation)| self.add(row, operation, context));
-                let outcomes = Outcomes::new(outcomes);
-                self.producers.record(producer, sequence, outcomes.clone());
-                Reply::Written(outcomes)
+                self.write(producer, sequence, operations, context)
             }
             Request::Take { worker, lease_ms, rows_max, bytes_max, error } => {
-                self.record_error(error, context.now_ms);
-                self.producers.remove_idle(context.now_ms);
-                match self.grant_lease(worker, lease_ms, context) {
-                    Ok(token) => self.take(token, rows_max, bytes_max, context),
+                match self.grant_lease(worker, lease_ms, error, context) {
+                    Ok(token) => {
+                        let reply = self.take(token, rows_max, bytes_max, context);
+                        self.refuse_version_2(context.now_ms).map_or(reply, Reply::Refused)
+                    }
                     Err(until_ms) => Reply::Busy { until_ms },
                 }
             }
@@ -138,7 +149,26 @@ impl Bucket {
         !has_lease && !has_rows && self.producers.are_idle(now_ms)
     }
 
-    fn add(&mut self, row: Row<'_>, operation: Operation<'_>, context: &Context) -> Outcome {
+    fn write<'a>(
+        &mut self,
+        producer: ProducerId,
+        sequence: u64,
+        operations: Vec<(Row<'_>, impl Into<OperationV2<'a>>)>,
+        context: &Context,
+    ) -> Reply {
+        match self.producers.begin(producer, sequence, context.now_ms) {
+            Ok(None) => {}
+            Ok(Some(recorded)) => return Reply::Written(recorded),
+            Err(refusal) => return Reply::Refused(refusal),
+        }
+        let outcomes =
+            operations.into_iter().map(|(row, operation)| self.add(row, operation.into(), context));
+        let outcomes = Outcomes::new(outcomes);
+        self.producers.record(producer, sequence, outcomes.clone());
+        Reply::Written(outcomes)
+    }
+
+    fn add(&mut self, row: Row<'_>, operation: OperationV2<'_>, context: &Context) -> Outcome {
         let mut new_row_bytes = row_bytes(row.as_bytes());
         if let Some(pending) = self.rows.get_mut(row.as_bytes()) {
             if let Some(merged) = pending.changes.merge_in_place(&operation) {
@@ -146,11 +176,11 @@ impl Bucket {
             }
             new_row_bytes = 0;
         }
-        if operation.is_too_deep() {
+        if matches!(&operation, OperationV2::V1(operation) if operation.is_too_deep()) {
             return Outcome::Invalid;
         }
-        let change = Change::new(operation, context.now_ms);
-        let change_bytes = change.memory_bytes();
+        let (change, extension) = operation.into_change(context.now_ms);
+        let change_bytes = change.memory_bytes() + extension.memory_bytes();
         if change_bytes > OPERATION_BYTES_MAX {
             return Outcome::Invalid;
         }
@@ -169,7 +199,7 @@ impl Bucket {
             }
         });
         let is_replaced = |change: &Change| matches!(change, Change::Update(_) | Change::Put(_));
-        let moves_to_end = match (&change, pending.changes.as_slice()) {
+        let moves_to_end = match (&change, pending.changes.without_factors()) {
             // It must follow the deletions of the rows that refer to this one.
             (Change::Delete, earlier) => earlier.iter().all(is_replaced),
             // Otherwise an earlier deletion of its parent would cascade to the new row.
@@ -181,7 +211,7 @@ impl Bucket {
             pending.order = self.rows_added;
         }
         let before = pending.changes.memory_bytes();
-        let merged = pending.changes.push(change);
+        let merged = pending.changes.push(change, extension);
         self.bytes = self.bytes + new_row_bytes + pending.changes.memory_bytes() - before;
         pending.count(merged)
     }
@@ -191,8 +221,11 @@ impl Bucket {
         &mut self,
         worker: WorkerId,
         lease_ms: u64,
+        error: &str,
         context: &Context,
     ) -> Result<WorkerToken, u64> {
+        self.record_error(error, context.now_ms);
+        self.producers.remove_idle(context.now_ms);
         let until_ms = context.now_ms.saturating_add(lease_ms.min(LEASE_MS_MAX));
         let token = match self.lease {
             // An expired lease can be renewed: nobody else got one.
@@ -229,6 +262,18 @@ impl Bucket {
         Reply::Batch(Batch { token, number: *number, rows: Arc::clone(rows) })
     }
 
+    /// Ends the lease if its worker may be unable to decode the frozen batch. Otherwise it would renew the lease for ever,
+    /// and no newer worker could write the batch.
+    fn refuse_version_2(&mut self, now_ms: u64) -> Option<Refusal> {
+        let (_, rows) = self.frozen.as_ref()?;
+        let since_ms = rows.iter().find(|row| row.changes.needs_version_2())?.since_ms;
+        self.lease = None;
+        if now_ms.saturating_sub(since_ms) >= NEWER_WORKER_WAIT_MS {
+            self.record_error(NEWER_WORKER_NEEDED, now_ms);
+        }
+        Some(Refusal::UnknownBatch)
+    }
+
     fn freeze(&mut self, rows_max: usize, bytes_max: usize, now_ms: u64) -> Vec<BatchRow> {
         let due = self.rows.iter().filter(|(_, pending)| pending.changes.due_ms() <= now_ms);
         let mut due: Vec<_> = due.map(|(row, pending)| (pending.order, row)).collect();
@@ -250,7 +295,7 @@ impl Bucket {
             } else {
                 // The rest is a row of its own. How many operations were merged into it is unknown.
                 self.bytes += self::row_bytes(&row);
-                pending.operations_count = pending.changes.as_slice().len() as u64;
+                pending.operations_count = pending.changes.iter().len() as u64;
                 operations_count = operations_count.saturating_sub(pending.operations_count).max(1);
             }
             rows.push(BatchRow {

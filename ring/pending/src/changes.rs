@@ -1,12 +1,16 @@
 //! Merged operations of one row: a short sequence with the same result as all operations one by one.
 
 use std::collections::BTreeMap;
+use std::mem;
+use std::sync::LazyLock;
 
 use crate::codec::{InvalidEncoding, Reader, put_count, put_u64};
+use crate::extension::Extension;
 use crate::operation::{identifier, put_identifier};
 use crate::sizes::{CHANGE_BYTES, NAME_BYTES, heap_bytes};
 use crate::{
-    ApplyError, ColumnChange, ColumnOperation, Identifier, MergeError, Operation, Statement, Value,
+    ApplyError, ColumnChange, ColumnOperation, Factors, Identifier, MergeError, Operation,
+    OperationV2, Statement, Value,
 };
 
 /// Changes of different columns, ordered by name.
@@ -37,30 +41,58 @@ pub enum Change {
 
 /// The merged operations of one row, in order. Between two statements there are at most two changes.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Changes(Vec<Change>);
+pub struct Changes {
+    changes: Vec<Change>,
+    /// One for each change, without the empty ones at the end. So most rows have none.
+    extensions: Vec<Extension>,
+}
+
+/// Stands for changes with factors in [`Changes::as_slice`].
+static NOT_A_SLICE: LazyLock<Change> = LazyLock::new(|| {
+    let sql = "multiplications need a sink that uses Changes::iter".to_owned();
+    Change::Statement { statement: Statement { sql, parameters: Vec::new() }, due_ms: 0 }
+});
 
 impl Changes {
-    /// The changes, in order.
+    /// The changes, in order, each with the factors of its columns.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&Change, &Factors)> {
+        self.extended().map(|(change, extension)| (change, &extension.factors))
+    }
+
+    /// The changes, in order, unless they have a multiplication: use [`Self::iter`]. Then it is one statement that every
+    /// database rejects, so that a sink that knows no factors cannot write a wrong number.
     #[must_use]
     pub fn as_slice(&self) -> &[Change] {
-        &self.0
+        if self.has_multiplication() { std::slice::from_ref(&*NOT_A_SLICE) } else { &self.changes }
+    }
+
+    /// Returns true if a column has a factor.
+    #[must_use]
+    pub fn has_multiplication(&self) -> bool {
+        self.extensions.iter().any(|extension| !extension.factors.is_empty())
     }
 
     /// Returns true if there is no change.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.changes.is_empty()
     }
 
     /// Merges the next operation. `now_ms`: the current time, from which a delay counts.
     ///
     /// # Errors
     /// The operation does not fit the previous ones. It has no effect.
-    pub fn merge(&mut self, operation: Operation<'_>, now_ms: u64) -> Result<(), MergeError> {
+    pub fn merge<'a>(
+        &mut self,
+        operation: impl Into<OperationV2<'a>>,
+        now_ms: u64,
+    ) -> Result<(), MergeError> {
+        let operation = operation.into();
         if let Some(merged) = self.merge_in_place(&operation) {
             return merged;
         }
-        self.push(Change::new(operation, now_ms))
+        let (change, extension) = operation.into_change(now_ms);
+        self.push(change, extension)
     }
 
     /// Appends the changes that were merged after these.
@@ -69,8 +101,9 @@ impl Changes {
     /// They do not fit these changes. Nothing is appended.
     pub fn append(&mut self, later: Self) -> Result<(), MergeError> {
         let mut merged = self.clone();
-        for change in later.0 {
-            merged.push(change)?;
+        let mut extensions = later.extensions.into_iter();
+        for change in later.changes {
+            merged.push(change, extensions.next().unwrap_or_default())?;
         }
         *self = merged;
         Ok(())
@@ -79,21 +112,39 @@ impl Changes {
     /// The content of the row after these changes; `None` is a row that does not exist. See [`Change::apply_to`].
     ///
     /// # Errors
-    /// The database would reject the changes, or the effect of a statement is unknown.
+    /// The database would reject the changes, or there is a statement without a
+    /// [value](OperationV2::StatementWithValue), whose effect is unknown.
     pub fn apply_to(&self, content: Option<RowContent>) -> Result<Option<RowContent>, ApplyError> {
-        self.0.iter().try_fold(content, |content, change| change.apply_to(content))
+        self.extended().try_fold(content, |content, (change, Extension { factors, effect })| {
+            effect.as_ref().unwrap_or(change).apply_with(factors, content)
+        })
+    }
+
+    /// Returns true if workers of releases without cluster version 2 cannot decode these changes.
+    pub(crate) fn needs_version_2(&self) -> bool {
+        !self.extensions.is_empty()
+    }
+
+    pub(crate) fn without_factors(&self) -> &[Change] {
+        &self.changes
+    }
+
+    fn extended(&self) -> impl ExactSizeIterator<Item = (&Change, &Extension)> {
+        let extension = |at: usize| self.extensions.get(at).unwrap_or(Extension::NONE);
+        self.changes.iter().enumerate().map(move |(at, change)| (change, extension(at)))
     }
 
     /// Merges an addition to a counter that has a pending change, without allocating. The memory use stays the same.
     pub(crate) fn merge_in_place(
         &mut self,
-        operation: &Operation<'_>,
+        operation: &OperationV2<'_>,
     ) -> Option<Result<(), MergeError>> {
-        let Operation::Column { column, operation: ColumnOperation::Add(amount) } = operation
+        let OperationV2::V1(Operation::Column { column, operation: ColumnOperation::Add(amount) }) =
+            operation
         else {
             return None;
         };
-        let (Change::Update(columns) | Change::Put(columns)) = self.0.last_mut()? else {
+        let (Change::Update(columns) | Change::Put(columns)) = self.changes.last_mut()? else {
             return None;
         };
         let (_, change) = columns.iter_mut().find(|(name, _)| name == column)?;
@@ -104,65 +155,118 @@ impl Changes {
     }
 
     /// Merges the next change. An error may leave a part of the columns merged if there are several.
-    pub(crate) fn push(&mut self, change: Change) -> Result<(), MergeError> {
-        match (self.0.last_mut(), change) {
+    pub(crate) fn push(&mut self, change: Change, extension: Extension) -> Result<(), MergeError> {
+        let last = self.changes.len().saturating_sub(1);
+        match (self.changes.last_mut(), change) {
             (Some(Change::Update(columns)), Change::Update(later))
             | (Some(Change::Put(columns)), Change::Update(later) | Change::Put(later)) => {
-                merge_columns(columns, later)?;
+                let mut own = self.extensions.get_mut(last).map(mem::take).unwrap_or_default();
+                let merged = merge_columns(columns, &mut own.factors, later, &extension.factors);
+                self.set_last_extension(own);
+                merged?;
                 self.drop_overwritten();
             }
             // The row does not exist.
             (Some(Change::Delete), Change::Update(_)) => {}
             (_, Change::Delete) => {
                 let is_statement = |change: &Change| matches!(change, Change::Statement { .. });
-                let kept = self.0.iter().rposition(is_statement).map_or(0, |last| last + 1);
-                self.0.truncate(kept);
-                self.0.push(Change::Delete);
+                let kept = self.changes.iter().rposition(is_statement).map_or(0, |last| last + 1);
+                self.changes.truncate(kept);
+                self.extensions.truncate(kept);
+                self.changes.push(Change::Delete);
             }
             (_, change) => {
-                if self.0.is_empty() {
+                if self.changes.is_empty() {
                     // Most rows have one change only.
-                    self.0.reserve_exact(1);
+                    self.changes.reserve_exact(1);
                 }
-                self.0.push(change);
+                self.changes.push(change);
+                self.set_last_extension(extension);
                 self.drop_overwritten();
             }
         }
+        self.trim_extensions();
         Ok(())
+    }
+
+    /// Sets the extension of the last change, which has none or an empty one.
+    fn set_last_extension(&mut self, extension: Extension) {
+        if !extension.is_empty() {
+            self.extensions.resize_with(self.changes.len() - 1, Extension::default);
+            self.extensions.push(extension);
+        }
+    }
+
+    fn trim_extensions(&mut self) {
+        while self.extensions.pop_if(|extension| extension.is_empty()).is_some() {}
     }
 
     /// Removes the columns of an update that the following `Put` overwrites.
     fn drop_overwritten(&mut self) {
-        let [.., Change::Update(columns), Change::Put(later)] = &mut *self.0 else { return };
+        let update = self.changes.len().saturating_sub(2);
+        let [.., Change::Update(columns), Change::Put(later)] = &mut *self.changes else { return };
         columns.retain(|(name, _)| !find(later, name).is_ok_and(|at| later[at].1.is_absolute()));
+        if let Some(extension) = self.extensions.get_mut(update) {
+            extension.factors.retain(columns);
+            if columns.is_empty() {
+                self.extensions.remove(update);
+            }
+        }
         if columns.is_empty() {
-            self.0.remove(self.0.len() - 2);
+            self.changes.remove(update);
         }
     }
 
     /// Splits off the changes that are due. Those after a statement wait for it.
     pub(crate) fn take_due(&mut self, now_ms: u64) -> Self {
-        let due = self.0.iter().position(|change| change.due_ms() > now_ms).unwrap_or(self.0.len());
-        let later = self.0.split_off(due);
-        Self(std::mem::replace(&mut self.0, later))
+        let first_later = self.changes.iter().position(|change| change.due_ms() > now_ms);
+        let count = first_later.unwrap_or(self.changes.len());
+        let changes = self.changes.split_off(count);
+        let extensions = self.extensions.split_off(count.min(self.extensions.len()));
+        self.trim_extensions();
+        mem::replace(self, Self { changes, extensions })
     }
 
     /// The time at which the first change is due; 0 if it is not delayed.
     pub(crate) fn due_ms(&self) -> u64 {
-        self.0.first().map_or(0, Change::due_ms)
+        self.changes.first().map_or(0, Change::due_ms)
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.0.iter().map(Change::memory_bytes).sum()
+        let extensions = self.extensions.iter().map(Extension::memory_bytes);
+        self.changes.iter().map(Change::memory_bytes).chain(extensions).sum()
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        put_count(out, self.0.len());
-        self.0.iter().for_each(|change| change.encode(out));
+        put_count(out, self.changes.len());
+        for (change, extension) in self.extended() {
+            if extension.is_empty() {
+                change.encode(out);
+            } else {
+                out.push(EXTENDED);
+                change.encode(out);
+                extension.encode(out);
+            }
+        }
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, InvalidEncoding> {
-        reader.list(Change::decode).map(Self)
+        let mut decoded = Self::default();
+        reader.list(|reader| {
+            let is_extended = reader.0.first() == Some(&EXTENDED);
+            reader.take(usize::from(is_extended))?;
+            let change = Change::decode(reader)?;
+            let extension = if is_extended {
+                Extension::decode(reader, &change)?
+            } else {
+                Extension::default()
+            };
+            decoded.changes.push(change);
+            decoded.set_last_extension(extension);
+            Ok(())
+        })?;
+        decoded.changes.shrink_to_fit();
+        Ok(decoded)
     }
 }
 
@@ -170,6 +274,8 @@ const UPDATE: u8 = 0;
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
 const STATEMENT: u8 = 3;
+/// Precedes a change that is followed by its [`Extension`].
+const EXTENDED: u8 = 4;
 
 impl Change {
     pub(crate) fn new(operation: Operation<'_>, now_ms: u64) -> Self {
@@ -203,6 +309,14 @@ impl Change {
     /// # Errors
     /// The database would reject the change, or this is a statement, whose effect is unknown.
     pub fn apply_to(&self, content: Option<RowContent>) -> Result<Option<RowContent>, ApplyError> {
+        self.apply_with(&Factors::default(), content)
+    }
+
+    fn apply_with(
+        &self,
+        factors: &Factors,
+        content: Option<RowContent>,
+    ) -> Result<Option<RowContent>, ApplyError> {
         let (columns, mut content) = match (self, content) {
             (Self::Update(_), None) | (Self::Delete, _) => return Ok(None),
             (Self::Update(columns), Some(content)) => (columns, content),
@@ -210,7 +324,8 @@ impl Change {
             (Self::Statement { .. }, _) => return Err(ApplyError::Statement),
         };
         for (name, change) in columns {
-            let value = change.apply_to(content.get(name.as_str()).unwrap_or(&Value::Null))?;
+            let current = content.get(name.as_str()).unwrap_or(&Value::Null);
+            let value = factors.apply_to(name, change, current)?;
             content.insert(name.as_str().to_owned(), value);
         }
         Ok(Some(content))
@@ -237,7 +352,7 @@ impl Change {
             }
     }
 
-    fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Self::Update(columns) => encode_columns(out, UPDATE, columns),
             Self::Put(columns) => encode_columns(out, PUT, columns),
@@ -250,7 +365,7 @@ impl Change {
         }
     }
 
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, InvalidEncoding> {
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, InvalidEncoding> {
         Ok(match reader.byte()? {
             UPDATE => Self::Update(decode_columns(reader)?),
             PUT => Self::Put(decode_columns(reader)?),
@@ -268,11 +383,20 @@ fn find(columns: &Columns, name: &Identifier<'_>) -> Result<usize, usize> {
     columns.binary_search_by(|(other, _)| other.as_str().cmp(name.as_str()))
 }
 
-fn merge_columns(columns: &mut Columns, later: Columns) -> Result<(), MergeError> {
+fn merge_columns(
+    columns: &mut Columns,
+    factors: &mut Factors,
+    later: Columns,
+    later_factors: &Factors,
+) -> Result<(), MergeError> {
     for (name, change) in later {
+        let factor = later_factors.of(&name);
         match find(columns, &name) {
-            Ok(at) => columns[at].1.merge(change)?,
-            Err(at) => columns.insert(at, (name, change)),
+            Ok(at) => factors.merge(&mut columns[at], change, factor)?,
+            Err(at) => {
+                factors.set(&name, factor.unwrap_or(1));
+                columns.insert(at, (name, change));
+            }
         }
     }
     Ok(())

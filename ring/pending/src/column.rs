@@ -16,7 +16,7 @@ use crate::{ColumnOperation, Json, Value};
 pub enum ColumnChange {
     /// Replaces the value.
     Set(Value),
-    /// Adds to an integer; `NULL` counts as 0.
+    /// Adds to an integer; `NULL` counts as 0. It is multiplied before if it has a [factor](crate::Factors).
     Add(i64),
     /// Changes a JSON array.
     List(Box<ListChange>),

@@ -1,7 +1,7 @@
 //! Fuzz target: invariants that must hold for arbitrary bytes as requests, queries, replies, answers and buckets. For
 //! tests and fuzzers only.
 
-use crate::{Answer, Bucket, Context, Query, Reply, Request};
+use crate::{Answer, Bucket, Context, Query, Reply, RequestV2};
 
 const BYTES_MAX: usize = 8 << 10;
 
@@ -16,7 +16,7 @@ pub fn pending(input: &[u8]) {
         records.next().and_then(|record| Bucket::decode(record).ok()).unwrap_or_default();
     check_bucket(&bucket);
     for (step, record) in (1..).zip(records) {
-        if let Ok(request) = Request::decode(record) {
+        if let Ok(request) = RequestV2::decode(record) {
             check_round_trip(record, reencode_request);
             let context =
                 Context { now_ms: step * 10_000, version: (1 << 40) + step, bytes_max: BYTES_MAX };
@@ -51,7 +51,7 @@ fn encoded(encode: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
 }
 
 fn reencode_request(bytes: &[u8]) -> Option<Vec<u8>> {
-    Request::decode(bytes).ok().map(|request| encoded(|out| request.encode(out)))
+    RequestV2::decode(bytes).ok().map(|request| encoded(|out| request.encode(out)))
 }
 
 fn reencode_query(bytes: &[u8]) -> Option<Vec<u8>> {
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
     use crate::{
         BatchNumber, ColumnOperation, DeadLetterId, DeadLetterSelection, Identifier, Json,
-        Operation, ProducerId, Row, Statement, Value, WorkerId, WorkerToken,
+        Operation, OperationV2, ProducerId, Request, Row, Statement, Value, WorkerId, WorkerToken,
     };
 
     /// Version of the first request.
@@ -146,9 +146,23 @@ mod tests {
             Request::Release { token },
             Request::Drop(DeadLetterSelection::All),
         ];
+        let column = Identifier::new("likes").unwrap();
+        let statement = Statement { sql: "SELECT ?".to_owned(), parameters: vec![1.into()] };
+        let columns = vec![(column.clone(), 2.into())];
+        let operations = [
+            OperationV2::Multiply { column, factor: -3 },
+            OperationV2::StatementWithValue { statement, delay_ms: 0, columns },
+        ];
+        let other = Row::new("posts", [("id", 18)]).unwrap();
+        let operations = operations.map(|operation| (other.clone(), operation)).into();
+        let version_2 = [
+            RequestV2::Write { producer, sequence: 3, operations },
+            RequestV2::Take { worker: WorkerId(8), lease_ms: 100, rows_max: 9, error: "" },
+        ];
+        let requests: Vec<_> = requests.into_iter().map(RequestV2::V1).chain(version_2).collect();
         let queries =
             [Query::Row(row), Query::DeadLetters { after: DeadLetterId(0) }, Query::Statistics];
-        let encode = |request: &Request<'_>| encoded(|out| request.encode(out));
+        let encode = |request: &RequestV2<'_>| encoded(|out| request.encode(out));
         let mut records: Vec<_> = requests.iter().map(encode).collect();
         let mut bucket = Bucket::default();
         let (mut buckets, mut replies) = (Vec::new(), Vec::new());

@@ -6,6 +6,7 @@
 //!
 //! - [`Changes`] are the merged operations of one row: 1,000 times `Add(1)` is one `Add(1000)`.
 //! - [`Bucket`] is the state machine of one bucket. A [`Request`] is a logged step; a [`Query`] reads.
+//! - [`RequestV2`] adds what needs cluster version 2, such as multiplications.
 //!
 //! **Guarantee.** Each accepted operation is in exactly one batch or dead letter until it is confirmed or dropped. For
 //! this, a producer numbers its requests, and repeats the last one until it has a reply. A worker writes a batch and its
@@ -16,6 +17,7 @@ mod bucket_name;
 mod changes;
 mod codec;
 mod column;
+mod extension;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod identifier;
@@ -28,12 +30,14 @@ mod request;
 mod row;
 mod sizes;
 mod value;
+mod version_2;
 
 pub use bucket::{Bucket, Context, ERROR_BYTES_MAX, LEASE_MS_MAX};
 pub use bucket_name::{BucketName, InvalidBucketName, QUEUE_BYTES_MAX};
 pub use changes::{Change, Changes, Columns, RowContent};
 pub use codec::InvalidEncoding;
 pub use column::{ApplyError, ColumnChange, ListChange, MapChange, MergeError};
+pub use extension::Factors;
 pub use identifier::{IDENTIFIER_BYTES_MAX, Identifier, InvalidIdentifier};
 pub use json::{InvalidJson, JSON_DEPTH_MAX, Json};
 pub use operation::{ColumnOperation, OPERATION_BYTES_MAX, Operation, Statement};
@@ -48,3 +52,4 @@ pub use request::{
 };
 pub use row::{BucketNumber, InvalidRow, KEY_COLUMNS_MAX, ROW_BYTES_MAX, Row};
 pub use value::Value;
+pub use version_2::{OperationV2, RequestV2};

@@ -101,11 +101,7 @@ impl<'a> Operation<'a> {
             }
             Self::Put(columns) => {
                 out.push(PUT);
-                put_count(out, columns.len());
-                for (column, value) in columns {
-                    put_identifier(out, column);
-                    value.encode(out);
-                }
+                put_values(out, columns);
             }
             Self::Delete => out.push(DELETE),
             Self::Statement { statement, delay_ms } => {
@@ -116,11 +112,9 @@ impl<'a> Operation<'a> {
         }
     }
 
-    pub(crate) fn decode(reader: &mut Reader<'a>) -> Result<Self, InvalidEncoding> {
-        Ok(match reader.byte()? {
-            PUT => {
-                Self::Put(reader.list(|reader| Ok((identifier(reader)?, Value::decode(reader)?)))?)
-            }
+    pub(crate) fn decode(tag: u8, reader: &mut Reader<'a>) -> Result<Self, InvalidEncoding> {
+        Ok(match tag {
+            PUT => Self::Put(values(reader)?),
             DELETE => Self::Delete,
             STATEMENT => {
                 let delay_ms = reader.u64()?;
@@ -195,6 +189,20 @@ impl Statement {
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, InvalidEncoding> {
         Ok(Self { sql: reader.text()?.to_owned(), parameters: reader.list(Value::decode)? })
     }
+}
+
+pub(crate) fn put_values(out: &mut Vec<u8>, columns: &[(Identifier<'_>, Value)]) {
+    put_count(out, columns.len());
+    for (column, value) in columns {
+        put_identifier(out, column);
+        value.encode(out);
+    }
+}
+
+pub(crate) fn values<'a>(
+    reader: &mut Reader<'a>,
+) -> Result<Vec<(Identifier<'a>, Value)>, InvalidEncoding> {
+    reader.list(|reader| Ok((identifier(reader)?, Value::decode(reader)?)))
 }
 
 pub(crate) fn put_identifier(out: &mut Vec<u8>, name: &Identifier<'_>) {

@@ -65,6 +65,8 @@ pub enum Refusal {
     LeaseLost,
     /// No such batch was frozen. If the database has it, then the quorum was lost, and its operations may be written
     /// again with another number.
+    ///
+    /// As the reply to [`Request::Take`](crate::Request::Take): the batch needs [`RequestV2::Take`](crate::RequestV2::Take).
     #[error("unknown batch")]
     UnknownBatch,
 }
@@ -74,7 +76,7 @@ pub enum Refusal {
 pub enum Outcome {
     /// It is pending, and will be written.
     Accepted,
-    /// The sum of the pending additions to the counter would exceed `i64`. No effect.
+    /// The pending additions to the counter, or its pending factors, would exceed `i64`. No effect.
     Overflow,
     /// The memory limit is reached. No effect. Additions to a counter that has pending changes do not need memory, and
     /// are still accepted.

@@ -48,6 +48,9 @@ pub enum Request<'a> {
     },
     /// Gets or renews the lease on the bucket, and freezes the next batch if there is none → `Batch`, `Empty` or `Busy`.
     /// Between two batches, a worker with a higher id replaces another one.
+    ///
+    /// If the batch needs cluster version 2, the reply is [`Refusal::UnknownBatch`](crate::Refusal::UnknownBatch), and the
+    /// worker has no lease: see [`RequestV2::Take`](crate::RequestV2::Take).
     Take {
         /// The worker.
         worker: WorkerId,
@@ -103,8 +106,8 @@ pub enum DeadLetterSelection {
 }
 
 const REGISTER: u8 = 0;
-const WRITE: u8 = 1;
-const TAKE: u8 = 2;
+pub(crate) const WRITE: u8 = 1;
+pub(crate) const TAKE: u8 = 2;
 const CONFIRM: u8 = 3;
 const REJECT: u8 = 4;
 const RELEASE: u8 = 5;
@@ -118,14 +121,7 @@ impl<'a> Request<'a> {
         match self {
             Self::Register => out.push(REGISTER),
             Self::Write { producer, sequence, operations } => {
-                out.push(WRITE);
-                put_u64(out, producer.0);
-                put_u64(out, *sequence);
-                put_count(out, operations.len());
-                for (row, operation) in operations {
-                    put_bytes(out, row.as_bytes());
-                    operation.encode(out);
-                }
+                encode_write(out, *producer, *sequence, operations, Operation::encode);
             }
             Self::Take { worker, lease_ms, rows_max, bytes_max, error } => {
                 out.push(TAKE);
@@ -175,11 +171,8 @@ impl<'a> Request<'a> {
             REGISTER => Self::Register,
             WRITE => {
                 let (producer, sequence) = (ProducerId(reader.u64()?), reader.u64()?);
-                let operations =
-                    reader.list(|reader| Ok((Row::decode(reader)?, Operation::decode(reader)?)))?;
-                if operations.len() > OPERATIONS_MAX {
-                    return Err(InvalidEncoding("too many operations"));
-                }
+                let operation = |reader: &mut Reader<'a>| Operation::decode(reader.byte()?, reader);
+                let operations = decode_operations(&mut reader, operation)?;
                 Self::Write { producer, sequence, operations }
             }
             TAKE => Self::Take {
@@ -207,6 +200,34 @@ impl<'a> Request<'a> {
         reader.finish()?;
         Ok(request)
     }
+}
+
+pub(crate) fn encode_write<O>(
+    out: &mut Vec<u8>,
+    producer: ProducerId,
+    sequence: u64,
+    operations: &[(Row<'_>, O)],
+    encode: impl Fn(&O, &mut Vec<u8>),
+) {
+    out.push(WRITE);
+    put_u64(out, producer.0);
+    put_u64(out, sequence);
+    put_count(out, operations.len());
+    for (row, operation) in operations {
+        put_bytes(out, row.as_bytes());
+        encode(operation, out);
+    }
+}
+
+pub(crate) fn decode_operations<'a, O>(
+    reader: &mut Reader<'a>,
+    decode: impl Fn(&mut Reader<'a>) -> Result<O, InvalidEncoding>,
+) -> Result<Vec<(Row<'a>, O)>, InvalidEncoding> {
+    let operations = reader.list(|reader| Ok((Row::decode(reader)?, decode(reader)?)))?;
+    if operations.len() > OPERATIONS_MAX {
+        return Err(InvalidEncoding("too many operations"));
+    }
+    Ok(operations)
 }
 
 /// Versions are never 0, so 0 stands for all.

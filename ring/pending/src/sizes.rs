@@ -13,6 +13,8 @@ pub(crate) const COLUMN_CHANGE_BYTES: usize = 32;
 pub(crate) const LIST_CHANGE_BYTES: usize = 80;
 pub(crate) const MAP_CHANGE_BYTES: usize = 56;
 pub(crate) const CHANGE_BYTES: usize = 56;
+/// A factor with the name of its column.
+pub(crate) const FACTOR_BYTES: usize = 32;
 pub(crate) const BATCH_ROW_BYTES: usize = 72;
 pub(crate) const DEAD_LETTER_BYTES: usize = 112;
 /// A producer with its id.

@@ -13,7 +13,7 @@ pub(super) struct AllowList {
 impl AllowList {
     /// Returns the reason for which a row must not be written.
     pub(super) fn check(&self, row: &BatchRow) -> Result<(), String> {
-        for change in row.changes.as_slice() {
+        for (change, _) in row.changes.iter() {
             match change {
                 Change::Update(_) | Change::Put(_) | Change::Delete => {
                     if !self.tables.contains(row.row.table()) {

@@ -26,7 +26,7 @@ parsers! { request;
 
 fn pending(request: Request<'_>) -> Parsed<'_> {
     let (bucket, encoded) = (bucket_name(request.word(1))?, request.word(2));
-    if scatterhoard_pending::Request::decode(encoded).is_err() {
+    if scatterhoard_pending::RequestV2::decode(encoded).is_err() {
         return Err(CommandError::PendingRequest);
     }
     write(Write::UpdatePending { bucket, request: encoded, bytes_max: PENDING_BUCKET_BYTES_MAX })

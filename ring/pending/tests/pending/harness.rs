@@ -2,7 +2,7 @@
 
 use scatterhoard_pending::{
     Answer, Batch, Bucket, Context, Identifier, Json, Operation, Outcome, ProducerId, Query, Reply,
-    Request, Row, Statistics, WorkerId,
+    Request, RequestV2, Row, Statistics, WorkerId,
 };
 
 pub(crate) struct Harness {
@@ -17,7 +17,7 @@ impl Harness {
         Self { bucket: Bucket::default(), now_ms: 1_000_000, version: 0, bytes_max: 256 << 10 }
     }
 
-    pub(crate) fn apply(&mut self, request: Request<'_>) -> Reply {
+    pub(crate) fn apply<'a>(&mut self, request: impl Into<RequestV2<'a>>) -> Reply {
         self.version += 1;
         let context =
             Context { now_ms: self.now_ms, version: self.version, bytes_max: self.bytes_max };

@@ -8,4 +8,5 @@ mod model;
 mod operations;
 mod random;
 mod values;
+mod version_2;
 mod world;
