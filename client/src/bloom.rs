@@ -1,7 +1,8 @@
 //! Bloom filter guard: avoids loads of items that do not exist in the source.
 //!
 //! A [`BloomGuard`] checks in a Bloom filter of the cluster (`BF.MEXISTS`) if an item may exist. *No* is
-//! certain, and avoids a request to the source; *yes* may be wrong, at the error rate of the filter.
+//! certain, and avoids a request to the source; *yes* may be wrong, at the error rate of the filter. Its
+//! items are bytes. A cache needs a [`KeyGuard`], whose items are its keys.
 //!
 //! ```no_run
 //! # async fn store(user: &str) {}
@@ -74,12 +75,14 @@ use futures_util::future::BoxFuture;
 use crate::level::{MonotonicNanos, Validator};
 use crate::{Clock, Cluster, Command, Error, Value};
 
+mod key_guard;
 mod negative_cache;
 #[cfg(any(test, feature = "suite"))]
 pub mod suite;
 #[cfg(test)]
 mod tests;
 
+pub use key_guard::KeyGuard;
 use negative_cache::NegativeCache;
 
 /// Marker items of a sealed filter.

@@ -43,6 +43,11 @@
 //! If keys are lost, running generators lease another worker id in the same way, and issue no ids in the
 //! meantime.
 //!
+//! **After a partition was recovered** from the loss of its majority, a key may have an older value, which shows a
+//! worker id as free while it is in use. So the first generator that takes a worker id from this partition waits in
+//! the same way. It stores the end of the wait in the key `ids:NAME:recovery:NUMBER`, for all later generators.
+//! Recoveries are visible on the cluster port only, not on the any-key port.
+//!
 //! Redis and Valkey also work as a store; there, a failover that loses an acknowledged write can assign a
 //! range twice.
 
@@ -58,12 +63,14 @@ use tracing::{info, warn};
 use crate::register::{ClusterRegister, Register};
 use crate::{Cluster, Error};
 
+mod conversions;
 mod layout;
 mod lease;
 mod sequence;
 #[cfg(test)]
 mod tests;
 
+pub use conversions::InvalidId;
 pub use layout::{Id, IdEpoch, IdParts, WorkerId};
 
 use layout::Millis;
@@ -104,14 +111,14 @@ impl IdsConfig {
     }
 }
 
-/// Use of a worker id without a key: it was never used, or its key was lost.
+/// Use of a worker id without a key (it was never used, or its key was lost), or with a key that may be outdated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum UnknownNumberPolicy {
     /// Wait for one lease plus a second, the maximum difference of wall clocks: then no other generator uses
     /// it.
     #[default]
     Wait,
-    /// Use it immediately. Only safe if keys were never lost.
+    /// Use it immediately. Only safe if keys and writes were never lost.
     UseAtOnce,
 }
 

@@ -1,5 +1,5 @@
 //! The client library of Scatterhoard: a typed cache with loading ([`Cache`]), commands ([`Cluster`]), locks
-//! ([`lock::Locks`]), ids ([`ids::IdGenerator`]) and Bloom filters ([`bloom::BloomGuard`]).
+//! ([`lock::Locks`]), ids ([`ids::IdGenerator`]) and Bloom filters ([`bloom::KeyGuard`]).
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -37,6 +37,7 @@
 //! | `quick_cache` | | `level::near::Quick`, a faster near level | quick_cache |
 //! | `full` | | all features above | |
 //! | `embedded` | | `embedded::EmbeddedNode`, a cluster node inside the application | all of the server |
+//! | `pending` | | ids as values of columns; `scatterhoard-writes` enables it | |
 //! | `suite` | | conformance tests for your own levels | |
 //!
 //! Needs a tokio runtime. The minimum supported Rust version is the `rust-version` of the manifest; it is

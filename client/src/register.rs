@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use scatterhoard_slots::Slot;
 use tokio::time::Instant;
 
 use crate::{Cluster, Command, Error, Value};
@@ -40,6 +41,16 @@ pub trait Register: Send + Sync + 'static {
         key: &'a [u8],
         swap: CompareAndSet<'a>,
     ) -> BoxFuture<'a, Result<Option<Version>, Error>>;
+
+    /// Identifies the last event in which the store may have lost acknowledged writes of this key, so that the key
+    /// has an older value. Each event has its own number. `None`: there was none, or the store cannot tell.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    fn last_recovery<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Result<Option<u64>, Error>> {
+        let _ = key;
+        std::future::ready(Ok(None)).boxed()
+    }
 
     /// Time of a monotonic clock.
     fn now(&self) -> Instant {
@@ -94,6 +105,12 @@ enum Dialect {
     Script,
 }
 
+/// Attempts to find the generation of a partition while its leader changes.
+const PROBES_COUNT_MAX: usize = 5;
+
+/// The number of a recovery has the generation, followed by the first slot of the partition in five decimal digits.
+const RECOVERY_SLOTS: u64 = 100_000;
+
 /// Number of version digits in front of the value that the script stores. µs since 1970 have 16 digits until
 /// the year 2286, and Lua's numbers represent them exactly.
 const VERSION_DIGITS: usize = 16;
@@ -146,6 +163,31 @@ impl ClusterRegister {
         }
     }
 
+    /// A recovery increments the generation of a partition, which its leader reports in `HOARD.PROBE`.
+    async fn last_recovery_now(&self, key: &[u8]) -> Result<Option<u64>, Error> {
+        if self.dialect(key).await? == Dialect::Script {
+            return Ok(None);
+        }
+        let slot = Slot::for_key(key);
+        for _ in 0..PROBES_COUNT_MAX {
+            let probe = Command { slot: Some(slot), ..Command::read("HOARD.PROBE") };
+            let partitions = match self.cluster.run(probe).await {
+                Ok(Value::Array(partitions)) => partitions,
+                Ok(other) => return Err(other.unexpected("partitions")),
+                // The any-key port has no probes.
+                Err(Error::Refused { code, .. }) if code == "ERR" => return Ok(None),
+                Err(error) => return Err(error),
+            };
+            if let Some((first, generation)) = partitions.iter().find_map(|it| leads(it, slot)) {
+                let recovery = u64::from(generation) * RECOVERY_SLOTS + u64::from(first);
+                return Ok((generation > 1).then_some(recovery));
+            }
+            // The node is not the leader any more. A read waits for the new one, and is redirected to it.
+            self.cluster.get(key).await?;
+        }
+        Err(Error::NotDone("the leader of the key keeps changing".to_owned()))
+    }
+
     async fn swap_now(
         &self,
         key: &[u8],
@@ -179,6 +221,21 @@ impl Register for ClusterRegister {
     ) -> BoxFuture<'a, Result<Option<Version>, Error>> {
         self.swap_now(key, swap).boxed()
     }
+
+    fn last_recovery<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Result<Option<u64>, Error>> {
+        self.last_recovery_now(key).boxed()
+    }
+}
+
+/// Returns the first slot and the generation of a partition in the reply to a probe, if it has this slot.
+fn leads(partition: &Value, slot: Slot) -> Option<(u16, u32)> {
+    let Value::Array(fields) = partition else { return None };
+    let [Value::Integer(first), Value::Integer(last), Value::Integer(generation), ..] = fields[..]
+    else {
+        return None;
+    };
+    let found = (u16::try_from(first).ok()?, u32::try_from(generation).ok()?);
+    (first..=last).contains(&slot.number().into()).then_some(found)
 }
 
 fn hoard_swap(key: &[u8], swap: CompareAndSet<'_>) -> Command {

@@ -42,6 +42,7 @@
 //! An increment writes to thread-local memory: about 2 ns. With [`Stats::off`] there is no such cost.
 
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -63,6 +64,8 @@ pub use table::LogTable;
 pub struct Stats {
     cache: Arc<str>,
     counters: Option<ThreadLocal<Counted>>,
+    /// They get the durations of calls. Without the wrapper, `Stats` would not be `UnwindSafe`.
+    handlers: Vec<AssertUnwindSafe<Arc<dyn StatsHandler>>>,
 }
 
 /// Counters of one thread. Only that thread writes them, so a load and a store are sufficient. Aligned so
@@ -133,6 +136,22 @@ pub trait StatsHandler: Send + Sync + 'static {
 
     /// Processes a report. Should be fast: it runs on the runtime of the cache.
     fn report(&self, report: &StatsReport<'_>);
+
+    /// Processes the duration of one call of the source, as soon as it has succeeded or failed. Must be fast: the
+    /// callers of the cache wait for it.
+    fn record(&self, cache: &str, call: SourceCall, duration: Duration) {
+        let _ = (cache, call, duration);
+    }
+}
+
+/// A call of the source of a cache.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SourceCall {
+    /// A loader, for one key or several.
+    Load,
+    /// `store` or `remove` of a [`DataSource`](crate::cache::DataSource).
+    Write,
 }
 
 const PERIOD_MIN: Duration = Duration::from_millis(10);
@@ -141,13 +160,27 @@ impl Stats {
     /// Statistics of the cache with this name.
     #[must_use]
     pub fn of(cache: impl Into<Arc<str>>) -> Self {
-        Self { cache: cache.into(), counters: Some(ThreadLocal::new()) }
+        Self { cache: cache.into(), counters: Some(ThreadLocal::new()), handlers: Vec::new() }
     }
 
     /// Disabled statistics: no counts and no reports.
     #[must_use]
     pub fn off() -> Self {
-        Self { cache: "".into(), counters: None }
+        Self { cache: "".into(), counters: None, handlers: Vec::new() }
+    }
+
+    pub(crate) fn with_handlers(self, handlers: Vec<Arc<dyn StatsHandler>>) -> Self {
+        Self { handlers: handlers.into_iter().map(AssertUnwindSafe).collect(), ..self }
+    }
+
+    /// Runs a call of the source, and passes its duration to the handlers.
+    pub(crate) async fn timed<F: Future>(&self, call: SourceCall, future: F) -> F::Output {
+        let started_at = Instant::now();
+        let output = future.await;
+        for handler in &self.handlers {
+            handler.record(&self.cache, call, started_at.elapsed());
+        }
+        output
     }
 
     /// Returns true if the statistics are enabled.

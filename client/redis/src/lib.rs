@@ -36,6 +36,8 @@
 //! - A lost connection invalidates all cached values: values loaded over it would get no invalidations.
 //! - A server that hangs, or a network that loses everything, gives no proof: after the bound no cached value
 //!   is served.
+//! - **`SWAPDB`** sends no invalidations, so cached values of the former database are served without a bound. Restart
+//!   the processes after it, or close their connections (`CLIENT KILL`).
 //! - If the server does not permit `ROLE`, `PING` is sent instead.
 //! - **Failover.** The guarantee covers the state of *that server*. An isolated master that has not yet
 //!   detected its replacement proves its own state: cached values are at most the bound older than the answer

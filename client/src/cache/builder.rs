@@ -21,7 +21,7 @@ use super::settings::CacheSettings;
 use super::single_flight::SingleFlight;
 use super::tag_index::TagIndex;
 use super::{Cache, Key, memory_size};
-use crate::bloom::{BloomGuard, FilterBackend};
+use crate::bloom::{BloomGuard, FilterBackend, KeyGuard};
 use crate::codec::ValueFormat;
 use crate::level::near::{Moka, ThreadCached, Usage};
 use crate::level::{IntoClusterLevel, NearLevel};
@@ -168,30 +168,21 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
     }
 
     /// Avoids loads of keys that do not exist in the source according to a Bloom filter: `get_or_load` then
-    /// returns `None`, and nothing is stored for the key. The items of the filter are keys as written by
-    /// [`Key::name`]: `17`, `ada`.
+    /// returns `None`, and nothing is stored for the key.
     ///
     /// Add a key to the filter before you add it to the source, and seal the filter once all existing keys
-    /// are added; see [`crate::bloom`]. [`SourcedCache::store`](super::SourcedCache::store) adds its key. If the
+    /// are added; see [`KeyGuard`]. [`SourcedCache::store`](super::SourcedCache::store) adds its key. If the
     /// filter is unavailable, values are loaded as without it.
-    ///
-    /// ```no_run
-    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-    /// use scatterhoard_client::bloom::BloomGuard;
-    /// use scatterhoard_client::{Cache, HoardLevel};
-    ///
-    /// let level = HoardLevel::connect("127.0.0.1:7001").await?;
-    /// let guard = BloomGuard::new(level.clone(), "users:exist");
-    /// let users = Cache::<u64, String>::builder("user")
-    ///     .near_bytes(64 << 20)
-    ///     .cluster(level)
-    ///     .bloom_guard(guard.clone())
-    ///     .build()?;
-    /// guard.add("17").await?; // before user 17 is inserted into the database
-    /// # let _ = users;
-    /// # Ok(())
-    /// # }
-    /// ```
+    #[must_use]
+    pub fn key_guard<L: FilterBackend>(mut self, guard: KeyGuard<K, L>) -> Self {
+        self.filter = Some(Arc::new(guard.guard));
+        self
+    }
+
+    /// As [`Self::key_guard`]. The items of the filter must be keys as written by [`Key::name`]: `17`, `ada`.
+    #[deprecated(
+        note = "use `key_guard`: with any other encoding of a key, existing values load as `None`"
+    )]
     #[must_use]
     pub fn bloom_guard<L: FilterBackend>(mut self, guard: BloomGuard<L>) -> Self {
         self.filter = Some(Arc::new(guard));
@@ -370,7 +361,10 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
         if let Some(near) = &self.near {
             near.on_eviction(events.eviction_listener());
         }
-        let stats = if self.has_stats { Stats::of(self.name.as_str()) } else { Stats::off() };
+        let stats = match self.has_stats {
+            true => Stats::of(self.name.as_str()).with_handlers(self.handlers.clone()),
+            false => Stats::off(),
+        };
         let levels = Levels {
             name: self.name,
             stats: Arc::new(stats),

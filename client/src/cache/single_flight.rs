@@ -49,6 +49,7 @@ use super::options::LoadOptions;
 use super::settings::EntryTimes;
 use crate::Clock;
 use crate::level::CachedRef;
+use crate::stats::SourceCall;
 
 /// Pause between refreshes of a stale value while another process loads it, or after a failed load. The stale
 /// value is served in the meantime.
@@ -417,11 +418,11 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
     ) -> Result<T, LoadError> {
         let timeout_max = self.levels.settings.timeout_hard;
         self.levels.stats.loaded();
-        let outcome = run_in_task(
+        let load = run_in_task(
             loader,
             options.timeout_hard.map_or(timeout_max, |timeout| timeout.min(timeout_max)),
-        )
-        .await;
+        );
+        let outcome = self.levels.stats.timed(SourceCall::Load, load).await;
         if outcome.is_err() {
             self.levels.stats.load_failed();
         }

@@ -23,6 +23,7 @@ use super::key::LookupBy;
 use super::options::LoadOptions;
 use super::{Cache, Cached, Key};
 use crate::Error;
+use crate::stats::SourceCall;
 
 /// Data source behind a cache: a database, a service.
 ///
@@ -215,7 +216,8 @@ impl<K: Key, V: Send + Sync + 'static, S: DataSource<K, V>> SourcedCache<K, V, S
     ) -> Result<(), SourceError<S::Error>> {
         let cache = self.clone();
         let task = tokio::spawn(async move {
-            let result = std::panic::AssertUnwindSafe(write).catch_unwind().await;
+            let write = std::panic::AssertUnwindSafe(write).catch_unwind();
+            let result = cache.cache.stats().timed(SourceCall::Write, write).await;
             cache.finish_write(&key, result, after).await
         });
         // A level panicked, or the runtime stopped, after the source write.

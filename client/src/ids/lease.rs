@@ -152,13 +152,54 @@ impl<W: WallClock> WorkerIdLease<W> {
                 if let Some(held) =
                     self.claim(worker_id, Some(&value), free_from.max(floor)).await?
                 {
-                    self.wait_until(free_from).await;
-                    scan.taken = Some(with_range(held, free_from.max(floor)));
+                    scan.taken = Some(self.wait_for_start(held, free_from, floor).await?);
                     return Ok(scan);
                 }
             }
         }
         Ok(scan)
+    }
+
+    /// Waits until a worker id that was free can be used.
+    async fn wait_for_start(
+        &self,
+        mut held: HeldWorkerId,
+        free_from: Millis,
+        floor: Millis,
+    ) -> Result<(HeldWorkerId, IdRange), IdError> {
+        let lost_until = self.end_of_lost_claims(held.worker_id).await?;
+        if lost_until <= free_from {
+            self.wait_until(free_from).await;
+            return Ok(with_range(held, free_from.max(floor)));
+        }
+        // The claim must last beyond the wait.
+        if self.renew_from(&mut held, lost_until).await? == Renewed::Kept
+            && let Later::Taken(held, range) =
+                self.wait_and_renew(Some(held), lost_until, floor).await?
+        {
+            return Ok((held, range));
+        }
+        Err(IdError::NoNumber)
+    }
+
+    /// Time at which all claims on this worker id have ended that the store may have lost. Called after the own claim,
+    /// so that it includes each recovery before this claim.
+    async fn end_of_lost_claims(&self, worker_id: WorkerId) -> Result<Millis, IdError> {
+        let recovery = match self.config.first_use {
+            UnknownNumberPolicy::Wait => self.register.last_recovery(&self.key(worker_id)).await?,
+            UnknownNumberPolicy::UseAtOnce => None,
+        };
+        let Some(recovery) = recovery else { return Ok(Millis::default()) };
+        // Each value of this key was computed after the recovery. If it is lost, too, the next generator waits again.
+        let key = format!("ids:{}:recovery:{recovery}", self.config.name).into_bytes();
+        if let Some(value) = self.register.read(&key).await? {
+            return Ok(self.config.epoch.since(Claim::decode(&value)?.until_unix_millis));
+        }
+        let end = self.now()?.after(self.unknown_wait());
+        let new = self.encode(NO_HOLDER, end);
+        let swap = CompareAndSet { expected: None, new: &new, lives: None };
+        let _others_wait_if_failed = self.register.swap(&key, swap).await;
+        Ok(end)
     }
 
     /// Takes a worker id that becomes free later: one that another generator prepared, or one without a key.
@@ -214,7 +255,11 @@ impl<W: WallClock> WorkerIdLease<W> {
     /// Extends the range of a leased worker id. After an error, the range is unchanged, or the next renewal
     /// detects the change.
     pub(super) async fn renew(&self, held: &mut HeldWorkerId) -> Result<Renewed, IdError> {
-        let until = self.range_end(self.now()?).max(held.until);
+        self.renew_from(held, self.now()?).await
+    }
+
+    async fn renew_from(&self, held: &mut HeldWorkerId, from: Millis) -> Result<Renewed, IdError> {
+        let until = self.range_end(from).max(held.until);
         let new = self.encode(held.holder, until);
         let key = self.key(held.worker_id);
         let sent = self.register.now();

@@ -340,6 +340,52 @@ async fn after_the_loss_of_all_keys_no_worker_id_is_used_twice() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_id_is_issued_twice_after_a_recovery_has_lost_a_claim() {
+    let store: Arc<Store> = Arc::default();
+    let machines: Vec<_> = (1..=3).map(|seed| Machine::of(&store, seed)).collect();
+    machines[0].lease(&config()).await.expect("a number").close().await;
+    let replica = store.replica();
+    let first = machines[0].lease(&config()).await.expect("a number");
+    // It continues for as long as possible, because it does not learn of the recovery.
+    machines[0].process.pause();
+    store.recover_from(replica);
+
+    let second = machines[1].lease(&config()).await.expect("a number");
+    let mut issued = BTreeSet::new();
+    for _ in 0..1000 {
+        let id = second.next().await.expect("an id");
+        assert_eq!(parts(id).number.get(), 3);
+        assert!(first.try_next().into_iter().chain([id]).all(|id| issued.insert(id)), "{id} twice");
+        sleep(Duration::from_millis(20)).await;
+    }
+    let began = Instant::now();
+    machines[2].lease(&config()).await.expect("a number");
+    assert!(began.elapsed() < seconds(1), "one wait counts for all generators");
+}
+
+proptest! {
+    #[test]
+    fn an_id_is_converted_to_numbers_and_ordered_texts(bits in 0_u64..1 << 63, shift in 1..63) {
+        let [id, earlier] = [bits, bits >> shift].map(|bits| Id::from_bits(bits).expect("63 bits"));
+        prop_assert_eq!(Id::try_from(i64::from(id)), Ok(id));
+        prop_assert_eq!(id.to_string().parse(), Ok(id));
+        prop_assert_eq!(Id::from_prefixed(&id.with_prefix("my_feed"), "my_feed"), Ok(id));
+        prop_assert!(earlier.with_prefix("feed") <= id.with_prefix("feed"));
+    }
+}
+
+#[test]
+fn other_texts_and_negative_numbers_are_no_ids() {
+    for text in ["post_1", "feed1", "feeds_1", "1"] {
+        assert_eq!(Id::from_prefixed(text, "feed"), Err(InvalidId::Prefix), "{text}");
+    }
+    for text in ["feed_", "feed_+1", "feed_-1", "feed_1 ", "feed_9223372036854775808"] {
+        assert_eq!(Id::from_prefixed(text, "feed"), Err(InvalidId::Number), "{text}");
+    }
+    assert_eq!(Id::try_from(-1), Err(InvalidId::Number));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_full_millisecond_is_awaited_without_busy_waiting() {
     let store = Arc::default();
     let machine = Machine::of(&store, 1);

@@ -29,10 +29,11 @@ impl Default for Store {
     }
 }
 
-#[derive(Default)]
-struct Keys {
+#[derive(Clone, Default)]
+pub(crate) struct Keys {
     values: BTreeMap<Vec<u8>, (Bytes, Option<Instant>)>,
     last_version: u64,
+    last_recovery: Option<u64>,
 }
 
 /// Fault rates, in requests per thousand.
@@ -75,6 +76,18 @@ impl Store {
 
     pub(crate) fn clear(&self) {
         self.keys.lock().values.clear();
+    }
+
+    /// Returns the state of a replica that gets no further writes.
+    pub(crate) fn replica(&self) -> Keys {
+        self.keys.lock().clone()
+    }
+
+    /// Continues with the values of that replica.
+    pub(crate) fn recover_from(&self, replica: Keys) {
+        let mut keys = self.keys.lock();
+        keys.values = replica.values;
+        keys.last_recovery = Some(keys.last_recovery.unwrap_or(0) + 1);
     }
 
     fn swap(
@@ -212,6 +225,10 @@ impl Register for Process {
         let (key, new) = (key.to_vec(), Bytes::copy_from_slice(swap.new));
         let (expected, lives) = (swap.expected.map(<[u8]>::to_vec), swap.lives);
         self.request(move |store| store.swap(&key, expected.as_deref(), new, lives)).boxed()
+    }
+
+    fn last_recovery<'a>(&'a self, _: &'a [u8]) -> BoxFuture<'a, Result<Option<u64>, Error>> {
+        self.request(|store| store.keys.lock().last_recovery).boxed()
     }
 
     fn now(&self) -> Instant {

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use metrics::{counter, gauge};
+use scatterhoard_metrics::Series;
 
-use super::{ReadCounts, StatsHandler, StatsReport};
+use super::{ReadCounts, SourceCall, StatsHandler, StatsReport};
 
-/// Exports the statistics through the installed recorder of the `metrics` crate, such as one for Prometheus:
+/// Exports the statistics through the installed recorder of the `metrics` crate (0.24 or 0.25), such as one for
+/// Prometheus:
 ///
 /// | name | labels | content |
 /// |---|---|---|
@@ -15,6 +16,7 @@ use super::{ReadCounts, StatsHandler, StatsReport};
 /// | `scatterhoard_cache_degraded_loads_total` | `cache` | loads while the cluster was unavailable |
 /// | `scatterhoard_cache_evictions_total` | `cache` | values evicted because the near level was full |
 /// | `scatterhoard_cache_near_count`, `scatterhoard_cache_near_bytes` | `cache` | usage of the near level |
+/// | `scatterhoard_cache_load_duration_seconds`, `scatterhoard_cache_write_duration_seconds` | `cache` | histograms: see [`SourceCall`] |
 #[derive(Clone, Copy, Debug)]
 pub struct Metrics {
     period: Duration,
@@ -42,23 +44,28 @@ impl StatsHandler for Metrics {
 
     fn report(&self, report: &StatsReport<'_>) {
         let StatsReport { cache, ever, near, .. } = report;
-        let cache = || (*cache).to_owned();
-        let reads = |level: &'static str, reads: ReadCounts| {
-            counter!("scatterhoard_cache_hits_total", "cache" => cache(), "level" => level)
-                .absolute(reads.hits);
-            counter!("scatterhoard_cache_misses_total", "cache" => cache(), "level" => level)
-                .absolute(reads.misses);
+        let reads = |level, reads: ReadCounts| {
+            let labels = [("cache", *cache), ("level", level)];
+            Series("scatterhoard_cache_hits_total", &labels).set_total(reads.hits);
+            Series("scatterhoard_cache_misses_total", &labels).set_total(reads.misses);
         };
         reads("total", ever.total());
         reads("near", ever.near);
         reads("cluster", ever.cluster);
-        counter!("scatterhoard_cache_loads_total", "cache" => cache()).absolute(ever.loads);
-        counter!("scatterhoard_cache_load_failures_total", "cache" => cache())
-            .absolute(ever.load_failures);
-        counter!("scatterhoard_cache_degraded_loads_total", "cache" => cache())
-            .absolute(ever.degraded_loads);
-        counter!("scatterhoard_cache_evictions_total", "cache" => cache()).absolute(ever.evictions);
-        gauge!("scatterhoard_cache_near_count", "cache" => cache()).set(near.count as f64);
-        gauge!("scatterhoard_cache_near_bytes", "cache" => cache()).set(near.bytes as f64);
+        let labels = [("cache", *cache)];
+        Series("scatterhoard_cache_loads_total", &labels).set_total(ever.loads);
+        Series("scatterhoard_cache_load_failures_total", &labels).set_total(ever.load_failures);
+        Series("scatterhoard_cache_degraded_loads_total", &labels).set_total(ever.degraded_loads);
+        Series("scatterhoard_cache_evictions_total", &labels).set_total(ever.evictions);
+        Series("scatterhoard_cache_near_count", &labels).set(near.count as f64);
+        Series("scatterhoard_cache_near_bytes", &labels).set(near.bytes as f64);
+    }
+
+    fn record(&self, cache: &str, call: SourceCall, duration: Duration) {
+        let name = match call {
+            SourceCall::Load => "scatterhoard_cache_load_duration_seconds",
+            SourceCall::Write => "scatterhoard_cache_write_duration_seconds",
+        };
+        Series(name, &[("cache", cache)]).record(duration);
     }
 }

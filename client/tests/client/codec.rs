@@ -72,6 +72,14 @@ proptest! {
     }
 
     #[test]
+    fn each_digit_of_a_float_is_kept(coordinates in vec(-180.0..180.0_f64, 20)) {
+        for format in formats::<Vec<f64>>() {
+            let encoded = format.encode(&coordinates).unwrap();
+            prop_assert_eq!(&format.decode(&encoded).unwrap(), &coordinates);
+        }
+    }
+
+    #[test]
     fn raw_bytes_and_text_are_unchanged(bytes in vec(any::<u8>(), 0..300), text in ".*") {
         for format in compressed(ValueFormat::<Bytes>::new(Raw)) {
             let bytes = Bytes::from(bytes.clone());

@@ -125,7 +125,7 @@ impl<T> BatchSink<T> {
         self.try_push(row).inspect_err(|error| self.count_rejected(error, 1))
     }
 
-    /// Adds rows to the buffer until it is full. Never waits for the sink.
+    /// Adds rows to the buffer until it is full. Never waits for the sink: see [`Self::push_all_wait`].
     ///
     /// # Errors
     /// The buffer is full, or the sink is closed. The error contains the rows that were not accepted, in their
@@ -148,8 +148,32 @@ impl<T> BatchSink<T> {
     ///
     /// # Errors
     /// The sink is closed. The error contains the row.
-    pub async fn push_wait(&self, mut row: T) -> Result<(), Closed<T>> {
+    pub async fn push_wait(&self, row: T) -> Result<(), Closed<T>> {
         let _turn = self.shared.turn.acquire().await;
+        self.push_in_turn(row).await
+    }
+
+    /// Adds any number of rows, also more than the buffer holds: it waits for space as [`Self::push_wait`] does. The
+    /// iterator advances only as rows are accepted. If the future is dropped before it has finished, so are the
+    /// remaining rows.
+    ///
+    /// # Errors
+    /// The sink is closed. The error contains the rows that were not accepted, in their order.
+    pub async fn push_all_wait(
+        &self,
+        rows: impl IntoIterator<Item = T>,
+    ) -> Result<(), Closed<Vec<T>>> {
+        let mut rows = rows.into_iter();
+        let _turn = self.shared.turn.acquire().await;
+        while let Some(row) = rows.next() {
+            if let Err(Closed(row)) = self.push_in_turn(row).await {
+                return Err(Closed(iter::once(row).chain(rows).collect()));
+            }
+        }
+        Ok(())
+    }
+
+    async fn push_in_turn(&self, mut row: T) -> Result<(), Closed<T>> {
         loop {
             match self.try_push(row) {
                 Ok(()) => return Ok(()),
@@ -186,7 +210,7 @@ impl<T> BatchSink<T> {
         let accepted_count = {
             let mut buffer = self.shared.buffer.lock();
             buffer.complete_batch();
-            buffer.accepted_count()
+            buffer.counts.enqueued
         };
         self.shared.work.notify_one();
         self.wait_for(|progress| progress.count >= accepted_count).await;

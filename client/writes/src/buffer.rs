@@ -59,8 +59,6 @@ pub(crate) struct Buffer<T> {
     /// Rows in memory, including those of the batch that is being written.
     count: usize,
     bytes: usize,
-    /// Number of rows that were ever accepted.
-    accepted_count: u64,
     /// The empty vector of a written batch. It saves an allocation while producers wait for the lock.
     spare: Vec<T>,
     is_closed: bool,
@@ -92,7 +90,6 @@ impl<T> Buffer<T> {
             complete: VecDeque::new(),
             count: 0,
             bytes: 0,
-            accepted_count: 0,
             spare: Vec::new(),
             is_closed: false,
             counts: Counts::default(),
@@ -127,7 +124,7 @@ impl<T> Buffer<T> {
         self.open.bytes = self.open.bytes.saturating_add(bytes);
         self.count += 1;
         self.bytes = self.bytes.saturating_add(bytes);
-        self.accepted_count += 1;
+        self.counts.enqueued += 1;
         if self.open.rows.len() >= self.batching.count || self.open.bytes >= self.batching.bytes {
             is_changed = self.complete_batch();
         }
@@ -179,10 +176,6 @@ impl<T> Buffer<T> {
 
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
-    }
-
-    pub(crate) fn accepted_count(&self) -> u64 {
-        self.accepted_count
     }
 }
 

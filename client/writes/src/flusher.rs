@@ -126,7 +126,10 @@ impl<T: Send + Sync + 'static> Flusher<T> {
             return false;
         }
         let attempt = || async {
+            let started_at = Instant::now();
             let written = self.steps.sink.write(rows).await;
+            self.shared.exporter.record_flush(started_at.elapsed());
+            self.count(|counts| counts.flushes += 1);
             written.inspect_err(|_| self.count(|counts| counts.flush_failures += 1))
         };
         let shared = Arc::clone(&self.shared);

@@ -63,12 +63,14 @@
 //!
 //! # Metrics
 //!
-//! Exported every 5 s through the installed recorder of the `metrics` crate. The label `sink` is the
+//! Exported every 5 s through the installed recorder of the `metrics` crate (0.24 or 0.25). The label `sink` is the
 //! [name](BatchSinkBuilder::name).
 //!
 //! | name | labels | content |
 //! |---|---|---|
 //! | `scatterhoard_writes_rows_total` | `sink`, `outcome`: `delivered`, `handed_over`, `written_to_file`, `rejected`, `lost` | rows, see [`Report`] |
+//! | `scatterhoard_writes_enqueued_total` | `sink` | accepted rows |
+//! | `scatterhoard_writes_flushes_total`, `scatterhoard_writes_flush_duration_seconds` | `sink` | calls of the sink, and a histogram of their durations |
 //! | `scatterhoard_writes_failures_total` | `sink`, `step`: `flush`, `on_failed`, `fallback_file` | failed calls |
 //! | `scatterhoard_writes_stalled` | `sink` | 1 while all steps fail, for example because the disk is full; else 0 |
 //! | `scatterhoard_writes_buffer_count`, `scatterhoard_writes_buffer_bytes` | `sink` | rows in memory |
@@ -120,10 +122,10 @@ pub use transactional::{BatchCounts, RejectedRow, SinkError, TransactionalSink};
 #[cfg(feature = "cluster")]
 pub use transport::Transport;
 #[cfg(feature = "cluster")]
-pub use worker::{Worker, WorkerBuilder, WorkerReport};
+pub use worker::{FlushError, Worker, WorkerBuilder, WorkerReport};
 #[cfg(feature = "cluster")]
 pub use writes::{
-    Clear, Column, Counter, Field, List, Map, OnConflict, Statement, WriteError, Writes,
+    Clear, Column, Counter, Field, List, Map, OnConflict, Statement, WaitError, WriteError, Writes,
     WritesBuilder, kind,
 };
 

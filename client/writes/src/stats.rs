@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use metrics::{counter, gauge};
 use parking_lot::Mutex;
+use scatterhoard_metrics::Series;
 
 /// Interval of the export: more often than usual scrape intervals.
 pub(crate) const EXPORT_PERIOD: Duration = Duration::from_secs(5);
@@ -29,6 +29,10 @@ pub struct Report {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) rows: Report,
+    /// Rows that were accepted.
+    pub(crate) enqueued: u64,
+    /// Calls of the sink that have ended.
+    pub(crate) flushes: u64,
     /// Failed calls.
     pub(crate) flush_failures: u64,
     pub(crate) on_failed_failures: u64,
@@ -61,30 +65,34 @@ impl Exporter {
             let mut exported = self.exported.lock();
             (std::mem::replace(&mut *exported, snapshot.counts), snapshot.counts)
         };
-        let rows = |outcome: &'static str, count: fn(&Report) -> u64| {
-            counter!("scatterhoard_writes_rows_total", "sink" => self.sink(), "outcome" => outcome)
-                .increment(count(&now.rows) - count(&before.rows));
+        let sink = ("sink", &*self.sink);
+        let add = |name, labels: &[(&'static str, &str)], count: fn(&Counts) -> u64| {
+            Series(name, labels).add(count(&now) - count(&before));
         };
-        rows("delivered", |rows| rows.delivered);
-        rows("handed_over", |rows| rows.handed_over);
-        rows("written_to_file", |rows| rows.written_to_file);
-        rows("rejected", |rows| rows.rejected);
-        rows("lost", |rows| rows.lost);
-        let failures = |step: &'static str, count: fn(&Counts) -> u64| {
-            counter!("scatterhoard_writes_failures_total", "sink" => self.sink(), "step" => step)
-                .increment(count(&now) - count(&before));
+        add("scatterhoard_writes_enqueued_total", &[sink], |counts| counts.enqueued);
+        add("scatterhoard_writes_flushes_total", &[sink], |counts| counts.flushes);
+        let rows = |outcome, count: fn(&Counts) -> u64| {
+            add("scatterhoard_writes_rows_total", &[sink, ("outcome", outcome)], count);
+        };
+        rows("delivered", |counts| counts.rows.delivered);
+        rows("handed_over", |counts| counts.rows.handed_over);
+        rows("written_to_file", |counts| counts.rows.written_to_file);
+        rows("rejected", |counts| counts.rows.rejected);
+        rows("lost", |counts| counts.rows.lost);
+        let failures = |step, count: fn(&Counts) -> u64| {
+            add("scatterhoard_writes_failures_total", &[sink, ("step", step)], count);
         };
         failures("flush", |counts| counts.flush_failures);
         failures("on_failed", |counts| counts.on_failed_failures);
         failures("fallback_file", |counts| counts.fallback_failures);
-        gauge!("scatterhoard_writes_stalled", "sink" => self.sink()).set(f64::from(now.is_stalled));
-        gauge!("scatterhoard_writes_buffer_count", "sink" => self.sink())
-            .set(snapshot.buffer_count as f64);
-        gauge!("scatterhoard_writes_buffer_bytes", "sink" => self.sink())
-            .set(snapshot.buffer_bytes as f64);
+        Series("scatterhoard_writes_stalled", &[sink]).set(f64::from(now.is_stalled));
+        Series("scatterhoard_writes_buffer_count", &[sink]).set(snapshot.buffer_count as f64);
+        Series("scatterhoard_writes_buffer_bytes", &[sink]).set(snapshot.buffer_bytes as f64);
     }
 
-    fn sink(&self) -> Arc<str> {
-        Arc::clone(&self.sink)
+    /// Exports the duration of one call of the sink.
+    pub(crate) fn record_flush(&self, duration: Duration) {
+        let labels = [("sink", &*self.sink)];
+        Series("scatterhoard_writes_flush_duration_seconds", &labels).record(duration);
     }
 }

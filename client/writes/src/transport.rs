@@ -25,7 +25,18 @@ pub trait Transport: Send + Sync + 'static {
     /// See [`Error`].
     fn query<'a>(&'a self, bucket: &'a str, query: &'a [u8])
     -> BoxFuture<'a, Result<Bytes, Error>>;
+
+    /// Returns the time of the bucket's partition in Unix milliseconds: no accepted operation has a later one. Without it,
+    /// [`Writes::wait_until_written`](crate::Writes::wait_until_written) waits until the bucket is empty.
+    fn time_ms<'a>(&'a self, bucket: &'a str) -> BoxFuture<'a, Option<u64>> {
+        let _ = bucket;
+        std::future::ready(None).boxed()
+    }
 }
+
+/// In a script, `TIME` is the time of the partition. Otherwise it is the clock of a node, which may be behind.
+const TIME_SCRIPT: &str =
+    "local time = redis.call('TIME') return time[1] * 1000 + math.floor(time[2] / 1000)";
 
 impl Transport for Cluster {
     fn request<'a>(
@@ -42,6 +53,11 @@ impl Transport for Cluster {
         query: &'a [u8],
     ) -> BoxFuture<'a, Result<Bytes, Error>> {
         run(self, Command::read("HOARD.PENDING.READ").key(bucket).arg(query)).boxed()
+    }
+
+    fn time_ms<'a>(&'a self, bucket: &'a str) -> BoxFuture<'a, Option<u64>> {
+        let time = self.run(Command::read("EVAL_RO").arg(TIME_SCRIPT).arg("1").key(bucket));
+        time.map(|time| u64::try_from(time.ok()?.into_integer().ok()?).ok()).boxed()
     }
 }
 

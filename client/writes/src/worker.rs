@@ -4,10 +4,11 @@ use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use metrics::counter;
 use parking_lot::Mutex;
+use scatterhoard_metrics::Series;
 use scatterhoard_pending::{Batch, BucketNumber, WorkerId};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -20,10 +21,16 @@ mod allow_list;
 mod bucket;
 
 use allow_list::AllowList;
-use bucket::BucketWorker;
+use bucket::{BucketWorker, Next};
 
 /// Maximum pause after an error: after an outage, all batches are written within seconds.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// Pause during a flush, while another worker writes a batch of the bucket.
+const FLUSH_PAUSE: Duration = Duration::from_millis(50);
+
+/// The ids of a flush are higher than those of all ranks, except for a chance of 1 in 2^18.
+const FLUSHING_ID_MIN: u64 = u64::MAX << 40;
 
 /// Writes the pending operations of a queue to a database, each exactly once.
 ///
@@ -42,7 +49,7 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// let worker = Worker::builder(&writes, sink).table("posts").start();
 ///
 /// // Before the process ends:
-/// worker.shutdown(Instant::now() + Duration::from_secs(10)).await;
+/// worker.flush_and_shutdown(Instant::now() + Duration::from_secs(10)).await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -53,8 +60,23 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
 pub struct Worker {
     /// Empty after a shutdown.
     tasks: Mutex<JoinSet<()>>,
+    flush: CancellationToken,
+    /// Buckets that were not flushed yet.
+    unflushed_count: Arc<AtomicUsize>,
     stop: CancellationToken,
     report: Arc<Mutex<WorkerReport>>,
+}
+
+/// Error of [`Worker::flush_and_shutdown`]: the worker has stopped before everything was written. Nothing is lost: the
+/// operations remain in the cluster, for other workers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{buckets_count} of 64 buckets were not flushed; their operations remain in the queue")]
+#[non_exhaustive]
+pub struct FlushError {
+    /// Buckets that may have operations from before the call.
+    pub buckets_count: usize,
+    /// Numbers since the worker was started.
+    pub report: WorkerReport,
 }
 
 /// Numbers since the worker was started.
@@ -129,13 +151,33 @@ impl Worker {
         *self.report.lock()
     }
 
-    /// Finishes the current batches and releases all leases. Pending operations remain in the cluster, for other workers.
+    /// Finishes the current batches and releases all leases. Pending operations remain in the cluster, for other workers:
+    /// see [`Self::flush_and_shutdown`].
     ///
     /// At the deadline, running transactions are rolled back, and the remaining leases expire.
     ///
     /// Later calls only return the report.
     pub async fn shutdown(&self, deadline: Instant) -> WorkerReport {
         self.stop.cancel();
+        self.join(deadline).await
+    }
+
+    /// Writes all operations of the queue that were acknowledged before the call, without waiting for the
+    /// [period](WorkerBuilder::period), and then shuts down. It takes over the buckets of other workers for this.
+    /// Statements that are not due yet remain, with the later operations on their rows. Rejected rows become dead letters.
+    ///
+    /// # Errors
+    /// The deadline has passed, or the worker was shut down before.
+    pub async fn flush_and_shutdown(&self, deadline: Instant) -> Result<WorkerReport, FlushError> {
+        self.flush.cancel();
+        let report = self.join(deadline).await;
+        match self.unflushed_count.load(Relaxed) {
+            0 => Ok(report),
+            buckets_count => Err(FlushError { buckets_count, report }),
+        }
+    }
+
+    async fn join(&self, deadline: Instant) -> WorkerReport {
         let mut tasks = std::mem::take(&mut *self.tasks.lock());
         let stopped = async { while tasks.join_next().await.is_some() {} };
         if timeout_at(deadline, stopped).await.is_err() {
@@ -204,7 +246,8 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
             report: Arc::clone(&report),
             failing_count: AtomicUsize::new(0),
         });
-        let stop = CancellationToken::new();
+        let (flush, stop) = (CancellationToken::new(), CancellationToken::new());
+        let unflushed_count = Arc::new(AtomicUsize::new(BucketNumber::COUNT.into()));
         let mut tasks = JoinSet::new();
         // Each worker has high ids for as many buckets as the others, but in another order.
         let mut buckets: Vec<_> = BucketNumber::all().collect();
@@ -212,9 +255,9 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
         for (rank, number) in (1..).zip(buckets) {
             let bucket = format!("{}:{}", shared.queue, number.number());
             let worker = BucketWorker::new(Arc::clone(&shared), bucket, rank);
-            tasks.spawn(work(worker, stop.clone()));
+            tasks.spawn(work(worker, flush.clone(), stop.clone(), Arc::clone(&unflushed_count)));
         }
-        Worker { tasks: Mutex::new(tasks), stop, report }
+        Worker { tasks: Mutex::new(tasks), flush, unflushed_count, stop, report }
     }
 }
 
@@ -224,20 +267,47 @@ fn worker_id(rank: u64) -> WorkerId {
     WorkerId(rank * STEP + random() % STEP)
 }
 
+fn flushing_worker_id() -> WorkerId {
+    WorkerId(FLUSHING_ID_MIN | random())
+}
+
 fn random() -> u64 {
     // Each `RandomState` has different keys, the first of a thread from the operating system.
     RandomState::new().hash_one(())
 }
 
-async fn work<S: TransactionalSink>(mut worker: BucketWorker<S>, stop: CancellationToken) {
+async fn work<S: TransactionalSink>(
+    mut worker: BucketWorker<S>,
+    flush: CancellationToken,
+    stop: CancellationToken,
+    unflushed_count: Arc<AtomicUsize>,
+) {
     let shared = Arc::clone(&worker.shared);
+    // During a flush: the last step has confirmed a batch, so the next one is frozen after the start of the flush.
+    let mut is_next_new = false;
     while !stop.is_cancelled() {
-        let pause = {
+        let (is_flushing, next) = {
             let _permit = shared.permits.acquire().await;
-            worker.step().await
+            let is_flushing = flush.is_cancelled();
+            if is_flushing {
+                worker.take_over();
+            }
+            (is_flushing, worker.step().await)
         };
+        let pause = match (next, is_flushing) {
+            (Next::Empty | Next::Written, true) if next == Next::Empty || is_next_new => {
+                unflushed_count.fetch_sub(1, Relaxed);
+                break;
+            }
+            (Next::WrittenFull, _) | (Next::Empty | Next::Written, true) => Duration::ZERO,
+            (Next::Busy, true) => FLUSH_PAUSE,
+            (Next::Empty | Next::Written | Next::Busy, false) => shared.period,
+            (Next::Retry(pause), _) => pause,
+        };
+        is_next_new = is_flushing && matches!(next, Next::Written | Next::WrittenFull);
         tokio::select! {
             () = stop.cancelled() => {}
+            () = flush.cancelled(), if !is_flushing => {}
             () = sleep(pause) => {}
         }
     }
@@ -250,12 +320,15 @@ impl<S> Shared<S> {
         pause.min(RETRY_PAUSE_MAX)
     }
 
-    fn count_written(&self, batch: &Batch, counts: BatchCounts) {
+    fn count_written(&self, batch: &Batch, counts: BatchCounts, duration: Duration) {
         let operations = batch.rows.iter().map(|row| row.operations_count).sum();
         let rows = batch.rows.len() as u64;
         self.count("scatterhoard_worker_operations_total", operations);
         self.count("scatterhoard_worker_statements_total", counts.statements);
         self.count("scatterhoard_worker_rows_total", rows);
+        self.count("scatterhoard_worker_batches_total", 1);
+        let labels = [("queue", &*self.queue)];
+        Series("scatterhoard_worker_batch_duration_seconds", &labels).record(duration);
         self.count("scatterhoard_worker_missing_rows_total", counts.missing_rows);
         let mut report = self.report.lock();
         report.operations += operations;
@@ -281,6 +354,6 @@ impl<S> Shared<S> {
     }
 
     fn count(&self, name: &'static str, count: u64) {
-        counter!(name, "queue" => self.queue.clone()).increment(count);
+        Series(name, &[("queue", &self.queue)]).add(count);
     }
 }

@@ -6,10 +6,11 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use scatterhoard_client::Cluster;
+use scatterhoard_metrics::Series;
 use scatterhoard_pending::{
     Answer, BatchNumber, BucketNumber, Changes, ColumnOperation, CombineError, Identifier,
-    InvalidIdentifier, InvalidJson, InvalidRow, Json, Operation, PendingRow, Query, Row,
-    RowContent, Value,
+    InvalidIdentifier, InvalidJson, InvalidRow, Json, Operation, OperationV2, PendingRow, Query,
+    Row, RowContent, Value,
 };
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -19,10 +20,12 @@ use crate::{Reason, SinkError, TransactionalSink, Transport};
 mod columns;
 mod producer;
 mod statement;
+mod waiting;
 
 pub use columns::{Clear, Column, Counter, Field, List, Map, kind};
 use producer::{Producer, RowOperation, Written};
 pub use statement::{OnConflict, Statement};
+pub use waiting::WaitError;
 
 /// Default name of a queue.
 const QUEUE: &str = "default";
@@ -94,7 +97,7 @@ pub enum WriteError {
     /// The queue has reached its limit of memory or of producers. The operation was not accepted.
     #[error("the queue is full")]
     Full,
-    /// The sum of the pending additions would exceed 64 bits. The operation was not accepted.
+    /// The pending additions, or the product of the pending factors, would exceed 64 bits. The operation was not accepted.
     #[error("the counter exceeds 64 bits")]
     Overflow,
     /// The operation is too long or nested too deeply, or the column has pending operations of another kind. It was not
@@ -113,6 +116,9 @@ pub enum WriteError {
     /// The database rejected the operation, which was written directly.
     #[error("rejected by the database: {0}")]
     Rejected(String),
+    /// The cluster does not know this kind of operation before its upgrade is complete. The operation was not accepted.
+    #[error("the operation needs cluster version 2: upgrade all nodes ({0})")]
+    NeedsUpgrade(String),
 }
 
 impl From<InvalidJson> for WriteError {
@@ -172,6 +178,16 @@ impl Writes {
     /// letters.
     pub async fn add(&self, field: Field<kind::Counter>, amount: i64) -> Result<(), WriteError> {
         self.write(field.operation(ColumnOperation::Add(amount))?).await
+    }
+
+    /// Multiplies a counter. It is merged exactly and in order with the other operations: `add(1)`, `mul(2)` and `add(3)`
+    /// are written as `x * 2 + 5`. It needs cluster version 2, and waits in the queue for a worker that knows it.
+    ///
+    /// # Errors
+    /// As [`Self::add`].
+    pub async fn mul(&self, field: Field<kind::Counter>, factor: i64) -> Result<(), WriteError> {
+        let (row, column) = field.names?;
+        self.write((row, OperationV2::Multiply { column, factor })).await
     }
 
     /// Sets a counter.
@@ -266,10 +282,30 @@ impl Writes {
         row: Row<'static>,
         columns: impl IntoIterator<Item = (C, V)>,
     ) -> Result<(), WriteError> {
-        let column =
-            |(name, value): (C, V)| Ok((Identifier::new(name.as_ref().to_owned())?, value.into()));
-        let columns = columns.into_iter().map(column).collect::<Result<_, InvalidIdentifier>>()?;
+        let columns = values(columns)?;
         self.write((row, Operation::Put(columns))).await
+    }
+
+    /// Executes an SQL statement that sets these columns of this row, after its delay. Until then, [`Self::load`] returns
+    /// the row as after a [`put`](Self::put) of the columns. Only the statement is written to the database.
+    ///
+    /// It needs cluster version 2, and waits in the queue for a worker that knows it.
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub async fn put_with<C: AsRef<str>, V: Into<Value>>(
+        &self,
+        row: Row<'static>,
+        columns: impl IntoIterator<Item = (C, V)>,
+        statement: Statement,
+    ) -> Result<(), WriteError> {
+        let columns = values(columns)?;
+        let (row, Operation::Statement { statement, delay_ms }) =
+            statement.of_row(row).operation()?
+        else {
+            unreachable!("the operation of a statement");
+        };
+        self.write((row, OperationV2::StatementWithValue { statement, delay_ms, columns })).await
     }
 
     /// Deletes a row, if it exists.
@@ -305,7 +341,8 @@ impl Writes {
     /// ```
     ///
     /// # Errors
-    /// `load` failed, the cluster did not answer, or a [`Statement`] on the row is pending: its effect is unknown.
+    /// `load` failed, the cluster did not answer, or a [`Statement`] on the row is pending whose effect is unknown:
+    /// see [`Self::put_with`].
     pub async fn load<E, F>(
         &self,
         row: &Row<'_>,
@@ -335,14 +372,21 @@ impl Writes {
     /// # Errors
     /// See [`scatterhoard_client::Error`].
     pub async fn pending(&self, row: &Row<'_>) -> Result<PendingRow, scatterhoard_client::Error> {
-        let mut query = Vec::new();
-        Query::Row(row.borrowed()).encode(&mut query);
-        let bucket = self.producer(row).bucket();
-        let answer = self.shared.transport.query(bucket, &query).await?;
-        match Answer::decode(&answer) {
-            Ok(Answer::Row(pending)) => Ok(pending),
+        match self.query(self.producer(row).bucket(), &Query::Row(row.borrowed())).await? {
+            Some(Answer::Row(pending)) => Ok(pending),
             _ => Err(scatterhoard_client::Error::BadReply("not a pending row".to_owned())),
         }
+    }
+
+    /// Returns `None` if the answer cannot be decoded.
+    async fn query(
+        &self,
+        bucket: &str,
+        query: &Query<'_>,
+    ) -> Result<Option<Answer>, scatterhoard_client::Error> {
+        let mut encoded = Vec::new();
+        query.encode(&mut encoded);
+        Ok(Answer::decode(&self.shared.transport.query(bucket, &encoded).await?).ok())
     }
 
     pub(crate) fn transport(&self) -> &Arc<dyn Transport> {
@@ -357,12 +401,25 @@ impl Writes {
         &self.shared.producers[usize::from(row.bucket().number())]
     }
 
-    pub(crate) async fn write(&self, operation: RowOperation) -> Result<(), WriteError> {
-        let producer = self.producer(&operation.0);
-        match producer.write(operation).await? {
-            Written::Accepted => Ok(()),
-            Written::Full(operation) => self.write_to_full(producer, operation).await,
-        }
+    pub(crate) async fn write(
+        &self,
+        (row, operation): (Row<'static>, impl Into<OperationV2<'static>>),
+    ) -> Result<(), WriteError> {
+        let (producer, started_at) = (self.producer(&row), Instant::now());
+        let result = match producer.write((row, operation.into())).await {
+            Ok(Written::Accepted) => Ok(()),
+            Ok(Written::Full(operation)) => self.write_to_full(producer, operation).await,
+            Err(error) => Err(error),
+        };
+        let outcome = match &result {
+            Ok(()) => "accepted",
+            Err(WriteError::InDoubt(_)) => "in_doubt",
+            Err(_) => "failed",
+        };
+        let queue = ("queue", self.queue());
+        Series("scatterhoard_queue_operations_total", &[queue, ("outcome", outcome)]).add(1);
+        Series("scatterhoard_queue_write_duration_seconds", &[queue]).record(started_at.elapsed());
+        result
     }
 
     /// The bucket has certainly not accepted the operation.
@@ -397,7 +454,11 @@ impl Writes {
 
     /// Returns true if the operation can be written now: it has no delay, and the row has no pending operations.
     async fn is_next(&self, (row, operation): &RowOperation) -> bool {
-        let is_delayed = matches!(operation, Operation::Statement { delay_ms: 1.., .. });
+        let is_delayed = matches!(
+            operation,
+            OperationV2::V1(Operation::Statement { delay_ms: 1.., .. })
+                | OperationV2::StatementWithValue { delay_ms: 1.., .. }
+        );
         !is_delayed
             && self.pending(row).await.is_ok_and(|pending| {
                 pending.frozen_changes.is_empty() && pending.newer_changes.is_empty()
@@ -462,6 +523,14 @@ impl std::fmt::Debug for Writes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Writes").field("queue", &self.shared.queue).finish_non_exhaustive()
     }
+}
+
+fn values<C: AsRef<str>, V: Into<Value>>(
+    columns: impl IntoIterator<Item = (C, V)>,
+) -> Result<Vec<(Identifier<'static>, Value)>, InvalidIdentifier> {
+    let column =
+        |(name, value): (C, V)| Ok((Identifier::new(name.as_ref().to_owned())?, value.into()));
+    columns.into_iter().map(column).collect()
 }
 
 fn json(value: &impl Serialize) -> Result<Json, WriteError> {

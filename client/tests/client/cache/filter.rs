@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use scatterhoard_client::bloom::{BloomGuard, FilterAnswers, FilterBackend};
+use scatterhoard_client::bloom::{BloomGuard, FilterAnswers, FilterBackend, KeyGuard};
 use scatterhoard_client::cache::{AfterStore, SourceError};
 use scatterhoard_client::level::{MonotonicNanos, Validator};
 use scatterhoard_client::{Cache, Error};
@@ -65,11 +65,11 @@ impl FilterBackend for Exact {
 #[tokio::test(start_paused = true)]
 async fn a_key_that_the_filter_excludes_is_not_loaded() {
     let filter = Exact::default();
-    let guard = BloomGuard::new(filter.clone(), "filter");
-    guard.add("1").await.unwrap();
+    let guard = KeyGuard::new(filter.clone(), "filter");
+    guard.add(&1).await.unwrap();
     guard.seal().await.unwrap();
     let link = World::new().store.link();
-    let cache = Cache::<u64, u64>::builder("n").cluster(link).bloom_guard(guard.clone()).build();
+    let cache = Cache::<u64, u64>::builder("n").cluster(link).key_guard(guard.clone()).build();
     let (cache, loads) = (cache.unwrap(), Arc::new(AtomicUsize::new(0)));
     let load = async |key: u64| {
         let loads = Arc::clone(&loads);
@@ -88,7 +88,7 @@ async fn a_key_that_the_filter_excludes_is_not_loaded() {
     let many: Vec<_> = many.await.into_iter().map(|it| it.unwrap().map(|it| *it)).collect();
     assert_eq!(many, [Some(10), None, None]);
 
-    guard.add("2").await.unwrap();
+    guard.add_many(&[2]).await.unwrap();
     assert_eq!(load(2).await, Some(20), "nothing was stored for it");
     filter.is_down.store(true, Ordering::Relaxed);
     assert_eq!(load(4).await, Some(40), "nobody knows, so it is loaded");
@@ -99,7 +99,7 @@ async fn a_key_is_added_to_the_filter_before_it_is_stored() {
     let (filter, world) = (Exact::default(), World::new());
     let guard = BloomGuard::new(filter.clone(), "filter");
     guard.seal().await.unwrap();
-    let versions = world.process_with(|cache| cache.bloom_guard(guard)).cache;
+    let versions = world.process_with(|cache| cache.key_guard(guard.into())).cache;
     assert_eq!(world::load(&versions, 2).await.unwrap(), None);
     versions.store(&2, 0, AfterStore::Remove).await.unwrap();
     assert_eq!(world::load(&versions, 2).await.unwrap(), Some(1));

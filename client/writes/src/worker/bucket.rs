@@ -11,12 +11,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use scatterhoard_pending::{
-    Batch, BatchNumber, BatchRow, LEASE_MS_MAX, Refusal, Reply, Request, WorkerId, WorkerToken,
+    Batch, BatchNumber, BatchRow, LEASE_MS_MAX, Refusal, Reply, Request, RequestV2, WorkerId,
+    WorkerToken,
 };
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
-use super::{Shared, worker_id};
+use super::{FLUSHING_ID_MIN, Shared, flushing_worker_id, worker_id};
 use crate::{SinkError, TransactionalSink};
 
 /// After an error, a worker leaves the bucket to others for this time: they may reach the database.
@@ -47,6 +48,8 @@ pub(super) struct BucketWorker<S> {
     timeout_factor: u32,
     /// The last batch that this worker tried to write.
     last_batch: Option<BatchNumber>,
+    /// The bucket had a batch that it gives only to [`RequestV2::Take`].
+    needs_version_2: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -56,13 +59,19 @@ struct Lease {
     written: Option<BatchNumber>,
 }
 
-/// The next action after a step.
+/// The result of a step, which determines the pause before the next one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Next {
-    /// There may be another full batch.
-    Continue,
-    /// The next batch is due after the period: until then, operations are merged.
-    Pause,
+pub(super) enum Next {
+    /// Nothing is due.
+    Empty,
+    /// A batch was written that had all rows that were due when it was frozen.
+    Written,
+    /// A full batch was written. There may be another one.
+    WrittenFull,
+    /// Another worker has the lease.
+    Busy,
+    /// The step failed, and is repeated after this pause.
+    Retry(Duration),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -95,11 +104,12 @@ impl<S: TransactionalSink> BucketWorker<S> {
             failed_count: 0,
             timeout_factor: 1,
             last_batch: None,
+            needs_version_2: false,
         }
     }
 
-    /// Writes the next batch, if there is one. Returns the pause before the next call.
-    pub(super) async fn step(&mut self) -> Duration {
+    /// Writes the next batch, if there is one.
+    pub(super) async fn step(&mut self) -> Next {
         let result = AssertUnwindSafe(self.take_and_write()).catch_unwind().await;
         let error = match result.unwrap_or(Err(BucketError::Panic)) {
             Ok(next) => {
@@ -107,10 +117,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
                     info!(bucket = self.bucket, "all batches are written again");
                 }
                 self.failed_count = 0;
-                return match next {
-                    Next::Continue => Duration::ZERO,
-                    Next::Pause => self.shared.period,
-                };
+                return next;
             }
             Err(error) => error,
         };
@@ -129,15 +136,24 @@ impl<S: TransactionalSink> BucketWorker<S> {
                 self.set_token(token);
             }
         }
+        // The error may be that of a new cluster with an older version.
+        self.needs_version_2 = false;
         self.error = Some(error);
         self.release().await;
-        self.shared.retry_pause(self.failed_count)
+        Next::Retry(self.shared.retry_pause(self.failed_count))
+    }
+
+    /// Uses an id that replaces other workers between two batches.
+    pub(super) fn take_over(&mut self) {
+        if self.lease.is_none() && self.id.0 < FLUSHING_ID_MIN {
+            (self.id, self.standby_since) = (flushing_worker_id(), None);
+        }
     }
 
     /// Ends the lease, so that another worker can continue immediately.
     pub(super) async fn release(&mut self) {
         let Some(lease) = self.lease.take() else { return };
-        if let Err(error) = self.request(&Request::Release { token: lease.token }).await {
+        if let Err(error) = self.request(Request::Release { token: lease.token }).await {
             // The lease expires.
             info!(bucket = self.bucket, %error, "a lease was not released");
         }
@@ -149,41 +165,49 @@ impl<S: TransactionalSink> BucketWorker<S> {
 
     async fn take_and_write(&mut self) -> Result<Next, BucketError> {
         let error = self.error.as_ref().map_or_else(String::new, ToString::to_string);
-        let reply = self.take(&error).await?;
+        let mut reply = self.take(&error).await?;
+        if reply == Reply::Refused(Refusal::UnknownBatch) {
+            self.needs_version_2 = true;
+            reply = self.take("").await?;
+        }
         self.error = None;
         let batch = match reply {
             Reply::Batch(batch) => batch,
             Reply::Empty { token, .. } => {
                 self.set_token(token);
-                return Ok(Next::Pause);
+                return Ok(Next::Empty);
             }
-            // Another worker has the lease, or there is no memory for another bucket.
+            // The bucket does not exist, and there is no memory for it.
+            Reply::Refused(Refusal::TooManyProducers) => {
+                self.lease = None;
+                return Ok(Next::Empty);
+            }
             Reply::Busy { .. } | Reply::Refused(_) => {
                 self.lease = None;
                 let is_over = |since: &mut Instant| since.elapsed() >= STANDBY_DURATION;
                 if self.standby_since.take_if(is_over).is_some() {
                     self.id = worker_id(self.rank);
                 }
-                return Ok(Next::Pause);
+                return Ok(Next::Busy);
             }
             _ => return Err(BucketError::Reply),
         };
         let is_full = batch.rows.len() >= self.shared.rows_max as usize;
         self.set_token(batch.token);
         self.write(batch).await?;
-        Ok(if is_full { Next::Continue } else { Next::Pause })
+        Ok(if is_full { Next::WrittenFull } else { Next::Written })
     }
 
     /// Gets or renews the lease, and reports an error unless it is empty.
     async fn take(&self, error: &str) -> Result<Reply, BucketError> {
-        let take = Request::Take {
-            worker: self.id,
-            lease_ms: self.shared.lease_ms,
-            rows_max: self.shared.rows_max,
-            bytes_max: u32::MAX,
-            error,
+        let (worker, lease_ms, rows_max) = (self.id, self.shared.lease_ms, self.shared.rows_max);
+        let take = match self.needs_version_2 {
+            true => RequestV2::Take { worker, lease_ms, rows_max, error },
+            false => {
+                Request::Take { worker, lease_ms, rows_max, bytes_max: u32::MAX, error }.into()
+            }
         };
-        self.request(&take).await
+        self.request(take).await
     }
 
     /// Renews the lease until it is lost. Never returns: the receipt decides if the running transaction can commit.
@@ -220,7 +244,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
             never = self.keep_lease(token) => match never {},
         };
         self.lease = Some(Lease { token, written: Some(written) });
-        match self.request(&Request::Confirm { token, number }).await? {
+        match self.request(Request::Confirm { token, number }).await? {
             Reply::Confirmed => Ok(()),
             Reply::Refused(Refusal::UnknownBatch) => {
                 let operations: u64 = batch.rows.iter().map(|row| row.operations_count).sum();
@@ -266,9 +290,10 @@ impl<S: TransactionalSink> BucketWorker<S> {
         let not_allowed: Vec<_> = not_allowed.collect();
         self.reject(batch, not_allowed).await?;
         loop {
+            let started_at = Instant::now();
             match self.with_timeout(self.shared.sink.write(&self.bucket, batch)).await? {
                 Ok(counts) => {
-                    self.shared.count_written(batch, counts);
+                    self.shared.count_written(batch, counts, started_at.elapsed());
                     return Ok(());
                 }
                 Err(SinkError::Rejected(rows)) if !rows.is_empty() => {
@@ -293,7 +318,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
             let BatchRow { row, .. } = batch_rows.remove(position);
             let table = row.table().to_owned();
             let reject = Request::Reject { token, number, row, error: &error };
-            match self.request(&reject).await? {
+            match self.request(reject).await? {
                 Reply::Rejected => {}
                 Reply::Refused(refusal) => return Err(BucketError::Refused(refusal)),
                 _ => return Err(BucketError::Reply),
@@ -304,9 +329,9 @@ impl<S: TransactionalSink> BucketWorker<S> {
         Ok(())
     }
 
-    async fn request(&self, request: &Request<'_>) -> Result<Reply, BucketError> {
+    async fn request<'a>(&self, request: impl Into<RequestV2<'a>>) -> Result<Reply, BucketError> {
         let mut encoded = Vec::new();
-        request.encode(&mut encoded);
+        request.into().encode(&mut encoded);
         let reply = self.shared.transport.request(&self.bucket, &encoded).await?;
         Reply::decode(&reply).map_err(|_| BucketError::Reply)
     }

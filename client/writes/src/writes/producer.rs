@@ -10,8 +10,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use scatterhoard_client::Error;
 use scatterhoard_pending::{
-    OPERATIONS_MAX, Operation, Outcome, Outcomes, ProducerId, REQUEST_BYTES_MAX, Refusal, Reply,
-    Request, Row,
+    OPERATIONS_MAX, OperationV2, Outcome, Outcomes, ProducerId, REQUEST_BYTES_MAX, Refusal, Reply,
+    Request, RequestV2, Row,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
@@ -23,7 +23,7 @@ use crate::Transport;
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// An operation with its row.
-pub(super) type RowOperation = (Row<'static>, Operation<'static>);
+pub(super) type RowOperation = (Row<'static>, OperationV2<'static>);
 
 /// The result of an operation that had no error.
 pub(super) enum Written {
@@ -75,8 +75,10 @@ struct Waiting {
     operation: RowOperation,
     /// Size of a request with only this operation.
     request_bytes: usize,
-    reply: oneshot::Sender<Result<Written, WriteError>>,
+    reply: ReplySender,
 }
+
+type ReplySender = oneshot::Sender<Result<Written, WriteError>>;
 
 /// The id of this producer in the bucket, and the number of its last request.
 #[derive(Clone, Copy)]
@@ -149,6 +151,9 @@ impl Producer {
                         let _ = reply.send(Ok(Written::Full(operation)));
                     }
                 }
+                Err(error @ WriteError::NeedsUpgrade(_)) => {
+                    self.refuse_version_2(operations.into_iter().zip(replies), &error);
+                }
                 Err(error) => {
                     for reply in replies {
                         let _ = reply.send(Err(error.clone()));
@@ -156,6 +161,23 @@ impl Producer {
                 }
             }
         }
+    }
+
+    /// Fails the operations that the cluster does not know. The others only shared their request, and are sent again.
+    fn refuse_version_2(
+        &self,
+        refused: impl Iterator<Item = (RowOperation, ReplySender)>,
+        error: &WriteError,
+    ) {
+        let mut known = Vec::new();
+        for (operation, reply) in refused {
+            if operation.1.needs_version_2() {
+                let _ = reply.send(Err(error.clone()));
+            } else {
+                known.push(Waiting { request_bytes: request_bytes(&operation), operation, reply });
+            }
+        }
+        self.state.lock().collected.splice(..0, known);
     }
 
     /// Repeats a request until its outcome is known, or the time is up. Returns the operations, too.
@@ -180,6 +202,16 @@ impl Producer {
                 }
                 Failure::Full if !is_in_doubt => return (operations, Err(WriteError::Full)),
                 Failure::Full | Failure::Refused(_) => false,
+                Failure::NotUnderstood(_)
+                    if !operations.iter().any(|it| it.1.needs_version_2()) =>
+                {
+                    false
+                }
+                // The node may be late, while another one has applied the request.
+                Failure::NotUnderstood(_) if is_in_doubt => true,
+                Failure::NotUnderstood(message) => {
+                    return (operations, Err(WriteError::NeedsUpgrade(message.clone())));
+                }
                 Failure::Unregistered(_) => {
                     *registration = None;
                     // With another number, operations that were applied would be applied again.
@@ -209,9 +241,9 @@ impl Producer {
             None => registration.insert(self.register().await?),
         };
         let (producer, sequence) = (current.id, current.sequence + 1);
-        let request = Request::Write { producer, sequence, operations: mem::take(operations) };
+        let request = RequestV2::Write { producer, sequence, operations: mem::take(operations) };
         let reply = send(&*self.transport, &self.bucket, &request).await;
-        if let Request::Write { operations: sent, .. } = request {
+        if let RequestV2::Write { operations: sent, .. } = request {
             *operations = sent;
         }
         match reply? {
@@ -226,12 +258,13 @@ impl Producer {
 
     /// If the outcome is unknown, another registration does no harm.
     async fn register(&self) -> Result<Registration, Failure> {
-        match send(&*self.transport, &self.bucket, &Request::Register).await {
+        match send(&*self.transport, &self.bucket, &Request::Register.into()).await {
             Ok(Reply::Registered(id)) => Ok(Registration { id, sequence: 0 }),
             Ok(Reply::Refused(Refusal::TooManyProducers)) => Err(Failure::Full),
             Ok(Reply::Refused(refusal)) => Err(Failure::NotDone(refusal.to_string())),
             Ok(_) => Err(Failure::Refused(UNEXPECTED_REPLY.to_owned())),
             Err(Failure::InDoubt(message)) => Err(Failure::NotDone(message)),
+            Err(Failure::NotUnderstood(message)) => Err(Failure::Refused(message)),
             Err(failure) => Err(failure),
         }
     }
@@ -250,7 +283,7 @@ fn next_count(collected: &[Waiting]) -> usize {
 fn request_bytes((row, operation): &RowOperation) -> usize {
     let operations = vec![(row.borrowed(), operation.clone())];
     let mut encoded = Vec::with_capacity(128);
-    Request::Write { producer: ProducerId(0), sequence: 0, operations }.encode(&mut encoded);
+    RequestV2::Write { producer: ProducerId(0), sequence: 0, operations }.encode(&mut encoded);
     encoded.len()
 }
 
@@ -269,6 +302,9 @@ enum Failure {
     /// Not applied. Another attempt fails, too.
     #[error("{0}")]
     Refused(String),
+    /// Not applied: the node cannot decode the request (`ERR`), or must not log it yet (`UPGRADE`).
+    #[error("{0}")]
+    NotUnderstood(String),
     /// Not sent: the bucket has no space for another producer.
     #[error("the queue is full")]
     Full,
@@ -282,6 +318,9 @@ impl From<Error> for Failure {
         let message = error.to_string();
         match error {
             Error::NotDone(_) => Self::NotDone(message),
+            Error::Refused { code, .. } if code == "UPGRADE" || code == "ERR" => {
+                Self::NotUnderstood(message)
+            }
             Error::Refused { .. } | Error::WrongServer(_) => Self::Refused(message),
             // `BadReply` and errors of later versions.
             _ => Self::InDoubt(message),
@@ -292,7 +331,7 @@ impl From<Error> for Failure {
 async fn send(
     transport: &dyn Transport,
     bucket: &str,
-    request: &Request<'_>,
+    request: &RequestV2<'_>,
 ) -> Result<Reply, Failure> {
     let mut encoded = Vec::with_capacity(1024);
     request.encode(&mut encoded);

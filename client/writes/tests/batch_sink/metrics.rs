@@ -103,8 +103,10 @@ fn a_full_disk_is_visible_in_the_metrics_until_all_rows_were_written() {
             let expected = [
                 ("buffer_bytes likes", 400.0),
                 ("buffer_count likes", 4.0),
+                ("enqueued_total likes", 4.0),
                 ("failures_total likes fallback_file", 1.0),
                 ("failures_total likes flush", 5.0),
+                ("flushes_total likes", 5.0),
                 ("rows_total likes rejected", 1.0),
                 ("stalled likes", 1.0),
             ];
@@ -114,8 +116,10 @@ fn a_full_disk_is_visible_in_the_metrics_until_all_rows_were_written() {
             sink.flush_now().await;
             sink.shutdown(tokio::time::Instant::now()).await;
             let expected = [
+                ("enqueued_total likes", 4.0),
                 ("failures_total likes fallback_file", 1.0),
                 ("failures_total likes flush", 5.0),
+                ("flushes_total likes", 7.0),
                 ("rows_total likes delivered", 4.0),
                 ("rows_total likes rejected", 1.0),
             ];

@@ -97,3 +97,24 @@ async fn errors_do_not_print_rows() {
     assert_eq!(format!("{error:?}: {error}"), "Closed(..): the sink is closed");
     assert_eq!(error.into_inner(), 123_456);
 }
+
+#[tokio::test(start_paused = true)]
+async fn more_rows_than_the_buffer_holds_wait_for_space() {
+    let table = Table::default();
+    let sink = sink_to(&table).buffer_count(4).build();
+    sink.push_all_wait(0..100).await.unwrap();
+    let report = sink.shutdown(Instant::now() + Duration::from_secs(1)).await;
+    assert_eq!((report.delivered, report.rejected), (100, 0));
+    assert_eq!(table.written().concat(), Vec::from_iter(0..100));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_returns_all_rows_that_wait_for_space() {
+    let sink = sink_to(&Table::that(Behaviour::Hangs)).buffer_count(4).build();
+    let shutdown = async {
+        sleep(Duration::from_secs(1)).await;
+        sink.shutdown(Instant::now()).await
+    };
+    let (pushed, _) = tokio::join!(sink.push_all_wait(0..7), shutdown);
+    assert_eq!(pushed.unwrap_err().0, [4, 5, 6]);
+}

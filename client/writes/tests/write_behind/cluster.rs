@@ -9,7 +9,7 @@ use futures_util::future::{BoxFuture, pending, ready};
 use parking_lot::Mutex;
 use scatterhoard_client::Error;
 use scatterhoard_pending::{
-    Answer, Bucket, BucketNumber, Context, Query, Refusal, Reply, Request, Statistics,
+    Answer, Bucket, BucketNumber, Context, Query, Refusal, Reply, Request, RequestV2, Statistics,
 };
 use scatterhoard_writes::Transport;
 use tokio::time::Instant;
@@ -28,6 +28,8 @@ struct Buckets {
     start: Instant,
     /// Applied requests that add operations.
     writes_count: u64,
+    /// Error code for requests that need cluster version 2.
+    version_2_error: Option<&'static str>,
 }
 
 type Fault = Box<dyn FnMut(&Request<'_>) -> Delivery + Send>;
@@ -56,6 +58,7 @@ impl Cluster {
             bytes_max: 256 << 10,
             start: Instant::now(),
             writes_count: 0,
+            version_2_error: None,
         };
         Self { buckets: Arc::new(Mutex::new(buckets)), fault: no_fault() }
     }
@@ -71,6 +74,10 @@ impl Cluster {
 
     pub(crate) fn set_bytes_max(&self, bytes_max: usize) {
         self.buckets.lock().bytes_max = bytes_max;
+    }
+
+    pub(crate) fn refuse_version_2(&self, code: &'static str) {
+        self.buckets.lock().version_2_error = Some(code);
     }
 
     /// Loses all replicas.
@@ -103,16 +110,23 @@ impl Cluster {
         self.statistics().iter().map(|statistics| statistics.dead_letters_count).sum()
     }
 
-    pub(crate) fn apply(&self, bucket: &str, request: Request<'_>) -> Reply {
+    pub(crate) fn apply<'a>(&self, bucket: &str, request: impl Into<RequestV2<'a>>) -> Reply {
+        let request = request.into();
         let buckets = &mut *self.buckets.lock();
         buckets.version += 1;
-        buckets.writes_count += u64::from(matches!(request, Request::Write { .. }));
+        buckets.writes_count += u64::from(matches!(request, RequestV2::V1(Request::Write { .. })));
         let context = Context {
-            now_ms: 1_000_000 + u64::try_from(buckets.start.elapsed().as_millis()).expect("short"),
+            now_ms: buckets.now_ms(),
             version: buckets.version,
             bytes_max: buckets.bytes_max,
         };
         buckets.buckets.entry(bucket.to_owned()).or_default().apply(request, &context)
+    }
+}
+
+impl Buckets {
+    fn now_ms(&self) -> u64 {
+        1_000_000 + u64::try_from(self.start.elapsed().as_millis()).expect("short")
     }
 }
 
@@ -122,8 +136,17 @@ impl Transport for Cluster {
         bucket: &'a str,
         request: &'a [u8],
     ) -> BoxFuture<'a, Result<Bytes, Error>> {
-        let request = Request::decode(request).expect("encoded by the library");
-        let delivery = (self.fault.lock())(&request);
+        if let Some(code) = self.buckets.lock().version_2_error
+            && RequestV2::needs_version_2(request)
+        {
+            let error = Error::Refused { code: code.to_owned(), text: "not yet".to_owned() };
+            return ready(Err(error)).boxed();
+        }
+        let request = RequestV2::decode(request).expect("encoded by the library");
+        let delivery = match &request {
+            RequestV2::V1(request) => (self.fault.lock())(request),
+            _ => Delivery::Done,
+        };
         let lost = || Err(Error::InDoubt("connection lost".to_owned()));
         let reply = match delivery {
             Delivery::NotSent => Err(Error::NotDone("not connected".to_owned())),
@@ -153,6 +176,10 @@ impl Transport for Cluster {
         let mut buckets = self.buckets.lock();
         buckets.buckets.entry(bucket.to_owned()).or_default().read(&query).encode(&mut encoded);
         ready(Ok(encoded.into())).boxed()
+    }
+
+    fn time_ms<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Option<u64>> {
+        ready(Some(self.buckets.lock().now_ms())).boxed()
     }
 }
 

@@ -3,7 +3,10 @@
 mod cluster;
 mod database;
 mod merge;
+mod metrics;
 mod source;
 mod sql;
+mod version_2;
+mod waiting;
 mod workers;
 mod writes;
