@@ -3,7 +3,7 @@
 //!
 //! `cargo run -p scatterhoard-example-web -- 127.0.0.1:8080 articles.sqlite 127.0.0.1:7001`
 //!
-//! `docs/client.md` has example requests and answers.
+//! `examples/web/README.md` has example requests and answers.
 
 mod database;
 mod service;
