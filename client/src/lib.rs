@@ -83,9 +83,8 @@ pub use level::{HoardLevel, LevelConfig};
 pub use topology::NodeAddr;
 pub use value::Value;
 
-/// The examples of the guides, compiled as doctests.
+/// The examples of the guide, compiled as doctests.
 #[cfg(doctest)]
-#[doc = include_str!("../../README.md")]
 #[doc = include_str!("../../docs/client.md")]
 mod guide {}
 

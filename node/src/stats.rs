@@ -77,6 +77,7 @@ pub(crate) enum ErrorCode {
     Busy,
     NoGroup,
     BusyGroup,
+    Upgrade,
 }
 
 /// The counters for which rates are calculated.
@@ -446,7 +447,7 @@ impl Stats {
 }
 
 impl ErrorCode {
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 18] = [
         Self::Err,
         Self::Moved,
         Self::ClusterDown,
@@ -464,6 +465,7 @@ impl ErrorCode {
         Self::Busy,
         Self::NoGroup,
         Self::BusyGroup,
+        Self::Upgrade,
     ];
 
     /// The code as it is sent to clients.
@@ -486,6 +488,7 @@ impl ErrorCode {
             Self::Busy => "BUSY",
             Self::NoGroup => "NOGROUP",
             Self::BusyGroup => "BUSYGROUP",
+            Self::Upgrade => "UPGRADE",
         }
     }
 
@@ -498,6 +501,7 @@ impl ErrorCode {
             | Self::TryAgain
             | Self::NoReplicas
             | Self::Busy
+            | Self::Upgrade
             | Self::OutOfMemory => true,
             Self::Err
             | Self::InDoubt

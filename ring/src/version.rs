@@ -47,8 +47,8 @@ impl fmt::Display for ClusterVersion {
 /// Something that nodes of the first version cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
-    /// Multiplication of counters in queues of pending writes.
-    Multiplication,
+    /// In queues of pending writes: multiplication, and statements with a value.
+    PendingRequestV2,
 }
 
 impl Feature {
@@ -56,7 +56,7 @@ impl Feature {
     #[must_use]
     pub const fn version(self) -> ClusterVersion {
         match self {
-            Self::Multiplication => ClusterVersion(2),
+            Self::PendingRequestV2 => ClusterVersion(2),
         }
     }
 
@@ -64,7 +64,7 @@ impl Feature {
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Multiplication => "multiplication of counters",
+            Self::PendingRequestV2 => "multiplication or a statement with a value",
         }
     }
 }

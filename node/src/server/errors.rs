@@ -4,7 +4,7 @@
 //! TRYAGAIN and CLUSTERDOWN, so these are returned only for commands that certainly had no effect.
 
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::Slot;
+use scatterhoard_ring::{Feature, Slot};
 
 /// Reason why a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub(crate) enum ErrorReply {
     TooFewReplicas,
     /// Memory is full and nothing may be evicted. No effect.
     OutOfMemory,
+    /// The cluster version does not allow the feature yet. No effect.
+    NeedsUpgrade(Feature),
     /// The node has gained or lost slots since the scan began. No effect. The same command must not be
     /// retried, so the error code is not one that clients retry.
     ScanOutdated,
@@ -55,6 +57,13 @@ pub(crate) fn put_error_reply(out: &mut Encoder<'_>, error: &ErrorReply) {
         }
         ErrorReply::OutOfMemory => {
             out.error("OOM", "command not allowed when used memory > 'maxmemory'.");
+        }
+        ErrorReply::NeedsUpgrade(feature) => {
+            let (name, version) = (feature.name(), feature.version());
+            out.error(
+                "UPGRADE",
+                format_args!("{name} needs cluster version {version}: upgrade all nodes, then run `hoard upgrade`"),
+            );
         }
         ErrorReply::ScanOutdated => {
             out.error(

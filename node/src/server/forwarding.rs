@@ -208,7 +208,7 @@ fn keep_order(commands: &[(PartitionId, Effect)], replies: &mut Replies) {
 
 /// Returns true if a reply reports that a write was not logged.
 pub(super) fn is_rejection(reply: &[u8]) -> bool {
-    let codes = ["-CLUSTERDOWN", "-NOREPLICAS", "-OOM", "-BUSY ", "-EXECABORT"];
+    let codes = ["-CLUSTERDOWN", "-NOREPLICAS", "-OOM", "-BUSY ", "-EXECABORT", "-UPGRADE"];
     codes.iter().any(|code| reply.starts_with(code.as_bytes()))
 }
 

@@ -1,5 +1,7 @@
 //! Admission of writes: errors about resources come before the proposal.
 
+use scatterhoard_pending::RequestV2;
+use scatterhoard_ring::Feature;
 use scatterhoard_store::Write;
 use tokio::time::Instant;
 
@@ -38,7 +40,13 @@ pub(crate) fn rejection_reason(
     if needs_memory(write) && partition.is_full() {
         return Some(ErrorReply::OutOfMemory);
     }
-    None
+    feature(write).filter(|&feature| !core.allows(feature)).map(ErrorReply::NeedsUpgrade)
+}
+
+/// The feature that all members need in order to apply a write, if it has one.
+fn feature(write: &Write<'_>) -> Option<Feature> {
+    matches!(write, Write::UpdatePending { request, .. } if RequestV2::needs_version_2(request))
+        .then_some(Feature::PendingRequestV2)
 }
 
 /// Returns true if a write may need more memory: the commands that Redis marks as `denyoom`.
