@@ -16,6 +16,8 @@ pub(crate) mod membership;
 pub(crate) mod memory_usage;
 pub(crate) mod messages;
 pub(crate) mod metadata;
+#[cfg(test)]
+mod recorded;
 pub(crate) mod recovery;
 pub(crate) mod state_file;
 pub(crate) mod upgrade;

@@ -15,6 +15,8 @@ mod link;
 mod local;
 mod monitors;
 mod notifications;
+#[cfg(test)]
+mod recorded;
 mod subscriber;
 pub(crate) mod tasks;
 #[cfg(test)]

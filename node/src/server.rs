@@ -17,6 +17,8 @@ pub(crate) mod listener;
 mod long_runs;
 mod plan;
 mod push_turns;
+#[cfg(test)]
+mod recorded;
 pub(crate) mod reply_size;
 pub(crate) mod retry;
 pub(crate) mod scripts;

@@ -15,6 +15,8 @@
 
 mod message;
 mod poller;
+#[cfg(test)]
+mod recorded;
 mod server;
 mod single_flight;
 mod store;

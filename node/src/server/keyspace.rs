@@ -10,6 +10,8 @@ mod inspect;
 mod message;
 mod partition;
 mod queues;
+#[cfg(test)]
+mod recorded;
 mod scan;
 
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! Tests of the Redis level with real servers: the conformance tests, and faults of a server.
 
 mod network;
+mod recorded;
 mod server;
 
 use std::sync::Arc;

@@ -1,0 +1,134 @@
+//! The control messages of 5078941 are decoded to the same values, and encoded to the same bytes.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use scatterhoard_recorded::Transcript;
+use scatterhoard_ring::codec::{Versioned, decode, encode};
+use scatterhoard_ring::{GroupId, NodeId, PartitionId, ReplicaId};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::bootstrap::Phase;
+use super::controller_client::LeaveMode;
+use super::messages::*;
+use super::metadata::MetadataError;
+
+const NODE: NodeId = NodeId::new(2);
+const GROUP: GroupId = GroupId::Partition(PartitionId::new(3));
+
+struct Recorded(Transcript);
+
+impl Recorded {
+    fn get<T: Versioned + Serialize + DeserializeOwned + Debug>(&mut self, name: &str) -> T {
+        let block = self.0.block(name);
+        let message = decode(&block.bytes("bytes")).expect(name);
+        block.check_bytes("bytes", &encode(&message));
+        message
+    }
+
+    fn discovery(&mut self) {
+        let request: DiscoverRequest = self.get("discover request of a new node");
+        assert_eq!((request.addr.port(), request.phase), (16_379, Phase::Searching));
+        assert_eq!((request.exclusive_name, request.cluster), (None, None));
+        let request: DiscoverRequest = self.get("discover request of a member");
+        assert_eq!((&*request.addr.to_string(), request.phase), ("[fe80::1%7]:9", Phase::Creating));
+        assert_eq!(request.exclusive_name.as_deref(), Some("n2"));
+        let response: DiscoverResponse = self.get("discover response of a candidate");
+        assert_eq!((response.cluster, response.phase), (None, Phase::Candidate));
+        let response: DiscoverResponse = self.get("discover response of a member");
+        assert_eq!((response.cluster.unwrap().number(), response.epoch.index), (7, 300));
+    }
+
+    fn membership(&mut self) {
+        let request: JoinRequest = self.get("join request");
+        assert_eq!((request.member.node, &*request.member.version), (NODE, "0.1.0"));
+        let admitted = self.get("join response: admitted");
+        assert!(matches!(admitted, JoinResponse::Admitted(map) if map.members.len() == 1));
+        let leader = self.get("join response: leader");
+        assert!(matches!(leader, JoinResponse::LeaderAt(addr) if addr.port() == 16_379));
+        assert!(matches!(self.get("join response: no leader"), JoinResponse::NoLeader));
+        assert!(
+            matches!(self.get("join response: retry"), JoinResponse::Retry(it) if it == "later")
+        );
+        assert!(
+            matches!(self.get("join response: refused"), JoinResponse::Refused(it) if it == "no")
+        );
+        for (name, mode) in [
+            ("leave request: graceful", LeaveMode::Graceful),
+            ("leave request: immediate", LeaveMode::Immediate),
+            ("leave request: drain", LeaveMode::Drain),
+        ] {
+            let request: LeaveRequest = self.get(name);
+            assert_eq!((request.node, request.mode), (NODE, mode));
+        }
+        assert_eq!(self.get::<NodeEndedRequest>("node ended").node, NODE);
+        let request: ReplaceReplicaRequest = self.get("replace replica");
+        assert_eq!((request.group, request.replica), (GROUP, ReplicaId::new(9)));
+    }
+
+    fn reports(&mut self) {
+        let request: ReportRequest = self.get("report");
+        let [(GROUP, report)] = &request.reports[..] else { panic!("{request:?}") };
+        assert_eq!((report.term, report.index, report.bytes), (5, 1000, 70_000));
+        assert_eq!((report.voters.len(), report.learners.len()), (2, 1));
+        let clock: ClockResponse = self.get("clock");
+        assert_eq!(
+            (clock.own_ms, clock.cluster_time_ms, clock.is_degraded),
+            (1000, Some(1001), true)
+        );
+        let info: ReplicaInfoResponse = self.get("replica info");
+        assert_eq!((info.node, info.uptime), (NODE, Duration::from_millis(60_500)));
+        let (seen, replica) = (info.last_seen[0].1, &info.replicas[0]);
+        assert_eq!((seen.connected.as_secs(), seen.refused), (4, Some(Duration::from_secs(3))));
+        assert_eq!((replica.votes, replica.is_partial), (true, false));
+        assert_eq!(replica.position.map(|it| (it.term, it.index)), Some((5, 1000)));
+        assert_eq!(replica.configurations[0].halves.len(), 2);
+        let promise: PromiseRequest = self.get("promise");
+        assert_eq!(
+            (promise.ballot.round, promise.ballot.node, promise.epoch.index),
+            (6, NODE, 300)
+        );
+    }
+
+    fn metadata(&mut self) {
+        let mut action = |name| self.get::<MetadataRequest>(name).action;
+        assert!(matches!(action("metadata request: read"), MetadataAction::Read));
+        let create = action("metadata request: create database");
+        assert!(matches!(create, MetadataAction::CreateDatabase(id) if id.number() == 2005));
+        let set = action("metadata request: set libraries");
+        assert!(matches!(set, MetadataAction::SetLibraries { sources, .. } if sources == [b"lib"]));
+        for (name, result) in [
+            ("metadata response: done", Ok(())),
+            ("metadata response: not done", Err(MetadataError::NotDone)),
+            ("metadata response: conflict", Err(MetadataError::Conflict)),
+            ("metadata response: in doubt", Err(MetadataError::InDoubt)),
+        ] {
+            let response: MetadataResponse = self.get(name);
+            assert_eq!((response.result, response.newer_map.is_some()), (result, result.is_ok()));
+        }
+    }
+
+    fn inspection(&mut self) {
+        for (name, request) in [
+            ("inspect: partitions", InspectRequest::Partitions),
+            ("inspect: statistics", InspectRequest::Statistics),
+            ("inspect: history", InspectRequest::History { after_ms: 1000 }),
+            ("inspect: events", InspectRequest::Events),
+            ("inspect: slow commands", InspectRequest::SlowCommands),
+            ("inspect: clients", InspectRequest::Clients),
+        ] {
+            assert_eq!(self.get::<InspectRequest>(name), request);
+        }
+    }
+}
+
+#[test]
+fn control_messages_are_those_of_5078941() {
+    let mut recorded = Recorded(Transcript::open("5078941/control.txt"));
+    recorded.discovery();
+    recorded.membership();
+    recorded.reports();
+    recorded.metadata();
+    recorded.inspection();
+}

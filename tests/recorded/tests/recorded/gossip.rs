@@ -1,0 +1,105 @@
+//! Gossip datagrams, and the metadata of a node in them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use scatterhoard_cluster::{
+    Gossip, GossipConfig, LeaderHint, MemoryAdvert, Network, NodeMeta, Secret,
+};
+use scatterhoard_recorded::Transcript;
+use scatterhoard_ring::{
+    ClusterId, Endpoints, Epoch, Generation, GroupId, MemberState, NodeId, PartitionId,
+};
+use tokio::time::sleep;
+
+use crate::net::MemoryNet;
+
+/// The first bytes of compressed data (RFC 8878).
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+
+fn addr(node: u8) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, node], 16_379))
+}
+
+/// Node 1 is active and healthy, node 2 is leaving and slow.
+fn meta(node: u8) -> NodeMeta {
+    let at = |port| SocketAddr::new(addr(node).ip(), port);
+    let http = "[::1]:8379".parse().expect("an address");
+    let hint = |group, term| LeaderHint { group, generation: Generation::new(11), term };
+    NodeMeta {
+        name: format!("node-{node}"),
+        zone: "zürich".to_owned(),
+        version: "0.1.0".to_owned(),
+        endpoints: Endpoints { peer: addr(node), listen: at(6379), any_key: at(7379), http },
+        epoch: Epoch { generation: Generation::new(12), index: 77 },
+        leaderships: vec![
+            hint(GroupId::Controller, 3),
+            hint(GroupId::Partition(PartitionId::new(31)), 300),
+        ],
+        memory: MemoryAdvert { used_bytes: 1000, limit_bytes: 1 << 30, evicts: node == 1 },
+        state: if node == 1 { MemberState::Active } else { MemberState::Leaving },
+        slow_since_ms: (node == 2).then_some(1_800_000_000_000),
+    }
+}
+
+async fn start(net: Arc<dyn Network>, node: u8, seeds: Vec<SocketAddr>) -> Gossip {
+    let config = GossipConfig {
+        cluster: ClusterId::new(7),
+        node: NodeId::new(node.into()),
+        incarnation_ms: 1_800_000_000_000,
+        advertise: addr(node),
+        listen: addr(node),
+        seeds,
+        interval: GossipConfig::INTERVAL,
+        secret: Some(Secret::parse(b"recorded").expect("not empty")),
+    };
+    Gossip::start(net, config, meta(node)).await.expect("the address is free")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_of_an_earlier_release_is_seen_until_it_leaves() {
+    let (mut transcript, net) = (Transcript::open("5078941/gossip-in.txt"), MemoryNet::default());
+    let gossip = start(Arc::new(net.clone()), 1, Vec::new()).await;
+    let socket = net.bind_udp(addr(2)).await.unwrap();
+    let seen = || gossip.views().borrow().alive.get(&NodeId::new(2)).map(|it| it.meta.clone());
+    for block in transcript.blocks() {
+        match block.input().split_once(' ') {
+            Some(("after", millis)) => {
+                sleep(Duration::from_millis(millis.parse().unwrap())).await;
+                socket.send_to(&block.bytes("datagram"), addr(1)).await.unwrap();
+            }
+            Some(("expect", state)) => {
+                sleep(Duration::from_millis(10)).await;
+                assert_eq!(seen(), (state == "alive").then(|| meta(2)));
+            }
+            _ => panic!("{}", block.place()),
+        }
+    }
+}
+
+/// A build may add texts, and compress differently.
+#[tokio::test(start_paused = true)]
+async fn a_node_of_an_earlier_release_gets_the_texts_that_it_needs() {
+    let mut transcript = Transcript::open("5078941/gossip-out.txt");
+    for node in [1, 2] {
+        let (block, net) = (transcript.block(&format!("node {node}")), MemoryNet::default());
+        let _gossip = start(Arc::new(net.clone()), node, Vec::new()).await;
+        let (socket, mut buffer) = (net.bind_udp(addr(3 - node)).await.unwrap(), vec![0; 1 << 16]);
+        socket.send_to(&block.bytes("syn"), addr(node)).await.unwrap();
+        let (length, _) = socket.recv_from(&mut buffer).await.unwrap();
+        let datagram = &buffer[..length];
+        block.check_bytes("answer", datagram);
+        let delta = match datagram.windows(4).position(|it| it == ZSTD_MAGIC) {
+            Some(at) => zstd::decode_all(&datagram[at..length - 1]).unwrap(),
+            None => datagram.to_vec(),
+        };
+        let counted = |text: &str| [&(text.len() as u16).to_le_bytes(), text.as_bytes()].concat();
+        for key in ["labels", "ends", "epoch", "leads", "memory", "state", "health"] {
+            let text = block.get(key).unwrap().replace("\\n", "\n");
+            let entry = [counted(key), counted(&text)].concat();
+            let is_sent = delta.windows(entry.len()).any(|it| it == entry);
+            assert!(is_sent, "{key} of node {node}: {}", delta.escape_ascii());
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! A network in memory, which records the messages between peers.
+//!
+//! It reads packets and frames with its own code, which knows only the format of 5078941.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, ready};
+use parking_lot::Mutex;
+use scatterhoard_cluster::{BoxStream, Datagrams, Listener, Network};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, duplex, split};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+/// Connections to this port are recorded.
+pub(crate) const PEER_PORT: u16 = 16_379;
+
+const BUFFER_BYTES: usize = 1 << 20;
+const FRAME_HEADER_BYTES: usize = 14;
+const CALL: u8 = 0;
+const ONE_WAY: u8 = 1;
+const REPLY: u8 = 2;
+
+#[derive(Clone, Default)]
+pub(crate) struct MemoryNet(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    listeners: BTreeMap<SocketAddr, UnboundedSender<BoxStream>>,
+    sockets: BTreeMap<SocketAddr, UnboundedSender<(Vec<u8>, SocketAddr)>>,
+    hellos: Vec<Vec<u8>>,
+    exchanges: Vec<Exchange>,
+    /// The fault of the next reply to a request of this kind.
+    fault: Option<(u8, Fault)>,
+}
+
+/// The bodies of a request and of its reply, if it got one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Exchange {
+    pub(crate) kind: u8,
+    pub(crate) request: Vec<u8>,
+    pub(crate) response: Option<Vec<u8>>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Fault {
+    Delay(Duration),
+    Disconnect,
+}
+
+/// The positions of a connection's calls in [`State::exchanges`], by the numbers of their requests.
+type Calls = Mutex<BTreeMap<Vec<u8>, usize>>;
+
+impl MemoryNet {
+    pub(crate) fn hellos(&self) -> Vec<Vec<u8>> {
+        self.0.lock().hellos.clone()
+    }
+
+    pub(crate) fn exchanges(&self) -> Vec<Exchange> {
+        self.0.lock().exchanges.clone()
+    }
+
+    pub(crate) fn disturb_next_reply(&self, kind: u8, fault: Fault) {
+        self.0.lock().fault = Some((kind, fault));
+    }
+
+    /// Copies one direction of a peer connection.
+    async fn relay(
+        &self,
+        mut from: impl AsyncRead + Unpin,
+        mut to: impl AsyncWrite + Unpin,
+        calls: &Calls,
+    ) -> io::Result<()> {
+        for number in 0..2 {
+            let payload = read_packet(&mut from).await?;
+            to.write_all(&packet(&payload)).await?;
+            self.0.lock().hellos.extend((number == 0).then_some(payload));
+        }
+        loop {
+            let frame = read_frame(&mut from).await?;
+            match self.record(&frame, calls) {
+                Some(Fault::Delay(delay)) => tokio::time::sleep(delay).await,
+                Some(Fault::Disconnect) => return Ok(()),
+                None => {}
+            }
+            to.write_all(&frame).await?;
+        }
+    }
+
+    fn record(&self, frame: &[u8], calls: &Calls) -> Option<Fault> {
+        let (header, body) = frame.split_at(FRAME_HEADER_BYTES);
+        let (kind, flags, number) = (header[4], header[5], &header[6..]);
+        let state = &mut *self.0.lock();
+        if let CALL | ONE_WAY = flags {
+            calls.lock().insert(number.to_vec(), state.exchanges.len());
+            state.exchanges.push(Exchange { kind, request: body.to_vec(), response: None });
+        }
+        let call = calls.lock().get(number).copied().filter(|_| flags == REPLY)?;
+        let exchange = &mut state.exchanges[call];
+        exchange.response = Some(body.to_vec());
+        state.fault.take_if(|(kind, _)| *kind == exchange.kind).map(|(_, fault)| fault)
+    }
+
+    fn recorded(&self, server: BoxStream) -> BoxStream {
+        let ((client, near_end), net) = (duplex(BUFFER_BYTES), self.clone());
+        tokio::spawn(async move {
+            let ((from_client, to_client), (from_server, to_server)) =
+                (split(near_end), split(server));
+            let calls = Calls::default();
+            tokio::select! {
+                biased;
+                _ = net.relay(from_client, to_server, &calls) => {}
+                _ = net.relay(from_server, to_client, &calls) => {}
+            }
+        });
+        Box::new(client)
+    }
+}
+
+/// A packet of the handshake.
+pub(crate) fn packet(payload: &[u8]) -> Vec<u8> {
+    [b"Hrdp\0\x06", &(payload.len() as u16).to_be_bytes()[..], payload].concat()
+}
+
+/// The payload of the next packet.
+pub(crate) async fn read_packet(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    let mut start = [0; 6];
+    stream.read_exact(&mut start).await?;
+    assert_eq!(&start, b"Hrdp\0\x06", "the wire version must stay 6");
+    let mut payload = vec![0; stream.read_u16().await?.into()];
+    assert!(payload.len() <= 1024, "5078941 rejects longer packets");
+    stream.read_exact(&mut payload).await?;
+    Ok(payload)
+}
+
+/// The next frame, with its header.
+pub(crate) async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    let length = stream.read_u32().await?;
+    let mut rest = vec![0; length as usize];
+    stream.read_exact(&mut rest).await?;
+    Ok([&length.to_be_bytes()[..], &rest].concat())
+}
+
+impl Network for MemoryNet {
+    fn bind_tcp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+        let (sender, accepted) = unbounded_channel();
+        self.0.lock().listeners.insert(addr, sender);
+        async move { Ok(Box::new(MemoryListener { addr, accepted }) as _) }.boxed()
+    }
+
+    fn connect(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>> {
+        let (client, server) = duplex(BUFFER_BYTES);
+        let sent = self.0.lock().listeners.get(&addr).map(|it| it.send(Box::new(server)));
+        let connected = match sent {
+            Some(Ok(())) if addr.port() == PEER_PORT => Ok(self.recorded(Box::new(client))),
+            Some(Ok(())) => Ok(Box::new(client) as BoxStream),
+            Some(Err(_)) | None => Err(io::ErrorKind::ConnectionRefused.into()),
+        };
+        ready(connected).boxed()
+    }
+
+    fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Datagrams>>> {
+        let (sender, received) = unbounded_channel();
+        self.0.lock().sockets.insert(addr, sender);
+        let socket = MemorySocket { net: self.clone(), addr, received: received.into() };
+        async move { Ok(Box::new(socket) as _) }.boxed()
+    }
+
+    fn resolve<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        ready(host.parse().map(|addr| vec![addr]).map_err(io::Error::other)).boxed()
+    }
+}
+
+struct MemoryListener {
+    addr: SocketAddr,
+    accepted: UnboundedReceiver<BoxStream>,
+}
+
+impl Listener for MemoryListener {
+    fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxStream, SocketAddr)>> {
+        async { Ok((self.accepted.recv().await.ok_or(io::ErrorKind::BrokenPipe)?, self.addr)) }
+            .boxed()
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.addr)
+    }
+}
+
+struct MemorySocket {
+    net: MemoryNet,
+    addr: SocketAddr,
+    received: tokio::sync::Mutex<UnboundedReceiver<(Vec<u8>, SocketAddr)>>,
+}
+
+impl Datagrams for MemorySocket {
+    fn send_to<'a>(&'a self, bytes: &'a [u8], to: SocketAddr) -> BoxFuture<'a, io::Result<usize>> {
+        if let Some(socket) = self.net.0.lock().sockets.get(&to) {
+            let _lost_if_closed = socket.send((bytes.to_vec(), self.addr));
+        }
+        ready(Ok(bytes.len())).boxed()
+    }
+
+    fn recv_from<'a>(
+        &'a self,
+        into: &'a mut [u8],
+    ) -> BoxFuture<'a, io::Result<(usize, SocketAddr)>> {
+        async move {
+            let received = self.received.lock().await.recv().await;
+            let (bytes, from) = received.ok_or(io::ErrorKind::BrokenPipe)?;
+            into[..bytes.len()].copy_from_slice(&bytes);
+            Ok((bytes.len(), from))
+        }
+        .boxed()
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.addr)
+    }
+}
