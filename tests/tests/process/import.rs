@@ -232,6 +232,25 @@ fn import_with_fault(disturb: impl FnOnce(&mut Cluster)) {
 }
 
 #[test]
+fn a_set_is_sent_again_if_its_first_parts_disappear_as_by_eviction() {
+    const LENGTH: i64 = 300_000;
+    let (redis, cluster) = (RedisServer::start(), Cluster::new(1));
+    let (from, to) = (redis.addr(), any_key(&cluster));
+    let (mut source, mut target) = (Server::open(from, 0), Server::open(to, 0));
+    let script = format!("for i = 1, {LENGTH} do redis.call('SADD', 'set', i) end");
+    source.call(&[b"EVAL", script.as_bytes(), b"0"]);
+    thread::scope(|scope| {
+        let running = scope.spawn(|| import(from, to, &[]));
+        wait_until("a part of the set is copied", TIMEOUT, || target.number("SCARD set") > 0);
+        source.run("CLIENT PAUSE 1000");
+        assert!(target.number("SCARD set") < LENGTH, "the import was not interrupted");
+        target.run("DEL set");
+        let _summary = running.join().expect("the import ends in time").expect_success();
+    });
+    assert_eq!(target.number("SCARD set"), LENGTH);
+}
+
+#[test]
 fn an_import_continues_with_another_node_when_its_node_is_killed() {
     import_with_fault(|cluster| cluster.kill(0));
 }

@@ -18,7 +18,8 @@ const PIPELINE_BYTES: usize = 256 << 10;
 pub(in crate::transfer) struct Upload<'a> {
     commands: Commands<'a>,
     stream: Option<StreamWriter>,
-    list_length: Option<i64>,
+    /// The command that returns the number of elements, after the first part.
+    length_command: Option<&'static [u8]>,
     has_field_deadlines: bool,
 }
 
@@ -28,13 +29,24 @@ pub(super) struct Commands<'a> {
     pub(super) key: &'a [u8],
     pipeline: Pipeline,
     has_sent: bool,
+    /// Positions in the pipeline of the commands that return how many elements were new. A scan may repeat elements.
+    adding: Vec<usize>,
+    /// Number of elements that the key should have, without fields that have deadlines.
+    elements_count: i64,
 }
 
 impl<'a> Upload<'a> {
     pub(super) fn new(sink: &'a mut Sink, key: &'a [u8]) -> Self {
-        let commands =
-            Commands { sink, key, pipeline: Pipeline::of(&[b"DEL", key]), has_sent: false };
-        Self { commands, stream: None, list_length: None, has_field_deadlines: false }
+        let pipeline = Pipeline::of(&[b"DEL", key]);
+        let commands = Commands {
+            sink,
+            key,
+            pipeline,
+            has_sent: false,
+            adding: Vec::new(),
+            elements_count: 0,
+        };
+        Self { commands, stream: None, length_command: None, has_field_deadlines: false }
     }
 
     /// Returns true if the key may have been changed.
@@ -43,9 +55,16 @@ impl<'a> Upload<'a> {
     }
 
     pub(in crate::transfer) fn put(&mut self, part: Part) -> Result<(), KeyFailure> {
+        self.length_command = Some(match part {
+            Part::List(_) => b"LLEN",
+            Part::Set(_) => b"SCARD",
+            Part::SortedSet(_) => b"ZCARD",
+            Part::Hash(_) => b"HLEN",
+            Part::StreamState(_) | Part::StreamEntries(_) => b"XLEN",
+        });
         match part {
             Part::List(elements) => {
-                *self.list_length.get_or_insert(0) += elements.len() as i64;
+                self.commands.elements_count += elements.len() as i64;
                 self.commands.push_elements(b"RPUSH", elements.iter().map(|it| [&it[..]]))
             }
             Part::Set(members) => {
@@ -61,6 +80,7 @@ impl<'a> Upload<'a> {
                 Ok(())
             }
             Part::StreamEntries(entries) => {
+                self.commands.elements_count += entries.len() as i64;
                 let stream = self.stream.as_mut().expect("a stream starts with its state");
                 entries.iter().try_for_each(|entry| stream.add(entry, &mut self.commands))
             }
@@ -86,12 +106,16 @@ impl<'a> Upload<'a> {
         if let Some(stream) = self.stream.take() {
             stream.finish(commands)?;
         }
-        // A part of an earlier attempt may have arrived late. Only in a list does it add elements.
-        if let Some(length) = self.list_length {
-            commands.pipeline.push(&[b"LLEN", key]);
-            if commands.flush()?.last() != Some(&Value::Integer(length)) {
-                let reason = "a list in the target was changed while it was written".to_owned();
-                return Err(KeyFailure::Target(Failure::Interrupted(reason)));
+        // A part of an earlier attempt may have arrived late, or the target may have evicted the first parts.
+        if let Some(command) = self.length_command {
+            commands.pipeline.push(&[command, key]);
+            let is_whole = matches!(commands.flush()?.last(), Some(&Value::Integer(length))
+                if length == commands.elements_count
+                    || self.has_field_deadlines && length > commands.elements_count);
+            if !is_whole {
+                let reason =
+                    "a collection in the target was changed or evicted while it was written";
+                return Err(KeyFailure::Target(Failure::Interrupted(reason.to_owned())));
             }
         }
         if let Some(deadline_ms) = deadline_ms {
@@ -134,6 +158,9 @@ impl Commands<'_> {
                     break;
                 }
             }
+            if name != b"RPUSH" {
+                self.adding.push(self.pipeline.commands_count());
+            }
             self.push(&words)?;
         }
         Ok(())
@@ -144,6 +171,11 @@ impl Commands<'_> {
         self.has_sent = true;
         let replies =
             self.sink.send(&std::mem::take(&mut self.pipeline)).map_err(KeyFailure::Target)?;
+        for position in self.adding.drain(..) {
+            if let Some(Value::Integer(added)) = replies.get(position) {
+                self.elements_count += added;
+            }
+        }
         match self.sink.outcome(&replies) {
             Ok(outcome) => outcome.map(|()| replies).map_err(KeyFailure::Rejected),
             Err(reason) => Err(KeyFailure::Target(Failure::Interrupted(reason))),
