@@ -47,7 +47,7 @@ impl Cluster {
         config: Config,
         handler: Option<Arc<dyn TrackingHandler>>,
     ) -> Result<Self, Error> {
-        let router = Arc::new(Router::new(config, handler));
+        let router = Arc::new(Router::new(config.with_deprecated_timeouts(), handler));
         router.refresh().await?;
         let cancelled = CancellationToken::new();
         let cancel_on_drop = Arc::new(cancelled.clone().drop_guard());

@@ -64,6 +64,9 @@ pub use json::Json;
 pub use message_pack::MessagePack;
 pub use raw::Raw;
 
+#[doc(hidden)]
+pub use crate::deprecated::codec::*;
+
 /// An encoding of values of one type.
 ///
 /// ```

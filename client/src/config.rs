@@ -28,10 +28,20 @@ pub struct Config {
     pub map_max_age: Duration,
     /// Opens connections.
     pub connector: Arc<dyn Connector>,
+    #[doc(hidden)]
+    #[deprecated = "use `request_timeout`"]
+    pub patience: Duration,
+    #[doc(hidden)]
+    #[deprecated = "use `read_timeout`"]
+    pub read_patience: Duration,
+    #[doc(hidden)]
+    #[deprecated = "use `connect_timeout`"]
+    pub connect_patience: Duration,
 }
 
 impl Config {
     /// Creates settings for a cluster with nodes at these addresses.
+    #[expect(deprecated, reason = "all fields need a value")]
     pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             addresses: addresses.into_iter().map(Into::into).collect(),
@@ -42,6 +52,9 @@ impl Config {
             connect_timeout: Duration::from_secs(1),
             map_max_age: Duration::from_secs(30),
             connector: Arc::new(Tcp),
+            patience: Duration::from_secs(5),
+            read_patience: Duration::from_millis(1500),
+            connect_patience: Duration::from_secs(1),
         }
     }
 }

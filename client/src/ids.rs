@@ -77,6 +77,9 @@ use layout::Millis;
 use lease::{HeldWorkerId, Renewed, WorkerIdLease};
 use sequence::{Next, Sequence};
 
+#[doc(hidden)]
+pub use crate::deprecated::ids::*;
+
 /// Minimum and maximum duration of a lease.
 const LEASE_BOUNDS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(24 * 3600)];
 

@@ -55,6 +55,7 @@ pub mod codec;
 mod command;
 mod config;
 mod connector;
+mod deprecated;
 #[cfg(feature = "embedded")]
 pub mod embedded;
 mod error;
@@ -77,6 +78,9 @@ pub use cluster::{Cluster, tracking};
 pub use command::{Command, Effect, SetCondition, SetOptions, Ttl};
 pub use config::Config;
 pub use connector::{Connector, Stream, Tcp};
+#[cfg(feature = "embedded")]
+#[doc(hidden)]
+pub use deprecated::peer;
 pub use error::Error;
 #[cfg(feature = "cache")]
 pub use level::{HoardLevel, LevelConfig};

@@ -12,6 +12,9 @@ use tokio::time::Instant;
 
 use crate::{Cluster, Command, Error, Value};
 
+#[doc(hidden)]
+pub use crate::deprecated::register::*;
+
 #[cfg(test)]
 pub(crate) mod sim;
 

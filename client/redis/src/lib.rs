@@ -127,7 +127,8 @@ impl RedisLevel {
     /// a Scatterhoard node.
     pub async fn connect(config: impl Into<LevelConfig>) -> Result<Self, Error> {
         let config = config.into();
-        let server = Arc::new(Server::connect(config.connections, config.max_staleness).await?);
+        let max_staleness = config.effective_max_staleness();
+        let server = Arc::new(Server::connect(config.connections, max_staleness).await?);
         check_server(&server.cluster).await?;
         let probed_server = Arc::clone(&server);
         let probe = move |node| Arc::clone(&probed_server).probe(node);

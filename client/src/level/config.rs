@@ -26,6 +26,9 @@ pub struct LevelConfig {
     /// values are in use, each node is probed four times in this period, so a shorter one costs more
     /// requests; use several round-trip times. From 4 ms to one hour; default: 200 ms.
     pub max_staleness: Duration,
+    #[doc(hidden)]
+    #[deprecated = "use `max_staleness`"]
+    pub bound: Duration,
 }
 
 impl LevelConfig {
@@ -43,8 +46,10 @@ impl LevelConfig {
 }
 
 impl From<Config> for LevelConfig {
+    #[expect(deprecated, reason = "all fields need a value")]
     fn from(connections: Config) -> Self {
-        Self { connections, max_staleness: Duration::from_millis(200) }
+        let max_staleness = Duration::from_millis(200);
+        Self { connections, max_staleness, bound: max_staleness }
     }
 }
 

@@ -96,7 +96,7 @@ impl HoardLevel {
     /// this is the any-key port of one.
     pub async fn connect(config: impl Into<LevelConfig>) -> Result<Self, Error> {
         let config = config.into();
-        let freshness = Arc::new(FreshnessMap::new(config.max_staleness));
+        let freshness = Arc::new(FreshnessMap::new(config.effective_max_staleness()));
         let waiters = Arc::new(LoadWaiters::new());
         let handler =
             PushHandler { freshness: Arc::clone(&freshness), waiters: Arc::clone(&waiters) };

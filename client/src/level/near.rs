@@ -35,6 +35,9 @@ pub use moka::Moka;
 pub use quick::Quick;
 pub use thread_cache::ThreadCached;
 
+#[doc(hidden)]
+pub use crate::deprecated::near::*;
+
 /// Store of decoded values, limited to a number of bytes. Thread-safe.
 ///
 /// It need not detect invalid values: the reader checks each value before it is served. It should evict the
@@ -69,6 +72,8 @@ pub trait NearLevel<K, V>: Send + Sync + 'static {
     fn on_eviction(&self, listener: EvictionListener<K>) {
         drop(listener);
     }
+
+    near_level_methods!();
 }
 
 /// Receives the key of each evicted value. It must not call the level, which may hold locks.

@@ -42,6 +42,9 @@ use super::{
 };
 use crate::Clock;
 
+#[doc(hidden)]
+pub use crate::deprecated::level_suite::*;
+
 mod near_cache;
 mod storage;
 

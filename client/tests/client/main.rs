@@ -5,6 +5,7 @@
 mod allocations;
 mod cache;
 mod codec;
+mod deprecated;
 mod memory;
 mod near;
 mod redis_register;
