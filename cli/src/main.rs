@@ -7,6 +7,7 @@ mod address;
 mod admin;
 mod args;
 mod bench;
+mod deprecated;
 mod fd_limit;
 #[cfg(test)]
 mod fuzz;
@@ -55,7 +56,10 @@ pub static JEMALLOC_CONF: &[u8; 111] = b"background_thread:true,max_background_t
 const EXIT_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
-    let args: Vec<OsString> = std::env::args_os().collect();
+    if let Some(code) = deprecated::run_prove() {
+        return code;
+    }
+    let args = deprecated::translated_args();
     let cli = match variables::parse(&args) {
         Ok(cli) => cli,
         Err(error) => return print_usage_error(&error, &args),

@@ -10,6 +10,7 @@ mod bind;
 mod clock;
 mod config;
 mod control;
+mod deprecated;
 mod invalidation;
 mod node;
 mod origin;

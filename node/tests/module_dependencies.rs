@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 /// From the highest layer to the lowest. A module may use those after it.
-const LAYERS: [&str; 17] = [
+const LAYERS: [&str; 18] = [
     "node",
     "server",
     "admin",
@@ -19,6 +19,7 @@ const LAYERS: [&str; 17] = [
     "shared",
     // Single files that any layer may use.
     "bind",
+    "deprecated",
     "start_error",
     "stats",
     "runtime_config",

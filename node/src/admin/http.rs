@@ -43,6 +43,7 @@ use crate::control::health;
 use crate::control::messages::InspectRequest;
 use crate::control::recovery;
 use crate::control::upgrade::{self, UpgradeError};
+use crate::deprecated;
 
 /// Maximum number of connections. Scrapers and load balancers need a handful. Above it, the oldest connection
 /// of the address that has the most is closed, so that health checks always get a response.
@@ -107,7 +108,9 @@ async fn handle_connection(
 ) {
     let service = service_fn(move |request| {
         let (core, commands) = (Arc::clone(&core), Arc::clone(&commands));
-        async move { Ok::<_, Infallible>(respond(&core, &*commands, from, request).await) }
+        deprecated::with_old_routes(request, async move |request| {
+            respond(&core, &*commands, from, request).await
+        })
     });
     let served = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
@@ -173,12 +176,13 @@ async fn handle_request(
         Operation::Ready if query_value(query, "cluster").is_some() => cluster_ready(core, query),
         Operation::Ready => readiness_response(&readiness::not_ready(core)),
         Operation::Metrics => {
-            typed_response(StatusCode::OK, "text/plain; version=0.0.4", metrics::text(core))
+            let text = deprecated::with_old_metrics(metrics::text(core));
+            typed_response(StatusCode::OK, "text/plain; version=0.0.4", text)
         }
         Operation::Status if query_value(query, "cluster").is_some() => {
-            json_response(&inspect::complete_status(core).await)
+            json_response(&deprecated::with_old_fields(inspect::complete_status(core).await))
         }
-        Operation::Status => json_response(&status::json(core)),
+        Operation::Status => json_response(&deprecated::with_old_fields(status::json(core))),
         Operation::Statistics => inspect(InspectRequest::Statistics).await,
         Operation::History => match query_value(query, "after_ms").map(|text| text.parse()) {
             None => inspect(InspectRequest::History { after_ms: 0 }).await,

@@ -67,6 +67,7 @@ fn the_documented_metrics_are_those_of_a_running_cluster() {
     let pages = [page(0), page(1)];
     let mut exported = BTreeMap::new();
     pages.iter().for_each(|page| add_exported(page, &mut exported));
+    exported.retain(|name, _| !pages[0].contains(&format!("# HELP {name} Deprecated")));
     let documented = documented_metrics();
     for name in exported.keys().chain(documented.keys()) {
         assert_eq!(documented.get(name), exported.get(name), "{name}: documented and exported");
