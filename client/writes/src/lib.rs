@@ -81,6 +81,7 @@ mod batch_sink;
 mod blocking;
 mod buffer;
 mod builder;
+mod directories;
 mod error;
 mod fallback;
 mod flusher;

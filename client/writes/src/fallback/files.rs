@@ -12,6 +12,7 @@ use serde::Serialize;
 use super::FallbackWriter;
 use super::append::append;
 use super::format::LineFormat;
+use crate::directories;
 
 /// Fallback files `<prefix>.<YYYYMMDD>.log` with [JSON lines](LineFormat). The date is local, so a new file
 /// begins at midnight.
@@ -111,10 +112,7 @@ impl FallbackFiles {
     }
 
     fn directory(&self) -> &Path {
-        match self.prefix.parent() {
-            Some(directory) if !directory.as_os_str().is_empty() => directory,
-            _ => Path::new("."),
-        }
+        directories::parent(&self.prefix)
     }
 
     fn open(&self, path: &Path) -> io::Result<File> {
@@ -135,7 +133,7 @@ impl FallbackFiles {
         let mut builder = fs::DirBuilder::new();
         #[cfg(unix)]
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, self.mode);
-        builder.recursive(true).create(self.directory())
+        directories::create(&mut builder, self.directory())
     }
 }
 
@@ -150,13 +148,12 @@ impl<T: Serialize> FallbackWriter<T> for FallbackFiles {
         let now = (self.clock)();
         let lines = self.format.encode(&now, rows)?;
         // Opened for each batch, so that a file that was deleted or moved is created again.
-        let mut file = self.open(&self.path(now.date_naive()))?;
+        let path = self.path(now.date_naive());
+        let mut file = self.open(&path)?;
         // Not all file systems support locks. Without them, only one process may write.
         let _ = file.lock();
-        #[cfg(unix)]
         if file.metadata()?.len() == 0 {
-            // Otherwise the file itself could be missing after a power failure.
-            File::open(self.directory())?.sync_all()?;
+            directories::sync_entry(&path)?;
         }
         append(&mut file, &lines)
     }

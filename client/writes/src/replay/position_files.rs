@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use super::{ReplayFile, ReplaySink};
 use crate::blocking::run_blocking;
+use crate::directories::sync_entry;
 use crate::{Reason, Sink};
 
 /// Makes a [`ReplaySink`] of any [`Sink`]. Stores the position in each file in `<file>.position`, after the
@@ -81,7 +82,7 @@ where
 fn open(path: &Path, id: &str) -> io::Result<Option<(File, u64)>> {
     let mut path = path.as_os_str().to_owned();
     path.push(".position");
-    let mut file = OpenOptions::new().read(true).append(true).create(true).open(path)?;
+    let mut file = OpenOptions::new().read(true).append(true).create(true).open(&path)?;
     match file.try_lock() {
         Err(TryLockError::WouldBlock) => return Ok(None),
         // Not all file systems support locks.
@@ -89,6 +90,9 @@ fn open(path: &Path, id: &str) -> io::Result<Option<(File, u64)>> {
     }
     let mut lines = Vec::new();
     file.read_to_end(&mut lines)?;
+    if lines.is_empty() {
+        sync_entry(path.as_ref())?;
+    }
     // A process that was killed can have written a part of a line.
     let complete_len = lines.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
     if complete_len < lines.len() {
