@@ -42,6 +42,9 @@ pub(crate) enum Command {
 #[derive(Debug, Args)]
 pub(crate) struct DatabaseArgs {
     /// The database: postgres://USER:PASSWORD@HOST/NAME or sqlite://FILE
+    ///
+    /// TLS is used if the server offers it. Append ?sslmode=require to require it, or ?sslmode=verify-full&sslrootcert=FILE to
+    /// check the certificate, too.
     // Required, but not together with a subcommand.
     #[arg(long, value_name = "URL", required = true)]
     #[arg(env = "HOARD_WRITER_DATABASE", hide_env_values = true)]

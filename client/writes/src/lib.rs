@@ -85,6 +85,8 @@ mod directories;
 mod error;
 mod fallback;
 mod flusher;
+#[cfg(feature = "cluster")]
+mod placeholders;
 mod replay;
 mod retry;
 mod sink;

@@ -1,57 +1,69 @@
 //! Databases that are reached through `sqlx`: PostgreSQL and SQLite.
 
-use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use scatterhoard_pending::{Batch, BatchNumber, Changes, Row, RowContent, WorkerToken};
 #[cfg(feature = "postgres")]
 use sqlx::PgPool;
 #[cfg(feature = "sqlite")]
 use sqlx::SqlitePool;
-use sqlx::migrate::Migrator;
-use sqlx::pool::PoolOptions;
+use sqlx::migrate::{MigrateError, Migrator};
 
-use crate::{BatchCounts, Reason, RejectedRow, SinkError, TransactionalSink};
+use crate::{BatchCounts, Reason, SinkError, TransactionalSink};
 
+mod bulk;
+mod catalog;
 mod database;
 mod dialect;
+mod direct;
+#[cfg(feature = "cache")]
+mod fields;
+#[cfg(feature = "cache")]
+mod finite;
 mod migrations;
+mod numbers;
+mod plan;
 #[cfg(feature = "postgres")]
 mod postgres;
-#[cfg(feature = "cache")]
 mod record;
+mod rejected;
 mod render;
 mod rows;
+mod session;
 #[cfg(feature = "cache")]
 mod source;
 #[cfg(feature = "sqlite")]
 mod sqlite;
+mod statement_error;
 mod table;
+mod values;
 
-use database::{Database, TableRow};
+use database::{Database, Form};
+use migrations::APPLICATION_TABLE;
 pub use migrations::MIGRATIONS_TABLE;
 #[cfg(feature = "cache")]
 pub use source::{SqlSource, SqlSourceError};
 pub use table::{JsonRow, SqlTable};
 
-/// Time to get a connection. After it, a worker leaves the batch to others.
-const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(3);
-
 /// Writes batches to PostgreSQL or SQLite, each in one transaction.
 ///
 /// | change | SQL |
 /// |---|---|
-/// | columns of a row | one `UPDATE` for all its columns; no effect if the row does not exist |
-/// | [`put`](crate::Writes::put) | the same `UPDATE`; if the row does not exist, `INSERT … ON CONFLICT DO UPDATE` |
-/// | lists and maps | the column is read and locked before |
+/// | columns of rows | one `UPDATE` for the rows of a table; no effect on a row that does not exist |
+/// | [`put`](crate::Writes::put) | the same `UPDATE`; for rows that do not exist, `INSERT … ON CONFLICT DO UPDATE` |
+/// | lists and maps | the columns are read and locked before |
 ///
-/// Values reach the database without conversion, except that PostgreSQL parses a text for a column of another type, such
-/// as `uuid`. SQLite has no type for points in time: they are stored as text, `2026-12-23T01:20:42.123456+00:00`, which can
-/// be compared and is understood by its date functions.
+/// Tables with triggers for each row get statements for each row, in the order of the batch.
 ///
-/// A row that the database rejects does not stop the others. Errors that can pass, such as a lost connection, a full disk
-/// or a deadlock, are no rejections.
+/// A number or text that a column would round or truncate is rejected, with the name of the column. PostgreSQL parses a text
+/// for a column of another type, such as `uuid`. SQLite has no type for points in time: they are stored as text,
+/// `2026-12-23T01:20:42.123456+00:00`, which can be compared and is understood by its date functions.
+///
+/// A row that the database rejects does not stop the others. Errors that can pass, such as a lost connection, a full disk,
+/// a deadlock, or a missing table or right, are no rejections: the batch waits.
+///
+/// It works behind a pooler in transaction mode, such as PgBouncer.
 ///
 /// Clones share the pool of connections.
 #[derive(Clone, Debug)]
@@ -78,6 +90,7 @@ macro_rules! with_database {
         }
     };
 }
+use with_database;
 
 impl SqlSink {
     /// Connects to a database, and creates the tables of [`Self::migrator`]. `url`: `postgres://…` or `sqlite://…`.
@@ -87,12 +100,14 @@ impl SqlSink {
     pub async fn connect(url: &str) -> Result<Self, Reason> {
         #[cfg(feature = "postgres")]
         if url.starts_with("postgres:") || url.starts_with("postgresql:") {
-            let pool = PoolOptions::new().acquire_timeout(ACQUIRE_TIMEOUT).connect(url).await?;
+            // PgBouncer refuses this parameter. Each transaction sets it.
+            let options = url.parse::<sqlx::postgres::PgConnectOptions>()?.extra_float_digits(None);
+            let pool = Database::<sqlx::Postgres>::connect(options).await?;
             return Ok(Self::postgres(pool).await?);
         }
         #[cfg(feature = "sqlite")]
         if url.starts_with("sqlite:") {
-            let pool = PoolOptions::new().acquire_timeout(ACQUIRE_TIMEOUT).connect(url).await?;
+            let pool = Database::<sqlx::Sqlite>::connect(url.parse()?).await?;
             return Ok(Self::sqlite(pool).await?);
         }
         Err("the URL must start with postgres: or sqlite:, and the feature must be enabled".into())
@@ -103,8 +118,8 @@ impl SqlSink {
     /// # Errors
     /// The tables could not be created.
     #[cfg(feature = "postgres")]
-    pub async fn postgres(pool: PgPool) -> Result<Self, sqlx::migrate::MigrateError> {
-        migrations::migrate(&pool).await?;
+    pub async fn postgres(pool: PgPool) -> Result<Self, MigrateError> {
+        migrations::migrate(&pool, &Self::migrator(), MIGRATIONS_TABLE).await?;
         Ok(Self { database: AnyDatabase::Postgres(Arc::new(Database::new(pool))) })
     }
 
@@ -113,9 +128,30 @@ impl SqlSink {
     /// # Errors
     /// The tables could not be created.
     #[cfg(feature = "sqlite")]
-    pub async fn sqlite(pool: SqlitePool) -> Result<Self, sqlx::migrate::MigrateError> {
-        migrations::migrate(&pool).await?;
+    pub async fn sqlite(pool: SqlitePool) -> Result<Self, MigrateError> {
+        migrations::migrate(&pool, &Self::migrator(), MIGRATIONS_TABLE).await?;
         Ok(Self { database: AnyDatabase::Sqlite(Arc::new(Database::new(pool))) })
+    }
+
+    /// Applies the SQL files in a directory that are not applied yet, and returns their versions.
+    ///
+    /// The files are named `<version>_<description>.sql`, and are applied by version, each in a transaction. Any number of
+    /// processes can call this at once: each file is applied by one of them, and the others wait. For PostgreSQL, a file
+    /// that starts with `-- no-transaction` runs without one, as `CREATE INDEX CONCURRENTLY` requires.
+    ///
+    /// The versions are recorded in `_sqlx_migrations`, as by the tools of sqlx. Recorded versions without a file are
+    /// ignored, so an older program can still start.
+    ///
+    /// # Errors
+    /// The directory cannot be read, a file is misnamed, an applied file was changed, or a migration fails. The migrations
+    /// before it remain applied.
+    pub async fn migrate(&self, directory: impl AsRef<Path>) -> Result<Vec<i64>, MigrateError> {
+        let migrator = Migrator::new(directory.as_ref().to_owned()).await?;
+        with_database!(self, database => {
+            let versions = migrations::migrate(&database.pool, &migrator, APPLICATION_TABLE).await;
+            database.catalog.expire();
+            versions
+        })
     }
 
     /// The migrations that create the tables for receipts and replays. They are recorded in a table of their own,
@@ -141,24 +177,7 @@ impl SqlSink {
         row: &Row<'_>,
         bucket: String,
     ) -> Result<(Option<RowContent>, BatchNumber), Reason> {
-        Ok(with_database!(self, database => database.load(row, &bucket).await)?)
-    }
-
-    async fn replay_position(&self, file: &str) -> Result<u64, SinkError> {
-        with_database!(self, database => database.replay_position(file).await)
-    }
-
-    async fn replay(
-        &self,
-        table: &str,
-        rows: Vec<Result<TableRow, String>>,
-        file: &str,
-        range: Range<u64>,
-        on_rejected: impl AsyncFnOnce(Vec<RejectedRow>) -> Result<(), SinkError>,
-    ) -> Result<u64, SinkError> {
-        with_database!(self, database => {
-            database.replay(table, rows, file, range, on_rejected).await
-        })
+        with_database!(self, database => database.load(row, &bucket, Form::Values).await)
     }
 }
 

@@ -21,6 +21,7 @@ mod allow_list;
 mod bucket;
 
 use allow_list::AllowList;
+pub(crate) use allow_list::RunningWorkers;
 use bucket::{BucketWorker, Next};
 
 /// Maximum pause after an error: after an outage, all batches are written within seconds.
@@ -118,7 +119,7 @@ struct Shared<S> {
     transport: Arc<dyn Transport>,
     queue: String,
     sink: S,
-    allow_list: AllowList,
+    allow_list: Arc<AllowList>,
     period: Duration,
     lease_ms: u64,
     timeout: Duration,
@@ -237,7 +238,7 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
             transport: Arc::clone(self.writes.transport()),
             queue: self.writes.queue().to_owned(),
             sink: self.sink,
-            allow_list: self.allow_list,
+            allow_list: self.writes.workers().register(self.allow_list),
             period: self.period,
             lease_ms: u64::try_from(self.lease.as_millis()).unwrap_or(u64::MAX),
             timeout: self.timeout,

@@ -15,6 +15,7 @@ use scatterhoard_pending::{
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
+use crate::worker::RunningWorkers;
 use crate::{Reason, SinkError, TransactionalSink, Transport};
 
 mod columns;
@@ -73,6 +74,7 @@ struct Shared {
     producers: Vec<Arc<Producer>>,
     timeout: Duration,
     when_full: WhenFull,
+    workers: RunningWorkers,
 }
 
 enum WhenFull {
@@ -113,7 +115,14 @@ pub enum WriteError {
     /// The value cannot be represented as JSON. The operation was not accepted.
     #[error("not a JSON value: {0}")]
     InvalidJson(String),
-    /// The database rejected the operation, which was written directly.
+    /// The statement can never be executed like this. It was not accepted.
+    #[error("invalid statement: {0}")]
+    InvalidStatement(String),
+    /// Workers run on this handle or a clone of it, and none of them allows the table or the statement. The operation was not
+    /// accepted. For workers of other processes, this is unknown: there, the row becomes a dead letter.
+    #[error("{0}")]
+    NotAllowed(String),
+    /// The database rejected the operation, which was written directly, or it would reject a value of an `SqlSource`.
     #[error("rejected by the database: {0}")]
     Rejected(String),
     /// The cluster does not know this kind of operation before its upgrade is complete. The operation was not accepted.
@@ -393,6 +402,10 @@ impl Writes {
         &self.shared.transport
     }
 
+    pub(crate) fn workers(&self) -> &RunningWorkers {
+        &self.shared.workers
+    }
+
     pub(crate) fn queue(&self) -> &str {
         &self.shared.queue
     }
@@ -406,7 +419,9 @@ impl Writes {
         (row, operation): (Row<'static>, impl Into<OperationV2<'static>>),
     ) -> Result<(), WriteError> {
         let (producer, started_at) = (self.producer(&row), Instant::now());
-        let result = match producer.write((row, operation.into())).await {
+        let operation = operation.into();
+        self.shared.workers.check(&row, &operation).map_err(WriteError::NotAllowed)?;
+        let result = match producer.write((row, operation)).await {
             Ok(Written::Accepted) => Ok(()),
             Ok(Written::Full(operation)) => self.write_to_full(producer, operation).await,
             Err(error) => Err(error),
@@ -515,7 +530,9 @@ impl WritesBuilder {
             Arc::new(Producer::new(bucket, Arc::clone(&transport), timeout))
         };
         let producers = BucketNumber::all().map(producer).collect();
-        Writes { shared: Arc::new(Shared { queue, transport, producers, timeout, when_full }) }
+        let workers = RunningWorkers::default();
+        let shared = Shared { queue, transport, producers, timeout, when_full, workers };
+        Writes { shared: Arc::new(shared) }
     }
 }
 

@@ -1,46 +1,77 @@
 //! Differences between the databases.
 
-use std::collections::HashMap;
-
-use scatterhoard_pending::{ColumnChange, RowContent, Value};
-use sqlx::Database;
+use scatterhoard_pending::{ColumnChange, Value};
 use sqlx::error::DatabaseError;
+use sqlx::{Connection, Database, Pool, Transaction};
 
-use super::render::Rendered;
+use super::catalog::{ColumnType, Table};
+use super::render::{Rendered, Template};
+use super::statement_error::StatementError;
+use crate::Reason;
 
-/// Types of the columns of a table, for conversions of texts. Empty if the database needs none.
-pub(super) type ColumnTypes = HashMap<String, String>;
+/// A row of a result: names and values of its columns.
+pub(super) type Record = Vec<(String, Value)>;
 
-/// The number of the last batch of a bucket; 0 if there was none.
-pub(super) const BATCH_NUMBER: &str =
-    "COALESCE((SELECT number FROM scatterhoard_batches WHERE bucket = ?), 0)";
+pub(super) type Options<D> = <<D as Database>::Connection as Connection>::Options;
 
+/// A value for a column.
+#[derive(Debug, PartialEq)]
+pub(super) struct Parameter {
+    pub(super) value: Value,
+    /// False if it is not [cast](ColumnType::cast): the database decides if its type can be assigned to the column.
+    pub(super) fits: bool,
+}
+
+/// The purpose of a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Usage {
+    /// A key. If the column cannot hold it, it matches no row.
+    Compared,
+    Stored,
+}
+
+/// All statements run in transactions: only there, a pooler keeps the connection to the server between two messages.
 pub(super) trait Dialect: Database {
     /// Starts a transaction that writes.
     const BEGIN: &'static str;
+    /// Starts a transaction that only reads.
+    const BEGIN_READ: &'static str;
     /// Added to a `SELECT` whose rows will be written.
     const FOR_UPDATE: &'static str;
     /// True for a server, whose connections can hang. An embedded database may exist only in its connection.
     const IS_REMOTE: bool;
-    /// True if sqlx's migrator excludes concurrent migrations.
-    const LOCKS_MIGRATIONS: bool;
+    /// True if `RETURNING` can use the tables in `FROM`.
+    const RETURNS_INPUT: bool;
+
+    /// The location of the database, for errors. Without a password.
+    fn address(options: &Options<Self>) -> String;
+
+    /// Returns the variant for an error.
+    fn classify(error: &dyn DatabaseError) -> fn(String) -> StatementError;
 
     /// The placeholder with this number, for a value of this type; `None` if the value is written as `NULL`.
     fn placeholder(number: usize, value: &Value) -> Option<String>;
+
+    /// Converts a value for a column.
+    ///
+    /// # Errors
+    /// The database would store another value, without an error.
+    fn parameter(value: Value, column: &ColumnType, usage: Usage) -> Result<Parameter, Reason>;
 
     /// Returns true if the new value is computed here, and not by an SQL expression.
     fn reads_column(change: &ColumnChange) -> bool;
 
     /// The expression that reads such a column as an integer or text.
-    fn readable(column: &str) -> String;
+    fn readable(name: &str, column: &ColumnType) -> String;
 
-    /// Returns true if the same statement can succeed later.
-    fn is_temporary(error: &dyn DatabaseError) -> bool;
+    /// A relation `input` for `FROM`, with these rows of equal length. Its columns are `column1`, `column2`, …
+    fn input(rows: Vec<Vec<Value>>) -> Result<Template, Reason>;
 
-    /// Returns true if the statement of a row fails each time with this error.
-    fn is_caused_by_row(error: &dyn DatabaseError) -> bool {
-        !Self::is_temporary(error)
-    }
+    /// Executes statements without values.
+    fn execute_text(
+        connection: &mut Self::Connection,
+        sql: &str,
+    ) -> impl Future<Output = Result<(), sqlx::Error>> + Send;
 
     /// Executes a statement, and returns the number of changed rows.
     fn execute(
@@ -48,31 +79,59 @@ pub(super) trait Dialect: Database {
         statement: Rendered<'_>,
     ) -> impl Future<Output = Result<u64, sqlx::Error>> + Send;
 
-    /// Returns the first row, with integers and texts.
+    /// Returns true if [`Self::execute_repeated`] can be used. It must not remove statements that the application has prepared.
+    fn can_repeat(_connection: &Self::Connection) -> bool {
+        false
+    }
+
+    /// As [`Self::execute`], and keeps the statement prepared. [`Self::end_repetitions`] must follow in the same transaction.
+    /// It can reject a valid statement.
+    fn execute_repeated(
+        connection: &mut Self::Connection,
+        statement: Rendered<'_>,
+    ) -> impl Future<Output = Result<u64, sqlx::Error>> + Send {
+        Self::execute(connection, statement)
+    }
+
+    /// Removes the prepared statements.
+    fn end_repetitions(
+        _connection: &mut Self::Connection,
+    ) -> impl Future<Output = Result<(), sqlx::Error>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Returns rows with 64-bit integers, texts and bytes.
     fn fetch(
         connection: &mut Self::Connection,
         statement: Rendered<'_>,
-    ) -> impl Future<Output = Result<Option<Vec<Value>>, sqlx::Error>> + Send;
+    ) -> impl Future<Output = Result<Vec<Vec<Value>>, sqlx::Error>> + Send;
 
-    /// Extends a query for one row. The result also has the number of the last batch of a bucket, whose name is the first
-    /// value; it has this number also if the row does not exist. Both are from the same snapshot.
-    fn with_batch_number(select: &str) -> String;
-
-    /// Executes such a query.
-    fn fetch_row(
+    /// Returns rows with columns of any type. A decimal fraction can be a [`Value::Json`], which keeps its digits.
+    fn fetch_records(
         connection: &mut Self::Connection,
         statement: Rendered<'_>,
-    ) -> impl Future<Output = Result<(Option<RowContent>, i64), sqlx::Error>> + Send;
+    ) -> impl Future<Output = Result<Vec<Record>, sqlx::Error>> + Send;
 
-    /// Returns the types of the columns of a table. `table`: its quoted name.
-    fn column_types(
+    /// Reads the definition of a table.
+    fn table(
         connection: &mut Self::Connection,
-        table: &str,
-    ) -> impl Future<Output = Result<ColumnTypes, sqlx::Error>> + Send;
+        name: &str,
+    ) -> impl Future<Output = Result<Table, StatementError>> + Send;
 
-    /// Checks the constraints that are otherwise checked by the commit. Returns the number of violations, or an error for
-    /// the first one.
+    /// Renders a statement of the application with the types that its parameters need. `None`: those of the values.
+    fn with_parameter_types(
+        connection: &mut Self::Connection,
+        sql: &str,
+        values: &[Value],
+    ) -> impl Future<Output = Result<Option<String>, StatementError>> + Send;
+
+    /// Checks the constraints that are otherwise checked by the commit. They remain deferred.
     fn check_constraints(
         connection: &mut Self::Connection,
-    ) -> impl Future<Output = Result<i64, sqlx::Error>> + Send;
+    ) -> impl Future<Output = Result<(), StatementError>> + Send;
+
+    /// Starts a transaction that excludes other migrations; `None` if one is running.
+    fn begin_migration(
+        pool: &Pool<Self>,
+    ) -> impl Future<Output = Result<Option<Transaction<'static, Self>>, sqlx::Error>> + Send;
 }

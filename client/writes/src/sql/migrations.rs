@@ -1,13 +1,25 @@
-//! The tables for receipts and replays.
+//! Migrations: those of the tables for receipts and replays, and those of the application.
+//!
+//! Files and records have the formats of sqlx. Its migrator does not run them: it does not lock SQLite, it needs the right to
+//! create tables also if there is nothing to do, and its lock and prepared statements do not work behind a pooler.
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use scatterhoard_pending::Value;
 use sqlx::migrate::{Migrate, MigrateError, Migration, MigrationType, Migrator};
 use sqlx::{Pool, SqlSafeStr as _};
+use tokio::time::sleep;
+use tracing::info;
 
 use super::dialect::Dialect;
-use super::render::Rendered;
+use super::render::{Rendered, render};
+
+/// The table in which sqlx records the migrations of an application.
+pub(super) const APPLICATION_TABLE: &str = "_sqlx_migrations";
+
+/// Pause while another process migrates.
+const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
 /// Name of the table that records the migrations of this crate.
 pub const MIGRATIONS_TABLE: &str = "scatterhoard_migrations";
@@ -31,28 +43,97 @@ const MIGRATIONS: [(i64, &str, &str); 2] = [
     ),
 ];
 
-/// Creates the tables if they do not exist.
-pub(super) async fn migrate<D: Dialect>(pool: &Pool<D>) -> Result<(), MigrateError>
+/// Applies the migrations that `table` has not recorded, each in a transaction of its own. Returns their versions.
+pub(super) async fn migrate<D: Dialect>(
+    pool: &Pool<D>,
+    migrator: &Migrator,
+    table: &str,
+) -> Result<Vec<i64>, MigrateError>
 where
     D::Connection: Migrate,
 {
-    let [.., (last, _, _)] = MIGRATIONS;
-    let sql = format!("SELECT max(version) FROM {MIGRATIONS_TABLE} WHERE success");
-    let applied = D::fetch(&mut *pool.acquire().await?, Rendered { sql, values: Vec::new() }).await;
-    match applied {
-        // The migrator would need the right to create tables, also if there is nothing to do.
-        Ok(Some(values)) if matches!(values[..], [Value::Int(version)] if version >= last) => {
-            Ok(())
+    let migrations = up_migrations(migrator)?;
+    let mut versions = Vec::new();
+    let mut transaction = pool.begin().await?;
+    // Without the lock, and without the right to create tables.
+    if let Ok(None) = next::<D>(&mut transaction, &migrations, table).await {
+        return Ok(versions);
+    }
+    transaction.rollback().await?;
+    let mut has_waited = false;
+    loop {
+        let Some(mut transaction) = D::begin_migration(pool).await? else {
+            if !std::mem::replace(&mut has_waited, true) {
+                info!("waiting for the migrations of another process");
+            }
+            sleep(LOCK_PAUSE).await;
+            continue;
+        };
+        transaction.ensure_migrations_table(table).await?;
+        let Some(migration) = next::<D>(&mut transaction, &migrations, table).await? else {
+            return Ok(versions);
+        };
+        let (version, sql) = (migration.version, migration.sql.as_str());
+        info!(version, description = &*migration.description, "applying a migration");
+        // First: the migration can contain a `COMMIT`, which ends the lock.
+        record::<D>(&mut transaction, migration, table).await?;
+        let executed = match (migration.no_tx, D::IS_REMOTE) {
+            (false, _) => D::execute_text(&mut transaction, sql).await,
+            (true, true) => D::execute_text(&mut *pool.acquire().await?, sql).await,
+            (true, false) => {
+                let error = "SQLite needs a transaction as its lock: remove `-- no-transaction`";
+                Err(sqlx::Error::Configuration(error.into()))
+            }
+        };
+        executed.map_err(|error| MigrateError::ExecuteMigration(error, version))?;
+        transaction.commit().await?;
+        versions.push(version);
+    }
+}
+
+fn up_migrations(migrator: &Migrator) -> Result<Vec<&Migration>, MigrateError> {
+    let migrations: Vec<_> =
+        migrator.iter().filter(|migration| migration.migration_type.is_up_migration()).collect();
+    match migrations.windows(2).find(|pair| pair[0].version == pair[1].version) {
+        Some(pair) => {
+            Err(MigrateError::Source(format!("two files have version {}", pair[0].version).into()))
         }
-        // No tables, or those of an older version.
-        _ if D::LOCKS_MIGRATIONS => migrator().run(pool).await,
-        _ => {
-            let mut transaction = pool.begin_with(D::BEGIN).await?;
-            // With `run` and a connection, the compiler cannot prove that the future is `Send`.
-            migrator().run_direct(None, &mut *transaction, false).await?;
-            Ok(transaction.commit().await?)
+        None => Ok(migrations),
+    }
+}
+
+/// Returns the first migration that is not applied. Applied ones that are unknown here are those of a newer program.
+async fn next<'a, D: Dialect>(
+    connection: &mut D::Connection,
+    migrations: &[&'a Migration],
+    table: &str,
+) -> Result<Option<&'a Migration>, MigrateError> {
+    let sql = format!("SELECT version, checksum FROM {table}");
+    let applied = D::fetch(connection, Rendered { sql, values: Vec::new() }).await?;
+    let mut next = None;
+    for &migration in migrations {
+        match applied.iter().find(|row| row[0] == Value::Int(migration.version)) {
+            Some(row) if row[1] == Value::Bytes(migration.checksum.to_vec()) => {}
+            Some(_) => return Err(MigrateError::VersionMismatch(migration.version)),
+            None => next = next.or(Some(migration)),
         }
     }
+    Ok(next)
+}
+
+async fn record<D: Dialect>(
+    connection: &mut D::Connection,
+    migration: &Migration,
+    table: &str,
+) -> Result<u64, sqlx::Error> {
+    let sql = format!(
+        "INSERT INTO {table} (version, description, success, checksum, execution_time) \
+         VALUES (?, ?, TRUE, ?, -1)"
+    );
+    let description = Value::from(&*migration.description);
+    let values = [migration.version.into(), description, migration.checksum.to_vec().into()];
+    let insert = render(&sql, &values, D::placeholder).expect("a placeholder for each value");
+    D::execute(connection, insert).await
 }
 
 pub(super) fn migrator() -> Migrator {

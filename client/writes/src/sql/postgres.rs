@@ -1,31 +1,90 @@
 //! PostgreSQL.
+//!
+//! No prepared statement outlives its transaction. sqlx numbers their names for each connection, so behind a pooler, an old
+//! name can stand for the statement of another client, which would then be executed with the values of this one.
 
-use scatterhoard_pending::{ColumnChange, RowContent, Value};
-use sqlx::error::{BoxDynError, DatabaseError};
-use sqlx::postgres::{PgArguments, PgRow};
+use std::fmt;
+
+use scatterhoard_pending::{ColumnChange, Json, Value};
+use serde::Deserializer as _;
+use serde::de::{IgnoredAny, MapAccess, Visitor};
+use serde_json::value::RawValue;
+use sqlx::error::DatabaseError;
+use sqlx::postgres::{PgArguments, PgConnectOptions, PgDatabaseError, PgRow};
+use sqlx::query::Query;
 use sqlx::{
-    Arguments as _, AssertSqlSafe, Column as _, PgConnection, Postgres, Row as _, TypeInfo as _,
+    Arguments as _, AssertSqlSafe, Column as _, Connection as _, Executor as _, PgConnection,
+    PgPool, Postgres, Row as _, Transaction, TypeInfo as _,
 };
 
-use super::dialect::{BATCH_NUMBER, ColumnTypes, Dialect};
-use super::render::Rendered;
-use super::rows::timestamp;
-use super::table::{JsonRow, value};
+use super::catalog::{ColumnType, Table};
+use super::dialect::{Dialect, Parameter, Record, Usage};
+use super::render::{Rendered, Template};
+use super::statement_error::StatementError;
+use super::values::{timestamp, value};
+use crate::Reason;
+
+mod parameters;
+mod types;
+
+/// Makes the texts of floating-point numbers exact, and those of bytes hexadecimal, whatever the server's settings are.
+macro_rules! set_formats {
+    () => {
+        "SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = hex"
+    };
+}
+
+/// Connection, transaction state, prepared statement, authentication, database, deadlock, resources, locks, shutdown,
+/// files, internal errors: <https://www.postgresql.org/docs/current/errcodes-appendix.html>.
+const TEMPORARY_CLASSES: [&str; 13] =
+    ["08", "25", "26", "28", "3D", "40", "53", "55", "57", "58", "72", "F0", "XX"];
+
+/// Another client of a pooler has left a prepared statement with this name.
+const NAME_IN_USE: &str = "42P05";
 
 impl Dialect for Postgres {
     // If this process stops during a transaction, its locks must not block other workers. A locked row must not occupy a
     // worker for long. The commit must be durable, because the cluster then removes the batch; all values of
     // `synchronous_commit` except `off` ensure that.
-    const BEGIN: &'static str = "BEGIN; \
+    const BEGIN: &'static str = concat!(
+        "BEGIN; \
         SET LOCAL idle_in_transaction_session_timeout = '10s'; \
         SET LOCAL lock_timeout = '5s'; \
         SELECT set_config('synchronous_commit', 'on', true) \
-        WHERE current_setting('synchronous_commit') = 'off'";
-    const FOR_UPDATE: &'static str = " FOR UPDATE";
+        WHERE current_setting('synchronous_commit') = 'off'; ",
+        set_formats!()
+    );
+    const BEGIN_READ: &'static str = concat!("BEGIN READ ONLY; ", set_formats!());
+    const FOR_UPDATE: &'static str = " FOR NO KEY UPDATE OF target";
     const IS_REMOTE: bool = true;
-    const LOCKS_MIGRATIONS: bool = true;
+    const RETURNS_INPUT: bool = true;
 
-    /// With a type, because a prepared statement is used again for each equal text.
+    fn address(options: &PgConnectOptions) -> String {
+        match options.get_socket() {
+            Some(directory) => directory.display().to_string(),
+            None => format!("{}:{}", options.get_host(), options.get_port()),
+        }
+    }
+
+    fn classify(error: &dyn DatabaseError) -> fn(String) -> StatementError {
+        let code = error.code().unwrap_or_default();
+        let routine = error.try_downcast_ref::<PgDatabaseError>().and_then(|error| error.routine());
+        match (&*code, routine) {
+            // A policy or a trigger refuses this row, or the statement uses an alias that it does not define.
+            ("42501" | "42P01", Some("ExecWithCheckOptions" | "exec_stmt_raise" | "errorMissingRTE"))
+            // General codes of temporary classes: for example for a view that cannot be updated, or an invalid value for
+            // an extension.
+            | ("55000" | "XX000", _) => StatementError::Rejected,
+            // Right, table, schema.
+            ("42501" | "42P01" | "3F000", _) => StatementError::Missing,
+            (NAME_IN_USE, _) => StatementError::Unavailable,
+            _ if TEMPORARY_CLASSES.iter().any(|class| code.starts_with(class)) => {
+                StatementError::Unavailable
+            }
+            _ => StatementError::Rejected,
+        }
+    }
+
     fn placeholder(number: usize, value: &Value) -> Option<String> {
         let value_type = match value {
             // Without a type: it fits all columns.
@@ -42,6 +101,10 @@ impl Dialect for Postgres {
         Some(format!("${number}::{value_type}"))
     }
 
+    fn parameter(value: Value, column: &ColumnType, usage: Usage) -> Result<Parameter, Reason> {
+        parameters::parameter(value, column, usage)
+    }
+
     fn reads_column(change: &ColumnChange) -> bool {
         match change {
             ColumnChange::Set(_) | ColumnChange::Add(_) => false,
@@ -49,78 +112,115 @@ impl Dialect for Postgres {
         }
     }
 
-    fn readable(column: &str) -> String {
-        format!("{column}::text")
+    fn readable(name: &str, column: &ColumnType) -> String {
+        match column.is_array {
+            true => format!("to_json({name})::text"),
+            false => format!("{name}::text"),
+        }
     }
 
-    /// By class: <https://www.postgresql.org/docs/current/errcodes-appendix.html>.
-    fn is_temporary(error: &dyn DatabaseError) -> bool {
-        let code = error.code().unwrap_or_default();
-        // Connection, transaction state, read-only server, authentication, deadlock, resources, locks, shutdown, files,
-        // internal errors.
-        const CLASSES: [&str; 12] =
-            ["08", "25", "28", "3D", "40", "53", "55", "57", "58", "72", "F0", "XX"];
-        CLASSES.iter().any(|class| code.starts_with(class))
+    /// An array of texts for each column. The subquery hides its length: for 1,000 keys, the planner would read a table of
+    /// 100,000 rows instead of its index, which takes several times as long.
+    fn input(rows: Vec<Vec<Value>>) -> Result<Template, Reason> {
+        let (mut arrays, mut names, mut values) = (Vec::new(), Vec::new(), Vec::new());
+        for index in 0..rows.first().map_or(0, Vec::len) {
+            let elements = rows.iter().map(|row| parameters::element(&row[index]));
+            values.push(Value::Text(parameters::array(elements)?));
+            arrays.push("(SELECT CAST(? AS text[]))");
+            names.push(format!("column{}", index + 1));
+        }
+        let sql = format!("unnest({}) AS input ({})", arrays.join(", "), names.join(", "));
+        Ok(Template::new(sql, values))
     }
 
-    /// Includes the general codes of two temporary classes: 55000, for example for a view that cannot be updated, and
-    /// XX000, which extensions use for invalid values.
-    fn is_caused_by_row(error: &dyn DatabaseError) -> bool {
-        !Self::is_temporary(error) || matches!(error.code().as_deref(), Some("55000" | "XX000"))
+    async fn execute_text(connection: &mut PgConnection, sql: &str) -> Result<(), sqlx::Error> {
+        connection.execute(AssertSqlSafe(sql.to_owned())).await.map(drop)
     }
 
     async fn execute(
         connection: &mut PgConnection,
         statement: Rendered<'_>,
     ) -> Result<u64, sqlx::Error> {
-        let arguments = arguments(&statement.values).map_err(sqlx::Error::Encode)?;
-        let query = sqlx::query_with(AssertSqlSafe(statement.sql), arguments);
-        Ok(query.execute(connection).await?.rows_affected())
+        Ok(query(statement)?.execute(connection).await?.rows_affected())
+    }
+
+    fn can_repeat(connection: &PgConnection) -> bool {
+        connection.cached_statements_size() == 0
+    }
+
+    async fn execute_repeated(
+        connection: &mut PgConnection,
+        statement: Rendered<'_>,
+    ) -> Result<u64, sqlx::Error> {
+        match query(statement)?.persistent(true).execute(connection).await {
+            // A rejection, so that the rows are written again without names.
+            Err(sqlx::Error::Database(error)) if error.code().as_deref() == Some(NAME_IN_USE) => {
+                Err(sqlx::Error::Encode(error.into_error()))
+            }
+            result => Ok(result?.rows_affected()),
+        }
+    }
+
+    async fn end_repetitions(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
+        connection.clear_cached_statements().await
     }
 
     async fn fetch(
         connection: &mut PgConnection,
         statement: Rendered<'_>,
-    ) -> Result<Option<Vec<Value>>, sqlx::Error> {
-        let arguments = arguments(&statement.values).map_err(sqlx::Error::Encode)?;
-        let query = sqlx::query_with(AssertSqlSafe(statement.sql), arguments);
-        query.fetch_optional(connection).await?.as_ref().map(values).transpose()
+    ) -> Result<Vec<Vec<Value>>, sqlx::Error> {
+        query(statement)?.fetch_all(connection).await?.iter().map(values).collect()
     }
 
-    /// As JSON, so that columns of any type can be read.
-    fn with_batch_number(select: &str) -> String {
-        format!("SELECT {BATCH_NUMBER}, (SELECT row_to_json(found)::text FROM ({select}) AS found)")
-    }
-
-    async fn fetch_row(
+    /// As JSON, so that columns of any type can be read. The join adds an empty column with the type of each.
+    async fn fetch_records(
         connection: &mut PgConnection,
-        statement: Rendered<'_>,
-    ) -> Result<(Option<RowContent>, i64), sqlx::Error> {
-        let arguments = arguments(&statement.values).map_err(sqlx::Error::Encode)?;
-        let query = sqlx::query_as_with(AssertSqlSafe(statement.sql), arguments);
-        let (number, row): (i64, Option<String>) = query.fetch_one(connection).await?;
-        let content = row.map(|row| content(&row)).transpose().map_err(sqlx::Error::Decode)?;
-        Ok((content, number))
+        mut statement: Rendered<'_>,
+    ) -> Result<Vec<Record>, sqlx::Error> {
+        statement.sql = format!(
+            "WITH \"result rows\" AS ({}\n) SELECT row_to_json(found.*)::text, types.* \
+             FROM \"result rows\" AS found LEFT JOIN \"result rows\" AS types ON false",
+            statement.sql.trim_end().trim_end_matches(';')
+        );
+        let rows = query(statement)?.fetch_all(connection).await?;
+        rows.iter().map(|row| record(row).map_err(sqlx::Error::Decode)).collect()
     }
 
-    async fn column_types(
+    async fn table(connection: &mut PgConnection, name: &str) -> Result<Table, StatementError> {
+        types::table(connection, name).await.map_err(StatementError::new::<Self>)
+    }
+
+    async fn with_parameter_types(
         connection: &mut PgConnection,
-        table: &str,
-    ) -> Result<ColumnTypes, sqlx::Error> {
-        // -1: without a length, so that a text that is too long is an error, and not truncated.
-        const QUERY: &str = "SELECT attname::text, format_type(atttypid, -1) FROM pg_attribute \
-                             WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped";
-        let rows = sqlx::query_as(QUERY).bind(table).fetch_all(connection).await?;
-        Ok(rows.into_iter().collect())
+        sql: &str,
+        values: &[Value],
+    ) -> Result<Option<String>, StatementError> {
+        types::with_parameter_types(connection, sql, values).await
     }
 
-    async fn check_constraints(connection: &mut PgConnection) -> Result<i64, sqlx::Error> {
-        sqlx::query("SET CONSTRAINTS ALL IMMEDIATE").execute(connection).await?;
-        Ok(0)
+    async fn check_constraints(connection: &mut PgConnection) -> Result<(), StatementError> {
+        const CHECK: &str = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED";
+        Self::execute_text(connection, CHECK).await.map_err(StatementError::new::<Self>)
+    }
+
+    /// Does not wait for the lock: `CREATE INDEX CONCURRENTLY` in the running migration would wait for this statement.
+    async fn begin_migration(
+        pool: &PgPool,
+    ) -> Result<Option<Transaction<'static, Self>>, sqlx::Error> {
+        // The key is "scatterh" in ASCII.
+        const LOCK: &str = "SELECT pg_try_advisory_xact_lock(x'7363617474657268'::bigint)";
+        let mut transaction = pool.begin_with("BEGIN ISOLATION LEVEL READ COMMITTED").await?;
+        let is_locked: bool = transaction.fetch_one(LOCK).await?.try_get(0)?;
+        Ok(is_locked.then_some(transaction))
     }
 }
 
-fn arguments(values: &[&Value]) -> Result<PgArguments, BoxDynError> {
+fn query(statement: Rendered<'_>) -> Result<Query<'static, Postgres, PgArguments>, sqlx::Error> {
+    let arguments = arguments(&statement.values).map_err(sqlx::Error::Encode)?;
+    Ok(sqlx::query_with(AssertSqlSafe(statement.sql), arguments).persistent(false))
+}
+
+fn arguments(values: &[&Value]) -> Result<PgArguments, Reason> {
     let mut arguments = PgArguments::default();
     for value in values {
         match value {
@@ -141,14 +241,54 @@ fn values(row: &PgRow) -> Result<Vec<Value>, sqlx::Error> {
     let value = |(index, column): (usize, &sqlx::postgres::PgColumn)| {
         Ok(match column.type_info().name() {
             "INT8" => row.try_get::<Option<i64>, _>(index)?.into(),
+            "BYTEA" => row.try_get::<Option<Vec<u8>>, _>(index)?.into(),
             _ => row.try_get::<Option<String>, _>(index)?.into(),
         })
     };
     row.columns().iter().enumerate().map(value).collect()
 }
 
-/// Parses a row in JSON.
-fn content(row: &str) -> Result<RowContent, BoxDynError> {
-    let columns: JsonRow = serde_json::from_str(row)?;
-    columns.into_iter().map(|(name, json)| Ok((name, value(json.get())?))).collect()
+/// Parses a row of [`Dialect::fetch_records`].
+fn record(row: &PgRow) -> Result<Record, Reason> {
+    let members = serde_json::Deserializer::from_str(row.try_get(0)?).deserialize_map(Members)?;
+    let mut record = Record::with_capacity(members.len());
+    for (column, json) in row.columns()[1..].iter().zip(members) {
+        let (name, value) = (column.name(), typed_value(json.get(), column.type_info().name()));
+        record.push((name.to_owned(), value.map_err(|error| format!("column {name}: {error}"))?));
+    }
+    Ok(record)
+}
+
+fn typed_value(json: &str, type_name: &str) -> Result<Value, Reason> {
+    Ok(match (type_name, value(json)?) {
+        (_, Value::Null) => Value::Null,
+        (_, document @ Value::Json(_)) => document,
+        ("JSON" | "JSONB", _) | ("NUMERIC", Value::Float(_)) => Value::Json(Json::new(json)?),
+        ("CHAR", Value::Text(text)) => text.trim_end_matches(' ').into(),
+        ("BYTEA", Value::Text(text)) => {
+            let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
+            let bytes: Option<_> = (r"\x".len()..text.len()).step_by(2).map(byte).collect();
+            Value::Bytes(bytes.ok_or("not hexadecimal")?)
+        }
+        (_, value) => value,
+    })
+}
+
+/// Reads the values of a JSON object in their order: columns can have equal names.
+struct Members;
+
+impl<'de> Visitor<'de> for Members {
+    type Value = Vec<&'de RawValue>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a row")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let mut values = Vec::new();
+        while let Some((IgnoredAny, value)) = map.next_entry()? {
+            values.push(value);
+        }
+        Ok(values)
+    }
 }

@@ -1,97 +1,215 @@
-//! Conversion between rows and serializable types. Pure.
+//! Conversion of rows to deserializable types. Pure.
 
-use scatterhoard_pending::{Row, RowContent, Value};
-use serde::de::value::MapDeserializer;
-use serde::de::{DeserializeOwned, IntoDeserializer, Visitor};
-use serde::{Deserializer, Serialize, forward_to_deserialize_any};
+use serde::de::value::SeqDeserializer;
+use serde::de::{
+    DeserializeOwned, DeserializeSeed, Error as _, IntoDeserializer as _, MapAccess, SeqAccess,
+    Visitor,
+};
+use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::Error;
 
-use super::database::TableRow;
-use super::rows::timestamp_text;
-use super::table::{JsonRow, columns};
-use crate::Reason;
+use super::dialect::Record;
+use super::values::{hexadecimal, timestamp_text};
+use crate::Value;
 
-/// Returns a column for each field.
-pub(super) fn to_columns(record: &impl Serialize) -> Result<TableRow, Reason> {
-    let fields: JsonRow = serde_json::from_str(&serde_json::to_string(record)?)?;
-    columns(&fields)
+/// Creates a struct or map from the columns by name, a tuple by position, or another type from the only column.
+///
+/// # Errors
+/// They name the column that does not fit.
+pub(super) fn from_record<T: DeserializeOwned>(record: &Record) -> Result<T, Error> {
+    T::deserialize(Columns(record))
 }
 
-/// Creates a record from the columns of a row. A row that does not exist in the database yet may lack its key.
-pub(super) fn from_content<T: DeserializeOwned>(
-    row: &Row<'_>,
-    mut content: RowContent,
-) -> Result<T, Reason> {
-    for (name, value) in row.key() {
-        content.entry(name.as_str().to_owned()).or_insert(value);
+/// The remaining columns of a row.
+struct Columns<'de>(&'de [(String, Value)]);
+
+impl<'de> Columns<'de> {
+    fn next<T>(&mut self, read: impl FnOnce(Column<'de>) -> Result<T, Error>) -> Result<T, Error> {
+        let [(name, value), rest @ ..] = self.0 else { return Err(Error::custom("no column")) };
+        self.0 = rest;
+        read(Column(value)).map_err(|error| Error::custom(format_args!("column {name}: {error}")))
     }
-    let column = |(name, value)| Ok((name, Column(json(value)?)));
-    let columns = content.into_iter().map(column).collect::<Result<Vec<_>, Reason>>()?;
-    Ok(T::deserialize(MapDeserializer::new(columns.into_iter()))?)
-}
 
-fn json(value: Value) -> Result<serde_json::Value, Reason> {
-    Ok(match value {
-        Value::Null => serde_json::Value::Null,
-        Value::Bool(value) => value.into(),
-        Value::Int(number) => number.into(),
-        Value::Float(number) => number.into(),
-        Value::Text(text) => text.into(),
-        Value::Bytes(bytes) => bytes.into(),
-        Value::Timestamp(micros) => timestamp_text(micros)?.into(),
-        Value::Json(json) => serde_json::from_str(json.as_str())?,
-    })
-}
-
-/// A value whose type depends on the field: SQLite has neither truth values nor JSON documents.
-struct Column(serde_json::Value);
-
-impl Column {
-    /// Parses a text.
-    fn document(self) -> Result<serde_json::Value, Error> {
-        match self.0 {
-            serde_json::Value::String(text) => serde_json::from_str(&text),
-            other => Ok(other),
+    fn only<T>(mut self, read: impl FnOnce(Column<'de>) -> Result<T, Error>) -> Result<T, Error> {
+        match self.0.len() {
+            1 => self.next(read),
+            count => Err(Error::custom(format_args!("{count} columns need a struct or a tuple"))),
         }
     }
 }
 
-impl<'de> IntoDeserializer<'de, Error> for Column {
-    type Deserializer = Self;
+impl<'de> MapAccess<'de> for Columns<'de> {
+    type Error = Error;
 
-    fn into_deserializer(self) -> Self {
-        self
+    fn next_key_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, Error> {
+        self.0
+            .first()
+            .map(|(name, _)| seed.deserialize(name.as_str().into_deserializer()))
+            .transpose()
     }
+
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Error> {
+        self.next(|column| seed.deserialize(column))
+    }
+}
+
+impl<'de> SeqAccess<'de> for Columns<'de> {
+    type Error = Error;
+
+    fn next_element_seed<S: DeserializeSeed<'de>>(
+        &mut self,
+        seed: S,
+    ) -> Result<Option<S::Value>, Error> {
+        (!self.0.is_empty()).then(|| self.next_value_seed(seed)).transpose()
+    }
+}
+
+/// Implements methods with the same method of the only column.
+macro_rules! deserialize_only_column {
+    ($($method:ident)*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+            self.only(|column| column.$method(visitor))
+        }
+    )*};
+}
+
+impl<'de> Deserializer<'de> for Columns<'de> {
+    type Error = Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_map(self)
+    }
+
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_unit()
+    }
+
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        visitor.visit_newtype_struct(self)
+    }
+
+    fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
+        match self.0.len() {
+            count if count == len => visitor.visit_seq(self),
+            count => Err(Error::custom(format_args!("{count} columns for a tuple of {len}"))),
+        }
+    }
+
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        len: usize,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.deserialize_tuple(len, visitor)
+    }
+
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        variants: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.only(|column| column.deserialize_enum(name, variants, visitor))
+    }
+
+    deserialize_only_column! {
+        deserialize_bool deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
+        deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128 deserialize_f32
+        deserialize_f64 deserialize_char deserialize_str deserialize_string deserialize_bytes
+        deserialize_byte_buf deserialize_option deserialize_seq
+    }
+
+    forward_to_deserialize_any! { unit_struct map struct identifier ignored_any }
+}
+
+/// A value whose type depends on the field: SQLite has neither truth values nor JSON documents.
+struct Column<'de>(&'de Value);
+
+type Document<'de> = serde_json::Deserializer<serde_json::de::StrRead<'de>>;
+
+/// Reads a whole document.
+fn parse<'de, T>(
+    json: &'de str,
+    read: impl FnOnce(&mut Document<'de>) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let mut document = Document::from_str(json);
+    let value = read(&mut document)?;
+    document.end().map(|()| value)
 }
 
 /// Implements methods for numbers. Those that fit neither `i64` nor `f64` are texts.
 macro_rules! deserialize_numbers {
     ($($method:ident => $visit:ident),*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-            match self.0.as_str().and_then(|text| text.parse().ok()) {
-                Some(number) => visitor.$visit(number),
-                None => self.0.deserialize_any(visitor),
+            match self.0 {
+                Value::Text(text) => match text.parse() {
+                    Ok(number) => visitor.$visit(number),
+                    Err(_) => self.deserialize_any(visitor),
+                },
+                Value::Json(json) => parse(json.as_str(), |json| json.$method(visitor)),
+                _ => self.deserialize_any(visitor),
             }
         }
     )*};
 }
 
-impl<'de> Deserializer<'de> for Column {
+impl<'de> Deserializer<'de> for Column<'de> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.0.deserialize_any(visitor)
+        match self.0 {
+            Value::Null => visitor.visit_unit(),
+            Value::Bool(value) => visitor.visit_bool(*value),
+            Value::Int(number) => match u64::try_from(*number) {
+                Ok(number) => visitor.visit_u64(number),
+                Err(_) => visitor.visit_i64(*number),
+            },
+            Value::Float(number) => visitor.visit_f64(*number),
+            Value::Text(text) => visitor.visit_str(text),
+            Value::Bytes(bytes) => {
+                SeqDeserializer::new(bytes.iter().copied()).deserialize_any(visitor)
+            }
+            Value::Timestamp(micros) => {
+                visitor.visit_string(timestamp_text(*micros).map_err(Error::custom)?)
+            }
+            Value::Json(json) => parse(json.as_str(), |json| json.deserialize_any(visitor)),
+        }
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.0.as_i64() {
-            Some(number @ 0..=1) => visitor.visit_bool(number == 1),
-            _ => self.0.deserialize_bool(visitor),
+        match self.0 {
+            Value::Int(number @ 0..=1) => visitor.visit_bool(*number == 1),
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
+    /// The text that the database parses for the column.
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        match self.0 {
+            Value::Int(number) => visitor.visit_string(number.to_string()),
+            Value::Float(number) => visitor.visit_string(number.to_string()),
+            Value::Bytes(bytes) => visitor.visit_string(hexadecimal(bytes)),
+            Value::Json(json) if !json.as_str().starts_with('"') => {
+                visitor.visit_str(json.as_str())
+            }
+            _ => self.deserialize_any(visitor),
         }
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        if self.0.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
+        match self.0 {
+            Value::Null => visitor.visit_none(),
+            Value::Json(json) if json.as_str() == "null" => visitor.visit_none(),
+            _ => visitor.visit_some(self),
+        }
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
@@ -108,11 +226,20 @@ impl<'de> Deserializer<'de> for Column {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.0.deserialize_enum(name, variants, visitor)
+        let json = match self.0 {
+            Value::Json(json) => json.as_str(),
+            Value::Text(text) if text.starts_with('{') => text.as_str(),
+            Value::Text(text) => return visitor.visit_enum(text.as_str().into_deserializer()),
+            _ => return self.deserialize_any(visitor),
+        };
+        parse(json, |json| json.deserialize_enum(name, variants, visitor))
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.document()?.deserialize_any(visitor)
+        match self.0 {
+            Value::Text(text) => parse(text, |json| json.deserialize_any(visitor)),
+            _ => self.deserialize_any(visitor),
+        }
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(
@@ -133,7 +260,7 @@ impl<'de> Deserializer<'de> for Column {
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.document()?.deserialize_any(visitor)
+        self.deserialize_seq(visitor)
     }
 
     fn deserialize_struct<V: Visitor<'de>>(
@@ -142,15 +269,19 @@ impl<'de> Deserializer<'de> for Column {
         _fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        self.deserialize_map(visitor)
+        self.deserialize_seq(visitor)
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        visitor.visit_unit()
     }
 
     deserialize_numbers! {
-        deserialize_u64 => visit_u64, deserialize_i128 => visit_i128, deserialize_u128 => visit_u128,
-        deserialize_f32 => visit_f32, deserialize_f64 => visit_f64
+        deserialize_i8 => visit_i8, deserialize_i16 => visit_i16, deserialize_i32 => visit_i32,
+        deserialize_i64 => visit_i64, deserialize_i128 => visit_i128, deserialize_u8 => visit_u8,
+        deserialize_u16 => visit_u16, deserialize_u32 => visit_u32, deserialize_u64 => visit_u64,
+        deserialize_u128 => visit_u128, deserialize_f32 => visit_f32, deserialize_f64 => visit_f64
     }
 
-    forward_to_deserialize_any! {
-        i8 i16 i32 i64 u8 u16 u32 char str string bytes byte_buf unit unit_struct identifier ignored_any
-    }
+    forward_to_deserialize_any! { char str bytes byte_buf unit unit_struct identifier }
 }

@@ -1,89 +1,63 @@
-//! Changes of a row as SQL statements.
+//! Changes of one row as SQL statements. They define the effect of a batch.
+//!
+//! The table has the alias `target`, and each column that is read is named with it. Otherwise SQLite would read the quoted
+//! name of an unknown column as a text: <https://www.sqlite.org/quirks.html#dblquote>.
 
-use chrono::{DateTime, Utc};
 use scatterhoard_pending::{
-    ApplyError, BatchNumber, Change, Changes, ColumnChange, Columns, Identifier, Row, RowContent,
-    Value,
+    BatchNumber, Change, ColumnChange, Columns, Factors, Identifier, Row, Value,
 };
-use sqlx::error::BoxDynError;
 
-use super::dialect::{ColumnTypes, Dialect};
-use super::render::{Template, render};
-use crate::BatchCounts;
+use super::catalog::{ColumnType, Kind, Table, quoted};
+use super::dialect::{Dialect, Parameter, Record, Usage};
+use super::render::Template;
+use super::session::{Session, TableRow, Write, rendered};
+use super::statement_error::StatementError;
 
-pub(super) const AMBIGUOUS_KEY: &str = "the key matches more than one row";
-
-/// Error of a statement.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum StatementError {
-    /// It fails each time.
-    #[error("{0}")]
-    Rejected(String),
-    /// The same statement can succeed later.
-    #[error("{0}")]
-    Unavailable(String),
+/// Changes of columns in a row.
+#[derive(Clone, Copy)]
+pub(super) struct Update<'a> {
+    pub(super) row: &'a Row<'a>,
+    pub(super) columns: &'a Columns,
+    pub(super) factors: &'a Factors,
 }
 
-impl StatementError {
-    pub(super) fn new<D: Dialect>(error: sqlx::Error) -> Self {
-        let message = error.to_string();
-        match error {
-            sqlx::Error::Database(error) if D::is_temporary(&*error) => Self::Unavailable(message),
-            sqlx::Error::Database(_)
-            | sqlx::Error::Encode(_)
-            | sqlx::Error::Decode(_)
-            | sqlx::Error::ColumnDecode { .. } => Self::Rejected(message),
-            _ => Self::Unavailable(message),
+impl<D: Dialect> Session<'_, D> {
+    pub(super) async fn write(&mut self, write: Write<'_>) -> Result<(), StatementError> {
+        match write {
+            Write::Changes(row, changes) => {
+                let changes: Vec<_> = changes.iter().collect();
+                for (change, factors) in changes {
+                    self.write_change(row, change, factors).await?;
+                }
+                Ok(())
+            }
+            Write::Insert(table, columns) => {
+                let table = self.table(table).await?;
+                self.insert(&table, columns, 0).await
+            }
         }
     }
 
-    /// Classifies the error of a statement that reads or changes a row of the application.
-    fn of_row<D: Dialect>(error: sqlx::Error) -> Self {
-        match error.as_database_error().is_some_and(|error| D::is_caused_by_row(error)) {
-            true => Self::Rejected(error.to_string()),
-            false => Self::new::<D>(error),
-        }
-    }
-}
-
-impl From<ApplyError> for StatementError {
-    fn from(error: ApplyError) -> Self {
-        Self::Rejected(error.to_string())
-    }
-}
-
-/// Executes the changes of one row.
-pub(super) struct RowWriter<'a, D: Dialect> {
-    pub(super) connection: &'a mut D::Connection,
-    pub(super) column_types: &'a ColumnTypes,
-    pub(super) counts: &'a mut BatchCounts,
-}
-
-impl<D: Dialect> RowWriter<'_, D> {
-    pub(super) async fn write(
+    pub(super) async fn write_change(
         &mut self,
         row: &Row<'_>,
-        changes: &Changes,
+        change: &Change,
+        factors: &Factors,
     ) -> Result<(), StatementError> {
-        for change in changes.as_slice() {
-            match change {
-                Change::Update(columns) => {
-                    if !self.update(row, columns).await? {
-                        self.counts.missing_rows += 1;
-                    }
+        match change {
+            Change::Update(columns) => {
+                if !self.update(Update { row, columns, factors }).await? {
+                    self.counts.missing_rows += 1;
                 }
-                Change::Put(columns) => self.put(row, columns).await?,
-                Change::Delete => {
-                    let delete = Template::new(
-                        format!("DELETE FROM {}", quoted_table(row.table())),
-                        Vec::new(),
-                    );
-                    self.execute_on_row(delete, row).await?;
-                }
-                Change::Statement { statement, .. } => {
-                    let parameters = statement.parameters.clone();
-                    self.execute(Template::new(&*statement.sql, parameters)).await?;
-                }
+            }
+            Change::Put(columns) => self.put(Update { row, columns, factors }).await?,
+            Change::Delete => {
+                let table = self.table(row.table()).await?;
+                let delete = Template::new(format!("DELETE FROM {} AS target", table.name), []);
+                is_one(self.execute(&with_key::<D>(delete, &table, row)?).await?)?;
+            }
+            Change::Statement { statement, .. } => {
+                self.execute_statement(&statement.sql, &statement.parameters).await?;
             }
         }
         Ok(())
@@ -91,142 +65,69 @@ impl<D: Dialect> RowWriter<'_, D> {
 
     /// Creates the row if it does not exist. The update comes first: an `INSERT` would need a value for each `NOT NULL`
     /// column, also if the row exists.
-    async fn put(&mut self, row: &Row<'_>, columns: &Columns) -> Result<(), StatementError> {
-        if self.update(row, columns).await? {
+    async fn put(&mut self, update: Update<'_>) -> Result<(), StatementError> {
+        if self.update(update).await? {
             return Ok(());
         }
-        let (absolute, relative): (Columns, Columns) =
-            columns.iter().cloned().partition(|(_, change)| change.is_absolute());
-        self.insert(row, &absolute).await?;
-        // Not in the `INSERT`, because these columns have defaults.
+        let table = self.table(update.row.table()).await?;
+        let (new_row, relative) = update.for_new_row()?;
+        let key_count = update.row.key().len();
+        self.insert(&table, &new_row, key_count).await?;
         if !relative.is_empty() {
-            self.update(row, &relative).await?;
+            self.update(Update { columns: &relative, ..update }).await?;
         }
         Ok(())
     }
 
-    async fn insert(&mut self, row: &Row<'_>, columns: &Columns) -> Result<(), StatementError> {
-        let key: Vec<_> = row.key().collect();
-        let is_key = |name: &Identifier<'_>| key.iter().any(|(key, _)| key == name);
-        let key_names: Vec<_> = key.iter().map(|(name, _)| quoted(name)).collect();
-        let mut insert = Template::default();
-        let (mut names, mut placeholders, mut updates) =
-            (key_names.clone(), Vec::new(), Vec::new());
-        for (name, value) in &key {
-            placeholders.push(self.placeholder(&mut insert, name, value.clone()));
-        }
-        for (name, change) in columns {
-            // The key columns are in the list already.
-            if !is_key(name) {
-                let value = change.apply_to(&Value::Null)?;
-                placeholders.push(self.placeholder(&mut insert, name, value));
-                updates.push(format!("{0} = excluded.{0}", quoted(name)));
-                names.push(quoted(name));
-            }
-        }
-        let action = match updates.is_empty() {
-            true => "NOTHING".to_owned(),
-            false => format!("UPDATE SET {}", updates.join(", ")),
-        };
-        insert.sql = format!(
-            "INSERT INTO {} ({}) VALUES ({}) ON CONFLICT ({}) DO {action}",
-            quoted_table(row.table()),
-            names.join(", "),
-            placeholders.join(", "),
-            key_names.join(", "),
-        );
-        self.execute(insert).await.map(drop)
-    }
-
-    /// Inserts a row with these columns.
-    pub(super) async fn insert_new(
+    /// See [`insert_sql`].
+    async fn insert(
         &mut self,
-        table: &str,
-        columns: Vec<(Identifier<'_>, Value)>,
+        table: &Table,
+        columns: &TableRow,
+        key_count: usize,
     ) -> Result<(), StatementError> {
-        let mut insert = Template::default();
-        let names: Vec<_> = columns.iter().map(|(name, _)| quoted(name)).collect();
-        let placeholders = columns.into_iter();
-        let placeholders: Vec<_> =
-            placeholders.map(|(name, value)| self.placeholder(&mut insert, &name, value)).collect();
-        let (names, placeholders) = (names.join(", "), placeholders.join(", "));
-        insert.sql = format!("INSERT INTO {table} ({names}) VALUES ({placeholders})");
-        self.execute(insert).await.map(drop)
+        let (mut insert, mut placeholders) = (Template::default(), Vec::new());
+        for (name, value) in columns {
+            placeholders.push(bind::<D>(&mut insert, table, name, value.clone(), Usage::Stored)?);
+        }
+        let source = format!("VALUES ({})", placeholders.join(", "));
+        insert.sql = insert_sql(table, columns, key_count, &source);
+        self.execute(&insert).await.map(drop)
     }
 
     /// Changes all columns with one statement. Returns false if the row does not exist.
-    async fn update(&mut self, row: &Row<'_>, columns: &Columns) -> Result<bool, StatementError> {
-        let Some(mut current) = self.read(row, columns).await? else { return Ok(false) };
-        let mut update = Template::default();
-        let mut assignments = Vec::with_capacity(columns.len());
+    async fn update(&mut self, update: Update<'_>) -> Result<bool, StatementError> {
+        let (row, table) = (update.row, self.table(update.row.table()).await?);
+        let columns = update.assigned::<D>(&table);
+        let read = read_columns::<D>(&columns);
+        let mut current = Vec::new();
+        if !read.is_empty() || columns.is_empty() {
+            let sql =
+                format!("SELECT {} FROM {} AS target", selected::<D>(&table, &read)?, table.name);
+            let mut select = with_key::<D>(Template::new(sql, []), &table, row)?;
+            select.sql += D::FOR_UPDATE;
+            let mut rows = self.fetch(&select).await?;
+            let exists = is_one(rows.len() as u64)?;
+            if !exists || columns.is_empty() {
+                return Ok(exists);
+            }
+            current = rows.swap_remove(0);
+        }
+        let (mut statement, mut assignments) = (Template::default(), Vec::new());
         for (name, change) in columns {
-            let column = quoted(name);
-            assignments.push(match change {
-                ColumnChange::Add(amount) if !D::reads_column(change) => {
-                    update.values.push(Value::Int(*amount));
-                    format!("{column} = COALESCE({column}, 0) + ?")
+            let expression = match update.new_value::<D>(name, change, &read, &current)? {
+                NewValue::Set(value) => {
+                    bind::<D>(&mut statement, &table, name, value, Usage::Stored)?
                 }
-                _ => {
-                    let current = match D::reads_column(change) {
-                        true => current.next().unwrap_or(Value::Null),
-                        false => Value::Null,
-                    };
-                    let value = change.apply_to(&current)?;
-                    format!("{column} = {}", self.placeholder(&mut update, name, value))
+                NewValue::Linear { factor, amount } => {
+                    statement.values.extend(factor.into_iter().chain([amount]).map(Value::Int));
+                    linear(name, table.column(name.as_str())?, factor.map(|_| "?"), "?")
                 }
-            });
+            };
+            assignments.push(format!("{} = {expression}", quoted(name)));
         }
-        if assignments.is_empty() {
-            // Finds out if the row exists, and locks it.
-            let (name, _) = row.key().next().expect("a row has key columns");
-            assignments.push(format!("{0} = {0}", quoted(&name)));
-        }
-        update.sql = format!("UPDATE {} SET {}", quoted_table(row.table()), assignments.join(", "));
-        self.execute_on_row(update, row).await
-    }
-
-    /// Executes a statement with the condition for the row. Returns false if the row does not exist.
-    async fn execute_on_row(
-        &mut self,
-        mut template: Template,
-        row: &Row<'_>,
-    ) -> Result<bool, StatementError> {
-        self.push_key(&mut template, row);
-        match self.execute(template).await? {
-            0 => Ok(false),
-            1 => Ok(true),
-            2.. => Err(StatementError::Rejected(AMBIGUOUS_KEY.to_owned())),
-        }
-    }
-
-    /// Returns the current values of the columns that are computed here; `None` if the row does not exist.
-    async fn read(
-        &mut self,
-        row: &Row<'_>,
-        columns: &Columns,
-    ) -> Result<Option<std::vec::IntoIter<Value>>, StatementError> {
-        let names = columns.iter().filter(|(_, change)| D::reads_column(change));
-        let names: Vec<_> = names.map(|(name, _)| D::readable(&qualified(row, name))).collect();
-        if names.is_empty() {
-            return Ok(Some(Vec::new().into_iter()));
-        }
-        let sql = format!("SELECT {} FROM {}", names.join(", "), quoted_table(row.table()));
-        let mut select = Template::new(sql, Vec::new());
-        self.push_key(&mut select, row);
-        select.sql += D::FOR_UPDATE;
-        self.counts.statements += 1;
-        let rendered = render(&select.sql, &select.values, D::placeholder);
-        let rendered = rendered.map_err(StatementError::Rejected)?;
-        let values =
-            D::fetch(self.connection, rendered).await.map_err(StatementError::of_row::<D>)?;
-        Ok(values.map(Vec::into_iter))
-    }
-
-    async fn execute(&mut self, template: Template) -> Result<u64, StatementError> {
-        self.counts.statements += 1;
-        let rendered = render(&template.sql, &template.values, D::placeholder);
-        let rendered = rendered.map_err(StatementError::Rejected)?;
-        D::execute(self.connection, rendered).await.map_err(StatementError::of_row::<D>)
+        statement.sql = format!("UPDATE {} AS target SET {}", table.name, assignments.join(", "));
+        is_one(self.execute(&with_key::<D>(statement, &table, row)?).await?)
     }
 
     /// Returns all columns of a row, and the number of the last batch of a bucket, from one snapshot.
@@ -234,80 +135,196 @@ impl<D: Dialect> RowWriter<'_, D> {
         &mut self,
         row: &Row<'_>,
         bucket: &str,
-    ) -> Result<(Option<RowContent>, BatchNumber), StatementError> {
-        let mut select =
-            Template::new(format!("SELECT * FROM {}", quoted_table(row.table())), [bucket.into()]);
-        self.push_key(&mut select, row);
-        select.sql = D::with_batch_number(&select.sql);
-        let rendered = render(&select.sql, &select.values, D::placeholder);
-        let rendered = rendered.map_err(StatementError::Rejected)?;
-        let loaded = D::fetch_row(self.connection, rendered).await;
-        let (content, number) = loaded.map_err(StatementError::new::<D>)?;
-        Ok((content, BatchNumber(number.cast_unsigned())))
-    }
-
-    /// Appends the condition for the row.
-    fn push_key(&self, template: &mut Template, row: &Row<'_>) {
-        for (position, (name, value)) in row.key().enumerate() {
-            template.sql += if position == 0 { " WHERE " } else { " AND " };
-            let placeholder = self.placeholder(template, &name, value);
-            template.sql += &format!("{} = {placeholder}", qualified(row, &name));
-        }
-    }
-
-    /// Adds a value, and returns its placeholder.
-    fn placeholder(&self, template: &mut Template, name: &Identifier<'_>, value: Value) -> String {
-        let column_type = self.column_types.get(name.as_str()).map(String::as_str);
-        let value = match (value, column_type) {
-            // PostgreSQL would round it to 15 digits.
-            (Value::Float(number), Some("numeric")) => Value::Text(number.to_string()),
-            (value, _) => value,
-        };
-        let column_type = column_type.filter(|_| matches!(value, Value::Text(_)));
-        template.values.push(value);
-        match column_type {
-            Some(column_type) => format!("CAST(? AS {column_type})"),
-            None => "?".to_owned(),
+    ) -> Result<(Option<Record>, BatchNumber), StatementError> {
+        let table = self.table(row.table()).await?;
+        let sql = format!("SELECT 1 AS \"row exists\", * FROM {} AS target", table.name);
+        let mut select = with_key::<D>(Template::new(sql, [bucket.into()]), &table, row)?;
+        select.sql = format!(
+            "SELECT COALESCE((SELECT number FROM scatterhoard_batches WHERE bucket = ?), 0), \
+             found.* FROM (SELECT 1) AS one LEFT JOIN ({}) AS found ON TRUE LIMIT 2",
+            select.sql
+        );
+        let mut records = self.fetch_records(rendered::<D>(&select)?).await?;
+        match &mut records[..] {
+            [record] => match record[..] {
+                [(_, Value::Int(number)), (_, ref exists), ..] => {
+                    let number = BatchNumber(number.cast_unsigned());
+                    Ok(((*exists != Value::Null).then(|| record.split_off(2)), number))
+                }
+                _ => Err(StatementError::unavailable("the number of the last batch is no integer")),
+            },
+            _ => Err(ambiguous_key()),
         }
     }
 }
 
-/// Time of a [`Value::Timestamp`].
-pub(super) fn timestamp(micros: i64) -> Result<DateTime<Utc>, BoxDynError> {
-    DateTime::from_timestamp_micros(micros).ok_or_else(|| "the time is out of range".into())
+/// The new value of a column.
+pub(super) enum NewValue {
+    Set(Value),
+    /// See [`linear`].
+    Linear {
+        factor: Option<i64>,
+        amount: i64,
+    },
 }
 
-/// A [`Value::Timestamp`] as text: RFC 3339, in UTC.
-#[cfg(any(feature = "cache", feature = "sqlite"))]
-pub(super) fn timestamp_text(micros: i64) -> Result<String, BoxDynError> {
-    Ok(timestamp(micros)?.format("%Y-%m-%dT%H:%M:%S%.6f+00:00").to_string())
-}
+/// A column and its change.
+pub(super) type Assigned<'a> = &'a (Identifier<'static>, ColumnChange);
 
-/// Returns true if the types of the table's columns are needed.
-pub(super) fn needs_column_types(row: &Row<'_>, changes: &Changes) -> bool {
-    let needs_type = |change: &ColumnChange| {
-        matches!(change, ColumnChange::Set(Value::Text(_) | Value::Float(_)))
-    };
-    row.key().any(|(_, value)| matches!(value, Value::Text(_)))
-        || changes.as_slice().iter().any(|change| match change {
-            Change::Update(columns) | Change::Put(columns) => {
-                columns.iter().any(|(_, change)| needs_type(change))
+impl<'a> Update<'a> {
+    /// Leaves out key columns that keep their values: an identity column cannot be assigned.
+    pub(super) fn assigned<D: Dialect>(&self, table: &Table) -> Vec<Assigned<'a>> {
+        let is_unchanged_key = |(name, change): &Assigned<'a>| {
+            let ColumnChange::Set(new) = change else { return false };
+            let Some((_, old)) = self.row.key().find(|(key, _)| key == name) else { return false };
+            let is_integer = table.column(name.as_str()).is_ok_and(|it| it.kind == Kind::Integer);
+            match (&old, new) {
+                (Value::Int(number), Value::Text(text))
+                | (Value::Text(text), Value::Int(number)) => {
+                    is_integer && text.parse() == Ok(*number)
+                }
+                _ => parameter::<D>(table, name, new.clone(), Usage::Compared)
+                    .is_ok_and(|new| new.value == old),
             }
-            Change::Delete | Change::Statement { .. } => false,
-        })
+        };
+        self.columns.iter().filter(|column| !is_unchanged_key(column)).collect()
+    }
+
+    /// `current`: the result of [`selected`] for the columns `read`.
+    pub(super) fn new_value<D: Dialect>(
+        &self,
+        name: &Identifier<'_>,
+        change: &ColumnChange,
+        read: &[&Identifier<'_>],
+        current: &[Value],
+    ) -> Result<NewValue, StatementError> {
+        if let (ColumnChange::Add(amount), false) = (change, D::reads_column(change)) {
+            return Ok(NewValue::Linear { factor: self.factors.of(name), amount: *amount });
+        }
+        let position = read.iter().position(|read| read.as_str() == name.as_str());
+        let current = position.and_then(|position| current.get(position + 1));
+        let value = self.factors.apply_to(name, change, current.unwrap_or(&Value::Null));
+        value.map(NewValue::Set).map_err(|error| StatementError::of_column(name.as_str(), error))
+    }
+
+    /// Returns the columns for an `INSERT`, the key first, and the changes that follow it: they apply to the defaults.
+    pub(super) fn for_new_row(&self) -> Result<(TableRow, Columns), StatementError> {
+        let mut new_row: TableRow =
+            self.row.key().map(|(name, value)| (name.into_owned(), value)).collect();
+        let mut relative = Columns::new();
+        for (name, change) in self.columns {
+            if !change.is_absolute() {
+                relative.push((name.clone(), change.clone()));
+            } else if !self.row.key().any(|(key, _)| key == *name) {
+                new_row.push((name.clone(), change.apply_to(&Value::Null)?));
+            }
+        }
+        Ok((new_row, relative))
+    }
 }
 
-/// A table with quotes. `name`: checked, see [`Row::table`].
-pub(super) fn quoted_table(name: &str) -> String {
-    format!("\"{}\"", name.replace('.', "\".\""))
+/// Returns the names of the columns whose new values are computed here.
+pub(super) fn read_columns<'a, D: Dialect>(
+    columns: &[Assigned<'a>],
+) -> Vec<&'a Identifier<'static>> {
+    columns.iter().filter(|(_, change)| D::reads_column(change)).map(|(name, _)| name).collect()
 }
 
-/// A column with its table. Without the table, SQLite reads the quoted name of an unknown column as a text:
-/// <https://www.sqlite.org/quirks.html#dblquote>.
-fn qualified(row: &Row<'_>, name: &Identifier<'_>) -> String {
-    format!("{}.{}", quoted_table(row.table()), quoted(name))
+/// The list of a `SELECT` that reads these columns, after a constant: it can have no columns.
+pub(super) fn selected<D: Dialect>(
+    table: &Table,
+    names: &[&Identifier<'_>],
+) -> Result<String, StatementError> {
+    let mut list = "''".to_owned();
+    for name in names {
+        list += ", ";
+        list += &D::readable(&format!("target.{}", quoted(name)), table.column(name.as_str())?);
+    }
+    Ok(list)
 }
 
-fn quoted(name: &Identifier<'_>) -> String {
-    format!("\"{name}\"")
+/// The expression that multiplies a counter, and then adds to it.
+pub(super) fn linear(
+    name: &Identifier<'_>,
+    column: &ColumnType,
+    factor: Option<&str>,
+    amount: &str,
+) -> String {
+    let current = format!("COALESCE(target.{}, 0)", quoted(name));
+    match (factor, column.kind) {
+        (None, _) => format!("{current} + {amount}"),
+        // Only the result must fit the column, not the product.
+        (Some(factor), Kind::Integer) => format!("{current}::numeric * {factor} + {amount}"),
+        (Some(factor), _) => format!("{current} * {factor} + {amount}"),
+    }
+}
+
+/// An `INSERT` for rows with the same columns as this one. If `key_count` is not 0, so many of them are the key, and a row
+/// that another transaction has just created is overwritten.
+pub(super) fn insert_sql(table: &Table, row: &TableRow, key_count: usize, source: &str) -> String {
+    let names: Vec<_> = row.iter().map(|(name, _)| quoted(name)).collect();
+    let has_identity =
+        row.iter().any(|(name, _)| table.column(name.as_str()).is_ok_and(|it| it.is_identity));
+    let overriding = if has_identity { " OVERRIDING SYSTEM VALUE" } else { "" };
+    let insert = format!("INSERT INTO {} ({}){overriding} {source}", table.name, names.join(", "));
+    let (key, others) = names.split_at(key_count);
+    let updates: Vec<_> = others.iter().map(|name| format!("{name} = excluded.{name}")).collect();
+    match (key.join(", "), updates.join(", ")) {
+        (key, _) if key.is_empty() => insert,
+        (key, updates) if updates.is_empty() => format!("{insert} ON CONFLICT ({key}) DO NOTHING"),
+        (key, updates) => format!("{insert} ON CONFLICT ({key}) DO UPDATE SET {updates}"),
+    }
+}
+
+pub(super) fn parameter<D: Dialect>(
+    table: &Table,
+    name: &Identifier<'_>,
+    value: Value,
+    usage: Usage,
+) -> Result<Parameter, StatementError> {
+    let parameter = D::parameter(value, table.column(name.as_str())?, usage);
+    parameter.map_err(|error| StatementError::of_column(name.as_str(), error))
+}
+
+/// Adds a value for a column, and returns its placeholder.
+pub(super) fn bind<D: Dialect>(
+    template: &mut Template,
+    table: &Table,
+    name: &Identifier<'_>,
+    value: Value,
+    usage: Usage,
+) -> Result<String, StatementError> {
+    let Parameter { value, fits } = parameter::<D>(table, name, value, usage)?;
+    template.values.push(value);
+    Ok(match &table.column(name.as_str())?.cast {
+        Some(cast) if fits => format!("CAST(? AS {cast})"),
+        _ => "?".to_owned(),
+    })
+}
+
+/// Appends the condition for the row.
+fn with_key<D: Dialect>(
+    mut template: Template,
+    table: &Table,
+    row: &Row<'_>,
+) -> Result<Template, StatementError> {
+    for (position, (name, value)) in row.key().enumerate() {
+        let placeholder = bind::<D>(&mut template, table, &name, value, Usage::Compared)?;
+        template.sql += if position == 0 { " WHERE " } else { " AND " };
+        template.sql += &format!("target.{} = {placeholder}", quoted(&name));
+    }
+    Ok(template)
+}
+
+/// Returns false if a key has matched no row.
+fn is_one(rows_count: u64) -> Result<bool, StatementError> {
+    match rows_count {
+        0 => Ok(false),
+        1 => Ok(true),
+        2.. => Err(ambiguous_key()),
+    }
+}
+
+pub(super) fn ambiguous_key() -> StatementError {
+    StatementError::Rejected("the key matches more than one row".to_owned())
 }

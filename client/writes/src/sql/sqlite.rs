@@ -1,26 +1,80 @@
 //! SQLite.
 
-use scatterhoard_pending::{ColumnChange, RowContent, Value};
-use sqlx::error::{BoxDynError, DatabaseError};
-use sqlx::sqlite::{SqliteArguments, SqliteRow};
+use scatterhoard_pending::{ColumnChange, Value};
+use sqlx::error::DatabaseError;
+use sqlx::query::Query;
+use sqlx::sqlite::{SqliteArguments, SqliteConnectOptions, SqliteRow};
 use sqlx::{
-    Arguments as _, AssertSqlSafe, Column as _, Row as _, Sqlite, SqliteConnection, TypeInfo as _,
-    ValueRef as _,
+    Arguments as _, AssertSqlSafe, Column as _, Executor as _, Row as _, Sqlite, SqliteConnection,
+    SqlitePool, Transaction, TypeInfo as _, ValueRef as _,
 };
 
-use super::dialect::{BATCH_NUMBER, ColumnTypes, Dialect};
-use super::render::Rendered;
-use super::rows::{AMBIGUOUS_KEY, timestamp_text};
+use super::catalog::{ColumnType, Kind, Table, quoted_table};
+use super::dialect::{Dialect, Parameter, Record, Usage};
+use super::numbers::{Decimal, exceeds_mantissa, is_rounded_by};
+use super::render::{Rendered, Template};
+use super::statement_error::StatementError;
+use super::values::{bytes, timestamp_text};
+use crate::Reason;
+
+/// Statements with more values are not cached: they are large, and their number of rows differs each time.
+const CACHED_VALUES_MAX: usize = 100;
+
+/// The primary result code for a database that another connection has locked.
+const BUSY: i32 = 5;
 
 impl Dialect for Sqlite {
     // Locks the database now: a lock that is requested after a read can fail.
     const BEGIN: &'static str = "BEGIN IMMEDIATE";
+    const BEGIN_READ: &'static str = "BEGIN";
     const FOR_UPDATE: &'static str = "";
     const IS_REMOTE: bool = false;
-    const LOCKS_MIGRATIONS: bool = false;
+    const RETURNS_INPUT: bool = false;
 
-    fn placeholder(number: usize, _value: &Value) -> Option<String> {
-        Some(format!("?{number}"))
+    fn address(options: &SqliteConnectOptions) -> String {
+        options.get_filename().display().to_string()
+    }
+
+    fn classify(error: &dyn DatabaseError) -> fn(String) -> StatementError {
+        match primary_code(error) {
+            // PERM, BUSY, LOCKED, NOMEM, READONLY, INTERRUPT, IOERR, CORRUPT, FULL, CANTOPEN, PROTOCOL, SCHEMA, AUTH, NOTADB.
+            3 | 5..=11 | 13..=15 | 17 | 23 | 26 => StatementError::Unavailable,
+            // It has no code of its own.
+            1 if error.message().starts_with("no such table") => StatementError::Missing,
+            _ => StatementError::Rejected,
+        }
+    }
+
+    /// Without a number: SQLite needs quadratic time for numbered placeholders.
+    fn placeholder(_number: usize, _value: &Value) -> Option<String> {
+        Some("?".to_owned())
+    }
+
+    /// SQLite converts values by the *affinity* of the column: <https://www.sqlite.org/datatype3.html>.
+    fn parameter(value: Value, column: &ColumnType, usage: Usage) -> Result<Parameter, Reason> {
+        let changed = || Err(format!("{} cannot hold the value unchanged", column.declared).into());
+        let value = match (value, column.kind) {
+            (value, _) if usage == Usage::Compared => value,
+            (Value::Float(number), _) if number.is_nan() => return changed(),
+            (Value::Float(number), Kind::Text(_)) => Value::Text(format!("{number:?}")),
+            (Value::Int(number), Kind::Double)
+                if exceeds_mantissa(number, f64::MANTISSA_DIGITS) =>
+            {
+                return changed();
+            }
+            (Value::Json(json), Kind::Bytes) => bytes(&json).unwrap_or(Value::Json(json)),
+            (Value::Text(text), kind @ (Kind::Numeric(_) | Kind::Double | Kind::Json))
+                if Decimal::parse(&text).is_some() =>
+            {
+                match text.trim().parse() {
+                    Ok(number) if kind != Kind::Double => Value::Int(number),
+                    _ if is_rounded_by::<f64>(&text) => return changed(),
+                    _ => Value::Float(text.trim().parse()?),
+                }
+            }
+            (value, _) => value,
+        };
+        Ok(Parameter { value, fits: true })
     }
 
     /// Also for additions: SQLite converts a sum of more than 64 bits to a floating-point number.
@@ -28,71 +82,139 @@ impl Dialect for Sqlite {
         !change.is_absolute()
     }
 
-    fn readable(column: &str) -> String {
-        column.to_owned()
+    fn readable(name: &str, _column: &ColumnType) -> String {
+        name.to_owned()
     }
 
-    /// By the primary result code: <https://www.sqlite.org/rescode.html>.
-    fn is_temporary(error: &dyn DatabaseError) -> bool {
-        let code = error.code().and_then(|code| code.parse::<i32>().ok()).unwrap_or_default();
-        // PERM, BUSY, LOCKED, NOMEM, READONLY, INTERRUPT, IOERR, CORRUPT, FULL, CANTOPEN, PROTOCOL, SCHEMA, AUTH, NOTADB.
-        matches!(code & 0xff, 3 | 5..=11 | 13..=15 | 17 | 23 | 26)
+    fn input(rows: Vec<Vec<Value>>) -> Result<Template, Reason> {
+        let row = format!("({})", vec!["?"; rows.first().map_or(0, Vec::len)].join(","));
+        let sql = format!("(VALUES {}) AS input", vec![row; rows.len()].join(","));
+        Ok(Template { sql, values: rows.into_iter().flatten().collect() })
+    }
+
+    async fn execute_text(connection: &mut SqliteConnection, sql: &str) -> Result<(), sqlx::Error> {
+        connection.execute(AssertSqlSafe(sql.to_owned())).await.map(drop)
     }
 
     async fn execute(
         connection: &mut SqliteConnection,
         statement: Rendered<'_>,
     ) -> Result<u64, sqlx::Error> {
-        let arguments = arguments(&statement.values).map_err(sqlx::Error::Encode)?;
-        let query = sqlx::query_with(AssertSqlSafe(statement.sql), arguments);
-        Ok(query.execute(connection).await?.rows_affected())
+        Ok(query(statement)?.execute(connection).await?.rows_affected())
     }
 
     async fn fetch(
         connection: &mut SqliteConnection,
         statement: Rendered<'_>,
-    ) -> Result<Option<Vec<Value>>, sqlx::Error> {
-        let arguments = arguments(&statement.values).map_err(sqlx::Error::Encode)?;
-        let query = sqlx::query_with(AssertSqlSafe(statement.sql), arguments);
-        query.fetch_optional(connection).await?.as_ref().map(values).transpose()
+    ) -> Result<Vec<Vec<Value>>, sqlx::Error> {
+        query(statement)?.fetch_all(connection).await?.iter().map(values).collect()
     }
 
-    fn with_batch_number(select: &str) -> String {
-        format!(
-            "SELECT {BATCH_NUMBER}, found.* FROM (SELECT 1) \
-             LEFT JOIN (SELECT 1 AS \"row exists\", * FROM ({select})) AS found ON TRUE LIMIT 2"
-        )
-    }
-
-    async fn fetch_row(
+    async fn fetch_records(
         connection: &mut SqliteConnection,
         statement: Rendered<'_>,
-    ) -> Result<(Option<RowContent>, i64), sqlx::Error> {
-        let arguments = arguments(&statement.values).map_err(sqlx::Error::Encode)?;
-        let query = sqlx::query_with(AssertSqlSafe(statement.sql), arguments);
+    ) -> Result<Vec<Record>, sqlx::Error> {
         // A prepared statement would not have columns that are added to the table later.
-        let rows = query.persistent(false).fetch_all(connection).await?;
-        let [row] = &rows[..] else { return Err(sqlx::Error::Decode(AMBIGUOUS_KEY.into())) };
-        let names = row.columns().iter().map(|column| column.name().to_owned());
-        let mut columns = names.zip(values(row)?).skip(1);
-        let exists = columns.next().is_some_and(|(_, exists)| exists != Value::Null);
-        Ok((exists.then(|| columns.collect()), row.try_get(0)?))
+        let rows = query(statement)?.persistent(false).fetch_all(connection).await?;
+        let record = |row: &SqliteRow| {
+            let names = row.columns().iter().map(|column| column.name().to_owned());
+            Ok(names.zip(values(row)?).collect())
+        };
+        rows.iter().map(record).collect()
     }
 
-    async fn column_types(
+    async fn table(connection: &mut SqliteConnection, name: &str) -> Result<Table, StatementError> {
+        table(connection, name).await.map_err(StatementError::new::<Self>)
+    }
+
+    async fn with_parameter_types(
         _connection: &mut SqliteConnection,
-        _table: &str,
-    ) -> Result<ColumnTypes, sqlx::Error> {
-        Ok(ColumnTypes::new())
+        _sql: &str,
+        _values: &[Value],
+    ) -> Result<Option<String>, StatementError> {
+        Ok(None)
     }
 
-    async fn check_constraints(connection: &mut SqliteConnection) -> Result<i64, sqlx::Error> {
-        const QUERY: &str = "SELECT count(*) FROM pragma_foreign_key_check";
-        sqlx::query_scalar(QUERY).fetch_one(connection).await
+    /// Reads the counter that the commit checks. `PRAGMA foreign_key_check` would read whole tables.
+    #[expect(unsafe_code, reason = "neither SQL nor sqlx can read the counter")]
+    async fn check_constraints(connection: &mut SqliteConnection) -> Result<(), StatementError> {
+        use libsqlite3_sys::{SQLITE_DBSTATUS_DEFERRED_FKS, sqlite3_db_status};
+
+        let mut handle = connection.lock_handle().await.map_err(StatementError::unavailable)?;
+        let (mut violations, mut unused) = (0, 0);
+        // SAFETY: the connection is open, and no other thread uses it while `handle` exists. The function only writes the
+        // two integers.
+        unsafe {
+            let (connection, counter) = (handle.as_raw_handle(), SQLITE_DBSTATUS_DEFERRED_FKS);
+            sqlite3_db_status(connection.as_ptr(), counter, &mut violations, &mut unused, 0);
+        }
+        match violations {
+            0 => Ok(()),
+            _ => Err(StatementError::Rejected("FOREIGN KEY constraint failed".to_owned())),
+        }
+    }
+
+    async fn begin_migration(
+        pool: &SqlitePool,
+    ) -> Result<Option<Transaction<'static, Self>>, sqlx::Error> {
+        match pool.begin_with(Self::BEGIN).await {
+            Err(sqlx::Error::Database(error)) if primary_code(&*error) == BUSY => Ok(None),
+            transaction => transaction.map(Some),
+        }
     }
 }
 
-fn arguments(values: &[&Value]) -> Result<SqliteArguments, BoxDynError> {
+/// See <https://www.sqlite.org/rescode.html>.
+fn primary_code(error: &dyn DatabaseError) -> i32 {
+    error.code().and_then(|code| code.parse::<i32>().ok()).unwrap_or_default() & 0xff
+}
+
+async fn table(connection: &mut SqliteConnection, name: &str) -> Result<Table, sqlx::Error> {
+    const COLUMNS: &str = "SELECT lower(name), upper(type) FROM pragma_table_xinfo(?, ?)";
+    let quoted = quoted_table(name);
+    let (schema, name) = name.split_once('.').map_or((None, name), |(a, b)| (Some(a), b));
+    // Fails without the table.
+    Sqlite::execute_text(connection, &format!("SELECT 1 FROM {quoted} LIMIT 0")).await?;
+    let columns = sqlx::query_as(COLUMNS).bind(name).bind(schema);
+    let columns: Vec<(String, String)> = columns.fetch_all(&mut *connection).await?;
+    let objects = format!("\"{}\".sqlite_master AS object", schema.unwrap_or("main"));
+    let flags = sqlx::query_as(AssertSqlSafe(format!(
+        "SELECT EXISTS (SELECT 1 FROM {objects} WHERE type IN ('trigger', 'view') \
+         AND tbl_name = ?1 COLLATE NOCASE), \
+         EXISTS (SELECT 1 FROM {objects}, pragma_foreign_key_list(object.name) AS reference \
+         WHERE object.type = 'table' AND reference.\"table\" = ?1 COLLATE NOCASE \
+         AND on_delete NOT IN ('NO ACTION', 'RESTRICT'))"
+    )));
+    let (has_triggers, has_cascades) = flags.bind(name).fetch_one(connection).await?;
+    let column = |(name, declared): (String, String)| {
+        (name, ColumnType { kind: kind(&declared), declared, ..ColumnType::default() })
+    };
+    let columns = columns.into_iter().map(column).collect();
+    let other_columns = Some(ColumnType::default());
+    Ok(Table { name: quoted, columns, other_columns, has_triggers, has_cascades })
+}
+
+/// By the rules for the affinity, in their order. SQLite has no types for JSON and `BYTEA`: their affinity is numeric.
+fn kind(declared: &str) -> Kind {
+    let has = |parts: &[&str]| parts.iter().any(|part| declared.contains(part));
+    match declared {
+        "" | "ANY" => Kind::Other,
+        _ if has(&["INT"]) => Kind::Numeric(None),
+        _ if has(&["CHAR", "CLOB", "TEXT"]) => Kind::Text(None),
+        _ if has(&["BLOB", "BYTEA"]) => Kind::Bytes,
+        _ if has(&["REAL", "FLOA", "DOUB"]) => Kind::Double,
+        _ if has(&["JSON"]) => Kind::Json,
+        _ => Kind::Numeric(None),
+    }
+}
+
+fn query(statement: Rendered<'_>) -> Result<Query<'static, Sqlite, SqliteArguments>, sqlx::Error> {
+    let arguments = arguments(&statement.values).map_err(sqlx::Error::Encode)?;
+    let is_cached = statement.values.len() <= CACHED_VALUES_MAX;
+    Ok(sqlx::query_with(AssertSqlSafe(statement.sql), arguments).persistent(is_cached))
+}
+
+fn arguments(values: &[&Value]) -> Result<SqliteArguments, Reason> {
     let mut arguments = SqliteArguments::default();
     for value in values {
         match value {

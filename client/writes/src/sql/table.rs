@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use scatterhoard_pending::{Identifier, InvalidRow, Json, Row, Value};
+use futures_util::FutureExt as _;
+use scatterhoard_pending::{Identifier, InvalidRow, Row};
 use serde_json::value::RawValue;
 
-use super::database::TableRow;
+use super::session::TableRow;
+use super::values::value;
+use super::{AnyDatabase, with_database};
 use crate::blocking::run_blocking;
 use crate::{
-    FallbackFiles, FallbackWriter as _, Reason, RejectedRow, ReplayFile, ReplaySink, SinkError,
-    SqlSink,
+    FallbackFiles, FallbackWriter as _, Reason, ReplayFile, ReplaySink, SinkError, SqlSink,
 };
 
 /// A row of a fallback file: a JSON object with values by column.
@@ -54,7 +56,10 @@ impl SqlTable {
 
 impl ReplaySink<JsonRow> for SqlTable {
     async fn position(&self, file: &ReplayFile) -> Result<Option<u64>, Reason> {
-        Ok(Some(self.sink.replay_position(file.id()).await?))
+        let (table, file) = (&self.name, file.id());
+        Ok(Some(
+            with_database!(self.sink, database => database.replay_position(table, file).await)?,
+        ))
     }
 
     async fn write(
@@ -63,52 +68,24 @@ impl ReplaySink<JsonRow> for SqlTable {
         file: &ReplayFile,
         range: Range<u64>,
     ) -> Result<u64, Reason> {
-        let new_rows = rows.iter().map(|row| columns(row).map_err(|error| error.to_string()));
-        let write_rejected = async |rejected: Vec<RejectedRow>| {
+        let new_rows = rows.iter().map(|row| columns(row).ok()).collect();
+        let write_rejected = |positions: Vec<usize>| {
             let mut prefix = file.path().as_os_str().to_owned();
             prefix.push(".rejected");
-            let rejected: Vec<JsonRow> =
-                rejected.iter().map(|rejected| rows[rejected.position].clone()).collect();
-            let written = run_blocking(move || FallbackFiles::new(prefix).write(&rejected)).await;
-            written.map_err(|error| SinkError::Unavailable(error.to_string()))
+            let rejected: Vec<JsonRow> = positions.iter().map(|&at| rows[at].clone()).collect();
+            let written = run_blocking(move || FallbackFiles::new(prefix).write(&rejected));
+            written
+                .map(|done| done.map_err(|error| SinkError::Unavailable(error.to_string())))
+                .boxed()
         };
-        let new_rows = new_rows.collect();
-        Ok(self.sink.replay(&self.name, new_rows, file.id(), range, write_rejected).await?)
+        Ok(with_database!(self.sink, database => {
+            database.replay(&self.name, new_rows, file.id(), range, &write_rejected).await
+        })?)
     }
 }
 
-pub(super) fn columns(row: &JsonRow) -> Result<TableRow, Reason> {
+fn columns(row: &JsonRow) -> Result<TableRow, Reason> {
     row.iter()
         .map(|(name, json)| Ok((Identifier::new(name.clone())?, value(json.get())?)))
         .collect()
-}
-
-pub(super) fn value(json: &str) -> Result<Value, Reason> {
-    Ok(match json.as_bytes().first() {
-        Some(b'"') => Value::Text(serde_json::from_str(json)?),
-        Some(b'n') => Value::Null,
-        Some(b't') => Value::Bool(true),
-        Some(b'f') => Value::Bool(false),
-        Some(b'[' | b'{') => Value::Json(Json::new(json)?),
-        _ => number(json),
-    })
-}
-
-/// A number that fits neither `i64` nor `f64` remains a text, which the database converts to the type of its column.
-fn number(json: &str) -> Value {
-    let exact = match json.contains(['.', 'e', 'E']) {
-        true => {
-            let is_exact = |number: &f64| {
-                significant_digits(&format!("{number:e}")) == significant_digits(json)
-            };
-            json.parse().ok().filter(is_exact).map(Value::Float)
-        }
-        false => json.parse().ok().map(Value::Int),
-    };
-    exact.unwrap_or_else(|| json.into())
-}
-
-fn significant_digits(number: &str) -> String {
-    let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
-    mantissa.replace(['-', '.'], "").trim_matches('0').to_owned()
 }

@@ -7,6 +7,7 @@ use scatterhoard_pending::{Identifier, InvalidIdentifier, Operation, Row, Value}
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::WriteError;
+use crate::placeholders::replace_placeholders;
 
 /// An SQL statement with parameters, which a worker executes once, after a delay.
 ///
@@ -27,7 +28,9 @@ use super::WriteError;
 /// );
 /// ```
 ///
-/// The placeholder is `?`, also for PostgreSQL. Operators with a question mark need `$1`, `$2`, … as placeholders.
+/// The placeholder is `?`, also for PostgreSQL, and `??` is a question mark, as in `data ?? 'key'`. With `$1`, `$2`, … as
+/// placeholders, `?` is one, too. PostgreSQL parses a text for the type that the statement needs, such as `uuid`; where it
+/// cannot infer one, as in `CALL`, write `?::uuid`.
 ///
 /// Workers execute only texts that they were [started with](crate::WorkerBuilder::statement).
 #[derive(Clone, Debug)]
@@ -74,6 +77,14 @@ impl Statement {
         OnConflict(self)
     }
 
+    /// Adds `RETURNING` with these columns, for `SqlSink::query`. Workers ignore the result.
+    #[must_use]
+    pub fn returning<C: AsRef<str>>(mut self, columns: impl IntoIterator<Item = C>) -> Self {
+        let columns = self.quoted(columns).join(", ");
+        write!(self.sql, " RETURNING {columns}").expect("a String accepts all text");
+        self
+    }
+
     /// Names the row that the statement changes, by its column `id`. Operations on one row are executed in their order.
     /// Without a row, the order is undefined.
     #[must_use]
@@ -103,9 +114,7 @@ impl Statement {
     }
 
     pub(super) fn operation(self) -> Result<(Row<'static>, Operation<'static>), WriteError> {
-        if let Some(error) = self.error {
-            return Err(error);
-        }
+        self.check()?;
         let row = match self.row {
             Some(row) => row,
             // Any row: this distributes the statements over the buckets.
@@ -115,6 +124,22 @@ impl Statement {
             scatterhoard_pending::Statement { sql: self.sql, parameters: self.parameters };
         let delay_ms = u64::try_from(self.delay.as_millis()).unwrap_or(u64::MAX);
         Ok((row, Operation::Statement { statement, delay_ms }))
+    }
+
+    /// For a direct write.
+    #[cfg(any(feature = "postgres", feature = "sqlite"))]
+    pub(crate) fn for_now(self) -> Result<scatterhoard_pending::Statement, WriteError> {
+        self.check()?;
+        if !self.delay.is_zero() {
+            return Err(WriteError::InvalidStatement("a direct write has no delay".to_owned()));
+        }
+        Ok(scatterhoard_pending::Statement { sql: self.sql, parameters: self.parameters })
+    }
+
+    fn check(&self) -> Result<(), WriteError> {
+        self.error.clone().map_or(Ok(()), Err)?;
+        let checked = replace_placeholders(&self.sql, self.parameters.len(), |_, _| {});
+        checked.map(drop).map_err(WriteError::InvalidStatement)
     }
 
     fn quoted<C: AsRef<str>>(&mut self, columns: impl IntoIterator<Item = C>) -> Vec<String> {

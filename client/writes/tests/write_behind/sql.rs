@@ -141,13 +141,13 @@ async fn rejected_rows_are_found(database: &impl TestDatabase, sink: &SqlSink) {
     sink.fence("likes:2", WorkerToken(7)).await.expect("new");
     let valid = || (item(2), changes([Operation::add(name("likes"), 1)]));
     let without_name = (item(3), changes([put([("likes", 1.into())])]));
-    let other_table = (Row::new("none", [("id", 1)]).expect("valid"), changes([Operation::Delete]));
+    let other_column = (item(2), changes([Operation::add(name("none"), 1)]));
     let orphan = (item(4), changes([put([("name", "x".into()), ("parent", 17.into())])]));
     let rejected = async |rows| match sink.write("likes:2", &batch(1, rows)).await {
         Err(SinkError::Rejected(rows)) => rows.iter().map(|row| row.position).collect::<Vec<_>>(),
         other => panic!("{other:?}"),
     };
-    assert_eq!(rejected(vec![valid(), without_name, valid(), other_table]).await, [1, 3]);
+    assert_eq!(rejected(vec![valid(), without_name, valid(), other_column]).await, [1, 3]);
     assert_eq!(rejected(vec![valid(), orphan, valid()]).await, [1], "found by the commit");
     let likes = database.text("SELECT CAST(likes AS TEXT) FROM items WHERE id = 2").await;
     assert_eq!(likes.as_deref(), Some("102"), "rolled back");

@@ -83,7 +83,8 @@ async fn the_wait_reports_why_a_queue_is_not_written() {
     assert_eq!(wait().await, Err(WaitError::Deadline { last_error }));
 
     posts.database.set_down(false);
-    posts.writes.delete(Row::new("users", [("id", 1)]).unwrap()).await.unwrap();
+    let other_process = Writes::builder(posts.cluster.clone()).build();
+    other_process.delete(Row::new("users", [("id", 1)]).unwrap()).await.unwrap();
     assert_eq!(wait().await, Err(WaitError::DeadLetters(1)));
     assert_eq!(posts.likes(), ROWS_COUNT);
 }
@@ -91,7 +92,7 @@ async fn the_wait_reports_why_a_queue_is_not_written() {
 #[tokio::test(start_paused = true)]
 async fn a_flush_writes_the_buckets_of_all_workers_without_waiting_for_the_period() {
     let posts = Posts::new();
-    let start = || posts.worker().period(HOUR).lease(HOUR).start();
+    let start = || posts.worker().statement("SELECT 1").period(HOUR).lease(HOUR).start();
     let (worker, _other) = (start(), start());
     sleep(Duration::from_secs(1)).await;
     posts.add_to_all().await;

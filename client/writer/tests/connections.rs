@@ -1,0 +1,43 @@
+//! Connections of the program to PostgreSQL.
+
+use std::process::Command;
+
+use scatterhoard_chaos::ports::PortBlock;
+use scatterhoard_chaos::postgres::Postgres;
+
+/// Replays one row to a table that the program creates itself. Returns the output, or the error.
+fn replay(url: &str) -> Result<String, String> {
+    let directory = tempfile::tempdir().expect("writable");
+    let file = directory.path().join("rows.log");
+    std::fs::write(&file, "{\"data\":{\"bucket\":\"a\",\"number\":0,\"token\":0}}\n")
+        .expect("writable");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hoard-writer"));
+    command.args(["replay", "--database", url, "--table", "scatterhoard_batches"]).arg(file);
+    let output = command.output().expect("it can be started");
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),
+    }
+}
+
+#[test]
+fn tls_is_used_if_it_is_required_or_offered() {
+    let server = Postgres::start_with_tls();
+    let url = server.tls_url();
+    let output = replay(&format!("{url}?sslmode=require")).expect("encrypted");
+    assert!(output.starts_with("1 rows inserted"), "{output}");
+    replay(&url).expect("encrypted");
+    let error = replay(&format!("{url}?sslmode=disable")).expect_err("the server requires it");
+    assert!(error.contains("no encryption"), "{error}");
+    let error = replay(&format!("{url}?sslmode=verify-full")).expect_err("self-signed");
+    assert!(error.contains("certificate"), "{error}");
+}
+
+#[test]
+fn a_closed_port_is_named_in_the_error() {
+    let ports = PortBlock::reserve();
+    let address = ports.ports(0).listen().to_string();
+    let error = replay(&format!("postgres://app:secret@{address}/app")).expect_err("closed");
+    assert!(error.contains(&address) && error.contains("Connection refused"), "{error}");
+    assert!(!error.contains("secret"), "{error}");
+}

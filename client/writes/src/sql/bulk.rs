@@ -1,0 +1,418 @@
+//! Changes of many rows with few statements.
+//!
+//! This is only faster than [one row after the other](super::rows), never different. Whenever the effect could differ, or a
+//! row is invalid, the result is [`StatementError::Rejected`]: the caller rolls back, and writes the rows one by one.
+
+use std::collections::BTreeMap;
+
+use scatterhoard_pending::{Change, Columns, Identifier, Row, Value};
+
+use super::catalog::{Table, quoted};
+use super::dialect::{Dialect, Usage};
+use super::plan::{Group, Item, Plan};
+use super::render::Template;
+use super::rows::{
+    NewValue, Update, ambiguous_key, insert_sql, linear, parameter, read_columns, selected,
+};
+use super::session::{Session, TableRow, Write};
+use super::statement_error::StatementError;
+
+/// SQLite has a limit of 32,766 values in a statement.
+const ROWS_MAX: usize = 1000;
+
+/// From this number of groups on, statements probably repeat. To prepare them once costs one more request.
+const REPEATED_GROUPS_MIN: usize = 4;
+
+/// The position of a row in its group.
+const POSITION: &str = "CAST(input.column1 AS BIGINT)";
+
+impl<D: Dialect> Session<'_, D> {
+    pub(super) async fn write_together(
+        &mut self,
+        writes: &[Write<'_>],
+    ) -> Result<(), StatementError> {
+        let (mut plan, mut new_rows) = (Plan::default(), None);
+        for write in writes {
+            let (row, changes) = match *write {
+                Write::Changes(row, changes) => (row, changes.iter().collect::<Vec<_>>()),
+                Write::Insert(table, row) => {
+                    new_rows.get_or_insert((table, Vec::new())).1.push(row);
+                    continue;
+                }
+            };
+            plan.start_row();
+            for (change, factors) in changes {
+                let table = match change {
+                    Change::Statement { .. } => None,
+                    _ => Some(self.table(row.table()).await?),
+                };
+                plan.push(Item { row, change, factors }, table);
+            }
+        }
+        if plan.groups.len() >= REPEATED_GROUPS_MIN {
+            self.start_repetitions();
+        }
+        let written = self.write_groups(&plan.groups).await;
+        let ended = self.end_repetitions().await;
+        // A failure to end them comes first: it closes the connection.
+        ended.and(written)?;
+        if let Some((name, rows)) = new_rows {
+            let table = self.table(name).await?;
+            if table.has_triggers {
+                return Err(one_by_one());
+            }
+            let runs: Vec<_> = rows.chunk_by(|a, b| names(a) == names(b)).collect();
+            for run in runs {
+                self.insert_all(&table, run, 0).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_groups(&mut self, groups: &[Group<'_>]) -> Result<(), StatementError> {
+        for Group { table, items } in groups {
+            for items in items.chunks(ROWS_MAX) {
+                match table {
+                    Some(table) if items.len() > 1 => self.write_group(table, items).await?,
+                    _ => self.write_change(items[0].row, items[0].change, items[0].factors).await?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_group(
+        &mut self,
+        table: &Table,
+        items: &[Item<'_>],
+    ) -> Result<(), StatementError> {
+        let mut updates = Vec::with_capacity(items.len());
+        for &Item { row, change, factors } in items {
+            if let Change::Update(columns) | Change::Put(columns) = change {
+                updates.push(Update { row, columns, factors });
+            }
+        }
+        if updates.is_empty() {
+            let rows: Vec<_> = items.iter().map(|item| item.row).collect();
+            return self.delete_all(table, &rows).await;
+        }
+        let missing = self.update_all(table, &updates).await?;
+        match items[0].change {
+            Change::Put(_) => self.create_all(table, &missing).await?,
+            _ => self.counts.missing_rows += missing.len() as u64,
+        }
+        Ok(())
+    }
+
+    async fn delete_all(&mut self, table: &Table, rows: &[&Row<'_>]) -> Result<(), StatementError> {
+        // Only to detect an ambiguous key.
+        self.find_all(table, rows, &[]).await?;
+        let (input, key) = Input::with_keys::<D>(table, rows)?;
+        let (names, values): (Vec<_>, Vec<_>) = key.into_iter().unzip();
+        let (names, values) = (names.join(", "), values.join(", "));
+        let delete = input.statement::<D>(|input| {
+            let table = &table.name;
+            format!(
+                "DELETE FROM {table} AS target WHERE ({names}) IN (SELECT {values} FROM {input})"
+            )
+        })?;
+        self.execute(&delete).await.map(drop)
+    }
+
+    /// Locks the rows, and returns the result of [`selected`] for each one that exists.
+    async fn find_all(
+        &mut self,
+        table: &Table,
+        rows: &[&Row<'_>],
+        read: &[&Identifier<'_>],
+    ) -> Result<Vec<Option<Vec<Value>>>, StatementError> {
+        let (input, key) = Input::with_keys::<D>(table, rows)?;
+        let (list, key, name) = (selected::<D>(table, read)?, condition(&key), &table.name);
+        let select = input.statement::<D>(|input| {
+            let lock = D::FOR_UPDATE;
+            format!("SELECT {list}, {POSITION} FROM {input} JOIN {name} AS target ON {key}{lock}")
+        })?;
+        by_position(self.fetch(&select).await?, rows.len())
+    }
+
+    /// Returns the updates whose rows do not exist.
+    async fn update_all<'u>(
+        &mut self,
+        table: &Table,
+        updates: &[Update<'u>],
+    ) -> Result<Vec<Update<'u>>, StatementError> {
+        let assigned: Vec<_> = updates.iter().map(|update| update.assigned::<D>(table)).collect();
+        let mut read = read_columns::<D>(&assigned.concat());
+        read.sort_by(|a, b| a.as_str().cmp(b.as_str()));
+        read.dedup();
+        if D::RETURNS_INPUT && read.is_empty() && !assigned.iter().any(Vec::is_empty) {
+            return self.update_unread(table, updates).await;
+        }
+        let found = self.find_all(table, &rows_of(updates), &read).await?;
+        let (mut existing, mut missing) = (Vec::new(), Vec::new());
+        for ((update, current), assigned) in updates.iter().zip(found).zip(&assigned) {
+            match current {
+                Some(_) if assigned.is_empty() => {}
+                Some(current) => existing.push((*update, current)),
+                None => missing.push(*update),
+            }
+        }
+        if !existing.is_empty() {
+            let statement = update_statement::<D>(table, &existing, &read)?;
+            if self.execute(&statement).await? != existing.len() as u64 {
+                // Two keys, such as "17" and "017", name one row. It got only one of their changes.
+                return Err(one_by_one());
+            }
+        }
+        Ok(missing)
+    }
+
+    /// As [`Self::update_all`], with one statement if all rows exist.
+    async fn update_unread<'u>(
+        &mut self,
+        table: &Table,
+        updates: &[Update<'u>],
+    ) -> Result<Vec<Update<'u>>, StatementError> {
+        let unread: Vec<_> = updates.iter().map(|update| (*update, Vec::new())).collect();
+        let mut statement = update_statement::<D>(table, &unread, &[])?;
+        statement.sql += &format!(" RETURNING {POSITION}");
+        let updated = by_position(self.fetch(&statement).await?, updates.len())?;
+        let missing: Vec<_> = (0..updates.len())
+            .filter(|&position| updated[position].is_none())
+            .map(|position| updates[position])
+            .collect();
+        // A row with two keys is updated only for one of them.
+        let is_partial = !missing.is_empty() && missing.len() < updates.len();
+        if is_partial
+            && self.find_all(table, &rows_of(&missing), &[]).await?.iter().any(Option::is_some)
+        {
+            return Err(one_by_one());
+        }
+        Ok(missing)
+    }
+
+    async fn create_all(
+        &mut self,
+        table: &Table,
+        puts: &[Update<'_>],
+    ) -> Result<(), StatementError> {
+        // Columns that a row does not set get their defaults, so each set of columns needs its own statement.
+        let mut by_columns = BTreeMap::<String, Vec<TableRow>>::new();
+        let mut relative = Vec::<(Update<'_>, Columns)>::new();
+        for put in puts {
+            let (row, columns) = put.for_new_row()?;
+            by_columns.entry(names(&row).join(",")).or_default().push(row);
+            if !columns.is_empty() {
+                relative.push((*put, columns));
+            }
+        }
+        for rows in by_columns.values() {
+            let (rows, key_count) = (rows.iter().collect::<Vec<_>>(), puts[0].row.key().len());
+            self.insert_all(table, &rows, key_count).await?;
+        }
+        if !relative.is_empty() {
+            let updates: Vec<_> =
+                relative.iter().map(|(put, columns)| Update { columns, ..*put }).collect();
+            self.update_all(table, &updates).await?;
+        }
+        Ok(())
+    }
+
+    /// Inserts rows with equal columns: see [`insert_sql`].
+    async fn insert_all(
+        &mut self,
+        table: &Table,
+        rows: &[&TableRow],
+        key_count: usize,
+    ) -> Result<(), StatementError> {
+        for rows in rows.chunks(ROWS_MAX) {
+            let (mut input, mut list) = (Input::new(rows.len()), Vec::new());
+            for (index, (name, _)) in rows[0].iter().enumerate() {
+                let value = |row: &&TableRow| {
+                    fitting::<D>(table, name, row[index].1.clone(), Usage::Stored)
+                };
+                let column = input.push(rows.iter().map(value).collect::<Result<_, _>>()?);
+                list.push(cast(&column, table, name)?);
+            }
+            // Without `WHERE`, SQLite would read `ON CONFLICT` as the condition of a join.
+            let insert = input.statement::<D>(|input| {
+                let source = format!("SELECT {} FROM {input} WHERE TRUE", list.join(", "));
+                insert_sql(table, rows[0], key_count, &source)
+            })?;
+            self.execute(&insert).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The rows of the relation `input`. The first column is the position.
+struct Input(Vec<Vec<Value>>);
+
+/// Expressions for the key columns: in the table, and in the input.
+type Key = Vec<(String, String)>;
+
+impl Input {
+    fn new(rows_count: usize) -> Self {
+        Self((0..).take(rows_count).map(|position| vec![Value::Int(position)]).collect())
+    }
+
+    /// `rows`: at least one, with the same key columns.
+    fn with_keys<D: Dialect>(
+        table: &Table,
+        rows: &[&Row<'_>],
+    ) -> Result<(Self, Key), StatementError> {
+        let (mut input, mut key) = (Self::new(rows.len()), Key::new());
+        for (index, (name, _)) in rows[0].key().enumerate() {
+            let values = rows.iter().filter_map(|row| row.key().nth(index));
+            let values =
+                values.map(|(_, value)| fitting::<D>(table, &name, value, Usage::Compared));
+            let column = input.push(values.collect::<Result<_, _>>()?);
+            key.push((format!("target.{}", quoted(&name)), cast(&column, table, &name)?));
+        }
+        Ok((input, key))
+    }
+
+    /// Adds a column, and returns its name.
+    fn push(&mut self, values: Vec<Value>) -> String {
+        self.0.iter_mut().zip(values).for_each(|(row, value)| row.push(value));
+        format!("input.column{}", self.0[0].len())
+    }
+
+    /// `sql`: returns a statement that contains the given relation once, and no other placeholders.
+    fn statement<D: Dialect>(
+        self,
+        sql: impl FnOnce(&str) -> String,
+    ) -> Result<Template, StatementError> {
+        let input =
+            D::input(self.0).map_err(|error| StatementError::Rejected(error.to_string()))?;
+        Ok(Template { sql: sql(&input.sql), values: input.values })
+    }
+}
+
+/// `updates`: each with the current values of the columns `read`.
+fn update_statement<D: Dialect>(
+    table: &Table,
+    updates: &[(Update<'_>, Vec<Value>)],
+    read: &[&Identifier<'_>],
+) -> Result<Template, StatementError> {
+    let rows: Vec<_> = updates.iter().map(|(update, _)| update.row).collect();
+    let (mut input, key) = Input::with_keys::<D>(table, &rows)?;
+    let mut columns = BTreeMap::new();
+    for (position, (update, current)) in updates.iter().enumerate() {
+        for (name, change) in update.assigned::<D>(table) {
+            // The row could get the key of another row of this statement.
+            if update.row.key().any(|(key, _)| key == *name) {
+                return Err(one_by_one());
+            }
+            let unchanged = || (name, updates.iter().map(|_| None).collect::<Vec<_>>());
+            let (_, values) = columns.entry(name.as_str()).or_insert_with(unchanged);
+            values[position] = Some(update.new_value::<D>(name, change, read, current)?);
+        }
+    }
+    let mut assignments = Vec::new();
+    for (name, values) in columns.into_values() {
+        let expression = expression::<D>(&mut input, table, name, values)?;
+        assignments.push(format!("{} = {expression}", quoted(name)));
+    }
+    let (name, assignments, key) = (&table.name, assignments.join(", "), condition(&key));
+    input.statement::<D>(|input| {
+        format!("UPDATE {name} AS target SET {assignments} FROM {input} WHERE {key}")
+    })
+}
+
+/// Adds the new values of a column to the input, and returns their expression. `None`: the row keeps its value.
+fn expression<D: Dialect>(
+    input: &mut Input,
+    table: &Table,
+    name: &Identifier<'_>,
+    new_values: Vec<Option<NewValue>>,
+) -> Result<String, StatementError> {
+    // The factor of the current value selects the case: 0 sets the column, and NULL keeps it.
+    let (mut values, mut factors) = (Vec::new(), Vec::new());
+    for new_value in new_values {
+        let (value, factor) = match new_value {
+            None => (Value::Null, None),
+            Some(NewValue::Set(value)) => {
+                (fitting::<D>(table, name, value, Usage::Stored)?, Some(0))
+            }
+            Some(NewValue::Linear { factor, amount }) => (amount.into(), factor.or(Some(1))),
+        };
+        values.push(value);
+        factors.push(factor);
+    }
+    let column = input.push(values);
+    let (set, amount) = (cast(&column, table, name)?, format!("CAST({column} AS BIGINT)"));
+    let column_type = table.column(name.as_str())?;
+    let added = linear(name, column_type, None, &amount);
+    let is_uniform = factors.iter().all(|factor| *factor == factors[0]);
+    match factors[0] {
+        Some(0) if is_uniform => return Ok(set),
+        Some(1) if is_uniform => return Ok(added),
+        _ => {}
+    }
+    let factor = input.push(factors.iter().map(|&factor| factor.into()).collect());
+    let factor = format!("CAST({factor} AS BIGINT)");
+    let mut cases = format!("CASE WHEN {factor} = 0 THEN {set}");
+    if factors.contains(&Some(1)) {
+        cases += &format!(" WHEN {factor} = 1 THEN {added}");
+    }
+    if factors.iter().flatten().any(|factor| !matches!(factor, 0 | 1)) {
+        let multiplied = linear(name, column_type, Some(&factor), &amount);
+        cases += &format!(" WHEN {factor} IS NOT NULL THEN {multiplied}");
+    }
+    Ok(format!("{cases} ELSE {} END", cast(&format!("target.{}", quoted(name)), table, name)?))
+}
+
+/// Converts a value for a column of the input, in which all values have one type.
+fn fitting<D: Dialect>(
+    table: &Table,
+    name: &Identifier<'_>,
+    value: Value,
+    usage: Usage,
+) -> Result<Value, StatementError> {
+    let parameter = parameter::<D>(table, name, value, usage)?;
+    if parameter.fits { Ok(parameter.value) } else { Err(one_by_one()) }
+}
+
+fn cast(expression: &str, table: &Table, name: &Identifier<'_>) -> Result<String, StatementError> {
+    Ok(match &table.column(name.as_str())?.cast {
+        Some(cast) => format!("CAST({expression} AS {cast})"),
+        // SQLite: without an affinity, like a bound value.
+        None => format!("+{expression}"),
+    })
+}
+
+fn condition(key: &Key) -> String {
+    key.iter()
+        .map(|(column, value)| format!("{column} = {value}"))
+        .collect::<Vec<_>>()
+        .join(" AND ")
+}
+
+/// Orders the rows of a result by their last column, which is [`POSITION`].
+fn by_position(
+    rows: Vec<Vec<Value>>,
+    count: usize,
+) -> Result<Vec<Option<Vec<Value>>>, StatementError> {
+    let mut ordered = vec![None; count];
+    for mut row in rows {
+        let Some(Value::Int(position)) = row.pop() else { return Err(one_by_one()) };
+        let place = usize::try_from(position).ok().and_then(|position| ordered.get_mut(position));
+        if place.ok_or_else(one_by_one)?.replace(row).is_some() {
+            return Err(ambiguous_key());
+        }
+    }
+    Ok(ordered)
+}
+
+fn rows_of<'a>(updates: &[Update<'a>]) -> Vec<&'a Row<'a>> {
+    updates.iter().map(|update| update.row).collect()
+}
+
+fn names(row: &TableRow) -> Vec<&str> {
+    row.iter().map(|(name, _)| name.as_str()).collect()
+}
+
+fn one_by_one() -> StatementError {
+    StatementError::Rejected("the rows need statements of their own".to_owned())
+}

@@ -1,0 +1,139 @@
+//! Facts about the schema of the application, and their cache.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use scatterhoard_pending::Identifier;
+use tokio::time::Instant;
+
+use super::statement_error::StatementError;
+
+/// A change of the schema that causes no error is noticed after this time.
+const AGE_MAX: Duration = Duration::from_secs(10);
+
+/// An application can generate any number of statements.
+const ENTRIES_MAX: usize = 10_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Catalog {
+    /// By name.
+    pub(super) tables: Cached<Table>,
+    /// Texts of statements with the types that their parameters need, by the text with the types of the values.
+    pub(super) statements: Cached<String>,
+}
+
+impl Catalog {
+    /// Called after a rejection, because the schema may have changed.
+    pub(super) fn expire(&self) {
+        self.tables.expire();
+        self.statements.expire();
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Cached<T>(Mutex<HashMap<String, (Arc<T>, Instant)>>);
+
+impl<T> Default for Cached<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T> Cached<T> {
+    pub(super) fn get(&self, key: &str) -> Option<Arc<T>> {
+        let entries = self.0.lock();
+        let (value, _) = entries.get(key).filter(|(_, expiry)| Instant::now() < *expiry)?;
+        Some(Arc::clone(value))
+    }
+
+    pub(super) fn insert(&self, key: &str, value: T) -> Arc<T> {
+        let (mut entries, value) = (self.0.lock(), Arc::new(value));
+        if entries.len() >= ENTRIES_MAX {
+            entries.clear();
+        }
+        entries.insert(key.to_owned(), (Arc::clone(&value), Instant::now() + AGE_MAX));
+        value
+    }
+
+    fn expire(&self) {
+        self.0.lock().clear();
+    }
+}
+
+/// A table or view.
+#[derive(Debug)]
+pub(super) struct Table {
+    /// With quotes.
+    pub(super) name: String,
+    pub(super) columns: HashMap<String, ColumnType>,
+    /// SQLite: the type for other names, such as `rowid`. The names in `columns` are in lower case then.
+    pub(super) other_columns: Option<ColumnType>,
+    /// True if code runs for each row, and so sees the order of the rows.
+    pub(super) has_triggers: bool,
+    /// True if a deletion changes rows that refer to this table.
+    pub(super) has_cascades: bool,
+}
+
+impl Table {
+    pub(super) fn column(&self, name: &str) -> Result<&ColumnType, StatementError> {
+        let other = || {
+            let other = self.other_columns.as_ref()?;
+            Some(self.columns.get(&name.to_ascii_lowercase()).unwrap_or(other))
+        };
+        let column = self.columns.get(name).or_else(other);
+        column.ok_or_else(|| {
+            StatementError::of_column(name, format!("does not exist in table {}", self.name))
+        })
+    }
+}
+
+/// The type of a column, without domains.
+#[derive(Debug, Default)]
+pub(super) struct ColumnType {
+    /// Of the elements, if this is an array.
+    pub(super) kind: Kind,
+    #[cfg_attr(not(any(feature = "cache", feature = "postgres")), expect(dead_code))]
+    pub(super) is_array: bool,
+    /// As in the schema.
+    pub(super) declared: String,
+    /// PostgreSQL: the type to which values are cast. It has no length or precision, and is no domain, because a cast would
+    /// truncate without an error. The assignment to the column checks the rest.
+    pub(super) cast: Option<String>,
+    /// `GENERATED ALWAYS AS IDENTITY`.
+    pub(super) is_identity: bool,
+}
+
+/// The types whose values need checks or conversions.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[cfg_attr(not(feature = "postgres"), expect(dead_code, reason = "SQLite has fewer types"))]
+pub(super) enum Kind {
+    Bool,
+    Integer,
+    Real,
+    Double,
+    /// With this maximum number of digits after the point.
+    Numeric(Option<i64>),
+    /// With this maximum number of characters.
+    Text(Option<usize>),
+    /// `char(n)`.
+    PaddedText(Option<usize>),
+    Bytes,
+    Json,
+    Date,
+    /// Without a time zone.
+    LocalTimestamp,
+    Timestamp,
+    #[default]
+    Other,
+}
+
+/// A table with quotes. `name`: checked, see [`Row::table`](scatterhoard_pending::Row::table).
+pub(super) fn quoted_table(name: &str) -> String {
+    format!("\"{}\"", name.replace('.', "\".\""))
+}
+
+pub(super) fn quoted(name: &Identifier<'_>) -> String {
+    format!("\"{name}\"")
+}

@@ -1,0 +1,117 @@
+//! Conversion of serializable types to rows. Pure.
+
+use scatterhoard_pending::{Identifier, Json, Value};
+use serde::Serialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+
+use super::catalog::{ColumnType, Kind, Table};
+use super::dialect::Record;
+use super::finite::check_finite;
+use super::numbers::{Decimal, number};
+use super::record::from_record;
+use super::session::TableRow;
+use super::table::JsonRow;
+use super::values::{document, value};
+use crate::Reason;
+
+/// The fields of a value, in JSON.
+pub(super) struct Fields(JsonRow);
+
+impl Fields {
+    pub(super) fn new(record: &impl Serialize) -> Result<Self, Reason> {
+        let json = serde_json::to_string(record)?;
+        if json.contains("null") {
+            check_finite(record)?;
+        }
+        Ok(Self(serde_json::from_str(&json)?))
+    }
+
+    /// Returns true if a text would become another value in a column for JSON, if its type is unknown.
+    pub(super) fn is_ambiguous(&self) -> bool {
+        let mut texts = self.0.values().flat_map(|json| serde_json::from_str::<String>(json.get()));
+        texts.any(|text| serde_json::from_str::<IgnoredAny>(&text).is_ok())
+    }
+
+    /// Returns a column for each field.
+    pub(super) fn columns(&self, table: Option<&Table>) -> Result<TableRow, Reason> {
+        let mut columns = TableRow::with_capacity(self.0.len());
+        for (name, json) in &self.0 {
+            let column = table.and_then(|table| table.column(name).ok());
+            let value = match (json.get(), column) {
+                ("null", _) => Ok(Value::Null),
+                (json, Some(column)) if has_documents(column) => {
+                    Json::new(json).map(Value::Json).map_err(Reason::from)
+                }
+                (json, _) => value(json),
+            };
+            let value = value.map_err(|error| format!("column {name}: {error}"))?;
+            columns.push((Identifier::new(name.clone())?, value));
+        }
+        Ok(columns)
+    }
+
+    /// Checks that fields without a fixed type, such as `serde_json::Value`, would be loaded with the same one. A text column
+    /// returns a document as a text, and only a field with a fixed type converts it back.
+    pub(super) fn check_types<T: Serialize + DeserializeOwned>(
+        &self,
+        columns: &TableRow,
+        table: &Table,
+    ) -> Result<(), Reason> {
+        let (mut record, mut converted) = (Record::new(), Vec::new());
+        for (name, value) in columns {
+            let name = name.as_str();
+            let loaded = table.column(name).ok().and_then(|column| loaded_as(value, column));
+            converted.extend(loaded.is_some().then_some(name));
+            record.push((name.to_owned(), loaded.unwrap_or_else(|| value.clone())));
+        }
+        if converted.is_empty() {
+            return Ok(());
+        }
+        // A type that cannot be loaded is an error of the load.
+        let Ok(loaded) = from_record::<T>(&record) else { return Ok(()) };
+        let Self(loaded) = Self::new(&loaded)?;
+        let json_type =
+            |fields: &JsonRow, name: &str| match fields.get(name)?.get().bytes().next()? {
+                b'n' => None,
+                b't' | b'f' => Some(b't'),
+                b'-' | b'0'..=b'9' => Some(b'0'),
+                first => Some(first),
+            };
+        let is_changed = |name: &&str| {
+            json_type(&loaded, name).is_some_and(|new| Some(new) != json_type(&self.0, name))
+        };
+        match converted.into_iter().find(is_changed) {
+            Some(name) => {
+                Err(format!("column {name}: it would be loaded with another type").into())
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns true for `json` and `jsonb` of PostgreSQL. SQLite stores documents as texts.
+fn has_documents(column: &ColumnType) -> bool {
+    column.kind == Kind::Json && !column.is_array && column.cast.is_some()
+}
+
+/// Returns the value that a column returns for this one, if it has another type.
+fn loaded_as(value: &Value, column: &ColumnType) -> Option<Value> {
+    if column.is_array || has_documents(column) {
+        return None;
+    }
+    let is_sqlite = column.cast.is_none();
+    match (value, column.kind) {
+        (Value::Json(_), Kind::Json | Kind::Bytes) => None,
+        (Value::Json(json), _) => Some(json.as_str().into()),
+        (Value::Bool(value), _) if is_sqlite => Some(Value::Int((*value).into())),
+        (Value::Bool(value), Kind::Text(_)) => Some(value.to_string().into()),
+        (Value::Int(number), Kind::Text(_)) => Some(number.to_string().into()),
+        (Value::Float(number), Kind::Text(_)) => Some(number.to_string().into()),
+        (
+            Value::Text(text),
+            Kind::Integer | Kind::Real | Kind::Double | Kind::Numeric(_) | Kind::Json,
+        ) if Decimal::parse(text).is_some() => Some(number(text.trim())),
+        (Value::Text(text), Kind::Json) => document(text).map(Value::Json),
+        _ => None,
+    }
+}

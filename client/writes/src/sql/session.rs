@@ -1,0 +1,154 @@
+//! One transaction: executes and counts its statements.
+
+use std::sync::Arc;
+
+use scatterhoard_pending::{Changes, Identifier, Row, Value};
+use sqlx::{Connection as _, SqlSafeStr as _, Transaction};
+
+use super::catalog::{Catalog, Table};
+use super::dialect::{Dialect, Record};
+use super::render::{Rendered, Template, render};
+use super::statement_error::StatementError;
+use crate::BatchCounts;
+
+/// Columns of a new row.
+pub(super) type TableRow = Vec<(Identifier<'static>, Value)>;
+
+/// The unit that is written or rejected as a whole.
+#[derive(Clone, Copy)]
+pub(super) enum Write<'a> {
+    Changes(&'a Row<'a>, &'a Changes),
+    /// A new row for this table.
+    Insert(&'a str, &'a TableRow),
+}
+
+/// A transaction. It is rolled back when it is dropped.
+pub(super) struct Session<'a, D: Dialect> {
+    transaction: Transaction<'a, D>,
+    catalog: &'a Catalog,
+    /// See [`Dialect::execute_repeated`].
+    is_repeating: bool,
+    pub(super) counts: BatchCounts,
+}
+
+impl<'a, D: Dialect> Session<'a, D> {
+    /// `begin`: [`Dialect::BEGIN`] or [`Dialect::BEGIN_READ`].
+    pub(super) async fn begin(
+        connection: &'a mut D::Connection,
+        catalog: &'a Catalog,
+        begin: &'static str,
+    ) -> Result<Self, StatementError> {
+        let transaction = connection.begin_with(begin.into_sql_str()).await;
+        let transaction = transaction.map_err(StatementError::unavailable)?;
+        Ok(Self { transaction, catalog, is_repeating: false, counts: BatchCounts::default() })
+    }
+
+    /// After [`StatementError::Unavailable`], the outcome is unknown.
+    pub(super) async fn commit(self) -> Result<BatchCounts, StatementError> {
+        self.transaction.commit().await.map_err(StatementError::new::<D>)?;
+        Ok(self.counts)
+    }
+
+    pub(super) fn connection(&mut self) -> &mut D::Connection {
+        &mut self.transaction
+    }
+
+    pub(super) async fn table(&mut self, name: &str) -> Result<Arc<Table>, StatementError> {
+        if let Some(table) = self.catalog.tables.get(name) {
+            return Ok(table);
+        }
+        let table = D::table(self.connection(), name).await?;
+        Ok(self.catalog.tables.insert(name, table))
+    }
+
+    /// Executes a statement for rows of the application, and returns the number of changed rows.
+    pub(super) async fn execute(&mut self, template: &Template) -> Result<u64, StatementError> {
+        self.execute_rendered(rendered::<D>(template)?).await
+    }
+
+    async fn execute_rendered(&mut self, statement: Rendered<'_>) -> Result<u64, StatementError> {
+        self.counts.statements += 1;
+        let executed = match self.is_repeating {
+            true => D::execute_repeated(self.connection(), statement).await,
+            false => D::execute(self.connection(), statement).await,
+        };
+        executed.map_err(StatementError::new::<D>)
+    }
+
+    /// Keeps statements prepared until [`Self::end_repetitions`], which must follow also after an error.
+    pub(super) fn start_repetitions(&mut self) {
+        self.is_repeating = D::can_repeat(self.connection());
+    }
+
+    pub(super) async fn end_repetitions(&mut self) -> Result<(), StatementError> {
+        if std::mem::take(&mut self.is_repeating) {
+            D::end_repetitions(self.connection()).await.map_err(StatementError::unavailable)?;
+        }
+        Ok(())
+    }
+
+    /// See [`Dialect::fetch`].
+    pub(super) async fn fetch(
+        &mut self,
+        template: &Template,
+    ) -> Result<Vec<Vec<Value>>, StatementError> {
+        self.counts.statements += 1;
+        D::fetch(self.connection(), rendered::<D>(template)?)
+            .await
+            .map_err(StatementError::new::<D>)
+    }
+
+    /// See [`Dialect::fetch_records`].
+    pub(super) async fn fetch_records(
+        &mut self,
+        statement: Rendered<'_>,
+    ) -> Result<Vec<Record>, StatementError> {
+        D::fetch_records(self.connection(), statement).await.map_err(StatementError::new::<D>)
+    }
+
+    /// Executes a statement of the application.
+    pub(super) async fn execute_statement(
+        &mut self,
+        sql: &str,
+        values: &[Value],
+    ) -> Result<u64, StatementError> {
+        let statement = self.render_statement(sql, values).await?;
+        self.execute_rendered(statement).await
+    }
+
+    /// Renders a statement of the application.
+    pub(super) async fn render_statement<'v>(
+        &mut self,
+        sql: &str,
+        values: &'v [Value],
+    ) -> Result<Rendered<'v>, StatementError> {
+        let mut statement =
+            render(sql, values, D::placeholder).map_err(StatementError::Rejected)?;
+        let typed = match self.catalog.statements.get(&statement.sql) {
+            Some(typed) => typed,
+            None => {
+                let typed = D::with_parameter_types(self.connection(), sql, values).await?;
+                let typed = typed.unwrap_or_else(|| statement.sql.clone());
+                self.catalog.statements.insert(&statement.sql, typed)
+            }
+        };
+        statement.sql.clone_from(&typed);
+        Ok(statement)
+    }
+
+    /// Executes a statement for the tables of this crate. It is not counted, and its errors are never those of a row.
+    pub(super) async fn execute_own(&mut self, template: &Template) -> Result<u64, StatementError> {
+        D::execute(self.connection(), rendered::<D>(template)?)
+            .await
+            .map_err(StatementError::unavailable)
+    }
+
+    /// Executes statements without values, whose errors are never those of a row.
+    pub(super) async fn execute_text(&mut self, sql: &str) -> Result<(), StatementError> {
+        D::execute_text(self.connection(), sql).await.map_err(StatementError::unavailable)
+    }
+}
+
+pub(super) fn rendered<D: Dialect>(template: &Template) -> Result<Rendered<'_>, StatementError> {
+    render(&template.sql, &template.values, D::placeholder).map_err(StatementError::Rejected)
+}

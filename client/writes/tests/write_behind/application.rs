@@ -1,0 +1,126 @@
+//! An application with a real database and real workers. Its buckets are in this process.
+
+use std::time::Duration;
+
+use scatterhoard_chaos::postgres::Postgres;
+use scatterhoard_writes::{
+    Replay, ReplayReport, Row, SqlSink, SqlTable, Worker, WorkerBuilder, WorkerReport, Writes,
+};
+use sqlx::{AssertSqlSafe, PgPool, SqlitePool};
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::Cluster;
+
+/// Much longer than any wait of a test that passes.
+const PATIENCE: Duration = Duration::from_secs(40);
+
+pub(crate) struct Application {
+    pub(crate) cluster: Cluster,
+    pub(crate) writes: Writes,
+    pub(crate) sink: SqlSink,
+    pub(crate) directory: TempDir,
+    database: Database,
+}
+
+enum Database {
+    Postgres(PgPool, Postgres),
+    Sqlite(SqlitePool),
+}
+
+impl Application {
+    pub(crate) async fn postgres(schema: &str) -> Self {
+        let server = Postgres::start();
+        let pool = PgPool::connect(&server.url()).await.expect("started");
+        let sink = SqlSink::postgres(pool.clone()).await.expect("migrated");
+        let directory = tempfile::tempdir().expect("writable");
+        Self::new(sink, directory, Database::Postgres(pool, server), schema).await
+    }
+
+    pub(crate) async fn sqlite(schema: &str) -> Self {
+        let directory = tempfile::tempdir().expect("writable");
+        let url = format!("sqlite://{}/app.db?mode=rwc", directory.path().display());
+        let pool = SqlitePool::connect(&url).await.expect("created");
+        let sink = SqlSink::sqlite(pool.clone()).await.expect("migrated");
+        Self::new(sink, directory, Database::Sqlite(pool), schema).await
+    }
+
+    pub(crate) async fn both(schema: &str) -> [Self; 2] {
+        [Self::sqlite(schema).await, Self::postgres(schema).await]
+    }
+
+    async fn new(sink: SqlSink, directory: TempDir, database: Database, schema: &str) -> Self {
+        let cluster = Cluster::new();
+        let writes = Writes::builder(cluster.clone()).build();
+        let application = Self { cluster, writes, sink, directory, database };
+        application.run(schema).await;
+        application
+    }
+
+    pub(crate) fn server(&self) -> &Postgres {
+        match &self.database {
+            Database::Postgres(_, server) => server,
+            Database::Sqlite(_) => panic!("SQLite has no server"),
+        }
+    }
+
+    pub(crate) async fn run(&self, sql: &str) {
+        let query = sqlx::raw_sql(AssertSqlSafe(sql.to_owned()));
+        match &self.database {
+            Database::Postgres(pool, _) => drop(query.execute(pool).await.expect(sql)),
+            Database::Sqlite(pool) => drop(query.execute(pool).await.expect(sql)),
+        }
+    }
+
+    /// Returns an expression for each row, as texts with commas between them. `rows`: the rest of the query.
+    pub(crate) async fn select(&self, expression: &str, rows: &str) -> String {
+        let sql = format!("SELECT COALESCE(CAST({expression} AS TEXT), 'NULL') FROM {rows}");
+        let query = AssertSqlSafe(sql.clone());
+        let texts: Result<Vec<String>, _> = match &self.database {
+            Database::Postgres(pool, _) => sqlx::query_scalar(query).fetch_all(pool).await,
+            Database::Sqlite(pool) => sqlx::query_scalar(query).fetch_all(pool).await,
+        };
+        texts.expect(&sql).join(",")
+    }
+
+    /// A worker for these tables, and for these statements: the texts with a space.
+    pub(crate) fn worker(&self, sink: &SqlSink, allowed: &[&str]) -> WorkerBuilder<SqlSink> {
+        let worker = Worker::builder(&self.writes, sink.clone()).period(Duration::from_millis(50));
+        allowed.iter().fold(worker, |worker, text| match text.contains(' ') {
+            true => worker.statement(*text),
+            false => worker.table(*text),
+        })
+    }
+
+    /// Runs a worker until no row is pending.
+    pub(crate) async fn write_all(&self, allowed: &[&str]) -> WorkerReport {
+        self.finish(self.worker(&self.sink, allowed).start()).await
+    }
+
+    /// Stops a worker when no row is pending.
+    pub(crate) async fn finish(&self, worker: Worker) -> WorkerReport {
+        self.wait_until(|| self.cluster.pending_rows() == 0).await;
+        worker.shutdown(Instant::now() + PATIENCE).await
+    }
+
+    pub(crate) async fn wait_until(&self, condition: impl Fn() -> bool) {
+        let deadline = Instant::now() + PATIENCE;
+        while !condition() {
+            assert!(Instant::now() < deadline, "{:?}", self.cluster.statistics().first());
+            sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Replays a new file with these rows in JSON.
+    pub(crate) async fn replay(&self, table: &str, rows: &str) -> ReplayReport {
+        let file = self.directory.path().join(format!("{table}.log"));
+        std::fs::write(&file, format!("{{\"data\":[{rows}]}}\n")).expect("writable");
+        let table = SqlTable::new(self.sink.clone(), table).expect("valid");
+        Replay::new([file], table).await.expect("the database works")
+    }
+}
+
+/// The row with this id. All such rows have one group, so they are in one batch.
+pub(crate) fn row(table: &str, id: i64) -> Row<'static> {
+    Row::new(table, [("id", id)]).expect("valid").with_group(0)
+}
