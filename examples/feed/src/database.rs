@@ -1,13 +1,11 @@
 //! Tables and queries, for PostgreSQL and SQLite.
 
-use std::path::Path;
 use std::time::Duration;
 
 use scatterhoard_writes::{Row, SqlSink, SqlSource, Writes};
 use serde::{Deserialize, Serialize};
 use sqlx::AnyPool;
 use sqlx::any::AnyPoolOptions;
-use sqlx::migrate::Migrator;
 use tokio::time::{Instant, sleep};
 
 /// If the database is down, requests fail after this time.
@@ -48,21 +46,15 @@ pub(crate) struct Comment {
 pub(crate) const INSERT_COMMENT: &str =
     "INSERT INTO comments (id, post, author, body) VALUES (?, ?, ?, ?)";
 
-/// Connects to a database, and creates the tables.
+/// The SQL files that create the tables.
+pub(crate) const MIGRATIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/migrations");
+
+/// Connects to a database, for queries.
 pub(crate) async fn connect(url: &str) -> Result<AnyPool, sqlx::Error> {
     sqlx::any::install_default_drivers();
     let pool = AnyPoolOptions::new().acquire_timeout(ACQUIRE_TIMEOUT).connect(url).await?;
-    // An application can use `sqlx::migrate!()` instead, which includes the files in the program.
-    let migrations = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/migrations"));
-    let migrator = Migrator::new(migrations).await?;
     if url.starts_with("sqlite:") {
         enable_wal(&pool).await?;
-        // Servers can start at the same time, and the migrator does not lock SQLite.
-        let mut transaction = pool.begin_with("BEGIN IMMEDIATE").await?;
-        migrator.run(&mut *transaction).await?;
-        transaction.commit().await?;
-    } else {
-        migrator.run(&pool).await?;
     }
     Ok(pool)
 }

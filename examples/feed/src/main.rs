@@ -32,6 +32,7 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     let level = HoardLevel::connect(args.collect::<Vec<_>>()).await?;
     let pool = database::connect(&database).await?;
     let sink = SqlSink::connect(&database).await?;
+    sink.migrate(database::MIGRATIONS).await?;
     let writes = Writes::builder(level.cluster().clone()).build();
     // In a new cluster, this takes 11 s.
     let ids = IdGenerator::lease(level.cluster().clone(), IdsConfig::new("feed")).await?;

@@ -68,7 +68,7 @@ async fn read(State(feed): State<Arc<Feed>>, Path(id): Path<Id>) -> Result<Respo
     Ok(Json(&*post).into_response())
 }
 
-/// All likes of a post within a second become one `UPDATE`.
+/// All likes of a post within a second become one addition.
 async fn like(State(feed): State<Arc<Feed>>, Path(id): Path<Id>) -> Result<StatusCode, Failure> {
     feed.writes.add(Counter::new("posts", "likes").row("id", id), 1).await?;
     Ok(StatusCode::NO_CONTENT)
