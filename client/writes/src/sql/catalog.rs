@@ -96,6 +96,8 @@ pub(super) struct ColumnType {
     pub(super) kind: Kind,
     #[cfg_attr(not(any(feature = "cache", feature = "postgres")), expect(dead_code))]
     pub(super) is_array: bool,
+    /// True if a new value changes rows that refer to this column.
+    pub(super) has_cascades: bool,
     /// As in the schema.
     pub(super) declared: String,
     /// PostgreSQL: the type to which values are cast. It has no length or precision, and is no domain, because a cast would

@@ -1,7 +1,7 @@
 //! Groups the changes of a batch for common statements, without a visible change of their order. Pure.
 //!
 //! A change moves forward to the earliest group of its table, key columns and kind. It never passes an earlier change of its
-//! row, or one whose effects are unknown: a statement, a change that fires triggers, a deletion that cascades. If the new order
+//! row, or one whose effects are unknown: a statement, a change that fires triggers, a change that cascades. If the new order
 //! violates a constraint, the batch is written again in its own order.
 
 use std::mem::discriminant;
@@ -48,6 +48,7 @@ impl<'a> Plan<'a> {
             Some(table) if table.has_cascades && *item.change == Change::Delete => {
                 (count.saturating_sub(1), true)
             }
+            Some(table) if item.changes_reference_in(table) => (count, true),
             Some(_) => (self.first_open, false),
         };
         let is_alike = |&index: &usize| self.groups[index].items[0].is_like(&item);
@@ -64,6 +65,12 @@ impl<'a> Plan<'a> {
 }
 
 impl Item<'_> {
+    /// True if it sets a column whose new value cascades to other rows.
+    fn changes_reference_in(&self, table: &Table) -> bool {
+        let (Change::Update(columns) | Change::Put(columns)) = self.change else { return false };
+        columns.iter().any(|(name, _)| table.column(name.as_str()).is_ok_and(|it| it.has_cascades))
+    }
+
     fn is_like(&self, other: &Self) -> bool {
         discriminant(self.change) == discriminant(other.change)
             && self.row.table() == other.row.table()

@@ -170,14 +170,21 @@ fn primary_code(error: &dyn DatabaseError) -> i32 {
 }
 
 async fn table(connection: &mut SqliteConnection, name: &str) -> Result<Table, sqlx::Error> {
-    const COLUMNS: &str = "SELECT lower(name), upper(type) FROM pragma_table_xinfo(?, ?)";
     let quoted = quoted_table(name);
     let (schema, name) = name.split_once('.').map_or((None, name), |(a, b)| (Some(a), b));
     // Fails without the table.
     Sqlite::execute_text(connection, &format!("SELECT 1 FROM {quoted} LIMIT 0")).await?;
-    let columns = sqlx::query_as(COLUMNS).bind(name).bind(schema);
-    let columns: Vec<(String, String)> = columns.fetch_all(&mut *connection).await?;
     let objects = format!("\"{}\".sqlite_master AS object", schema.unwrap_or("main"));
+    // A reference without a column means the primary key.
+    let columns = sqlx::query_as(AssertSqlSafe(format!(
+        "SELECT lower(info.name), upper(info.type), \
+         EXISTS (SELECT 1 FROM {objects}, pragma_foreign_key_list(object.name) AS reference \
+         WHERE object.type = 'table' AND reference.\"table\" = ?1 COLLATE NOCASE \
+         AND coalesce(reference.\"to\" = info.name COLLATE NOCASE, info.pk > 0) \
+         AND on_update NOT IN ('NO ACTION', 'RESTRICT')) FROM pragma_table_xinfo(?1, ?2) AS info"
+    )));
+    let columns: Vec<(String, String, bool)> =
+        columns.bind(name).bind(schema).fetch_all(&mut *connection).await?;
     let flags = sqlx::query_as(AssertSqlSafe(format!(
         "SELECT EXISTS (SELECT 1 FROM {objects} WHERE type IN ('trigger', 'view') \
          AND tbl_name = ?1 COLLATE NOCASE), \
@@ -186,8 +193,11 @@ async fn table(connection: &mut SqliteConnection, name: &str) -> Result<Table, s
          AND on_delete NOT IN ('NO ACTION', 'RESTRICT'))"
     )));
     let (has_triggers, has_cascades) = flags.bind(name).fetch_one(connection).await?;
-    let column = |(name, declared): (String, String)| {
-        (name, ColumnType { kind: kind(&declared), declared, ..ColumnType::default() })
+    let column = |(name, declared, has_cascades): (String, String, bool)| {
+        (
+            name,
+            ColumnType { kind: kind(&declared), declared, has_cascades, ..ColumnType::default() },
+        )
     };
     let columns = columns.into_iter().map(column).collect();
     let other_columns = Some(ColumnType::default());

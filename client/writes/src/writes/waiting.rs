@@ -40,7 +40,8 @@ pub enum WaitError {
 
 impl Writes {
     /// Waits until the database has all operations of this queue that were acknowledged before the call, to any process.
-    /// That includes delayed statements. Later operations do not prolong the wait.
+    /// That includes delayed statements. Later operations do not prolong the wait, except on a row that always has a
+    /// delayed statement: it never counts as written.
     ///
     /// A [`Worker`](crate::Worker) must be running, in any process.
     ///

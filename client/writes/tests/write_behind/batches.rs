@@ -115,6 +115,22 @@ async fn cascades_and_statements_see_the_order_of_the_rows() {
 }
 
 #[tokio::test]
+async fn a_change_does_not_pass_the_update_that_cascades_to_its_key() {
+    const TABLES: &str = "CREATE TABLE users (id BIGINT PRIMARY KEY, name TEXT UNIQUE); \
+        CREATE TABLE stats (name TEXT REFERENCES users (name) ON UPDATE CASCADE, likes BIGINT); \
+        INSERT INTO users VALUES (1, 'old'), (2, 'other'); \
+        INSERT INTO stats VALUES ('old', 0), ('other', 0)";
+    for app in Application::both(TABLES).await {
+        let likes = |name| Counter::new("stats", "likes").row("name", name).with_group(0);
+        app.writes.add(likes("other"), 1).await.expect("accepted");
+        app.writes.put(row("users", 1), [("name", "new")]).await.expect("accepted");
+        app.writes.add(likes("new"), 2).await.expect("accepted");
+        app.write_all(&["users", "stats"]).await;
+        assert_eq!(app.select("likes", "stats ORDER BY name").await, "2,1");
+    }
+}
+
+#[tokio::test]
 async fn triggers_see_the_order_of_the_rows() {
     const TABLES: &str = "CREATE TABLE posts (id BIGINT PRIMARY KEY, likes BIGINT); \
         INSERT INTO posts VALUES (1, 0), (2, 0), (3, 0), (4, 0); \

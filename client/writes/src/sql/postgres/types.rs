@@ -41,6 +41,8 @@ pub(super) async fn table(connection: &mut PgConnection, name: &str) -> Result<T
     // The lowest bit of `tgtype`: for each row.
     const COLUMNS: &str = "SELECT attname::text AS name, atttypid AS type, atttypmod AS modifier, \
         attidentity = 'a' AS is_identity, \
+        EXISTS (SELECT FROM pg_constraint WHERE confrelid = $1::regclass AND attnum = ANY (confkey) \
+        AND confupdtype IN ('c', 'n', 'd')) AS has_update_cascades, \
         (SELECT relkind NOT IN ('r', 'p') OR relhasrules FROM pg_class WHERE oid = $1::regclass) \
         OR EXISTS (SELECT FROM pg_trigger WHERE NOT tgisinternal AND tgtype & 1 = 1 AND tgrelid IN \
         (SELECT $1::regclass UNION SELECT relid FROM pg_partition_tree($1::regclass))) AS has_triggers, \
@@ -57,7 +59,11 @@ pub(super) async fn table(connection: &mut PgConnection, name: &str) -> Result<T
     for row in with_base_types(connection, COLUMNS, table.name.as_str().into()).await? {
         table.has_triggers = row.try_get("has_triggers")?;
         table.has_cascades = row.try_get("has_cascades")?;
-        let column = ColumnType { is_identity: row.try_get("is_identity")?, ..column_type(&row)? };
+        let column = ColumnType {
+            is_identity: row.try_get("is_identity")?,
+            has_cascades: row.try_get("has_update_cascades")?,
+            ..column_type(&row)?
+        };
         table.columns.insert(row.try_get("name")?, column);
     }
     Ok(table)
@@ -74,7 +80,7 @@ fn column_type(row: &PgRow) -> Result<ColumnType, sqlx::Error> {
         _ => base.to_owned(),
     };
     let declared = row.try_get("declared")?;
-    Ok(ColumnType { kind, is_array, declared, cast: Some(cast), is_identity: false })
+    Ok(ColumnType { kind, is_array, declared, cast: Some(cast), ..ColumnType::default() })
 }
 
 fn kind(name: &str, modifier: i32) -> Kind {
