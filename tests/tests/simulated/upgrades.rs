@@ -118,7 +118,8 @@ fn a_rollback_during_the_upgrade_either_prevents_it_or_is_refused() {
         cluster.crash(returning);
         cluster.install(returning, OLD, None);
         cluster.restart(returning);
-        cluster.wait(rng.random_range(0..60) * MS);
+        // From before its request to join until long after it.
+        cluster.wait((1_u32 << seed) * MS);
         let is_upgraded = upgrade(&mut cluster, asked);
         cluster.wait(10 * SECOND);
         let is_refused = matches!(cluster.process_state(returning), ProcessState::Refused(_));
