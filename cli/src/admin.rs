@@ -186,7 +186,8 @@ pub(crate) fn upgrade(args: &AdminArgs) -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         404 => bail!(
-            "the node at {} runs an earlier release: install the new one on all nodes first",
+            "the node at {} runs an earlier release. If that has the command `hoard bootstrap`, install \
+             the new one node by node; otherwise copy its keys to a new cluster with `hoard import`",
             args.http
         ),
         _ => response_error(&args.http, &response),

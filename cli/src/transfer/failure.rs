@@ -26,7 +26,7 @@ pub(super) enum Failure {
     TimedOut(String),
     /// The transfer cannot continue.
     #[error("{0:#}")]
-    Fatal(#[from] anyhow::Error),
+    Fatal(anyhow::Error),
 }
 
 /// The reason why one key was not copied.
@@ -42,6 +42,13 @@ pub(super) enum KeyFailure {
     Rejected(String),
     Source(Failure),
     Target(Failure),
+}
+
+// Not `#[from]`: the error would also be the source, and be printed twice.
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Self {
+        Self::Fatal(error)
+    }
 }
 
 impl From<BadReply> for Failure {

@@ -95,7 +95,8 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
             }
             BootstrapStep::Wait(reason) => {
                 core.bootstrap.withdraw();
-                let advice = "`hoard bootstrap` creates a cluster without nodes that do not answer";
+                let advice = "check --join; if no cluster exists, `hoard bootstrap` creates one without nodes \
+                              that do not answer";
                 discovery.with_state_file(core, format!("{reason}; {advice}"))
             }
             BootstrapStep::Incompatible(reason) => {
