@@ -270,7 +270,8 @@ impl Subtree {
                 let is_resized = offsets.len() != new.as_bytes().len();
                 replace_bytes(bytes, offsets, new.as_bytes());
                 (self.bytes, self.prefix) = (self.node.own_bytes(), self.node.prefix());
-                return is_resized;
+                // Only a leaf with one record may exceed the maximum.
+                return is_resized || count_before == 1;
             }
             Node::Branch(children) => children,
         };

@@ -103,6 +103,15 @@ fn a_large_record_is_not_copied_when_its_neighbours_change() {
 }
 
 #[test]
+fn a_large_record_that_is_replaced_by_several_of_the_same_total_size_is_split() {
+    let (old, new) = (pack(&[vec![7; 99]]), pack(&[vec![1; 49], vec![2; 49]]));
+    assert_eq!(old.records().as_bytes().len(), new.records().as_bytes().len());
+    let mut tree = Tree::new(old.records());
+    tree.splice(0..1, new.records(), &mut Vec::new());
+    check(&tree.root);
+}
+
+#[test]
 fn a_long_range_is_removed_without_freeing_it() {
     let (mut tree, mut removed) =
         (Tree::new(pack(&vec![vec![7; 5]; 10_000]).records()), Vec::new());
