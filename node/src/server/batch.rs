@@ -323,6 +323,12 @@ impl Batch {
         let routes = Arc::clone(&self.routes);
         let location = DatabaseSlot { database: self.database, slot };
         let Some(partition) = routes.led_partition_of(location) else {
+            if let Command::Write(write) = command
+                && let Some(error) = admission::upgrade_error(&self.core, write)
+            {
+                self.put_ready(request, |out| put_error_reply(out, &error));
+                return Queued::Added;
+            }
             return self.add_nonlocal(args, location, command, request);
         };
         if self.postponed.contains(&partition.id) {

@@ -131,12 +131,12 @@ fn pending_writes_survive_and_are_multiplied_only_after_the_upgrade() {
         assert!(cluster.stop(node).success());
         cluster.start(node);
         cluster.wait_ready();
-        // A leader of the earlier release cannot decode it.
-        let codes = if node == 2 { &["UPGRADE"][..] } else { &["UPGRADE", "ERR"] };
         for asked in 0..3 {
+            // The earlier release cannot decode it.
+            let code = if asked <= node { "UPGRADE" } else { "ERR" };
             let reply = pending(&cluster, asked, &multiply);
             let Value::Error(text) = &reply else { panic!("{reply:?}") };
-            assert!(codes.iter().any(|code| text.starts_with(code)), "{text}");
+            assert!(text.starts_with(code), "{text}");
         }
     }
     complete_upgrade(&cluster, 0);

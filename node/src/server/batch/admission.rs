@@ -40,13 +40,14 @@ pub(crate) fn rejection_reason(
     if needs_memory(write) && partition.is_full() {
         return Some(ErrorReply::OutOfMemory);
     }
-    feature(write).filter(|&feature| !core.allows(feature)).map(ErrorReply::NeedsUpgrade)
+    upgrade_error(core, write)
 }
 
-/// The feature that all members need in order to apply a write, if it has one.
-fn feature(write: &Write<'_>) -> Option<Feature> {
-    matches!(write, Write::UpdatePending { request, .. } if RequestV2::needs_version_2(request))
-        .then_some(Feature::PendingRequestV2)
+/// The error for a write that not all members could apply. It is not forwarded either: its leader may not know it.
+pub(super) fn upgrade_error(core: &ServerContext, write: &Write<'_>) -> Option<ErrorReply> {
+    let Write::UpdatePending { request, .. } = write else { return None };
+    let feature = RequestV2::needs_version_2(request).then_some(Feature::PendingRequestV2)?;
+    (!core.allows(feature)).then_some(ErrorReply::NeedsUpgrade(feature))
 }
 
 /// Returns true if a write may need more memory: the commands that Redis marks as `denyoom`.
