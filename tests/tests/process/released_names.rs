@@ -254,7 +254,7 @@ fn add_response(addr: SocketAddr, path: &str, names: &mut Names) {
             names.extend(fields.map(|(name, _)| format!("{prefix}.{name}")));
         }
         _ => {
-            for query in ["key=k", "key=k&cluster"] {
+            for query in ["", "key=k", "cluster"] {
                 add_fields(&prefix, &get_json(addr, &format!("{path}?{query}")), names);
             }
         }
