@@ -6,6 +6,7 @@ use scatterhoard_chaos::postgres::Postgres;
 use scatterhoard_writes::{
     Replay, ReplayReport, Row, SqlSink, SqlTable, Worker, WorkerBuilder, WorkerReport, Writes,
 };
+use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode};
 use sqlx::{AssertSqlSafe, PgPool, SqlitePool};
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
@@ -39,8 +40,10 @@ impl Application {
 
     pub(crate) async fn sqlite(schema: &str) -> Self {
         let directory = tempfile::tempdir().expect("writable");
-        let url = format!("sqlite://{}/app.db?mode=rwc", directory.path().display());
-        let pool = SqlitePool::connect(&url).await.expect("created");
+        // With the first connection: a change of the journal mode does not wait for the locks of others.
+        let options = SqliteConnectOptions::new().journal_mode(SqliteJournalMode::Wal);
+        let options = options.filename(directory.path().join("app.db")).create_if_missing(true);
+        let pool = SqlitePool::connect_with(options).await.expect("created");
         let sink = SqlSink::sqlite(pool.clone()).await.expect("migrated");
         Self::new(sink, directory, Database::Sqlite(pool), schema).await
     }

@@ -166,7 +166,7 @@ async fn values_in_columns_of_postgresql() {
 
 #[tokio::test]
 async fn values_in_columns_of_sqlite() {
-    let mut checker = Checker::new(Application::sqlite("PRAGMA journal_mode = wal").await);
+    let mut checker = Checker::new(Application::sqlite("").await);
     checker.check_common_types().await;
     checker.check("BLOB", Equal, vec(any::<u8>(), 0..9)).await;
     checker.check("JSON", Equal, text().prop_map(|text| json!({ "a": [text] }))).await;
