@@ -4,6 +4,9 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::str::FromStr;
 
+pub(crate) use scatterhoard_url::RemoteAddr;
+use scatterhoard_url::{is_ipv6, is_name};
+
 /// An address to listen on: `127.0.0.1:7001`, `[::1]:7001`, `localhost:7001`, or only a port; the IP address
 /// then depends on the context. Not port 0, because default ports are derived from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,10 +14,6 @@ pub(crate) struct ListenAddr {
     ip: Option<IpAddr>,
     pub(crate) port: u16,
 }
-
-/// Address of another machine, `host:port`; the host may be a name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RemoteAddr(String);
 
 /// Host under which others reach this node: an address or a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,8 +32,6 @@ pub(crate) struct Advertised {
 pub(crate) enum AddressError {
     #[error("expected IP:PORT, such as 127.0.0.1:7001, or a port from 1 to 65535")]
     Listen,
-    #[error("expected HOST:PORT, such as 10.0.0.5:16379")]
-    Remote,
     #[error("expected an address or a name, without a port")]
     Host,
     #[error("expected HOST:PORT, such as 203.0.113.5:7001, or a port from 1 to 65535")]
@@ -70,35 +67,6 @@ impl FromStr for ListenAddr {
             Self { ip: Some(address.ip()), port: address.port() }
         };
         if endpoint.port == 0 { Err(AddressError::Listen) } else { Ok(endpoint) }
-    }
-}
-
-impl RemoteAddr {
-    /// The original text.
-    pub(crate) fn into_string(self) -> String {
-        self.0
-    }
-}
-
-impl FromStr for RemoteAddr {
-    type Err = AddressError;
-
-    fn from_str(text: &str) -> Result<Self, AddressError> {
-        let text = text.trim();
-        let (host, port) = text.rsplit_once(':').ok_or(AddressError::Remote)?;
-        let has_name = is_name(host);
-        let has_ipv6 =
-            host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).is_some_and(is_ipv6);
-        match port.parse::<u16>() {
-            Ok(1..) if has_name || has_ipv6 => Ok(Self(text.to_owned())),
-            _ => Err(AddressError::Remote),
-        }
-    }
-}
-
-impl fmt::Display for RemoteAddr {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 
@@ -172,16 +140,6 @@ impl fmt::Display for Advertised {
     }
 }
 
-/// Returns true for a name or an IPv4 address. Checks only the characters.
-fn is_name(host: &str) -> bool {
-    let letter = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
-    !host.is_empty() && host.chars().all(letter)
-}
-
-fn is_ipv6(host: &str) -> bool {
-    host.parse::<std::net::Ipv6Addr>().is_ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -206,16 +164,6 @@ mod tests {
     fn invalid_listen_addresses_are_rejected() {
         for text in ["", "0", "70000", "127.0.0.1", "127.0.0.1:0", "example.com:80", ":80"] {
             assert_eq!(text.parse::<ListenAddr>(), Err(AddressError::Listen), "{text}");
-        }
-    }
-
-    #[test]
-    fn a_remote_address_may_have_a_host_name() {
-        for text in ["10.0.0.5:16379", "cache-1.internal:16379", "[fe80::1]:16379"] {
-            assert_eq!(text.parse::<RemoteAddr>().unwrap().to_string(), text);
-        }
-        for text in ["", "host", "host:", ":1", "host:0", "host:99999", "fe80::1:1", "a b:1"] {
-            assert_eq!(text.parse::<RemoteAddr>(), Err(AddressError::Remote), "{text}");
         }
     }
 

@@ -14,6 +14,7 @@ use scatterhoard_load::{
     Command, Control, KeyOrder, Load, LoadError, Outcome, Pacing, Session, StopWhen, Topology,
     Workload,
 };
+use scatterhoard_url::{RemoteAddr, Url, UrlError};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
@@ -32,6 +33,7 @@ const IN_FLIGHT_MAX: ByteSize = ByteSize(4 << 30);
 const PROGRESS_STEPS: u64 = 1000;
 
 pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<ExitCode> {
+    let (server, session) = parse_server(args).context("invalid server")?;
     let load = load(args, Command::Set);
     ensure!(
         args.value_size.0 * load.pipeline * load.clients as u64 <= IN_FLIGHT_MAX.0,
@@ -39,8 +41,9 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<ExitCode> {
     );
     // If the limit stays too low, connecting reports it.
     let _optional = rlimit::increase_nofile_limit(u64::MAX);
-    let bench = Bench { args, topology: discover(args)?, interrupted: watch_ctrl_c()? };
-    let mut report = Report::new(args, &load, &bench.topology);
+    let bench =
+        Bench { args, topology: discover(&server, &session)?, interrupted: watch_ctrl_c()? };
+    let mut report = Report::new(args, &server, &load, &bench.topology);
     let afterwards = if args.keep_keys { "keeps them" } else { "deletes them at the end" };
     eprintln!("{}", report.settings());
     eprintln!(
@@ -67,11 +70,27 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Combines the URL with the flags. A password in the URL has precedence over the variable.
+fn parse_server(args: &BenchArgs) -> Result<(RemoteAddr, Session), UrlError> {
+    let url: Url = args.server.parse()?;
+    let mut user = args.user.clone();
+    let mut password = args.password.clone().filter(|password| !password.is_empty());
+    if let Some(credentials) = &url.credentials {
+        if !credentials.password.is_empty() && password == std::env::var("HOARD_REQUIREPASS").ok() {
+            password = None;
+        }
+        credentials.merge_into(&mut user, &mut password)?;
+    }
+    if url.database.zip(args.database).is_some_and(|(in_url, in_flag)| in_url != in_flag) {
+        return Err(UrlError::Conflict("database"));
+    }
+    let database = url.database.or(args.database).unwrap_or(0);
+    Ok((url.addr, Session { user, password, database }))
+}
+
 /// Contacts the addresses of the server until one accepts the connection.
-fn discover(args: &BenchArgs) -> anyhow::Result<Topology> {
-    let password = args.password.clone().filter(|password| !password.is_empty());
-    let session = Session { user: args.user.clone(), password, database: args.database };
-    let server = args.server.to_string();
+fn discover(server: &RemoteAddr, session: &Session) -> anyhow::Result<Topology> {
+    let server = server.to_string();
     let mut failure = anyhow!("{server} has no address");
     for address in server.to_socket_addrs().with_context(|| format!("cannot resolve {server}"))? {
         match Topology::discover(address, session.clone()) {
@@ -81,7 +100,7 @@ fn discover(args: &BenchArgs) -> anyhow::Result<Topology> {
             }
             Err(LoadError::Rejected { reply, .. }) if reply.ends_with("in cluster mode") => {
                 bail!(
-                    "{server} is a cluster port: --database needs the any-key port, by default 1000 higher"
+                    "{server} is a cluster port: a database above 0 needs the any-key port, by default 1000 higher"
                 );
             }
             Err(error @ LoadError::Protocol(_)) => bail!("{server} is not a Redis port: {error}"),

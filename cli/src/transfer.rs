@@ -14,6 +14,5 @@ mod report;
 mod server_info;
 mod sink;
 mod source;
-mod url;
 
 pub(crate) use self::import::run as import;

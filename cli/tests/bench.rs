@@ -61,11 +61,15 @@ impl Server {
     }
 
     fn bench(&self, flags: &str) -> Child {
-        let mut command = Command::new(HOARD);
-        command.env_clear().args(["bench", &self.address.to_string(), "--keys", "100", "-c", "3"]);
-        command.args(flags.split_whitespace()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        command.spawn().unwrap()
+        bench_command(&self.address.to_string(), flags).spawn().unwrap()
     }
+}
+
+fn bench_command(server: &str, flags: &str) -> Command {
+    let mut command = Command::new(HOARD);
+    command.env_clear().args(["bench", server, "--keys", "100", "-c", "3"]);
+    command.args(flags.split_whitespace()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
 }
 
 impl Drop for Server {
@@ -114,6 +118,25 @@ fn kept_keys_are_in_the_selected_database() {
         0,
     );
     assert_eq!(server.call(2, "STRLEN p:000000000099"), Some(Value::Integer(100)));
+}
+
+#[test]
+fn each_part_of_a_url_is_used_or_rejected() {
+    let server = Server::redis(21_905);
+    let url = format!("redis://default:secret@{}/3", server.address);
+    let mut bench = bench_command(&url, "-n 1 --keep-keys --json");
+    let printed = output(bench.env("HOARD_REQUIREPASS", "other").spawn().unwrap(), 0).concat();
+    assert!(!printed.contains("secret"), "{printed}");
+    assert_eq!(server.call(3, "DBSIZE"), Some(Value::Integer(100)));
+    for (url, flags, reason) in [
+        (url.clone(), "--database 0", "another database"),
+        (url.clone(), "--password other", "another password"),
+        (url.replace("redis:", "rediss:"), "", "TLS"),
+        (url.replace("/3", "/three"), "", "number of a database"),
+    ] {
+        let [_, err] = output(bench_command(&url, flags).spawn().unwrap(), 1);
+        assert!(err.contains(reason) && !err.contains("secret"), "{err}");
+    }
 }
 
 #[test]

@@ -25,10 +25,11 @@ pub struct Cluster {
 
 impl Cluster {
     /// Connects to a cluster through any node at one of these addresses, each `host:port` of the cluster
-    /// port. A server that is not a cluster works, too.
+    /// port, or [a URL](Config::addresses). A server that is not a cluster works, too.
     ///
     /// # Errors
     /// [`Error::NotDone`]: no node answered. [`Error::Refused`]: authentication failed.
+    /// [`Error::InvalidConfig`]: a URL cannot be used.
     pub async fn connect(
         addresses: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<Self, Error> {
@@ -47,7 +48,8 @@ impl Cluster {
         config: Config,
         handler: Option<Arc<dyn TrackingHandler>>,
     ) -> Result<Self, Error> {
-        let router = Arc::new(Router::new(config.with_deprecated_timeouts(), handler));
+        let config = config.with_deprecated_timeouts().without_urls()?;
+        let router = Arc::new(Router::new(config, handler));
         router.refresh().await?;
         let cancelled = CancellationToken::new();
         let cancel_on_drop = Arc::new(cancelled.clone().drop_guard());

@@ -1,5 +1,7 @@
 //! Settings of a [`crate::Cluster`].
 
+mod urls;
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +12,10 @@ use crate::{Connector, Tcp};
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Config {
-    /// Addresses, `host:port`, of any nodes. One reachable node is enough; the others are discovered.
+    /// Addresses of any nodes. One reachable node is enough; the others are discovered.
+    ///
+    /// Each is `host:port`, or `redis://[[user]:password@]host[:port][/0]`. Credentials in a URL apply to all
+    /// nodes, and must agree with other URLs and with the fields below.
     pub addresses: Vec<String>,
     /// User name; `None`: the server's default user.
     pub user: Option<String>,
@@ -64,7 +69,7 @@ impl fmt::Debug for Config {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { addresses, user, request_timeout, .. } = self;
         f.debug_struct("Config")
-            .field("addresses", addresses)
+            .field("addresses", &addresses.iter().map(|it| urls::redacted(it)).collect::<Vec<_>>())
             .field("user", user)
             .field("request_timeout", request_timeout)
             .finish_non_exhaustive()

@@ -26,4 +26,7 @@ pub enum Error {
     /// The reply does not match the command. A write was executed.
     #[error("unexpected reply: {0}")]
     BadReply(String),
+    /// The settings are invalid. Returned only when connecting; nothing was sent.
+    #[error("invalid settings: {0}")]
+    InvalidConfig(String),
 }

@@ -48,6 +48,19 @@ pub enum Control {
 pub fn run(
     load: &Load,
     topology: &Topology,
+    observe: impl FnMut(&Tally) -> Control,
+) -> Result<Outcome, LoadError> {
+    run_with_timeout(load, topology, STALL_TIMEOUT, observe)
+}
+
+/// As [`run`], for servers that may answer nothing for another time.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with_timeout(
+    load: &Load,
+    topology: &Topology,
+    stall_timeout: Duration,
     mut observe: impl FnMut(&Tally) -> Control,
 ) -> Result<Outcome, LoadError> {
     assert!(load.clients > 0 && load.pipeline > 0, "a load needs clients and requests");
@@ -60,7 +73,7 @@ pub fn run(
     // By default, timers are up to 50 µs late, which an open loop would count as latency.
     #[cfg(target_os = "linux")]
     let _optional = rustix::thread::set_current_timer_slack(Some(std::num::NonZeroU64::MIN));
-    let mut engine = Engine::new(load, topology.clone())?;
+    let mut engine = Engine { stall_timeout, ..Engine::new(load, topology.clone())? };
     engine.connect()?;
     engine.run(&mut observe)?;
     let unsent = engine.schedule.backlog(engine.tally.elapsed());
@@ -69,6 +82,7 @@ pub fn run(
 
 struct Engine<'a> {
     load: &'a Load,
+    stall_timeout: Duration,
     topology: Topology,
     is_topology_outdated: bool,
     schedule: Schedule,
@@ -99,6 +113,7 @@ impl<'a> Engine<'a> {
     fn new(load: &'a Load, topology: Topology) -> io::Result<Self> {
         Ok(Self {
             load,
+            stall_timeout: STALL_TIMEOUT,
             topology,
             is_topology_outdated: false,
             schedule: Schedule::new(load),
@@ -184,8 +199,8 @@ impl<'a> Engine<'a> {
     fn tick(&mut self, now: Duration) -> Result<(), LoadError> {
         if self.is_idle() {
             self.last_progress = now;
-        } else if now - self.last_progress > STALL_TIMEOUT {
-            return Err(LoadError::Stalled(STALL_TIMEOUT));
+        } else if now - self.last_progress > self.stall_timeout {
+            return Err(LoadError::Stalled(self.stall_timeout));
         }
         if self.is_topology_outdated {
             // During a failover it is possible that no node has a complete map.

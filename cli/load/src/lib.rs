@@ -16,7 +16,7 @@ mod workload;
 
 pub use collections::{CollectionCommand, SMALL_ELEMENTS_COUNT, Target};
 pub use connection::{Connection, Session};
-pub use engine::{Control, run};
+pub use engine::{Control, run, run_with_timeout};
 pub use error::LoadError;
 pub use outcome::{Outcome, Tally};
 pub use topology::Topology;

@@ -116,7 +116,7 @@ pub(crate) struct LeaveArgs {
 pub(crate) struct HttpAddr(RemoteAddr);
 
 impl FromStr for HttpAddr {
-    type Err = crate::address::AddressError;
+    type Err = scatterhoard_url::InvalidAddress;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');

@@ -5,7 +5,6 @@ use std::num::NonZeroU64;
 use clap::{Args, ValueEnum};
 
 use super::BoundedInt;
-use crate::address::{AddressError, RemoteAddr};
 use crate::units::{ByteSize, HumanDuration};
 
 /// The largest value that Redis accepts.
@@ -15,11 +14,13 @@ const VALUE_SIZE_MAX: ByteSize = ByteSize(512 << 20);
 #[command(after_help = "Examples:
   hoard bench 7001                                  SET and GET, as fast as possible
   hoard bench cache:6379 --command get -P 16        pipelined reads
+  hoard bench redis://:PASSWORD@cache:7379/1        with a password, in database 1
   hoard bench 7001 --rate 20000 --duration 1m       latency at a fixed rate")]
 pub(crate) struct BenchArgs {
-    /// Redis port of a server, or of any node of a cluster
-    #[arg(value_name = "[HOST:]PORT", default_value = "127.0.0.1:6379", value_parser = parse_server)]
-    pub(crate) server: RemoteAddr,
+    /// Redis port of a server, or of any node of a cluster: HOST:PORT, a port, or a URL
+    // Parsed later, because clap would print an invalid URL with its password.
+    #[arg(value_name = "SERVER", default_value = "127.0.0.1:6379")]
+    pub(crate) server: String,
 
     /// Password for AUTH. Use a variable rather than the flag, which other users of the machine can see
     #[arg(long, env = "HOARD_REQUIREPASS", value_name = "PASSWORD", hide_env_values = true)]
@@ -29,9 +30,9 @@ pub(crate) struct BenchArgs {
     #[arg(long, value_name = "NAME", requires = "password")]
     pub(crate) user: Option<String>,
 
-    /// Database to select. In Scatterhoard, databases above 0 need the any-key port
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    pub(crate) database: u32,
+    /// Database to select. In Scatterhoard, databases above 0 need the any-key port [default: 0]
+    #[arg(long, value_name = "N")]
+    pub(crate) database: Option<u32>,
 
     /// Print the results as JSON
     #[arg(long)]
@@ -87,14 +88,6 @@ pub(crate) struct BenchArgs {
 pub(crate) enum BenchCommand {
     Set,
     Get,
-}
-
-fn parse_server(text: &str) -> Result<RemoteAddr, &'static str> {
-    let address: Result<_, AddressError> = match text.parse::<u16>() {
-        Ok(port) => format!("127.0.0.1:{port}").parse(),
-        Err(_) => text.parse(),
-    };
-    address.map_err(|_| "expected HOST:PORT, such as 10.0.0.5:6379, or a port")
 }
 
 fn parse_duration(text: &str) -> Result<HumanDuration, String> {

@@ -1,6 +1,7 @@
 //! Output of `hoard bench`, as text and as JSON.
 
 use scatterhoard_load::{Load, Outcome, Topology};
+use scatterhoard_url::RemoteAddr;
 use serde::Serialize;
 
 use crate::args::{BenchArgs, BoundedInt};
@@ -32,9 +33,14 @@ pub(super) struct Measurement {
 }
 
 impl Report {
-    pub(super) fn new(args: &BenchArgs, load: &Load, topology: &Topology) -> Self {
+    pub(super) fn new(
+        args: &BenchArgs,
+        server: &RemoteAddr,
+        load: &Load,
+        topology: &Topology,
+    ) -> Self {
         Self {
-            server: args.server.to_string(),
+            server: server.to_string(),
             cluster: topology.is_cluster(),
             nodes: topology.nodes().len(),
             clients: load.clients,

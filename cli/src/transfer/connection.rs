@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use scatterhoard_resp::{Args, Encoder, Protocol, ReplyDecoder, ReplyLimits, Value};
+use scatterhoard_url::{Credentials, Url};
 
 use super::failure::{Failure, Retries};
 use super::reply::{self, Replies, error_code, temporary_error};
-use super::url::{Credentials, Url};
 use crate::address::RemoteAddr;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -6,13 +6,13 @@ use std::process::ExitCode;
 use anyhow::{Context as _, anyhow, bail, ensure};
 use scatterhoard_resp::Value;
 use scatterhoard_slots::Database;
+use scatterhoard_url::Url;
 
 use super::connection::Connection;
 use super::report::{Omission, Report, counted, quoted, warn};
 use super::server_info::ServerInfo;
 use super::sink::Sink;
 use super::source::{Inventory, Source, TaggedKeys};
-use super::url::Url;
 use crate::args::ImportArgs;
 use crate::{EXIT_USAGE, print_text};
 

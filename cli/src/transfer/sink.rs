@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use scatterhoard_resp::Value;
+use scatterhoard_url::Url;
 
 use self::expected::ExpectedKeys;
 pub(super) use self::upload::Upload;
@@ -22,7 +23,6 @@ use super::failure::{Failure, KeyFailure, Retries};
 use super::record::{Content, Library, Record};
 use super::reply::{self, BadReply, Fields, error_code, temporary_error};
 use super::server_info::{self, LIST_LIBRARIES};
-use super::url::Url;
 use crate::progress::pause;
 use crate::units::ByteSize;
 

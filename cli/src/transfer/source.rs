@@ -15,6 +15,7 @@ use std::hash::{BuildHasher, RandomState};
 use anyhow::{Context as _, anyhow, bail};
 use scatterhoard_resp::Value;
 use scatterhoard_slots::{Database, Slot};
+use scatterhoard_url::Url;
 
 use self::keys::{Dialect, KeyReader};
 use self::shards::{ShardMap, Slots};
@@ -25,7 +26,6 @@ use super::reply::{self, BadReply, Fields};
 use super::report::{Omission, Report, quoted, warn};
 use super::server_info::{self, LIST_LIBRARIES, ServerInfo};
 use super::sink::Sink;
-use super::url::Url;
 use crate::address::RemoteAddr;
 
 /// Keys of one `SCAN`, which are then read and written in pipelines.

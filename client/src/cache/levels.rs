@@ -128,6 +128,7 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
                     );
                 }
             }
+            Err(Error::InvalidConfig(_)) => {}
             // A refusal also proves that the level is available.
             Ok(_) | Err(Error::Refused { .. } | Error::BadReply(_) | Error::WrongServer(_)) => {
                 if self.breaker.record_success() {

@@ -32,7 +32,8 @@ pub struct LevelConfig {
 }
 
 impl LevelConfig {
-    /// Settings for a cluster with nodes at these addresses, each `host:port`.
+    /// Settings for a cluster with nodes at these addresses, each `host:port` or
+    /// [a URL](Config::addresses).
     pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Config::new(addresses).into()
     }

@@ -37,6 +37,11 @@ pub(crate) enum Command {
     ///
     /// A file is identified by its name and its first line. A renamed file is replayed from its start.
     Replay(ReplayArgs),
+    /// Writes the man pages
+    Man {
+        /// The folder for the pages
+        dir: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -55,7 +60,7 @@ pub(crate) struct DatabaseArgs {
 pub(crate) struct WorkArgs {
     #[command(flatten)]
     pub(crate) database: DatabaseArgs,
-    /// Cluster ports of one or more nodes. The others are discovered
+    /// Cluster ports of one or more nodes, as HOST:PORT or as a URL like that of redis-cli. The others are discovered
     #[arg(long, value_name = "ADDRESS", num_args = 1.., required = true, value_delimiter = ',')]
     pub(crate) nodes: Vec<String>,
     /// Password of the cluster

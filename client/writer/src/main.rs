@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use clap::Parser as _;
+use clap::{CommandFactory as _, Parser as _};
 use scatterhoard_client::{Cluster, Config};
 use scatterhoard_writes::{Reason, Replay, ReplayEvent, SqlSink, SqlTable, Worker, Writes};
 use serde::Deserialize;
@@ -46,6 +46,7 @@ async fn main() -> ExitCode {
     tracing_subscriber::registry().with(lines).with(levels).init();
     let result = match cli.command {
         Some(Command::Replay(args)) => replay(args).await,
+        Some(Command::Man { dir }) => write_man_pages(&dir),
         None => work(cli.work).await,
     };
     drop(log);
@@ -56,6 +57,12 @@ async fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn write_man_pages(dir: &Path) -> anyhow::Result<()> {
+    fs::create_dir_all(dir)
+        .and_then(|()| clap_mangen::generate_to(Cli::command(), dir))
+        .with_context(|| format!("cannot write to {}", dir.display()))
 }
 
 async fn work(args: WorkArgs) -> anyhow::Result<()> {

@@ -142,3 +142,18 @@ async fn execute(
         Err(other) => panic!("{action:?}: {other}"),
     }
 }
+
+#[test]
+fn a_url_provides_the_address_and_the_password() {
+    let cluster = Cluster::with_flags(1, &["--requirepass", "p@ss"]);
+    let address = &cluster.addresses()[0];
+    runtime().block_on(async {
+        let connect = |credentials: &str, path: &str| {
+            Client::connect([format!("redis://{credentials}{address}{path}")])
+        };
+        let client = connect(":p%40ss@", "/0").await.expect("the password is right");
+        client.set("key", "value").await.expect("the node is up");
+        assert!(connect(":wrong@", "").await.is_err());
+        assert!(matches!(connect(":p%40ss@", "/1").await, Err(Error::InvalidConfig(_))));
+    });
+}

@@ -5,40 +5,84 @@ use std::str::FromStr;
 
 use percent_encoding::percent_decode_str;
 
-use crate::address::RemoteAddr;
+use crate::RemoteAddr;
 
 const DEFAULT_PORT: u16 = 6379;
 
 /// `[redis://][[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`, or only a port.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Url {
-    pub(super) addr: RemoteAddr,
-    pub(super) credentials: Option<Credentials>,
-    pub(super) database: Option<u32>,
+pub struct Url {
+    /// Host and port.
+    pub addr: RemoteAddr,
+    /// `None` if both user and password are empty.
+    pub credentials: Option<Credentials>,
+    /// The number after the `/`.
+    pub database: Option<u32>,
 }
 
 /// The arguments of `AUTH`.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) struct Credentials {
-    pub(super) user: Option<Vec<u8>>,
-    pub(super) password: Vec<u8>,
+pub struct Credentials {
+    /// `None`: the default user.
+    pub user: Option<Vec<u8>>,
+    /// Empty if the URL has only a user.
+    pub password: Vec<u8>,
 }
 
 /// Reason why a text is not a valid URL.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-pub(super) enum UrlError {
+pub enum UrlError {
+    /// The scheme asks for TLS.
     #[error(
         "TLS (rediss://) is not supported; use a port without TLS, or a tunnel such as stunnel"
     )]
     Tls,
+    /// The scheme is unknown.
     #[error("only URLs that start with redis:// or valkey:// are supported")]
     Scheme,
+    /// The URL has a query.
     #[error("options after ? are not supported; write redis://USER:PASSWORD@HOST:PORT/DATABASE")]
     Options,
+    /// The path is not a number.
     #[error("expected the number of a database after the /")]
     Database,
+    /// The host or the port is invalid.
     #[error("expected redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], HOST:PORT, or a port")]
     Address,
+    /// The credentials are not text.
+    #[error("the user and the password in the URL must be UTF-8")]
+    Encoding,
+    /// A part of the URL, which this names, contradicts a setting.
+    #[error("another {0} is given than the one in the URL; give only one")]
+    Conflict(&'static str),
+}
+
+impl Credentials {
+    /// Adds the credentials to those from other settings. Empty texts count as not given.
+    ///
+    /// # Errors
+    /// If they differ from those, or are not UTF-8.
+    pub fn merge_into(
+        &self,
+        user: &mut Option<String>,
+        password: &mut Option<String>,
+    ) -> Result<(), UrlError> {
+        let own_user = self.user.as_deref().unwrap_or_default();
+        for (name, own, given) in
+            [("user", own_user, user), ("password", &self.password, &mut *password)]
+        {
+            let own = str::from_utf8(own).map_err(|_| UrlError::Encoding)?;
+            match given.as_deref() {
+                _ if own.is_empty() => {}
+                None | Some("") => *given = Some(own.to_owned()),
+                Some(other) if other == own => {}
+                Some(_) => return Err(UrlError::Conflict(name)),
+            }
+        }
+        // A user without a password still needs `AUTH`.
+        password.get_or_insert_default();
+        Ok(())
+    }
 }
 
 impl FromStr for Url {

@@ -1,0 +1,7 @@
+//! Addresses and URLs of servers, for the client library and the commands of `hoard`. Resolves no names.
+
+mod address;
+mod url;
+
+pub use address::{InvalidAddress, RemoteAddr, is_ipv6, is_name};
+pub use url::{Credentials, Url, UrlError};
