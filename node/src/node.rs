@@ -46,6 +46,7 @@ use crate::invalidation::tracking;
 use crate::invalidation::tracking::Tracking;
 use crate::origin::Origin;
 use crate::partition::context::PartitionContext;
+use crate::partition::eviction;
 use crate::partition::listener::{NewReplica, ReplicaListener};
 use crate::partition::replicas;
 use crate::partition::routing_table;
@@ -198,6 +199,7 @@ impl Node {
             core.tasks.spawn(maintenance::serve(Arc::clone(core)));
             core.tasks.spawn(upgrade::serve(Arc::clone(core)));
             core.tasks.spawn(sweeper::serve(Arc::clone(core)));
+            core.tasks.spawn(eviction::serve(Arc::clone(core)));
             core.tasks.spawn(clock_sync::serve(Arc::clone(core)));
             core.tasks.spawn(tracking::serve(Arc::clone(core)));
             core.tasks.spawn(watch_shard_channels(Arc::clone(core)));

@@ -2,11 +2,14 @@
 
 pub(crate) mod context;
 pub(crate) mod draft;
+pub(crate) mod eviction;
 pub(crate) mod job;
 pub(crate) mod listener;
+pub(crate) mod long_work;
 pub(crate) mod memory;
 pub(crate) mod proposer;
 pub(crate) mod queues;
+mod received_snapshot;
 pub(crate) mod replicas;
 pub(crate) mod routing_table;
 pub(crate) mod state_machine;
@@ -16,21 +19,25 @@ pub(crate) mod wait_queue;
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use scatterhoard_replication::{LeaderLease, RaftReplica, ReadError};
 use scatterhoard_ring::{PartitionId, ReplicaId, Slot, SlotRange};
 use scatterhoard_store::{
-    CollectionWrite, HashWrite, Read, Reply, RequestId, Step, Store, Trim, UnixMillis, Write,
+    CollectionWrite, HashWrite, MeasuredReply, Read, Reply, RequestId, Step, Store, Trim,
+    UnixMillis, Write,
 };
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::clock::PartitionClock;
+use crate::partition::eviction::demand::Demands;
 use crate::partition::job::{BackgroundJob, Job};
 use crate::partition::listener::{ReplicaListener, TrackingId};
+use crate::partition::long_work::LongWrites;
 use crate::partition::memory::ReplicaMemory;
 use crate::partition::state_machine::PartitionStateMachine;
 use crate::peer::forward::{Fence, LeaderTerm};
@@ -41,6 +48,9 @@ const QUEUE_COUNT_MAX: usize = 16_384;
 
 /// One byte of small writes takes about as long as filling this many bytes of memory.
 const WORK_PER_BYTE: usize = 64;
+
+/// Interval between checks whether a late write still waits for a long command.
+const LONG_WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The content of a write batch.
 pub(crate) enum Payload {
@@ -189,10 +199,21 @@ impl PendingWrite {
     }
 
     /// Stops waiting. Writes that are still queued are cancelled at once. Otherwise their outcome is unknown, unless
-    /// it has just arrived. Only an entry with a long script gets more time.
+    /// it has just arrived. Only an entry with a long script gets more time, and all writes during a long command.
     pub(crate) fn stop_waiting(
         mut self,
     ) -> BoxFuture<'static, Result<Vec<Reply<'static>>, WriteError>> {
+        if self.background.long_writes.delay_others() {
+            return Box::pin(async move {
+                while self.background.long_writes.delay_others() {
+                    let outcome = tokio::time::timeout(LONG_WRITE_CHECK_INTERVAL, self.outcome());
+                    if let Ok(outcome) = outcome.await {
+                        return outcome;
+                    }
+                }
+                self.stop_waiting().await
+            });
+        }
         let state = (self.cancel(), self.background.deadline());
         Box::pin(async move {
             match state {
@@ -233,10 +254,13 @@ pub(crate) struct Partition {
     pub(crate) background: Arc<BackgroundJob>,
     /// Wakes the proposer of a leader that should evict keys although there are no writes.
     pub(crate) over_limit: Notify,
+    pub(crate) demands: Demands,
     /// Minimum number of voters. With fewer, writes are rejected as not done.
     replicas_min: usize,
     /// Number of writes that have made random choices.
     nonces_count: AtomicU64,
+    /// False if the wait queue is empty. Changes only while that is locked.
+    may_have_waiters: AtomicBool,
     queue: mpsc::Sender<WriteBatch>,
     state_machine: Arc<PartitionStateMachine>,
 }
@@ -259,10 +283,12 @@ impl Partition {
             clock: Arc::clone(&state_machine.clock),
             listener: Arc::clone(&state_machine.listener),
             memory: Arc::clone(&state_machine.memory),
-            background: Arc::default(),
+            background: Arc::new(BackgroundJob::new(Arc::clone(&state_machine.long_writes))),
             over_limit,
+            demands: Demands::default(),
             replicas_min,
             nonces_count: AtomicU64::new(0),
+            may_have_waiters: AtomicBool::new(false),
             queue,
             state_machine,
         };
@@ -368,17 +394,20 @@ impl Partition {
         self.group.read_index(deadline).await
     }
 
-    /// Executes a read of the locked store. Its keys are in `slot`, unless the database is unsharded.
-    pub(crate) fn read<'s>(
+    /// Executes a read of the locked store. Its keys are in `slot`, unless the database is unsharded. `None`: it is too
+    /// long for the event loop.
+    #[inline]
+    pub(crate) fn try_read<'s>(
         &self,
         store: &'s Store,
         (slot, read): (Slot, &Read<'_>),
         time: UnixMillis,
-    ) -> Reply<'s> {
-        match self.id.database().is_sharded() {
-            true => store.read(slot, read, time),
-            false => store.read_across_slots(read, time),
-        }
+    ) -> Option<MeasuredReply<'s>> {
+        store.try_read(self.id.database().is_sharded().then_some(slot), read, time)
+    }
+
+    pub(crate) fn long_writes(&self) -> &Arc<LongWrites> {
+        &self.background.long_writes
     }
 
     /// The time of reads, while this replica leads.

@@ -14,6 +14,8 @@ mod functions;
 pub(crate) mod internal;
 pub(crate) mod keyspace;
 pub(crate) mod listener;
+mod long_reads;
+mod long_replies;
 mod long_runs;
 mod plan;
 mod push_turns;

@@ -203,6 +203,7 @@ impl Stats {
             | Reply::Double(_)
             | Reply::DoubleText(_)
             | Reply::Degrees(_)
+            | Reply::Packed(_)
             | Reply::Map(_)
             | Reply::BulkMap(_)
             | Reply::Bool(_) => self.keyspace.count(1, 0),

@@ -30,6 +30,8 @@ pub enum Failpoint {
     /// The next step updates a replica's leader state and lease from its Raft core. With several threads, the
     /// thread that does this may be suspended while the others continue.
     BeforeLeaseRenewal,
+    /// A long command has copied its keys; the next step computes its result on another thread.
+    DuringLongWork,
 }
 
 /// A Raft group and its generation.

@@ -42,6 +42,8 @@ struct Inner {
     append_waiters: Vec<Waker>,
     /// The entries that snapshots in progress still need.
     holds: BTreeMap<ReplicaId, FollowerHold>,
+    /// Each snapshot that is being sent has a clone.
+    snapshot_senders: Arc<()>,
     /// Entries up to this index are applied and no longer kept for followers: only their ids remain.
     released_index: u64,
     /// Tasks that wait for entries to be released.
@@ -121,6 +123,15 @@ impl Log {
         };
         self.hold(target, purged);
         purged
+    }
+
+    /// A token to keep while a snapshot is sent.
+    pub(crate) fn snapshot_sender(&self) -> Arc<()> {
+        Arc::clone(&self.0.lock().snapshot_senders)
+    }
+
+    pub(crate) fn has_snapshot_senders(&self) -> bool {
+        Arc::strong_count(&self.0.lock().snapshot_senders) > 1
     }
 
     /// Keeps only the entries after an index for the snapshot to this follower.

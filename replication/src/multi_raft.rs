@@ -28,7 +28,7 @@ use crate::raft::{Snapshot, SnapshotMeta, Types, Vote};
 use crate::reconfiguration::{self, CommittedMembership};
 use crate::replica::{RaftReplica, ReplicaSpec};
 use crate::snapshot_receiver::{IncomingSnapshot, SnapshotReceiver};
-use crate::state_machine::{Corrupt, MissingPart, SnapshotHandle, StateMachine};
+use crate::state_machine::{Corrupt, MissingPart, SnapshotHandle, SnapshotInstaller, StateMachine};
 
 /// Maximum number of queued appends from one leader to one local replica. The sender has at most 8 in flight.
 const INBOX_COUNT_MAX: usize = 64;
@@ -149,7 +149,7 @@ impl MultiRaft {
     /// The log has an invalid entry. All entries before it were applied.
     pub async fn close_and_apply_log(&self, group: &RaftReplica) -> Result<(), Corrupt> {
         self.close(group.spec().replica).await;
-        group.apply_remaining_log()
+        group.apply_remaining_log().await
     }
 
     /// Stops all replicas.
@@ -320,24 +320,20 @@ impl MultiRaft {
             }
             return Ok(());
         }
-        let is_installed = if kind == RaftMessageKind::SnapshotPiece {
-            let index = body.try_get_u64()?;
+        let piece_index =
+            (kind == RaftMessageKind::SnapshotPiece).then(|| body.try_get_u64()).transpose()?;
+        let mut backlog = None;
+        let is_accepted =
             self.0.snapshot_receiver.receive_message(replica, session, number, |install| {
-                install.install_piece(index, &body)
-            })
-        } else {
-            self.0.snapshot_receiver.receive_message(replica, session, number, |install| {
-                while body.has_remaining() {
-                    let payload = codec::decode_payload(&mut body);
-                    let (index, payload) =
-                        payload.map_err(|_| Corrupt("log entries of a snapshot"))?;
-                    install.install_entry(index, &payload)?;
+                match piece_index {
+                    Some(index) => install.install_piece(index, &body)?,
+                    None => install_entries(install, body)?,
                 }
+                backlog = install.backlog();
                 Ok(())
-            })
-        };
-        if is_installed {
-            self.0.tasks.spawn(reply_when_memory_free(group, reply));
+            });
+        if is_accepted {
+            self.0.tasks.spawn(reply_when_installed(group, backlog, reply));
         }
         Ok(())
     }
@@ -391,9 +387,27 @@ async fn install_snapshot(
     }
 }
 
-/// Responds to a snapshot message. If this node lacks memory, the response is delayed, so that leaders can
-/// evict keys before more data arrives.
-async fn reply_when_memory_free(group: Arc<RaftReplica>, reply: Responder) {
+fn install_entries(install: &mut dyn SnapshotInstaller, mut body: Bytes) -> Result<(), Corrupt> {
+    while body.has_remaining() {
+        let payload = codec::decode_payload(&mut body);
+        let (index, payload) = payload.map_err(|_| Corrupt("log entries of a snapshot"))?;
+        install.install_entry(index, &payload)?;
+    }
+    Ok(())
+}
+
+/// Responds to a snapshot message after it is installed. If this node lacks memory, the response is delayed, so that
+/// leaders can evict keys before more data arrives.
+async fn reply_when_installed(
+    group: Arc<RaftReplica>,
+    backlog: Option<BoxFuture<'static, Result<(), Corrupt>>>,
+    reply: Responder,
+) {
+    if let Some(backlog) = backlog
+        && let Err(error) = backlog.await
+    {
+        return warn!(group = %group.spec().group, %error, "snapshot installation failed");
+    }
     let until = Instant::now() + MEMORY_WAIT_MAX;
     while group.state_machine().pressure().excess_bytes > 0 && Instant::now() < until {
         tokio::time::sleep(MEMORY_CHECK_INTERVAL).await;

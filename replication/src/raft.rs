@@ -129,6 +129,9 @@ pub(crate) fn config(timers: crate::RaftTimers) -> Arc<openraft::Config> {
         enable_leader_restore: Some(false),
         removed_leader_step_down: openraft::StepDownPolicy::After(0),
         api_channel_size: Some(1024),
+        // The core waits if this queue is full, and then answers no heartbeats. While a follower applies a long entry, its
+        // leader may commit many more. The queue allocates its memory on demand.
+        state_machine_channel_size: Some(1 << 24),
         notification_channel_size: Some(4096),
         ..openraft::Config::default()
     };

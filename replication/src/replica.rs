@@ -32,7 +32,7 @@ use crate::log::Log;
 use crate::network::{RaftClients, RaftTransport};
 use crate::pressure;
 use crate::raft::{self, ApplyResult, Payload, Raft, ReplicaNode, epoch_of};
-use crate::state_machine::{Applier, Corrupt, StateMachine};
+use crate::state_machine::{Applier, ApplyTurns, Corrupt, StateMachine};
 use crate::{RaftTimers, compaction};
 
 mod elections;
@@ -536,9 +536,25 @@ impl RaftReplica {
         self.pressure.is_any_full()
     }
 
+    /// Records the memory shortage of a follower that had applied this entry, as a response to an append does.
+    pub fn record_pressure(
+        &self,
+        follower: ReplicaId,
+        pressure: pressure::MemoryPressure,
+        applied_index: u64,
+    ) {
+        self.pressure.record_report(follower, pressure::PressureReport { pressure, applied_index });
+    }
+
     /// Records that the last entry proposed here has evicted keys and is applied.
     pub fn record_eviction(&self) {
         self.pressure.record_eviction(self.log.last_log_id().map_or(0, |last| last.index));
+    }
+
+    /// Returns true while this replica sends a snapshot.
+    #[must_use]
+    pub fn is_sending_snapshot(&self) -> bool {
+        self.log.has_snapshot_senders()
     }
 
     /// Memory size of the log.
@@ -575,12 +591,13 @@ impl RaftReplica {
 
     /// Applies all entries of the log, committed or not, after the replica has stopped. A lost leader may
     /// have acknowledged any of them.
-    pub(crate) fn apply_remaining_log(&self) -> Result<(), Corrupt> {
+    pub(crate) async fn apply_remaining_log(&self) -> Result<(), Corrupt> {
         // Start from the first entry, not from the last applied one: the core's worker may still be applying
         // entries. The state machine skips entries that it has already applied.
+        let mut turns = ApplyTurns::default();
         for entry in self.log.entries() {
             if let EntryPayload::Normal(payload) = &entry.payload {
-                self.state_machine.apply(entry.log_id.index, &payload.0, false)?;
+                turns.apply(&*self.state_machine, (entry.log_id.index, &payload.0), false).await?;
             }
         }
         Ok(())

@@ -54,6 +54,7 @@ pub(crate) async fn send_snapshot(
         .await?;
     let mut number = || response.try_get_u64().map_err(|error| malformed(&error.into()));
     let (session, applied_index) = (number()?, number()?);
+    let _token = sender.log().snapshot_sender();
     let mut transfer =
         SnapshotTransfer { sender, session, next_number: 0, window: Window::default() };
     let mut position = if codec::entries_suffice(applied_index, purged) { None } else { Some(0) };

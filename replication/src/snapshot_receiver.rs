@@ -100,6 +100,7 @@ impl SnapshotReceiver {
         let mut incoming = self.incoming.lock();
         let is_complete = |snapshot: &IncomingSnapshot| {
             (snapshot.session, snapshot.next_number) == (session, count)
+                && snapshot.installer.backlog().is_none()
         };
         if !incoming.get(&replica).is_some_and(is_complete) {
             return None;

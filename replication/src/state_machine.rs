@@ -3,6 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
@@ -16,6 +18,36 @@ use crate::raft::{
     ApplyResult, LogId, Payload, ReplicaNode, Snapshot, SnapshotMeta, StoredMembership, Types,
 };
 
+/// Other tasks run after this many bytes of entries. After a long entry, a follower may have many more to apply.
+const TURN_BYTES: usize = 256 << 10;
+
+/// Applies the entries of a log without blocking the event loop.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ApplyTurns {
+    /// Size of the entries since the last yield.
+    bytes: usize,
+}
+
+impl ApplyTurns {
+    pub(crate) async fn apply(
+        &mut self,
+        state_machine: &dyn StateMachine,
+        (index, payload): (u64, &Bytes),
+        needs_result: bool,
+    ) -> Result<ApplyResult, Corrupt> {
+        if self.bytes >= TURN_BYTES {
+            self.bytes = 0;
+            tokio::task::yield_now().await;
+        }
+        self.bytes += payload.len();
+        prefault(payload.len()).await;
+        while let Some(work) = state_machine.prepare(index, payload, needs_result) {
+            work.await;
+        }
+        state_machine.apply(index, payload, needs_result)
+    }
+}
+
 /// A replicated state machine. There are two: the controller's cluster map and a partition's store.
 ///
 /// Reads run concurrently with `apply`. A snapshot is taken in pieces while entries are applied, so each
@@ -27,6 +59,18 @@ pub trait StateMachine: Send + Sync + 'static {
     /// The entry is invalid. The replica then stops, because its state would differ from the other replicas.
     fn apply(&self, index: u64, payload: &[u8], needs_result: bool)
     -> Result<ApplyResult, Corrupt>;
+
+    /// Work that makes [`Self::apply`] of this entry short, if it needs any. It does not change the state. The caller
+    /// waits for it, and then asks again.
+    fn prepare(
+        &self,
+        index: u64,
+        payload: &Bytes,
+        needs_result: bool,
+    ) -> Option<BoxFuture<'static, ()>> {
+        let _ = (index, payload, needs_result);
+        None
+    }
 
     /// This replica is about to become the leader in a term. No read or write of that term has been served
     /// yet, or none since this replica last led in that term.
@@ -85,6 +129,11 @@ pub trait SnapshotInstaller: Send + Sync {
     /// The entry is invalid; the snapshot is aborted.
     fn install_entry(&mut self, index: u64, payload: &[u8]) -> Result<(), Corrupt>;
 
+    /// Installs the parts that were only accepted so far, because one takes long. `None` if there are none.
+    fn backlog(&self) -> Option<BoxFuture<'static, Result<(), Corrupt>>> {
+        None
+    }
+
     /// The snapshot is complete up to `index`.
     fn finish(self: Box<Self>, index: u64);
 }
@@ -109,6 +158,7 @@ pub(crate) struct Applier {
     replica: ReplicaId,
     state_machine: Arc<dyn StateMachine>,
     state: Arc<Mutex<AppliedState>>,
+    turns: ApplyTurns,
 }
 
 #[derive(Clone, Default)]
@@ -124,7 +174,7 @@ impl Applier {
         replica: ReplicaId,
         state_machine: Arc<dyn StateMachine>,
     ) -> Self {
-        Self { group, replica, state_machine, state: Arc::default() }
+        Self { group, replica, state_machine, state: Arc::default(), turns: ApplyTurns::default() }
     }
 
     pub(crate) fn state_machine(&self) -> &dyn StateMachine {
@@ -154,11 +204,9 @@ impl RaftStateMachine<Types> for Applier {
         while let Some((entry, responder)) = entries.try_next().await? {
             let mut result = ApplyResult::NONE;
             if let EntryPayload::Normal(payload) = &entry.payload {
-                prefault(payload.0.len()).await;
-                result = self
-                    .state_machine
-                    .apply(entry.log_id.index, &payload.0, responder.is_some())
-                    .map_err(io::Error::other)?;
+                let entry = (entry.log_id.index, &payload.0);
+                let applied = self.turns.apply(&*self.state_machine, entry, responder.is_some());
+                result = applied.await.map_err(io::Error::other)?;
             }
             failpoints::emit(|| TraceEvent::Applied {
                 group: self.group,

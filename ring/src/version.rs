@@ -49,6 +49,14 @@ impl fmt::Display for ClusterVersion {
 pub enum Feature {
     /// In queues of pending writes: multiplication, and statements with a value.
     PendingRequestV2,
+    /// Log entries with higher limits and derived values, and continued responses to forwarded commands.
+    LongCommands,
+    /// Requests with which a node has the coldest keys of all its partitions evicted.
+    NodeEviction,
+    /// Writes to a range of a sorted set by names that never select a member outside of it.
+    CheckedLexBounds,
+    /// Function libraries that only the patched Lua compiles.
+    PatchedLua,
 }
 
 impl Feature {
@@ -56,7 +64,11 @@ impl Feature {
     #[must_use]
     pub const fn version(self) -> ClusterVersion {
         match self {
-            Self::PendingRequestV2 => ClusterVersion(2),
+            Self::PendingRequestV2
+            | Self::LongCommands
+            | Self::NodeEviction
+            | Self::CheckedLexBounds
+            | Self::PatchedLua => ClusterVersion(2),
         }
     }
 
@@ -65,6 +77,10 @@ impl Feature {
     pub const fn name(self) -> &'static str {
         match self {
             Self::PendingRequestV2 => "multiplication or a statement with a value",
+            Self::LongCommands => "a command on very many elements",
+            Self::NodeEviction => "eviction among all keys of a node",
+            Self::CheckedLexBounds => "a checked range of names",
+            Self::PatchedLua => "a library with nested [[ or over 5000 branches",
         }
     }
 }

@@ -125,6 +125,11 @@ pub enum CommandError {
     /// `RESTORE` with an invalid counter of uses.
     #[error("ERR Invalid FREQ value, must be >= 0 and <= 255")]
     RestoreFrequency,
+    /// `RESTORE` with a payload of an unknown type. Our own text.
+    #[error(
+        "ERR RESTORE cannot read type {0} of RDB version {1}; it reads the types of Redis up to 8.8 and Valkey up to 9.1"
+    )]
+    RestoreType(u8, u16),
     /// A bit offset that is negative or not a number.
     #[error("ERR bit offset is not an integer or out of range")]
     BitOffset,

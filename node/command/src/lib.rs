@@ -55,15 +55,14 @@ pub use describe::write_query;
 pub use error::CommandError;
 pub use help::write_help;
 pub use hoard::LeaseCommand;
-pub use keys::{
-    CrossSlot, Keys, keys_of_read, keys_of_write, slot_of_keys, slot_of_read, slot_of_write,
-};
+pub use keys::{CrossSlot, slot_of_keys, slot_of_read, slot_of_write};
 pub use lookup::{resolve, resolve_name};
 pub use monitor::{MonitorHead, write_monitor_line};
 pub use parse::{BlockTimeout, first_stream_id_index, parse};
 pub use pubsub::{ChannelKind, PubSubQuery, TopicKind};
 pub use reply::{encode_error, encode_reply};
 pub use scatterhoard_store::Glob;
+pub use scatterhoard_store::{Keys, keys_of_read, keys_of_write};
 pub use server::{
     AclCommand, CommandFilter, CommandQuery, ConfigCommand, LatencyCommand, MemoryCommand,
     ServerCommand, SlowLogCommand,

@@ -1,7 +1,7 @@
 //! Encodes the store's replies and command errors in RESP.
 
 use scatterhoard_resp::{Double, Encoder, Protocol};
-use scatterhoard_store::Reply;
+use scatterhoard_store::{ListShape, PackedList, Reply};
 
 use crate::CommandError;
 
@@ -40,6 +40,7 @@ pub fn encode_reply(out: &mut Encoder<'_>, reply: &Reply<'_>) {
                 encode_items(out, pair);
             }
         }
+        Reply::Packed(list) => encode_packed(out, list),
         Reply::ByKey(items) => encode_by_key(out, items),
         Reply::Map(fields) => {
             out.map(fields.len());
@@ -58,6 +59,23 @@ pub fn encode_reply(out: &mut Encoder<'_>, reply: &Reply<'_>) {
         Reply::Bool(truth) => out.boolean(*truth),
         Reply::Error(error) => encode_text(out, &error.to_string()),
         Reply::ErrorText(text) => encode_text(out, text),
+    }
+}
+
+fn encode_packed(out: &mut Encoder<'_>, list: &PackedList) {
+    let count = list.items().len();
+    let has_pairs = list.shape() == ListShape::Pairs && out.protocol() == Protocol::Resp3;
+    match list.shape() {
+        ListShape::Pairs if has_pairs => out.array(count / 2),
+        ListShape::Tuple | ListShape::Pairs => out.array(count),
+        ListShape::Set => out.set(count),
+        ListShape::Entries => out.map(count / 2),
+    }
+    for (at, item) in list.items().enumerate() {
+        if has_pairs && at % 2 == 0 {
+            out.array(2);
+        }
+        encode_reply(out, &item);
     }
 }
 

@@ -67,8 +67,8 @@ impl Default for Engine {
 }
 
 impl Engine {
-    /// Checks and compiles a script. This cannot be stopped, and constants with equal hashes take quadratic
-    /// time, so a thread that must not block should compile only small sources.
+    /// Checks and compiles a script. This cannot be stopped, and constants that were chosen for equal hashes
+    /// take quadratic time, so a thread that must not block should compile only small sources.
     ///
     /// # Errors
     /// If the shebang or the syntax is wrong, or the source exceeds a limit.
@@ -198,7 +198,8 @@ impl Cache {
         let position = self.free_positions.pop().unwrap_or(self.positions.len() as i32 + 1);
         stack.set_item(programs, position);
         self.positions.put(id, position);
-        Ok(())
+        // An allocation may have aborted the run, and the next `Budget::start` would forget that.
+        Ok(stack.budget().check()?)
     }
 
     fn remove(&mut self, stack: &mut Stack<'_>, id: ScriptId) {

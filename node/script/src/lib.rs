@@ -14,6 +14,8 @@ mod arguments;
 mod budget;
 mod engine;
 mod from_resp;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod host;
 mod number;
 mod pattern;
@@ -28,4 +30,5 @@ pub use engine::{Engine, Invocation};
 pub use host::{Host, LogLevel};
 pub use program::{
     Flags, FunctionInfo, Library, LoadError, Program, SOURCE_BYTES_MAX, Script, ScriptId,
+    needs_patched_lua,
 };

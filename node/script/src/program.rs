@@ -4,8 +4,6 @@ use std::fmt;
 
 /// Bounds the time and memory of the parser, and keeps its counters from overflowing (CVE-2025-46819).
 pub const SOURCE_BYTES_MAX: usize = 1 << 20;
-/// The parser needs quadratic time for a chain of `and`, `or` or `elseif`.
-const BRANCH_WORDS_COUNT_MAX: usize = 5000;
 
 /// The SHA-1 of a source text. It is displayed in lowercase hexadecimal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -272,17 +270,28 @@ pub(crate) fn check_name(name: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
+/// Returns true if the Lua of release 0.1.0 may reject a source that is valid now: it has a limit for branches, and
+/// allows no `[[` in a long string or comment.
+#[must_use]
+pub fn needs_patched_lua(source: &[u8]) -> bool {
+    const BRANCH_WORDS_COUNT_MAX: usize = 5000;
+    let is_branch = |word: &&[u8]| matches!(*word, b"and" | b"or" | b"elseif" | b"break");
+    let words = source.split(|&byte| !is_word_byte(byte));
+    let mut opened_at = None;
+    let has_nested_brackets = source.windows(2).enumerate().any(|(at, pair)| match pair {
+        b"[[" => at >= *opened_at.get_or_insert(at) + 2,
+        b"]]" => {
+            opened_at = None;
+            false
+        }
+        _ => false,
+    });
+    has_nested_brackets || words.filter(is_branch).count() > BRANCH_WORDS_COUNT_MAX
+}
+
 pub(crate) fn check_limits(source: &[u8]) -> Result<(), String> {
     if source.len() > SOURCE_BYTES_MAX {
         return Err(format!("Script is larger than {SOURCE_BYTES_MAX} bytes"));
-    }
-    let words = source.split(|&byte| !is_word_byte(byte));
-    if words.filter(|&word| matches!(word, b"and" | b"or" | b"elseif" | b"break")).count()
-        > BRANCH_WORDS_COUNT_MAX
-    {
-        return Err(format!(
-            "Script has more than {BRANCH_WORDS_COUNT_MAX} of the words and, or, elseif, break"
-        ));
     }
     Ok(())
 }

@@ -68,6 +68,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
                 });
             }
         }
+        core.memory.check_limit();
         core.stats.sample();
         let _updates_the_peak = MemoryUsage::measure_counted(&core);
     }

@@ -21,6 +21,7 @@ use crate::control::metadata;
 use crate::control::recovery;
 use crate::control::recovery::{ballot, collect};
 use crate::invalidation::near_cache;
+use crate::partition::eviction::demand;
 use crate::peer::kind::RequestKind;
 use crate::pubsub;
 use crate::server::blocking;
@@ -108,7 +109,12 @@ impl PeerService {
             RequestKind::Blocking => blocking::handle_message(&core, from, &body, reply),
             RequestKind::Forward => forwarded::start(&core, from, body, reply),
             RequestKind::CancelForward => core.forwarded.cancel(from, body),
+            RequestKind::ContinueForward => core.continued.poll(from, body, reply),
             RequestKind::Receipts => respond(reply, forwarding::serve_receipts(&core, body)),
+            RequestKind::Evict => {
+                let handle = |request| encode(&demand::handle_request(&core, from, &request));
+                respond(reply, decode(kind, &body).map(handle));
+            }
             RequestKind::Keyspace => {
                 core.tasks.clone().spawn(keyspace::serve(core, body, reply));
             }

@@ -3,17 +3,19 @@
 //!
 //! Most writes are logged as they are: they have the same result when the entry is applied, because the state and
 //! the time are the same. A step has one slot, so a write to several slots is split, or logged as writes to single
-//! keys with the same effect, or as the new content of each changed key.
+//! keys with the same effect, or as the new content of each changed key. A large content is logged as its
+//! [derivation](Write::derived_image).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use scatterhoard_command::{CrossSlot, Split, keys_of_write, slot_of_write, split_write};
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
-    LogEntry, LoggedStep, MultiKeyWrite, Overlay, Receipt, ReplaceCause, Reply, Step, Store,
-    UnixMillis, Write, encode_flush, encode_receipt, encode_step, hyperloglog_add_work_bytes,
+    DetachedKeys, EntryVersion, LogEntry, LoggedStep, MultiKeyWrite, OpError, Overlay, Receipt,
+    ReplaceCause, Reply, Sort, SortPhase, Step, Store, UnixMillis, Write, encode_flush,
+    encode_receipt, encode_step, hyperloglog_add_work_bytes,
 };
 
 use super::weight;
@@ -30,6 +32,21 @@ const BYTES_PER_WEIGHT: usize = 4;
 /// Values below this size are covered by [`KEY_WEIGHT`].
 const SMALL_BYTES: usize = 4096;
 
+/// A larger collection is logged as its derivation.
+const IMAGE_BYTES_MAX: usize = 256 << 10;
+
+/// The same during a snapshot. To make or apply such an image takes a few milliseconds.
+const SNAPSHOT_IMAGE_BYTES_MAX: usize = 8 << 20;
+
+/// Reason why a write was not added to a draft, which must be rolled back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NotLogged {
+    /// The copies of its keys or its effects are too large.
+    TooLarge,
+    /// Its result can only be logged as a derivation, after the snapshots in progress.
+    DuringSnapshot,
+}
+
 /// A log entry under construction.
 pub(crate) struct Draft {
     store: Arc<Mutex<Store>>,
@@ -37,6 +54,9 @@ pub(crate) struct Draft {
     entry: Vec<u8>,
     steps_count: usize,
     weight: usize,
+    long_bytes: usize,
+    /// True while the leader sends a snapshot, whose receiver may lack the source of a derivation.
+    pub(super) is_sending_snapshot: bool,
 }
 
 /// The size of a draft. It also identifies a state to return to.
@@ -47,8 +67,10 @@ pub(crate) struct DraftSize {
     pub(crate) bytes: usize,
     /// The time to apply the entry, in addition to its length: see [`weight`].
     pub(crate) weight: usize,
-    /// Memory of the written values.
+    /// Memory of the written values, without `long_bytes`.
     pub(crate) copied_bytes: usize,
+    /// Memory that long writes have added. They count towards no limit, because replicas rehearse them.
+    pub(crate) long_bytes: usize,
 }
 
 impl Draft {
@@ -56,8 +78,16 @@ impl Draft {
     /// the next one that the store applies.
     pub(crate) fn new(store: Arc<Mutex<Store>>, entry: Vec<u8>) -> Self {
         let parsed = LogEntry::parse(&entry).expect("the proposer has encoded the header");
-        let overlay = Overlay::new(&store.lock(), parsed.timestamp());
-        let mut draft = Self { store, overlay, entry: Vec::new(), steps_count: 0, weight: 0 };
+        let overlay = Overlay::for_entry(&store.lock(), &parsed);
+        let mut draft = Self {
+            store,
+            overlay,
+            entry: Vec::new(),
+            steps_count: 0,
+            weight: 0,
+            long_bytes: 0,
+            is_sending_snapshot: false,
+        };
         for step in parsed.steps() {
             match step {
                 Ok(LoggedStep::Write(step)) => drop(draft.execute(&step.write, usize::MAX)),
@@ -80,13 +110,18 @@ impl Draft {
     }
 
     pub(crate) fn size(&self) -> DraftSize {
-        let (steps_count, weight) = (self.steps_count, self.weight);
+        let Self { steps_count, weight, long_bytes, .. } = *self;
         DraftSize {
             steps_count,
             bytes: self.entry.len(),
             weight,
-            copied_bytes: self.overlay.bytes(),
+            copied_bytes: self.copied_bytes(),
+            long_bytes,
         }
+    }
+
+    fn copied_bytes(&self) -> usize {
+        self.overlay.bytes().saturating_sub(self.long_bytes)
     }
 
     /// Discards the writes after the draft had this size.
@@ -94,7 +129,9 @@ impl Draft {
         if size != self.size() {
             let mut entry = std::mem::take(&mut self.entry);
             entry.truncate(size.bytes);
-            *self = Self { weight: size.weight, ..Self::new(Arc::clone(&self.store), entry) };
+            let (weight, is_sending_snapshot) = (size.weight, self.is_sending_snapshot);
+            *self =
+                Self { weight, is_sending_snapshot, ..Self::new(Arc::clone(&self.store), entry) };
         }
     }
 
@@ -103,22 +140,41 @@ impl Draft {
         read(&self.overlay, &mut self.store.lock())
     }
 
-    /// Adds a write that overlays [support](Overlay::supports), and returns its reply. `None`: the copies of its keys
-    /// or its effects are too large, and the draft must be rolled back.
+    /// Copies keys, and those that the patterns of a sort need. The store is locked only briefly at a time.
+    pub(crate) fn detach<'k>(
+        &self,
+        keys: impl Iterator<Item = &'k [u8]>,
+        sort: Option<&Sort<'_>>,
+    ) -> Result<DetachedKeys, OpError> {
+        let mut detached = self.view(|overlay, store| overlay.detach(store, keys));
+        let Some(sort) = sort else { return Ok(detached) };
+        for phase in [SortPhase::Weights, SortPhase::Outputs] {
+            let keys = detached.pattern_keys(sort, phase)?;
+            let mut keys = keys.iter().peekable();
+            while keys.peek().is_some() {
+                let store = self.store.lock();
+                self.overlay.detach_more(&store, &mut keys, &mut detached)?;
+                MutexGuard::unlock_fair(store);
+            }
+        }
+        Ok(detached)
+    }
+
+    /// Returns true if a write must not be added on the event loop.
+    pub(crate) fn is_long(&self, write: &Write<'_>) -> bool {
+        write.may_be_long() && self.overlay.is_long(&self.store.lock(), write)
+    }
+
+    /// Adds a write that overlays [support](Overlay::supports) and that has no patterns, and returns its reply.
     pub(crate) fn write(
         &mut self,
         write: &Write<'_>,
         copied_bytes_max: usize,
-    ) -> Option<Reply<'static>> {
-        if let Some((sort, to)) = write.sort_with_patterns().zip(keys_of_write(write).next()) {
-            return match self.view(|overlay, store| overlay.evaluate(store, sort)) {
-                Ok(list) => self.write(&list.store_to(to), copied_bytes_max),
-                Err(error) => Some(Reply::Error(error)),
-            };
-        }
+    ) -> Result<Reply<'static>, NotLogged> {
         let nonce = || self.store.lock().applied_index() << 24 ^ self.steps_count as u64;
         let write = write.clone().with_nonce(nonce);
-        let (index, reply) = (self.steps_count, self.execute(&write, copied_bytes_max)?);
+        let index = self.steps_count;
+        let reply = self.execute(&write, copied_bytes_max).ok_or(NotLogged::TooLarge)?;
         match split_write(write.clone()) {
             Ok(Split::Single { slot, op }) => self.log(slot, op),
             Ok(Split::Parts { parts, .. }) => {
@@ -130,18 +186,22 @@ impl Draft {
                 self.log_effects(&write, index, &reply)?;
             }
         }
-        Some(reply)
+        Ok(reply)
     }
 
-    /// Logs a write to several slots, which the overlay has executed as the step with this index. `None`: its effects
-    /// are too large.
-    fn log_effects(&mut self, write: &Write<'_>, index: usize, reply: &Reply<'_>) -> Option<()> {
+    /// Logs a write to several slots, which the overlay has executed as the step with this index.
+    fn log_effects(
+        &mut self,
+        write: &Write<'_>,
+        index: usize,
+        reply: &Reply<'_>,
+    ) -> Result<(), NotLogged> {
         let cause = match write {
             Write::MultiKey(op) if let Some(effects) = op.effects(reply) => {
                 for effect in effects {
                     self.log(slot_of_write(&effect).expect("an effect has one key"), effect);
                 }
-                return Some(());
+                return Ok(());
             }
             Write::MultiKey(MultiKeyWrite::Store { source, .. }) => {
                 ReplaceCause::Store { command: source.command() }
@@ -152,12 +212,29 @@ impl Draft {
             _ => ReplaceCause::Set,
         };
         let mut logged = BTreeSet::new();
+        let has_derivations = self.overlay.entry_version() == EntryVersion::V2;
+        if has_derivations
+            && let Some((key, image)) = write.derived_image()
+            && self.overlay.has_changed(key, index)
+        {
+            match (self.overlay.tree_bytes_of(key), self.is_sending_snapshot) {
+                (..=IMAGE_BYTES_MAX, _) | (..=SNAPSHOT_IMAGE_BYTES_MAX, true) => {}
+                (_, true) => return Err(NotLogged::DuringSnapshot),
+                (_, false) => {
+                    // Before the removal of its source.
+                    self.log(Slot::for_key(key), Write::Replace { key, image: &image, cause });
+                    logged.insert(key);
+                }
+            }
+        }
         for key in keys_of_write(write).filter(|&key| logged.insert(key)) {
-            if let Some(image) = self.overlay.image_after(key, index).ok()? {
+            if let Some(image) =
+                self.overlay.image_after(key, index).map_err(|_| NotLogged::TooLarge)?
+            {
                 self.log(Slot::for_key(key), Write::Replace { key, image: &image, cause });
             }
         }
-        Some(())
+        Ok(())
     }
 
     pub(super) fn add_receipt(&mut self, receipt: &Receipt<'_>) {
@@ -174,13 +251,22 @@ impl Draft {
     }
 
     fn execute(&mut self, write: &Write<'_>, copied_bytes_max: usize) -> Option<Reply<'static>> {
-        for key in keys_of_write(write) {
-            self.overlay.prepare(&self.store.lock(), key, write);
-            if self.overlay.bytes() > copied_bytes_max {
+        let derivation = write.derivation().expect("a draft has made the image");
+        let source = derivation.as_ref().unwrap_or(write);
+        for key in keys_of_write(source) {
+            self.overlay.prepare(&self.store.lock(), key, source);
+            if self.copied_bytes() > copied_bytes_max {
                 return None;
             }
         }
         let before = self.overlay.bytes();
+        let has_rehearsals = self.overlay.entry_version() == EntryVersion::V2;
+        if has_rehearsals && (self.is_long(source) || self.shares_tree(source)) {
+            let reply = self.overlay.write(write, self.steps_count);
+            // A write that shrinks a collection has copied nodes, too.
+            self.long_bytes += self.overlay.bytes().saturating_sub(before).max(1);
+            return Some(reply);
+        }
         let read_bytes = match write {
             Write::AddToHyperLogLog { key, .. } => {
                 hyperloglog_add_work_bytes(self.overlay.copied_bytes_of(key))
@@ -201,6 +287,11 @@ impl Draft {
         self.weight += (read_bytes + work_bytes + self.overlay.bytes().saturating_sub(before))
             / BYTES_PER_WEIGHT;
         Some(reply)
+    }
+
+    /// Returns true for the copy of a large collection, which takes neither time nor memory at first.
+    fn shares_tree(&self, write: &Write<'_>) -> bool {
+        matches!(write, Write::Copy { from, .. } if self.overlay.tree_bytes_of(from) > IMAGE_BYTES_MAX)
     }
 
     fn log(&mut self, slot: Slot, write: Write<'_>) {

@@ -13,6 +13,7 @@ use scatterhoard_store::Reply;
 use tokio::time::Instant;
 
 use super::draft::Draft;
+use super::long_work::LongWrites;
 
 /// Time that a job may use the thread of the proposer, which heartbeats share.
 pub(super) const INLINE_TIME: Duration = Duration::from_millis(5);
@@ -55,8 +56,9 @@ pub(crate) enum Progress {
 }
 
 /// State of a partition's background job, from its start until its entry has an outcome.
-#[derive(Default)]
 pub(crate) struct BackgroundJob {
+    /// The long commands of the job, and of log entries.
+    pub(super) long_writes: Arc<LongWrites>,
     /// True if `period` is set. Every write checks this.
     exists: AtomicBool,
     /// Its start, and the time until which the sessions of its entry wait.
@@ -69,6 +71,10 @@ pub(crate) struct BackgroundJob {
 pub(super) struct BackgroundGuard(Arc<BackgroundJob>);
 
 impl BackgroundJob {
+    pub(super) fn new(long_writes: Arc<LongWrites>) -> Self {
+        Self { long_writes, exists: false.into(), period: Mutex::default(), may_run: false.into() }
+    }
+
     /// Time since the start of the job, if there is one.
     pub(crate) fn elapsed(&self) -> Option<Duration> {
         if !self.exists.load(Ordering::Relaxed) {

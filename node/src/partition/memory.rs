@@ -1,8 +1,9 @@
 //! Memory limit (`maxmemory`): accounts for the memory of the replicas on this node.
 //!
 //! The limit applies to the whole node: a partition may use all memory that the others do not use. If it is
-//! exceeded, each partition has to shrink in proportion to its size. Only leaders evict, so every replica
-//! reports its excess to its leader with each append response ([`MemoryPressure`]).
+//! exceeded, each partition gets a share of the excess in proportion to its size. Only leaders evict, so every replica
+//! reports its share to its leader with each append response ([`MemoryPressure`]). [`super::eviction`] decides which
+//! keys are cold enough.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use scatterhoard_cluster::{MemoryAdvert, View};
 use scatterhoard_replication::MemoryPressure;
 use scatterhoard_ring::{ClusterMap, MemberState, NodeId};
 use scatterhoard_store::{PENDING_BUCKET_BYTES_MAX, Policy, Store};
+use tokio::sync::Notify;
 
 use crate::runtime_config::RuntimeConfig;
 
@@ -33,6 +35,8 @@ pub(crate) struct NodeMemory {
     volatile_count: AtomicU64,
     /// Replicas with expired or invalidated keys that are not freed yet.
     reclaiming_count: AtomicU64,
+    /// Wakes the task for eviction.
+    pub(super) over_limit: Notify,
 }
 
 /// Free memory of the members that do not evict keys to make room for a replica.
@@ -91,6 +95,22 @@ impl NodeMemory {
             pending_bytes: AtomicU64::new(0),
             volatile_count: AtomicU64::new(0),
             reclaiming_count: AtomicU64::new(0),
+            over_limit: Notify::new(),
+        }
+    }
+
+    /// Bytes by which this node exceeds its limit.
+    pub(super) fn excess_bytes(&self) -> u64 {
+        match self.settings.maxmemory() {
+            0 => 0,
+            limit => self.used_bytes().saturating_sub(limit),
+        }
+    }
+
+    /// Starts eviction if this node exceeds its limit.
+    pub(crate) fn check_limit(&self) {
+        if self.excess_bytes() > 0 {
+            self.over_limit.notify_one();
         }
     }
 
@@ -176,6 +196,7 @@ impl ReplicaMemory {
         update_with_total(&self.volatile_count, &self.memory.volatile_count, volatile_count as u64);
         let is_reclaiming = u64::from(store.may_reclaim());
         update_with_total(&self.reclaiming_count, &self.memory.reclaiming_count, is_reclaiming);
+        self.memory.check_limit();
     }
 
     /// The settings of the node.

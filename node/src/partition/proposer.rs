@@ -13,9 +13,10 @@ use futures_util::stream::{FuturesOrdered, StreamExt};
 use scatterhoard_cluster::prefault;
 use scatterhoard_replication::failpoints::{self, Failpoint, GroupIncarnation, TraceEvent};
 use scatterhoard_replication::{ApplyResult, ProposeError};
+use scatterhoard_ring::Feature;
 use scatterhoard_store::{
-    EvictionSlice, Policy, Receipt, Reply, Step, UnixMillis, Write, encode_header, encode_receipt,
-    encode_step,
+    EntryVersion, EvictionSlice, Policy, Receipt, Reply, Step, UnixMillis, Write, encode_header_of,
+    encode_receipt, encode_step,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -50,6 +51,9 @@ const EVICT_PAUSE: Duration = Duration::from_millis(2);
 /// An entry evicts at least 1.5 times the bytes that it writes, however small the keys are, up to this limit.
 /// So memory shrinks at any write rate.
 const EVICT_BYTES_MAX: u64 = 384 * 1024;
+
+/// Maximum time that writes wait for evictions in other partitions: far less than their timeout.
+const EVICT_WAIT_MAX: Duration = Duration::from_millis(250);
 
 /// An entry that is about to be proposed.
 #[derive(Default)]
@@ -92,11 +96,14 @@ pub(crate) async fn serve(
     let mut batches_count_before = 0;
     // True while memory exceeds its limit: then there are evictions to propose even without writes.
     let mut is_over_limit = false;
+    // Set while the writes wait for evictions.
+    let mut waiting_since: Option<Instant> = None;
     loop {
         if pending.is_empty() {
             partition.clock.release();
         }
-        let has_leftovers = !jobs.queue.is_empty() || !batches.is_empty();
+        let has_leftovers =
+            waiting_since.is_none() && (!jobs.queue.is_empty() || !batches.is_empty());
         tokio::select! {
             biased;
             () = &mut closed => break,
@@ -117,6 +124,14 @@ pub(crate) async fn serve(
             is_over_limit = false;
             continue;
         }
+        if partition.demands.must_wait()
+            && waiting_since.get_or_insert_with(Instant::now).elapsed() < EVICT_WAIT_MAX
+        {
+            propose(&core, &partition, (&mut Vec::new(), &mut Jobs::default()), &mut pending).await;
+            is_over_limit = true;
+            continue;
+        }
+        waiting_since = None;
         is_over_limit = propose(&core, &partition, (&mut batches, &mut jobs), &mut pending).await;
     }
     queue.close();
@@ -139,7 +154,7 @@ async fn propose(
     jobs.queue.extend(batches.extract_if(.., |batch| batch.is_job));
     // Only the first entry evicts. Keys are chosen from the current store, and an entry in progress might give
     // such a key a new value first.
-    let (mut entry, now) = begin_entry(partition);
+    let (mut entry, now) = begin_entry(core, partition);
     entry.evictions_count = append_evictions(core, partition, &mut entry.bytes, (now, added_bytes));
     let has_evicted = entry.evictions_count > 0;
     jobs.added_bytes =
@@ -170,7 +185,7 @@ async fn propose(
             return has_evicted;
         }
         tokio::task::yield_now().await;
-        (entry, _) = begin_entry(partition);
+        (entry, _) = begin_entry(core, partition);
     }
 }
 
@@ -237,9 +252,11 @@ pub(crate) async fn propose_time(partition: &Partition, deadline: Instant) {
 }
 
 /// An entry without steps, and its time. Reads use that time, too, until no entry is in progress.
-fn begin_entry(partition: &Partition) -> (NewEntry, UnixMillis) {
+fn begin_entry(core: &PartitionContext, partition: &Partition) -> (NewEntry, UnixMillis) {
     let (mut bytes, now) = (Vec::with_capacity(1024), partition.clock.hold(Instant::now()));
-    encode_header(&mut bytes, now);
+    let version =
+        if core.allows(Feature::LongCommands) { EntryVersion::V2 } else { EntryVersion::V1 };
+    encode_header_of(version, &mut bytes, now);
     (NewEntry { bytes, ..NewEntry::default() }, now)
 }
 
@@ -287,16 +304,29 @@ fn append_evictions(
 ) -> usize {
     let excess_bytes = partition.excess_bytes();
     let policy = core.settings.policy();
-    if excess_bytes == 0 || policy == Policy::NoEviction {
+    let ordered_count = partition.demands.ordered_count(&partition.store);
+    if excess_bytes == 0 && ordered_count == 0 || policy == Policy::NoEviction {
         return 0;
     }
-    let slice = EvictionSlice {
-        bytes: excess_bytes + EVICT_BYTES_MIN,
-        bytes_min: (added_bytes + added_bytes / 2).min(EVICT_BYTES_MAX),
-        keys_count_max: EVICT_KEYS_COUNT_MAX,
+    let score_min = match core.allows(Feature::NodeEviction) {
+        true => partition.demands.score_min(policy),
+        false => Some(0),
     };
-    let victims =
-        partition.store.lock().select_victims(policy, slice, &mut || core.rng.next_u64(), now);
+    let slice = match (score_min, excess_bytes, ordered_count) {
+        (Some(_), 1.., _) => EvictionSlice {
+            bytes: excess_bytes + EVICT_BYTES_MIN,
+            bytes_min: (added_bytes + added_bytes / 2).min(EVICT_BYTES_MAX),
+            keys_count_max: EVICT_KEYS_COUNT_MAX,
+        },
+        (_, _, 0) => return 0,
+        _ => {
+            let keys_count_max = ordered_count.min(EVICT_KEYS_COUNT_MAX);
+            EvictionSlice { bytes: u64::MAX, bytes_min: 0, keys_count_max }
+        }
+    };
+    let (store, random) = (partition.store.lock(), &mut || core.rng.next_u64());
+    let victims = store.select_cold_victims((policy, score_min.unwrap_or(0)), slice, random, now);
+    drop(store);
     if !victims.is_empty() {
         failpoints::emit(|| TraceEvent::Evicted { group: partition.group.spec().incarnation() });
     }

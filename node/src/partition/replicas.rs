@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
 use scatterhoard_replication::{ControllerStateMachine, RaftReplica, RaftTimers, ReplicaSpec};
 use scatterhoard_ring::{ClusterMap, Generation, GroupId, MemberState, PartitionId, ReplicaId};
-use scatterhoard_store::{Store, UnixMillis};
+use scatterhoard_store::{LogSwitch, Store, UnixMillis};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{error, info};
@@ -29,6 +29,9 @@ use crate::partition::state_machine::PartitionStateMachine;
 
 /// Interval between checks of the replicas that are no longer in the cluster map.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Items of a recovered store that are examined in one turn of the event loop: about a millisecond.
+const SWITCH_ITEMS_COUNT: usize = 4096;
 
 /// The replicas open on this node, including that of the controller.
 #[derive(Default)]
@@ -226,9 +229,12 @@ async fn take_store(core: &PartitionContext, local: &LocalReplica) -> Option<Sto
     // Moved out, not shared: users of the old replica must not access it any more.
     let value_bytes_max = map.settings.value_bytes_max as usize;
     let empty = Store::new(slots, map.settings.hash_seed, value_bytes_max);
-    let mut store = std::mem::replace(&mut *partition.store.lock(), empty);
-    store.begin_log();
-    Some(store)
+    let store = std::mem::replace(&mut *partition.store.lock(), empty);
+    let mut switch = LogSwitch::new(store);
+    while !switch.run_slice(SWITCH_ITEMS_COUNT) {
+        tokio::task::yield_now().await;
+    }
+    Some(switch.finish())
 }
 
 /// Closes a replica whose Raft group is lost, after all of its log was applied.
@@ -272,6 +278,7 @@ pub(crate) async fn open_partition(
         listener,
         memory,
         installed_index: 0.into(),
+        long_writes: Arc::default(),
         wait_queue: Mutex::default(),
     });
     let spec = spec_of(core, map, GroupId::Partition(id), generation, replica);

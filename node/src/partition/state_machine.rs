@@ -3,17 +3,21 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use scatterhoard_replication::{
     ApplyResult, Corrupt, MemoryPressure, MissingPart, SnapshotInstaller, StateMachine,
 };
 use scatterhoard_ring::PartitionId;
-use scatterhoard_store::{self as store, Reply, Store};
+use scatterhoard_store::{self as store, EventFilter, Rehearsal, Reply, Store};
 use tokio::time::Instant;
 
 use crate::clock::{PartitionClock, WallClock};
 use crate::partition::listener::{AppliedEntry, ReplicaListener};
+use crate::partition::long_work::{LongWrites, off_loop};
 use crate::partition::memory::ReplicaMemory;
+use crate::partition::received_snapshot::ReceivedSnapshot;
 use crate::partition::sweeper::Sweeper;
 use crate::partition::wait_queue::{Now, WaitQueue};
 use crate::pubsub::PubSub;
@@ -33,11 +37,26 @@ pub(crate) struct PartitionStateMachine {
     pub(crate) listener: Arc<dyn ReplicaListener>,
     pub(crate) memory: Arc<ReplicaMemory>,
     pub(crate) installed_index: AtomicU64,
+    pub(crate) long_writes: Arc<LongWrites>,
     /// Locked after the store.
     pub(crate) wait_queue: Mutex<WaitQueue>,
 }
 
 impl PartitionStateMachine {
+    /// Runs the rehearsal of an entry on another thread, and gives its result to the store.
+    pub(super) fn rehearse(&self, rehearsal: Rehearsal, entry: Bytes) -> BoxFuture<'static, ()> {
+        let (store, guard) = (Arc::clone(&self.store), self.long_writes.begin());
+        Box::pin(async move {
+            off_loop(move || {
+                let rehearsed = rehearsal.run(&entry);
+                let unused = store.lock().accept_rehearsed(rehearsed);
+                drop(unused);
+            })
+            .await;
+            drop(guard);
+        })
+    }
+
     /// Reports writes to active expiry, memory accounting, keyspace notifications and blocked clients.
     pub(super) fn finish_change(&self, store: &mut Store) {
         if store.may_reclaim() {
@@ -88,6 +107,18 @@ impl StateMachine for PartitionStateMachine {
         Ok(if needs_result { ApplyResult::new(replies) } else { ApplyResult::NONE })
     }
 
+    fn prepare(
+        &self,
+        index: u64,
+        payload: &Bytes,
+        needs_result: bool,
+    ) -> Option<BoxFuture<'static, ()>> {
+        let filter =
+            || if needs_result { self.pubsub.event_filter() } else { EventFilter::default() };
+        let rehearsal = self.store.lock().plan_rehearsal((index, payload), None, filter)?;
+        Some(self.rehearse(rehearsal, payload.clone()))
+    }
+
     fn on_leadership_gained(&self, term: u64) {
         // The previous leader's clock may have been ahead. It may have reported keys as expired without a log
         // entry; these keys must not reappear.
@@ -121,7 +152,7 @@ impl StateMachine for PartitionStateMachine {
             MissingPart::State => store::SnapshotInstall::default(),
             MissingPart::Entries => store::SnapshotInstall::entries_only(&self.store.lock()),
         };
-        Box::new(ReceivedSnapshot { state_machine: self, install })
+        Box::new(ReceivedSnapshot::new(self, install))
     }
 
     fn installed_index(&self) -> u64 {
@@ -134,45 +165,5 @@ impl StateMachine for PartitionStateMachine {
 
     fn bytes(&self) -> u64 {
         self.store.lock().bytes()
-    }
-}
-
-/// A snapshot that replaces the store slot by slot.
-struct ReceivedSnapshot {
-    state_machine: Arc<PartitionStateMachine>,
-    install: store::SnapshotInstall,
-}
-
-impl SnapshotInstaller for ReceivedSnapshot {
-    fn install_piece(&mut self, index: u64, piece: &[u8]) -> Result<(), Corrupt> {
-        let mut store = self.state_machine.store.lock();
-        let installed = store.install_piece(&mut self.install, index, piece);
-        let newest = index.max(self.install.newest_index());
-        self.state_machine.installed_index.fetch_max(newest, Ordering::Relaxed);
-        self.state_machine.memory.update(&store);
-        if store.may_reclaim() {
-            self.state_machine.sweeper.wake();
-        }
-        installed.map_err(|_| Corrupt("piece of a partition's snapshot"))
-    }
-
-    fn install_entry(&mut self, index: u64, payload: &[u8]) -> Result<(), Corrupt> {
-        let mut store = self.state_machine.store.lock();
-        let applied = store.install_entry(&mut self.install, index, payload);
-        self.state_machine.memory.update(&store);
-        applied.map_err(|_| Corrupt("entry of a partition's log"))
-    }
-
-    fn finish(self: Box<Self>, index: u64) {
-        let mut store = self.state_machine.store.lock();
-        store.finish_install(self.install, index);
-        self.state_machine.memory.update(&store);
-        // The clock has advanced: without this, newly expired keys would stay until the next entry.
-        if store.may_reclaim() {
-            self.state_machine.sweeper.wake();
-        }
-        drop(store);
-        self.state_machine.listener.snapshot_installed();
-        self.state_machine.stats.count_snapshot();
     }
 }

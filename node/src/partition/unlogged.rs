@@ -39,7 +39,8 @@ impl Partition {
         // The proposer holds the clock while it depends on the state, and only the proposer evicts.
         let needs_proposer = self.clock.is_held() || self.memory.pressure().excess_bytes > 0;
         // The proposer also limits the work between two turns of the event loop.
-        let is_long = write.needs_estimate() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
+        let is_long = write.has_many_arguments()
+            || write.needs_estimate() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
         if needs_proposer || is_long || !self.may_skip_log(&store) {
             return None;
         }
@@ -59,7 +60,7 @@ impl Partition {
         self.group.sole_after()?;
         let entry = LogEntry::parse(entry).ok().filter(|entry| !entry.needs_index())?;
         let mut store = self.store.lock();
-        self.may_skip_log(&store).then(|| {
+        (self.may_skip_log(&store) && !store.is_long_entry(&entry)).then(|| {
             let replies = self.change(&mut store, |store| store.apply_unlogged(&entry));
             replies.map_err(|_| WriteError::InDoubt)
         })

@@ -6,14 +6,19 @@
 //!
 //! A client renews its ticket regularly. That repairs lost messages, and removes the clients of failed nodes.
 
+mod holds;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use scatterhoard_ring::NodeId;
 use scatterhoard_store::{Awaited, Store, Supply, UnixMillis};
 use tokio::time::Instant;
 
+pub(crate) use self::holds::Hold;
+use self::holds::Holds;
 use super::Partition;
 
 /// Interval at which a blocked client renews its ticket.
@@ -64,6 +69,8 @@ pub(crate) struct Waiter {
     /// The start of its command. A new leader restores the order from it.
     pub(crate) since: Instant,
     pub(crate) keys: Vec<(Arc<[u8]>, Awaited)>,
+    /// The key to which it moves an element.
+    pub(crate) destination: Option<Arc<[u8]>>,
     /// Wakes the client. Returns false if it cannot be reached. Is called while the store is locked.
     pub(crate) wake: Box<dyn Fn() -> bool + Send>,
 }
@@ -96,6 +103,7 @@ pub(crate) struct AwaitedKeysCounts {
 pub(crate) struct WaitQueue {
     tickets: BTreeMap<WaiterId, Ticket>,
     lines: BTreeMap<Arc<[u8]>, BTreeMap<Awaited, Line>>,
+    holds: Holds,
     bytes: usize,
     /// Time of the next search for expired tickets.
     sweep_at: Option<Instant>,
@@ -110,7 +118,8 @@ impl Waiter {
                     if let Awaited::UndeliveredEntry(group) = awaited { group.len() } else { 0 };
                 key.len() + group_bytes + KEY_OVERHEAD_BYTES
             })
-            .sum()
+            .sum::<usize>()
+            + self.destination.as_ref().map_or(0, |key| key.len() + KEY_OVERHEAD_BYTES)
     }
 }
 
@@ -182,19 +191,25 @@ impl WaitQueue {
             if matches!(supply, Supply::Elements(0) | Supply::WrongType) {
                 continue;
             }
-            // Only a client that competes with the next ones keeps its ticket until its attempt.
-            let mut keeps_ticket = |id: &WaiterId| {
-                self.tickets.get_mut(id).is_some_and(|it| it.wake(now.instant))
-                    && supply != Supply::ForAll
-            };
-            let done: Vec<_> =
-                line.iter().take_while(|(_, id)| !keeps_ticket(id)).map(|&(_, id)| id).collect();
-            // They may have held up their other lines.
-            lines.extend(
-                done.into_iter()
-                    .filter_map(|id| self.remove(store, id))
-                    .flat_map(|waiter| waiter.keys),
-            );
+            // Only a client that competes with the next ones keeps its place until its attempt.
+            let mut done = Vec::new();
+            for (_, id) in line {
+                let Some(ticket) = self.tickets.get_mut(id) else { continue };
+                let is_woken = ticket.wake(now.instant, &mut self.holds);
+                if is_woken && supply != Supply::ForAll {
+                    break;
+                }
+                done.push((*id, is_woken));
+            }
+            for (id, is_woken) in done {
+                // It may have held up its other lines.
+                lines.extend(self.tickets[&id].waiter.keys.iter().cloned());
+                if is_woken {
+                    self.leave_lines(store, id);
+                } else {
+                    self.remove(store, id);
+                }
+            }
         }
     }
 
@@ -226,12 +241,23 @@ impl WaitQueue {
             let lines = self.lines.entry(Arc::clone(key)).or_default();
             lines.entry(awaited.clone()).or_default().insert((waiter.since, waiter.id));
         }
+        self.holds.add_waiter(waiter);
+        if ticket.is_woken {
+            self.holds.add_woken(waiter);
+        }
         self.tickets.insert(waiter.id, ticket);
     }
 
     fn remove(&mut self, store: &mut Store, id: WaiterId) -> Option<Waiter> {
+        self.leave_lines(store, id);
         let waiter = self.tickets.remove(&id)?.waiter;
         self.bytes -= waiter.bytes();
+        self.holds.remove(&waiter);
+        Some(waiter)
+    }
+
+    fn leave_lines(&mut self, store: &mut Store, id: WaiterId) {
+        let Some(Ticket { waiter, .. }) = self.tickets.get(&id) else { return };
         for (key, awaited) in &waiter.keys {
             let Some(lines) = self.lines.get_mut(key) else { continue };
             if lines
@@ -245,7 +271,6 @@ impl WaitQueue {
                 store.end_awaiting(key);
             }
         }
-        Some(waiter)
     }
 
     fn remove_expired(&mut self, store: &mut Store, now: Now) {
@@ -267,7 +292,10 @@ impl Partition {
             Some(self.now()).filter(|now| self.leads() && !self.has_lost_quorum(now.instant))?;
         let lease = self.lease(now.instant);
         let mut store = self.store.lock();
-        let turn = self.state_machine.wait_queue.lock().enter(&mut store, waiter, stage, now);
+        let mut queue = self.state_machine.wait_queue.lock();
+        let turn = queue.enter(&mut store, waiter, stage, now);
+        self.may_have_waiters.store(!queue.tickets.is_empty(), Ordering::Relaxed);
+        drop(queue);
         let is_sole = self.is_sole_replica(&store);
         drop(store);
         // A timeout reports that there is no element, so it must be a linearizable read. An attempt is one.
@@ -301,7 +329,7 @@ impl Partition {
 
 impl Ticket {
     /// Wakes the client, unless that was done before. Returns false if it has gone.
-    fn wake(&mut self, now: Instant) -> bool {
+    fn wake(&mut self, now: Instant, holds: &mut Holds) -> bool {
         if self.expires <= now {
             return false;
         }
@@ -309,6 +337,7 @@ impl Ticket {
             return true;
         }
         self.expires = now + TURN_TIME;
+        holds.add_woken(&self.waiter);
         (self.waiter.wake)()
     }
 }

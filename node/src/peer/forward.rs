@@ -4,7 +4,7 @@
 //! ```text
 //! request:  version u8, database u8, protocol u8 (2 or 3), remaining ms u32, fence, RESP requests
 //! fence:    time u64, nonce u64, count u16, (partition u16, generation u32, term u64)*
-//! response: (outcome u8, length u32, RESP reply)*
+//! response: (outcome u8, length u32, RESP reply)* | 4, if it continues
 //! cancel:   version u8, nonce u64
 //! ```
 
@@ -23,6 +23,9 @@ use crate::shared::Shared;
 
 /// Version of the forwarding messages.
 pub(crate) const VERSION: u8 = 4;
+
+/// The whole response to a request whose actual response has to be fetched.
+pub(crate) const CONTINUED: &[u8] = &[4];
 
 /// At this size, a peer gets the replies so far. Its remaining commands were not executed.
 pub(crate) const REPLIES_BYTES_MAX: usize = 4 << 20;
@@ -49,7 +52,7 @@ pub(crate) enum Outcome {
     NotDone,
     /// Cancelled at its deadline, before it was started. No effect, and it is not retried.
     Cancelled,
-    /// A write that a later leader does not have. It may be retried. If the retry is rejected, the outcome is unknown: a
+    /// A write that a later leader does not have. It may be retried. If the retry has no effect, the outcome is unknown: a
     /// recovery after quorum loss may use the log of the previous leader.
     NotCommitted,
     /// Unknown outcome.
@@ -127,7 +130,7 @@ pub(crate) enum ResponseDeadline {
     AfterScripts(Instant),
 }
 
-/// Sends commands to the node that leads their keys.
+/// Sends commands to the node that leads their keys. The future returns `None` for [`CONTINUED`].
 pub(crate) fn send(
     core: &Shared,
     (node, database): (NodeId, Database),
@@ -135,7 +138,7 @@ pub(crate) fn send(
     (count, requests): (usize, &[u8]),
     fence: &Fence,
     deadline: ResponseDeadline,
-) -> impl Future<Output = Replies> + Send + use<> {
+) -> impl Future<Output = Option<Replies>> + Send + use<> {
     let (deadline, respond_by, peers) = match deadline {
         ResponseDeadline::At(at) => (at, at, None),
         ResponseDeadline::AfterScripts(at) => (
@@ -161,15 +164,15 @@ pub(crate) fn send(
         )
     });
     async move {
-        let Some(call) = call else { return all_with(Outcome::NotDone, count) };
+        let Some(call) = call else { return Some(all_with(Outcome::NotDone, count)) };
         let response = tokio::select! {
             biased;
             response = call => response,
             () = wait_until_unresponsive(peers, node, deadline) => Err(RpcError::NoReply),
         };
-        match response {
-            Ok(mut response) => decode_replies(&mut response, count)
-                .unwrap_or_else(|| all_with(Outcome::InDoubt, count)),
+        Some(match response {
+            Ok(response) if response == CONTINUED => return None,
+            Ok(response) => replies_of(Some(response), count),
             Err(
                 RpcError::NotSent(_)
                 | RpcError::Refused(_)
@@ -178,8 +181,14 @@ pub(crate) fn send(
             Err(RpcError::NoReply | RpcError::DeadlineExceeded { sent: true }) => {
                 all_with(Outcome::InDoubt, count)
             }
-        }
+        })
     }
+}
+
+/// The replies in a response. If it is lost or malformed, all outcomes are unknown.
+pub(crate) fn replies_of(response: Option<Bytes>, count: usize) -> Replies {
+    let replies = response.and_then(|mut response| decode_replies(&mut response, count));
+    replies.unwrap_or_else(|| all_with(Outcome::InDoubt, count))
 }
 
 /// Asks a node to cancel the commands of a request that are still queued.

@@ -49,13 +49,17 @@ pub(crate) enum RequestKind {
     Receipts,
     /// Cancels the forwarded commands of a client that has gone, if they are still queued.
     CancelForward,
+    /// Requests the next piece of a late or large response to forwarded commands.
+    ContinueForward,
+    /// Requests evictions from the partitions that the target leads, and samples of their keys.
+    Evict = 33,
 }
 
 impl RequestKind {
-    /// Kinds of this crate are in `[FIRST, FIRST + 32)`.
+    /// Kinds of this crate are in `[FIRST, FIRST + 48)`.
     const FIRST: u8 = 0x20;
 
-    const ALL: [Self; 23] = [
+    const ALL: [Self; 25] = [
         Self::Discover,
         Self::Join,
         Self::Leave,
@@ -79,6 +83,8 @@ impl RequestKind {
         Self::Blocking,
         Self::Receipts,
         Self::CancelForward,
+        Self::ContinueForward,
+        Self::Evict,
     ];
 
     pub(crate) const fn number(self) -> u8 {
@@ -86,7 +92,7 @@ impl RequestKind {
     }
 
     pub(crate) fn from_number(number: u8) -> Option<Self> {
-        Self::ALL.get(usize::from(number.checked_sub(Self::FIRST)?)).copied()
+        Self::ALL.into_iter().find(|kind| kind.number() == number)
     }
 }
 

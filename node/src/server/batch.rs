@@ -7,6 +7,7 @@
 
 mod admission;
 mod execute;
+mod holds;
 mod near_reads;
 mod prefetch;
 mod remote;
@@ -27,14 +28,15 @@ use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
 use scatterhoard_store::{LeaseToken, Overlay, Read, UnixMillis};
 use tokio::time::{Instant, Sleep};
 
-pub(super) use self::admission::{needs_memory, rejection_reason, unavailability};
+pub(super) use self::admission::{needs_memory, rejection_reason, rewritten, unavailability};
+use self::holds::BatchHolds;
 pub(super) use self::near_reads::value_of;
 use self::near_reads::{NEAR_KEYS_COUNT_MAX, NearRead};
 pub(super) use self::remote::begin_near_write;
 use super::errors::{ErrorReply, put_error_reply};
 use super::forwarding::Pipeline;
 use super::plan::{Plan, plan};
-use super::reply_size::{reply_bytes, reply_bytes_max};
+use super::reply_size::reply_bytes_max;
 use crate::clock::WallClock as _;
 use crate::invalidation::near_cache::WriteBarrier;
 use crate::invalidation::tracking::{Requester, TrackingId};
@@ -181,6 +183,7 @@ pub(crate) struct Batch {
     read_work_bytes: usize,
     /// Memory to prepare for the next command, when the batch is finished.
     prefault_bytes: usize,
+    holds: BatchHolds,
     /// Calls of [`Self::add`] for the current command. The second one must not fail.
     attempts_count: u32,
     /// The deadline of the node that sent the commands, if it was a node.
@@ -222,6 +225,7 @@ impl Batch {
             writes_bytes: 0,
             read_work_bytes: 0,
             prefault_bytes: 0,
+            holds: BatchHolds::default(),
             attempts_count: 0,
             deadline: None,
             fence: None,
@@ -259,6 +263,7 @@ impl Batch {
         self.protocol = protocol;
         self.now = Instant::now();
         self.wall = self.core.wall.time_at(self.now);
+        self.holds.begin_batch();
     }
 
     /// Sets the tracking and near-cache options of the next commands. Initially, nothing is tracked.
@@ -287,7 +292,7 @@ impl Batch {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.parts.is_empty() && self.prefault_bytes == 0
+        self.parts.is_empty() && self.prefault_bytes == 0 && !self.holds.is_pending()
     }
 
     /// Returns true if the batch should be finished before more commands are added.
@@ -338,6 +343,9 @@ impl Batch {
         if self.forwarded.iter().any(|&(id, _)| id == partition.id) {
             // This node has just become the leader, but an earlier command is being forwarded to the previous
             // leader.
+            return Queued::FinishFirst;
+        }
+        if partition.may_have_waiters() && self.request_hold(partition, args, command) {
             return Queued::FinishFirst;
         }
         // A session has either steps or a job in the queue of a partition, because a job may overtake steps.
@@ -401,6 +409,9 @@ impl Batch {
         match command {
             Command::Read(read) => self.add_read(partition, slot, read, request),
             Command::Write(write) => {
+                let mut buffer = Vec::new();
+                let rewritten = rewritten(&self.core, write, &mut buffer);
+                let write = rewritten.as_ref().unwrap_or(write);
                 if let Some(error) = rejection_reason(&self.core, partition, write, self.now) {
                     self.put_ready(request, |out| put_error_reply(out, &error));
                 } else if let Some(reply) = self.write_unlogged(partition, slot, write) {
@@ -471,8 +482,12 @@ impl Batch {
             let ids = (partition.replica(), reader);
             self.core.tracking.register(ids, &store, (slot, read), time);
         }
-        let reply = partition.read(&store, (slot, read), time);
-        let bytes = reply_bytes(&reply);
+        let Some((reply, bytes)) = partition.try_read(&store, (slot, read), time) else {
+            // It is served alone, and ends the batch.
+            self.read_work_bytes = READ_WORK_BYTES_MAX;
+            self.postpone(partition.id, request);
+            return Queued::Added;
+        };
         let is_too_big = bytes > reply_bytes_max(&self.core, self.origin);
         if !is_too_big && self.request_prefault(bytes) {
             return Queued::FinishFirst;

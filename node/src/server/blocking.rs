@@ -9,7 +9,10 @@
 //!    wait gets a ticket, which it renews each second and at each new leader.
 //! 3. The store records writes to awaited keys. After such an entry, the queue wakes the first client of the key.
 //! 4. That client executes the pop, and gives up its ticket. This wakes the next one if elements are left.
+//! 5. Meanwhile, other commands for the key are [held](crate::partition::wait_queue::Hold), so that they find the state
+//!    after the pop, as in Redis.
 
+mod order;
 mod streams;
 mod ticket;
 
@@ -25,6 +28,7 @@ use scatterhoard_store::{
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+pub(super) use self::order::Order;
 pub(crate) use self::ticket::handle_message;
 use self::ticket::{Leader, Ticket};
 use super::clients::{Client, Signal};
@@ -40,6 +44,9 @@ const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Pause before the next request if the known leader has not accepted a ticket.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A client counts as blocked if the answer to its first request takes this long, as during a hold.
+const BLOCKED_AFTER: Duration = Duration::from_millis(50);
 
 /// A longer timeout is no limit: the clock could overflow.
 const TIMEOUT_MS_MAX: u64 = 1 << 40;
@@ -135,6 +142,11 @@ impl Blocking<'_> {
                 // The attempt redirects the client, or creates the database.
                 None => Some(Turn::Ready),
             };
+            if stage == Stage::First && since.elapsed() >= BLOCKED_AFTER {
+                // The session checks its connection, so that nothing is popped for a client that has gone meanwhile.
+                self.client.set_blocked(true);
+                tokio::task::yield_now().await;
+            }
             if turn.is_some() {
                 leader_seen = Instant::now();
             }
@@ -233,11 +245,16 @@ impl Blocking<'_> {
 
     /// Executes the command without blocking.
     async fn attempt(&self) -> Vec<u8> {
+        self.execute(self.args).await
+    }
+
+    /// Executes the command with these arguments, which differ at most in the timeout.
+    async fn execute(&self, args: Args<'_>) -> Vec<u8> {
         self.core.clients.wait_until_unpaused(&self.command).await;
         let executor = RetryingExecutor::new(&self.core, self.origin, self.protocol);
         let executor = executor.with_database(self.database).with_requester(self.requester);
         let mut reply = Vec::new();
-        executor.serve_command(self.args, self.command.clone(), &mut reply).await;
+        executor.serve_command(args, self.command.clone(), &mut reply).await;
         reply
     }
 

@@ -11,7 +11,9 @@ use tokio::time::Instant;
 use super::clients::{Client, Clients, TooMany};
 use super::errors::ErrorReply;
 use super::forwarded::ForwardedRequests;
+use super::forwarding::continued::ContinuedRequests;
 use super::functions::FunctionCache;
+use super::long_reads::LongReads;
 use super::long_runs::LongRuns;
 use super::scripts::ScriptCache;
 use crate::admin::cluster_view::endpoint_of;
@@ -28,6 +30,8 @@ pub(crate) struct ServerContext {
     pub(crate) scripts: ScriptCache,
     pub(crate) functions: FunctionCache,
     pub(crate) forwarded: ForwardedRequests,
+    pub(crate) continued: ContinuedRequests,
+    pub(super) long_reads: LongReads,
     pub(super) long_runs: LongRuns,
 }
 
@@ -54,6 +58,8 @@ impl ServerContext {
             clients,
             functions: FunctionCache::default(),
             forwarded: ForwardedRequests::default(),
+            continued: ContinuedRequests::default(),
+            long_reads: LongReads::default(),
             long_runs: LongRuns::default(),
         }
     }

@@ -4,6 +4,7 @@
 //! messages are kept until the entry with their effects is committed. An aborted request has no effect.
 
 mod commands;
+mod long_commands;
 mod script;
 mod transaction;
 
@@ -11,6 +12,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use scatterhoard_command::{
     AtomicCommand, ChannelKind, Command, CommandError, ProgramName, encode_error, parse,
 };
@@ -24,7 +26,7 @@ use super::batch::needs_memory;
 use super::buffer::BudgetShare;
 use super::context::ServerContext;
 use super::errors::{ErrorReply, put_error_reply};
-use super::reply_size::reply_bytes_max;
+use super::reply_size::evaluated_bytes_max;
 use super::retry::decoder;
 use crate::invalidation::tracking::{Requester, TrackingId};
 use crate::origin::Origin;
@@ -38,6 +40,9 @@ const JOB_BYTES_MAX: usize = 3 << 20;
 
 /// A background job starts no further request after this time, because other sessions wait.
 const JOB_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// Time that a transaction gets for long commands, in addition to `--script-timeout`. Other writes wait meanwhile.
+const LONG_TIME_MAX: Duration = Duration::from_mins(5);
 
 /// Maximum size of the effects of one request, in addition to one value.
 const EFFECTS_EXTRA_BYTES: usize = 8 << 20;
@@ -96,6 +101,14 @@ pub(super) fn submit(
 pub(super) fn encoded_reply<'r>(replies: &'r [Reply<'static>], index: usize) -> Option<&'r [u8]> {
     match replies.get(index)? {
         Reply::Bulk(encoded) => Some(encoded),
+        _ => unreachable!("a job returns bulk strings"),
+    }
+}
+
+/// As [`encoded_reply`], without a copy.
+pub(super) fn take_encoded_reply(replies: &mut [Reply<'static>], index: usize) -> Option<Bytes> {
+    match replies.get_mut(index)? {
+        Reply::Bulk(encoded) => Some(std::mem::take(encoded).into_owned().into()),
         _ => unreachable!("a job returns bulk strings"),
     }
 }
@@ -174,11 +187,11 @@ impl Job for Evaluation {
             }
             self.evaluated_bytes += request.bytes_consumed();
             self.replies.push(reply);
-            let DraftSize { bytes, weight, copied_bytes, .. } = draft.size();
+            let DraftSize { bytes, weight, copied_bytes, long_bytes, .. } = draft.size();
             if result.is_err()
                 || self.held_bytes.max(bytes) >= JOB_BYTES_MAX
                 || weight >= EFFECTS_WEIGHT_MAX / 4
-                || copied_bytes >= COPIES_EXTRA_BYTES
+                || copied_bytes + long_bytes >= COPIES_EXTRA_BYTES
                 || background_start.is_some_and(|start| start.elapsed() >= JOB_TIME_MAX)
             {
                 break;
@@ -252,6 +265,8 @@ struct Evaluator<'e> {
     term: u64,
     place: Place,
     deadline: Instant,
+    /// Time of the long commands so far.
+    long_time: Duration,
     value_bytes_max: usize,
     reply_bytes_max: usize,
     /// In the sharded database: the slot of the first key, which all others must share.
@@ -279,8 +294,9 @@ impl<'e> Evaluator<'e> {
             term,
             place,
             deadline,
+            long_time: Duration::ZERO,
             value_bytes_max: job.core.value_bytes_max(),
-            reply_bytes_max: reply_bytes_max(&job.core, job.caller.origin),
+            reply_bytes_max: evaluated_bytes_max(&job.core, job.caller.origin),
             slot: None,
             messages: Vec::new(),
             messages_bytes: 0,
@@ -358,7 +374,13 @@ impl<'e> Evaluator<'e> {
             Ok(Command::Atomic(AtomicCommand::Script(call))) => {
                 self.run_script(&call, protocol, out)
             }
-            Ok(command) => self.execute(&command, &mut Encoder::new(out, protocol)),
+            Ok(command) => {
+                // Outside of scripts, long commands do not count towards the timeout.
+                let long_time = self.long_time.min(LONG_TIME_MAX);
+                let result = self.execute(&command, &mut Encoder::new(out, protocol));
+                self.deadline += self.long_time.min(LONG_TIME_MAX) - long_time;
+                result
+            }
             Err(error) => {
                 encode_error(&mut Encoder::new(out, protocol), &error);
                 Ok(())

@@ -1,21 +1,29 @@
 //! Executes the commands that other nodes forward to this one (the other side is [`crate::peer::forward`]).
 
 use std::collections::BTreeMap;
+use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
 use scatterhoard_cluster::Responder;
 use scatterhoard_resp::{Decoded, Decoder, Limits, Protocol};
-use scatterhoard_ring::{Database, NodeId};
+use scatterhoard_ring::{Database, Feature, NodeId};
 use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until};
 
 use super::batch::{Batch, Queued};
+use super::forwarding::continued;
 use crate::origin::Origin;
 use crate::peer::forward::{
     Fence, Outcome, REPLIES_BYTES_MAX, VERSION, deadline_after, decode_protocol,
 };
 use crate::server::context::ServerContext;
+
+/// A response with a larger reply is sent in pieces.
+const LARGE_REPLY_BYTES: usize = 8 << 20;
 
 /// The requests in progress, by their sender and nonce. Removing one cancels it.
 #[derive(Default)]
@@ -57,19 +65,54 @@ pub(crate) fn start(
         let mut batch = Batch::new(&core, Origin::Peer);
         batch.set_forwarded(fence, deadline);
         batch.select(database);
+        let execution = execute(&core, batch, (protocol, deadline), &body);
+        // Between the deadline of the commands and that of the sender.
+        let respond_by = deadline + Duration::from_millis((remaining_ms / 16).into());
         tokio::select! {
             biased;
             _ = cancelled => {}
-            response = execute(&core, batch, protocol, &body) => {
+            () = respond(&core, (key, responder), execution, respond_by) => {
                 core.forwarded.0.lock().remove(&key);
-                responder.send(response);
             }
         }
     });
 }
 
-/// Executes the requests in order, and returns the response.
-async fn execute(core: &ServerContext, mut batch: Batch, protocol: Protocol, body: &[u8]) -> Bytes {
+/// Sends the parts of a response as one message, unless they are late or too large.
+async fn respond(
+    core: &ServerContext,
+    (key, responder): ((NodeId, u64), Responder),
+    execution: impl Future<Output = Vec<Bytes>>,
+    respond_by: Instant,
+) {
+    let mut execution = pin!(execution);
+    let is_late = async {
+        sleep_until(respond_by).await;
+        if !core.allows(Feature::LongCommands) {
+            std::future::pending().await
+        }
+    };
+    let mut parts = tokio::select! {
+        biased;
+        parts = &mut execution => parts,
+        () = is_late => return Box::pin(continued::serve(core, (key, responder), execution)).await,
+    };
+    if parts.len() == 1 {
+        responder.send(parts.remove(0));
+    } else if core.allows(Feature::LongCommands) {
+        Box::pin(continued::serve(core, (key, responder), std::future::ready(parts))).await;
+    } else {
+        responder.send(parts.concat().into());
+    }
+}
+
+/// Executes the requests in order, and returns the parts of the response: one, unless it has a large reply.
+async fn execute(
+    core: &ServerContext,
+    mut batch: Batch,
+    (protocol, deadline): (Protocol, Instant),
+    body: &[u8],
+) -> Vec<Bytes> {
     // No limit here: the size of the message was limited already.
     let mut decoder = Decoder::new(Limits {
         // The payload of `RESTORE` is a little longer than its value.
@@ -87,7 +130,7 @@ async fn execute(core: &ServerContext, mut batch: Batch, protocol: Protocol, bod
         let Ok(command) = scatterhoard_command::parse(args, batch.wall()) else { break };
         if let Queued::FinishFirst = batch.add(args, &command, range.clone()) {
             replies.finish(&mut batch, body, protocol).await;
-            if replies.must_stop() {
+            if replies.must_stop(deadline) {
                 break;
             }
             // An empty batch accepts every command that this node can execute.
@@ -97,26 +140,36 @@ async fn execute(core: &ServerContext, mut batch: Batch, protocol: Protocol, bod
         }
         if batch.is_full() {
             replies.finish(&mut batch, body, protocol).await;
-            if replies.must_stop() {
+            if replies.must_stop(deadline) {
                 break;
             }
         }
     }
     replies.finish(&mut batch, body, protocol).await;
-    replies.bytes.freeze()
+    replies.parts.push(replies.bytes.freeze());
+    replies.parts
 }
 
 #[derive(Default)]
 struct ForwardedReplies {
+    /// The response up to the end of the last large reply, which is not copied.
+    parts: Vec<Bytes>,
+    /// The rest of the response.
     bytes: BytesMut,
     /// True if a command was not executed. Then no later command may be executed, to keep the order.
     refused: bool,
+    /// True if a command has no reply.
+    has_failed: bool,
 }
 
 impl ForwardedReplies {
-    /// Returns true if no more commands may be executed, because of the order or of the size of the response.
-    fn must_stop(&self) -> bool {
-        self.refused || self.bytes.len() >= REPLIES_BYTES_MAX
+    /// Returns true if no more commands may be executed, because of the order or of the size of the response. After a
+    /// long command, the sender retries the others with a new deadline.
+    fn must_stop(&self, deadline: Instant) -> bool {
+        self.refused
+            || self.bytes.len() >= REPLIES_BYTES_MAX
+            || !self.parts.is_empty()
+            || !self.has_failed && Instant::now() >= deadline
     }
 
     async fn finish(&mut self, batch: &mut Batch, buffer: &[u8], protocol: Protocol) {
@@ -124,9 +177,10 @@ impl ForwardedReplies {
         batch
             .finish(buffer, &mut replies, |outcome, length| outcomes.push((outcome, length)))
             .await;
-        let mut start = 0;
+        let mut replies = Bytes::from(replies);
         for (outcome, length) in outcomes {
             self.refused |= matches!(outcome, Outcome::NotDone);
+            self.has_failed |= outcome != Outcome::Done;
             self.bytes.put_u8(match outcome {
                 Outcome::Done => 0,
                 Outcome::NotDone => 1,
@@ -134,8 +188,12 @@ impl ForwardedReplies {
                 Outcome::Cancelled => 3,
             });
             self.bytes.put_u32(u32::try_from(length).expect("replies are limited below 4 GiB"));
-            self.bytes.put_slice(&replies[start..start + length]);
-            start += length;
+            if length > LARGE_REPLY_BYTES {
+                self.parts.extend([self.bytes.split().freeze(), replies.split_to(length)]);
+            } else {
+                self.bytes.put_slice(&replies[..length]);
+                replies.advance(length);
+            }
         }
         batch.begin(protocol);
     }

@@ -6,6 +6,7 @@
 //! has no effect and may be retried, unless it has discarded the receipt. Without an answer by the deadline, the
 //! outcome remains unknown.
 
+pub(super) mod continued;
 mod receipts;
 
 use std::collections::BTreeSet;
@@ -64,6 +65,13 @@ pub(super) fn send(
     });
     async move {
         let Some((mut request, response)) = sent else { return all_with(Outcome::NotDone, count) };
+        let response = async {
+            if let Some(replies) = response.await {
+                return replies;
+            }
+            let fetch = continued::fetch(&request.core, node, request.fence.request.nonce);
+            forward::replies_of(Box::pin(fetch).await, count)
+        };
         let mut from_successors = Replies::new();
         let successors_know_all = async {
             sleep(CHECK_INTERVAL).await;
@@ -204,12 +212,6 @@ fn keep_order(commands: &[(PartitionId, Effect)], replies: &mut Replies) {
             };
         }
     }
-}
-
-/// Returns true if a reply reports that a write was not logged.
-pub(super) fn is_rejection(reply: &[u8]) -> bool {
-    let codes = ["-CLUSTERDOWN", "-NOREPLICAS", "-OOM", "-BUSY ", "-EXECABORT", "-UPGRADE"];
-    codes.iter().any(|code| reply.starts_with(code.as_bytes()))
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use scatterhoard_command::{CommandError, FunctionCommand, LoadPolicy, encode_error};
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::{ClusterMap, Epoch, Libraries};
-use scatterhoard_script::Library;
+use scatterhoard_ring::{ClusterMap, Epoch, Feature, Libraries};
+use scatterhoard_script::{Library, needs_patched_lua};
 use scatterhoard_store::dump::{dump_functions, restore_functions};
 use tokio::time::Instant;
 
@@ -170,6 +170,10 @@ async fn load_all(
         return Err(FunctionError::Cluster(ErrorReply::OutOfMemory));
     }
     check_size(&sources)?;
+    // A node that cannot compile a library would remove it with its next change.
+    if !core.allows(Feature::PatchedLua) && sources.iter().any(|it| needs_patched_lua(it)) {
+        return Err(FunctionError::Cluster(ErrorReply::NeedsUpgrade(Feature::PatchedLua)));
+    }
     core.scripts
         .compile_in_background(move || sources.iter().map(|source| load(source)).collect())
         .await

@@ -1,6 +1,8 @@
 //! Size limits of replies. A request of a few bytes can contain the same key of a large value a thousand
 //! times, so the size of a reply is measured before its values are copied.
 
+use scatterhoard_ring::Feature;
+use scatterhoard_store::LONG_REPLY_BYTES_MAX;
 pub(super) use scatterhoard_store::reply_bytes;
 
 use crate::origin::Origin;
@@ -24,6 +26,19 @@ pub(super) fn reply_bytes_max(core: &ServerContext, origin: Origin) -> usize {
         Origin::Cluster | Origin::AnyKey => REPLY_BYTES_MAX,
         Origin::Peer => (core.value_bytes_max() + PEER_REPLY_EXTRA_BYTES).min(REPLY_BYTES_MAX),
     }
+}
+
+/// Maximum size of the reply to one long read on this port.
+pub(super) fn long_reply_bytes_max(core: &ServerContext, origin: Origin) -> usize {
+    match origin {
+        Origin::Peer if !core.allows(Feature::LongCommands) => reply_bytes_max(core, origin),
+        Origin::Cluster | Origin::AnyKey | Origin::Peer => LONG_REPLY_BYTES_MAX,
+    }
+}
+
+/// Maximum size of the reply to a script or a transaction on this port.
+pub(super) fn evaluated_bytes_max(core: &ServerContext, origin: Origin) -> usize {
+    long_reply_bytes_max(core, origin).min(REPLY_BYTES_MAX)
 }
 
 #[cfg(test)]

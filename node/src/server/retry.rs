@@ -4,7 +4,9 @@
 
 mod evaluated;
 mod near_mget;
+mod reads;
 mod split;
+mod uncommitted;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -12,18 +14,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use scatterhoard_command::{Command, encode_reply};
-use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
+use scatterhoard_command::Command;
 use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
 use scatterhoard_store::{LeaseToken, LookupMode, Read, Reply, Write, encode_step};
 use tokio::time::Instant;
 
+use self::reads::LocalRead;
 use self::split::command_words;
-use super::batch::{Effect, begin_near_write, register_lease, rejection_reason};
+use super::batch::{Effect, begin_near_write, register_lease, rejection_reason, rewritten};
+use super::blocking::Order;
 use super::buffer::BudgetShare;
 use super::errors::{ErrorReply, put_error_reply};
 use super::forwarding::{self, Pipeline};
+use super::long_replies;
 use super::plan::{Plan, plan};
 use super::reply_size::{reply_bytes, reply_bytes_max};
 use crate::clock::WallClock as _;
@@ -69,6 +73,8 @@ pub(crate) struct RetryingExecutor {
     /// A command of a peer was not executed. Later ones must not be executed either, because they would
     /// overtake it.
     has_rejected: AtomicBool,
+    /// True if the first attempt of the current command was [`Outcome::NotCommitted`].
+    pub(super) may_be_logged: bool,
 }
 
 /// A decoder for requests that were decoded before.
@@ -88,7 +94,15 @@ enum Op<'a> {
     Evaluated(Args<'a>, Command<'a>),
 }
 
-impl Op<'_> {
+impl<'a> Op<'a> {
+    fn command(&self) -> Command<'a> {
+        match self {
+            Self::Read(read) => Command::Read(read.clone()),
+            Self::Write(write) => Command::Write(write.clone()),
+            Self::Evaluated(_, command) => command.clone(),
+        }
+    }
+
     fn effect(&self) -> Effect {
         match self {
             Self::Read(_) => Effect::Reads,
@@ -141,6 +155,7 @@ impl RetryingExecutor {
             held_bytes: AtomicUsize::new(0),
             share: Mutex::new(BudgetShare::new(&core.clients.buffers)),
             has_rejected: AtomicBool::new(false),
+            may_be_logged: false,
         }
     }
 
@@ -242,7 +257,7 @@ impl RetryingExecutor {
         out: &mut Vec<u8>,
     ) -> Outcome {
         if self.origin == Origin::AnyKey && !self.wait_for_map().await {
-            return self.put_outcome(OpOutcome::Refused(ErrorReply::ClusterDown), out);
+            return self.put_outcome(OpOutcome::Refused(ErrorReply::ClusterDown), out).await;
         }
         let Some(plan) = plan(&command, self.database()) else { return Outcome::NotDone };
         let op = match (command, plan) {
@@ -256,7 +271,7 @@ impl RetryingExecutor {
         };
         let served = match (plan, self.origin) {
             (Plan::Direct(slot) | Plan::Evaluated(slot), Origin::Peer) => {
-                return self.serve_peer(slot, &op, out).await;
+                return self.serve_peer(slot, (&op, args), out).await;
             }
             (Plan::Direct(slot) | Plan::Evaluated(slot), _) => {
                 self.serve_one(slot, &op, Some(args)).await
@@ -268,7 +283,7 @@ impl RetryingExecutor {
             (Plan::CrossSlot, Origin::AnyKey) => self.serve_split(op).await,
             (Plan::CrossSlot, Origin::Cluster) => OpOutcome::Refused(ErrorReply::CrossSlot),
         };
-        self.put_outcome(served, out)
+        self.put_outcome(served, out).await
     }
 
     /// Waits for the first cluster map, which determines database 0. Returns false after the timeout.
@@ -280,7 +295,12 @@ impl RetryingExecutor {
 
     /// Serves a peer's command once, if this node leads the slot. There are no retries here, because the
     /// sender knows the route better and retries itself.
-    async fn serve_peer(&self, slot: Slot, op: &Op<'_>, out: &mut Vec<u8>) -> Outcome {
+    async fn serve_peer(
+        &self,
+        slot: Slot,
+        (op, args): (&Op<'_>, Args<'_>),
+        out: &mut Vec<u8>,
+    ) -> Outcome {
         let now = Instant::now();
         if !self.has_rejected.load(Ordering::Relaxed)
             && self.deadline.is_some_and(|deadline| now >= deadline)
@@ -291,7 +311,7 @@ impl RetryingExecutor {
         let is_full = self.held_bytes.load(Ordering::Relaxed) >= REPLIES_BYTES_MAX;
         let served = match self.core.route(self.locate(slot)) {
             Route::Local(partition) if !is_late && !is_full => {
-                self.serve_local(&partition, slot, op).await
+                self.serve_local(&partition, slot, op, Some(args)).await
             }
             Route::Local(_)
             | Route::Remote { .. }
@@ -302,7 +322,7 @@ impl RetryingExecutor {
         match served {
             Some(OpOutcome::Refused(ErrorReply::InDoubt)) => Outcome::InDoubt,
             Some(OpOutcome::Cancelled) => Outcome::Cancelled,
-            Some(served) => self.put_outcome(served, out),
+            Some(served) => self.put_outcome(served, out).await,
             None => self.reject_remaining(),
         }
     }
@@ -318,32 +338,30 @@ impl RetryingExecutor {
         let lookup = Op::Read(Read::Lookup { key, mode: LookupMode::Wait });
         let start = out.len();
         let served = self.serve_one(slot, &lookup, None).await;
-        let _done = self.put_outcome(served, out);
+        let _done = self.put_outcome(served, out).await;
         let left = out[start..].strip_prefix(WAIT_REPLY)?.strip_suffix(b"\r\n")?;
         str::from_utf8(left).ok()?.parse().ok().map(Duration::from_millis)
     }
 
-    fn put_outcome(&self, served: OpOutcome, out: &mut Vec<u8>) -> Outcome {
-        let mut encoder = Encoder::new(out, self.protocol);
+    async fn put_outcome(&self, served: OpOutcome, out: &mut Vec<u8>) -> Outcome {
+        let mut put_error = |error| put_error_reply(&mut Encoder::new(out, self.protocol), &error);
         match served {
-            OpOutcome::Reply(reply) => encode_reply(&mut encoder, &reply),
-            OpOutcome::Encoded(bytes) => out.extend_from_slice(&bytes),
-            OpOutcome::Refused(error) => put_error_reply(&mut encoder, &error),
-            OpOutcome::Cancelled => put_error_reply(&mut encoder, &ErrorReply::ClusterDown),
+            OpOutcome::Refused(error) => put_error(error),
+            OpOutcome::Cancelled => put_error(ErrorReply::ClusterDown),
+            OpOutcome::Reply(reply) => long_replies::encode(out, self.protocol, reply).await,
+            OpOutcome::Encoded(bytes) => long_replies::append(out, bytes).await,
         }
         Outcome::Done
     }
 
     /// Serves an operation on one slot. `args` is the whole request, if it contains only this operation.
     async fn serve_one(&self, slot: Slot, op: &Op<'_>, args: Option<Args<'_>>) -> OpOutcome {
-        let mut may_be_logged = false;
+        let mut may_be_logged = self.may_be_logged;
         let served = self.attempt_until_served((slot, op, args), &mut may_be_logged).await;
-        let is_rejected = match &served {
-            OpOutcome::Reply(_) => false,
-            OpOutcome::Encoded(reply) => forwarding::is_rejection(reply),
-            OpOutcome::Refused(_) | OpOutcome::Cancelled => true,
-        };
-        if may_be_logged && is_rejected { OpOutcome::Refused(ErrorReply::InDoubt) } else { served }
+        if may_be_logged && uncommitted::denies_effect(op, &served) {
+            return OpOutcome::Refused(ErrorReply::InDoubt);
+        }
+        served
     }
 
     /// Sets `may_be_logged` after an attempt that is [`Outcome::NotCommitted`].
@@ -363,7 +381,7 @@ impl RetryingExecutor {
                 Origin::AnyKey | Origin::Peer => self.core.route_to_forward(self.locate(slot)),
             };
             let result = match route {
-                Route::Local(partition) => self.serve_local(&partition, slot, op).await,
+                Route::Local(partition) => self.serve_local(&partition, slot, op, args).await,
                 Route::Remote { node, .. } => match self.origin {
                     Origin::Cluster => Some(OpOutcome::Refused(self.core.moved(slot, node))),
                     Origin::AnyKey | Origin::Peer => {
@@ -410,30 +428,22 @@ impl RetryingExecutor {
         partition: &Arc<Partition>,
         slot: Slot,
         op: &Op<'_>,
+        args: Option<Args<'_>>,
     ) -> Option<OpOutcome> {
+        if partition.may_have_waiters() {
+            let Order { hold, .. } = Order::of(partition, args, &op.command());
+            Box::pin(partition.hold_if_needed(&hold, self.deadline)).await;
+        }
         match op {
-            Op::Read(read) => {
-                let (now, incarnation) = (Instant::now(), partition.group.spec().incarnation());
-                if let Some(lease) = partition.lease(now) {
-                    let served = self.read_now(partition, slot, read);
-                    failpoints::failpoint(Failpoint::AfterRead).await;
-                    if partition.group.is_lease_valid(lease, Instant::now()) {
-                        failpoints::emit(|| TraceEvent::ServedRead {
-                            group: incarnation,
-                            by_lease: true,
-                        });
-                        return Some(self.count_held(served));
-                    }
-                    failpoints::emit(|| TraceEvent::LeaseLost { group: incarnation });
-                    self.core.stats.count_lost_lease();
+            Op::Read(read) => match (self.read_locally(partition, (slot, read)).await?, args) {
+                (LocalRead::Served(served), _) => Some(self.count_held(served)),
+                // Only a job sees the keys of the patterns at one time.
+                (LocalRead::Long(_), Some(args)) if read.sort_with_patterns().is_some() => {
+                    self.evaluate_locally(partition, op, args).await
                 }
-                let deadline = (now + LEADER_TIMEOUT).min(self.start_deadline);
-                partition.read_index(deadline).await.ok()?;
-                self.core.stats.count_confirmed_read();
-                failpoints::failpoint(Failpoint::AfterReadIndex).await;
-                failpoints::emit(|| TraceEvent::ServedRead { group: incarnation, by_lease: false });
-                Some(self.count_held(self.read_now(partition, slot, read)))
-            }
+                (LocalRead::Long(keys), Some(args)) => Some(self.read_long(*keys, args).await),
+                (LocalRead::Long(_), None) => unreachable!("only strings are read in parts"),
+            },
             Op::Write(write) => {
                 if let (Some(reader), Write::AcquireLease { key, mode, .. }) =
                     (self.requester.reader, write)
@@ -448,7 +458,9 @@ impl RetryingExecutor {
                 if !self.has_room(0) {
                     return Some(OpOutcome::Refused(ErrorReply::ReplyTooBig));
                 }
-                let mut steps = Vec::with_capacity(256);
+                let (mut steps, mut buffer) = (Vec::with_capacity(256), Vec::new());
+                let rewritten = rewritten(&self.core, write, &mut buffer);
+                let write = rewritten.as_ref().unwrap_or(write);
                 encode_step(&mut steps, &partition.step(slot, write));
                 let forwarded = self.forwarded_write(partition);
                 let source = Source { writer: self.requester.writer, forwarded };
@@ -464,24 +476,6 @@ impl RetryingExecutor {
             }
             Op::Evaluated(args, _) => self.evaluate_locally(partition, op, *args).await,
         }
-    }
-
-    fn read_now(&self, partition: &Partition, slot: Slot, read: &Read<'_>) -> OpOutcome {
-        let time = partition.time(Instant::now());
-        let store = partition.store.lock();
-        if let Some(reader) = self.requester.reader {
-            let reader_ids = (partition.replica(), reader);
-            self.core.tracking.register(reader_ids, &store, (slot, read), time);
-        }
-        let reply = partition.read(&store, (slot, read), time);
-        if !matches!(read, Read::Pending { .. }) {
-            self.core.stats.count_hits(&reply);
-        }
-        // Measured before the value is copied, so that one request cannot use all memory.
-        if !self.has_room(reply_bytes(&reply)) {
-            return OpOutcome::Refused(ErrorReply::ReplyTooBig);
-        }
-        OpOutcome::Reply(reply.into_owned())
     }
 
     fn count_held(&self, served: OpOutcome) -> OpOutcome {
@@ -523,7 +517,8 @@ impl RetryingExecutor {
         }
         match replies.pop() {
             Some((Outcome::Done, reply)) => {
-                let too_big = !self.has_room(reply.len());
+                // The leader has limited the size of a whole reply.
+                let too_big = !self.has_room(if args.is_some() { 0 } else { reply.len() });
                 self.add_held_bytes(reply.len());
                 Some(match op {
                     Op::Read(_) if too_big => OpOutcome::Refused(ErrorReply::ReplyTooBig),

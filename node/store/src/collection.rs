@@ -3,21 +3,26 @@
 //! Every collection is a sequence of records, and every change replaces a range of them. So accounting, snapshots
 //! and deferred freeing do not depend on the type. A small collection is packed into its item; a large one is a
 //! [`Tree`](tree::Tree). The limits between the two are the defaults of Redis, and *must* be equal on all replicas.
+//! Snapshots have the [`plain`] form of both.
 
 mod combine;
 pub(crate) mod cost;
 mod cursor;
 pub(crate) mod editor;
+mod element;
 pub(crate) mod geo;
 mod hash;
+mod integer_set;
 mod keys;
+mod lex;
 mod list;
 mod map;
 mod multi_key;
 pub(crate) mod op;
+pub(crate) mod plain;
 pub(crate) mod rdb;
 pub(crate) mod records;
-mod replies;
+pub(crate) mod replies;
 mod select;
 pub(crate) mod sequence;
 mod set;
@@ -33,10 +38,6 @@ use crate::item::{Item, ValueKind, prefetch_all};
 use crate::read::Reader;
 use crate::write::{Outcome, Writer};
 use crate::{OpError, Reply, ValueType};
-
-/// Maximum number of elements that one operation combines, or removes one by one. That takes up to half a second, in
-/// which the node does nothing else. The text of [`OpError::TooManyElements`] has this number.
-const CHANGED_ELEMENTS_MAX: usize = 1_000_000;
 
 /// Read access to a collection. It is empty if the key does not exist.
 #[derive(Clone, Copy)]
@@ -124,10 +125,11 @@ impl<'s> Reader<'s> {
         key: &[u8],
         op: &CollectionRead<'_>,
     ) -> Result<Reply<'s>, OpError> {
+        self.limits.check_read(op.lookups_count())?;
         match op {
             CollectionRead::Hash(op) => self.read_hash(self.collection(key, ValueType::Hash)?, op),
             CollectionRead::List(op) => {
-                list::read(self.collection(key, ValueType::List)?.records, op)
+                list::read(self.collection(key, ValueType::List)?.records, op, self.limits)
             }
             CollectionRead::Set(op) => self.read_set(self.collection(key, ValueType::Set)?, op),
             CollectionRead::SortedSet(op) => {

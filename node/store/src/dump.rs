@@ -6,18 +6,23 @@
 //! ```
 //! Compressed strings are read, but not written: compression of a large value would delay heartbeats.
 
+mod convert;
+
 use std::borrow::Cow;
 
 use crc::{CRC_64_REDIS, Crc, Table};
 
+pub use self::convert::{convert, unknown_type};
 use crate::access::Access;
 use crate::codec::FieldReader;
 use crate::collection::rdb::Elements;
+use crate::collection::replies::stored_bytes_max;
 use crate::collection::stream::rdb::{StreamRecords, is_stream, restored_bytes_max};
+use crate::limits::Limits;
 use crate::number::parse_integer;
 use crate::read::Reader;
 use crate::write::{NewEntry, Outcome, Writer};
-use crate::{Expiry, InitialAccess, OpError, Reply};
+use crate::{Expiry, InitialAccess, LONG_REPLY_BYTES_MAX, OpError, Reply};
 
 /// The version of Redis 7.0. All versions are read, because a new encoding gets a new type.
 pub(crate) const RDB_VERSION: u16 = 10;
@@ -34,6 +39,10 @@ const LZF: u8 = 0xc3;
 
 /// The best possible compression: a reference of 3 bytes stands for at most 264 bytes.
 const LZF_RATIO_MAX: usize = 88;
+/// The content of a payload is at most this many times as large. An element of two bytes counts as 33.
+const EXPANSION_MAX: usize = 128;
+/// Enough for ten million entries of a stream with six fields.
+pub(crate) const CONTENT_BYTES_MAX: usize = 8_usize.saturating_mul(1 << 30);
 /// The decompressor has positions of 31 bits.
 const LZF_BYTES_MAX: usize = i32::MAX as usize;
 /// An empty library needs two bytes in a payload, but much more memory.
@@ -78,6 +87,27 @@ pub(crate) fn restored_length(payload: &[u8]) -> usize {
     }
 }
 
+/// The limits of the content of one payload.
+#[derive(Clone, Copy)]
+pub(crate) struct ContentLimits {
+    pub(crate) limits: Limits,
+    pub(crate) value_bytes_max: usize,
+    /// Of all elements, with the overhead of each.
+    pub(crate) bytes_max: usize,
+}
+
+impl ContentLimits {
+    /// A short payload may not stand for much memory, although the entries of a stream repeat their names.
+    fn new(limits: Limits, value_bytes_max: usize, payload: &[u8]) -> Self {
+        let expanded_bytes = match limits {
+            Limits::First => 0,
+            _ => payload.len().saturating_mul(EXPANSION_MAX).min(CONTENT_BYTES_MAX),
+        };
+        let bytes_max = stored_bytes_max(value_bytes_max).max(expanded_bytes);
+        Self { limits, value_bytes_max, bytes_max }
+    }
+}
+
 /// The content of a valid payload.
 enum Restored<'a> {
     String(Cow<'a, [u8]>),
@@ -85,17 +115,17 @@ enum Restored<'a> {
     Stream(StreamRecords),
 }
 
-fn decode(payload: &[u8], bytes_max: usize) -> Result<Restored<'_>, OpError> {
+fn decode(payload: &[u8], limits: ContentLimits) -> Result<Restored<'_>, OpError> {
     let (mut fields, version) = verify(payload).ok_or(OpError::DumpChecksum)?;
     let kind = fields.byte().map_err(|_| OpError::DumpFormat)?;
     if is_stream(kind) {
-        return StreamRecords::decode(kind, fields, bytes_max).map(Restored::Stream);
+        return StreamRecords::decode(kind, fields, limits).map(Restored::Stream);
     }
     if kind != TYPE_STRING {
-        return Elements::decode((kind, version), fields, bytes_max).map(Restored::Collection);
+        return Elements::decode((kind, version), fields, limits).map(Restored::Collection);
     }
     match RdbString::parse(&mut fields).filter(|_| fields.0.is_empty()) {
-        Some(string) if string.len() > bytes_max => Err(OpError::TooLong),
+        Some(string) if string.len() > limits.value_bytes_max => Err(OpError::TooLong),
         string => {
             string.and_then(RdbString::into_bytes).map(Restored::String).ok_or(OpError::DumpFormat)
         }
@@ -125,6 +155,11 @@ pub(crate) fn seal(mut out: Vec<u8>, version: u16) -> Vec<u8> {
     out.extend(version.to_le_bytes());
     out.extend(CHECKSUM.checksum(&out).to_le_bytes());
     out
+}
+
+/// Checks the part of a payload that has been written.
+pub(crate) fn check_dumped(out: &[u8]) -> Result<(), OpError> {
+    (out.len() <= LONG_REPLY_BYTES_MAX).then_some(()).ok_or(OpError::DumpTooLarge)
 }
 
 pub(crate) fn put_string(out: &mut Vec<u8>, string: &[u8]) {
@@ -233,7 +268,8 @@ impl Writer<'_> {
         if key_slot.value_at.is_some() && !replace {
             return Err(OpError::BusyKey);
         }
-        let restored = decode(payload, self.value_bytes_max)?;
+        let limits = ContentLimits::new(self.limits, self.value_bytes_max, payload);
+        let restored = decode(payload, limits)?;
         let deadline = self.deadline_after(key_slot, expiry)?;
         let item = match restored {
             _ if deadline.is_some_and(|deadline| deadline <= self.stamp) => None,
@@ -270,9 +306,13 @@ mod tests {
     }
 
     fn restore_string(payload: &[u8], bytes_max: usize) -> Result<Cow<'_, [u8]>, OpError> {
-        decode(payload, bytes_max).map(|restored| match restored {
-            Restored::String(value) => value,
-            Restored::Collection(_) | Restored::Stream(_) => panic!("the payload has another type"),
+        decode(payload, ContentLimits::new(Limits::Raised, bytes_max, payload)).map(|restored| {
+            match restored {
+                Restored::String(value) => value,
+                Restored::Collection(_) | Restored::Stream(_) => {
+                    panic!("the payload has another type")
+                }
+            }
         })
     }
 

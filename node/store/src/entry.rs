@@ -1,7 +1,7 @@
 //! Encoding of a log entry.
 //!
 //! ```text
-//! entry   version u8 = 1, stamp u64, step*
+//! entry   version u8, stamp u64, step*
 //! step    length u32 of what follows, kind u8, slot u16, fields of the kind
 //! ```
 //! Numbers are little-endian; lengths and counts inside a step are LEB128; keys and values are a length
@@ -12,20 +12,43 @@ use scatterhoard_ring::{Slot, SlotRange};
 
 use crate::codec::{FieldReader, put_bytes};
 use crate::key_hash::HashRange;
+use crate::limits::Limits;
 use crate::write_codec::{decode_write, encode_write, kind_of};
 use crate::{Receipt, Step, UnixMillis};
 
-const VERSION: u8 = 1;
 const LENGTH_BYTES: usize = 4;
+
+/// The version of an entry. Both have the same encoding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EntryVersion {
+    /// Every release applies it. Its writes process at most a million elements.
+    V1 = 1,
+    /// Its writes have higher limits, and may have [derived images](crate::Write::derived_image).
+    V2 = 2,
+}
+
+impl EntryVersion {
+    pub(crate) const fn limits(self) -> Limits {
+        match self {
+            Self::V1 => Limits::First,
+            Self::V2 => Limits::Raised,
+        }
+    }
+}
 
 /// The bytes are not a valid entry. A client cannot cause this: the log or its writer is defective.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("corrupt log entry: {0}")]
 pub struct CorruptEntry(pub &'static str);
 
-/// Appends the header of an entry to `out`.
+/// Appends the header of an entry of the first version to `out`.
 pub fn encode_header(out: &mut Vec<u8>, stamp: UnixMillis) {
-    out.push(VERSION);
+    encode_header_of(EntryVersion::V1, out, stamp);
+}
+
+/// Appends the header of an entry to `out`.
+pub fn encode_header_of(version: EntryVersion, out: &mut Vec<u8>, stamp: UnixMillis) {
+    out.push(version as u8);
     out.extend_from_slice(&stamp.millis().to_le_bytes());
 }
 
@@ -125,6 +148,7 @@ impl SlotPart {
 /// A log entry: a timestamp and steps.
 #[derive(Clone, Copy, Debug)]
 pub struct LogEntry<'a> {
+    version: EntryVersion,
     timestamp: UnixMillis,
     steps: &'a [u8],
 }
@@ -136,11 +160,19 @@ impl<'a> LogEntry<'a> {
     /// The header is truncated or has another version.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, CorruptEntry> {
         let mut fields = FieldReader(bytes);
-        if fields.byte()? != VERSION {
-            return Err(CorruptEntry("unknown version"));
-        }
+        let version = match fields.byte()? {
+            1 => EntryVersion::V1,
+            2 => EntryVersion::V2,
+            _ => return Err(CorruptEntry("unknown version")),
+        };
         let timestamp = UnixMillis::new(fields.fixed().map(u64::from_le_bytes)?);
-        Ok(Self { timestamp, steps: fields.0 })
+        Ok(Self { version, timestamp, steps: fields.0 })
+    }
+
+    /// Version of the entry.
+    #[must_use]
+    pub fn version(&self) -> EntryVersion {
+        self.version
     }
 
     /// Timestamp of the entry, which is the current time for all its steps.
@@ -152,18 +184,45 @@ impl<'a> LogEntry<'a> {
     /// Returns true if the entry invalidates a tag. That affects the values with a lower log index.
     #[must_use]
     pub fn needs_index(&self) -> bool {
-        let mut fields = FieldReader(self.steps);
-        let mut kinds = std::iter::from_fn(|| {
-            let length = fields.fixed().map(u32::from_le_bytes).ok()?;
-            fields.take(length as usize).ok()?.first().copied()
-        });
-        kinds.any(|kind| kind == KIND_INVALIDATE_TAG)
+        self.frames().any(|frame| frame.kind() == KIND_INVALIDATE_TAG)
+    }
+
+    /// The encoded steps in order, up to the first one with an invalid length.
+    pub(crate) fn frames(&self) -> impl Iterator<Item = Frame<'a>> + use<'a> {
+        let mut rest = self.steps;
+        std::iter::from_fn(move || {
+            let length = u32::from_le_bytes(*rest.first_chunk()?) as usize;
+            let frame = rest.split_off(..LENGTH_BYTES + length)?;
+            (length > 0).then_some(Frame(frame))
+        })
     }
 
     /// The steps in order, up to the first corrupt one.
     #[must_use]
     pub fn steps(&self) -> Steps<'a> {
         Steps(self.steps)
+    }
+}
+
+/// An encoded step with its length. It has at least a kind.
+#[derive(Clone, Copy)]
+pub(crate) struct Frame<'a>(&'a [u8]);
+
+impl<'a> Frame<'a> {
+    pub(crate) fn bytes(self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn kind(self) -> u8 {
+        self.0[LENGTH_BYTES]
+    }
+
+    pub(crate) fn slot(self) -> Option<Slot> {
+        Slot::new(u16::from_le_bytes(*self.0[LENGTH_BYTES + 1..].first_chunk()?))
+    }
+
+    pub(crate) fn decode(self) -> Result<LoggedStep<'a>, CorruptEntry> {
+        decode_framed(&mut FieldReader(self.0))
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use crate::item::Item;
 use crate::key_hash::KeyHash;
+use crate::rehearsal::Effect;
 use crate::write::Writer;
 use crate::{
     CollectionWrite, CorruptEntry, Expiry, ListWrite, ReplaceCause, Reply, SetCondition, Store,
@@ -89,6 +90,7 @@ pub(crate) const NEW: Event = ('n', "new");
 pub(crate) const DEL: Event = ('g', "del");
 const EXPIRE: Event = ('g', "expire");
 const PERSIST: Event = ('g', "persist");
+const RENAME_FROM: Event = ('g', "rename_from");
 const SET: Event = ('$', "set");
 const PFADD: Event = ('$', "pfadd");
 const EXPIRED: Event = ('x', "expired");
@@ -100,9 +102,26 @@ pub(crate) struct RecordedEvents {
     events: Vec<KeyEvent>,
     /// `Some` after [`Store::record_expired_keys`].
     expired_keys: Option<Vec<Arc<[u8]>>>,
+    /// The source of a derived rename, until the next step removes it.
+    renamed_key: Option<Box<[u8]>>,
 }
 
 impl RecordedEvents {
+    pub(crate) fn with_filter(filter: EventFilter) -> Self {
+        Self { filter, ..Self::default() }
+    }
+
+    pub(crate) fn into_events(self) -> Vec<KeyEvent> {
+        self.events
+    }
+
+    /// Adds events that were recorded with the same filter.
+    pub(crate) fn extend(&mut self, events: Vec<KeyEvent>) {
+        if self.is_enabled() {
+            self.events.extend(events);
+        }
+    }
+
     pub(crate) fn is_enabled(&self) -> bool {
         self.filter.0 != 0
     }
@@ -178,17 +197,18 @@ impl When {
 type Candidate<'a> = (&'a [u8], Event, When);
 
 impl Writer<'_> {
-    /// As [`Self::write`], and records the events.
+    /// As [`Self::write_or_repeat`], and records the events.
     #[cold]
     pub(crate) fn write_with_events(
         &mut self,
         write: &Write<'_>,
+        effect: Option<Box<Effect>>,
     ) -> Result<Reply<'static>, CorruptEntry> {
         let candidates = self.candidates(write);
         let keys = candidates.iter().map(|&(key, ..)| key);
         let mut existing: BTreeSet<_> = keys.filter(|key| self.exists(key)).collect();
         let events_count = self.events.events.len();
-        let reply = self.write(write)?;
+        let reply = self.write_or_repeat(write, effect)?;
         if reply.is_error() {
             return Ok(reply);
         }
@@ -261,7 +281,7 @@ impl Writer<'_> {
             Write::CombineBits { to, ref sources, .. } => combined(to, sources, SET),
             Write::AddToHyperLogLog { key, .. } => vec![(key, PFADD, Confirmed)],
             Write::MergeHyperLogLogs { to, ref sources } => combined(to, sources, PFADD),
-            Write::Replace { key, cause, .. } => replaced(key, cause),
+            Write::Replace { key, cause, .. } => self.replaced(write, key, cause),
             Write::ReserveFilter { key, .. } => vec![(key, ('d', "bf.reserve"), Exists)],
             Write::AddToFilter { key, .. } => vec![(key, ('d', "bf.add"), Exists)],
             Write::AcquireLease { key, .. } | Write::SetTags { key, .. } => vec![(key, SET, Never)],
@@ -273,6 +293,24 @@ impl Writer<'_> {
             Write::MultiKey(ref op) => op.all_keys().map(|key| (key, DEL, Never)).collect(),
             Write::ReleaseLease { .. } | Write::UpdatePending { .. } => Vec::new(),
         }
+    }
+
+    fn replaced<'a>(
+        &mut self,
+        write: &Write<'_>,
+        key: &'a [u8],
+        cause: ReplaceCause,
+    ) -> Vec<Candidate<'a>> {
+        if cause == ReplaceCause::Rename {
+            // The source of a derived value is removed by the next step, but its event comes first.
+            if let Ok(Some(Write::Copy { from, .. })) = write.derivation() {
+                self.events.add(RENAME_FROM, from);
+                self.events.renamed_key = Some(from.into());
+            } else if self.events.renamed_key.take().is_some_and(|renamed| *renamed == *key) {
+                return vec![(key, DEL, When::Never)];
+            }
+        }
+        replaced(key, cause)
     }
 
     /// Returns true if the key has a value. Removes it if it is expired, and records that.
@@ -310,17 +348,13 @@ fn combined<'a>(to: &'a [u8], sources: &[&'a [u8]], event: Event) -> Vec<Candida
 /// As in Redis, the target is `new` even if it existed.
 fn renamed<'a>(from: &'a [u8], to: &'a [u8]) -> Vec<Candidate<'a>> {
     let when = When::Confirmed.only_if(from != to);
-    vec![
-        (to, NEW, when),
-        (from, ('g', "rename_from"), When::Removed),
-        (to, ('g', "rename_to"), when),
-    ]
+    vec![(to, NEW, when), (from, RENAME_FROM, When::Removed), (to, ('g', "rename_to"), when)]
 }
 
 fn replaced(key: &[u8], cause: ReplaceCause) -> Vec<Candidate<'_>> {
     let (written, removed) = match cause {
         ReplaceCause::Set => (SET, DEL),
-        ReplaceCause::Rename => (('g', "rename_to"), ('g', "rename_from")),
+        ReplaceCause::Rename => (('g', "rename_to"), RENAME_FROM),
         ReplaceCause::Store { command } => (command.event(), DEL),
         ReplaceCause::Copy => (('g', "copy_to"), DEL),
         ReplaceCause::MergeHyperLogLogs => (PFADD, DEL),

@@ -15,7 +15,7 @@ use scatterhoard_ring::Slot;
 
 use crate::item::Item;
 use crate::slot_table::SlotTable;
-use crate::{Store, UnixMillis};
+use crate::{Store, UnixMillis, Usage};
 
 /// Number of keys in a sample. One in `PART_EVICTED` of them has a score that is high enough for eviction.
 const SAMPLES_COUNT: usize = 64;
@@ -111,18 +111,29 @@ impl Policy {
         }
     }
 
+    /// Number of items that the policy may evict.
+    const fn candidates_count(self, usage: Usage) -> usize {
+        // Negative entries may be evicted under every policy: they are short-lived by design.
+        usage.negatives_count
+            + if self.is_volatile() { usage.expires_count } else { usage.keys_count }
+    }
+
     /// Eviction score of an item: the highest score is evicted first. Expired and stale items come before all
     /// others.
+    ///
+    /// Nodes compare scores of different partitions and times, so they contain the time of the last use, not the idle
+    /// time. That time has whole seconds, in which a small cache can be replaced completely: frequency breaks its ties.
     fn score(self, table: &SlotTable, item: &Item, now: UnixMillis) -> u64 {
         if !table.is_live(item, now) {
             return u64::MAX;
         }
+        let access = item.access();
+        let age = || access.idle_secs(now) + UnixMillis::MAX.millis() / 1000 - now.millis() / 1000;
+        let rarity = || u64::from(u8::MAX - access.frequency(now));
         match self {
             Self::NoEviction | Self::AllKeysRandom | Self::VolatileRandom => 0,
-            Self::AllKeysLru | Self::VolatileLru => item.access().idle_secs(now),
-            Self::AllKeysLfu | Self::VolatileLfu => {
-                u64::from(u8::MAX - item.access().frequency(now))
-            }
+            Self::AllKeysLru | Self::VolatileLru => age() << 8 | rarity(),
+            Self::AllKeysLfu | Self::VolatileLfu => rarity() << 55 | age(),
             Self::VolatileTtl => {
                 item.deadline().map_or(0, |deadline| u64::MAX - 1 - deadline.millis())
             }
@@ -160,6 +171,18 @@ impl Store {
         random: &mut dyn FnMut() -> u64,
         now: UnixMillis,
     ) -> Vec<Victim> {
+        self.select_cold_victims((policy, 0), slice, random, now)
+    }
+
+    /// Same as [`Store::select_victims`], but only among the keys with at least this score.
+    #[must_use]
+    pub fn select_cold_victims(
+        &self,
+        (policy, score_min): (Policy, u64),
+        slice: EvictionSlice,
+        random: &mut dyn FnMut() -> u64,
+        now: UnixMillis,
+    ) -> Vec<Victim> {
         if policy == Policy::NoEviction {
             return Vec::new();
         }
@@ -171,7 +194,11 @@ impl Store {
         // Stops after too many rounds without a new victim: then all or nearly all candidates are taken.
         let mut empty_rounds = 0;
         while victims.len() < candidates.count && empty_rounds < 100 {
-            let score_min = candidates.sample_score_min(&chosen, random, now);
+            let scores = candidates.sample_scores(&chosen, random, now);
+            let sampled_min = scores
+                .get(scores.len() - scores.len().div_ceil(PART_EVICTED))
+                .copied()
+                .unwrap_or(0);
             empty_rounds += 1;
             for _ in 0..BUCKETS_COUNT {
                 let Some((at, items)) = candidates.random_bucket(random) else { break };
@@ -180,15 +207,46 @@ impl Store {
                         return victims;
                     }
                     let score = policy.score(&self.slots[at], item, now);
-                    if score >= score_min && chosen.insert(item.address()) {
+                    if score >= sampled_min.max(score_min) && chosen.insert(item.address()) {
                         empty_rounds = 0;
                         bytes_freed += item.bytes() as u64;
                         victims.push(Victim { slot: self.slot_at(at), key: item.key().to_vec() });
                     }
                 }
             }
+            if empty_rounds > 0 && sampled_min < score_min {
+                break;
+            }
         }
         victims
+    }
+
+    /// Number of keys that a policy may evict, and their memory if they have the average size.
+    #[must_use]
+    pub fn evictable(&self, policy: Policy) -> (u64, u64) {
+        let (count, total) = (policy.candidates_count(self.usage()), self.usage().entries_count());
+        (count as u64, self.bytes() / total.max(1) as u64 * count as u64)
+    }
+
+    /// Scores of random keys that a policy may evict, ascending. Keys with the highest scores are evicted first.
+    /// Scores of one policy can be compared between stores.
+    #[must_use]
+    pub fn sample_scores(
+        &self,
+        policy: Policy,
+        random: &mut dyn FnMut() -> u64,
+        now: UnixMillis,
+    ) -> Vec<u64> {
+        if policy == Policy::NoEviction || policy.candidates_count(self.usage()) == 0 {
+            return Vec::new();
+        }
+        Candidates::from_store(self, policy).sample_scores(&BTreeSet::new(), random, now)
+    }
+
+    /// Number of keys that were evicted from this store. Not part of the replicated state.
+    #[must_use]
+    pub fn evicted_count(&self) -> u64 {
+        self.removals.evicted_count
     }
 }
 
@@ -207,11 +265,7 @@ impl<'s> Candidates<'s> {
     fn from_store(store: &'s Store, policy: Policy) -> Self {
         let mut count = 0;
         let sums = store.slots.iter().map(|table| {
-            let usage = table.usage();
-            let candidates_count =
-                if policy.is_volatile() { usage.expires_count } else { usage.keys_count };
-            // Negative entries may be evicted under every policy: they are short-lived by design.
-            count += candidates_count + usage.negatives_count;
+            count += policy.candidates_count(table.usage());
             count
         });
         let (sums, buckets_left) = (sums.collect(), Cell::new(BUCKETS_SKIPPED_MAX));
@@ -241,13 +295,13 @@ impl<'s> Candidates<'s> {
         items.map(|items| (at, items))
     }
 
-    /// Samples the candidates and returns the minimum score for eviction.
-    fn sample_score_min(
+    /// Scores of random candidates that are not chosen yet, ascending.
+    fn sample_scores(
         &self,
         chosen: &BTreeSet<usize>,
         random: &mut dyn FnMut() -> u64,
         now: UnixMillis,
-    ) -> u64 {
+    ) -> Vec<u64> {
         let mut scores = Vec::with_capacity(SAMPLES_COUNT);
         for _ in 0..SAMPLES_COUNT {
             let Some((at, items)) = self.random_bucket(random) else { break };
@@ -258,6 +312,6 @@ impl<'s> Candidates<'s> {
             scores.extend(candidate.map(|item| self.policy.score(&self.slots[at], item, now)));
         }
         scores.sort_unstable();
-        scores.get(scores.len() - scores.len().div_ceil(PART_EVICTED)).copied().unwrap_or(0)
+        scores
     }
 }

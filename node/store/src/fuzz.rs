@@ -3,7 +3,7 @@
 
 use scatterhoard_ring::SlotRange;
 
-use crate::collection::sequence::Sequence;
+use crate::collection::plain::encode_value;
 use crate::item::ItemParts;
 use crate::{
     LogEntry, LoggedStep, LongDouble, SnapshotInstall, Store, UnixMillis, encode_flush,
@@ -119,8 +119,15 @@ fn check_snapshot_copy(store: &mut Store) {
             .map(|(slot, it)| {
                 let deadline = it.deadline.map(UnixMillis::millis);
                 let kind = format!("{:?}", it.kind);
-                let records = it.tree.map(|tree| Sequence::Tree(tree).all().collect::<Vec<_>>());
-                (slot, it.key, it.value, records, deadline, kind, it.meta.as_bytes())
+                let records = it.tree.map(|tree| {
+                    let mut plain = Vec::new();
+                    tree.put_plain(&mut plain, 0..tree.count(), usize::MAX);
+                    plain
+                });
+                let is_packed = it.tree.is_none() && it.kind.is_collection();
+                let value =
+                    if is_packed { encode_value(it.kind, it.value) } else { it.value.to_vec() };
+                (slot, it.key, value, records, deadline, kind, it.meta.as_bytes())
             })
             .collect();
         state_text.sort_unstable();

@@ -205,6 +205,11 @@ impl Item {
         size_class(self.bytes_used()) + self.tree().map_or(0, Tree::bytes)
     }
 
+    /// As [`Self::bytes`], with an upper bound of the [plain](crate::collection::plain) form of a tree.
+    pub(crate) fn plain_bytes(&self) -> usize {
+        size_class(self.bytes_used()) + self.tree().map_or(0, Tree::plain_bytes_max)
+    }
+
     /// Address of the item: unique among the items that exist at the same time.
     pub(crate) fn address(&self) -> usize {
         self.0.as_ptr().addr()

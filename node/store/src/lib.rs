@@ -15,6 +15,8 @@ mod changes;
 mod codec;
 mod collection;
 mod conditional;
+mod derived;
+mod detached;
 pub mod dump;
 mod entry;
 mod entry_meta;
@@ -30,17 +32,22 @@ mod hyperloglog;
 mod inspect;
 mod item;
 mod key_hash;
+mod keys;
 mod lcs;
 mod lease;
+mod limits;
+mod log_switch;
 mod long_double;
 mod lookup;
 mod number;
 mod op;
 mod overlay;
+mod packed;
 mod pending;
 mod prefetch;
 mod read;
 mod receipts;
+mod rehearsal;
 mod removals;
 mod reply;
 mod scan;
@@ -70,16 +77,18 @@ pub use collection::op::{
     MultiKeyWrite, Presence, Sample, ScoreBound, ScoreCondition, Selection, SetOperator, SetRead,
     SetWrite, SortedSetRead, SortedSetWrite, StoreCommand,
 };
-pub use collection::sort::{KeyPattern, Sort, SortBy, SortOutput, SortedList};
+pub use collection::sort::{KeyPattern, Sort, SortBy, SortOutput, SortPhase, SortedList};
 pub use collection::stream::id::StreamId;
 pub use collection::stream::op::{
     Claim, ClaimOptions, Delivery, DeliveryTime, GroupCursor, GroupWrite, NewStreamId,
     PendingRange, StreamCursor, StreamRead, StreamWrite, Trim, TrimThreshold,
 };
+pub use collection::tree::visits::tree_visits_count;
+pub use detached::{DetachedKeys, MeasuredReply, SHORT_READ_ELEMENTS_MAX};
 pub use entry::{
-    CorruptEntry, LogEntry, LoggedStep, SlotPart, Steps, encode_flush, encode_header,
-    encode_invalidate_prefix, encode_invalidate_prefix_in, encode_invalidate_tag, encode_receipt,
-    encode_step,
+    CorruptEntry, EntryVersion, LogEntry, LoggedStep, SlotPart, Steps, encode_flush, encode_header,
+    encode_header_of, encode_invalidate_prefix, encode_invalidate_prefix_in, encode_invalidate_tag,
+    encode_receipt, encode_step,
 };
 pub use entry_meta::Tag;
 pub use events::{EventFilter, KeyEvent, UnknownEventClass};
@@ -88,7 +97,10 @@ pub use expire::ExpireStats;
 pub use glob::Glob;
 pub use hyperloglog::hyperloglog_add_work_bytes;
 pub use inspect::KeyInfo;
+pub use keys::{Keys, keys_of_read, keys_of_write};
 pub use lcs::LcsForm;
+pub use limits::LONG_REPLY_BYTES_MAX;
+pub use log_switch::LogSwitch;
 pub use long_double::LongDouble;
 pub use lookup::Lookup;
 pub use op::ReplaceCause;
@@ -97,9 +109,11 @@ pub use op::{
     LeaseToken, LookupMode, Read, SetCondition, SetReply, Step, TAGS_COUNT_MAX, TtlForm, Write,
 };
 pub use overlay::{ImageTooLarge, Overlay};
+pub use packed::{ListShape, PackedList};
 pub use pending::PENDING_BUCKET_BYTES_MAX;
 pub use prefetch::{PREFETCH_KEYS_MAX, PrefetchedAccess, prefetch_keys};
 pub use receipts::{Receipt, RecordedReplies, RecordedReply, RequestId};
+pub use rehearsal::{Rehearsal, Rehearsed};
 pub use removals::{Removal, RemovalCause};
 pub use reply::{OpError, Reply, reply_bytes};
 pub use scan::{Cursor, Page};

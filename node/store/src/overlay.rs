@@ -18,8 +18,11 @@ use crate::key_hash::KeyHash;
 use crate::read::{Reader, Tables};
 use crate::slot_table::SlotTable;
 use crate::snapshot::encode_item;
+use crate::store::EntryScope;
 use crate::write::Writer;
-use crate::{Cursor, Page, Read, Reply, Store, UnixMillis, ValueType, Watch, Write};
+use crate::{
+    Cursor, EntryVersion, LogEntry, Page, Read, Reply, Store, UnixMillis, ValueType, Watch, Write,
+};
 
 /// Images of this size are made even if the limit for values is lower.
 const IMAGE_BYTES_MIN: usize = 8 << 20;
@@ -43,17 +46,31 @@ pub struct Overlay {
     shared_bytes: usize,
     /// Cost of the writes to collections: see [`Write::work_bytes`].
     work_bytes: usize,
-    stamp: UnixMillis,
-    first_version: u64,
+    scope: EntryScope,
     seed: u64,
     value_bytes_max: usize,
 }
 
 impl Overlay {
-    /// Creates an empty overlay for a log entry with this timestamp.
+    /// Creates an empty overlay for a log entry of the first version with this timestamp.
     #[must_use]
     pub fn new(store: &Store, timestamp: UnixMillis) -> Self {
-        let stamp = store.stamp.max(timestamp);
+        Self::in_scope(store, store.scope_at(0, timestamp, EntryVersion::V1))
+    }
+
+    /// Creates an empty overlay for an entry with this header.
+    #[must_use]
+    pub fn for_entry(store: &Store, entry: &LogEntry<'_>) -> Self {
+        Self::in_scope(store, store.scope_of(0, entry))
+    }
+
+    /// Version of the entry.
+    #[must_use]
+    pub const fn entry_version(&self) -> EntryVersion {
+        self.scope.entry_version
+    }
+
+    fn in_scope(store: &Store, scope: EntryScope) -> Self {
         Self {
             table: SlotTable::new(store.seed),
             keys: HashMap::new(),
@@ -61,8 +78,7 @@ impl Overlay {
             keys_bytes: 0,
             shared_bytes: 0,
             work_bytes: 0,
-            stamp,
-            first_version: store.versions.next(stamp),
+            scope,
             seed: store.seed,
             value_bytes_max: store.value_bytes_max,
         }
@@ -83,7 +99,7 @@ impl Overlay {
     /// The time of all reads and writes.
     #[must_use]
     pub const fn stamp(&self) -> UnixMillis {
-        self.stamp
+        self.scope.stamp
     }
 
     /// Memory of the copies, in bytes.
@@ -108,7 +124,7 @@ impl Overlay {
         self.table.find(KeyHash::new(key, self.seed), key).map_or(0, Item::value_len)
     }
 
-    /// Executes a read, whose keys may be in several slots.
+    /// Executes a read of any length, whose keys may be in several slots.
     #[must_use]
     pub fn read<'s>(&'s self, store: &'s Store, read: &Read<'_>) -> Reply<'s> {
         self.reader(store).read(read)
@@ -149,24 +165,31 @@ impl Overlay {
         let mut on_change = |key: &[u8], _| {
             *self.keys.get_mut(key).expect("each key of a write is prepared") = Some(step);
         };
-        let mut writer = Writer {
-            table: &mut self.table,
-            seed: self.seed,
-            index: 0,
-            version: self.first_version + step as u64,
-            stamp: self.stamp,
-            value_bytes_max: self.value_bytes_max,
-            on_change: &mut on_change,
-            events: &mut RecordedEvents::default(),
-            work_bytes: self.work_bytes,
-            emptied_key: None,
-        };
+        let (settings, events) =
+            ((self.seed, self.value_bytes_max), &mut RecordedEvents::default());
+        let scope = self.scope.of_step(step as u64);
+        let mut writer = Writer::new(&mut self.table, settings, scope, events, &mut on_change);
         let reply = writer.write(write).expect("images of an overlay are valid");
-        self.work_bytes = writer.work_bytes;
+        self.work_bytes += writer.work_bytes;
         // The removal of a shared tree frees nothing.
         self.shared_bytes =
             self.shared_bytes.saturating_sub(table_bytes.saturating_sub(self.table_bytes()));
         reply
+    }
+
+    /// Returns true if this step is the last one that has changed the key.
+    #[must_use]
+    pub fn has_changed(&self, key: &[u8], step: usize) -> bool {
+        self.keys.get(key) == Some(&Some(step))
+    }
+
+    /// Upper bound of the image of the copy of a key, if that is a large collection; otherwise 0.
+    #[must_use]
+    pub fn tree_bytes_of(&self, key: &[u8]) -> usize {
+        self.table
+            .find(KeyHash::new(key, self.seed), key)
+            .and_then(Item::tree)
+            .map_or(0, Tree::plain_bytes_max)
     }
 
     /// The new content of a key for [`Write::Replace`], if this step has changed it.
@@ -174,14 +197,14 @@ impl Overlay {
     /// # Errors
     /// It is a collection that is too large for a log entry.
     pub fn image_after(&self, key: &[u8], step: usize) -> Result<Option<Vec<u8>>, ImageTooLarge> {
-        if self.keys.get(key) != Some(&Some(step)) {
+        if !self.has_changed(key, step) {
             return Ok(None);
         }
         let mut image = Vec::new();
         if let Some(item) = self.table.find(KeyHash::new(key, self.seed), key) {
             if item
                 .tree()
-                .is_some_and(|tree| tree.bytes() > 2 * self.value_bytes_max.max(IMAGE_BYTES_MIN))
+                .is_some_and(|tree| tree.exceeds(2 * self.value_bytes_max.max(IMAGE_BYTES_MIN)))
             {
                 return Err(ImageTooLarge);
             }
@@ -207,8 +230,8 @@ impl Overlay {
 
     /// A number that changes when a field of a hash expires.
     fn fields_number(&self, store: &Store, key: &[u8]) -> u64 {
-        let item = store.reader(Tables::Store(store), self.stamp).find(key);
-        let deadline = item.and_then(|item| item.next_field_deadline(self.stamp));
+        let item = store.reader(Tables::Store(store), self.scope.stamp).find(key);
+        let deadline = item.and_then(|item| item.next_field_deadline(self.scope.stamp));
         deadline.map_or(0, |deadline| KeyHash::new(&deadline.millis().to_le_bytes(), self.seed).0)
     }
 
@@ -245,7 +268,7 @@ impl Overlay {
         matches: &dyn Fn(&[u8]) -> bool,
     ) -> Page<'s> {
         let is_wanted = |key: &[u8]| matches(key) && self.exists(store, key);
-        let mut page = store.scan(cursor, count, &is_wanted, self.stamp);
+        let mut page = store.scan(cursor, count, &is_wanted, self.scope.stamp);
         if page.next == Cursor::START {
             let copied = self.table.buckets_from(0).flat_map(|(_, items)| items).map(Item::key);
             page.keys.extend(copied.filter(|key| is_wanted(key) && !self.is_in_store(store, key)));
@@ -271,10 +294,10 @@ impl Overlay {
     }
 
     fn is_in_store(&self, store: &Store, key: &[u8]) -> bool {
-        store.reader(Tables::Store(store), self.stamp).find(key).is_some()
+        store.reader(Tables::Store(store), self.scope.stamp).find(key).is_some()
     }
 
     pub(crate) fn reader<'s>(&'s self, store: &'s Store) -> Reader<'s> {
-        store.reader(Tables::Overlay(self, store), self.stamp)
+        store.reader(Tables::Overlay(self, store), self.scope.stamp)
     }
 }

@@ -13,6 +13,7 @@ use crate::collection::Collection;
 use crate::conditional::digest_reply;
 use crate::item::{Item, ValueKind};
 use crate::key_hash::KeyHash;
+use crate::limits::Limits;
 use crate::lookup::Lookup;
 use crate::number::parse_integer;
 use crate::pending;
@@ -45,7 +46,8 @@ impl Store {
 
     pub(crate) fn reader<'s>(&'s self, tables: Tables<'s>, now: UnixMillis) -> Reader<'s> {
         let draws_count = Some(&self.draws_count);
-        Reader { tables, seed: self.seed, now, value_bytes_max: self.value_bytes_max, draws_count }
+        let Self { seed, value_bytes_max, .. } = *self;
+        Reader { tables, seed, now, value_bytes_max, limits: Limits::Raised, draws_count }
     }
 
     /// The type of a key of this store, if it exists. Not a use of the key.
@@ -87,30 +89,23 @@ impl Store {
 pub(crate) enum Tables<'s> {
     /// All keys are in this slot.
     Slot(&'s SlotTable),
+    /// Copies of all keys that the read needs.
+    Detached(&'s SlotTable),
     Store(&'s Store),
     Overlay(&'s Overlay, &'s Store),
 }
 
 pub(crate) struct Reader<'s> {
-    tables: Tables<'s>,
+    pub(crate) tables: Tables<'s>,
     pub(crate) value_bytes_max: usize,
+    pub(crate) limits: Limits,
     pub(crate) seed: u64,
     pub(crate) now: UnixMillis,
     /// `None` inside a write, which must be deterministic.
-    draws_count: Option<&'s AtomicU64>,
+    pub(crate) draws_count: Option<&'s AtomicU64>,
 }
 
 impl<'s> Reader<'s> {
-    /// A reader for the inputs of a write.
-    pub(crate) fn of_table(
-        table: &'s SlotTable,
-        seed: u64,
-        now: UnixMillis,
-        value_bytes_max: usize,
-    ) -> Self {
-        Self { tables: Tables::Slot(table), value_bytes_max, seed, now, draws_count: None }
-    }
-
     /// A number that differs for each read of a client.
     pub(crate) fn random_seed(&self) -> u64 {
         let number = self.draws_count.map_or(0, |count| count.fetch_add(1, Ordering::Relaxed));
@@ -193,6 +188,7 @@ impl<'s> Reader<'s> {
     pub(crate) fn has_all_slots(&self) -> bool {
         match self.tables {
             Tables::Slot(_) => false,
+            Tables::Detached(_) => true,
             Tables::Store(store) | Tables::Overlay(_, store) => store.range == SlotRange::ALL,
         }
     }
@@ -200,7 +196,7 @@ impl<'s> Reader<'s> {
     fn table(&self, key: &[u8]) -> &'s SlotTable {
         let in_store = |store: &'s Store| store.slot_table(Slot::for_key(key));
         match self.tables {
-            Tables::Slot(table) => table,
+            Tables::Slot(table) | Tables::Detached(table) => table,
             Tables::Store(store) => in_store(store),
             Tables::Overlay(overlay, store) => {
                 overlay.table_of(key).unwrap_or_else(|| in_store(store))

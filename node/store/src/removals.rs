@@ -82,6 +82,8 @@ pub(crate) struct Removals {
     /// Hash of the key, and time and cause in one number. Oldest first.
     keys: VecDeque<(u64, u64)>,
     bulk: VecDeque<BulkRemoval>,
+    /// Number of all evicted keys, including those that are no longer recorded.
+    pub(crate) evicted_count: u64,
     /// Events for keyspace notifications. They are here because active expiry records both.
     pub(crate) events: RecordedEvents,
 }
@@ -95,6 +97,7 @@ struct BulkRemoval {
 
 impl Removals {
     pub(crate) fn add(&mut self, hash: KeyHash, Removal { time, cause }: Removal) {
+        self.evicted_count += u64::from(cause == RemovalCause::Evicted);
         if self.keys.len() == KEYS_COUNT_MAX {
             self.keys.pop_front();
         }

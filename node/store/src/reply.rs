@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use crate::PackedList;
+
 /// Maximum encoded size of a value's header and line end, or of a number.
 const HEADER_BYTES_MAX: usize = 32;
 
@@ -42,6 +44,8 @@ pub enum Reply<'a> {
     /// Keys, each followed by its result. A key whose result is `Nil` is not sent. An array of pairs in RESP2, a map
     /// in RESP3.
     ByKey(Vec<Reply<'a>>),
+    /// A `Tuple`, `Set`, `Entries` or `Pairs` with very many items.
+    Packed(Box<PackedList>),
     /// One reply with named parts.
     Map(Vec<(&'static str, Reply<'a>)>),
     /// Same as `Map`, but the names are sent like values, not like a `Status`.
@@ -122,7 +126,7 @@ pub enum OpError {
         "ERR DUMP and RESTORE support only strings, hashes, lists, sets, sorted sets and streams"
     )]
     DumpType,
-    /// `RESTORE` would reject the payload. Our own text.
+    /// The payload would exceed the limit of a reply. Our own text.
     #[error(
         "ERR the collection is too large for DUMP; copy it with LRANGE, HSCAN, SSCAN, ZSCAN or XRANGE"
     )]
@@ -179,13 +183,23 @@ pub enum OpError {
     #[error("ERR GET option of SORT denied in Cluster mode.")]
     SortGetDenied,
     /// `SORT` would stall the node. Our own text.
-    #[error("ERR the weights and the keys of the patterns of one SORT can have at most 64 MiB")]
+    #[error(
+        "ERR the weights and the keys of the patterns of one SORT can have at most 64 MiB, plus 128 bytes per element"
+    )]
     SortTooLarge,
     /// The operation would stall the node. Our own text.
     #[error(
         "ERR one command can combine, select or remove at most 1000000 elements; use several commands"
     )]
     TooManyElements,
+    /// The operation would delay the writes to its partition for minutes. Our own text.
+    #[error(
+        "ERR one command can combine, select or remove at most 50000000 elements; use several commands"
+    )]
+    TooMuchWork,
+    /// An attempt to read has reached its limit. Clients never get this error.
+    #[error("ERR the read was interrupted")]
+    Interrupted,
     /// The collection that would be stored is too large. Our own text.
     #[error(
         "ERR the result is too large for one command (proto-max-bulk-len); use several commands"
@@ -243,6 +257,7 @@ impl Reply<'_> {
             Reply::Entries(items) => Reply::Entries(owned(items)),
             Reply::Pairs(items) => Reply::Pairs(owned(items)),
             Reply::ByKey(items) => Reply::ByKey(owned(items)),
+            Reply::Packed(list) => Reply::Packed(list),
             Reply::DoubleText(number) => Reply::DoubleText(number),
             Reply::Degrees(number) => Reply::Degrees(number),
             Reply::NilArray => Reply::NilArray,
@@ -288,6 +303,7 @@ pub fn reply_bytes(reply: &Reply<'_>) -> usize {
         | Reply::ByKey(items) => {
             HEADER_BYTES_MAX + items.iter().map(reply_bytes).fold(0, usize::saturating_add)
         }
+        Reply::Packed(list) => list.encoded_bytes(),
         Reply::Error(error) => HEADER_BYTES_MAX + error.to_string().len(),
         Reply::ErrorText(text) => HEADER_BYTES_MAX + text.len(),
     }

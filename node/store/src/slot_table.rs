@@ -6,7 +6,9 @@
 //! from a place remain valid when the slot grows and when the leader changes.
 
 mod expire;
+mod log_switch;
 
+pub(crate) use self::log_switch::SwitchPhase;
 use crate::UnixMillis;
 use crate::bucket::{Bucket, NEVER};
 use crate::changes::Changes;
@@ -483,21 +485,6 @@ impl SlotTable {
         }
         self.merge_surplus_buckets(&mut { MERGED_ENTRIES_MAX });
         removed_count
-    }
-
-    /// Switches to a new log, whose indexes start again. Removes everything that refers to indexes of the old
-    /// log.
-    pub(crate) fn begin_log(&mut self) {
-        self.applied_index = 0;
-        self.changes = None;
-        if self.slot_meta.is_none() {
-            return;
-        }
-        self.update_slot_meta(|slot_meta| slot_meta.retain_leases(|_, _| false));
-        self.remove_stale_items();
-        for bucket in &mut self.buckets {
-            (0..bucket.items().len()).for_each(|at| bucket.item_mut(at).set_written_index(0));
-        }
     }
 
     /// The buckets in the order of places, starting with the one that contains this place.

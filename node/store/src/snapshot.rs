@@ -146,6 +146,13 @@ pub struct SnapshotInstall {
 }
 
 impl SnapshotInstall {
+    /// The scope of the next entry of the snapshot.
+    pub(crate) fn scope_of(&self, index: u64, entry: &LogEntry<'_>) -> EntryScope {
+        let (entry_version, stamp) = (entry.version(), self.stamp.max(entry.timestamp()));
+        let (version, slots_count) = (self.versions.next(stamp), self.slots_arrived);
+        EntryScope { entry_version, index, stamp, version, slots_count, is_logged: true }
+    }
+
     /// The newest log entry whose effect an installed slot contains. It can be later than the index of its piece, which
     /// the sender reads before it makes the piece.
     #[must_use]
@@ -261,6 +268,7 @@ impl Store {
         index: u64,
         piece: &[u8],
     ) -> Result<(), CorruptSnapshot> {
+        self.revision += 1;
         let mut fields = FieldReader(piece);
         if fields.byte()? != VERSION {
             return Err(CorruptSnapshot("unknown version"));
@@ -304,20 +312,16 @@ impl Store {
         entry: &[u8],
     ) -> Result<(), CorruptEntry> {
         let entry = LogEntry::parse(entry)?;
-        install.stamp = install.stamp.max(entry.timestamp());
-        let (stamp, slots_count) = (install.stamp, install.slots_arrived);
-        let version = install.versions.next(stamp);
-        let steps_count = self.execute_steps(
-            EntryScope { index, stamp, version, slots_count, is_logged: true },
-            &entry,
-            |_, _| {},
-        )?;
-        install.versions.advance(index, version, steps_count);
+        let scope = install.scope_of(index, &entry);
+        install.stamp = scope.stamp;
+        let steps_count = self.execute_steps(scope, &entry, |_, _| {})?;
+        install.versions.advance(index, scope.version, steps_count);
         Ok(())
     }
 
     /// Completes a snapshot after its last piece and all log entries up to `index` are installed.
     pub fn finish_install(&mut self, install: SnapshotInstall, index: u64) {
+        self.revision += 1;
         self.clear_unsent(&install, self.slots.len(), index);
         self.stamp = self.stamp.max(install.stamp);
         self.versions = self.versions.or_later(install.versions);
@@ -483,7 +487,7 @@ fn encode_remaining_items(
         let items = items_in_range(table, items, range);
         let mut length = out.len() + trees_bytes;
         let last_sent = items.windows(2).position(|pair| {
-            length += pair[0].1.bytes();
+            length += pair[0].1.plain_bytes();
             length >= length_max && pair[0].0 != pair[1].0
         });
         let sent_count = last_sent.map_or(items.len(), |last_sent| last_sent + 1);
@@ -492,7 +496,7 @@ fn encode_remaining_items(
         }
         encode_range(out, range, &items[..sent_count], trees);
         let trees = items[..sent_count].iter().filter_map(|(_, item)| large_tree(item));
-        trees_bytes += trees.map(Tree::bytes).sum::<usize>();
+        trees_bytes += trees.map(Tree::plain_bytes_max).sum::<usize>();
         if last_sent.is_some() || out.len() + trees_bytes >= length_max {
             return range.last.checked_add(1);
         }
@@ -556,7 +560,7 @@ fn install_range(
             return Err(CorruptSnapshot("key outside its hash range, or duplicate"));
         }
         if item.tree().is_some_and(|tree| tree.count() == 0) {
-            trees.add_shell(item.key());
+            trees.add_shell(item.key(), item.kind());
         }
         table.insert(hash, item);
     }

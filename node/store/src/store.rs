@@ -8,18 +8,19 @@ use scatterhoard_ring::{Slot, SlotRange};
 
 use crate::awaited::AwaitedKeys;
 use crate::bucket::NEVER;
-use crate::entry::{CorruptEntry, LogEntry, LoggedStep, SlotPart};
+use crate::entry::{CorruptEntry, EntryVersion, LogEntry, LoggedStep, SlotPart};
 use crate::entry_meta::Tag;
 use crate::key_hash::KeyHash;
 use crate::prefetch::PREFETCH_KEYS_MAX;
 use crate::receipts::Receipts;
+use crate::rehearsal::{Effect, Rehearsed, Scratch};
 use crate::removals::{Removal, RemovalCause, Removals};
 use crate::slot_table::{SlotTable, Usage};
 use crate::snapshot::SnapshotCursors;
 use crate::version::Versions;
 use crate::watch::Watches;
 use crate::write::Writer;
-use crate::{OpError, ReplaceCause, Reply, UnixMillis, Write};
+use crate::{EventFilter, OpError, ReplaceCause, Reply, UnixMillis, Write, keys_of_write};
 
 /// State machine of a partition, built from its log.
 ///
@@ -51,11 +52,15 @@ pub struct Store {
     pub(crate) awaited: Option<Box<AwaitedKeys>>,
     /// Number of reads that have made random choices. Not part of the replicated state.
     pub(crate) draws_count: AtomicU64,
+    /// Increases with every change, except by active expiry. Not part of the replicated state.
+    pub(crate) revision: u64,
+    pub(crate) rehearsed: Option<Box<Rehearsed>>,
 }
 
 /// The current log entry and the slots that it may change.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EntryScope {
+    pub(crate) entry_version: EntryVersion,
     /// Index of the log entry.
     pub(crate) index: u64,
     /// Timestamp of the log entry.
@@ -71,8 +76,13 @@ pub(crate) struct EntryScope {
 
 impl EntryScope {
     /// A number that orders values and load leases relative to invalidations of tags. It is even for a log entry.
-    fn order(self) -> u64 {
+    pub(crate) fn order(self) -> u64 {
         self.index << 1 | u64::from(!self.is_logged)
+    }
+
+    /// The scope for the step with this number.
+    pub(crate) fn of_step(self, number: u64) -> Self {
+        Self { version: self.version + number, ..self }
     }
 }
 
@@ -104,6 +114,8 @@ impl Store {
             watches: None,
             awaited: None,
             draws_count: AtomicU64::new(0),
+            revision: 0,
+            rehearsed: None,
         }
     }
 
@@ -139,20 +151,35 @@ impl Store {
         each: impl FnMut(LoggedStep<'a>, Reply<'static>),
     ) -> Result<(), CorruptEntry> {
         let entry = LogEntry::parse(entry)?;
-        let scope = self.begin_entry(index, entry.timestamp());
+        let scope = self.begin_entry(self.scope_of(index, &entry));
         let steps_count = self.execute_steps(scope, &entry, each)?;
         self.versions.advance(index, scope.version, steps_count);
         self.applied_index = self.applied_index.max(index);
         Ok(())
     }
 
-    pub(crate) fn begin_entry(&mut self, index: u64, timestamp: UnixMillis) -> EntryScope {
+    /// The scope of the next entry.
+    pub(crate) fn scope_of(&self, index: u64, entry: &LogEntry<'_>) -> EntryScope {
+        self.scope_at(index, entry.timestamp(), entry.version())
+    }
+
+    pub(crate) fn scope_at(
+        &self,
+        index: u64,
+        timestamp: UnixMillis,
+        entry_version: EntryVersion,
+    ) -> EntryScope {
         // Not only the timestamp of the entry: if that went back, replicas before and after a run of active
         // expiry would have different keys.
-        self.stamp = self.stamp.max(timestamp);
+        let stamp = self.stamp.max(timestamp);
+        let (version, slots_count) = (self.versions.next(stamp), self.slots.len());
+        EntryScope { entry_version, index, stamp, version, slots_count, is_logged: true }
+    }
+
+    pub(crate) fn begin_entry(&mut self, scope: EntryScope) -> EntryScope {
+        self.stamp = scope.stamp;
         self.close_abandoned_cursors();
-        let (version, slots_count) = (self.versions.next(self.stamp), self.slots.len());
-        EntryScope { index, stamp: self.stamp, version, slots_count, is_logged: true }
+        scope
     }
 
     /// Executes the steps of a log entry that are in scope. Returns the number of all its steps.
@@ -162,7 +189,10 @@ impl Store {
         entry: &LogEntry<'a>,
         mut each: impl FnMut(LoggedStep<'a>, Reply<'static>),
     ) -> Result<u64, CorruptEntry> {
+        self.check_derivations(scope, entry)?;
         let (mut steps, mut steps_count) = (entry.steps(), 0);
+        let mut rehearsed = self.take_rehearsed(scope);
+        self.revision += 1;
         let mut next = Vec::with_capacity(PREFETCH_KEYS_MAX);
         while let Some(step) = steps.next() {
             next.push(step?);
@@ -173,11 +203,12 @@ impl Store {
                 self.prefetch(&next);
             }
             for step in next.drain(..) {
-                let scope = EntryScope { version: scope.version + steps_count, ..scope };
+                let scope = scope.of_step(steps_count);
+                let effect = rehearsed.pop_front_if(|it| it.0 == steps_count).map(|it| it.1);
                 steps_count += 1;
                 let reply = match &step {
                     LoggedStep::Write(step) => {
-                        let reply = self.apply_step(scope, step.slot, &step.write)?;
+                        let reply = self.apply_step(scope, step.slot, &step.write, effect)?;
                         self.receipts.record(&reply);
                         reply
                     }
@@ -206,17 +237,6 @@ impl Store {
     pub(crate) fn mark_touched(&mut self, scope: EntryScope) {
         for at in self.touched.drain(..) {
             self.slots[usize::from(at)].applied_index = scope.index;
-        }
-    }
-
-    /// Switches to a new log, whose indexes start again. Values, access statistics, the timestamp and the
-    /// last version remain. Stale values are removed and load leases are voided, because both refer to
-    /// indexes of the old log. Examines every item of the slots that have invalidated tags or leases.
-    pub fn begin_log(&mut self) {
-        self.applied_index = 0;
-        self.versions.begin_log();
-        for at in 0..self.slots.len() {
-            self.update_slot(at, SlotTable::begin_log);
         }
     }
 
@@ -261,6 +281,7 @@ impl Store {
     /// Removes all items and pending writes. The cost does not depend on the number of items:
     /// [`Store::run_active_expiry`] frees them.
     pub fn clear(&mut self) {
+        self.revision += 1;
         for at in 0..self.slots.len() {
             if !self.slots[at].is_empty() {
                 self.update_slot(at, SlotTable::clear_with_pending);
@@ -334,7 +355,11 @@ impl Store {
     }
 
     /// Index of the slot, and whether the current log entry still has to change it.
-    fn target(&self, scope: EntryScope, slot: Slot) -> Result<(usize, bool), CorruptEntry> {
+    pub(crate) fn target(
+        &self,
+        scope: EntryScope,
+        slot: Slot,
+    ) -> Result<(usize, bool), CorruptEntry> {
         let at = self.slot_index(slot).ok_or(CorruptEntry("a slot of another partition"))?;
         if !scope.is_logged {
             return Ok((at, true));
@@ -347,14 +372,25 @@ impl Store {
         scope: EntryScope,
         slot: Slot,
         write: &Write<'_>,
+        mut effect: Option<Box<Effect>>,
     ) -> Result<Reply<'static>, CorruptEntry> {
         let (at, is_due) = self.target(scope, slot)?;
+        if let Some(derivation) = write.derivation()? {
+            for key in keys_of_write(&derivation) {
+                let (source, is_due) = self.target(scope, Slot::for_key(key))?;
+                self.touched.extend(is_due.then_some(source as u16));
+            }
+            if is_due && effect.is_none() {
+                let keys = keys_of_write(&derivation);
+                let mut scratch = Scratch::new(self, scope, keys, EventFilter::default());
+                effect = Some(scratch.record(scope, write)?);
+            }
+        }
         if !is_due {
             return Ok(Reply::Error(OpError::InDoubt));
         }
         self.touched.push(at as u16);
-        let (index, EntryScope { stamp, version, .. }) = (scope.order(), scope);
-        let (seed, value_bytes_max) = (self.seed, self.value_bytes_max);
+        let (stamp, settings) = (scope.stamp, (self.seed, self.value_bytes_max));
         let (mut events, mut watches) =
             (std::mem::take(&mut self.removals.events), self.watches.take());
         let mut awaited = self.awaited.take();
@@ -363,22 +399,10 @@ impl Store {
                 watches.iter_mut().for_each(|it| it.record_change(hash));
                 awaited.iter_mut().for_each(|it| it.record_change(key, hash));
             };
-            let events = &mut events;
-            let mut writer = Writer {
-                table,
-                seed,
-                index,
-                version,
-                stamp,
-                value_bytes_max,
-                on_change,
-                events,
-                work_bytes: 0,
-                emptied_key: None,
-            };
+            let mut writer = Writer::new(table, settings, scope, &mut events, on_change);
             let reply = match writer.events.is_enabled() {
-                true => writer.write_with_events(write),
-                false => writer.write(write),
+                true => writer.write_with_events(write, effect),
+                false => writer.write_or_repeat(write, effect),
             };
             (reply, writer.emptied_key)
         });

@@ -6,7 +6,7 @@
 use scatterhoard_ring::Slot;
 
 use crate::store::EntryScope;
-use crate::{CorruptEntry, LogEntry, Reply, Store, UnixMillis, Write};
+use crate::{CorruptEntry, EntryVersion, LogEntry, Reply, Store, UnixMillis, Write};
 
 impl Store {
     /// Index of the last applied log entry.
@@ -24,13 +24,14 @@ impl Store {
         &mut self,
         entry: &LogEntry<'_>,
     ) -> Result<Vec<Reply<'static>>, CorruptEntry> {
-        let (scope, mut replies) = (self.unlogged_scope(entry.timestamp()), Vec::new());
+        let scope = self.unlogged_scope(entry.timestamp(), entry.version());
+        let mut replies = Vec::new();
         let steps_count = self.execute_steps(scope, entry, |_, reply| replies.push(reply))?;
         self.versions.last = scope.version + steps_count - 1;
         Ok(replies)
     }
 
-    /// As [`Self::apply_unlogged`], for one step.
+    /// As [`Self::apply_unlogged`], for one step that is too short to reach a limit on elements.
     ///
     /// # Errors
     /// As [`Self::apply`].
@@ -40,15 +41,17 @@ impl Store {
         write: &Write<'_>,
         now: UnixMillis,
     ) -> Result<Reply<'static>, CorruptEntry> {
-        let scope = self.unlogged_scope(now);
+        let scope = self.unlogged_scope(now, EntryVersion::V1);
+        self.revision += 1;
         self.versions.last = scope.version;
-        let reply = self.apply_step(scope, slot, write)?;
+        let reply = self.apply_step(scope, slot, write, None)?;
         self.record_removed_keys(scope.stamp, write, &reply);
         self.mark_touched(scope);
         Ok(reply)
     }
 
-    fn unlogged_scope(&mut self, now: UnixMillis) -> EntryScope {
-        EntryScope { is_logged: false, ..self.begin_entry(self.applied_index, now) }
+    fn unlogged_scope(&mut self, now: UnixMillis, version: EntryVersion) -> EntryScope {
+        let scope = self.scope_at(self.applied_index, now, version);
+        self.begin_entry(EntryScope { is_logged: false, ..scope })
     }
 }

@@ -87,7 +87,7 @@ pub(crate) enum ValueKind {
     ExpiringHash = 5,
     List = 6,
     Set = 7,
-    /// A packed set of integers in ascending order.
+    /// A small set of integers in ascending order, in binary.
     IntegerSet = 8,
     SortedSet = 9,
     /// Always a tree.

@@ -9,10 +9,13 @@ use crate::entry_meta::EntryMeta;
 use crate::events::RecordedEvents;
 use crate::item::{Item, ItemParts, ValueKind};
 use crate::key_hash::KeyHash;
+use crate::limits::Limits;
 use crate::number::parse_integer;
-use crate::read::Reader;
+use crate::read::{Reader, Tables};
+use crate::rehearsal::Effect;
 use crate::slot_table::{EntryRef, SlotTable};
 use crate::snapshot::decode_item;
+use crate::store::EntryScope;
 use crate::{
     CorruptEntry, ExpireCondition, Expiry, LongDouble, OpError, Reply, SetCondition, SetReply,
     UnixMillis, Write,
@@ -30,6 +33,7 @@ pub(crate) struct Writer<'s> {
     pub(crate) version: u64,
     pub(crate) stamp: UnixMillis,
     pub(crate) value_bytes_max: usize,
+    pub(crate) limits: Limits,
     /// Is called for each key whose value or deadline changes.
     pub(crate) on_change: &'s mut dyn FnMut(&[u8], KeyHash),
     pub(crate) events: &'s mut RecordedEvents,
@@ -67,7 +71,46 @@ impl<'a> NewEntry<'a> {
 
 pub(crate) type Outcome = Result<Reply<'static>, OpError>;
 
+impl<'s> Writer<'s> {
+    /// A writer for one step, in a store with this seed and this maximum size of a value.
+    #[inline]
+    pub(crate) fn new(
+        table: &'s mut SlotTable,
+        (seed, value_bytes_max): (u64, usize),
+        scope: EntryScope,
+        events: &'s mut RecordedEvents,
+        on_change: &'s mut dyn FnMut(&[u8], KeyHash),
+    ) -> Self {
+        Self {
+            table,
+            seed,
+            index: scope.order(),
+            version: scope.version,
+            stamp: scope.stamp,
+            value_bytes_max,
+            limits: scope.entry_version.limits(),
+            on_change,
+            events,
+            work_bytes: 0,
+            emptied_key: None,
+        }
+    }
+}
+
 impl Writer<'_> {
+    /// As [`Self::write`], unless the effect of the write is known.
+    #[inline]
+    pub(crate) fn write_or_repeat(
+        &mut self,
+        write: &Write<'_>,
+        effect: Option<Box<Effect>>,
+    ) -> Result<Reply<'static>, CorruptEntry> {
+        match effect {
+            Some(effect) => Ok(self.repeat(*effect)),
+            None => self.write(write),
+        }
+    }
+
     /// # Errors
     /// An encoded part of the write is invalid.
     pub(crate) fn write(&mut self, write: &Write<'_>) -> Result<Reply<'static>, CorruptEntry> {
@@ -120,7 +163,12 @@ impl Writer<'_> {
             Write::AddToFilter { key, items, arity } => self.add_to_filter(key, items, *arity),
             Write::Collection { key, op } => self.write_collection(key, op),
             Write::MultiKey(op) => self.write_multi_key(op),
-            Write::Replace { key, image, .. } => return self.replace(key, image),
+            Write::Replace { key, image, .. } => {
+                return match write.derivation()? {
+                    Some(derivation) => self.replace_by_derivation(key, &derivation),
+                    None => self.replace(key, image),
+                };
+            }
             Write::UpdatePending { bucket, request, bytes_max } => {
                 return self.update_pending(bucket, request, *bytes_max);
             }
@@ -328,7 +376,9 @@ impl Writer<'_> {
 
     /// Reads the slot without removing expired keys.
     pub(crate) fn reader(&self) -> Reader<'_> {
-        Reader::of_table(self.table, self.seed, self.stamp, self.value_bytes_max)
+        let Self { seed, stamp: now, value_bytes_max, limits, .. } = *self;
+        let tables = Tables::Slot(self.table);
+        Reader { tables, seed, now, value_bytes_max, limits, draws_count: None }
     }
 
     /// Looks up a key. Removes it if it is expired or stale.

@@ -10,6 +10,8 @@ use crate::{
     LeaseToken, LongDouble, LookupMode, SetCondition, SetReply, TAGS_COUNT_MAX, UnixMillis, Write,
 };
 
+pub(crate) const KIND_REPLACE: u8 = 40;
+
 pub(crate) fn kind_of(write: &Write<'_>) -> u8 {
     match write {
         Write::Set { .. } => 1,
@@ -27,7 +29,7 @@ pub(crate) fn kind_of(write: &Write<'_>) -> u8 {
         Write::Rename { .. } => 13,
         Write::Copy { .. } => 14,
         Write::Evict { .. } => 15,
-        Write::Replace { .. } => 40,
+        Write::Replace { .. } => KIND_REPLACE,
         Write::SetWithOptions { .. } => 19,
         Write::AcquireLease { .. } => 20,
         Write::Fill { .. } => 21,
@@ -48,6 +50,18 @@ pub(crate) fn kind_of(write: &Write<'_>) -> u8 {
         Write::MultiKey(_) => 42,
         Write::SetTags { .. } => 43,
     }
+}
+
+/// Returns false if a step of this kind is never rehearsed, and moves no collection.
+pub(crate) const fn may_take_long(kind: u8) -> bool {
+    // Filters, HyperLogLogs, and collections.
+    may_move_collection(kind) || matches!(kind, 24 | 34 | 41)
+}
+
+/// Returns true if a short step of this kind may put a large collection under a key.
+pub(crate) const fn may_move_collection(kind: u8) -> bool {
+    // `Rename`, `Copy`, `Restore`, `Replace` and `MultiKey`.
+    matches!(kind, 13 | 14 | 30 | KIND_REPLACE | 42)
 }
 
 #[expect(clippy::too_many_lines, reason = "one short arm per command")]
@@ -338,7 +352,7 @@ pub(crate) fn decode_write<'a>(
             let replace = fields.flag()?;
             Write::Copy { from: fields.bytes()?, to: fields.bytes()?, replace }
         }
-        40 => Write::Replace {
+        KIND_REPLACE => Write::Replace {
             cause: Field::decode(fields)?,
             key: fields.bytes()?,
             image: fields.bytes()?,

@@ -87,7 +87,8 @@ fn run(args: Args) -> anyhow::Result<()> {
         rounds: args.rounds,
         divisor: if args.quick { 10 } else { 1 },
     };
-    for part in if args.only.is_empty() { Part::value_variants() } else { &args.only } {
+    let usual = Part::value_variants().iter().filter(|&&part| part != Part::LongCommands);
+    for part in if args.only.is_empty() { usual.copied().collect() } else { args.only } {
         if let Err(error) = part.run(&setup, &mut report.sections) {
             report.failures.push(format!("{part:?}: {error:#}"));
         }

@@ -4,6 +4,7 @@ mod collections;
 mod failover;
 mod footprint;
 mod large_value;
+mod long_commands;
 mod throughput;
 
 use scatterhoard_load::Command;
@@ -23,6 +24,7 @@ pub(crate) enum Part {
     Idle,
     Growth,
     LargeValue,
+    LongCommands,
     Failover,
     Threads,
     Memory,
@@ -41,6 +43,7 @@ impl Part {
             Self::Idle => ("Idle", footprint::idle),
             Self::Growth => ("Growth", throughput::growth),
             Self::LargeValue => ("Large value", large_value::run),
+            Self::LongCommands => ("Long commands", long_commands::run),
             Self::Failover => ("Failover", failover::run),
             Self::Threads => ("Threads", throughput::threads),
             Self::Memory => ("Memory", footprint::memory),

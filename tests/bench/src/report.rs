@@ -92,6 +92,7 @@ pub(crate) enum Metric {
     WorstMs,
     LargeSetMs,
     LargeGetMs,
+    CommandMs,
     AcknowledgedWrites,
     LostWrites,
 }
@@ -115,6 +116,7 @@ impl Metric {
             Self::WorstMs => ("worst ms", 1),
             Self::LargeSetMs => ("large SET ms", 0),
             Self::LargeGetMs => ("large GET ms", 0),
+            Self::CommandMs => ("command ms", 0),
             Self::AcknowledgedWrites => ("acknowledged writes", 0),
             Self::LostWrites => ("lost", 0),
         }

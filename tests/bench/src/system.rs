@@ -213,6 +213,11 @@ impl System {
         })
     }
 
+    /// The address at which the first server serves all databases.
+    pub(crate) fn any_key_address(&self) -> SocketAddr {
+        shift(self.nodes[0], if self.kind == Kind::Hoard { ANY_KEY_OFFSET } else { 0 })
+    }
+
     /// Returns a function that runs a load once. The queries for its target are already done, so that their cost
     /// is not measured.
     pub(crate) fn prepare(

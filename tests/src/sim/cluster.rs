@@ -22,6 +22,7 @@ use rand::seq::SliceRandom;
 use scatterhoard_node::Config;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::Slot;
+use scatterhoard_store::tree_visits_count;
 use tokio::sync::mpsc;
 use turmoil::Sim;
 
@@ -79,6 +80,7 @@ pub struct Cluster {
     events: Vec<String>,
     invariants: Invariants,
     armed_pause: Option<ArmedPause>,
+    turn_work_max: usize,
     /// Determines the order in which processes run.
     rng: StdRng,
     /// Number of Raft cores that were killed.
@@ -724,6 +726,12 @@ impl Cluster {
         lines.chain(states).collect()
     }
 
+    /// The most elements of large collections that the event loop of a node has processed within one tick, since the last
+    /// call. Other threads do not count.
+    pub fn take_turn_work_max(&mut self) -> usize {
+        std::mem::take(&mut self.turn_work_max)
+    }
+
     fn step(&mut self) {
         set_elapsed(self.sim.elapsed());
         if let Err(error) = self.sim.step() {
@@ -732,7 +740,9 @@ impl Cluster {
         let mut order: Vec<_> = (0..self.hosts.len()).collect();
         order.shuffle(&mut self.rng);
         for at in order {
+            let before = tree_visits_count();
             self.hosts[at].step(TICK, &self.invariants);
+            self.turn_work_max = self.turn_work_max.max(tree_visits_count() - before);
         }
         self.app_hosts.iter().for_each(|host| host.step(TICK));
         self.step_pauses();

@@ -152,3 +152,56 @@ fn a_rejected_retry_has_an_unknown_outcome() {
         assert!(cluster.wait_task(&client).starts_with("-INDOUBT"), "{commands}");
     }
 }
+
+/// Sends commands through a follower to a leader that logs them, but is cut off. Then the next leader gets `change`
+/// before their retry. Returns the cluster, the first leader, and the replies.
+fn retry_after_change(before: &str, commands: &str, change: &str) -> (Cluster, usize, String) {
+    let mut cluster = Cluster::builder(5).replace_after(Duration::from_secs(60)).build(1865);
+    assert_eq!(send(&mut cluster, (1, 0), "RPUSH {k} a"), "1");
+    let leader = leader_of(&mut cluster, 0);
+    let mut followers: Vec<_> = cluster.voters_of("k").iter().map(|it| it.0).collect();
+    let node = (1..=5).find(|node| !followers.contains(node)).expect("three nodes have a replica");
+    followers.retain(|&it| it != leader);
+    let connection = connect(&mut cluster, node, 0);
+    // The node has to know the leader, and to have a connection to it.
+    cluster.wait(Duration::from_secs(1));
+    assert_eq!(cluster.send_command(&connection, "RPUSH {k} b"), "2");
+    cluster.send_command(&connection, before);
+    cluster.split(&[leader], &followers);
+    let client = cluster.spawn_command(&connection, commands);
+    cluster.wait(Duration::from_millis(50));
+    cluster.pause(node);
+    cluster.isolate(leader);
+    cluster.wait_until("the next leader has changed the key", |cluster| {
+        !send(cluster, (followers[0], 0), change).starts_with('-')
+    });
+    cluster.resume(node);
+    let replies = cluster.wait_task(&client);
+    followers.iter().for_each(|&it| cluster.kill(it));
+    cluster.heal();
+    followers.iter().for_each(|&it| cluster.restart(it));
+    (cluster, leader, replies)
+}
+
+#[test]
+fn a_retry_without_effect_has_an_unknown_outcome_because_a_recovery_applies_the_first_attempt() {
+    for (before, commands, value) in [
+        ("PING", "SET {k}2 first NX", "first"),
+        ("PING", "INCR {k}2", "1"),
+        ("PING", "EVAL return(redis.call('INCR',KEYS[1])) 1 {k}2", "1"),
+        ("WATCH {k}2\nMULTI\nSET {k}2 first", "EXEC", "first"),
+    ] {
+        let (mut cluster, leader, reply) = retry_after_change(before, commands, "SET {k}2 other");
+        cluster.wait_stable();
+        assert_eq!(cluster.generation_of("k"), 2);
+        assert_eq!(send(&mut cluster, (leader, 0), "GET {k}2"), value, "{commands}: {reply}");
+        assert!(reply.starts_with("-INDOUBT"), "{commands}: {reply}");
+    }
+}
+
+#[test]
+fn a_retry_whose_null_reply_does_not_deny_its_effect_keeps_that_reply() {
+    for commands in ["GETSET {k}2 first", "EVAL redis.call('INCR',KEYS[1]) 1 {k}2"] {
+        assert_eq!(retry_after_change("PING", commands, "DEL {k}").2, "nil", "{commands}");
+    }
+}

@@ -1,5 +1,6 @@
 //! Whole clusters in simulated time.
 
+mod blocked_clients;
 mod bootstrap;
 mod clock;
 mod cluster;
@@ -7,10 +8,12 @@ mod collections;
 mod cores;
 mod databases;
 mod determinism;
+mod eviction;
 mod expiry;
 mod forwarding;
 mod library;
 mod loads;
+mod long_commands;
 mod memory;
 mod near;
 mod pauses;
@@ -19,6 +22,7 @@ mod pods;
 mod pubsub;
 mod random;
 mod recovery;
+mod rewritten;
 mod scans;
 mod slow;
 mod transactions;

@@ -1,5 +1,6 @@
 //! `DUMP` and `RESTORE`.
 
+use scatterhoard_store::dump::unknown_type;
 use scatterhoard_store::{Expiry, InitialAccess, Read, UnixMillis, Write};
 
 use super::{Parsed, Request, is_option, read, table, write};
@@ -42,6 +43,9 @@ fn restore(request: Request<'_>) -> Parsed<'_> {
         Ok(millis) if is_absolute => Expiry::At(UnixMillis::new(millis)),
         Ok(millis) => Expiry::After(millis),
     };
+    if let Some((kind, version)) = unknown_type(request.word(3)) {
+        return Err(CommandError::RestoreType(kind, version));
+    }
     let idle = InitialAccess::IdleSecs(idle_secs.unwrap_or(0));
     let access = frequency.map_or(idle, InitialAccess::Frequency);
     write(Write::Restore {

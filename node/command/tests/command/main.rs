@@ -9,6 +9,7 @@ mod geo;
 mod globs;
 mod grammar;
 mod loads_and_filters;
+mod long_commands;
 mod queues;
 mod refusals;
 mod replies;

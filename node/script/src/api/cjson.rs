@@ -15,12 +15,17 @@ const OFF: i64 = 0;
 const ON: i64 = 1;
 /// The names of [`OFF`], [`ON`], and the third choice of `encode_invalid_numbers`.
 const CHOICES: [&[u8]; 3] = [b"off", b"on", b"null"];
+/// A table whose metatable has this field is encoded as an array, even if it is empty.
+const ARRAY_MARK: &str = "__is_cjson_array";
 const SWITCH: Values = Values::Choices(2);
 const SIZE: Values = Values::Integers(0..=i32::MAX as i64);
 const DEPTH: Values = Values::Integers(1..=i32::MAX as i64);
 
 pub(super) const FUNCTIONS: Functions = &[
     ("decode", decode::decode),
+    ("decode_array_with_array_mt", |stack| {
+        configure(stack, |all| [(&mut all.mark_arrays, SWITCH)])
+    }),
     ("decode_invalid_numbers", |stack| configure(stack, |all| [(&mut all.decode_invalid, SWITCH)])),
     ("decode_max_depth", |stack| configure(stack, |all| [(&mut all.decode_depth, DEPTH)])),
     ("encode", encode::encode),
@@ -51,6 +56,7 @@ pub(super) struct Settings {
     encode_invalid: i64,
     encode_depth: i64,
     keep_buffer: i64,
+    mark_arrays: i64,
     precision: i64,
     sparse_convert: i64,
     sparse_ratio: i64,
@@ -65,6 +71,7 @@ impl Default for Settings {
             encode_invalid: OFF,
             encode_depth: DEPTH_MAX as i64,
             keep_buffer: ON,
+            mark_arrays: OFF,
             precision: 14,
             sparse_convert: OFF,
             sparse_ratio: 2,
@@ -104,13 +111,14 @@ impl Settings {
         Ok(())
     }
 
-    fn fields(&mut self) -> [&mut i64; 9] {
+    fn fields(&mut self) -> [&mut i64; 10] {
         [
             &mut self.decode_invalid,
             &mut self.decode_depth,
             &mut self.encode_invalid,
             &mut self.encode_depth,
             &mut self.keep_buffer,
+            &mut self.mark_arrays,
             &mut self.precision,
             &mut self.sparse_convert,
             &mut self.sparse_ratio,

@@ -90,7 +90,7 @@ fn overflows_are_errors_even_at_the_deepest_native_call() {
         ("local function f() coroutine.wrap(f)() end f()", "C stack overflow"),
         ("assert(loadstring(('('):rep(1e5)))", "too many syntax levels"),
         ("assert(loadstring('[' .. ('='):rep(2^20)))", "larger than"),
-        ("assert(loadstring('return a' .. (' or a'):rep(1e5)))", "more than 5000"),
+        ("assert(loadstring('return a' .. (' or a'):rep(5e4)))", "control structure too long"),
         ("local t = {} t.map = {t} result = t", "reached lua stack limit"),
     ] {
         let source = format!(
@@ -208,7 +208,7 @@ fn the_count_of_a_weak_table_matches_its_written_entries() {
 }
 
 #[test]
-fn arguments_with_equal_hashes_can_be_stopped() {
+fn the_conversion_of_many_arguments_can_be_stopped() {
     let texts: Vec<_> = (0..2000).map(|n| format!("{n:06}{}", "x".repeat(1000))).collect();
     let args: Vec<_> = texts.iter().map(String::as_bytes).collect();
     let mut engine = Engine::default();

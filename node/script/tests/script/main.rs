@@ -2,6 +2,7 @@
 
 mod attacks;
 mod engines;
+mod language;
 mod recorded;
 
 use std::time::Duration;

@@ -7,8 +7,11 @@ use crate::{Server, invocation, run};
 
 /// Kind, source and reply.
 fn cases() -> impl Iterator<Item = (&'static str, String, &'static str)> {
-    let files =
-        [include_str!("redis-7.0.15-scripts.txt"), include_str!("redis-7.2.11-scripts.txt")];
+    let files = [
+        include_str!("redis-7.0.15-scripts.txt"),
+        include_str!("redis-7.2.11-scripts.txt"),
+        include_str!("redis-8.8.0-scripts.txt"),
+    ];
     files.into_iter().flat_map(str::lines).filter(|line| !line.starts_with('#')).map(|line| {
         let (kind, rest) = line.split_once(' ').expect(line);
         let (source, reply) = rest.split_once(" => ").expect(line);

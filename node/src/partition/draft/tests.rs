@@ -84,7 +84,7 @@ proptest! {
                 with_write(line, keys.map(tagged), |it| encode_step(&mut entry, &Step { slot, write: it.clone() }));
                 model_index += 1;
                 model.apply(model_index, &entry, Some(&mut replies)).unwrap();
-                prop_assert_eq!(reply.flatten(), replies.pop(), "{}", line);
+                prop_assert_eq!(reply.and_then(Result::ok), replies.pop(), "{}", line);
             }
             let (now, steps_count, mut replies) = (draft.time(), draft.size().steps_count, Vec::new());
             store.lock().apply(index, &draft.into_entry(), Some(&mut replies)).unwrap();
@@ -114,6 +114,7 @@ fn a_watched_key_is_changed_by_writes_and_expiry_but_not_by_failed_writes() {
         let written = |millis, line| {
             let mut draft = draft_at(millis);
             with_write(line, ["a", "b"].map(String::from), |it| draft.write(it, usize::MAX))
+                .unwrap()
                 .unwrap();
             draft
         };
@@ -128,25 +129,4 @@ fn a_watched_key_is_changed_by_writes_and_expiry_but_not_by_failed_writes() {
         apply(2, draft);
         assert_eq!(has_changed(&draft_at(20)), is_changed, "{after} in an earlier entry");
     }
-}
-
-#[test]
-fn a_sort_reads_its_patterns_from_the_store_and_from_earlier_writes() {
-    let store = Arc::new(Mutex::new(new_store()));
-    let entries =
-        [&["RPUSH l x y z", "MSET wx 30 wy 20"][..], &["SET wz 25", "SORT l BY w* GET w* STORE d"]];
-    for (index, lines) in (1..).zip(entries) {
-        let mut draft = Draft::new(Arc::clone(&store), header(10));
-        for line in lines {
-            with_write(line, Default::default(), |it| draft.write(it, usize::MAX))
-                .flatten()
-                .unwrap();
-        }
-        store.lock().apply(index, &draft.into_entry(), None).unwrap();
-    }
-    let words = ["LRANGE", "d", "0", "-1"].map(str::as_bytes);
-    let now = UnixMillis::new(10);
-    let Ok(Command::Read(read)) = parse(Args::from(&words[..]), now) else { unreachable!() };
-    let expected = [b"20", b"25", b"30"].map(|it| Reply::Bulk(it.into()));
-    assert_eq!(store.lock().read_across_slots(&read, now), Reply::Tuple(expected.to_vec()));
 }

@@ -13,6 +13,7 @@ use super::{ENTRY_BYTES_MAX, NewEntry, Waiter, reject_all};
 use crate::partition::context::PartitionContext;
 use crate::partition::draft::{Draft, DraftSize};
 use crate::partition::job::{INLINE_TIME, Place, Progress};
+use crate::partition::long_work::off_loop;
 use crate::partition::{ForwardedWrites, Partition, Payload, WriteBatch};
 
 /// The jobs that wait for their evaluation.
@@ -40,6 +41,7 @@ pub(super) async fn add_jobs(
         return Some(entry);
     };
     let mut draft = Draft::new(Arc::clone(&partition.store), std::mem::take(&mut entry.bytes));
+    draft.is_sending_snapshot = partition.group.is_sending_snapshot();
     let evicted_keys_bytes = draft.size().copied_bytes;
     let mut now = Instant::now();
     let close_at = now + INLINE_TIME;
@@ -81,7 +83,15 @@ pub(super) async fn add_jobs(
             break;
         }
     }
-    let DraftSize { weight, copied_bytes, .. } = draft.size();
-    jobs.added_bytes = copied_bytes.saturating_sub(evicted_keys_bytes) as u64;
-    Some(NewEntry { bytes: draft.into_entry(), weight, term: Some(term), ..entry })
+    let DraftSize { weight, copied_bytes, long_bytes, .. } = draft.size();
+    jobs.added_bytes = (copied_bytes + long_bytes).saturating_sub(evicted_keys_bytes) as u64;
+    let bytes = match long_bytes {
+        0 => draft.into_entry(),
+        // This frees large collections.
+        _ => {
+            let _guard = partition.long_writes().begin();
+            Box::pin(off_loop(|| draft.into_entry())).await
+        }
+    };
+    Some(NewEntry { bytes, weight, term: Some(term), ..entry })
 }

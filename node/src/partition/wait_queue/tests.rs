@@ -39,7 +39,8 @@ impl Leader {
             client < UNREACHABLE
         });
         let keys = keys.iter().map(|key| (key.as_bytes().into(), Awaited::ListElement)).collect();
-        let waiter = Waiter { id: id(client), since: self.now.instant, keys, wake };
+        let waiter =
+            Waiter { id: id(client), since: self.now.instant, keys, destination: None, wake };
         self.queue.enter(&mut self.store, waiter, stage, self.now)
     }
 

@@ -2,7 +2,7 @@
 
 use scatterhoard_pending::RequestV2;
 use scatterhoard_ring::Feature;
-use scatterhoard_store::Write;
+use scatterhoard_store::{Write, dump};
 use tokio::time::Instant;
 
 use crate::partition::Partition;
@@ -18,7 +18,9 @@ pub(crate) fn unavailability(
     if partition.has_lost_quorum(now) {
         return Some(ErrorReply::ClusterDown);
     }
-    let script_time = partition.background.elapsed()?;
+    // As in Redis, clients wait for a long command.
+    let script_time =
+        partition.background.elapsed().filter(|_| !partition.long_writes().delay_others())?;
     let threshold_ms = core.settings.busy_threshold_ms();
     (threshold_ms > 0 && script_time.as_millis() >= threshold_ms.into()).then_some(ErrorReply::Busy)
 }
@@ -48,6 +50,22 @@ pub(super) fn upgrade_error(core: &ServerContext, write: &Write<'_>) -> Option<E
     let Write::UpdatePending { request, .. } = write else { return None };
     let feature = RequestV2::needs_version_2(request).then_some(Feature::PendingRequestV2)?;
     (!core.allows(feature)).then_some(ErrorReply::NeedsUpgrade(feature))
+}
+
+/// The write that a leader executes and logs instead of a parsed one, if they differ. It may borrow from `buffer`.
+#[inline]
+pub(crate) fn rewritten<'a>(
+    core: &ServerContext,
+    write: &Write<'a>,
+    buffer: &'a mut Vec<u8>,
+) -> Option<Write<'a>> {
+    match *write {
+        Write::Restore { key, payload, expiry, replace, access } => {
+            *buffer = dump::convert(payload)?;
+            Some(Write::Restore { key, payload: buffer, expiry, replace, access })
+        }
+        _ => write.with_checked_bounds().filter(|_| core.allows(Feature::CheckedLexBounds)),
+    }
 }
 
 /// Returns true if a write may need more memory: the commands that Redis marks as `denyoom`.

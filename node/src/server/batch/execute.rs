@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use scatterhoard_command::{CommandSpec, encode_reply};
 use scatterhoard_replication::LeaderLease;
@@ -21,6 +22,7 @@ use crate::peer::forward::{Outcome, Replies};
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::evaluation::{self, Caller};
 use crate::server::forwarding;
+use crate::server::long_replies;
 use crate::server::reply_size::reply_bytes;
 use crate::server::retry;
 use crate::server::session::IDLE_BYTES_MAX;
@@ -59,6 +61,9 @@ impl Batch {
         }
         self.finished_count += parts_count;
         self.clear();
+        if self.holds.is_pending() {
+            Box::pin(self.hold_next()).await;
+        }
         if self.prefault_bytes > 0 {
             self.core.clients.buffers.prefault(std::mem::take(&mut self.prefault_bytes)).await;
         }
@@ -85,7 +90,7 @@ impl Batch {
         let sent = self.send_remotes(write_by);
         let mut timer = self.timer.take().unwrap_or_else(|| Box::pin(sleep_until(write_by)));
         let mut near_reads = std::mem::take(&mut self.near_reads);
-        let (written, forwarded, loaded_bytes) = tokio::join!(
+        let (mut written, mut forwarded, loaded_bytes) = tokio::join!(
             wait_for_writes(pending, write_by, timer.as_mut()),
             join_all(sent),
             Self::load_near_reads(&self.core, &mut near_reads),
@@ -97,6 +102,7 @@ impl Batch {
         let forwarded_bytes =
             forwarded.iter().flatten().map(|(_, reply)| reply.len()).sum::<usize>();
         executor.add_held_bytes(self.ready.len() + written_bytes + forwarded_bytes + loaded_bytes);
+        let may_have_large = written_bytes + forwarded_bytes > long_replies::INLINE_BYTES_MAX;
         let mut ready_start = 0;
         for (number, part) in std::mem::take(&mut self.parts).into_iter().enumerate() {
             let before = out.len();
@@ -109,6 +115,11 @@ impl Batch {
                     self.put_near_reply(near_reads[read].as_ref(), self.protocol, out)
                 }
                 PartKind::Read { .. } | PartKind::Slow => Outcome::NotDone,
+                _ if may_have_large
+                    && let Some(reply) = take_reply(&part.kind, &mut written, &mut forwarded) =>
+                {
+                    Box::pin(reply.put(out, self.protocol)).await
+                }
                 PartKind::Write { batch, index } => {
                     put_written(&written[batch], index, self.protocol, out)
                 }
@@ -146,16 +157,13 @@ impl Batch {
             return executor.reject_remaining();
         }
         let before = out.len();
+        executor.may_be_logged = first == Outcome::NotCommitted;
         let outcome = executor.serve(request, out).await;
         let is_late = ["-CLUSTERDOWN", "-INDOUBT", "-BUSY "]
             .iter()
             .any(|code| out[before..].starts_with(code.as_bytes()));
         if self.origin != Origin::Peer && !is_late {
             executor.renew_deadlines();
-        }
-        if first == Outcome::NotCommitted && forwarding::is_rejection(&out[before..]) {
-            out.truncate(before);
-            self.put_failure(&Outcome::InDoubt, out);
         }
         outcome
     }
@@ -273,6 +281,46 @@ impl Batch {
             self.core.near.end_write(&barrier);
         }
         self.writes_bytes = 0;
+    }
+}
+
+/// The reply to a write or a forwarded command.
+enum TakenReply {
+    Plain(Reply<'static>),
+    Encoded(Bytes),
+}
+
+impl TakenReply {
+    /// Appends it, without blocking the event loop if it is large.
+    async fn put(self, out: &mut Vec<u8>, protocol: Protocol) -> Outcome {
+        match self {
+            Self::Plain(reply) => long_replies::encode(out, protocol, reply).await,
+            Self::Encoded(reply) => long_replies::append(out, reply).await,
+        }
+        Outcome::Done
+    }
+}
+
+/// Takes the reply to a part of a batch, if it has succeeded.
+fn take_reply(
+    kind: &PartKind,
+    written: &mut [Result<Vec<Reply<'static>>, WriteError>],
+    forwarded: &mut [Replies],
+) -> Option<TakenReply> {
+    match *kind {
+        PartKind::Write { batch, index } => {
+            let reply = &mut written[batch].as_mut().ok()?[index];
+            Some(TakenReply::Plain(std::mem::replace(reply, Reply::Nil)))
+        }
+        PartKind::Evaluated { batch, index } => {
+            evaluation::take_encoded_reply(written[batch].as_mut().ok()?, index)
+                .map(TakenReply::Encoded)
+        }
+        PartKind::Remote { batch, index } => {
+            let (outcome, reply) = &mut forwarded[batch][index];
+            (*outcome == Outcome::Done).then(|| TakenReply::Encoded(std::mem::take(reply)))
+        }
+        PartKind::Ready | PartKind::Read { .. } | PartKind::Near { .. } | PartKind::Slow => None,
     }
 }
 

@@ -21,7 +21,7 @@ impl Blocking<'_> {
             }
             // The first attempt creates the consumer, and returns its pending entries.
             Command::Write(Write::MultiKey(MultiKeyWrite::ReadGroups { .. })) => {
-                match self.attempt().await {
+                match self.execute(Args::from(&without_timeout(self.args))).await {
                     reply if is_null(&reply) => self.wait_and_attempt().await,
                     reply => reply,
                 }
@@ -72,4 +72,25 @@ impl Blocking<'_> {
             _ => None,
         })
     }
+}
+
+/// A valid `XREADGROUP` without its `BLOCK` options. The leader does not let this overtake woken clients.
+fn without_timeout(args: Args<'_>) -> Vec<&[u8]> {
+    let (mut words, mut kept) = (args.iter(), Vec::new());
+    kept.extend(words.next());
+    while let Some(option) = words.next() {
+        let values_count = match &option.to_ascii_uppercase()[..] {
+            b"BLOCK" => {
+                words.next();
+                continue;
+            }
+            b"STREAMS" => usize::MAX,
+            b"GROUP" => 2,
+            b"NOACK" => 0,
+            _ => 1,
+        };
+        kept.push(option);
+        kept.extend(words.by_ref().take(values_count));
+    }
+    kept
 }

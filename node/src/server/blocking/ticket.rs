@@ -6,7 +6,8 @@
 //! leave     1, database u8, slot u16                                     one-way
 //! wake      2                                                            one-way, from the leader
 //! ```
-//! The leader responds at once. A request that it held for each client would use up the limits of the connection.
+//! The leader does not wait for an element before it responds. A request that it kept for each client would use up the
+//! limits of the connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +17,13 @@ use scatterhoard_cluster::{ConnectionClass, Responder, Target};
 use scatterhoard_command::{Command, parse};
 use scatterhoard_resp::{Args, Decoded, Encoder, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, Slot};
+use scatterhoard_store::{MultiKeyWrite, Write};
 use tokio::time::Instant;
 
 use super::awaited_keys;
 use crate::clock::WallClock as _;
 use crate::partition::Partition;
-use crate::partition::wait_queue::{RENEWAL_INTERVAL, Stage, Turn, Waiter, WaiterId};
+use crate::partition::wait_queue::{Hold, RENEWAL_INTERVAL, Stage, Turn, Waiter, WaiterId};
 use crate::peer::kind::RequestKind;
 use crate::server::clients::Signal;
 use crate::server::context::{Route, ServerContext};
@@ -103,7 +105,11 @@ impl<'a> Ticket<'a> {
             Leader::Local(partition) => {
                 let command = parse(self.args, self.core.wall.now()).ok()?;
                 let id = WaiterId { node: self.core.node, client: self.client };
-                partition.enter_wait_queue(waiter(self.core, id, self.since, &command), stage)?
+                let waiter = waiter(self.core, id, self.since, &command);
+                if let Some(hold) = hold_of(&partition, &waiter, stage) {
+                    partition.hold_if_needed(&hold, None).await;
+                }
+                partition.enter_wait_queue(waiter, stage)?
             }
             Leader::Remote(target) => {
                 let mut body = message(self.client, ENTER);
@@ -178,7 +184,27 @@ fn waiter(core: &ServerContext, id: WaiterId, since: Instant, command: &Command<
             addr.inspect(send).is_some()
         })
     };
-    Waiter { id, since, keys: awaited_keys(command), wake }
+    let destination = match *command {
+        Command::Write(Write::MultiKey(MultiKeyWrite::MoveElement { to, .. })) => Some(to.into()),
+        _ => None,
+    };
+    Waiter { id, since, keys: awaited_keys(command), destination, wake }
+}
+
+/// The hold for a new client that would go ahead of woken ones. The queue leaves them enough elements, but it could
+/// take those that they get in Redis.
+fn hold_of(partition: &Partition, waiter: &Waiter, stage: Stage) -> Option<Hold> {
+    let (mut hold, keys) = (Hold::default(), waiter.keys.iter().map(|(key, _)| &**key));
+    let is_held = stage == Stage::First
+        && partition.add_to_hold(&mut hold, keys)
+        && partition.is_held(&hold, Instant::now());
+    is_held.then_some(hold)
+}
+
+/// The result of a valid message.
+enum Received {
+    Done,
+    Enter(Arc<Partition>, Waiter, Stage),
 }
 
 /// Handles a message of a peer.
@@ -188,13 +214,30 @@ pub(crate) fn handle_message(
     body: &[u8],
     responder: Responder,
 ) {
-    match respond(core, from, body) {
+    let (partition, waiter, stage) = match receive(core, from, body) {
+        Some(Received::Enter(partition, waiter, stage)) => (partition, waiter, stage),
+        done => return respond(responder, done.map(|_| Bytes::new())),
+    };
+    let hold = hold_of(&partition, &waiter, stage);
+    let enter = move |partition: &Partition| {
+        let turn = partition.enter_wait_queue(waiter, stage);
+        respond(responder, turn.map(|turn| Bytes::from(vec![turn as u8])));
+    };
+    let Some(hold) = hold else { return enter(&partition) };
+    core.tasks.spawn(async move {
+        partition.hold_if_needed(&hold, None).await;
+        enter(&partition);
+    });
+}
+
+fn respond(responder: Responder, response: Option<Bytes>) {
+    match response {
         Some(response) => responder.send(response),
         None => responder.refuse("not the leader, or a malformed message"),
     }
 }
 
-fn respond(core: &ServerContext, node: NodeId, mut body: &[u8]) -> Option<Bytes> {
+fn receive(core: &ServerContext, node: NodeId, mut body: &[u8]) -> Option<Received> {
     let (VERSION, client, kind) =
         (body.try_get_u8().ok()?, body.try_get_u64().ok()?, body.try_get_u8().ok()?)
     else {
@@ -202,14 +245,14 @@ fn respond(core: &ServerContext, node: NodeId, mut body: &[u8]) -> Option<Bytes>
     };
     if kind == WAKE {
         core.clients.with_id(client)?.signal(Signal::Ready);
-        return Some(Bytes::new());
+        return Some(Received::Done);
     }
     let (id, database) = (WaiterId { node, client }, Database::new(body.try_get_u8().ok()?)?);
     let led_partition =
         |slot| core.routing.load().led_partition_of(DatabaseSlot { database, slot }).cloned();
     if kind == LEAVE {
         led_partition(Slot::new(body.try_get_u16().ok()?)?)?.leave_wait_queue(id);
-        return Some(Bytes::new());
+        return Some(Received::Done);
     }
     let stage = *STAGES.get(usize::from(body.try_get_u8().ok()?)).filter(|_| kind == ENTER)?;
     let (waited, now) = (Duration::from_micros(body.try_get_u64().ok()?), Instant::now());
@@ -220,6 +263,5 @@ fn respond(core: &ServerContext, node: NodeId, mut body: &[u8]) -> Option<Bytes>
         return None;
     };
     let waiter = waiter(core, id, now.checked_sub(waited).unwrap_or(now), &command);
-    let turn = led_partition(slot)?.enter_wait_queue(waiter, stage)?;
-    Some(Bytes::from(vec![turn as u8]))
+    Some(Received::Enter(led_partition(slot)?, waiter, stage))
 }

@@ -14,9 +14,9 @@ use super::{Abort, Evaluator, Message};
 use crate::admin::info;
 use crate::origin::Origin;
 use crate::pubsub::{Name, Scope};
+use crate::server::batch::rewritten;
 use crate::server::commands::{put_file_counts, put_time};
 use crate::server::keyspace::put_page;
-use crate::server::reply_size::reply_bytes;
 
 /// Number of keys that are examined while the store is locked.
 const PAGE_KEYS_COUNT: usize = 2048;
@@ -92,31 +92,33 @@ impl Evaluator<'_> {
             return Ok(());
         }
         self.has_tracked_keys |= self.reader.is_some();
-        self.draft.view(|overlay, store| {
+        let is_done = self.draft.view(|overlay, store| {
             if let Some((reader, slot)) = self.reader.zip(self.slot) {
                 let ids = (self.partition.replica(), reader);
                 self.core.tracking.register(ids, store, (slot, read), overlay.stamp());
             }
-            let reply = overlay.read(store, read);
+            let Some((reply, bytes)) = overlay.try_read(store, read) else { return Ok(false) };
             self.core.stats.count_hits(&reply);
-            self.check_size(reply_bytes(&reply))?;
+            self.check_size(bytes)?;
             encode_reply(out, &reply);
-            Ok(())
-        })
+            Ok(true)
+        })?;
+        if is_done { Ok(()) } else { self.read_long(read, out) }
     }
 
     fn write(&mut self, write: &Write<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
         if self.admit_patterns(write.sort_with_patterns(), out)
             && self.admit_keys(keys_of_write(write), out)?
         {
+            let mut buffer = Vec::new();
+            let rewritten = rewritten(self.core, write, &mut buffer);
+            let write = rewritten.as_ref().unwrap_or(write);
             let reply = match self.core.settings.stream_block_entries_count() {
                 // Saves a copy.
-                Trim::BLOCK_ENTRIES_COUNT_MAX => self.draft.write(write, self.copied_bytes_max()),
-                count => {
-                    self.draft.write(&write.clone().with_trim_block(count), self.copied_bytes_max())
-                }
+                Trim::BLOCK_ENTRIES_COUNT_MAX => self.write_to_draft(write)?,
+                count => self.write_to_draft(&write.clone().with_trim_block(count))?,
             };
-            encode_reply(out, &reply.ok_or(Abort::TooManyWrites)?);
+            encode_reply(out, &reply);
         }
         Ok(())
     }

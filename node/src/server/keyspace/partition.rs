@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::inspect::{count_tagged_in, key_fields, top_keys};
 use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
+use crate::partition::wait_queue::Hold;
 use crate::partition::{Partition, Source, WriteError, queues};
 use crate::server::context::ServerContext;
 
@@ -36,6 +37,11 @@ pub(super) async fn execute(
     request: &KeyspaceRequest,
     deadline: Instant,
 ) -> Result<KeyspaceReply, KeyspaceError> {
+    if partition.may_have_waiters() {
+        let removes_keys =
+            matches!(request, KeyspaceRequest::Flush | KeyspaceRequest::Invalidate(_));
+        partition.hold_if_needed(&Hold::for_all_keys(removes_keys), Some(deadline)).await;
+    }
     match request {
         KeyspaceRequest::Count => {
             let count = read(core, partition, deadline, |store, _| store.keys_count() as u64);

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use scatterhoard_command::{
     AtomicCommand, Command, DatabaseCommand, ProgramName, encode_error, parse,
 };
 use scatterhoard_resp::{Args, Encoder, Protocol, Value};
 use scatterhoard_ring::{Database, Slot};
+use scatterhoard_store::OpError;
 use tokio::time::Instant;
 
 use super::{Op, OpOutcome, RetryingExecutor};
@@ -58,10 +58,10 @@ impl RetryingExecutor {
         let forwarded = self.forwarded_write(partition);
         let pending = evaluation::submit(&self.core, partition, caller, request, forwarded);
         match pending.outcome_by(self.write_deadline()).await {
-            Ok(replies) => {
-                let reply = evaluation::encoded_reply(&replies, 0)?;
+            Ok(mut replies) => {
+                let reply = evaluation::take_encoded_reply(&mut replies, 0)?;
                 self.add_held_bytes(reply.len());
-                Some(OpOutcome::Encoded(Bytes::copy_from_slice(reply)))
+                Some(OpOutcome::Encoded(reply))
             }
             Err(error) => op.failure(error),
         }
@@ -130,6 +130,9 @@ impl RetryingExecutor {
             [Value::Error(text), _] => return format!("-{text}\r\n").into_bytes(),
             _ => return b":0\r\n".to_vec(),
         };
+        if payload.len() > self.core.value_bytes_max() {
+            return format!("-{}\r\n", OpError::TooLong).into_bytes();
+        }
         let words = [&[b"RESTORE", to, deadline.as_bytes(), payload], options].concat();
         let writer = Self::new(&self.core, self.origin, self.protocol).with_database(database);
         match writer.call(&words).await {

@@ -2,32 +2,57 @@
 //!
 //! Results are deterministic: scores are only multiplied and added, in a fixed order.
 
+use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
 
+use super::element::Text;
 use super::map::Entry;
 use super::op::{Aggregate, Combination, Derivation, MultiKeyRead, SetOperator};
-use super::replies::{bulk, check_changed, integer};
-use super::sorted_set::{members_reply, scored_members_reply};
+use super::replies::{bulk, integer};
+use super::sorted_set::members_reply;
 use super::{Collection, geo};
 use crate::item::ValueKind;
+use crate::limits::Limits;
 use crate::read::Reader;
-use crate::{OpError, Reply, ValueType};
+use crate::{ListShape, OpError, Reply, ValueType};
+
+/// The texts of the members of a set of integers, from the time when they are needed.
+type Digits = OnceCell<Vec<Text<'static>>>;
+
+/// The texts that the entries of a new collection borrow, unless they are stored in its sources.
+#[derive(Default)]
+pub(super) struct DerivedTexts<'s> {
+    digits: Vec<Digits>,
+    sorted: Vec<Option<Text<'s>>>,
+}
 
 /// A set or a sorted set, and the factor of its scores.
 #[derive(Clone, Copy)]
 struct Operand<'s> {
     set: Collection<'s>,
     weight: f64,
+    /// Exists if the set has integers.
+    digits: Option<&'s Digits>,
 }
 
 impl<'s> Operand<'s> {
     fn members(self) -> impl Iterator<Item = (&'s [u8], f64)> {
-        self.set.entries().map(move |entry| (entry.name, or_zero(entry.score() * self.weight)))
+        let integers = self.set.integers();
+        let digits = integers.zip(self.digits).map_or(&[][..], |(integers, digits)| {
+            digits.get_or_init(|| integers.numbers().map(Text::of_number).collect()).as_slice()
+        });
+        let stored_count = if integers.is_some() { 0 } else { self.set.entries_count() };
+        let entries =
+            digits.iter().map(|it| Entry::named(it)).chain(self.set.entries_in(0..stored_count));
+        entries.map(move |entry| (entry.name, or_zero(entry.score() * self.weight)))
     }
 
     /// May be NaN: an infinity times 0.
     fn score_of(self, name: &[u8]) -> Option<f64> {
-        self.set.get(name).map(|entry| entry.score() * self.weight)
+        match self.set.integers() {
+            Some(integers) => integers.position_of(name).map(|_| self.weight),
+            None => self.set.get(name).map(|entry| entry.score() * self.weight),
+        }
     }
 }
 
@@ -62,31 +87,42 @@ type Members<'s> = Vec<(&'s [u8], f64)>;
 
 impl<'s> Reader<'s> {
     pub(crate) fn read_multi_key(&self, op: &MultiKeyRead<'_>) -> Result<Reply<'s>, OpError> {
+        let has_integers =
+            |key: &&[u8]| self.find(key).is_some_and(|it| it.kind() == ValueKind::IntegerSet);
+        let combines = !matches!(op, MultiKeyRead::ReadStreams { .. } | MultiKeyRead::Sort(_));
+        if combines && op.keys().iter().any(has_integers) {
+            let digits = vec![Digits::new(); op.keys().len()];
+            let reader: &Reader<'_> = self;
+            return reader.read_with(op, &digits).map(Reply::into_owned);
+        }
+        self.read_with(op, &[])
+    }
+
+    /// `digits` has a place for each key, unless none is a set of integers.
+    fn read_with(&self, op: &MultiKeyRead<'_>, digits: &'s [Digits]) -> Result<Reply<'s>, OpError> {
         let count_common = |operands: Vec<Operand<'s>>, limit: u64| {
             let limit =
                 usize::try_from(limit).ok().filter(|&limit| limit > 0).unwrap_or(usize::MAX);
-            intersection(operands, Aggregate::Sum, limit).map(|members| integer(members.len()))
+            let counts = operands.iter().map(|operand| operand.set.entries_count());
+            self.limits.check_read(counts.fold(limit, usize::min))?;
+            intersection(operands, Aggregate::Sum, limit, self.limits)
+                .map(|members| integer(members.len()))
         };
         match op {
             MultiKeyRead::CombineSets { operator, keys } => {
-                let members = self.combine_sets(*operator, keys)?;
-                Ok(Reply::Set(members.into_iter().map(|member| bulk(member.name)).collect()))
+                let members = self.combine_sets(*operator, keys, digits)?;
+                ListShape::Set.limited(members.into_iter().map(|member| bulk(member.name)))
             }
             MultiKeyRead::CombineSortedSets { combination, with_scores } => {
-                let mut members = self.combine_sorted_sets(combination)?;
+                let mut members = self.combine_sorted_sets(combination, digits)?;
                 members.sort_unstable_by_key(|member| (member.rank, member.name));
-                let members = members.into_iter();
-                Ok(if *with_scores {
-                    scored_members_reply(members)
-                } else {
-                    members_reply(members)
-                })
+                members_reply(members.into_iter(), *with_scores)
             }
             MultiKeyRead::CountCommonInSets { keys, limit } => {
-                count_common(self.sets(keys)?, *limit)
+                count_common(self.sets(keys, digits)?, *limit)
             }
             MultiKeyRead::CountCommonInSortedSets { keys, limit } => {
-                count_common(self.scored_sets(keys, &[])?, *limit)
+                count_common(self.scored_sets(keys, &[], digits)?, *limit)
             }
             MultiKeyRead::ReadStreams { keys, cursors, count } => {
                 self.read_streams(keys, cursors, *count)
@@ -96,29 +132,33 @@ impl<'s> Reader<'s> {
     }
 
     /// The type and the entries of a new collection.
-    pub(super) fn derive(
+    pub(super) fn derive<'t>(
         &self,
         source: &Derivation<'s>,
-    ) -> Result<(ValueType, Vec<Entry<'s>>), OpError> {
+        DerivedTexts { digits, sorted }: &'t mut DerivedTexts<'s>,
+    ) -> Result<(ValueType, Vec<Entry<'t>>), OpError> {
+        digits.resize_with(source.keys().len(), Digits::new);
+        let reader: &Reader<'t> = self;
         Ok(match source {
             Derivation::CombineSets { operator, keys } => {
-                (ValueType::Set, self.combine_sets(*operator, keys)?)
+                (ValueType::Set, reader.combine_sets(*operator, keys, digits)?)
             }
             Derivation::CombineSortedSets { combination } => {
-                (ValueType::SortedSet, self.combine_sorted_sets(combination)?)
+                (ValueType::SortedSet, reader.combine_sorted_sets(combination, digits)?)
             }
             Derivation::Range { key, selection } => {
                 let members =
                     self.collection(key, ValueType::SortedSet)?.ranking().select(*selection);
-                check_changed(members.len())?;
+                self.limits.check_changed(members.len())?;
                 (ValueType::SortedSet, members.collect())
             }
             Derivation::GeoSearch { key, search, storage } => {
                 let set = self.collection(key, ValueType::SortedSet)?;
-                (ValueType::SortedSet, geo::derive(set, search, *storage)?)
+                (ValueType::SortedSet, geo::derive(set, search, *storage, self.limits)?)
             }
             Derivation::Sort { sort } => {
-                let elements = self.sort(sort)?.into_iter().map(Option::unwrap_or_default);
+                *sorted = self.sort(sort)?;
+                let elements = sorted.iter().map(|text| text.as_deref().unwrap_or_default());
                 (ValueType::List, elements.map(Entry::named).collect())
             }
             Derivation::Sorted { elements } => {
@@ -131,46 +171,74 @@ impl<'s> Reader<'s> {
         &self,
         operator: SetOperator,
         keys: &[&[u8]],
+        digits: &'s [Digits],
     ) -> Result<Vec<Entry<'s>>, OpError> {
-        let members = combine(operator, self.sets(keys)?, Aggregate::Min)?;
+        let members = combine(operator, self.sets(keys, digits)?, Aggregate::Min, self.limits)?;
         Ok(members.into_iter().map(|(name, _)| Entry::named(name)).collect())
     }
 
     fn combine_sorted_sets(
         &self,
         combination: &Combination<'_>,
+        digits: &'s [Digits],
     ) -> Result<Vec<Entry<'s>>, OpError> {
         let Combination { operator, keys, weights, aggregate } = combination;
-        let members = combine(*operator, self.scored_sets(keys, weights)?, *aggregate)?;
+        let members =
+            combine(*operator, self.scored_sets(keys, weights, digits)?, *aggregate, self.limits)?;
         Ok(members.into_iter().map(|(name, score)| Entry::scored(name, score)).collect())
     }
 
-    fn sets(&self, keys: &[&[u8]]) -> Result<Vec<Operand<'s>>, OpError> {
-        keys.iter()
-            .map(|key| Ok(Operand { set: self.collection(key, ValueType::Set)?, weight: 1.0 }))
-            .collect()
+    fn sets(&self, keys: &[&[u8]], digits: &'s [Digits]) -> Result<Vec<Operand<'s>>, OpError> {
+        operands(keys, &[], digits, |key| self.collection(key, ValueType::Set))
     }
 
-    fn scored_sets(&self, keys: &[&[u8]], weights: &[f64]) -> Result<Vec<Operand<'s>>, OpError> {
-        let operand = |(at, key): (usize, &&[u8])| {
-            let set = self
-                .collection(key, ValueType::SortedSet)
-                .or_else(|_| self.collection(key, ValueType::Set))?;
-            Ok(Operand { set, weight: weights.get(at).copied().unwrap_or(1.0) })
-        };
-        keys.iter().enumerate().map(operand).collect()
+    fn scored_sets(
+        &self,
+        keys: &[&[u8]],
+        weights: &[f64],
+        digits: &'s [Digits],
+    ) -> Result<Vec<Operand<'s>>, OpError> {
+        operands(keys, weights, digits, |key| {
+            self.collection(key, ValueType::SortedSet)
+                .or_else(|_| self.collection(key, ValueType::Set))
+        })
     }
+}
+
+fn operands<'k, 's>(
+    keys: &[&'k [u8]],
+    weights: &[f64],
+    digits: &'s [Digits],
+    find: impl Fn(&[u8]) -> Result<Collection<'s>, OpError>,
+) -> Result<Vec<Operand<'s>>, OpError> {
+    // A request can repeat a key a million times. All occurrences share their texts.
+    let mut first_positions = HashMap::new();
+    let operand = |(at, key): (usize, &'k [u8])| {
+        let set = find(key)?;
+        let digits =
+            set.integers().and_then(|_| digits.get(*first_positions.entry(key).or_insert(at)));
+        Ok(Operand { set, weight: weights.get(at).copied().unwrap_or(1.0), digits })
+    };
+    keys.iter().copied().enumerate().map(operand).collect()
 }
 
 fn combine(
     operator: SetOperator,
     operands: Vec<Operand<'_>>,
     aggregate: Aggregate,
+    limits: Limits,
 ) -> Result<Members<'_>, OpError> {
+    let counts = operands.iter().map(|operand| operand.set.entries_count());
+    // So that an attempt ends before it has begun.
+    limits.check_read(match operator {
+        SetOperator::Intersection => counts.min().unwrap_or(0),
+        SetOperator::Union => counts.sum(),
+        SetOperator::Difference => counts.take(1).sum(),
+    })?;
     match operator {
-        SetOperator::Intersection => intersection(operands, aggregate, usize::MAX),
-        SetOperator::Union => union(operands, aggregate),
-        SetOperator::Difference => difference(&operands),
+        SetOperator::Intersection => intersection(operands, aggregate, usize::MAX, limits),
+        SetOperator::Union => union(operands, aggregate, limits),
+        SetOperator::Difference => difference(&operands, limits),
     }
 }
 
@@ -179,8 +247,8 @@ fn cost_of(name: &[u8]) -> usize {
     1 + name.len() / 256
 }
 
-fn check_cost(mut costs: impl Iterator<Item = usize>) -> Result<(), OpError> {
-    costs.try_fold(0, |sum, cost| check_changed(sum + cost).map(|()| sum + cost)).map(drop)
+fn check_cost(limits: Limits, mut costs: impl Iterator<Item = usize>) -> Result<(), OpError> {
+    costs.try_fold(0, |sum, cost| limits.check_changed(sum + cost).map(|()| sum + cost)).map(drop)
 }
 
 /// Looks up the members of the smallest operand in the others, until `limit` are found.
@@ -188,6 +256,7 @@ fn intersection(
     mut operands: Vec<Operand<'_>>,
     aggregate: Aggregate,
     limit: usize,
+    limits: Limits,
 ) -> Result<Members<'_>, OpError> {
     operands.sort_by_key(|operand| operand.set.entries_count());
     let Some((first, others)) = operands.split_first() else { return Ok(Vec::new()) };
@@ -199,17 +268,22 @@ fn intersection(
         lookups_count += usize::from(others.is_empty());
         let total = others.iter().try_fold(score, |total, other| {
             lookups_count += cost_of(name);
-            check_changed(lookups_count).ok()?;
+            limits.check_changed(lookups_count).ok()?;
             Some(aggregate.apply(total, other.score_of(name)?))
         });
-        check_changed(lookups_count)?;
+        limits.check_changed(lookups_count)?;
         members.extend(total.map(|total| (name, total)));
     }
     Ok(members)
 }
 
-fn union(mut operands: Vec<Operand<'_>>, aggregate: Aggregate) -> Result<Members<'_>, OpError> {
+fn union(
+    mut operands: Vec<Operand<'_>>,
+    aggregate: Aggregate,
+    limits: Limits,
+) -> Result<Members<'_>, OpError> {
     check_cost(
+        limits,
         operands.iter().flat_map(|operand| operand.members()).map(|(name, _)| cost_of(name)),
     )?;
     // As in Redis, the scores of smaller operands are added first. The order affects the rounding.
@@ -229,7 +303,7 @@ fn union(mut operands: Vec<Operand<'_>>, aggregate: Aggregate) -> Result<Members
     Ok(members)
 }
 
-fn difference<'s>(operands: &[Operand<'s>]) -> Result<Members<'s>, OpError> {
+fn difference<'s>(operands: &[Operand<'s>], limits: Limits) -> Result<Members<'s>, OpError> {
     let Some((first, others)) = operands.split_first() else { return Ok(Vec::new()) };
     let count = first.set.entries_count();
     // Operands that are smaller than the first one are read once; the others are searched.
@@ -237,10 +311,11 @@ fn difference<'s>(operands: &[Operand<'s>]) -> Result<Members<'s>, OpError> {
         others.iter().partition(|it| it.set.entries_count() < count);
     let searches = first.members().map(|(name, _)| cost_of(name) * large.len().max(1));
     check_cost(
+        limits,
         searches.chain(small.iter().flat_map(|it| it.members()).map(|(name, _)| cost_of(name))),
     )?;
     let excluded: HashSet<_> = small.iter().flat_map(|it| it.members()).map(|it| it.0).collect();
     let is_kept =
-        |name| !excluded.contains(name) && large.iter().all(|other| other.set.get(name).is_none());
+        |name| !excluded.contains(name) && large.iter().all(|other| !other.set.contains(name));
     Ok(first.members().filter(|&(name, _)| is_kept(name)).collect())
 }

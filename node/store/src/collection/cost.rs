@@ -2,13 +2,19 @@
 
 use super::Collection;
 use super::op::{
-    CollectionRead, CollectionWrite, HashRead, HashWrite, ListRead, ListWrite, MultiKeyWrite,
-    SetRead, SetWrite, SortedSetRead, SortedSetWrite,
+    Bounds, CollectionRead, CollectionWrite, HashRead, HashWrite, ListRead, ListWrite,
+    MultiKeyWrite, SetRead, SetWrite, SortedSetRead, SortedSetWrite,
 };
 use super::replies::ELEMENT_BYTES;
 use super::stream::op::{GroupCursor, GroupWrite, StreamRead, StreamWrite};
 use crate::item::{Item, ValueKind};
-use crate::{GeoRead, Reply};
+use crate::{End, GeoRead, Reply};
+
+/// To compare an element of a list is about this many times faster than to remove it.
+const SEARCH_SPEEDUP: usize = 8;
+
+/// `LREM` with a higher count may remove so many elements that the search does not matter.
+const SEARCHED_REMOVALS_MAX: u64 = 1000;
 
 /// The part of a collection that a write may process, in addition to its arguments.
 #[derive(Clone, Copy)]
@@ -16,6 +22,10 @@ pub(crate) enum Extent {
     Nothing,
     /// It returns at most this many elements.
     Returned(u64),
+    /// It may compare all elements, and changes few.
+    Searched,
+    /// It removes at most this many elements one by one.
+    Removed(u64),
     /// It may search or remove all elements.
     Everything,
 }
@@ -23,13 +33,32 @@ pub(crate) enum Extent {
 impl Extent {
     /// Upper bound of the bytes of this part of an item.
     pub(crate) fn bytes_in(self, item: &Item) -> usize {
+        // Short elements cost more than their bytes.
+        let count = || match item.kind() {
+            ValueKind::IntegerSet => Collection::new(item, 0).entries_count(),
+            _ => item.tree().map_or(0, |it| it.count()),
+        };
+        let all = || item.plain_bytes().max(count() * ELEMENT_BYTES);
         match (self, item.tree()) {
             (Self::Nothing, _) => 0,
-            (Self::Returned(count), Some(tree)) => {
+            (Self::Returned(count) | Self::Removed(count), Some(tree)) => {
                 let count = usize::try_from(count).unwrap_or(usize::MAX);
-                count.saturating_mul(tree.record_bytes_max() + ELEMENT_BYTES).min(item.bytes())
+                count.saturating_mul(tree.record_bytes_max() + ELEMENT_BYTES).min(all())
             }
-            (Self::Returned(_) | Self::Everything, _) => item.bytes(),
+            (Self::Returned(_) | Self::Removed(_) | Self::Everything, _) => all(),
+            (Self::Searched, _) => all() / SEARCH_SPEEDUP,
+        }
+    }
+
+    /// An estimate of this part of a collection of which only the size is known.
+    pub(crate) fn bytes_of(self, bytes: usize) -> usize {
+        match self {
+            Self::Nothing => 0,
+            Self::Returned(count) | Self::Removed(count) => {
+                count.saturating_mul(2 * ELEMENT_BYTES as u64).min(bytes as u64) as usize
+            }
+            Self::Searched => bytes / SEARCH_SPEEDUP,
+            Self::Everything => bytes,
         }
     }
 }
@@ -117,7 +146,13 @@ impl CollectionWrite<'_> {
             | Self::SortedSet { op: SortedSetWrite::Pop { count, .. } } => {
                 Extent::Returned(count.unwrap_or(1))
             }
-            Self::List { op: ListWrite::Insert { .. } | ListWrite::Remove { .. } }
+            Self::List { op: ListWrite::Insert { .. } } => Extent::Searched,
+            Self::List { op: ListWrite::Remove { count, .. } }
+                if (1..=SEARCHED_REMOVALS_MAX).contains(&count.unsigned_abs()) =>
+            {
+                Extent::Searched
+            }
+            Self::List { op: ListWrite::Remove { .. } }
             | Self::SortedSet { op: SortedSetWrite::RemoveRange { .. } } => Extent::Everything,
             Self::Stream { op: StreamWrite::Group { op, .. } } => op.extent(),
             Self::Hash { .. }
@@ -127,6 +162,59 @@ impl CollectionWrite<'_> {
             | Self::Stream { .. } => Extent::Nothing,
         }
     }
+
+    /// The extent in this item. It is smaller than [`Self::extent`] if a range has few members.
+    pub(crate) fn extent_in(&self, item: &Item, seed: u64) -> Extent {
+        match *self {
+            Self::SortedSet { op: SortedSetWrite::RemoveRange { bounds } }
+                if item.kind() == ValueKind::SortedSet && item.tree().is_some() =>
+            {
+                let range = Collection::new(item, seed).ranking().search(bounds, End::Front);
+                Extent::Removed(range.len() as u64)
+            }
+            _ => self.extent(),
+        }
+    }
+
+    /// Number of the elements in the arguments, if there may be many.
+    pub(crate) fn arguments_count(&self) -> usize {
+        match self {
+            Self::Hash {
+                op:
+                    HashWrite::Set { pairs }
+                    | HashWrite::SetMany { pairs }
+                    | HashWrite::SetWithExpiry { pairs, .. },
+            } => pairs.len(),
+            Self::Hash {
+                op:
+                    HashWrite::Delete { fields: elements }
+                    | HashWrite::Expire { fields: elements, .. }
+                    | HashWrite::GetExpire { fields: elements, .. }
+                    | HashWrite::GetDelete { fields: elements },
+            }
+            | Self::List { op: ListWrite::Push { values: elements, .. } }
+            | Self::Set {
+                op: SetWrite::Add { members: elements } | SetWrite::Remove { members: elements },
+            }
+            | Self::SortedSet { op: SortedSetWrite::Remove { members: elements } } => {
+                elements.len()
+            }
+            Self::SortedSet { op: SortedSetWrite::Add { members, .. } } => members.len(),
+            Self::Stream {
+                op:
+                    StreamWrite::Delete { ids }
+                    | StreamWrite::Group {
+                        op: GroupWrite::Acknowledge { ids } | GroupWrite::Claim { ids, .. },
+                        ..
+                    },
+            } => ids.len(),
+            Self::Hash { .. }
+            | Self::List { .. }
+            | Self::Set { .. }
+            | Self::SortedSet { .. }
+            | Self::Stream { .. } => 0,
+        }
+    }
 }
 
 impl GroupWrite<'_> {
@@ -134,7 +222,8 @@ impl GroupWrite<'_> {
         match self {
             Self::Read { delivery, .. } => Extent::Returned(delivery.count),
             Self::Claim { ids, .. } => Extent::Returned(ids.len() as u64),
-            Self::AutoClaim { count, .. } => Extent::Returned(*count),
+            // It may examine ten entries for each one that it returns.
+            Self::AutoClaim { count, .. } => Extent::Returned(count.saturating_mul(10)),
             Self::DeleteConsumer { .. } => Extent::Everything,
             Self::Create { .. }
             | Self::SetId { .. }
@@ -184,6 +273,25 @@ impl MultiKeyWrite<'_> {
 }
 
 impl CollectionRead<'_> {
+    /// Number of the elements that the read looks up by their names.
+    pub(super) fn lookups_count(&self) -> usize {
+        match self {
+            Self::Hash(
+                HashRead::GetMany { fields: names } | HashRead::Deadlines { fields: names, .. },
+            )
+            | Self::Set(SetRead::ContainsMany { members: names })
+            | Self::SortedSet(
+                SortedSetRead::Scores { members: names }
+                | SortedSetRead::Geo(
+                    GeoRead::Positions { members: names } | GeoRead::Hashes { members: names },
+                ),
+            ) => names.len(),
+            Self::Hash(_) | Self::List(_) | Self::Set(_) | Self::SortedSet(_) | Self::Stream(_) => {
+                0
+            }
+        }
+    }
+
     /// Returns true if the read may examine many more elements than it returns.
     pub(crate) fn may_search(&self) -> bool {
         match self {
@@ -193,6 +301,9 @@ impl CollectionRead<'_> {
             }
             Self::SortedSet(SortedSetRead::Scan(scan)) => scan.pattern.is_some(),
             Self::Stream(StreamRead::Pending { range: Some(range), .. }) => range.idle_ms_min > 0,
+            Self::SortedSet(SortedSetRead::CountRange { bounds }) => {
+                matches!(bounds, Bounds::Lex { .. })
+            }
             Self::SortedSet(SortedSetRead::Geo(op)) => matches!(op, GeoRead::Search { .. }),
             Self::Hash(_) | Self::Set(_) | Self::SortedSet(_) | Self::Stream(_) => false,
         }

@@ -10,6 +10,7 @@ use super::tree::{Subtree, Tree};
 use crate::access::pseudo_random;
 use crate::events::{DEL, NEW, RecordedEvents};
 use crate::item::{Item, ItemParts, ValueKind};
+use crate::limits::Limits;
 use crate::write::{KeySlot, NewEntry, Writer};
 use crate::{OpError, UnixMillis, ValueType};
 
@@ -24,6 +25,7 @@ pub(crate) struct Editor<'e> {
     /// Time of the write.
     pub(super) stamp: UnixMillis,
     pub(super) value_bytes_max: usize,
+    pub(super) limits: Limits,
     events: &'e mut RecordedEvents,
     outcome: &'e mut EditOutcome,
 }
@@ -75,7 +77,11 @@ impl Editor<'_> {
             return;
         }
         self.outcome.count_change();
+        let is_sequential = matches!(self.item.kind(), ValueKind::List | ValueKind::Stream);
         if let Some(tree) = self.item.tree_mut() {
+            if is_sequential && count == 0 {
+                return tree.insert(cursor.position, new);
+            }
             return tree.splice_at(cursor, count, new, &mut self.outcome.removed);
         }
         let value = self.item.value_mut();
@@ -112,6 +118,24 @@ impl Editor<'_> {
             tree: Some(&Tree::new(records)),
             ..self.item.parts()
         });
+    }
+
+    /// The tree of a large collection, for changes that leave its records as they are.
+    pub(super) fn tree_mut(&mut self) -> Option<&mut Tree> {
+        self.item.tree_mut()
+    }
+
+    /// Replaces a range of a value that does not consist of records. It then has `count` elements.
+    pub(super) fn splice_value(&mut self, range: Range<usize>, new: &[u8], count: usize) {
+        self.outcome.count_change();
+        self.item.splice_value(range, new);
+        let count = u16::try_from(count).expect("packed values are small");
+        self.item.value_mut()[..COUNT_BYTES].copy_from_slice(&count.to_le_bytes());
+    }
+
+    /// Replaces a packed value by another representation of the same elements.
+    pub(super) fn convert_value(&mut self, value: &[u8], kind: ValueKind) {
+        self.item.set_value(value, kind);
     }
 
     /// Changes the representation, but not the type.
@@ -169,7 +193,7 @@ impl Writer<'_> {
         if self.table.item(at).kind().value_type() != value_type {
             return Err(OpError::WrongType);
         }
-        let Self { seed, stamp, value_bytes_max, .. } = *self;
+        let Self { seed, stamp, value_bytes_max, limits, .. } = *self;
         let (events, mut outcome) = (&mut *self.events, EditOutcome::default());
         let (result, is_empty) = self.table.modify(at, |item| {
             item.set_access(item.access().touched(stamp, pseudo_random(key_slot.hash.0, stamp)));
@@ -178,6 +202,7 @@ impl Writer<'_> {
                 seed,
                 stamp,
                 value_bytes_max,
+                limits,
                 events,
                 outcome: &mut outcome,
             });
@@ -218,13 +243,14 @@ impl Writer<'_> {
             ..NewEntry::plain(&[0; COUNT_BYTES], None)
         };
         let mut item = self.new_item(key, empty);
-        let Self { seed, stamp, value_bytes_max, .. } = *self;
+        let Self { seed, stamp, value_bytes_max, limits, .. } = *self;
         let mut outcome = EditOutcome { is_new: true, ..EditOutcome::default() };
         let result = edit(&mut Editor {
             item: &mut item,
             seed,
             stamp,
             value_bytes_max,
+            limits,
             events: self.events,
             outcome: &mut outcome,
         })?;
@@ -246,6 +272,7 @@ pub(super) fn edit_item(
         seed,
         stamp,
         value_bytes_max: 0,
+        limits: Limits::First,
         events,
         outcome: &mut EditOutcome::default(),
     });

@@ -11,8 +11,9 @@ use self::op::{GeoCenter, GeoDetails, GeoPosition, GeoRead, GeoSearch, GeoStorag
 use super::Collection;
 use super::map::Entry;
 use super::op::{Bounds, End, ScoreBound, Selection};
-use super::replies::{bulk, check_changed};
-use crate::{OpError, Reply};
+use super::replies::bulk;
+use crate::limits::Limits;
+use crate::{ListShape, OpError, Reply};
 
 /// A result of a search.
 struct Hit<'s> {
@@ -21,7 +22,11 @@ struct Hit<'s> {
     distance: f64,
 }
 
-pub(super) fn read<'s>(set: Collection<'s>, op: &GeoRead<'_>) -> Result<Reply<'s>, OpError> {
+pub(super) fn read<'s>(
+    set: Collection<'s>,
+    op: &GeoRead<'_>,
+    limits: Limits,
+) -> Result<Reply<'s>, OpError> {
     Ok(match op {
         GeoRead::Positions { members } => {
             let reply = |name: &&[u8]| set.position(name).map_or(Reply::NilArray, position_reply);
@@ -37,9 +42,8 @@ pub(super) fn read<'s>(set: Collection<'s>, op: &GeoRead<'_>) -> Result<Reply<'s
             [Some(from), Some(to)] => distance_reply(from.meters_to(to) / unit.meters()),
             _ => Reply::Nil,
         },
-        GeoRead::Search { search, details } => {
-            Reply::Tuple(set.search(search)?.iter().map(|hit| hit.reply(*details)).collect())
-        }
+        GeoRead::Search { search, details } => ListShape::Tuple
+            .limited(set.search(search, limits)?.iter().map(|hit| hit.reply(*details)))?,
     })
 }
 
@@ -48,12 +52,13 @@ pub(super) fn derive<'s>(
     set: Collection<'s>,
     search: &GeoSearch<'_>,
     storage: GeoStorage,
+    limits: Limits,
 ) -> Result<Vec<Entry<'s>>, OpError> {
     let entry = |Hit { member, distance }| match storage.has_distances {
         true => Entry::scored(member.name, distance),
         false => member,
     };
-    Ok(set.search(search)?.into_iter().map(entry).collect())
+    Ok(set.search(search, limits)?.into_iter().map(entry).collect())
 }
 
 impl<'s> Collection<'s> {
@@ -61,7 +66,7 @@ impl<'s> Collection<'s> {
         self.get(name).map(|member| GeoPosition::from_score(member.score()))
     }
 
-    fn search(self, search: &GeoSearch<'_>) -> Result<Vec<Hit<'s>>, OpError> {
+    fn search(self, search: &GeoSearch<'_>, limits: Limits) -> Result<Vec<Hit<'s>>, OpError> {
         let GeoSearch { center, shape, unit, order, count, stops_early } = *search;
         let center = match center {
             _ if self.is_empty() => return Ok(Vec::new()),
@@ -70,7 +75,7 @@ impl<'s> Collection<'s> {
         };
         let count = count.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX);
         let mut found =
-            self.members_in(Area { center, shape, unit }, stops_early.then_some(count))?;
+            self.members_in(Area { center, shape, unit }, stops_early.then_some(count), limits)?;
         // Stable, so that equal distances stay in the order of the search.
         match order {
             Some(End::Front) => found.sort_by(|one, other| one.1.total_cmp(&other.1)),
@@ -86,6 +91,7 @@ impl<'s> Collection<'s> {
         self,
         area: Area,
         count_max: Option<usize>,
+        limits: Limits,
     ) -> Result<Vec<(Entry<'s>, f64)>, OpError> {
         let in_cell = |cell: grid::Cell| {
             let min = ScoreBound::Included { score: cell.scores().start };
@@ -95,14 +101,14 @@ impl<'s> Collection<'s> {
         };
         let cells: Vec<_> = area.cells().into_iter().map(in_cell).collect();
         if count_max.is_none() {
-            check_changed(cells.iter().map(ExactSizeIterator::len).sum())?;
+            limits.check_changed(cells.iter().map(ExactSizeIterator::len).sum())?;
         }
         let mut found = Vec::new();
         for (index, member) in cells.into_iter().flatten().enumerate() {
             if Some(found.len()) == count_max {
                 break;
             }
-            check_changed(index + 1)?;
+            limits.check_changed(index + 1)?;
             let meters = area.meters_if_inside(GeoPosition::from_score(member.score()));
             found.extend(meters.map(|meters| (member, meters)));
         }

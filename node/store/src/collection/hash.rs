@@ -7,14 +7,14 @@ use super::Collection;
 use super::editor::{Editor, edit_item};
 use super::map::{Entry, EntryPlace};
 use super::op::{HashRead, HashWrite, Presence};
-use super::replies::{bulk, check_read, check_returned, flag, integer, owned};
+use super::replies::{bulk, flag, integer, owned};
 use super::select::{Random, Visible};
 use crate::events::RecordedEvents;
 use crate::item::{Item, ValueKind};
 use crate::number::parse_integer;
 use crate::read::Reader;
 use crate::write::Outcome;
-use crate::{ExpireCondition, Expiry, LongDouble, OpError, Reply, TtlForm, UnixMillis};
+use crate::{ExpireCondition, Expiry, ListShape, LongDouble, OpError, Reply, TtlForm, UnixMillis};
 
 /// Results for one field.
 const NO_FIELD: Reply<'static> = Reply::Int(-2);
@@ -104,13 +104,15 @@ impl<'s> Reader<'s> {
         };
         let value =
             |name: &&[u8]| hash.field(name, now).map_or(Reply::Nil, |field| bulk(field.value));
-        let fields = || check_read(count()).map(|()| hash.entries().filter(is_live));
+        let fields = || {
+            self.limits.check_read(hash.entries_count()).map(|()| hash.entries().filter(is_live))
+        };
         Ok(match op {
             HashRead::Get { field } => value(field),
             HashRead::GetMany { fields } => Reply::Tuple(fields.iter().map(value).collect()),
-            HashRead::All => Reply::Entries(visible().with_values(fields()?)),
-            HashRead::Fields => Reply::Tuple(fields()?.map(|field| bulk(field.name)).collect()),
-            HashRead::Values => Reply::Tuple(fields()?.map(|field| bulk(field.value)).collect()),
+            HashRead::All => ListShape::Entries.limited(visible().with_values(fields()?))?,
+            HashRead::Fields => ListShape::Tuple.limited(fields()?.map(|it| bulk(it.name)))?,
+            HashRead::Values => ListShape::Tuple.limited(fields()?.map(|it| bulk(it.value)))?,
             HashRead::Count => integer(count()),
             HashRead::Exists { field } => flag(hash.field(field, now).is_some()),
             HashRead::Length { field } => {
@@ -123,9 +125,9 @@ impl<'s> Reader<'s> {
                     .collect(),
             ),
             HashRead::Random(sample) => {
-                visible().sample(*sample, Random::new(self.random_seed()))?
+                visible().sample(*sample, Random::new(self.random_seed()), self.limits)?
             }
-            HashRead::Scan(scan) => visible().scan(*scan),
+            HashRead::Scan(scan) => visible().scan(*scan, self.limits)?,
         })
     }
 }
@@ -204,7 +206,7 @@ impl Editor<'_> {
     fn values_of(&self, names: &[&[u8]]) -> Result<Vec<Reply<'static>>, OpError> {
         let values: Vec<_> =
             names.iter().map(|name| self.find_field(name).1.map(|field| field.value)).collect();
-        check_returned(values.iter().flatten().copied(), self.value_bytes_max)?;
+        self.check_repeated(values.iter().flatten().copied())?;
         Ok(values.into_iter().map(|value| value.map_or(Reply::Nil, owned)).collect())
     }
 
@@ -271,7 +273,7 @@ impl Editor<'_> {
         // The values are copied.
         let values =
             names.iter().filter_map(|name| self.find_field(name).1).map(|field| field.value);
-        check_returned(values, self.value_bytes_max).map_err(|_| OpError::ResultTooLarge)?;
+        self.check_repeated(values).map_err(|_| OpError::ResultTooLarge)?;
         let has_passed = after.is_some_and(|deadline| deadline <= self.stamp);
         let expire = |name: &&[u8]| {
             let (place, Some(field)) = self.find_field(name) else { return NO_FIELD };

@@ -1,17 +1,17 @@
-//! Lists: each record is an element.
+//! Lists: each record is an element. Every integer is stored as a number.
 
-use super::CHANGED_ELEMENTS_MAX;
 use super::editor::Editor;
+use super::element::Element;
 use super::op::{End, ListRead, ListWrite};
-use super::records::{RecordBuffer, Records};
-use super::replies::{
-    at_end, bulk, check_changed, check_read, check_returned, index_range, integer, owned,
-};
+use super::plain::plain_bytes;
+use super::records::{NUMBER_GROWTH_BYTES_MAX, RecordBuffer, Records};
+use super::replies::{at_end, index_range, integer};
 use super::sequence::Sequence;
+use crate::limits::Limits;
 use crate::write::Outcome;
-use crate::{OpError, Reply};
+use crate::{ListShape, OpError, Reply};
 
-/// Maximum size of a packed list. Redis, `list-max-listpack-size -2`.
+/// Maximum size of a packed list in its plain form. Redis, `list-max-listpack-size -2`.
 const PACKED_BYTES_MAX: usize = 8 << 10;
 /// A packed list is searched linearly, also for its last element.
 const PACKED_ELEMENTS_MAX: usize = 128;
@@ -19,26 +19,34 @@ const PACKED_ELEMENTS_MAX: usize = 128;
 /// Returns true if Redis would keep this list in one listpack.
 pub(super) fn fits_listpack(list: Sequence<'_>) -> bool {
     const HEADER_BYTES: usize = 2;
-    list.all()
-        .try_fold(PACKED_BYTES_MAX, |left, element| left.checked_sub(HEADER_BYTES + element.len()))
+    list.all_elements()
+        .try_fold(PACKED_BYTES_MAX, |left, element| {
+            left.checked_sub(HEADER_BYTES + element.text_bytes())
+        })
         .is_some()
 }
 
-pub(super) fn read<'s>(list: Sequence<'s>, op: &ListRead<'_>) -> Result<Reply<'s>, OpError> {
+pub(super) fn read<'s>(
+    list: Sequence<'s>,
+    op: &ListRead<'_>,
+    limits: Limits,
+) -> Result<Reply<'s>, OpError> {
     Ok(match *op {
         ListRead::Count => integer(list.count()),
         ListRead::Get { index } => {
-            position_of(list, index).and_then(|at| list.get(at)).map_or(Reply::Nil, bulk)
+            let found = position_of(list, index).and_then(|at| list.element_with_cursor(at));
+            found.map_or(Reply::Nil, |(element, _)| element.reply())
         }
         ListRead::Range { first, last } => {
             let range = index_range(list.count(), first, last);
-            check_read(range.len())?;
-            Reply::Tuple(list.iter(range, End::Front).map(bulk).collect())
+            limits.check_read(range.len())?;
+            ListShape::Tuple.limited(list.elements(range, End::Front).map(Element::reply))?
         }
         ListRead::Position { value, rank, count, compared_max } => {
             let limit = |number: u64| {
                 usize::try_from(number).ok().filter(|&it| it > 0).unwrap_or(usize::MAX)
             };
+            limits.check_examined(limit(compared_max).min(list.count()))?;
             let matches = find(
                 list,
                 value,
@@ -47,10 +55,7 @@ pub(super) fn read<'s>(list: Sequence<'s>, op: &ListRead<'_>) -> Result<Reply<'s
             );
             let mut matches = matches.skip(limit(rank.unsigned_abs()) - 1).map(integer);
             let Some(count) = count else { return Ok(matches.next().unwrap_or(Reply::Nil)) };
-            let positions: Vec<_> =
-                matches.take(limit(count).min(CHANGED_ELEMENTS_MAX + 1)).collect();
-            check_changed(positions.len())?;
-            Reply::Tuple(positions)
+            ListShape::Tuple.limited(matches.take(limit(count)))?
         }
     })
 }
@@ -69,7 +74,7 @@ pub(super) fn write(editor: &mut Editor<'_>, op: &ListWrite<'_>) -> Outcome {
         ListWrite::Set { .. } if length == 0 => Err(OpError::NoSuchKey),
         ListWrite::Set { index, value } => {
             let at = position_of(editor.records(), index).ok_or(OpError::IndexOutOfRange)?;
-            replace(editor, at..at + 1, RecordBuffer::of(&[value]).records());
+            replace(editor, at..at + 1, [value]);
             editor.notify("lset");
             Ok(Reply::Ok)
         }
@@ -79,7 +84,7 @@ pub(super) fn write(editor: &mut Editor<'_>, op: &ListWrite<'_>) -> Outcome {
             let Some(at) = found.map(|at| at + usize::from(side == End::Back)) else {
                 return Ok(Reply::Int(-1));
             };
-            replace(editor, at..at, RecordBuffer::of(&[value]).records());
+            replace(editor, at..at, [value]);
             editor.notify("linsert");
             Ok(integer(length + 1))
         }
@@ -95,12 +100,12 @@ pub(super) fn write(editor: &mut Editor<'_>, op: &ListWrite<'_>) -> Outcome {
 }
 
 pub(super) fn push(editor: &mut Editor<'_>, end: End, values: &[&[u8]]) {
-    let (at, records, event): (_, RecordBuffer, _) = match end {
-        End::Front => (0, values.iter().rev().copied().collect(), "lpush"),
-        End::Back => (editor.records().count(), values.iter().copied().collect(), "rpush"),
-    };
-    replace(editor, at..at, records.records());
-    editor.notify(event);
+    let (length, values) = (editor.records().count(), values.iter().copied());
+    match end {
+        End::Front => replace(editor, 0..0, values.rev()),
+        End::Back => replace(editor, length..length, values),
+    }
+    editor.notify(if end == End::Front { "lpush" } else { "rpush" });
 }
 
 /// Without a count, returns one element instead of an array.
@@ -109,18 +114,18 @@ pub(super) fn pop(editor: &mut Editor<'_>, end: End, count: Option<u64>) -> Outc
     let range = at_end(0..list.count(), end, count.unwrap_or(1));
     let reply = match count {
         None => {
-            let Some((element, cursor)) = list.get_with_cursor(range.start) else {
+            let Some((element, cursor)) = list.element_with_cursor(range.start) else {
                 return Ok(Reply::Nil);
             };
-            let reply = owned(element);
+            let reply = element.reply().into_owned();
             editor.splice_at(cursor, 1, Records::default());
             reply
         }
         Some(_) if list.count() == 0 => Reply::NilArray,
         Some(_) => {
-            let elements = || list.iter(range.clone(), end);
-            check_returned(elements(), editor.value_bytes_max)?;
-            let reply = Reply::Tuple(elements().map(owned).collect());
+            let elements = || list.elements(range.clone(), end);
+            editor.check_returned(elements().map(Element::text))?;
+            let reply = ListShape::Tuple.of(elements().map(Element::reply)).into_owned();
             editor.remove(range);
             reply
         }
@@ -134,13 +139,14 @@ fn remove(editor: &mut Editor<'_>, count: i64, value: &[u8]) -> Outcome {
     let count_max =
         usize::try_from(count.unsigned_abs()).ok().filter(|&it| it > 0).unwrap_or(usize::MAX);
     let matches = find(editor.records(), value, from, length);
-    let mut positions: Vec<_> = matches.take(count_max.min(CHANGED_ELEMENTS_MAX + 1)).collect();
+    let mut positions: Vec<_> =
+        matches.take(count_max.min(editor.limits.changed_max() + 1)).collect();
     editor.count_examined(match (positions.last(), from) {
         (Some(&last), End::Front) if positions.len() == count_max => last,
         (Some(&last), End::Back) if positions.len() == count_max => length - last,
         _ => length,
     });
-    check_changed(positions.len())?;
+    editor.limits.check_changed(positions.len())?;
     positions.sort_unstable();
     for run in positions.chunk_by(|one, next| one + 1 == *next).rev() {
         editor.remove(run[0]..run[0] + run.len());
@@ -150,15 +156,27 @@ fn remove(editor: &mut Editor<'_>, count: i64, value: &[u8]) -> Outcome {
 }
 
 /// Replaces elements, and converts the list to a tree if it becomes too large.
-pub(super) fn replace(editor: &mut Editor<'_>, range: std::ops::Range<usize>, new: Records<'_>) {
+pub(super) fn replace<'v>(
+    editor: &mut Editor<'_>,
+    range: std::ops::Range<usize>,
+    values: impl IntoIterator<Item = &'v [u8]>,
+) {
+    let new = RecordBuffer::of_elements(values);
     if let Sequence::Packed(old) = editor.records()
-        && (old.len() + new.len() > PACKED_ELEMENTS_MAX
-            || old.as_bytes().len() + new.as_bytes().len() > PACKED_BYTES_MAX)
+        && !fit_packed([old, new.records()])
     {
-        let old: RecordBuffer = old.collect();
-        editor.convert_to_tree(old.records());
+        let (bytes, count) = (old.as_bytes().to_vec(), old.len());
+        editor.convert_to_tree(Records::new(&bytes, count));
     }
-    editor.splice(range, new);
+    editor.splice(range, new.records());
+}
+
+fn fit_packed([old, new]: [Records<'_>; 2]) -> bool {
+    let (count, bytes) = (old.len() + new.len(), old.as_bytes().len() + new.as_bytes().len());
+    let plain_bytes = || old.elements().chain(new.elements()).map(plain_bytes).sum::<usize>();
+    count <= PACKED_ELEMENTS_MAX
+        && (bytes + count * NUMBER_GROWTH_BYTES_MAX <= PACKED_BYTES_MAX
+            || plain_bytes() <= PACKED_BYTES_MAX)
 }
 
 /// The positions of a value among the first `compared_max` elements from one end.
@@ -168,7 +186,8 @@ fn find(
     from: End,
     compared_max: usize,
 ) -> impl Iterator<Item = usize> {
-    let elements = list.iter(0..list.count(), from).take(compared_max).enumerate();
+    let value = Element::of(value);
+    let elements = list.elements(0..list.count(), from).take(compared_max).enumerate();
     elements.filter(move |&(_, element)| element == value).map(move |(at, _)| match from {
         End::Front => at,
         End::Back => list.count() - 1 - at,

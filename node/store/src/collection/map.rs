@@ -6,7 +6,7 @@
 //! tree     (hash of the name u32 < 2^31, entry)*, (0x80, rank u64, name)*           big-endian, so sorted as bytes
 //! ```
 //! The *rank* of an entry is a score or a deadline. The second part of a tree is an index of the entries that have
-//! one. Packed entries are in the order of insertion, except in sorted sets and in sets of integers.
+//! one. Packed entries are in the order of insertion, except in sorted sets.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -14,17 +14,16 @@ use std::ops::Range;
 use super::Collection;
 use super::cursor::{Cursor, Path};
 use super::editor::Editor;
+use super::integer_set::INTEGERS_MAX;
 use super::op::End;
 use super::records::{RecordBuffer, Records};
 use super::sequence::Sequence;
 use super::tree::{PathPrefetch, Tree, prefix_of};
 use crate::item::ValueKind;
 use crate::key_hash::KeyHash;
-use crate::number::parse_integer;
 
-/// Limits of packed entries. Redis, `hash-max-listpack-entries`, `set-max-intset-entries` and so on.
+/// Limits of packed entries. Redis, `hash-max-listpack-entries` and so on.
 const PACKED_FIELDS_MAX: usize = 512;
-const PACKED_INTEGERS_MAX: usize = 512;
 const PACKED_MEMBERS_MAX: usize = 128;
 const PACKED_STRING_BYTES_MAX: usize = 64;
 
@@ -99,7 +98,7 @@ impl<'a> Entry<'a> {
 
     /// The name in [`Self::parse`], without the work for the other parts.
     #[inline]
-    fn parse_name(mut bytes: &'a [u8]) -> &'a [u8] {
+    pub(super) fn parse_name(mut bytes: &'a [u8]) -> &'a [u8] {
         let header = Varint::take(&mut bytes);
         bytes.get(..(header >> 1) as usize).unwrap_or_default()
     }
@@ -114,7 +113,7 @@ impl<'a> Entry<'a> {
 
     /// Appends the entry as a record. `prefix` is the hash of the name in a tree.
     #[inline]
-    fn encode(self, prefix: &[u8], out: &mut RecordBuffer) {
+    pub(super) fn encode(self, prefix: &[u8], out: &mut RecordBuffer) {
         let header = Varint::new((self.name.len() as u64) << 1 | u64::from(self.rank.is_some()));
         let rank = self.rank.map(|rank| Varint::new(rank.reverse_bits()));
         let rank = rank.as_ref().map_or(&[][..], Varint::as_bytes);
@@ -129,7 +128,7 @@ fn push_indexed(out: &mut RecordBuffer, rank: u64, name: &[u8]) {
 /// The result of a search for a name.
 #[derive(Clone, Copy)]
 pub(super) struct Found<'s> {
-    /// Place of the entry, or where to insert it if the order does not depend on its rank or number.
+    /// Place of the entry, or where to insert it if the order does not depend on its rank.
     cursor: Cursor,
     pub(super) entry: Option<Entry<'s>>,
 }
@@ -166,10 +165,14 @@ impl<'s> Collection<'s> {
         self,
         range: Range<usize>,
     ) -> impl ExactSizeIterator<Item = Entry<'s>> {
+        debug_assert!(self.integers().is_none() || range.is_empty(), "integers are not entries");
+        self.records.iter(range, End::Front).map(move |record| self.entry_of(record))
+    }
+
+    #[inline]
+    pub(super) fn entry_of(self, record: &'s [u8]) -> Entry<'s> {
         let skipped = if self.is_packed() { 0 } else { HASH_BYTES };
-        self.records
-            .iter(range, End::Front)
-            .map(move |record| Entry::parse(record.get(skipped..).unwrap_or_default()))
+        Entry::parse(record.get(skipped..).unwrap_or_default())
     }
 
     pub(super) fn entries(self) -> impl ExactSizeIterator<Item = Entry<'s>> {
@@ -186,6 +189,7 @@ impl<'s> Collection<'s> {
     }
 
     pub(super) fn find(self, name: &[u8]) -> Found<'s> {
+        debug_assert!(self.integers().is_none(), "integers are not entries");
         match self.records {
             Sequence::Packed(records) => find_packed(records, name),
             Sequence::Tree(tree) => find_in_leaf(tree, self.hash_of(name), name)
@@ -270,12 +274,16 @@ impl<'s> Ranking<'s> {
         self.records.count() - self.start
     }
 
+    pub(super) const fn is_packed(self) -> bool {
+        matches!(self.records, Sequence::Packed(_))
+    }
+
     pub(super) fn iter(
         self,
         range: Range<usize>,
         from: End,
     ) -> impl ExactSizeIterator<Item = Entry<'s>> {
-        let is_packed = matches!(self.records, Sequence::Packed(_));
+        let is_packed = self.is_packed();
         let records = self.records.iter(self.start + range.start..self.start + range.end, from);
         records.map(
             move |record| {
@@ -301,13 +309,42 @@ impl<'s> Ranking<'s> {
     }
 }
 
+/// To look an entry up takes as long as to scan this many.
+const LOOKUP_COST: usize = 16;
+
+/// The ascending positions of the entries in a range of the ranking, in a tree.
+impl Collection<'_> {
+    fn look_up_ranked(self, range: Range<usize>) -> Vec<usize> {
+        let ranking = self.ranking();
+        let found = ranking.iter(range, End::Front).map(|entry| self.find_position(entry.name));
+        let mut positions: Vec<_> =
+            found.filter(|it| it.entry.is_some()).map(|it| it.cursor.position).collect();
+        positions.retain(|&position| position < ranking.start);
+        positions.sort_unstable();
+        positions.dedup();
+        positions
+    }
+
+    fn scan_ranked(self, range: Range<usize>) -> Vec<usize> {
+        let place = |position| self.ranking().get(position).map(|it| (it.rank, it.name));
+        let Some((first, last)) = place(range.start).zip(place(range.end - 1)) else {
+            return Vec::new();
+        };
+        let entries = self.entries().enumerate();
+        entries
+            .filter(|(_, it)| (first..=last).contains(&(it.rank, it.name)))
+            .map(|it| it.0)
+            .collect()
+    }
+}
+
 impl Editor<'_> {
     /// Adds or replaces an entry.
     pub(super) fn put(&mut self, mut place: EntryPlace, entry: Entry<'_>) {
         if place.exists && place.rank == entry.rank && place.value_bytes == entry.value.len() {
             return self.overwrite_end(place.cursor, entry.value);
         }
-        if self.collection().is_packed() && !self.prepare_packed(place, entry) {
+        if self.collection().is_packed() && !self.fits_packed(place, entry) {
             let entries = self.collection().entries().collect();
             let records = tree_records(self.collection(), entries);
             self.convert_map(&records);
@@ -324,10 +361,6 @@ impl Editor<'_> {
         let position = match collection.kind {
             ValueKind::SortedSet => {
                 collection.ranking().count_before(entry.rank.unwrap_or(0), entry.name)
-            }
-            ValueKind::IntegerSet => {
-                let number = parse_integer(entry.name);
-                collection.entries().take_while(|it| parse_integer(it.name) < number).count()
             }
             _ => cursor.position,
         };
@@ -370,21 +403,19 @@ impl Editor<'_> {
         if range.len() >= collection.entries_count() {
             return self.remove(0..collection.records.count());
         }
-        let found = ranking
-            .iter(range.clone(), End::Front)
-            .map(|entry| collection.find_position(entry.name));
-        let mut positions: Vec<_> =
-            found.filter(|it| it.entry.is_some()).map(|it| it.cursor.position).collect();
-        positions.retain(|&position| position < ranking.start);
-        positions.sort_unstable();
-        positions.dedup();
+        let positions = match range.len() > collection.entries_count() / LOOKUP_COST {
+            true => collection.scan_ranked(range.clone()),
+            false => collection.look_up_ranked(range.clone()),
+        };
         self.remove(ranking.start + range.start..ranking.start + range.end);
-        positions.into_iter().rev().for_each(|position| self.remove(position..position + 1));
+        for run in positions.chunk_by(|one, next| one + 1 == *next).rev() {
+            self.remove(run[0]..run[0] + run.len());
+        }
     }
 
     /// Adds entries with different names to an empty collection.
     pub(super) fn fill(&mut self, entries: Vec<Entry<'_>>) {
-        if entries.len() > PACKED_FIELDS_MAX.max(PACKED_INTEGERS_MAX) {
+        if entries.len() > PACKED_FIELDS_MAX.max(INTEGERS_MAX) {
             if self.collection().kind == ValueKind::Hash
                 && entries.iter().any(|it| it.rank.is_some())
             {
@@ -395,19 +426,16 @@ impl Editor<'_> {
             return self.splice(0..0, records.records());
         }
         for entry in entries {
-            self.put(self.collection().find(entry.name).place(), entry);
+            if self.add_integer(entry.name).is_none() {
+                self.put(self.collection().find(entry.name).place(), entry);
+            }
         }
     }
 
-    /// Changes the kind as the new entry requires. Returns false if the collection cannot stay packed.
-    fn prepare_packed(&mut self, place: EntryPlace, entry: Entry<'_>) -> bool {
+    /// Returns false if the collection cannot stay packed with this entry.
+    fn fits_packed(&self, place: EntryPlace, entry: Entry<'_>) -> bool {
         let Collection { records, kind, .. } = self.collection();
         let count_max = match kind {
-            ValueKind::IntegerSet if parse_integer(entry.name).is_some() => PACKED_INTEGERS_MAX,
-            ValueKind::IntegerSet => {
-                self.set_kind(ValueKind::Set);
-                return self.prepare_packed(place, entry);
-            }
             ValueKind::Hash if entry.rank.is_some() => 0,
             ValueKind::Hash => PACKED_FIELDS_MAX,
             _ => PACKED_MEMBERS_MAX,

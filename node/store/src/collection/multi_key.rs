@@ -1,16 +1,18 @@
 //! Writes to several collections.
 
+use super::combine::DerivedTexts;
 use super::map::Entry;
 use super::op::{
     CollectionWrite, Combination, Derivation, End, ListWrite, MultiKeyWrite, SetOperator, SetWrite,
     SortedSetWrite, StoreCommand,
 };
 use super::records::RecordBuffer;
-use super::replies::{check_stored, flag, integer, owned};
+use super::replies::{check_stored, flag, integer, owned, stored_bytes_max};
 use super::{Collection, list, set, sorted_set, stream};
 use crate::events::NEW;
+use crate::limits::Limits;
 use crate::write::{Outcome, Writer};
-use crate::{OpError, Reply, ValueType, Write};
+use crate::{ListShape, OpError, Reply, ValueType, Write};
 
 impl Writer<'_> {
     pub(crate) fn write_multi_key(&mut self, op: &MultiKeyWrite<'_>) -> Outcome {
@@ -33,16 +35,19 @@ impl Writer<'_> {
                 let Some(key) = self.first_existing(keys, ValueType::SortedSet)? else {
                     return Ok(Reply::NilArray);
                 };
-                let mut items = self.edit(key, ValueType::SortedSet, |editor| {
-                    sorted_set::pop(editor, end, count.unwrap_or(1))
-                })?;
-                if count.is_some() {
-                    items = vec![Reply::Tuple(
-                        items.chunks(2).map(|pair| Reply::Tuple(pair.to_vec())).collect(),
-                    )];
-                }
-                items.insert(0, owned(key));
-                Ok(Reply::Tuple(items))
+                self.edit(key, ValueType::SortedSet, |editor| {
+                    sorted_set::pop(editor, end, count.unwrap_or(1), |members| {
+                        let mut items = vec![owned(key)];
+                        match count {
+                            Some(_) => {
+                                let pairs = members.map(|pair| Reply::Tuple(pair.into()));
+                                items.push(ListShape::Tuple.of(pairs));
+                            }
+                            None => items.extend(members.flatten()),
+                        }
+                        Reply::Tuple(items)
+                    })
+                })
             }
             MultiKeyWrite::Store { to, ref source } => self.store(to, source),
             MultiKeyWrite::ReadGroups { ref keys, ref cursors, group, delivery } => {
@@ -71,7 +76,10 @@ impl Writer<'_> {
     fn move_element(&mut self, from: &[u8], to: &[u8], from_end: End, to_end: End) -> Outcome {
         let source = self.collection(from, ValueType::List)?.records;
         let position = if from_end == End::Front { 0 } else { source.count().saturating_sub(1) };
-        let Some(element) = source.get(position).map(<[u8]>::to_vec) else { return Ok(Reply::Nil) };
+        let Some(element) = source.element_with_cursor(position).map(|it| it.0.text().to_vec())
+        else {
+            return Ok(Reply::Nil);
+        };
         // The push comes first: it may fail, and a list that is rotated must not become empty.
         self.edit(to, ValueType::List, |editor| {
             list::push(editor, to_end, &[&element]);
@@ -86,7 +94,7 @@ impl Writer<'_> {
             return Ok(false);
         }
         self.collection(to, ValueType::Set)?;
-        let exists = source.get(member).is_some();
+        let exists = source.contains(member);
         if exists && from != to {
             self.edit(from, ValueType::Set, |editor| Ok(set::remove(editor, &[member])))?;
             self.edit(to, ValueType::Set, |editor| Ok(set::add(editor, &[member])))?;
@@ -95,9 +103,15 @@ impl Writer<'_> {
     }
 
     fn store(&mut self, to: &[u8], source: &Derivation<'_>) -> Outcome {
-        let (value_type, entries) = self.reader().derive(source)?;
+        let mut texts = DerivedTexts::default();
+        let (value_type, entries) = self.reader().derive(source, &mut texts)?;
         let count = entries.len();
-        let bytes = check_stored(entries.iter().map(|entry| entry.name), self.value_bytes_max)?;
+        let repeats = matches!(source, Derivation::Sort { sort } if sort.outputs.len() > 1);
+        // Other results are not larger than their sources.
+        let is_limited = repeats || self.limits == Limits::First;
+        let bytes_max =
+            if is_limited { stored_bytes_max(self.value_bytes_max) } else { usize::MAX };
+        let bytes = check_stored(entries.iter().map(|entry| entry.name), bytes_max)?;
         // Copied, because the sources are in the same table as the result.
         let names: RecordBuffer = entries.iter().map(|entry| entry.name).collect();
         let ranks: Vec<_> = entries.iter().map(|entry| entry.rank).collect();

@@ -375,8 +375,11 @@ logged! {
         Rank { first: i64, last: i64 } = 0,
         /// By scores.
         Score { min: ScoreBound, max: ScoreBound } = 1,
-        /// By members. All of them should have the same score.
+        /// By members. All of them should have the same score. Otherwise a write may select members outside of the
+        /// bounds; a read treats them as [`Self::CheckedLex`].
         Lex { min: LexBound<'a>, max: LexBound<'a> } = 2,
+        /// As [`Self::Lex`], but never selects a member outside of the bounds. Needs cluster version 2.
+        CheckedLex { min: LexBound<'a>, max: LexBound<'a> } = 3,
     }
 }
 

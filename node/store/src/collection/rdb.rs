@@ -15,9 +15,9 @@ pub(super) mod decode;
 pub(crate) use self::decode::Elements;
 use super::map::Entry;
 use super::op::End;
-use super::replies::{ELEMENT_BYTES, check_changed, stored_bytes_max};
+use super::replies::ELEMENT_BYTES;
 use super::{Collection, hash, list};
-use crate::dump::{RDB_VERSION, put_length, put_string, seal};
+use crate::dump::{RDB_VERSION, check_dumped, put_length, put_string, seal};
 use crate::item::Item;
 use crate::read::Reader;
 use crate::write::Writer;
@@ -25,15 +25,19 @@ use crate::{OpError, ValueType};
 
 const TYPE_LIST: u8 = 1;
 const TYPE_SET: u8 = 2;
-const TYPE_HASH: u8 = 4;
-const TYPE_SORTED_SET: u8 = 5;
-const TYPE_EXPIRING_HASH: u8 = 24;
+pub(crate) const TYPE_HASH: u8 = 4;
+pub(crate) const TYPE_SORTED_SET: u8 = 5;
+pub(crate) const TYPE_EXPIRING_HASH: u8 = 24;
+pub(crate) const TYPE_EXPIRING_LISTPACK: u8 = 25;
+
+/// Valkey numbers its own formats from here. Its types from 22 on are not those of Redis.
+pub(crate) const VALKEY_VERSION_MIN: u16 = 80;
 
 /// The version of Redis 7.4. Older ones do not have deadlines of fields.
 const EXPIRING_HASH_VERSION: u16 = 12;
 
 impl Reader<'_> {
-    /// The payload for an item that is not a string. It has the limits of `RESTORE`.
+    /// The payload for an item that is not a string.
     pub(crate) fn dump_collection(&self, item: &Item) -> Result<Vec<u8>, OpError> {
         let kind = match item.kind().value_type() {
             ValueType::List => TYPE_LIST,
@@ -41,16 +45,22 @@ impl Reader<'_> {
             ValueType::Hash => TYPE_HASH,
             ValueType::SortedSet => TYPE_SORTED_SET,
             ValueType::Stream => {
-                return Collection::new(item, self.seed).dump_stream(self.value_bytes_max);
+                return Collection::new(item, self.seed)
+                    .dump_stream(self.limits, self.value_bytes_max);
             }
             ValueType::String | ValueType::Filter => return Err(OpError::DumpType),
         };
-        let entries = self.dumped_entries(Collection::new(item, self.seed))?;
+        let collection = Collection::new(item, self.seed);
+        let all = 0..collection.entries_count();
+        let live_fields = || collection.entries().filter(|it| hash::is_live(it, self.now));
         let earliest = item.next_field_deadline(self.now).map(|deadline| deadline.millis());
         let mut out = vec![if earliest.is_some() { TYPE_EXPIRING_HASH } else { kind }];
         out.extend(earliest.into_iter().flat_map(u64::to_le_bytes));
-        put_length(&mut out, entries.len() as u64);
-        for entry in entries {
+        put_length(
+            &mut out,
+            if kind == TYPE_HASH { live_fields().count() } else { all.len() } as u64,
+        );
+        let mut put = |entry: Entry<'_>| {
             if let Some(earliest) = earliest {
                 put_length(&mut out, entry.rank.map_or(0, |it| it.saturating_sub(earliest) + 1));
             }
@@ -60,27 +70,15 @@ impl Reader<'_> {
                 TYPE_SORTED_SET => out.extend(entry.score().to_le_bytes()),
                 _ => {}
             }
+            check_dumped(&out)
+        };
+        match kind {
+            TYPE_HASH => live_fields().try_for_each(put)?,
+            // Redis inserts fastest at the front.
+            TYPE_SORTED_SET => collection.ranking().iter(all, End::Back).try_for_each(put)?,
+            _ => collection.names(all).try_for_each(|name| put(Entry::named(&name)))?,
         }
         Ok(seal(out, if earliest.is_some() { EXPIRING_HASH_VERSION } else { RDB_VERSION }))
-    }
-
-    fn dumped_entries<'c>(&self, collection: Collection<'c>) -> Result<Vec<Entry<'c>>, OpError> {
-        let count = collection.entries_count();
-        check_changed(count).map_err(|_| OpError::DumpTooLarge)?;
-        let entries: Vec<_> = match collection.kind.value_type() {
-            ValueType::List => collection.records.all().map(Entry::named).collect(),
-            ValueType::Hash => {
-                collection.entries().filter(|it| hash::is_live(it, self.now)).collect()
-            }
-            // Redis inserts fastest at the front.
-            ValueType::SortedSet => collection.ranking().iter(0..count, End::Back).collect(),
-            _ => collection.entries().collect(),
-        };
-        let bytes: usize =
-            entries.iter().map(|it| it.name.len() + it.value.len() + ELEMENT_BYTES).sum();
-        (bytes <= stored_bytes_max(self.value_bytes_max))
-            .then_some(entries)
-            .ok_or(OpError::DumpTooLarge)
     }
 }
 

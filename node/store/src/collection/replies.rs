@@ -1,16 +1,15 @@
 //! Replies with many elements, and their limits.
 
 use std::borrow::Cow;
-use std::ops::Range;
+use std::ops::{Deref, Range};
 
-use super::CHANGED_ELEMENTS_MAX;
+use super::editor::Editor;
 use super::op::End;
-use crate::{OpError, Reply};
+use crate::limits::{FIRST_ELEMENTS_MAX, Limits};
+use crate::{LONG_REPLY_BYTES_MAX, OpError, Reply};
 
-/// Maximum number of elements that a read returns. It is checked before memory is allocated for them.
-const READ_ELEMENTS_MAX: usize = 4 * CHANGED_ELEMENTS_MAX;
-
-/// A write returns at most this many bytes more than the longest value, so that a peer can forward its reply.
+/// With the first limits, a write returns at most this many bytes more than the longest value, so that its reply fits
+/// into one message to a peer.
 pub(super) const WRITE_REPLY_EXTRA_BYTES: usize = 8 << 20;
 
 /// Upper bound of the header of an element in RESP, or of a score.
@@ -33,39 +32,48 @@ pub(super) fn flag(is_true: bool) -> Reply<'static> {
     Reply::Int(is_true.into())
 }
 
-/// Checks the number of elements that a read returns.
-pub(super) fn check_read(elements_count: usize) -> Result<(), OpError> {
-    if elements_count > READ_ELEMENTS_MAX { Err(OpError::ReplyTooLarge) } else { Ok(()) }
+impl Editor<'_> {
+    /// Checks the elements that a write would remove and return. Call it before the write changes anything.
+    pub(super) fn check_returned(
+        &self,
+        values: impl Iterator<Item: Deref<Target = [u8]>>,
+    ) -> Result<(), OpError> {
+        match self.limits {
+            Limits::First => self.check_repeated(values),
+            _ => check_room(values, ELEMENT_BYTES, LONG_REPLY_BYTES_MAX),
+        }
+    }
+
+    /// As [`Self::check_returned`], for values that a request can name many times.
+    pub(super) fn check_repeated(
+        &self,
+        values: impl Iterator<Item: Deref<Target = [u8]>>,
+    ) -> Result<(), OpError> {
+        check_room(values, 2 * ELEMENT_BYTES, self.value_bytes_max + WRITE_REPLY_EXTRA_BYTES)
+    }
 }
 
-/// Checks the number of elements that an operation combines or removes one by one.
-pub(super) fn check_changed(elements_count: usize) -> Result<(), OpError> {
-    if elements_count > CHANGED_ELEMENTS_MAX { Err(OpError::TooManyElements) } else { Ok(()) }
-}
-
-/// Checks the values that a write would return. Call it before the write changes anything.
-pub(super) fn check_returned<'v>(
-    mut values: impl Iterator<Item = &'v [u8]>,
-    value_bytes_max: usize,
+fn check_room(
+    mut values: impl Iterator<Item: Deref<Target = [u8]>>,
+    element_bytes: usize,
+    room: usize,
 ) -> Result<(), OpError> {
-    let room = value_bytes_max + WRITE_REPLY_EXTRA_BYTES;
-    let left =
-        values.try_fold(room, |left, value| left.checked_sub(value.len() + 2 * ELEMENT_BYTES));
+    let left = values.try_fold(room, |left, value| left.checked_sub(value.len() + element_bytes));
     left.map(drop).ok_or(OpError::ReplyTooLarge)
 }
 
 /// Checks the elements of a collection that a write creates at once. Returns their size.
 pub(super) fn check_stored<'v>(
     elements: impl Iterator<Item = &'v [u8]>,
-    value_bytes_max: usize,
+    bytes_max: usize,
 ) -> Result<usize, OpError> {
     let bytes = elements.map(|element| element.len() + ELEMENT_BYTES).sum();
-    if bytes > stored_bytes_max(value_bytes_max) { Err(OpError::ResultTooLarge) } else { Ok(bytes) }
+    if bytes > bytes_max { Err(OpError::ResultTooLarge) } else { Ok(bytes) }
 }
 
-/// Maximum size of a collection that a write creates at once, with [`ELEMENT_BYTES`] for each element.
-pub(super) fn stored_bytes_max(value_bytes_max: usize) -> usize {
-    value_bytes_max.max(CHANGED_ELEMENTS_MAX * 2 * ELEMENT_BYTES)
+/// Maximum size of a collection that a write creates from its own step, with [`ELEMENT_BYTES`] for each element.
+pub(crate) fn stored_bytes_max(value_bytes_max: usize) -> usize {
+    value_bytes_max.max(FIRST_ELEMENTS_MAX * 2 * ELEMENT_BYTES)
 }
 
 /// The positions from `first` to `last` among `count` elements. Negative indexes count from the end.

@@ -6,12 +6,17 @@ use std::collections::BTreeMap;
 use super::Collection;
 use super::map::Entry;
 use super::op::{ElementScan, Sample};
-use super::replies::{bulk, check_changed};
+use super::replies::bulk;
 use crate::key_hash::KeyHash;
-use crate::{OpError, Reply};
+use crate::limits::Limits;
+use crate::{LONG_REPLY_BYTES_MAX, ListShape, OpError, Reply};
 
 /// Maximum number of entries that one step of a scan examines, even if the client requests more.
 const SCANNED_ENTRIES_MAX: u64 = 100_000;
+
+/// Maximum size of a sample with repetitions, unless the collection has as many elements. A short request could otherwise
+/// take much memory.
+const REPEATED_BYTES_MAX: usize = 256 << 20;
 
 /// Pseudo-random numbers: the hashes of a counter.
 pub(super) struct Random {
@@ -51,56 +56,71 @@ pub(super) struct Visible<'s, 'f> {
 }
 
 impl<'s> Visible<'s, '_> {
-    pub(super) fn sample(&self, sample: Sample, mut random: Random) -> Result<Reply<'s>, OpError> {
-        let (stored_count, wanted) = (self.collection.entries_count(), sample.count.unwrap_or(1));
-        let entry_at = |position| self.collection.entries_in(position..position + 1).next();
-        let entries: Vec<_> = match usize::try_from(wanted) {
-            _ if self.count == 0 => Vec::new(),
-            Ok(wanted) if wanted >= self.count => {
-                check_changed(self.count)?;
-                self.collection.entries().filter(self.is_live).collect()
+    pub(super) fn sample(
+        &self,
+        sample: Sample,
+        random: Random,
+        limits: Limits,
+    ) -> Result<Reply<'s>, OpError> {
+        let wanted = sample.count.unwrap_or(1);
+        let bytes_max = match wanted.unsigned_abs() <= self.count as u64 {
+            true => LONG_REPLY_BYTES_MAX,
+            false => REPEATED_BYTES_MAX,
+        };
+        let mut entries = self.draw(wanted, random, limits)?;
+        match sample {
+            Sample { count: None, .. } => Ok(entries.next().map_or(Reply::Nil, |it| bulk(it.name))),
+            Sample { with_values: true, .. } => {
+                ListShape::Pairs.within(bytes_max, self.with_values(entries))
             }
+            Sample { with_values: false, .. } => {
+                ListShape::Tuple.within(bytes_max, entries.map(|entry| bulk(entry.name)))
+            }
+        }
+    }
+
+    /// Random entries, as many as [`Sample::count`] requests.
+    fn draw(
+        &self,
+        wanted: i64,
+        mut random: Random,
+        limits: Limits,
+    ) -> Result<Box<dyn Iterator<Item = Entry<'s>> + '_>, OpError> {
+        let stored_count = self.collection.entries_count();
+        let entry_at = |position| self.collection.entries_in(position..position + 1).next();
+        let all = || {
+            limits.check_read(stored_count)?;
+            Ok::<_, OpError>(self.collection.entries().filter(self.is_live))
+        };
+        Ok(match usize::try_from(wanted) {
+            _ if self.count == 0 => Box::new(std::iter::empty()),
+            Ok(wanted) if wanted >= self.count => Box::new(all()?),
             Ok(wanted) if self.count >= stored_count / 2 => {
-                check_changed(wanted)?;
-                random
-                    .shuffled(stored_count)
-                    .filter_map(entry_at)
-                    .filter(self.is_live)
-                    .take(wanted)
-                    .collect()
+                limits.check_changed(wanted)?;
+                let shuffled = random.shuffled(stored_count).filter_map(entry_at);
+                Box::new(shuffled.filter(self.is_live).take(wanted))
             }
             Ok(wanted) => {
-                check_changed(wanted)?;
-                let live: Vec<_> = self.collection.entries().filter(self.is_live).collect();
-                random.shuffled(live.len()).take(wanted).map(|at| live[at]).collect()
+                let live: Vec<_> = all()?.collect();
+                Box::new(random.shuffled(live.len()).take(wanted).map(move |at| live[at]))
             }
             Err(_) => {
                 let wanted = usize::try_from(wanted.unsigned_abs()).unwrap_or(usize::MAX);
-                check_changed(wanted)?;
+                limits.check_changed(wanted)?;
                 if self.count == stored_count && wanted < stored_count {
-                    (0..wanted).filter_map(|_| entry_at(random.below(stored_count))).collect()
+                    Box::new((0..wanted).filter_map(move |_| entry_at(random.below(stored_count))))
                 } else {
-                    let live: Vec<_> = self.collection.entries().filter(self.is_live).collect();
-                    (0..wanted)
-                        .filter_map(|_| live.get(random.below(live.len().max(1))).copied())
-                        .collect()
+                    let live: Vec<_> = all()?.collect();
+                    let next = move |_| live.get(random.below(live.len().max(1))).copied();
+                    Box::new((0..wanted).filter_map(next))
                 }
-            }
-        };
-        Ok(match sample {
-            Sample { count: None, .. } => {
-                entries.first().map_or(Reply::Nil, |entry| bulk(entry.name))
-            }
-            Sample { with_values: true, .. } => Reply::Pairs(self.with_values(entries)),
-            Sample { with_values: false, .. } => {
-                Reply::Tuple(entries.iter().map(|it| bulk(it.name)).collect())
             }
         })
     }
 
     /// One step of a scan. The cursor is the hash of the next name, so an entry that exists during the whole scan is
     /// returned exactly once. As in Redis, a packed collection is returned at once.
-    pub(super) fn scan(&self, scan: ElementScan<'_>) -> Reply<'s> {
+    pub(super) fn scan(&self, scan: ElementScan<'_>, limits: Limits) -> Result<Reply<'s>, OpError> {
         let collection = self.collection;
         let (mut range, mut next) = (0..collection.entries_count(), 0);
         if !collection.is_packed() {
@@ -116,25 +136,24 @@ impl<'s> Visible<'s, '_> {
             let end = position_of(after);
             (next, range) = (if end < range.end { after } else { 0 }, start..end);
         }
+        limits.check_read(range.len())?;
         let matches =
             |entry: &Entry<'_>| scan.pattern.is_none_or(|pattern| pattern.matches(entry.name));
         let entries = collection.entries_in(range).filter(self.is_live).filter(matches);
         let items = match scan.with_values {
-            true => self.with_values(entries).into_iter().map(as_text).collect(),
-            false => entries.map(|entry| bulk(entry.name)).collect(),
+            true => ListShape::Tuple.limited(self.with_values(entries).map(as_text))?,
+            false => ListShape::Tuple.limited(entries.map(|entry| bulk(entry.name)))?,
         };
-        Reply::Tuple(vec![
-            Reply::Bulk(Cow::Owned(next.to_string().into_bytes())),
-            Reply::Tuple(items),
-        ])
+        Ok(Reply::Tuple(vec![Reply::Bulk(Cow::Owned(next.to_string().into_bytes())), items]))
     }
 
     /// Each name, followed by its value.
-    pub(super) fn with_values(
+    pub(super) fn with_values<E: Iterator<Item = Entry<'s>>>(
         &self,
-        entries: impl IntoIterator<Item = Entry<'s>>,
-    ) -> Vec<Reply<'s>> {
-        entries.into_iter().flat_map(|entry| [bulk(entry.name), (self.value_of)(entry)]).collect()
+        entries: E,
+    ) -> impl Iterator<Item = Reply<'s>> + use<'s, E> {
+        let value_of = self.value_of;
+        entries.flat_map(move |entry| [bulk(entry.name), value_of(entry)])
     }
 }
 

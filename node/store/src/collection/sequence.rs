@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::cursor::Cursor;
+use super::element::Element;
 use super::op::End;
 use super::records::Records;
 use super::tree::Tree;
@@ -18,9 +19,6 @@ pub(crate) enum Sequence<'s> {
 /// Length of the number of records at the start of a packed value.
 pub(super) const COUNT_BYTES: usize = size_of::<u16>();
 
-/// Upper bound of the limits of all types for packed values.
-const RECORDS_MAX: usize = 512;
-
 /// A packed value: the number of records as a little-endian `u16`, then the records. An empty value has none.
 #[inline]
 pub(super) fn packed_records(value: &[u8]) -> Records<'_> {
@@ -35,14 +33,6 @@ impl<'s> Sequence<'s> {
         Self::Packed(packed_records(value))
     }
 
-    /// Returns true if this is a packed value with a possible number of records.
-    pub(crate) fn is_valid_value(value: &[u8]) -> bool {
-        let count = Records::parse(value.get(COUNT_BYTES..).unwrap_or_default()).map(|it| it.len());
-        count.is_some_and(|count| {
-            (1..=RECORDS_MAX).contains(&count) && count == Sequence::from_value(value).count()
-        })
-    }
-
     pub(crate) fn count(self) -> usize {
         match self {
             Self::Packed(records) => records.len(),
@@ -51,22 +41,36 @@ impl<'s> Sequence<'s> {
     }
 
     pub(crate) fn get(self, position: usize) -> Option<&'s [u8]> {
-        self.get_with_cursor(position).map(|(record, _)| record)
+        self.iter(position..position + 1, End::Front).next()
     }
 
-    pub(super) fn get_with_cursor(self, position: usize) -> Option<(&'s [u8], Cursor)> {
+    pub(super) fn element_with_cursor(self, position: usize) -> Option<(Element<'s>, Cursor)> {
         let (start, chunk) = (position < self.count()).then(|| self.chunk_at(position))?;
         let mut rest = chunk.after(position - start);
         let offset = Some(chunk.as_bytes().len() - rest.as_bytes().len());
-        Some((rest.next()?, Cursor { offset, ..Cursor::at(position) }))
+        Some((rest.next_element()?, Cursor { offset, ..Cursor::at(position) }))
     }
 
+    #[cfg(test)]
     pub(crate) fn all(self) -> Iter<'s> {
         self.iter(0..self.count(), End::Front)
     }
 
+    pub(crate) fn all_elements(self) -> Iter<'s, Element<'s>> {
+        self.elements(0..self.count(), End::Front)
+    }
+
     /// The records in a range, starting at one of its ends. The range is clipped to the sequence.
     pub(crate) fn iter(self, range: Range<usize>, from: End) -> Iter<'s> {
+        self.iter_as(range, from)
+    }
+
+    /// As [`Self::iter`], for records that may be numbers.
+    pub(crate) fn elements(self, range: Range<usize>, from: End) -> Iter<'s, Element<'s>> {
+        self.iter_as(range, from)
+    }
+
+    fn iter_as<T>(self, range: Range<usize>, from: End) -> Iter<'s, T> {
         let range = range.start..range.end.min(self.count());
         Iter { sequence: self, range, from, ahead: Records::default(), behind: Vec::new() }
     }
@@ -92,8 +96,27 @@ impl<'s> Sequence<'s> {
     }
 }
 
+/// A form in which a record is read.
+pub(crate) trait Record<'s>: Sized {
+    fn take_first(records: &mut Records<'s>) -> Option<Self>;
+}
+
+impl<'s> Record<'s> for &'s [u8] {
+    #[inline]
+    fn take_first(records: &mut Records<'s>) -> Option<Self> {
+        records.next()
+    }
+}
+
+impl<'s> Record<'s> for Element<'s> {
+    #[inline]
+    fn take_first(records: &mut Records<'s>) -> Option<Self> {
+        records.next_element()
+    }
+}
+
 /// An iterator over a range of records.
-pub(crate) struct Iter<'s> {
+pub(crate) struct Iter<'s, T = &'s [u8]> {
     sequence: Sequence<'s>,
     /// Positions of the remaining records.
     range: Range<usize>,
@@ -101,14 +124,14 @@ pub(crate) struct Iter<'s> {
     /// From the front: the next records.
     ahead: Records<'s>,
     /// From the back: the next records, in the order of the sequence. Packed records can only be read forwards.
-    behind: Vec<&'s [u8]>,
+    behind: Vec<T>,
 }
 
-impl<'s> Iterator for Iter<'s> {
-    type Item = &'s [u8];
+impl<'s, T: Record<'s>> Iterator for Iter<'s, T> {
+    type Item = T;
 
     #[inline]
-    fn next(&mut self) -> Option<&'s [u8]> {
+    fn next(&mut self) -> Option<T> {
         match self.from {
             End::Front => {
                 let position = self.range.next()?;
@@ -116,7 +139,7 @@ impl<'s> Iterator for Iter<'s> {
                     let (start, chunk) = self.sequence.chunk_at(position);
                     self.ahead = chunk.after(position - start);
                 }
-                self.ahead.next()
+                T::take_first(&mut self.ahead)
             }
             End::Back => {
                 let position = self.range.next_back()?;
@@ -124,8 +147,10 @@ impl<'s> Iterator for Iter<'s> {
                     let (start, chunk) = self.sequence.chunk_at(position);
                     let first = start.max(self.range.start);
                     let mut records = chunk.after(first - start);
-                    self.behind.extend(records.by_ref().take(position - first));
-                    return records.next();
+                    self.behind.reserve(position - first);
+                    self.behind
+                        .extend((first..position).map_while(|_| T::take_first(&mut records)));
+                    return T::take_first(&mut records);
                 }
                 self.behind.pop()
             }
@@ -137,4 +162,4 @@ impl<'s> Iterator for Iter<'s> {
     }
 }
 
-impl ExactSizeIterator for Iter<'_> {}
+impl<'s, T: Record<'s>> ExactSizeIterator for Iter<'s, T> {}

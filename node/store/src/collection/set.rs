@@ -1,14 +1,17 @@
-//! Sets: entries with only a name.
+//! Sets: entries with only a name, or [integers](super::integer_set).
 
 use super::Collection;
 use super::editor::Editor;
+use super::element::Text;
 use super::map::Entry;
-use super::op::{SetRead, SetWrite};
-use super::replies::{bulk, check_changed, check_read, check_returned, flag, integer, owned};
+use super::op::{Sample, SetRead, SetWrite};
+use super::replies::{flag, integer, owned};
 use super::select::{Random, Visible};
+use super::sequence::Sequence;
+use crate::item::ValueKind;
 use crate::read::Reader;
 use crate::write::Outcome;
-use crate::{OpError, Reply};
+use crate::{ListShape, OpError, Reply};
 
 impl<'s> Reader<'s> {
     pub(super) fn read_set(
@@ -17,23 +20,42 @@ impl<'s> Reader<'s> {
         op: &SetRead<'_>,
     ) -> Result<Reply<'s>, OpError> {
         let count = set.entries_count();
-        let visible =
-            Visible { collection: set, count, is_live: &|_| true, value_of: |_| Reply::Nil };
-        let contains = |member: &&[u8]| flag(set.get(member).is_some());
+        let contains = |member: &&[u8]| flag(set.contains(member));
         Ok(match op {
             SetRead::Count => integer(count),
             SetRead::Members => {
-                check_read(count)?;
-                Reply::Set(set.entries().map(|entry| bulk(entry.name)).collect())
+                self.limits.check_read(count)?;
+                ListShape::Set.limited(set.names(0..count).map(Text::reply))?
             }
             SetRead::Contains { member } => contains(member),
             SetRead::ContainsMany { members } => {
                 Reply::Tuple(members.iter().map(contains).collect())
             }
-            SetRead::Random(sample) => visible.sample(*sample, Random::new(self.random_seed()))?,
-            SetRead::Scan(scan) => visible.scan(*scan),
+            SetRead::Random(Sample { count: None, .. }) => {
+                let position = Random::new(self.random_seed()).shuffled(count).next();
+                position.and_then(|at| set.names(at..at + 1).next()).map_or(Reply::Nil, Text::reply)
+            }
+            SetRead::Random(sample) => select(set, |visible| {
+                visible.sample(*sample, Random::new(self.random_seed()), self.limits)
+            })?,
+            SetRead::Scan(scan) => select(set, |visible| visible.scan(*scan, self.limits))?,
         })
     }
+}
+
+/// Selects from the entries of a set. Integers are converted to entries for that.
+fn select<'s>(
+    set: Collection<'s>,
+    read: impl for<'v> FnOnce(&Visible<'v, '_>) -> Result<Reply<'v>, OpError>,
+) -> Result<Reply<'s>, OpError> {
+    fn visible<'v>(collection: Collection<'v>) -> Visible<'v, 'v> {
+        let count = collection.entries_count();
+        Visible { collection, count, is_live: &|_| true, value_of: |_| Reply::Nil }
+    }
+    let Some(integers) = set.integers() else { return read(&visible(set)) };
+    let entries = integers.to_entries();
+    let set = Collection { records: Sequence::from_value(&entries), kind: ValueKind::Set, ..set };
+    read(&visible(set)).map(Reply::into_owned)
 }
 
 pub(super) fn write(editor: &mut Editor<'_>, op: &SetWrite<'_>) -> Outcome {
@@ -48,6 +70,10 @@ pub(super) fn write(editor: &mut Editor<'_>, op: &SetWrite<'_>) -> Outcome {
 pub(super) fn add(editor: &mut Editor<'_>, members: &[&[u8]]) -> usize {
     let mut added_count = 0;
     for member in members {
+        if let Some(is_new) = editor.add_integer(member) {
+            added_count += usize::from(is_new);
+            continue;
+        }
         let found = editor.collection().find(member);
         if found.entry.is_none() {
             editor.put(found.place(), Entry::named(member));
@@ -60,7 +86,17 @@ pub(super) fn add(editor: &mut Editor<'_>, members: &[&[u8]]) -> usize {
 
 /// Returns the number of removed members.
 pub(super) fn remove(editor: &mut Editor<'_>, members: &[&[u8]]) -> usize {
-    let removed_count = editor.remove_named(members);
+    let mut removed_count = 0;
+    for member in members {
+        let Some(integers) = editor.collection().integers() else {
+            removed_count = editor.remove_named(members);
+            break;
+        };
+        if let Some(position) = integers.position_of(member) {
+            editor.remove_member(position);
+            removed_count += 1;
+        }
+    }
     editor.notify("srem");
     removed_count
 }
@@ -70,23 +106,22 @@ fn pop(editor: &mut Editor<'_>, count: Option<u64>, nonce: u64) -> Outcome {
     let set = editor.collection();
     let length = set.entries_count();
     let popped_count = usize::try_from(count.unwrap_or(1)).unwrap_or(usize::MAX).min(length);
-    check_changed(popped_count)?;
+    editor.limits.check_changed(popped_count)?;
     let mut positions: Vec<_> = match popped_count == length {
         true => (0..length).collect(),
         false => {
             Random::new(editor.random_seed(nonce)).shuffled(length).take(popped_count).collect()
         }
     };
-    let members: Vec<_> =
-        positions.iter().flat_map(|&at| set.entries_in(at..at + 1)).map(|it| it.name).collect();
-    check_returned(members.iter().copied(), editor.value_bytes_max)?;
-    let mut members = members.into_iter().map(owned);
+    let members: Vec<_> = positions.iter().flat_map(|&at| set.names(at..at + 1)).collect();
+    editor.check_returned(members.iter().copied())?;
+    let mut members = members.into_iter().map(|member| owned(&member));
     let reply = match count {
         None => members.next().unwrap_or(Reply::Nil),
-        Some(_) => Reply::Set(members.collect()),
+        Some(_) => ListShape::Set.of(members),
     };
     positions.sort_unstable();
-    positions.into_iter().rev().for_each(|at| editor.remove(at..at + 1));
+    positions.into_iter().rev().for_each(|at| editor.remove_member(at));
     editor.notify("spop");
     Ok(reply)
 }

@@ -9,16 +9,27 @@ use std::ops::Range;
 use scatterhoard_ring::Slot;
 
 use super::Collection;
+use super::element::{Element, Text};
 use super::op::{Derivation, End, MultiKeyRead, MultiKeyWrite};
 use super::records::RecordBuffer;
-use super::replies::{bulk, check_changed, check_stored};
+use super::replies::{check_stored, stored_bytes_max};
+use crate::limits::Limits;
 use crate::read::Reader;
 use crate::write_codec::logged;
-use crate::{OpError, Overlay, Read, Reply, Store, ValueType, Write, float};
+use crate::{
+    ListShape, OpError, Overlay, Read, Reply, SHORT_READ_ELEMENTS_MAX, Store, ValueType, Write,
+    float,
+};
 
 /// Maximum length of all weights and of all keys from patterns. They can be much longer than the collection. The text
 /// of [`OpError::SortTooLarge`] has this number.
 const EXAMINED_BYTES_MAX: usize = 64 << 20;
+
+/// With raised limits, each element adds this to [`EXAMINED_BYTES_MAX`].
+const EXAMINED_BYTES_PER_ELEMENT: usize = 128;
+
+/// With more outputs, a sort has the first limits, because each one repeats all elements.
+const RAISED_OUTPUTS_COUNT_MAX: usize = 4;
 
 logged! {
     /// The arguments of `SORT`, without its destination.
@@ -143,10 +154,24 @@ impl Write<'_> {
     }
 }
 
-/// The result of a [`Sort`] that is stored.
+/// A part of a sort that reads keys by patterns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SortPhase {
+    /// `BY`, for all elements.
+    Weights,
+    /// `GET`, for the elements that their weights select.
+    Outputs,
+}
+
+/// The result of a [`Sort`] that is stored, or the keys of its patterns.
 pub struct SortedList(RecordBuffer);
 
 impl SortedList {
+    /// The elements in their order.
+    pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.records()
+    }
+
     /// The write that stores the result. It has no other key.
     #[must_use]
     pub fn store_to<'a>(&'a self, to: &'a [u8]) -> Write<'a> {
@@ -156,15 +181,17 @@ impl SortedList {
 }
 
 impl Overlay {
-    /// Computes the list that a sort stores. Unlike [`Self::write`], it sees all keys.
+    /// Computes the list that a sort stores. Unlike [`Self::write`], it sees all keys. `None`: the sort is long, and
+    /// needs [detached keys](crate::DetachedKeys).
     ///
     /// # Errors
     /// The reply to the write, which has no effect then.
-    pub fn evaluate(&self, store: &Store, sort: &Sort<'_>) -> Result<SortedList, OpError> {
-        let reader = self.reader(store);
-        let elements = reader.sort(sort)?.into_iter().map(Option::unwrap_or_default);
-        check_stored(elements.clone(), reader.value_bytes_max)?;
-        Ok(SortedList(elements.collect()))
+    pub fn evaluate(&self, store: &Store, sort: &Sort<'_>) -> Result<Option<SortedList>, OpError> {
+        let limits = Limits::Attempt { elements_max: SHORT_READ_ELEMENTS_MAX };
+        match (Reader { limits, ..self.reader(store) }).sorted_list(sort) {
+            Err(OpError::Interrupted) => Ok(None),
+            result => result.map(Some),
+        }
     }
 }
 
@@ -172,7 +199,7 @@ impl Overlay {
 #[derive(PartialEq, PartialOrd)]
 enum Weight<'s> {
     Number(f64),
-    Text(Option<&'s [u8]>),
+    Text(Option<Text<'s>>),
 }
 
 /// As in Redis, a missing or empty value is 0.
@@ -190,18 +217,53 @@ struct Sorter<'r, 's> {
     sort: &'r Sort<'r>,
     /// Buffer for the keys of patterns.
     key: Vec<u8>,
-    examined_bytes: usize,
+    /// The bytes that it may still examine.
+    bytes_left: usize,
 }
 
 impl<'s> Reader<'s> {
     pub(super) fn sort_reply(&self, sort: &Sort<'_>) -> Result<Reply<'s>, OpError> {
-        Ok(Reply::Tuple(
-            self.sort(sort)?.into_iter().map(|it| it.map_or(Reply::Nil, bulk)).collect(),
-        ))
+        ListShape::Tuple
+            .limited(self.sort(sort)?.into_iter().map(|it| it.map_or(Reply::Nil, Text::reply)))
     }
 
-    /// The outputs of each selected element.
-    pub(super) fn sort(&self, sort: &Sort<'_>) -> Result<Vec<Option<&'s [u8]>>, OpError> {
+    pub(crate) fn sorted_list(&self, sort: &Sort<'_>) -> Result<SortedList, OpError> {
+        let texts = self.sort(sort)?;
+        let elements = texts.iter().map(|text| text.as_deref().unwrap_or_default());
+        check_stored(elements.clone(), stored_bytes_max(self.value_bytes_max))?;
+        Ok(SortedList(elements.collect()))
+    }
+
+    /// The keys that a sort reads in one of its phases.
+    pub(crate) fn pattern_keys(
+        &self,
+        sort: &Sort<'_>,
+        phase: SortPhase,
+    ) -> Result<SortedList, OpError> {
+        let (mut sorter, collection) = self.sorter(sort)?;
+        let is_weight = |error| error == OpError::SortByDenied;
+        let patterns =
+            sort.patterns().filter(|it| is_weight(it.1) == (phase == SortPhase::Weights));
+        let patterns: Vec<_> = patterns.map(|(pattern, _)| pattern).collect();
+        let elements = match phase {
+            _ if patterns.is_empty() => Vec::new(),
+            SortPhase::Outputs => sorter.select(collection)?,
+            SortPhase::Weights => collection.names(0..collection.entries_count()).collect(),
+        };
+        let mut keys = RecordBuffer::default();
+        for KeyPattern { prefix, suffix, .. } in patterns {
+            for element in &elements {
+                sorter.examine(prefix.len() + element.len() + suffix.len())?;
+                keys.push(&[prefix, element, suffix]);
+            }
+        }
+        Ok(SortedList(keys))
+    }
+
+    fn sorter<'r>(
+        &'r self,
+        sort: &'r Sort<'r>,
+    ) -> Result<(Sorter<'r, 's>, Collection<'s>), OpError> {
         if !self.has_all_slots() {
             sort.check_single_slot()?;
         }
@@ -211,14 +273,25 @@ impl<'s> Reader<'s> {
             }
             _ => self.collection(sort.key, ValueType::List)?,
         };
-        let mut sorter = Sorter { reader: self, sort, key: Vec::new(), examined_bytes: 0 };
+        let bytes_left = match self.limits {
+            Limits::First => EXAMINED_BYTES_MAX,
+            _ => EXAMINED_BYTES_MAX + collection.entries_count() * EXAMINED_BYTES_PER_ELEMENT,
+        };
+        Ok((Sorter { reader: self, sort, key: Vec::new(), bytes_left }, collection))
+    }
+
+    /// The outputs of each selected element.
+    pub(super) fn sort(&self, sort: &Sort<'_>) -> Result<Vec<Option<Text<'s>>>, OpError> {
+        let (mut sorter, collection) = self.sorter(sort)?;
         let mut results = Vec::new();
         for element in sorter.select(collection)? {
             for output in &sort.outputs {
                 results.push(match *output {
                     SortOutput::Element => Some(element),
                     SortOutput::Nil => None,
-                    SortOutput::Pattern { pattern } => sorter.look_up(pattern, element)?,
+                    SortOutput::Pattern { pattern } => {
+                        sorter.look_up(pattern, &element)?.map(Text::Borrowed)
+                    }
                 });
             }
         }
@@ -228,10 +301,14 @@ impl<'s> Reader<'s> {
 
 impl<'s> Sorter<'_, 's> {
     /// The elements within the limit, in their order.
-    fn select(&mut self, collection: Collection<'s>) -> Result<Vec<&'s [u8]>, OpError> {
+    fn select(&mut self, collection: Collection<'s>) -> Result<Vec<Text<'s>>, OpError> {
         let (count, from) = (collection.entries_count(), self.sort.from);
         let range = self.sort.range_in(count);
-        check_changed(range.len().saturating_mul(self.sort.outputs.len()))?;
+        let outputs_count = range.len().saturating_mul(self.sort.outputs.len());
+        self.reader.limits.check_changed(outputs_count)?;
+        if self.sort.outputs.len() > RAISED_OUTPUTS_COUNT_MAX {
+            Limits::First.check_changed(outputs_count)?;
+        }
         let positions = match from {
             End::Front => range.clone(),
             End::Back => count - range.end..count - range.start,
@@ -240,13 +317,23 @@ impl<'s> Sorter<'_, 's> {
             (collection.kind.value_type(), self.sort.by == SortBy::Position);
         let sorted = match value_type {
             ValueType::List if is_unsorted => {
-                return Ok(collection.records.iter(positions, from).collect());
+                return Ok(collection
+                    .records
+                    .elements(positions, from)
+                    .map(Element::text)
+                    .collect());
             }
             ValueType::SortedSet if is_unsorted => {
-                return Ok(collection.ranking().iter(positions, from).map(|it| it.name).collect());
+                return Ok(collection
+                    .ranking()
+                    .iter(positions, from)
+                    .map(|it| Text::Borrowed(it.name))
+                    .collect());
             }
-            ValueType::List => self.sorted(collection.records.all(), self.sort.is_alphabetic)?,
-            _ => self.sorted(collection.entries().map(|entry| entry.name), false)?,
+            _ => {
+                let ties_keep_order = value_type == ValueType::List && self.sort.is_alphabetic;
+                self.sorted(collection.names(0..count), ties_keep_order)?
+            }
         };
         Ok(sorted[range].iter().map(|&(_, element)| element).collect())
     }
@@ -254,17 +341,17 @@ impl<'s> Sorter<'_, 's> {
     /// Elements with equal weights are compared as bytes, unless they keep their order.
     fn sorted(
         &mut self,
-        elements: impl ExactSizeIterator<Item = &'s [u8]>,
+        elements: impl ExactSizeIterator<Item = Text<'s>>,
         ties_keep_order: bool,
-    ) -> Result<Vec<(Weight<'s>, &'s [u8])>, OpError> {
-        check_changed(elements.len())?;
+    ) -> Result<Vec<(Weight<'s>, Text<'s>)>, OpError> {
+        self.reader.limits.check_changed(elements.len())?;
         let mut weighted = Vec::with_capacity(elements.len());
         for element in elements {
             weighted.push((self.weight_of(element)?, element));
         }
         weighted.sort_by(|one, other| {
             let order = one.0.partial_cmp(&other.0).expect("no weight is NaN");
-            let tie = || if ties_keep_order { Ordering::Equal } else { one.1.cmp(other.1) };
+            let tie = || if ties_keep_order { Ordering::Equal } else { (*one.1).cmp(&*other.1) };
             match self.sort.from {
                 End::Front => order.then_with(tie),
                 End::Back => order.then_with(tie).reverse(),
@@ -273,15 +360,15 @@ impl<'s> Sorter<'_, 's> {
         Ok(weighted)
     }
 
-    fn weight_of(&mut self, element: &'s [u8]) -> Result<Weight<'s>, OpError> {
+    fn weight_of(&mut self, element: Text<'s>) -> Result<Weight<'s>, OpError> {
         let text = match self.sort.by {
             SortBy::Element | SortBy::Position => Some(element),
-            SortBy::Pattern { pattern } => self.look_up(pattern, element)?,
+            SortBy::Pattern { pattern } => self.look_up(pattern, &element)?.map(Text::Borrowed),
         };
-        self.examine(text.map_or(0, <[u8]>::len))?;
+        self.examine(text.map_or(0, |text| text.len()))?;
         match self.sort.is_alphabetic || self.sort.by == SortBy::Position {
             true => Ok(Weight::Text(text)),
-            false => number_of(text).map(Weight::Number),
+            false => number_of(text.as_deref()).map(Weight::Number),
         }
     }
 
@@ -308,7 +395,7 @@ impl<'s> Sorter<'_, 's> {
     }
 
     fn examine(&mut self, bytes: usize) -> Result<(), OpError> {
-        self.examined_bytes += bytes;
-        if self.examined_bytes > EXAMINED_BYTES_MAX { Err(OpError::SortTooLarge) } else { Ok(()) }
+        self.bytes_left = self.bytes_left.checked_sub(bytes).ok_or(OpError::SortTooLarge)?;
+        Ok(())
     }
 }

@@ -5,17 +5,14 @@ use std::ops::Range;
 use super::editor::Editor;
 use super::map::{Entry, Ranking};
 use super::op::{
-    Bounds, Comparison, End, LexBound, ScoreBound, ScoreCondition, Selection, SortedSetRead,
-    SortedSetWrite,
+    Bounds, Comparison, End, ScoreBound, ScoreCondition, Selection, SortedSetRead, SortedSetWrite,
 };
-use super::replies::{
-    at_end, bulk, check_changed, check_read, check_returned, index_range, integer, owned,
-};
+use super::replies::{at_end, bulk, index_range, integer, owned};
 use super::select::{Random, Visible};
 use super::{Collection, geo};
 use crate::read::Reader;
 use crate::write::Outcome;
-use crate::{OpError, Reply};
+use crate::{ListShape, OpError, Reply};
 
 const SIGN_BIT: u64 = 1 << 63;
 
@@ -44,16 +41,27 @@ impl<'s> Ranking<'s> {
         self,
         selection: Selection<'_>,
     ) -> impl ExactSizeIterator<Item = Entry<'s>> {
+        let Selection { bounds, from, .. } = selection;
+        self.iter(self.within(bounds, self.search_selection(selection), from), from)
+    }
+
+    /// The positions of a selection, before [`Self::within`] has checked them.
+    fn search_selection(self, selection: Selection<'_>) -> Range<usize> {
         let Selection { bounds, from, offset, limit } = selection;
-        let all = self.range_of(bounds, from);
+        let all = self.search(bounds, from);
         let rest_count =
             (all.len() as u64).saturating_sub(u64::try_from(offset).unwrap_or(u64::MAX));
         let rest = at_end(all, from.opposite(), rest_count);
-        self.iter(at_end(rest, from, u64::try_from(limit).unwrap_or(u64::MAX)), from)
+        at_end(rest, from, u64::try_from(limit).unwrap_or(u64::MAX))
     }
 
     /// The positions within bounds. Indexes count from the end `from`.
-    fn range_of(self, bounds: Bounds<'_>, from: End) -> Range<usize> {
+    pub(super) fn range_of(self, bounds: Bounds<'_>, from: End) -> Range<usize> {
+        self.within(bounds, self.search(bounds, from), from)
+    }
+
+    /// As [`Self::range_of`], without [`Self::within`].
+    pub(super) fn search(self, bounds: Bounds<'_>, from: End) -> Range<usize> {
         let (start, end) = match bounds {
             Bounds::Rank { first, last } => {
                 let range = index_range(self.count(), first, last);
@@ -68,6 +76,7 @@ impl<'s> Ranking<'s> {
             Bounds::Lex { min, max } => {
                 (self.lex_limit(min, End::Front), self.lex_limit(max, End::Back))
             }
+            Bounds::CheckedLex { min, max } => self.lex_range(min, max, from),
         };
         start..end.max(start)
     }
@@ -80,40 +89,21 @@ impl<'s> Ranking<'s> {
         };
         self.count_before(rank_of(score) + u64::from(is_equal_before), b"")
     }
-
-    /// As [`Self::score_limit`]. A binary search by position, so that scores do not matter if names are in order.
-    fn lex_limit(self, bound: LexBound<'_>, side: End) -> usize {
-        let (member, is_equal_before) = match bound {
-            LexBound::Lowest => return 0,
-            LexBound::Highest => return self.count(),
-            LexBound::Included { member } => (member, side == End::Back),
-            LexBound::Excluded { member } => (member, side == End::Front),
-        };
-        let is_before =
-            |entry: Entry<'_>| entry.name < member || is_equal_before && entry.name == member;
-        let (mut low, mut high) = (0, self.count());
-        while low < high {
-            let middle = low.midpoint(high);
-            if self.get(middle).is_some_and(is_before) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        low
-    }
 }
 
 fn score_reply(member: Entry<'_>) -> Reply<'_> {
     Reply::Double(member.score())
 }
 
-pub(super) fn members_reply<'s>(members: impl Iterator<Item = Entry<'s>>) -> Reply<'s> {
-    Reply::Tuple(members.map(|member| bulk(member.name)).collect())
-}
-
-pub(super) fn scored_members_reply<'s>(members: impl Iterator<Item = Entry<'s>>) -> Reply<'s> {
-    Reply::Pairs(members.flat_map(|member| [bulk(member.name), score_reply(member)]).collect())
+/// The names of members, each with its score if that is requested.
+pub(super) fn members_reply<'s>(
+    members: impl Iterator<Item = Entry<'s>>,
+    with_scores: bool,
+) -> Result<Reply<'s>, OpError> {
+    match with_scores {
+        true => ListShape::Pairs.limited(members.flat_map(|it| [bulk(it.name), score_reply(it)])),
+        false => ListShape::Tuple.limited(members.map(|member| bulk(member.name))),
+    }
 }
 
 impl<'s> Reader<'s> {
@@ -144,18 +134,24 @@ impl<'s> Reader<'s> {
                 if with_score { Reply::Tuple(vec![index, score_reply(entry)]) } else { index }
             }
             SortedSetRead::CountRange { bounds } => {
-                integer(ranking.range_of(bounds, End::Front).len())
+                let bounds = bounds.checked();
+                let range = ranking.search(bounds, End::Front);
+                if ranking.needs_scan(bounds, &range) {
+                    self.limits.check_read(range.len())?;
+                }
+                integer(ranking.within(bounds, range, End::Front).len())
             }
             SortedSetRead::Range { selection, with_scores } => {
-                let members = ranking.select(selection);
-                check_read(members.len())?;
-                if with_scores { scored_members_reply(members) } else { members_reply(members) }
+                let (bounds, from) = (selection.bounds.checked(), selection.from);
+                let range = ranking.search_selection(Selection { bounds, ..selection });
+                self.limits.check_read(range.len())?;
+                members_reply(ranking.iter(ranking.within(bounds, range, from), from), with_scores)?
             }
             SortedSetRead::Random(sample) => {
-                visible.sample(sample, Random::new(self.random_seed()))?
+                visible.sample(sample, Random::new(self.random_seed()), self.limits)?
             }
-            SortedSetRead::Scan(scan) => visible.scan(scan),
-            SortedSetRead::Geo(ref op) => geo::read(set, op)?,
+            SortedSetRead::Scan(scan) => visible.scan(scan, self.limits)?,
+            SortedSetRead::Geo(ref op) => geo::read(set, op, self.limits)?,
         })
     }
 }
@@ -199,20 +195,19 @@ pub(super) fn write(editor: &mut Editor<'_>, op: &SortedSetWrite<'_>) -> Outcome
             let ranking = editor.collection().ranking();
             let range = ranking.range_of(bounds, End::Front);
             if range.len() < ranking.count() {
-                check_changed(range.len())?;
+                editor.limits.check_changed(range.len())?;
             }
             editor.remove_ranked(range.clone());
             editor.notify(match bounds {
                 Bounds::Rank { .. } => "zremrangebyrank",
                 Bounds::Score { .. } => "zremrangebyscore",
-                Bounds::Lex { .. } => "zremrangebylex",
+                Bounds::Lex { .. } | Bounds::CheckedLex { .. } => "zremrangebylex",
             });
             Ok(integer(range.len()))
         }
-        SortedSetWrite::Pop { end, count: None } => pop(editor, end, 1).map(Reply::Tuple),
-        SortedSetWrite::Pop { end, count: Some(count) } => {
-            pop(editor, end, count).map(Reply::Pairs)
-        }
+        SortedSetWrite::Pop { end, count } => pop(editor, end, count.unwrap_or(1), |members| {
+            count.map_or(ListShape::Tuple, |_| ListShape::Pairs).of(members.flatten())
+        }),
     }
 }
 
@@ -232,24 +227,22 @@ fn update(editor: &mut Editor<'_>, member: &[u8], score: f64, when: ScoreConditi
     update
 }
 
-/// Returns each member, followed by its score.
+/// `to_reply` gets each member with its score.
 pub(super) fn pop(
     editor: &mut Editor<'_>,
     end: End,
     count: u64,
-) -> Result<Vec<Reply<'static>>, OpError> {
+    to_reply: impl FnOnce(&mut dyn Iterator<Item = [Reply<'static>; 2]>) -> Reply<'static>,
+) -> Outcome {
     let ranking = editor.collection().ranking();
     let range = at_end(0..ranking.count(), end, count);
-    check_changed(range.len())?;
-    let members: Vec<_> = ranking.iter(range.clone(), end).collect();
-    check_returned(members.iter().map(|member| member.name), editor.value_bytes_max)?;
-    let items = members
-        .iter()
-        .flat_map(|member| [owned(member.name), Reply::Double(member.score())])
-        .collect();
+    editor.limits.check_changed(range.len())?;
+    let members = || ranking.iter(range.clone(), end);
+    editor.check_returned(members().map(|member| member.name))?;
+    let reply = to_reply(&mut members().map(|it| [owned(it.name), Reply::Double(it.score())]));
     editor.remove_ranked(range);
     editor.notify(if end == End::Front { "zpopmin" } else { "zpopmax" });
-    Ok(items)
+    Ok(reply)
 }
 
 #[cfg(test)]

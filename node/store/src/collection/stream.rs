@@ -6,6 +6,7 @@
 mod claim;
 mod delivery;
 mod entries;
+pub(super) mod fields;
 mod groups;
 pub(crate) mod id;
 mod info;
@@ -52,7 +53,7 @@ impl<'s> Reader<'s> {
         op: &StreamRead<'_>,
     ) -> Result<Reply<'s>, OpError> {
         let stream = self.collection(key, ValueType::Stream)?.stream();
-        let budget = &mut ReadBudget::default();
+        let budget = &mut ReadBudget::new(self.limits);
         match *op {
             StreamRead::Count => Ok(integer(stream.entries_count())),
             StreamRead::Range { count: 0, .. } if stream.exists() => Ok(Reply::NilArray),

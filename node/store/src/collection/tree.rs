@@ -6,8 +6,10 @@
 //!
 //! Rejected, because searches were not faster: leaves of 320 bytes, 16 children, and a binary search in branches.
 
+mod insert;
 mod prefetch;
 mod shared;
+pub(crate) mod visits;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -16,9 +18,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) use self::prefetch::PathPrefetch;
 use super::cursor::{Cursor, Path};
 use super::records::Records;
+use super::stream::fields::SharedNames;
 use crate::item::{prefetch_all, size_class};
 
-/// A leaf with several records is split above this size. A leaf is searched linearly.
+/// A splice splits a leaf with several records above this size. A leaf is searched linearly.
 const LEAF_BYTES_MAX: usize = if cfg!(test) { 48 } else { 640 };
 const CHILDREN_COUNT_MAX: usize = if cfg!(test) { 4 } else { 32 };
 const _: () = assert!(CHILDREN_COUNT_MAX <= Path::CHILDREN_COUNT_MAX);
@@ -32,6 +35,10 @@ pub(crate) struct Tree {
     root: Subtree,
     /// Upper bound of the length of a record.
     record_bytes_max: usize,
+    /// Upper bound of the bytes by which the [plain](super::plain) form of a record is longer.
+    growth_bytes_max: usize,
+    /// Only a stream has them.
+    pub(super) names: Option<Arc<SharedNames>>,
     lineage: Lineage,
 }
 
@@ -71,7 +78,8 @@ impl Default for Tree {
     fn default() -> Self {
         static TREES_COUNT: AtomicU64 = AtomicU64::new(0);
         let lineage = Lineage(TREES_COUNT.fetch_add(1, Ordering::Relaxed));
-        Self { root: Subtree::leaf(Records::default()), record_bytes_max: 0, lineage }
+        let root = Subtree::leaf(Records::default());
+        Self { root, record_bytes_max: 0, growth_bytes_max: 0, names: None, lineage }
     }
 }
 
@@ -90,11 +98,34 @@ impl Tree {
     /// Memory of the tree in a box, by the size classes of the allocator.
     #[inline]
     pub(crate) fn bytes(&self) -> usize {
-        size_class(size_of::<Self>()) + self.root.bytes
+        let names_bytes = self.names.as_ref().map_or(0, |names| names.bytes());
+        size_class(size_of::<Self>()) + self.root.bytes + names_bytes
     }
 
+    /// Upper bound of [`Self::bytes`] if all records were [plain](super::plain).
+    pub(crate) fn plain_bytes_max(&self) -> usize {
+        self.bytes() + self.count() * self.growth_bytes_max
+    }
+
+    /// Upper bound of the length of a plain record.
     pub(crate) fn record_bytes_max(&self) -> usize {
-        self.record_bytes_max
+        self.record_bytes_max + self.growth_bytes_max
+    }
+
+    /// Records that the plain form of a new record is longer by this many bytes.
+    pub(super) fn count_growth(&mut self, bytes: usize) {
+        self.growth_bytes_max = self.growth_bytes_max.max(bytes);
+    }
+
+    #[inline]
+    fn count_sizes(&mut self, mut new: Records<'_>) {
+        let mut bytes_before = new.as_bytes().len();
+        while let Some(element) = new.next_element() {
+            let bytes = bytes_before - new.as_bytes().len();
+            self.record_bytes_max = self.record_bytes_max.max(bytes);
+            self.count_growth((1 + element.text_bytes()).saturating_sub(bytes));
+            bytes_before -= bytes;
+        }
     }
 
     pub(crate) fn lineage(&self) -> Lineage {
@@ -128,7 +159,8 @@ impl Tree {
         removed: &mut Vec<Subtree>,
     ) {
         assert!(cursor.position + count <= self.count(), "the range is in the tree");
-        self.record_bytes_max = new.map(<[u8]>::len).fold(self.record_bytes_max, usize::max);
+        visits::add(1 + new.len());
+        self.count_sizes(new);
         if self.root.is_large_leaf() {
             self.root = Subtree::branch(vec![self.root.clone()]);
         }
@@ -156,6 +188,7 @@ impl Tree {
     /// In sorted records: the last leaf that starts below this [prefix](prefix_of), or the first leaf. Faster than
     /// [`Self::seek`], because it counts no records. Returns `None` if the tree is too high for a path.
     pub(super) fn leaf_below(&self, prefix: u64) -> Option<(Path, Records<'_>)> {
+        visits::add(1);
         let (mut subtree, mut path) = (&self.root, Path::ROOT);
         loop {
             match &*subtree.node {
@@ -176,7 +209,10 @@ impl Tree {
         let (mut subtree, mut start) = (&self.root, 0);
         loop {
             match &*subtree.node {
-                Node::Leaf(bytes) => return (start, Records::new(bytes, subtree.count)),
+                Node::Leaf(bytes) => {
+                    visits::add(subtree.count);
+                    return (start, Records::new(bytes, subtree.count));
+                }
                 Node::Branch(children) => {
                     let (at, offset) = locate(children, subtree.count, position - start);
                     (subtree, start) = (&children[at], start + offset);
@@ -187,6 +223,7 @@ impl Tree {
 
     /// In sorted records: the number of those below the target, and the following ones in the same leaf.
     pub(super) fn seek(&self, target: &[u8]) -> (usize, Records<'_>) {
+        visits::add(1);
         let target_prefix = prefix_of(target);
         let (mut subtree, mut position) = (&self.root, 0);
         let mut rest = loop {
@@ -466,6 +503,10 @@ fn remove_front(
     removed.extend(children.drain(first..end));
     if count > 0 {
         children[first].splice(Cursor::at(0), count, Records::default(), removed);
+        // A large leaf was split, or must be. A merge would move the records of the previous child.
+        if children[first].is_too_large() {
+            repair(children, first);
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! item    flags u8, access u32, [deadline u64], [entry metadata], key, value
 //! ```
-//! The upper four bits of the flags are the [`ValueKind`]. The value of a tree is its packed records; it is empty in
+//! The upper four bits of the flags are the [`ValueKind`]. The value of a tree is its plain records; it is empty in
 //! a shell (see [`super::trees`]).
 
 use super::CorruptSnapshot;
@@ -11,8 +11,7 @@ use crate::UnixMillis;
 use crate::access::Access;
 use crate::bloom::BloomFilter;
 use crate::codec::{FieldReader, put_bytes};
-use crate::collection::records::{RecordBuffer, Records};
-use crate::collection::sequence::Sequence;
+use crate::collection::plain::{decode_value, encode_value};
 use crate::collection::tree::Tree;
 use crate::entry_meta::EntryMeta;
 use crate::item::{Item, ItemParts, ValueKind};
@@ -40,10 +39,14 @@ pub(crate) fn encode_item(out: &mut Vec<u8>, parts: ItemParts<'_>) {
     }
     put_bytes(out, parts.key);
     match parts.tree {
-        Some(tree) => put_bytes(
-            out,
-            Sequence::Tree(tree).all().collect::<RecordBuffer>().records().as_bytes(),
-        ),
+        Some(tree) => {
+            let mut records = Vec::new();
+            tree.put_plain(&mut records, 0..tree.count(), usize::MAX);
+            put_bytes(out, &records);
+        }
+        None if parts.kind.is_collection() => {
+            put_bytes(out, &encode_value(parts.kind, parts.value))
+        }
         None => put_bytes(out, parts.value),
     }
 }
@@ -69,8 +72,10 @@ pub(crate) fn decode_item(
     let parts =
         ItemParts { key: new_key.unwrap_or(key), value, tree: None, deadline, kind, access, meta };
     if flags & FLAG_TREE != 0 {
-        let records = Records::parse(value).filter(|_| kind.is_collection());
-        let tree = Tree::new(records.ok_or(CorruptSnapshot("invalid records"))?);
+        let mut tree = Tree::default();
+        let is_possible = kind.is_collection() && kind != ValueKind::IntegerSet;
+        let decoded = tree.splice_plain(kind, 0..0, value, &mut Vec::new());
+        decoded.filter(|()| is_possible).ok_or(CorruptSnapshot("invalid records"))?;
         return Ok(Item::new(ItemParts { value: &[], tree: Some(&tree), ..parts }));
     }
     let is_valid = match kind {
@@ -81,7 +86,10 @@ pub(crate) fn decode_item(
         | ValueKind::List
         | ValueKind::Set
         | ValueKind::IntegerSet
-        | ValueKind::SortedSet => Sequence::is_valid_value(value),
+        | ValueKind::SortedSet => {
+            let value = decode_value(kind, value).ok_or(CorruptSnapshot("invalid value"))?;
+            return Ok(Item::new(ItemParts { value: &value, ..parts }));
+        }
     };
     if is_valid { Ok(Item::new(parts)) } else { Err(CorruptSnapshot("invalid value")) }
 }

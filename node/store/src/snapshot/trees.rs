@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! trees   count, removed key*, [2, count, (key, source key)*], (1, key, splice*, 0)*, 0
-//! splice  1, position u64, removed u64, packed records
+//! splice  1, position u64, removed u64, plain records
 //! ```
 //! The item of a large collection is sent without its records, as a *shell*. For each such key, the receiver has a
 //! prefix of the records, and the sender has a clone of the version that this prefix belongs to. Each piece brings
@@ -17,10 +17,9 @@ use std::ops::Range;
 
 use super::{CorruptSnapshot, PIECE_BYTES};
 use crate::codec::{FieldReader, put_bytes, put_count};
-use crate::collection::records::{RecordBuffer, Records};
 use crate::collection::sequence::Sequence;
 use crate::collection::tree::Tree;
-use crate::item::Item;
+use crate::item::{Item, ValueKind};
 use crate::slot_table::SlotTable;
 use crate::{CorruptEntry, End};
 
@@ -35,7 +34,7 @@ const SOURCES_TAG: u8 = 2;
 
 /// The tree of an item, if it is sent in parts.
 pub(super) fn large_tree(item: &Item) -> Option<&Tree> {
-    item.tree().filter(|tree| tree.bytes() > LARGE_TREE_BYTES)
+    item.tree().filter(|tree| tree.plain_bytes_max() > LARGE_TREE_BYTES)
 }
 
 /// The sender's state for one slot and one receiver.
@@ -150,34 +149,28 @@ struct Limits {
     has_progress: bool,
 }
 
-/// Appends the splices for one key. Returns the number of records of `current` that the receiver then has.
+/// Appends the splices for one key. Returns the number of records of `new` that the receiver then has.
 fn encode_tree(
     out: &mut Vec<u8>,
     before: Option<&SentTree>,
-    current: &Tree,
+    new: &Tree,
     limits: &mut Limits,
 ) -> usize {
-    let new = Sequence::Tree(current);
     // The receiver has the records `..new_at` of the current version, then `old_at..sent_count` of the old one.
     let (mut old_at, mut new_at) = (0, 0);
     let (sent_count, unsent_count) =
         before.map_or((0, new.count()), |it| (it.count, it.version.count() - it.count));
     if let Some(SentTree { version, .. }) = before {
-        for run in
-            current.shared_runs(version).into_iter().take_while(|run| run.old_start < sent_count)
+        for run in new.shared_runs(version).into_iter().take_while(|run| run.old_start < sent_count)
         {
-            let (removed, added) = trim_equal(
-                Sequence::Tree(version),
-                old_at..run.old_start,
-                new,
-                new_at..run.new_start,
-            );
+            let (removed, added) =
+                trim_equal(version, old_at..run.old_start, new, new_at..run.new_start);
             let records =
                 pack(new, added.clone(), limits.changes_length_max.saturating_sub(out.len()));
-            if records.records().len() < added.len() {
+            if records.count < added.len() {
                 break;
             }
-            encode_splice(out, added.start, removed.len(), records.records());
+            encode_splice(out, added.start, removed.len(), &records);
             let kept_count = run.count.min(sent_count - run.old_start);
             (old_at, new_at) = (run.old_start + kept_count, run.new_start + kept_count);
         }
@@ -185,28 +178,29 @@ fn encode_tree(
     // The unsent part must not grow, so that the transfer ends at any write rate.
     let room = limits.changes_length_max.saturating_sub(out.len());
     let records = pack(new, new_at..new.count().saturating_sub(unsent_count), room);
-    encode_splice(out, new_at, sent_count - old_at, records.records());
-    new_at += records.records().len();
+    encode_splice(out, new_at, sent_count - old_at, &records);
+    new_at += records.count;
 
     let room = limits.length_max.saturating_sub(out.len());
     let is_first = !limits.has_progress && out.len() < limits.changes_length_max;
     let records =
         pack(new, new_at..new.count(), if is_first { room.max(PIECE_BYTES / 4) } else { room });
-    encode_splice(out, new_at, 0, records.records());
-    limits.has_progress |= records.records().len() > 0;
-    new_at + records.records().len()
+    encode_splice(out, new_at, 0, &records);
+    limits.has_progress |= records.count > 0;
+    new_at + records.count
 }
 
 /// Two ranges without the records that are equal at their start and at their end.
 fn trim_equal(
-    old: Sequence<'_>,
+    old: &Tree,
     mut removed: Range<usize>,
-    new: Sequence<'_>,
+    new: &Tree,
     mut added: Range<usize>,
 ) -> (Range<usize>, Range<usize>) {
     let count_equal = |removed: &Range<usize>, added: &Range<usize>, from| {
-        let pairs = old.iter(removed.clone(), from).zip(new.iter(added.clone(), from));
-        pairs.take_while(|(old, new)| old == new).count()
+        let [before, after] = [(old, removed), (new, added)]
+            .map(|(tree, range)| Sequence::Tree(tree).elements(range.clone(), from));
+        before.zip(after).take_while(|&(before, after)| old.has_equal(before, (new, after))).count()
     };
     let count = count_equal(&removed, &added, End::Front);
     (removed.start, added.start) = (removed.start + count, added.start + count);
@@ -214,34 +208,40 @@ fn trim_equal(
     (removed.start..removed.end - count, added.start..added.end - count)
 }
 
-/// The first records of a range, until they have `bytes_max` or more.
-fn pack(sequence: Sequence<'_>, range: Range<usize>, bytes_max: usize) -> RecordBuffer {
-    let (mut buffer, mut records) = (RecordBuffer::default(), sequence.iter(range, End::Front));
-    while buffer.records().as_bytes().len() < bytes_max
-        && let Some(record) = records.next()
-    {
-        buffer.push(&[record]);
-    }
-    buffer
+struct PlainRecords {
+    bytes: Vec<u8>,
+    count: usize,
 }
 
-fn encode_splice(out: &mut Vec<u8>, position: usize, removed_count: usize, records: Records<'_>) {
-    if removed_count > 0 || records.len() > 0 {
+/// The first records of a range, until they have `bytes_max` or more.
+fn pack(tree: &Tree, range: Range<usize>, bytes_max: usize) -> PlainRecords {
+    let mut bytes = Vec::new();
+    let count = tree.put_plain(&mut bytes, range, bytes_max);
+    PlainRecords { bytes, count }
+}
+
+fn encode_splice(out: &mut Vec<u8>, position: usize, removed_count: usize, records: &PlainRecords) {
+    if removed_count > 0 || records.count > 0 {
         out.push(1);
         out.extend((position as u64).to_le_bytes());
         out.extend((removed_count as u64).to_le_bytes());
-        put_bytes(out, records.as_bytes());
+        put_bytes(out, &records.bytes);
     }
 }
 
 /// The receiver's state for the slot that has arrived in part.
 #[derive(Default)]
-pub(super) struct ReceivedTrees(BTreeMap<Box<[u8]>, Tree>);
+pub(super) struct ReceivedTrees {
+    trees: BTreeMap<Box<[u8]>, Tree>,
+    /// The kind of the last shell of each key. If it has changed, the next splice replaces all records.
+    kinds: BTreeMap<Box<[u8]>, ValueKind>,
+}
 
 impl ReceivedTrees {
     /// Records that the shell of this key has arrived.
-    pub(super) fn add_shell(&mut self, key: &[u8]) {
-        self.0.entry(key.into()).or_default();
+    pub(super) fn add_shell(&mut self, key: &[u8], kind: ValueKind) {
+        self.trees.entry(key.into()).or_default();
+        self.kinds.insert(key.into(), kind);
     }
 
     pub(super) fn install(
@@ -253,29 +253,29 @@ impl ReceivedTrees {
         if let [SOURCES_TAG, rest @ ..] = fields.0 {
             fields.0 = rest;
             let copies = fields.list(|fields| {
-                let (key, source) = (fields.bytes()?, self.0.get(fields.bytes()?));
+                let (key, source) = (fields.bytes()?, self.trees.get(fields.bytes()?));
                 Ok((key, source.cloned().ok_or(CorruptEntry("unknown source of a collection"))?))
             })?;
             for (key, tree) in copies {
-                table.discard(self.0.insert(key.into(), tree).map(Tree::into_root));
+                table.discard(self.trees.insert(key.into(), tree).map(Tree::into_root));
             }
         }
-        table
-            .discard(removed.into_iter().filter_map(|key| self.0.remove(key)).map(Tree::into_root));
+        for key in removed {
+            self.kinds.remove(key);
+            table.discard(self.trees.remove(key).map(Tree::into_root));
+        }
         while fields.flag()? {
-            let tree = self
-                .0
-                .get_mut(fields.bytes()?)
-                .ok_or(CorruptSnapshot("records without their key"))?;
+            let key = fields.bytes()?;
+            let state = self.trees.get_mut(key).zip(self.kinds.get(key));
+            let (tree, &kind) = state.ok_or(CorruptSnapshot("records without their key"))?;
             while fields.flag()? {
                 let mut number = || fields.fixed().map(|bytes| u64::from_le_bytes(bytes) as usize);
                 let (start, removed_count) = (number()?, number()?);
                 let end = start.checked_add(removed_count).filter(|&end| end <= tree.count());
                 let end = end.ok_or(CorruptSnapshot("splice beyond the last record"))?;
-                let records =
-                    Records::parse(fields.bytes()?).ok_or(CorruptSnapshot("invalid records"))?;
                 let mut removed = Vec::new();
-                tree.splice(start..end, records, &mut removed);
+                tree.splice_plain(kind, start..end, fields.bytes()?, &mut removed)
+                    .ok_or(CorruptSnapshot("invalid records"))?;
                 table.discard(removed);
             }
         }
@@ -284,7 +284,7 @@ impl ReceivedTrees {
 
     /// Moves the trees into their shells, after the last part of the slot.
     pub(super) fn attach(self, table: &mut SlotTable) -> Result<(), CorruptSnapshot> {
-        for (key, tree) in self.0 {
+        for (key, tree) in self.trees {
             let is_shell = |at: &_| table.item(*at).tree().is_some_and(|tree| tree.count() == 0);
             match table.locate(table.hash_of(&key), &key).filter(is_shell) {
                 Some(_) if tree.count() == 0 => {
@@ -300,6 +300,6 @@ impl ReceivedTrees {
     }
 
     pub(super) fn discard(self, table: &mut SlotTable) {
-        table.discard(self.0.into_values().map(Tree::into_root));
+        table.discard(self.trees.into_values().map(Tree::into_root));
     }
 }

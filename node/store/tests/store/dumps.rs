@@ -5,6 +5,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use scatterhoard_ring::{Slot, SlotRange};
+use scatterhoard_store::dump::{convert, unknown_type};
 use scatterhoard_store::{
     CollectionRead, CollectionWrite, End, ExpireCondition, Expiry, HashRead, HashWrite,
     InitialAccess, ListWrite, OpError, Read, Reply, ScoreCondition, SetWrite, SortedSetWrite,
@@ -37,7 +38,10 @@ const BODIES: [&[u8]; 16] = [
 ];
 
 fn sealed(body: &[u8]) -> Vec<u8> {
-    let version: u16 = if body.first() == Some(&VALKEY_HASH) { 80 } else { 12 };
+    sealed_as(body, if body.first() == Some(&VALKEY_HASH) { 80 } else { 12 })
+}
+
+fn sealed_as(body: &[u8], version: u16) -> Vec<u8> {
     let checked = [body, &version.to_le_bytes()].concat();
     [&checked[..], &Crc::<u64>::new(&CRC_64_REDIS).checksum(&checked).to_le_bytes()].concat()
 }
@@ -153,18 +157,101 @@ fn an_invalid_payload_changes_nothing() {
 }
 
 #[test]
-fn a_collection_that_could_not_be_restored_is_not_dumped() {
-    let long = vec![0; VALUE_BYTES_MAX];
-    for values in [vec![&b""[..]; 1_000_001], vec![&long[..]; 62]] {
-        let mut partition = Partition::new();
+fn a_collection_is_dumped_unless_its_payload_exceeds_the_longest_reply() {
+    let (mut partition, long) = (Partition::new(), vec![0; VALUE_BYTES_MAX]);
+    for is_dumped in [true, false] {
+        let values = vec![&long[..]; if is_dumped { 70 } else { 700 }];
         let op = ListWrite::Push { end: End::Back, values, only_if_exists: false };
         partition.write(Write::Collection { key: KEY, op: CollectionWrite::List { op } });
-        assert_eq!(dump(&partition), Err(Reply::Error(OpError::DumpTooLarge)));
+        let error = dump(&partition).err();
+        assert_eq!(error, (!is_dumped).then_some(Reply::Error(OpError::DumpTooLarge)));
+    }
+}
+
+/// A body of each type that needs a conversion, and one with the same content that does not.
+const CONVERTED: [(&[u8], &[u8]); 6] = [
+    (
+        b"\x03\x03\x01a\x031.5\x01b\xfe\xc0\x07\xff",
+        b"\x05\x03\x01a\0\0\0\0\0\0\xf8\x3f\x01b\0\0\0\0\0\0\xf0\x7f\x017\0\0\0\0\0\0\xf0\xff",
+    ),
+    (b"\x09\x12\x02\x01a\x01\x02bxx\x01c\xfe\x01\0\0\0\0d\xff", b"\x04\x02\x01a\x01b\x01c\x01d"),
+    (
+        b"\x16\x02\x81\0\0\x02\0\0\0\0\0\x01a\x01b\0\x01c\x01d",
+        b"\x18\0\0\0\0\0\x02\0\0\x02\x01\x01a\x01b\0\x01c\x01d",
+    ),
+    (
+        b"\x17\x17\x17\0\0\0\x03\0\x81a\x02\x81b\x02\xf4\0\0\0\0\0\x02\0\0\x09\xff",
+        b"\x18\0\0\0\0\0\x02\0\0\x01\x01\x01a\x01b",
+    ),
+    (
+        b"\x1a\0\0\x05\0\0\0\0\0\x01\x01\x01g\0\0\0\0\0\x32\x07\x01\x01p\x01\x01i\x05\0\x01\0",
+        b"\x15\0\0\x05\0\0\0\0\0\x01\x01\x01g\0\0\0\0\0",
+    ),
+    (
+        b"\x1b\0\0\x05\0\0\0\0\0\x01\x01\x01g\0\0\0\0\0\0\x32\x07\0\0\0",
+        b"\x15\0\0\x05\0\0\0\0\0\x01\x01\x01g\0\0\0\0\0",
+    ),
+];
+
+fn converted(body: &[u8]) -> Vec<u8> {
+    let payload = sealed_as(body, 14);
+    convert(&payload).unwrap_or(payload)
+}
+
+#[test]
+fn old_and_new_types_are_converted_to_those_of_the_step() {
+    for (body, equivalent) in CONVERTED {
+        let [mut partition, mut expected] = [(); 2].map(|()| Partition::new());
+        let unconverted = partition.write(restore(&sealed_as(body, 14), Expiry::Clear));
+        assert_eq!(unconverted, Reply::Error(OpError::DumpType), "the step must not change");
+        assert_eq!(partition.write(restore(&converted(body), Expiry::Clear)), Reply::Ok);
+        assert_eq!(expected.write(restore(&sealed(equivalent), Expiry::Clear)), Reply::Ok);
+        assert_eq!(dump(&partition), dump(&expected), "{body:x?}");
+        let truncated = (1..body.len()).map(|length| body[..length].to_vec());
+        for malformed in truncated.chain([[body, b"\0"].concat()]) {
+            let reply = partition.write(restore(&converted(&malformed), Expiry::Clear));
+            assert_eq!(reply, Reply::Error(OpError::DumpFormat), "{malformed:x?}");
+        }
+    }
+    assert_eq!(BODIES.map(|body| convert(&sealed(body))), [const { None }; BODIES.len()]);
+}
+
+#[test]
+fn only_types_that_may_have_any_content_are_unknown() {
+    for (kind, version, is_unknown) in [
+        (7, 14, false),
+        (27, 14, false),
+        (28, 14, false),
+        (29, 15, true),
+        (22, 80, false),
+        (27, 80, true),
+    ] {
+        let mut payload = sealed_as(&[kind, 0], version);
+        assert_eq!(unknown_type(&payload), is_unknown.then_some((kind, version)));
+        payload[1] = 1;
+        assert_eq!((unknown_type(&payload), convert(&payload)), (None, None), "wrong checksum");
     }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
+
+    #[test]
+    fn the_conversion_of_a_damaged_payload_results_in_a_known_type(
+        damages in vec(
+            (select(&CONVERTED[..]), vec((any::<Index>(), prop_oneof![0..4_u8, any::<u8>()]), 1..4)),
+            100,
+        ),
+    ) {
+        let slot = Slot::for_key(KEY).number();
+        let mut partition = Partition::of(SlotRange::new(slot, slot + 1).unwrap());
+        for ((body, _), changes) in damages {
+            let mut body = body.to_vec();
+            changes.into_iter().for_each(|(at, byte)| *at.get_mut(&mut body[1..]) = byte);
+            let reply = partition.write(restore(&converted(&body), Expiry::Clear));
+            prop_assert_ne!(reply, Reply::Error(OpError::DumpType));
+        }
+    }
 
     /// A fuzzer does not find valid checksums.
     #[test]

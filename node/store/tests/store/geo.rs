@@ -4,8 +4,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use scatterhoard_store::{
     CollectionRead, CollectionWrite, Derivation, DistanceUnit, GeoCenter, GeoDetails, GeoPosition,
-    GeoRead, GeoSearch, GeoShape, GeoStorage, MultiKeyWrite, OpError, Read, Reply, ScoreCondition,
-    SortedSetRead, SortedSetWrite, Write,
+    GeoRead, GeoSearch, GeoShape, GeoStorage, MultiKeyWrite, Read, Reply, SHORT_READ_ELEMENTS_MAX,
+    ScoreCondition, SortedSetRead, SortedSetWrite, Write,
 };
 
 use crate::partition::Partition;
@@ -58,15 +58,22 @@ fn a_stored_search_has_the_event_of_its_command() {
 }
 
 #[test]
-fn only_the_members_near_the_area_count_for_the_limit() {
+fn only_the_members_near_the_area_make_a_search_long() {
     let at = |longitude| GeoPosition { longitude, latitude: 0.0 };
-    let crowd = std::iter::repeat_n(at(1.0), 1_000_000);
+    let crowd = std::iter::repeat_n(at(1.0), SHORT_READ_ELEMENTS_MAX);
     let partition = with_members([at(0.0)].into_iter().chain(crowd));
     let first = Reply::Tuple(vec![Reply::Bulk(b"0".into())]);
-    assert_eq!(search(&partition, around_first(1e3)), first);
-    assert_eq!(search(&partition, around_first(1e6)), Reply::Error(OpError::TooManyElements));
+    let attempt = |search| {
+        let op = GeoRead::Search { search: Box::new(search), details: GeoDetails::default() };
+        let op = CollectionRead::SortedSet(SortedSetRead::Geo(op));
+        let reply =
+            partition.store.try_read(None, &Read::Collection { key: KEY, op }, partition.now);
+        reply.map(|(reply, _)| reply)
+    };
+    assert_eq!(attempt(around_first(1e3)), Some(first.clone()));
+    assert_eq!(attempt(around_first(1e6)), None);
     let any = GeoSearch { count: Some(1), stops_early: true, ..around_first(1e6) };
-    assert_eq!(search(&partition, any), first);
+    assert_eq!(attempt(any), Some(first));
 }
 
 proptest! {

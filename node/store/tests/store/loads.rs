@@ -2,9 +2,9 @@
 
 use scatterhoard_ring::SlotRange;
 use scatterhoard_store::{
-    Content, EntryOptions, EvictionSlice, ExpireCondition, Expiry, LeaseToken, Lookup, LookupMode,
-    OpError, Policy, Read, Reply, SetCondition, SetReply, Store, TAGS_COUNT_MAX, TtlForm,
-    UnixMillis, Write,
+    Content, EntryOptions, EvictionSlice, ExpireCondition, Expiry, LeaseToken, LogSwitch, Lookup,
+    LookupMode, OpError, Policy, Read, Reply, SetCondition, SetReply, Store, TAGS_COUNT_MAX,
+    TtlForm, UnixMillis, Write,
 };
 
 use crate::partition::{Partition, SEED, VALUE_BYTES_MAX, float, keys, set, slots_around};
@@ -416,6 +416,36 @@ fn a_new_log_keeps_values_and_what_their_tags_say() {
     assert!(p.get(b"{k}1").is_some());
     p.invalidate_tag(b"odd");
     assert!(p.get(b"{k}1").is_none(), "index 3 of the new log is after all of the old one");
+}
+
+#[test]
+fn a_slot_with_many_tagged_values_is_switched_to_a_new_log_in_slices() {
+    const COUNT: usize = 20_000;
+    let key = |number| format!("{{k}}{number}").into_bytes();
+    let mut p = partition();
+    for number in 0..COUNT {
+        let tag = [b'0' + (number % 4) as u8];
+        p.write(Write::SetWithOptions {
+            key: &key(number),
+            content: Content::Value(b"v"),
+            options: entry_options(None, None, vec![&tag]),
+            when: SetCondition::Always,
+            reply: SetReply::Done,
+        });
+    }
+    // The second tag is invalidated during a pass of active expiry.
+    p.invalidate_tag(b"0");
+    assert!(!p.store.run_active_expiry(COUNT / 2).is_done);
+    p.invalidate_tag(b"1");
+    let mut switch = LogSwitch::new(std::mem::replace(&mut p.store, partition().store));
+    let slices_count = (1..).find(|_| switch.run_slice(500));
+    assert!(slices_count > Some(COUNT / 500), "{slices_count:?}");
+    p.store = switch.finish();
+    p.log.clear();
+    assert_eq!(p.store.keys_count(), COUNT / 2);
+    assert_eq!(p.store.usage(), p.store.recount());
+    p.invalidate_tag(b"2");
+    assert!((0..COUNT).all(|number| p.get(&key(number)).is_some() == (number % 4 == 3)));
 }
 
 #[test]

@@ -2,11 +2,13 @@
 
 mod collections;
 mod commands;
+mod compact;
 mod dumps;
 mod entries;
 mod eviction;
 mod filters;
 mod geo;
+mod lex;
 mod load_model;
 mod loads;
 mod partition;

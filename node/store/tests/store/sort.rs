@@ -48,7 +48,7 @@ fn an_evaluated_sort_is_stored_by_a_write_to_one_key() {
     let overlay = Overlay::new(&partition.store, partition.now);
     let list = overlay.evaluate(&partition.store, &sort_by(b"w*")).unwrap();
     partition.store.record_events("El".parse().unwrap());
-    assert_eq!(partition.write(list.store_to(b"d")), Reply::Int(3));
+    assert_eq!(partition.write(list.expect("it is short").store_to(b"d")), Reply::Int(3));
     assert!(partition.store.take_events().iter().map(|event| event.name).eq(["sortstore"]));
     assert_eq!(read(&partition, Sort { key: b"d", ..sort_by(b"") }), elements(&[b"c", b"b", b"a"]));
 }

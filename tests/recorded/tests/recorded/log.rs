@@ -3,6 +3,8 @@
 //! | input | meaning |
 //! |---|---|
 //! | a command | a read, or an entry with the step of a write |
+//! | `checked COMMAND` | a write to a range of names, as a leader logs it from cluster version 2 on |
+//! | `derived COMMAND` | the result of a write replaces its destination in another slot, in an entry of version 2 |
 //! | `repeat COUNT INPUT` | one entry with these steps many times; `####` in them becomes `0000`, `0001`, … |
 //! | `entry DESCRIPTION` | the recorded entry, for steps that no single command produces |
 //! | `replace FROM TO` | the image of one key replaces another key, as in a `COPY` between two slots |
@@ -107,12 +109,17 @@ impl Replicas {
     }
 
     fn execute(&mut self, block: &mut Block, words: &[&str], count: u64) {
+        let (is_checked, is_derived) = (words[0] == "checked", words[0] == "derived");
+        let words = &words[usize::from(is_checked || is_derived)..];
         let arguments: Vec<_> = words.iter().map(|word| argument(word)).collect();
         let entry = match words {
             ["entry", ..] => block.bytes("entry"),
             ["replace", from, to] => encoding::replace(&self.sender, self.now, from, to),
             _ => {
                 let write = match parse(Args::from(&arguments), self.now) {
+                    Ok(Command::Write(write)) if is_checked => {
+                        write.with_checked_bounds().expect("it has a range of names")
+                    }
                     Ok(Command::Write(write)) => write.with_nonce(|| self.index),
                     Ok(Command::Lease(lease)) => lease.write(TOKEN).expect("it takes a lease"),
                     Ok(Command::Read(_)) => {
@@ -121,7 +128,11 @@ impl Replicas {
                     }
                     other => panic!("{}: {other:?}", block.place()),
                 };
-                encoding::entry(self.now, write)
+                if is_derived {
+                    encoding::derived(self.now, &write)
+                } else {
+                    encoding::entry(self.now, write)
+                }
             }
         };
         block.check_bytes("entry", &entry);

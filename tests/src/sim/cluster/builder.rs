@@ -165,6 +165,7 @@ impl ClusterBuilder {
             events: Vec::new(),
             invariants: Invariants::begin(),
             armed_pause: None,
+            turn_work_max: 0,
             rng: StdRng::seed_from_u64(seed),
             killed_cores_count: 0,
         };

@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use scatterhoard_replication::failpoints::TraceEvent;
-use scatterhoard_ring::{ClusterVersion, Epoch};
+use scatterhoard_replication::failpoints::{Payload, TraceEvent};
+use scatterhoard_ring::{ClusterVersion, Epoch, Feature, GroupId};
+use scatterhoard_store::{EntryVersion, LogEntry};
 
 use super::{Invariant, ProcessId};
 
@@ -34,6 +35,12 @@ impl Versions {
 
 impl Invariant for Versions {
     fn on_event(&mut self, process: ProcessId, event: &TraceEvent<'_>) -> Result<(), String> {
+        if let TraceEvent::Applied { group, payload: Payload::Normal(entry), .. } = event
+            && group.group != GroupId::Controller
+            && LogEntry::parse(entry).is_ok_and(|it| it.version() == EntryVersion::V2)
+        {
+            return self.check_supported(process, Feature::LongCommands.version());
+        }
         let (TraceEvent::MapChanged { cluster_map: map }
         | TraceEvent::MapAdopted { cluster_map: map }) = event
         else {

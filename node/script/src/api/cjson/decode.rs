@@ -1,6 +1,6 @@
 //! `cjson.decode`.
 
-use super::{DEPTH_MAX, OFF, Settings};
+use super::{ARRAY_MARK, DEPTH_MAX, OFF, ON, Settings};
 use crate::arguments::{Fault, Result, Return, until_nul};
 use crate::budget::Buffer;
 use crate::number;
@@ -94,6 +94,11 @@ impl Parser<'_, '_> {
             )));
         }
         let (table, mut count) = (self.stack.push_table(0)?, 0);
+        if end == Token::ArrayEnd && self.settings.mark_arrays == ON {
+            self.stack.push_boolean(true)?;
+            self.stack.wrap_in_table(ARRAY_MARK)?;
+            self.stack.set_metatable(table);
+        }
         while self.advance()? != end {
             if count > 0 {
                 self.require(Token::Comma, expected)?;

@@ -1,6 +1,6 @@
 //! `cjson.encode`.
 
-use super::{DEPTH_MAX, OFF, ON, Settings};
+use super::{ARRAY_MARK, DEPTH_MAX, OFF, ON, Settings};
 use crate::arguments::{Fault, Index, Kind, Result, Return, one};
 use crate::budget::Buffer;
 use crate::number;
@@ -17,6 +17,14 @@ pub(super) fn encode(stack: &mut Stack<'_>) -> Result<Return> {
 
 fn unsupported(kind: Kind, reason: &str) -> Fault {
     Fault::text(format!("Cannot serialise {}: {reason}", kind.name()))
+}
+
+fn is_marked_as_array(stack: &mut Stack<'_>, table: Index) -> Result<bool> {
+    let Some(metatable) = stack.push_metatable(table)? else { return Ok(false) };
+    let mark = stack.push_field(metatable, ARRAY_MARK)?;
+    let is_marked = stack.is_true(mark);
+    stack.truncate(metatable - 1);
+    Ok(is_marked)
 }
 
 struct Writer<'a> {
@@ -70,23 +78,34 @@ impl Writer<'_> {
         self.text("\"")
     }
 
-    fn table(&mut self, stack: &mut Stack<'_>, table: Index, depth: usize) -> Result {
-        let Settings { encode_depth, sparse_convert, sparse_ratio, sparse_safe, .. } =
-            self.settings;
-        if depth > DEPTH_MAX.min(encode_depth as usize) {
-            return Err(Fault::text(format!("Cannot serialise, excessive nesting ({depth})")));
+    /// The length of the array for a table; `None` if it becomes an object.
+    fn array_length(&self, stack: &mut Stack<'_>, table: Index) -> Result<Option<i32>> {
+        let Settings { sparse_convert, sparse_ratio, sparse_safe, .. } = self.settings;
+        if is_marked_as_array(stack, table)? {
+            return Ok(Some(stack.length(table) as i32));
         }
-        let Some((count @ 1.., last)) = stack.array_shape(table)? else {
-            return self.object(stack, table, depth);
-        };
+        let Some((count @ 1.., last)) = stack.array_shape(table)? else { return Ok(None) };
         if sparse_ratio > 0 && i64::from(last) > sparse_safe.max(i64::from(count) * sparse_ratio) {
             return match sparse_convert {
                 OFF => Err(unsupported(Kind::Table, "excessively sparse array")),
-                _ => self.object(stack, table, depth),
+                _ => Ok(None),
             };
         }
+        Ok(Some(last))
+    }
+
+    fn table(&mut self, stack: &mut Stack<'_>, table: Index, depth: usize) -> Result {
+        if depth > DEPTH_MAX.min(self.settings.encode_depth as usize) {
+            return Err(Fault::text(format!("Cannot serialise, excessive nesting ({depth})")));
+        }
+        let Some(last) = self.array_length(stack, table)? else {
+            return self.object(stack, table, depth);
+        };
+        self.text("[")?;
         for position in 1..=last {
-            self.text(if position == 1 { "[" } else { "," })?;
+            if position > 1 {
+                self.text(",")?;
+            }
             let item = stack.push_item(table, position)?;
             self.value(stack, item, depth)?;
             stack.truncate(item - 1);

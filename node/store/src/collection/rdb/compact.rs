@@ -149,18 +149,25 @@ fn text_of(number: i64) -> Cow<'static, [u8]> {
 pub(in crate::collection) struct ListpackWriter {
     bytes: Vec<u8>,
     count: usize,
+    needs_redis_8_8: bool,
 }
 
 impl ListpackWriter {
     const HEADER_BYTES: usize = size_of::<u32>() + size_of::<u16>();
 
     pub(in crate::collection) fn new() -> Self {
-        Self { bytes: vec![0; Self::HEADER_BYTES], count: 0 }
+        Self { bytes: vec![0; Self::HEADER_BYTES], count: 0, needs_redis_8_8: false }
     }
 
     /// The number of elements so far.
     pub(in crate::collection) const fn count(&self) -> usize {
         self.count
+    }
+
+    /// Returns true if an element has the largest length that two or more bytes can express. Earlier servers expect one
+    /// more byte for it. No form is valid for both, and a server aborts when it reads the other one.
+    pub(in crate::collection) const fn needs_redis_8_8(&self) -> bool {
+        self.needs_redis_8_8
     }
 
     /// Numbers above `i64::MAX` become negative.
@@ -196,8 +203,8 @@ impl ListpackWriter {
         self.bytes.extend_from_slice(head);
         self.bytes.extend_from_slice(body);
         let length = head.len() + body.len();
-        // Redis 7.2 expects a leading zero for the largest length of each size, except for that of one byte.
-        let highest = if length < 0x80 { 0 } else { (length + 1).ilog2() / 7 };
+        let highest = length.ilog2() / 7;
+        self.needs_redis_8_8 |= highest > 0 && (length + 1).ilog2() / 7 > highest;
         self.bytes.push((length >> (7 * highest)) as u8);
         self.bytes.extend((0..highest).rev().map(|at| (length >> (7 * at)) as u8 | 0x80));
         self.count += 1;

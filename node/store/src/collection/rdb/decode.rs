@@ -4,17 +4,17 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 
 use super::compact::{CompactReader, Format};
-use super::{TYPE_EXPIRING_HASH, TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET};
+use super::{
+    TYPE_EXPIRING_HASH, TYPE_EXPIRING_LISTPACK, TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET,
+    VALKEY_VERSION_MIN,
+};
 use crate::codec::FieldReader;
 use crate::collection::map::Entry;
 use crate::collection::records::RecordBuffer;
-use crate::collection::replies::{ELEMENT_BYTES, check_changed, stored_bytes_max};
-use crate::dump::{RdbString, parse_length};
+use crate::collection::replies::ELEMENT_BYTES;
+use crate::dump::{ContentLimits, RdbString, parse_length};
 use crate::number::parse_integer;
 use crate::{CorruptEntry, OpError, UnixMillis, ValueType, float};
-
-/// Valkey numbers its own formats from here. Its types from 22 on are not those of Redis.
-const VALKEY_VERSION_MIN: u16 = 80;
 
 /// Kinds of the nodes of a quicklist.
 const NODE_PLAIN: usize = 1;
@@ -64,7 +64,9 @@ fn format_of(kind: u8, version: u16) -> Option<(ValueType, Layout, Deadlines)> {
         20 => (Set, Layout::Compact(Listpack)),
         22 if is_valkey => return Some((Hash, Layout::Plain, Deadlines::Valkey)),
         TYPE_EXPIRING_HASH if !is_valkey => return Some((Hash, Layout::Plain, Deadlines::Redis)),
-        25 if !is_valkey => return Some((Hash, Layout::Compact(Listpack), Deadlines::Redis)),
+        TYPE_EXPIRING_LISTPACK if !is_valkey => {
+            return Some((Hash, Layout::Compact(Listpack), Deadlines::Redis));
+        }
         _ => return None,
     };
     Some((value_type, layout, Deadlines::None))
@@ -83,19 +85,13 @@ impl Elements {
     pub(crate) fn decode(
         (kind, version): (u8, u16),
         fields: FieldReader<'_>,
-        value_bytes_max: usize,
+        content: ContentLimits,
     ) -> Result<Self, OpError> {
         let (value_type, layout, deadlines) = format_of(kind, version).ok_or(OpError::DumpType)?;
         let (names, values) = (RecordBuffer::default(), RecordBuffer::default());
         let elements = Self { value_type, names, values, ranks: Vec::new() };
-        let mut decoder = Decoder {
-            fields,
-            deadlines,
-            value_bytes_max,
-            strings_bytes: 0,
-            elements_bytes: 0,
-            elements,
-        };
+        let mut decoder =
+            Decoder { fields, deadlines, content, strings_bytes: 0, elements_bytes: 0, elements };
         decoder.read(layout).map_err(|Rejected(error)| error)?;
         let is_valid = decoder.fields.0.is_empty() && decoder.elements.is_valid();
         is_valid.then_some(decoder.elements).ok_or(OpError::DumpFormat)
@@ -128,7 +124,7 @@ impl From<CorruptEntry> for Rejected {
 struct Decoder<'a> {
     fields: FieldReader<'a>,
     deadlines: Deadlines,
-    value_bytes_max: usize,
+    content: ContentLimits,
     /// Length of all strings so far, after decompression.
     strings_bytes: usize,
     elements_bytes: usize,
@@ -142,7 +138,7 @@ impl<'a> Decoder<'a> {
             Deadlines::None | Deadlines::Valkey => 0,
         };
         let count = if let Layout::Compact(_) = layout { 1 } else { self.length()? };
-        check_changed(count).map_err(Rejected)?;
+        self.content.limits.check_changed(count).map_err(Rejected)?;
         (0..count).try_for_each(|_| match layout {
             Layout::Plain => self.plain_element(earliest),
             Layout::Compact(format) => self.compact_elements(format),
@@ -227,12 +223,12 @@ impl<'a> Decoder<'a> {
     }
 
     fn add(&mut self, Entry { name, rank, value }: Entry<'_>) -> Result<(), Rejected> {
-        if name.len().max(value.len()) > self.value_bytes_max {
+        if name.len().max(value.len()) > self.content.value_bytes_max {
             return Err(Rejected(OpError::TooLong));
         }
         self.elements_bytes += name.len() + value.len() + ELEMENT_BYTES;
         self.check_size()?;
-        check_changed(self.elements.ranks.len() + 1).map_err(Rejected)?;
+        self.content.limits.check_changed(self.elements.ranks.len() + 1).map_err(Rejected)?;
         self.elements.names.push(&[name]);
         self.elements.values.push(&[value]);
         self.elements.ranks.push(rank);
@@ -240,8 +236,7 @@ impl<'a> Decoder<'a> {
     }
 
     fn check_size(&self) -> Result<(), Rejected> {
-        let fits =
-            self.strings_bytes.max(self.elements_bytes) <= stored_bytes_max(self.value_bytes_max);
+        let fits = self.strings_bytes.max(self.elements_bytes) <= self.content.bytes_max;
         fits.then_some(()).ok_or(Rejected(OpError::ResultTooLarge))
     }
 }

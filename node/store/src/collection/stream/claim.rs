@@ -7,11 +7,10 @@ use super::id::StreamId;
 use super::layout::{Entry, Group, Pending};
 use super::op::{Claim, ClaimOptions, DeliveryTime};
 use super::replies::{WriteBudget, limit};
-use crate::collection::CHANGED_ELEMENTS_MAX;
 use crate::collection::editor::Editor;
-use crate::collection::replies::check_changed;
+use crate::limits::FIRST_ELEMENTS_MAX;
 use crate::write::Outcome;
-use crate::{OpError, Reply};
+use crate::{ListShape, OpError, Reply};
 
 /// `XAUTOCLAIM` examines at most this many pending entries for each one that it may claim. Redis, `XAUTOCLAIM`.
 const ATTEMPTS_PER_ENTRY: usize = 10;
@@ -24,7 +23,7 @@ pub(super) fn listed(
     ids: &[StreamId],
     options: &ClaimOptions,
 ) -> Outcome {
-    check_changed(ids.len())?;
+    editor.limits.check_changed(ids.len())?;
     let (stream, now) = (editor.stream(), editor.stamp.millis());
     let is_claimed =
         |pending: Option<Pending>| pending.map_or(options.is_forced, |it| claim.is_due(it, now));
@@ -56,7 +55,7 @@ pub(super) fn listed(
         }
     }
     record_attempt(editor, group, (claim.consumer, consumer), replies.len());
-    Ok(Reply::Tuple(replies))
+    Ok(ListShape::Tuple.of(replies))
 }
 
 /// `XAUTOCLAIM`. It stops early if the reply is full.
@@ -69,7 +68,7 @@ pub(super) fn scan(
 ) -> Reply<'static> {
     let consumer = open_consumer(editor, group, claim.consumer);
     let (stream, now, count) = (editor.stream(), editor.stamp.millis(), limit(count));
-    let attempts_max = count.saturating_mul(ATTEMPTS_PER_ENTRY).min(CHANGED_ELEMENTS_MAX);
+    let attempts_max = count.saturating_mul(ATTEMPTS_PER_ENTRY).min(FIRST_ELEMENTS_MAX);
     let mut budget = WriteBudget::new(editor.value_bytes_max);
     let (mut claimed, mut replies, mut deleted) = (Vec::new(), Vec::new(), Vec::new());
     let (mut next, mut attempts_count) = (StreamId::MIN, 0);
@@ -103,8 +102,8 @@ pub(super) fn scan(
         editor.remove_pending(group, id);
     }
     record_attempt(editor, group, (claim.consumer, consumer), replies.len());
-    let deleted = deleted.into_iter().map(StreamId::reply).collect();
-    Reply::Tuple(vec![next.reply(), Reply::Tuple(replies), Reply::Tuple(deleted)])
+    let deleted = ListShape::Tuple.of(deleted.into_iter().map(StreamId::reply));
+    Reply::Tuple(vec![next.reply(), ListShape::Tuple.of(replies), deleted])
 }
 
 impl Claim<'_> {

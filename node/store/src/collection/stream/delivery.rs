@@ -9,7 +9,7 @@ use crate::collection::Collection;
 use crate::collection::editor::Editor;
 use crate::collection::replies::owned;
 use crate::write::{Outcome, Writer};
-use crate::{CollectionWrite, Reply, ValueType, Write};
+use crate::{CollectionWrite, ListShape, Reply, ValueType, Write};
 
 impl Writer<'_> {
     pub(in crate::collection) fn read_groups(
@@ -27,7 +27,7 @@ impl Writer<'_> {
             }
         }
         let (mut items, mut is_empty) = (Vec::with_capacity(2 * keys.len()), true);
-        let budget = &mut WriteBudget::new(self.value_bytes_max);
+        let budget = &mut WriteBudget::for_group(self.value_bytes_max, self.limits);
         for (key, &cursor) in keys.iter().zip(cursors) {
             let entries = self.edit(key, ValueType::Stream, |editor| {
                 let group = editor.stream().group(name);
@@ -58,6 +58,7 @@ pub(in crate::collection) fn read_effects<'a>(
         // The streams share the room in the reply, so the count of the request may be too high.
         let count = match items.get(2 * at + 1) {
             Some(Reply::Tuple(entries)) => entries.len() as u64,
+            Some(Reply::Packed(entries)) => entries.items().len() as u64,
             _ => 0,
         };
         let op = GroupWrite::Read { cursor, delivery: Delivery { count, ..delivery } };
@@ -85,17 +86,18 @@ pub(super) fn read(
     let count = limit(delivery.count);
     let (reply, pending_count) = match cursor {
         GroupCursor::PendingAfter { id } => {
-            (Reply::Tuple(read_again(editor, group, (consumer.number, id), count, budget)), 0)
+            (read_again(editor, group, (consumer.number, id), count, budget), 0)
         }
         GroupCursor::Undelivered => {
             let (mut ids, entries) = read_new(editor, (name, group), count, budget);
+            let reply = if ids.is_empty() { Reply::Nil } else { entries };
             if !delivery.needs_acknowledgement {
                 ids.clear();
             }
             let delivered_at = editor.stamp.millis();
             let pending = Pending { consumer: consumer.number, delivered_at, deliveries_count: 1 };
             editor.put_all_pending(group, &ids, pending);
-            (if entries.is_empty() { Reply::Nil } else { Reply::Tuple(entries) }, ids.len())
+            (reply, ids.len())
         }
     };
     record_attempt(editor, group, (delivery.consumer, consumer), pending_count);
@@ -108,13 +110,12 @@ fn read_new(
     (name, group): (&[u8], Group),
     count: usize,
     budget: &mut WriteBudget,
-) -> (Vec<StreamId>, Vec<Reply<'static>>) {
+) -> (Vec<StreamId>, Reply<'static>) {
     let stream = editor.stream();
     let entries = stream.entries_after(group.last_id).take(count);
-    let (ids, replies): (Vec<_>, Vec<_>) = entries
-        .take_while(|&entry| budget.take(Some(entry)))
-        .map(|entry| (entry.id, entry.reply().into_owned()))
-        .unzip();
+    let (mut ids, entries) = (Vec::new(), entries.take_while(|&entry| budget.take(Some(entry))));
+    let entries = entries.inspect(|entry| ids.push(entry.id));
+    let replies = ListShape::Tuple.of(entries.map(|entry| entry.reply())).into_owned();
     if !ids.is_empty() {
         let progress = Progress::of(stream);
         editor.put_group(name, ids.iter().fold(group, |group, &id| progress.advance(group, id)));
@@ -130,21 +131,23 @@ fn read_again(
     (consumer, after): (u64, StreamId),
     count: usize,
     budget: &mut WriteBudget,
-) -> Vec<Reply<'static>> {
+) -> Reply<'static> {
     let (stream, delivered_at) = (editor.stream(), editor.stamp.millis());
-    let (mut replies, mut delivered) = (Vec::new(), Vec::new());
+    let (mut replies_count, mut delivered) = (0, Vec::new());
     let owned = stream.pending_from(group, Some(consumer), after).skip_while(|it| it.0 == after);
-    for (id, pending) in owned.take(count) {
+    let replies = owned.take(count).map_while(|(id, pending)| {
         let entry = stream.entry(id);
         if !budget.take(entry) {
-            break;
+            return None;
         }
-        let deleted = || Reply::Tuple(vec![id.reply(), Reply::NilArray]);
-        replies.push(entry.map_or_else(deleted, |entry| entry.reply().into_owned()));
+        replies_count += 1;
         let deliveries_count = pending.deliveries_count.wrapping_add(1);
         delivered.extend(entry.map(|_| (id, Pending { consumer, delivered_at, deliveries_count })));
-    }
-    editor.count_examined(replies.len());
+        let deleted = || Reply::Tuple(vec![id.reply(), Reply::NilArray]);
+        Some(entry.map_or_else(deleted, |entry| entry.reply()))
+    });
+    let replies = ListShape::Tuple.of(replies).into_owned();
+    editor.count_examined(replies_count);
     delivered.into_iter().for_each(|(id, pending)| editor.put_pending(group, id, pending));
     replies
 }

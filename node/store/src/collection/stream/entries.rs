@@ -2,16 +2,17 @@
 
 use std::ops::RangeInclusive;
 
+use super::fields::Fields;
 use super::id::StreamId;
 use super::layout::{Entry, Header, Key, Stream};
 use super::op::{NewStreamId, StreamCursor, Trim, TrimThreshold};
 use super::replies::{ReadBudget, WriteBudget, limit};
 use crate::collection::editor::Editor;
 use crate::collection::records::RecordBuffer;
-use crate::collection::replies::{at_end, check_changed, owned};
+use crate::collection::replies::{at_end, owned};
 use crate::read::Reader;
 use crate::write::Outcome;
-use crate::{End, OpError, Reply, UnixMillis, ValueType};
+use crate::{End, LONG_REPLY_BYTES_MAX, OpError, Reply, UnixMillis, ValueType, reply_bytes};
 
 pub(super) fn add(
     editor: &mut Editor<'_>,
@@ -21,14 +22,14 @@ pub(super) fn add(
 ) -> Outcome {
     let header = editor.stream().header();
     let id = id.resolve(header.last_id, editor.stamp)?;
-    let fields: RecordBuffer = fields.iter().copied().collect();
-    let entry = Entry { id, fields: fields.records() };
+    let fields = RecordBuffer::of_elements(fields.iter().copied());
+    let entry = Entry { id, fields: Fields::unshared(fields.records()) };
     if !WriteBudget::new(editor.value_bytes_max).take(Some(entry)) {
         return Err(OpError::EntryTooLarge);
     }
     let entries_added = header.entries_added.wrapping_add(1);
     editor.put_header(Header { last_id: id, entries_added, ..header });
-    editor.put_entry(entry);
+    editor.add_entries([entry].into_iter());
     editor.notify("xadd");
     if let Some(trimming) = trimming {
         trim(editor, trimming);
@@ -50,7 +51,7 @@ impl NewStreamId {
 }
 
 pub(super) fn delete(editor: &mut Editor<'_>, ids: &[StreamId]) -> Result<usize, OpError> {
-    check_changed(ids.len())?;
+    editor.limits.check_changed(ids.len())?;
     let (mut header, mut count) = (editor.stream().header(), 0);
     for &id in ids {
         if editor.remove_record(&Key::entries().id(id)) {
@@ -126,6 +127,7 @@ pub(super) fn range<'s>(
     budget: &mut ReadBudget,
 ) -> Result<Reply<'s>, OpError> {
     let positions = at_end(stream.between(Key::entries(), ids), from, count);
+    budget.limits.check_read(positions.len())?;
     budget.list(stream.entries_at(positions, from), 0, ReadBudget::entry)
 }
 
@@ -151,13 +153,20 @@ impl<'s> Reader<'s> {
         cursors: &[StreamCursor],
         count: u64,
     ) -> Result<Reply<'s>, OpError> {
-        let (mut items, mut budget) = (Vec::new(), ReadBudget::default());
+        let (mut items, mut budget) = (Vec::new(), ReadBudget::new(self.limits));
+        let mut bytes = 0;
         for (key, cursor) in keys.iter().zip(cursors) {
             let stream = self.collection(key, ValueType::Stream)?.stream();
             let mut entries =
                 stream.entries_after(cursor.id_in(stream)).take(limit(count)).peekable();
             if entries.peek().is_some() {
-                items.extend([owned(key), budget.list(entries, 0, ReadBudget::entry)?]);
+                let entries = budget.list(entries, 0, ReadBudget::entry)?;
+                // A request can repeat a key. Vectors need about as much memory as their estimate.
+                bytes += if keys.len() > 1 { reply_bytes(&entries) } else { 0 };
+                if bytes > LONG_REPLY_BYTES_MAX {
+                    return Err(OpError::ReplyTooLarge);
+                }
+                items.extend([owned(key), entries]);
             }
         }
         Ok(if items.is_empty() { Reply::NilArray } else { Reply::ByKey(items) })

@@ -6,7 +6,7 @@ use super::op::GroupWrite;
 use super::replies::{WriteBudget, no_group, no_key_or_group};
 use super::{claim, delivery};
 use crate::collection::editor::Editor;
-use crate::collection::replies::{check_changed, flag, integer};
+use crate::collection::replies::{flag, integer};
 use crate::write::Outcome;
 use crate::{End, OpError, Reply};
 
@@ -40,11 +40,11 @@ pub(super) fn write(
             delete_consumer(editor, group, consumer).map(integer)
         }
         GroupWrite::Read { cursor, delivery } => {
-            let budget = &mut WriteBudget::new(editor.value_bytes_max);
+            let budget = &mut WriteBudget::for_group(editor.value_bytes_max, editor.limits);
             Ok(delivery::read(editor, (name, group), cursor, delivery, budget))
         }
         GroupWrite::Acknowledge { ref ids } => {
-            check_changed(ids.len())?;
+            editor.limits.check_changed(ids.len())?;
             Ok(integer(ids.iter().filter(|&&id| editor.remove_pending(group, id)).count()))
         }
         GroupWrite::Claim { claim, ref ids, ref options } => {
@@ -116,7 +116,7 @@ fn delete_consumer(editor: &mut Editor<'_>, group: Group, name: &[u8]) -> Result
     let Some(consumer) = stream.consumer(group, name) else { return Ok(0) };
     let owned = group.owned_by(consumer.number);
     let positions = stream.all(owned);
-    check_changed(positions.len())?;
+    editor.limits.check_changed(positions.len())?;
     let ids: Vec<_> = stream.scan(owned, StreamId::MIN).map(|(id, _)| id).collect();
     editor.remove(positions);
     for &id in &ids {

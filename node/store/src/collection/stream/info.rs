@@ -155,6 +155,9 @@ pub(super) fn pending<'s>(
         Some(None) => return Ok(Reply::Tuple(Vec::new())),
         consumer => consumer.flatten().map(|consumer| consumer.number),
     };
+    if range.idle_ms_min > 0 {
+        budget.limits.check_examined(stream.all(group.pending()).len())?;
+    }
     let idle_ms = |pending: Pending| now.millis().saturating_sub(pending.delivered_at);
     let selected = stream
         .pending_from(group, consumer, range.first)

@@ -3,7 +3,7 @@
 //! ```text
 //! key                                   value
 //! HEADER                                last ID, highest deleted ID, entries added, numbers assigned
-//! ENTRY id                              number of fields u32, packed fields
+//! ENTRY id                              fields: see the module `fields`
 //! GROUP name                            number, last delivered ID, entries read
 //! IN_GROUP group CONSUMER name          number, time of the last attempt, time of the last delivery
 //! IN_GROUP group NAME consumer          name
@@ -18,6 +18,7 @@
 
 use std::ops::{Deref, Range, RangeInclusive};
 
+use super::fields::{Fields, SharedNames};
 use super::id::StreamId;
 use crate::End;
 use crate::collection::editor::Editor;
@@ -155,23 +156,14 @@ pub(super) struct Header {
 #[derive(Clone, Copy)]
 pub(super) struct Entry<'s> {
     pub(super) id: StreamId,
-    /// Names, each followed by its value.
-    pub(super) fields: Records<'s>,
+    pub(super) fields: Fields<'s>,
 }
 
-impl<'s> Entry<'s> {
-    fn new(id: StreamId, value: &'s [u8]) -> Self {
-        let (count, bytes) = value.split_first_chunk().unwrap_or((&[0; 4], &[]));
-        Self {
-            id,
-            fields: Records::new(bytes, bytes.len().min(u32::from_be_bytes(*count) as usize)),
-        }
-    }
-
-    /// The number of fields, which is stored so that access to an entry does not depend on its size.
-    pub(super) fn encoded_count(self) -> [u8; 4] {
-        u32::try_from(self.fields.len()).expect("entries are smaller than 4 GiB").to_be_bytes()
-    }
+/// The key, the ID and the value of a record, if it is an entry.
+pub(super) fn split_entry(record: &[u8]) -> Option<(&[u8], StreamId, &[u8])> {
+    let mut rest = Decoder(record.strip_prefix(&[ENTRY])?);
+    let id = rest.id();
+    (!rest.0.is_empty()).then(|| (&record[..record.len() - rest.0.len()], id, rest.0))
 }
 
 #[derive(Clone, Copy)]
@@ -315,7 +307,7 @@ impl<'s> Stream<'s> {
     }
 
     pub(super) fn entry(self, id: StreamId) -> Option<Entry<'s>> {
-        self.find(&Key::entries().id(id)).1.map(|value| Entry::new(id, value))
+        self.find(&Key::entries().id(id)).1.map(|value| self.decode_entry(id, value))
     }
 
     pub(super) fn entries_at(
@@ -323,15 +315,15 @@ impl<'s> Stream<'s> {
         positions: Range<usize>,
         from: End,
     ) -> impl Iterator<Item = Entry<'s>> {
-        self.0.iter(positions, from).map(|record| {
+        self.0.iter(positions, from).map(move |record| {
             let mut rest = Decoder(record.get(1..).unwrap_or_default());
-            Entry::new(rest.id(), rest.0)
+            self.decode_entry(rest.id(), rest.0)
         })
     }
 
     pub(super) fn entries_after(self, id: StreamId) -> impl Iterator<Item = Entry<'s>> {
         let entries = self.scan(Key::entries(), id).skip_while(move |entry| entry.0 == id);
-        entries.map(|(id, value)| Entry::new(id, value))
+        entries.map(move |(id, value)| self.decode_entry(id, value))
     }
 
     pub(super) fn group(self, name: &[u8]) -> Option<Group> {
@@ -372,6 +364,17 @@ impl<'s> Stream<'s> {
             Some(_) => Some((id, self.pending(group, id)?)),
             None => Some((id, Pending::decode(value))),
         })
+    }
+
+    fn shared_names(self) -> Option<&'s SharedNames> {
+        match self.0 {
+            Sequence::Tree(tree) => tree.names.as_deref(),
+            Sequence::Packed(_) => None,
+        }
+    }
+
+    fn decode_entry(self, id: StreamId, value: &'s [u8]) -> Entry<'s> {
+        Entry { id, fields: Fields::decode(value, self.shared_names()) }
     }
 
     /// The position for a key, and its value if it exists.
@@ -418,9 +421,28 @@ impl Editor<'_> {
         last_number
     }
 
-    pub(super) fn put_entry(&mut self, entry: Entry<'_>) {
-        let count = entry.encoded_count();
-        self.put_record(&Key::entries().id(entry.id), &[&count, entry.fields.as_bytes()].concat());
+    /// Adds entries with ascending IDs after the last one. The header must exist.
+    pub(super) fn add_entries<'f>(&mut self, entries: impl Iterator<Item = Entry<'f>>) {
+        let stream = self.stream();
+        let position = stream.0.seek(&Key::groups()).0;
+        let first_id = match stream.shared_names().is_some_and(SharedNames::is_full) {
+            true => stream.id_at(Key::entries(), End::Front),
+            false => Some(StreamId::MIN),
+        };
+        let (tree, mut records) =
+            (self.tree_mut().expect("it has a header"), RecordBuffer::default());
+        // Without entries, no list of names is in use, until one is added.
+        let mut lowest_id = first_id.unwrap_or(StreamId::MAX);
+        for entry in entries {
+            SharedNames::encode(
+                tree,
+                (&Key::entries().id(entry.id), entry),
+                lowest_id,
+                &mut records,
+            );
+            lowest_id = lowest_id.min(entry.id);
+        }
+        self.splice(position..position, records.records());
     }
 
     pub(super) fn put_group(&mut self, name: &[u8], group: Group) {

@@ -19,15 +19,19 @@ use super::id::StreamId;
 use super::layout::{Entry, Group, Key, Stream};
 use crate::collection::Collection;
 use crate::collection::rdb::compact::ListpackWriter;
-use crate::collection::replies::{ELEMENT_BYTES, check_changed, stored_bytes_max};
-use crate::dump::{put_length, put_string, seal};
+use crate::collection::replies::{ELEMENT_BYTES, stored_bytes_max};
+use crate::detached::BYTES_PER_ELEMENT;
+use crate::dump::{CONTENT_BYTES_MAX, ContentLimits, check_dumped, put_length, put_string, seal};
+use crate::limits::Limits;
 use crate::{End, OpError};
 
 const TYPE_REDIS_5: u8 = 15;
 const TYPE_REDIS_7_0: u8 = 19;
-const TYPE_REDIS_7_2: u8 = 21;
+pub(crate) const TYPE_REDIS_7_2: u8 = 21;
 /// The RDB version of Redis 7.2.
 const VERSION: u16 = 11;
+/// The RDB version of Redis 8.8. Servers that would abort on its listpacks reject a payload with this version.
+const VERSION_REDIS_8_8: u16 = 14;
 
 const FLAG_DELETED: u64 = 1;
 const FLAG_SAME_NAMES: u64 = 2;
@@ -52,28 +56,28 @@ pub(crate) fn restored_bytes_max(bytes: usize) -> usize {
     bytes.max(repeated.min(stored_bytes_max(0)))
 }
 
-/// The size of a stream so far. `DUMP` and `RESTORE` count alike, so that every payload can be restored.
+/// The size of a stream so far. `DUMP` and `RESTORE` count alike.
 struct Size {
-    value_bytes_max: usize,
+    content: ContentLimits,
     elements_count: usize,
     bytes: usize,
 }
 
 impl Size {
-    const fn new(value_bytes_max: usize) -> Self {
-        Self { value_bytes_max, elements_count: 0, bytes: 0 }
+    const fn new(content: ContentLimits) -> Self {
+        Self { content, elements_count: 0, bytes: 0 }
     }
 
     /// Adds entries, groups, consumers or pending entries.
     fn add_elements(&mut self, count: usize) -> Result<(), OpError> {
         self.elements_count = self.elements_count.saturating_add(count);
-        check_changed(self.elements_count)?;
+        self.content.limits.check_changed(self.elements_count)?;
         self.add_bytes(count * ELEMENT_BYTES)
     }
 
     /// Adds a name or a value.
     fn add_string(&mut self, string: &[u8]) -> Result<(), OpError> {
-        if string.len() > self.value_bytes_max {
+        if string.len() > self.content.value_bytes_max {
             return Err(OpError::TooLong);
         }
         self.add_bytes(string.len() + ELEMENT_BYTES)
@@ -81,7 +85,7 @@ impl Size {
 
     fn add_bytes(&mut self, bytes: usize) -> Result<(), OpError> {
         self.bytes += bytes;
-        let fits = self.bytes <= stored_bytes_max(self.value_bytes_max);
+        let fits = self.bytes <= self.content.bytes_max;
         fits.then_some(()).ok_or(OpError::ResultTooLarge)
     }
 }
@@ -97,15 +101,26 @@ impl StreamId {
 }
 
 impl Collection<'_> {
-    /// The payload for a stream. It has the limits of `RESTORE`.
+    /// The payload for a stream.
     pub(in crate::collection) fn dump_stream(
         self,
+        limits: Limits,
         value_bytes_max: usize,
     ) -> Result<Vec<u8>, OpError> {
-        let (out, size) = (vec![TYPE_REDIS_7_2], Size::new(value_bytes_max));
-        let mut encoder = Encoder { stream: self.stream(), out, size };
-        encoder.put_stream().map_err(|_| OpError::DumpTooLarge)?;
-        Ok(seal(encoder.out, VERSION))
+        // A small stream can have much content, because its entries share their names.
+        let (limits, bytes_max, error) = match limits {
+            Limits::Attempt { elements_max } => {
+                (limits, elements_max * BYTES_PER_ELEMENT, OpError::Interrupted)
+            }
+            Limits::First | Limits::Raised => {
+                (Limits::Raised, CONTENT_BYTES_MAX, OpError::DumpTooLarge)
+            }
+        };
+        let content = ContentLimits { limits, value_bytes_max, bytes_max };
+        let (out, size) = (vec![TYPE_REDIS_7_2], Size::new(content));
+        let mut encoder = Encoder { stream: self.stream(), out, size, version: VERSION };
+        encoder.put_stream().map_err(|_| error)?;
+        Ok(seal(encoder.out, encoder.version))
     }
 }
 
@@ -113,6 +128,7 @@ struct Encoder<'s> {
     stream: Stream<'s>,
     out: Vec<u8>,
     size: Size,
+    version: u16,
 }
 
 impl Encoder<'_> {
@@ -120,13 +136,12 @@ impl Encoder<'_> {
         let (stream, header) = (self.stream, self.stream.header());
         let positions = stream.all(Key::entries());
         self.size.add_elements(positions.len())?;
-        let entries: Vec<_> = stream.entries_at(positions, End::Front).collect();
-        let nodes = split_into_nodes(&entries);
-        put_length(&mut self.out, nodes.len() as u64);
-        nodes.into_iter().try_for_each(|node| self.put_node(node))?;
-        put_length(&mut self.out, entries.len() as u64);
+        let entries = || stream.entries_at(positions.clone(), End::Front);
+        put_length(&mut self.out, nodes(entries()).count() as u64);
+        nodes(entries()).try_for_each(|node| self.put_node(&node))?;
+        put_length(&mut self.out, positions.len() as u64);
         self.put_id(header.last_id);
-        self.put_id(entries.first().map_or(StreamId::MIN, |entry| entry.id));
+        self.put_id(entries().next().map_or(StreamId::MIN, |entry| entry.id));
         self.put_id(header.max_deleted);
         put_length(&mut self.out, header.entries_added);
         self.put_count(Key::groups())?;
@@ -141,29 +156,32 @@ impl Encoder<'_> {
             node.push_number(count as u64);
         }
         for name in names.clone() {
-            self.size.add_string(name)?;
-            node.push_string(name);
+            self.size.add_string(&name.text())?;
+            node.push_string(&name.text());
         }
         node.push_number(0);
         for &Entry { id, mut fields } in entries {
             let all = fields;
-            fields.try_for_each(|field| self.size.add_string(field))?;
+            fields.try_for_each(|field| self.size.add_string(&field.text()))?;
             let has_same_names = all.step_by(2).eq(names.clone());
             let start = node.count();
             node.push_number(if has_same_names { FLAG_SAME_NAMES } else { 0 });
             node.push_number(id.millis.wrapping_sub(base.millis));
             node.push_number(id.sequence.wrapping_sub(base.sequence));
             if has_same_names {
-                all.skip(1).step_by(2).for_each(|value| node.push_string(value));
+                all.skip(1).step_by(2).for_each(|value| node.push_string(&value.text()));
             } else {
                 node.push_number(all.len() as u64 / 2);
-                all.for_each(|field| node.push_string(field));
+                all.for_each(|field| node.push_string(&field.text()));
             }
             node.push_number((node.count() - start) as u64);
         }
+        if node.needs_redis_8_8() {
+            self.version = VERSION_REDIS_8_8;
+        }
         put_string(&mut self.out, &base.to_raw());
         put_string(&mut self.out, &node.finish().ok_or(OpError::DumpTooLarge)?);
-        Ok(())
+        check_dumped(&self.out)
     }
 
     fn put_group(&mut self, name: &[u8], group: Group) -> Result<(), OpError> {
@@ -206,17 +224,17 @@ impl Encoder<'_> {
 }
 
 /// Divides entries into nodes of about the size that Redis creates. No node is empty.
-fn split_into_nodes<'e, 's>(mut entries: &'e [Entry<'s>]) -> Vec<&'e [Entry<'s>]> {
-    let mut nodes = Vec::new();
-    while !entries.is_empty() {
-        let mut bytes = 0;
-        let fitting = entries.iter().take(NODE_ENTRIES_COUNT).take_while(|entry| {
-            bytes += entry.fields.as_bytes().len();
-            bytes <= NODE_BYTES
-        });
-        let node;
-        (node, entries) = entries.split_at(fitting.count().max(1));
-        nodes.push(node);
-    }
-    nodes
+fn nodes<'s>(entries: impl Iterator<Item = Entry<'s>>) -> impl Iterator<Item = Vec<Entry<'s>>> {
+    let mut entries = entries.peekable();
+    std::iter::from_fn(move || {
+        let mut node = vec![entries.next()?];
+        let mut bytes = node[0].fields.plain_bytes();
+        while node.len() < NODE_ENTRIES_COUNT
+            && let Some(entry) = entries.next_if(|it| bytes + it.fields.plain_bytes() <= NODE_BYTES)
+        {
+            bytes += entry.fields.plain_bytes();
+            node.push(entry);
+        }
+        Some(node)
+    })
 }

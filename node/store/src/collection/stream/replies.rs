@@ -4,9 +4,10 @@ use std::borrow::Cow;
 
 use super::id::StreamId;
 use super::layout::Entry;
-use crate::collection::CHANGED_ELEMENTS_MAX;
-use crate::collection::replies::{ELEMENT_BYTES, WRITE_REPLY_EXTRA_BYTES, bulk, check_read};
-use crate::{OpError, Reply};
+use crate::collection::element::Element;
+use crate::collection::replies::{ELEMENT_BYTES, WRITE_REPLY_EXTRA_BYTES};
+use crate::limits::{FIRST_ELEMENTS_MAX, Limits};
+use crate::{LONG_REPLY_BYTES_MAX, ListShape, OpError, Reply};
 
 /// Upper bound of an ID in a reply, with the headers of its entry.
 const ID_BYTES: usize = 5 * ELEMENT_BYTES;
@@ -25,7 +26,7 @@ impl StreamId {
 
 impl<'s> Entry<'s> {
     pub(super) fn reply(self) -> Reply<'s> {
-        Reply::Tuple(vec![self.id.reply(), Reply::Tuple(self.fields.map(bulk).collect())])
+        Reply::Tuple(vec![self.id.reply(), Reply::Tuple(self.fields.map(Element::reply).collect())])
     }
 }
 
@@ -35,14 +36,20 @@ pub(super) const fn unsigned(number: u64) -> Reply<'static> {
 }
 
 /// The number of elements in the reply of a read so far.
-#[derive(Default)]
-pub(super) struct ReadBudget(usize);
+pub(super) struct ReadBudget {
+    count: usize,
+    pub(super) limits: Limits,
+}
 
 impl ReadBudget {
+    pub(super) const fn new(limits: Limits) -> Self {
+        Self { count: 0, limits }
+    }
+
     /// Adds elements, before memory is allocated for them.
     pub(super) fn spend(&mut self, elements_count: usize) -> Result<(), OpError> {
-        self.0 += elements_count;
-        check_read(self.0)
+        self.count += elements_count;
+        self.limits.check_read(self.count)
     }
 
     pub(super) fn entry<'s>(&mut self, entry: Entry<'s>) -> Result<Reply<'s>, OpError> {
@@ -57,7 +64,10 @@ impl ReadBudget {
         mut reply: impl FnMut(&mut Self, T) -> Result<Reply<'s>, OpError>,
     ) -> Result<Reply<'s>, OpError> {
         let replies = items.map(|item| self.spend(width).and_then(|()| reply(self, item)));
-        replies.collect::<Result<_, _>>().map(Reply::Tuple)
+        let mut failure = None;
+        let list = ListShape::Tuple
+            .limited(replies.map_while(|it| it.map_err(|error| failure = Some(error)).ok()));
+        failure.map_or(list, Err)
     }
 }
 
@@ -70,7 +80,19 @@ pub(super) struct WriteBudget {
 impl WriteBudget {
     pub(super) const fn new(value_bytes_max: usize) -> Self {
         let bytes = value_bytes_max + WRITE_REPLY_EXTRA_BYTES - KEYS_BYTES_MAX - ID_BYTES;
-        Self { bytes, entries_count: CHANGED_ELEMENTS_MAX }
+        Self { bytes, entries_count: FIRST_ELEMENTS_MAX }
+    }
+
+    /// The room for the entries that a group reads.
+    pub(super) fn for_group(value_bytes_max: usize, limits: Limits) -> Self {
+        let first = Self::new(value_bytes_max);
+        match limits {
+            Limits::First => first,
+            _ => Self {
+                bytes: first.bytes.max(LONG_REPLY_BYTES_MAX),
+                entries_count: limits.changed_max(),
+            },
+        }
     }
 
     /// Checks the keys that a write may return.
@@ -82,7 +104,7 @@ impl WriteBudget {
     /// Takes the room for an entry, or for only an ID. Returns false if it does not fit.
     pub(super) fn take(&mut self, entry: Option<Entry<'_>>) -> bool {
         let fields = entry.map(|entry| entry.fields).unwrap_or_default();
-        let bytes = ID_BYTES + fields.as_bytes().len() + fields.len() * ELEMENT_BYTES;
+        let bytes = ID_BYTES + fields.plain_bytes() + fields.len() * ELEMENT_BYTES;
         let fits = bytes <= self.bytes && self.entries_count > 0;
         if fits {
             (self.bytes, self.entries_count) = (self.bytes - bytes, self.entries_count - 1);

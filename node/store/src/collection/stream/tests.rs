@@ -5,9 +5,10 @@ use std::borrow::Cow;
 use proptest::prelude::*;
 use scatterhoard_ring::{Slot, SlotRange};
 
+use crate::collection::plain::plain_records;
 use crate::collection::records::RecordBuffer;
 use crate::collection::tree::Tree;
-use crate::item::ItemParts;
+use crate::item::{Item, ItemParts};
 use crate::snapshot::encode_item;
 use crate::*;
 
@@ -69,13 +70,11 @@ impl Replica {
 
     fn records(&self) -> Vec<Vec<u8>> {
         let reader = self.0.reader(crate::read::Tables::Store(&self.0), NOW);
-        reader
-            .collection(KEY, ValueType::Stream)
-            .unwrap()
-            .records
-            .all()
-            .map(<[u8]>::to_vec)
-            .collect()
+        let mut plain = Vec::new();
+        if let Some(tree) = reader.find(KEY).and_then(Item::tree) {
+            tree.put_plain(&mut plain, 0..tree.count(), usize::MAX);
+        }
+        plain_records(&plain).map(<[u8]>::to_vec).collect()
     }
 }
 
@@ -273,6 +272,30 @@ fn writes_have_the_events_of_redis() {
             replica.0.take_events().iter().map(|it| it.name).collect::<Vec<_>>().join(" "),
             names
         );
+    }
+}
+
+#[test]
+fn a_list_of_names_is_replaced_only_after_its_entries_are_gone() {
+    let (mut replica, mut model) = (Replica::new(), Vec::new());
+    let bytes_per_record = |replica: &Replica| {
+        let item = replica.0.reader(crate::read::Tables::Store(&replica.0), NOW).find(KEY).unwrap();
+        let records = crate::collection::sequence::Sequence::Tree(item.tree().unwrap()).all();
+        records.last().unwrap().len()
+    };
+    for (kept_count, millis) in [4, 2, 0].into_iter().flat_map(|it| [it; 40]).zip(1..) {
+        let name = format!("{:x<50}", millis / 2 % 7);
+        replica.write(of_stream(KEY, add(millis, vec![name.as_bytes(), b"7"])));
+        assert!(kept_count == 4 || bytes_per_record(&replica) < 10, "{millis}");
+        let fields = [name.into_bytes(), b"7".to_vec()].map(|it| Reply::Bulk(it.into()));
+        model.push(Reply::Tuple(vec![id(millis).reply(), Reply::Tuple(fields.to_vec())]));
+        let (first, last) = (StreamId::MIN, StreamId::MAX);
+        let all = StreamRead::Range { first, last, from: End::Front, count: u64::MAX };
+        assert_eq!(replica.read(KEY, all), Reply::Tuple(model.clone()));
+        // With seven entries, more names are in use than can be shared.
+        let kept_count = if kept_count == 4 && millis < 30 { 7 } else { kept_count.min(2) };
+        replica.write(trim(kept_count, None));
+        model.drain(..model.len().saturating_sub(kept_count as usize));
     }
 }
 

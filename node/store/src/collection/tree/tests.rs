@@ -17,6 +17,14 @@ fn contents(tree: &Tree) -> Vec<Vec<u8>> {
 /// Checks the summaries and sizes of all nodes. Returns the height.
 fn check(subtree: &Subtree) -> usize {
     assert!(!subtree.is_too_large());
+    if let Node::Branch(children) = &*subtree.node {
+        children.iter().for_each(|child| _ = check(child));
+    }
+    check_summaries(subtree)
+}
+
+/// As [`check`], but a leaf may have any size.
+fn check_summaries(subtree: &Subtree) -> usize {
     assert_eq!(subtree.bytes, subtree.node.own_bytes() + subtree.node.children_bytes());
     assert_eq!(subtree.prefix, prefix_of(subtree.first_record()));
     match &*subtree.node {
@@ -25,9 +33,10 @@ fn check(subtree: &Subtree) -> usize {
             1
         }
         Node::Branch(children) => {
+            assert!(!subtree.is_too_large());
             assert!(children.iter().all(|child| child.count > 0));
             assert_eq!(children.iter().map(|child| child.count).sum::<usize>(), subtree.count);
-            let heights: Vec<_> = children.iter().map(check).collect();
+            let heights: Vec<_> = children.iter().map(check_summaries).collect();
             assert!(heights.iter().all(|&height| height == heights[0]));
             heights[0] + 1
         }
@@ -70,6 +79,31 @@ proptest! {
     }
 
     #[test]
+    fn insertions_between_splices_act_as_on_a_vector(
+        edits in vec((0..5_u8, any::<usize>(), prop_oneof![vec(record(), 0..3), vec(record(), 0..60)]), 1..60),
+    ) {
+        let (mut tree, mut model) = (Tree::default(), Vec::new());
+        for (kind, place, new) in edits {
+            let (old, old_model) = (tree.clone(), model.clone());
+            let at = [0, model.len()].get(usize::from(kind)).map_or(place % (model.len() + 1), |&it| it);
+            if kind == 4 {
+                let range = at..model.len().min(at + new.len());
+                tree.splice(range.clone(), Records::default(), &mut Vec::new());
+                model.drain(range);
+            } else {
+                tree.insert(at, pack(&new).records());
+                model.splice(at..at, new);
+            }
+            check_summaries(&tree.root);
+            prop_assert_eq!(&contents(&tree), &model);
+            prop_assert_eq!(&contents(&old), &old_model);
+            for run in tree.shared_runs(&old) {
+                prop_assert_eq!(&old_model[run.old_start..][..run.count], &model[run.new_start..][..run.count]);
+            }
+        }
+    }
+
+    #[test]
     fn sorted_records_are_found_by_content(mut model in vec(record(), 0..300), targets in vec(record(), 20)) {
         model.sort();
         let tree = Tree::new(pack(&model).records());
@@ -78,6 +112,18 @@ proptest! {
             prop_assert_eq!(position, model.partition_point(|record| record < target));
             prop_assert!(rest.take(9).eq(model[position..].iter().take(9)));
         }
+    }
+}
+
+#[test]
+fn repeated_insertions_at_one_place_fill_their_leaves() {
+    let record = pack(&[vec![7; 5]]);
+    let places: [fn(usize) -> usize; 4] = [|_| 0, |count| count, |count| count - 3, |_| 8];
+    for place in places {
+        let mut tree = Tree::new(pack(&vec![vec![7; 5]; 16]).records());
+        (16..8000).for_each(|count| tree.insert(place(count), record.records()));
+        let leaves_count = (0..8000).filter(|&at| tree.leaf_at(at).0 == at).count();
+        assert!(leaves_count <= 1005, "{leaves_count}");
     }
 }
 

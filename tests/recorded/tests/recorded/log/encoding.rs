@@ -2,10 +2,11 @@
 
 use scatterhoard_command::slot_of_write;
 use scatterhoard_pending::Request;
+use scatterhoard_ring::Slot;
 use scatterhoard_store::{
-    LogEntry, LoggedStep, Overlay, ReplaceCause, Reply, Step, Store, UnixMillis, Write,
-    encode_flush, encode_header, encode_invalidate_prefix_in, encode_invalidate_tag,
-    encode_receipt, encode_step,
+    EntryVersion, LogEntry, LoggedStep, Overlay, ReplaceCause, Reply, Step, Store, UnixMillis,
+    Write, encode_flush, encode_header, encode_header_of, encode_invalidate_prefix_in,
+    encode_invalidate_tag, encode_receipt, encode_step,
 };
 
 /// An entry with one step.
@@ -14,6 +15,16 @@ pub(super) fn entry(now: UnixMillis, write: Write<'_>) -> Vec<u8> {
     encode_header(&mut entry, now);
     let slot = slot_of_write(&write).expect("its keys are in one slot");
     encode_step(&mut entry, &Step { slot, write });
+    entry
+}
+
+/// An entry of version 2 that replaces the destination of a write by what the write derives from other keys.
+pub(super) fn derived(now: UnixMillis, write: &Write<'_>) -> Vec<u8> {
+    let (key, image) = write.derived_image().expect("it has a destination");
+    let write = Write::Replace { key, image: &image, cause: ReplaceCause::Copy };
+    let mut entry = Vec::new();
+    encode_header_of(EntryVersion::V2, &mut entry, now);
+    encode_step(&mut entry, &Step { slot: Slot::for_key(key), write });
     entry
 }
 
@@ -30,8 +41,9 @@ pub(super) fn replace(store: &Store, now: UnixMillis, from: &str, to: &str) -> V
 
 /// Decodes an entry and encodes it again. Also checks this for its requests to buckets, and for their replies.
 pub(super) fn encoded_again(entry: &[u8], replies: &[Reply<'_>]) -> Vec<u8> {
+    let version = if entry[0] == 1 { EntryVersion::V1 } else { EntryVersion::V2 };
     let (entry, mut out) = (LogEntry::parse(entry).expect("a valid entry"), Vec::new());
-    encode_header(&mut out, entry.timestamp());
+    encode_header_of(version, &mut out, entry.timestamp());
     for (step, reply) in entry.steps().zip(replies) {
         match step.expect("a valid step") {
             LoggedStep::Write(step) => {

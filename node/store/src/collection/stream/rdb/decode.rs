@@ -5,15 +5,17 @@ use std::collections::HashSet;
 
 use super::{FLAG_DELETED, FLAG_SAME_NAMES, Size, TYPE_REDIS_7_0, TYPE_REDIS_7_2, UNKNOWN};
 use crate::codec::FieldReader;
+use crate::collection::element::Element;
 use crate::collection::rdb::compact::{CompactReader, Format};
 use crate::collection::rdb::decode::{MALFORMED, Rejected};
 use crate::collection::records::{RecordBuffer, Records};
-use crate::collection::replies::{ELEMENT_BYTES, stored_bytes_max};
+use crate::collection::replies::ELEMENT_BYTES;
+use crate::collection::stream::fields::Fields;
 use crate::collection::stream::groups::Progress;
 use crate::collection::stream::id::StreamId;
 use crate::collection::stream::layout::{Consumer, Entry, Group, Header, Key, Pending};
 use crate::collection::stream::replies::WriteBudget;
-use crate::dump::{RdbString, parse_length};
+use crate::dump::{ContentLimits, RdbString, parse_length};
 use crate::item::Item;
 use crate::number::parse_integer;
 use crate::write::Writer;
@@ -22,7 +24,10 @@ use crate::{OpError, ValueType};
 /// The records of a valid stream.
 pub(crate) struct StreamRecords {
     header: Header,
-    entries: RecordBuffer,
+    /// The ID of each entry and its number of fields.
+    entries: Vec<(StreamId, usize)>,
+    /// The fields of each entry.
+    fields: RecordBuffer,
     /// All records of groups, sorted.
     groups: RecordBuffer,
 }
@@ -32,17 +37,18 @@ impl StreamRecords {
     pub(crate) fn decode(
         kind: u8,
         fields: FieldReader<'_>,
-        value_bytes_max: usize,
+        content: ContentLimits,
     ) -> Result<Self, OpError> {
         let decoder = Decoder {
             kind,
             fields,
-            size: Size::new(value_bytes_max),
+            size: Size::new(content),
             strings_bytes: 0,
             first_id: None,
             last_id: StreamId::MIN,
             last_number: 0,
-            entries: RecordBuffer::default(),
+            entries: Vec::new(),
+            entry_fields: RecordBuffer::default(),
             groups: RecordBuffer::default(),
         };
         decoder.stream().map_err(|Rejected(error)| error)
@@ -58,11 +64,14 @@ impl Writer<'_> {
     ) -> Result<Option<Item>, OpError> {
         let ((), item) = self.edit_new(key, ValueType::Stream, |editor| {
             editor.put_header(stream.header);
-            for records in [stream.entries.records(), stream.groups.records()] {
-                let end = editor.records().count();
-                editor.splice(end..end, records);
-                editor.count_examined(records.len() * ELEMENT_BYTES);
-            }
+            let entries = stream.entries.iter().zip(stream.fields.records());
+            editor.add_entries(entries.map(|(&(id, count), bytes)| Entry {
+                id,
+                fields: Fields::unshared(Records::new(bytes, count)),
+            }));
+            let (end, groups) = (editor.records().count(), stream.groups.records());
+            editor.splice(end..end, groups);
+            editor.count_examined((stream.entries.len() + groups.len()) * ELEMENT_BYTES);
             Ok(())
         })?;
         Ok(item)
@@ -89,7 +98,8 @@ struct Decoder<'a> {
     last_id: StreamId,
     /// The last number that a group or a consumer has got.
     last_number: u64,
-    entries: RecordBuffer,
+    entries: Vec<(StreamId, usize)>,
+    entry_fields: RecordBuffer,
     groups: RecordBuffer,
 }
 
@@ -108,6 +118,7 @@ impl<'a> Decoder<'a> {
         Ok(StreamRecords {
             header: Header { last_number: self.last_number, ..progress.header },
             entries: self.entries,
+            fields: self.entry_fields,
             groups: groups.into_iter().collect(),
         })
     }
@@ -123,9 +134,9 @@ impl<'a> Decoder<'a> {
         }
         let count = live_count.checked_add(deleted_count).ok_or(MALFORMED)?;
         require(number_in(node)? == 0 && count > 0)?;
-        let count_before = self.entries.records().len();
+        let count_before = self.entries.len();
         (0..count).try_for_each(|_| self.entry(node, base, names.records()))?;
-        let added_count = self.entries.records().len() - count_before;
+        let added_count = self.entries.len() - count_before;
         require(added_count as u64 == live_count && node.read()?.is_none())
     }
 
@@ -148,8 +159,8 @@ impl<'a> Decoder<'a> {
             }
             HEAD_COUNT + 1 + fields.records().len()
         } else {
-            for name in names {
-                self.add_field(&mut fields, name)?;
+            for name in names.elements() {
+                self.add_field(&mut fields, &name.text())?;
                 self.add_field(&mut fields, &node.require()?)?;
             }
             HEAD_COUNT + names.len()
@@ -159,19 +170,22 @@ impl<'a> Decoder<'a> {
         if flags & FLAG_DELETED != 0 {
             return Ok(());
         }
-        let entry = Entry { id, fields: fields.records() };
+        let entry = Entry { id, fields: Fields::unshared(fields.records()) };
         require(id > self.last_id && entry.fields.len() > 0)?;
-        if !WriteBudget::new(self.size.value_bytes_max).take(Some(entry)) {
+        if !WriteBudget::new(self.size.content.value_bytes_max).take(Some(entry)) {
             return Err(Rejected(OpError::EntryTooLarge));
         }
         (self.first_id, self.last_id) = (self.first_id.or(Some(id)), id);
-        let key = Key::entries().id(id);
-        self.entries.push(&[&key, &entry.encoded_count(), entry.fields.as_bytes()]);
+        self.entries.push((id, entry.fields.len()));
+        self.entry_fields.push(&[fields.records().as_bytes()]);
         Ok(())
     }
 
     fn add_field(&mut self, fields: &mut RecordBuffer, field: &[u8]) -> Result<(), Rejected> {
-        self.size.add_string(field).map(|()| fields.push(&[field])).map_err(Rejected)
+        self.size
+            .add_string(field)
+            .map(|()| fields.push_element(Element::of(field)))
+            .map_err(Rejected)
     }
 
     /// Reads the part between the entries and the groups.
@@ -183,7 +197,7 @@ impl<'a> Decoder<'a> {
             self.id()?;
             (header.max_deleted, header.entries_added) = (self.id()?, self.number()?);
         }
-        require(entries_count == self.entries.records().len() as u64)?;
+        require(entries_count == self.entries.len() as u64)?;
         require(last_id >= self.last_id && header.entries_added >= entries_count)?;
         Ok(Progress { header, first_id: self.first_id, entries_count })
     }
@@ -256,7 +270,7 @@ impl<'a> Decoder<'a> {
     fn string(&mut self) -> Result<Cow<'a, [u8]>, Rejected> {
         let string = RdbString::parse(&mut self.fields).ok_or(MALFORMED)?;
         self.strings_bytes += string.len();
-        if self.strings_bytes > stored_bytes_max(self.size.value_bytes_max) {
+        if self.strings_bytes > self.size.content.bytes_max {
             return Err(Rejected(OpError::ResultTooLarge));
         }
         string.into_bytes().ok_or(MALFORMED)

@@ -5,7 +5,7 @@ use proptest::sample::Index;
 
 use super::*;
 use crate::collection::rdb::compact::ListpackWriter;
-use crate::dump::{put_length, put_string, seal};
+use crate::dump::{convert, put_length, put_string, seal};
 
 /// Recorded from Redis 7.2.11: two nodes, of which one is compressed, a deleted entry, and two groups.
 const REDIS_7_2: &str = "\
@@ -28,6 +28,17 @@ const REDIS_7_0: &str = "\
     010000010000000000000002000000000000000001640c98aab1a2010000020000000000000001000000000000000500\
     00000000000003000000000000000001650c98aab1a2010000000168000081ffffffffffffffff00000a005167ba68a7\
     d0c7b1";
+
+/// Recorded from Redis 8.8.0: two idempotent producers, and two pending entries that `XNACK` has released.
+const REDIS_8_8: &str = "\
+    1b011000000000000000010000000000000001c3404b406d116d0000002300060100010101816602000102200a050001\
+    81760204200a0001400a0077600a4017a00a0cf4b0c01bb4a201000009dfff02a029e001132026803ce00112205a2012\
+    0101ff0681000001a2b41bc0b10201010000060101670301030300000000000000010000000000000001000000000000\
+    0000817fffffffffffffff00000000000000020000000000000001b0c01bb4a201000001000000000000000300000000\
+    00000001000000000000000001010163b0c01bb4a2010000b0c01bb4a201000001000000000000000200000000000000\
+    0102000000000000000300000000000000010000000000000001000000000000000132070202703201016981000001a2\
+    b41bc0b1020470726f6402046969643181000001a2b41bc0b100046969643281000001a2b41bc0b10103000e00a3c3c2\
+    0896819390";
 
 /// `XINFO STREAM … FULL` of Redis 7.2 for [`REDIS_7_2`], without the names and the size of its index.
 const INFO: &str = "3 4-0 2-0 4 1-5 1-5 f a 3-0 x -5000 y 07 4-0 f aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa \
@@ -166,6 +177,17 @@ fn payloads_of_redis_are_restored() {
 }
 
 #[test]
+fn released_entries_of_redis_8_8_stay_pending() {
+    let mut replica = Replica::new();
+    assert_eq!(replica.restore(KEY, &convert(&from_hex(REDIS_8_8)).unwrap()), Reply::Ok);
+    let expected = "6 U-2 0-0 6 1-1 1-1 f v 2-1 f w 3-1 f w U-0 f v U-1 f v U-2 f v \
+        g 3-1 3 3 3 1-1  0 MAX 2-1 c T 1 3-1  0 1  0 -1 2 1-1 0 MAX 3-1 0 1 c T T 1 2-1 T 1";
+    let expected = expected.replace('T', "1798318047408").replace('U', "1798318047409");
+    assert_eq!(replica.info(), expected.replace("MAX", &i64::MAX.to_string()));
+    replica.check_round_trip();
+}
+
+#[test]
 fn counters_that_redis_5_does_not_have_are_derived() {
     let mut replica = Replica::new();
     assert_eq!(replica.restore(KEY, &Sample::new().payload()), Reply::Ok);
@@ -190,6 +212,41 @@ fn a_restored_stream_behaves_like_its_original() {
         assert_eq!(replica.dump(KEY), replica.dump(OTHER_KEY));
         replica.check_round_trip();
     }
+}
+
+#[test]
+fn a_length_that_redis_encodes_in_two_ways_is_dumped_only_for_redis_8_8() {
+    for (length, expected_version, encoded_length) in [
+        (16_377, 11, &[0x7f, 0xfe][..]),
+        (16_378, 14, &[0x7f, 0xff]),
+        (16_379, 11, &[0x01, 0x80, 0x80]),
+    ] {
+        let payload = Replica::with_entries(1, &vec![b'v'; length]).dump(KEY).unwrap();
+        let end = payload.iter().rposition(|&byte| byte == b'v').unwrap() + 1;
+        assert!(payload[end..].starts_with(encoded_length), "{length}");
+        assert_eq!(payload[payload.len() - 10], expected_version, "{length}");
+    }
+    for (length, expected) in [(125, false), (2_097_145, false), (2_097_146, true)] {
+        let mut node = ListpackWriter::new();
+        node.push_string(&vec![0; length]);
+        assert_eq!(node.needs_redis_8_8(), expected, "{length}");
+    }
+}
+
+#[test]
+fn a_length_with_a_leading_zero_is_restored() {
+    let name = vec![b'f'; 16_378];
+    let mut node = Sample { name: name.clone(), ..Sample::new() }.node();
+    node.insert(node.iter().rposition(|&byte| byte == b'f').unwrap() + 1, 0);
+    let (at, size) = (node.iter().position(|&byte| byte == 0x7f).unwrap(), node.len() as u32);
+    node[at] = 0xff;
+    node[..4].copy_from_slice(&size.to_le_bytes());
+    let mut body = [&[15, 1, 16][..], &[0; 16]].concat();
+    put_string(&mut body, &node);
+    body.extend([2, 2, 0, 0]);
+    let mut replica = Replica::new();
+    assert_eq!(replica.restore(KEY, &seal(body, 9)), Reply::Ok);
+    assert_eq!(replica.info().matches(str::from_utf8(&name).unwrap()).count(), 2);
 }
 
 #[test]
@@ -239,8 +296,6 @@ fn payloads_have_the_limits_of_collections_and_entries() {
     ] {
         assert_eq!(Replica::new().restore(KEY, &payload), Reply::Error(error));
     }
-    let replica = Replica::with_entries(62, &vec![0; VALUE_BYTES_MAX]);
-    assert_eq!(replica.dump(KEY), Err(OpError::DumpTooLarge));
 }
 
 proptest! {

@@ -1,0 +1,262 @@
+//! Node-wide eviction: a node that lacks memory finds the coldest keys of all its replicas, and has them evicted.
+//!
+//! Only a leader knows how recently keys were used, and only a leader evicts. So the node works in rounds while it
+//! exceeds its limit. It sends a [`Demand`] to the leader of each replica, and gets a sample of the scores of the keys.
+//! The samples give the minimum score for the next demand ([`threshold`]). A partition without such keys evicts nothing.
+//!
+//! Two rules keep the memory bounded. A partition that has cold keys but evicts none is left out of the next
+//! thresholds, so that the others free the memory. And while writes are faster than the evictions in other
+//! partitions, the growing partitions delay them.
+
+pub(crate) mod demand;
+mod threshold;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use scatterhoard_cluster::ConnectionClass;
+use scatterhoard_ring::codec::{decode, encode};
+use scatterhoard_ring::{Feature, NodeId, ReplicaId};
+use scatterhoard_store::Policy;
+use tokio::time::Instant;
+
+use self::demand::{Demand, EvictRequest, EvictResponse, ROUND_INTERVAL, Shortage};
+use self::threshold::Sample;
+use crate::partition::Partition;
+use crate::partition::context::PartitionContext;
+use crate::peer::forward::target_of;
+use crate::peer::kind::RequestKind;
+
+/// Interval between rounds while nothing can be evicted.
+const IDLE_ROUND_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Timeout of a request to a leader, and the maximum age of its sample.
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time that a shortage waits for the first samples of the leaders. Then the local replicas replace the missing
+/// ones, although they know only the writes.
+const SAMPLE_WAIT_MAX: Duration = Duration::from_millis(100);
+
+/// A partition is left out after it has evicted none of its cold keys for this time. A failover is usually shorter.
+const STALL_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// The same while the excess is small. A long command must not cost other partitions their busy keys.
+const SMALL_EXCESS_STALL_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// After this time, it has to show that it can evict. Busy partitions may always have been faster.
+const OVERDUE_TIME: Duration = Duration::from_millis(100);
+
+/// Writes are delayed after the excess has grown by this part of the limit, and at least by these bytes.
+const GROWTH_PARTS: u64 = 32;
+const GROWTH_BYTES_MIN: u64 = 256 << 10;
+
+/// The writes of a partition that has grown less are never delayed.
+const REPLICA_GROWTH_BYTES_MAX: u64 = 64 << 10;
+
+/// Runs until shutdown.
+pub(crate) async fn serve(core: Arc<PartitionContext>) {
+    let mut evictor = Evictor::new(&core);
+    let evict = async {
+        loop {
+            core.memory.over_limit.notified().await;
+            if core.allows(Feature::NodeEviction) {
+                evictor.end_shortage().await;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = core.shutdown.cancelled() => {}
+        () = evict => {}
+    }
+}
+
+struct Evictor<'c> {
+    core: &'c PartitionContext,
+    /// The policy of all samples.
+    policy: Policy,
+    replicas: BTreeMap<ReplicaId, ReplicaState>,
+    /// The lowest excess of the current shortage.
+    excess_bytes_min: u64,
+    /// The nodes with a request in progress: at most one each.
+    asked: BTreeSet<NodeId>,
+    responses: FuturesUnordered<BoxFuture<'static, Response>>,
+}
+
+struct Response {
+    node: NodeId,
+    sent_at: Instant,
+    samples: Option<EvictResponse>,
+}
+
+#[derive(Default)]
+struct ReplicaState {
+    /// The latest sample of a leader on another node, and the time of its request.
+    leader_sample: Option<(Instant, Sample)>,
+    evicted_count: u64,
+    /// Time for which it has had cold keys and evicted nothing.
+    stalled: Duration,
+    /// Its size and its last entry when the excess was lowest.
+    base_bytes: u64,
+    base_index: u64,
+}
+
+impl<'c> Evictor<'c> {
+    fn new(core: &'c PartitionContext) -> Self {
+        let (replicas, asked, responses) = Default::default();
+        Self { core, policy: Policy::NoEviction, replicas, excess_bytes_min: 0, asked, responses }
+    }
+
+    /// Runs rounds until this node is below its limit.
+    async fn end_shortage(&mut self) {
+        let started = Instant::now();
+        self.excess_bytes_min = u64::MAX;
+        while let excess_bytes @ 1.. = self.core.memory.excess_bytes() {
+            let interval = self.run_round(excess_bytes, started);
+            tokio::time::sleep(interval).await;
+        }
+    }
+
+    /// Sends a demand to all leaders. Returns the time until the next round.
+    fn run_round(&mut self, excess_bytes: u64, started: Instant) -> Duration {
+        let (routes, now) = (self.core.routing.load(), Instant::now());
+        let partitions: Vec<_> = routes.all_local().collect();
+        self.update_replicas(&partitions, excess_bytes);
+        let samples: Vec<_> = partitions.iter().map(|it| self.leader_sample(it, now)).collect();
+        let awaits_samples =
+            !self.is_random() && samples.contains(&None) && now - started < SAMPLE_WAIT_MAX;
+        let (demand, may_evict) = if awaits_samples {
+            (Demand::Cold { score_min: u64::MAX }, true)
+        } else {
+            let or_local = |(sample, partition): (Option<Sample>, &&Arc<Partition>)| {
+                sample.unwrap_or_else(|| demand::sample(self.core, partition, self.policy))
+            };
+            let samples: Vec<_> = samples.into_iter().zip(&partitions).map(or_local).collect();
+            self.next_demand(&partitions, &samples, excess_bytes)
+        };
+        let is_growing =
+            may_evict && excess_bytes - self.excess_bytes_min > self.growth_bytes_max();
+        let mut shortages = BTreeMap::<_, Vec<_>>::new();
+        for partition in partitions {
+            if let Some((node, _)) = routes.leadership_of(partition.id) {
+                let mut shortage = Shortage::of(partition);
+                shortage.must_wait = is_growing && self.has_grown(partition);
+                shortage.is_overdue = self.replicas[&partition.replica()].stalled >= OVERDUE_TIME;
+                shortages.entry(node).or_default().push(shortage);
+            }
+        }
+        for (node, shortages) in shortages {
+            self.send(node, &EvictRequest { policy: self.policy.to_string(), demand, shortages });
+        }
+        if may_evict { ROUND_INTERVAL } else { IDLE_ROUND_INTERVAL }
+    }
+
+    /// Records the state of the local replicas, and the responses that have arrived.
+    fn update_replicas(&mut self, partitions: &[&Arc<Partition>], excess_bytes: u64) {
+        let policy = self.core.settings.policy();
+        if std::mem::replace(&mut self.policy, policy) != policy {
+            (self.replicas, self.asked, self.responses) = Default::default();
+        }
+        self.replicas.retain(|&id, _| partitions.iter().any(|it| it.replica() == id));
+        for partition in partitions {
+            let state = self.replicas.entry(partition.replica()).or_default();
+            let store = partition.store.lock();
+            if state.evicted_count != store.evicted_count() {
+                (state.evicted_count, state.stalled) = (store.evicted_count(), Duration::ZERO);
+            }
+            if excess_bytes <= self.excess_bytes_min {
+                (state.base_bytes, state.base_index) = (store.bytes(), store.applied_index());
+            }
+        }
+        self.excess_bytes_min = self.excess_bytes_min.min(excess_bytes);
+        while let Some(Some(response)) = self.responses.next().now_or_never() {
+            self.asked.remove(&response.node);
+            for (replica, sample) in response.samples.into_iter().flat_map(|it| it.samples) {
+                if let Some(state) = self.replicas.get_mut(&replica) {
+                    state.leader_sample = Some((response.sent_at, sample));
+                }
+            }
+        }
+    }
+
+    fn growth_bytes_max(&self) -> u64 {
+        GROWTH_BYTES_MIN.max(self.core.settings.maxmemory() / GROWTH_PARTS)
+    }
+
+    const fn is_random(&self) -> bool {
+        matches!(self.policy, Policy::AllKeysRandom | Policy::VolatileRandom)
+    }
+
+    fn leader_sample(&self, partition: &Partition, now: Instant) -> Option<Sample> {
+        if partition.leads() {
+            return Some(demand::sample(self.core, partition, self.policy));
+        }
+        let (at, sample) = self.replicas.get(&partition.replica())?.leader_sample.as_ref()?;
+        (now - *at < SAMPLE_TIMEOUT).then(|| sample.clone())
+    }
+
+    /// Returns the demand, and true if a partition that is not stalled has keys to evict.
+    fn next_demand(
+        &mut self,
+        partitions: &[&Arc<Partition>],
+        samples: &[Sample],
+        excess_bytes: u64,
+    ) -> (Demand, bool) {
+        let is_small = excess_bytes <= self.growth_bytes_max();
+        let stall_time_max = if is_small { SMALL_EXCESS_STALL_TIME_MAX } else { STALL_TIME_MAX };
+        // A leader ignores the shortage of a replica that is still being added.
+        let works = |(partition, sample): &(&&Arc<Partition>, &Sample)| {
+            let replica = partition.replica();
+            !sample.scores.is_empty()
+                && self.replicas[&replica].stalled < stall_time_max
+                && partition.group.members().voters.contains(&replica)
+        };
+        let mut working: Vec<_> =
+            partitions.iter().zip(samples).filter(works).map(|(_, sample)| sample).collect();
+        let may_evict = !working.is_empty();
+        if !may_evict {
+            working.extend(samples);
+        }
+        let score_min = threshold::score_min(&working, excess_bytes);
+        let (demand, score_min) = match self.is_random() {
+            true => (Demand::Random { part: threshold::random_part(&working, excess_bytes) }, 0),
+            false => (Demand::Cold { score_min }, score_min),
+        };
+        for (replica, sample) in partitions.iter().map(|it| it.replica()).zip(samples) {
+            let state = self.replicas.entry(replica).or_default();
+            let has_cold_keys = sample.scores.last().is_some_and(|&score| score >= score_min);
+            state.stalled =
+                if has_cold_keys { state.stalled + ROUND_INTERVAL } else { Duration::ZERO };
+        }
+        (demand, may_evict)
+    }
+
+    /// Returns true if writes have enlarged a replica. A snapshot has its own backpressure, and must delay no writer.
+    fn has_grown(&self, partition: &Partition) -> bool {
+        let (state, leads) = (&self.replicas[&partition.replica()], partition.leads());
+        let store = partition.store.lock();
+        store.bytes() > state.base_bytes + REPLICA_GROWTH_BYTES_MAX
+            && (leads || store.applied_index() > state.base_index)
+    }
+
+    fn send(&mut self, node: NodeId, request: &EvictRequest) {
+        if node == self.core.node {
+            demand::handle_request(self.core, node, request);
+        } else if let Some(target) = target_of(self.core, node)
+            && self.asked.insert(node)
+        {
+            let (kind, body) = (RequestKind::Evict.number(), Bytes::from(encode(request)));
+            let (class, sent_at) = (ConnectionClass::Control, Instant::now());
+            let call = self.core.peers.call(target, class, kind, body, sent_at + SAMPLE_TIMEOUT);
+            self.responses.push(Box::pin(async move {
+                let samples = call.await.ok().and_then(|body| decode(&body).ok());
+                Response { node, sent_at, samples }
+            }));
+        }
+    }
+}

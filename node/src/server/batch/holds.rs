@@ -1,0 +1,70 @@
+//! Commands that must not overtake blocked clients: the batch ends before them, and then waits for these clients.
+
+use std::sync::Arc;
+
+use scatterhoard_command::Command;
+use scatterhoard_resp::Args;
+use tokio::time::Instant;
+
+use super::Batch;
+use crate::partition::Partition;
+use crate::partition::wait_queue::Hold;
+use crate::server::blocking::Order;
+
+/// The state of a batch for partitions with blocked clients.
+#[derive(Default)]
+pub(super) struct BatchHolds {
+    /// True if a write of the batch may wake a client.
+    may_wake: bool,
+    /// The hold of the command after the batch.
+    next: Option<Box<(Arc<Partition>, Hold)>>,
+    /// The start of the first batch, if this one follows a hold. All holds of a pipeline wait for the same clients, and
+    /// share one time limit.
+    began: Option<Instant>,
+    /// The same for the next batch.
+    next_began: Option<Instant>,
+}
+
+impl BatchHolds {
+    pub(super) fn begin_batch(&mut self) {
+        (self.may_wake, self.began) = (false, self.next_began.take());
+    }
+
+    pub(super) fn is_pending(&self) -> bool {
+        self.next.is_some()
+    }
+}
+
+impl Batch {
+    /// Returns true if the batch has to be finished before a command, which is held then.
+    #[inline(never)]
+    pub(super) fn request_hold(
+        &mut self,
+        partition: &Arc<Partition>,
+        args: Args<'_>,
+        command: &Command<'_>,
+    ) -> bool {
+        let Order { hold, may_wake } = Order::of(partition, Some(args), command);
+        let began = self.holds.began.unwrap_or(self.now);
+        let follows_waking_write = self.holds.may_wake
+            && self.writes.iter().any(|writes| writes.partition.id == partition.id);
+        let is_held = match follows_waking_write {
+            _ if hold.is_empty() || self.attempts_count > 1 => false,
+            true => partition.may_be_held(&hold, began),
+            false => partition.is_held(&hold, began),
+        };
+        self.holds.may_wake |= may_wake;
+        if is_held {
+            self.holds.next = Some(Box::new((Arc::clone(partition), hold)));
+        }
+        is_held
+    }
+
+    /// Holds the next command, after the writes of the batch.
+    pub(super) async fn hold_next(&mut self) {
+        let Some((partition, hold)) = self.holds.next.take().map(|next| *next) else { return };
+        let began = self.holds.began.unwrap_or(self.now);
+        partition.hold(&hold, (began, self.now), self.deadline).await;
+        self.holds.next_began = Some(began);
+    }
+}

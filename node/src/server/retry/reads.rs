@@ -1,0 +1,84 @@
+//! Single reads of partitions that this node leads.
+
+use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
+use scatterhoard_resp::Args;
+use scatterhoard_ring::Slot;
+use scatterhoard_store::{DetachedKeys, Read};
+use tokio::time::Instant;
+
+use super::{LEADER_TIMEOUT, OpOutcome, RetryingExecutor};
+use crate::partition::Partition;
+use crate::server::errors::ErrorReply;
+use crate::server::long_reads::LongRead;
+use crate::server::reply_size::long_reply_bytes_max;
+
+/// The state that a read has seen.
+pub(super) enum LocalRead {
+    Served(OpOutcome),
+    /// Its reply is still to be computed from these keys.
+    Long(Box<DetachedKeys>),
+}
+
+impl RetryingExecutor {
+    /// Reads under the lease, or else after a majority has confirmed this leader. `None`: the read may be retried.
+    pub(super) async fn read_locally(
+        &self,
+        partition: &Partition,
+        (slot, read): (Slot, &Read<'_>),
+    ) -> Option<LocalRead> {
+        let (now, incarnation) = (Instant::now(), partition.group.spec().incarnation());
+        if let Some(lease) = partition.lease(now) {
+            let served = self.read_now(partition, slot, read);
+            failpoints::failpoint(Failpoint::AfterRead).await;
+            if partition.group.is_lease_valid(lease, Instant::now()) {
+                failpoints::emit(|| TraceEvent::ServedRead { group: incarnation, by_lease: true });
+                return Some(served);
+            }
+            failpoints::emit(|| TraceEvent::LeaseLost { group: incarnation });
+            self.core.stats.count_lost_lease();
+        }
+        let deadline = (now + LEADER_TIMEOUT).min(self.start_deadline);
+        partition.read_index(deadline).await.ok()?;
+        self.core.stats.count_confirmed_read();
+        failpoints::failpoint(Failpoint::AfterReadIndex).await;
+        failpoints::emit(|| TraceEvent::ServedRead { group: incarnation, by_lease: false });
+        Some(self.read_now(partition, slot, read))
+    }
+
+    fn read_now(&self, partition: &Partition, slot: Slot, read: &Read<'_>) -> LocalRead {
+        let time = partition.time(Instant::now());
+        let store = partition.store.lock();
+        if let Some(reader) = self.requester.reader {
+            let reader_ids = (partition.replica(), reader);
+            self.core.tracking.register(reader_ids, &store, (slot, read), time);
+        }
+        let Some((reply, bytes)) = partition.try_read(&store, (slot, read), time) else {
+            return LocalRead::Long(Box::new(store.detach(read, time)));
+        };
+        if !matches!(read, Read::Pending { .. }) {
+            self.core.stats.count_hits(&reply);
+        }
+        // Measured before the value is copied, so that one request cannot use all memory.
+        LocalRead::Served(match self.has_room(bytes) {
+            true => OpOutcome::Reply(reply.into_owned()),
+            false => OpOutcome::Refused(ErrorReply::ReplyTooBig),
+        })
+    }
+
+    /// Computes the reply to a long read.
+    pub(super) async fn read_long(&self, keys: DetachedKeys, args: Args<'_>) -> OpOutcome {
+        if !self.has_room(0) {
+            return OpOutcome::Refused(ErrorReply::ReplyTooBig);
+        }
+        let bytes_max = long_reply_bytes_max(&self.core, self.origin);
+        let read = LongRead::new(&self.core, (keys, args), self.protocol, bytes_max);
+        match Box::pin(read.run()).await {
+            Ok(reply) if self.share.lock().resize(reply.len()).is_ok() => {
+                self.add_held_bytes(reply.len());
+                OpOutcome::Encoded(reply)
+            }
+            Ok(_) => OpOutcome::Refused(ErrorReply::ReplyTooBig),
+            Err(error) => OpOutcome::Refused(error),
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Eviction chooses among the keys of all partitions of a node, whichever nodes lead them.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use scatterhoard_node::ClusterVersion;
+use scatterhoard_replication::failpoints::Failpoint;
+use scatterhoard_store::Policy;
+use scatterhoard_tests::sim::{Cluster, Connection};
+
+use super::databases::{connect, leader_of, send};
+
+const SECOND: Duration = Duration::from_secs(1);
+const LIMIT_BYTES: u64 = 4 << 20;
+
+/// Writes keys with a TTL and values of this length.
+fn write(cluster: &mut Cluster, connection: &Connection, keys: Range<usize>, value_bytes: usize) {
+    let value = "v".repeat(value_bytes);
+    let set = |key| format!("SET key:{key} {value} EX 1000");
+    let replies = cluster.send_command_per_key(connection, keys, set);
+    assert_eq!(replies.iter().find(|reply| *reply != "OK"), None);
+}
+
+/// Writes keys of about 1 KiB, at 1 MiB per second.
+fn write_slowly(cluster: &mut Cluster, connection: &Connection, keys: Range<usize>) {
+    for first in keys.clone().step_by(50) {
+        write(cluster, connection, first..keys.end.min(first + 50), 950);
+        cluster.wait(SECOND / 20);
+    }
+}
+
+fn keys_count(cluster: &mut Cluster, connection: &Connection) -> usize {
+    cluster.send_command(connection, "DBSIZE").parse().expect("a number")
+}
+
+fn used_bytes(cluster: &mut Cluster, node: usize) -> u64 {
+    cluster.metric(node, "hoard_memory_used_bytes")
+}
+
+fn wait_below_limit(cluster: &mut Cluster) {
+    cluster.wait_until("all nodes are below the limit", |cluster| {
+        (1..=cluster.nodes_count()).all(|node| used_bytes(cluster, node) <= LIMIT_BYTES)
+    });
+}
+
+/// A cluster in which databases 1 and 2 exist, with a connection to each of the databases 0 to 2.
+fn cluster(nodes_count: usize, policy: Policy, seed: u64) -> (Cluster, [Connection; 3]) {
+    let builder = Cluster::builder(nodes_count).partitions(4);
+    let mut cluster = builder.maxmemory(LIMIT_BYTES, policy).build(seed);
+    for database in [1, 2] {
+        assert_eq!(send(&mut cluster, (1, database), "SET k v\nDEL k"), "OK\n1");
+    }
+    cluster.wait_stable();
+    let connections = [0, 1, 2].map(|database| connect(&mut cluster, 1, database));
+    (cluster, connections)
+}
+
+fn check_busy_keys_survive(nodes_count: usize, policy: Policy, seed: u64) {
+    let (mut cluster, [cache, counters, jobs]) = cluster(nodes_count, policy, seed);
+    cluster.send_command_per_key(&counters, 0..20, |key| format!("SET n:{key} 0 EX 9000"));
+    cluster.send_command_per_key(&jobs, 0..200, |job| format!("RPUSH jobs job:{job}"));
+    assert_eq!(cluster.send_command(&jobs, "EXPIRE jobs 9000"), "1");
+    for round in 0..64 {
+        write(&mut cluster, &cache, round * 10..round * 10 + 9, 3000);
+        // The node is usually full after this key, when the other databases are used.
+        write(&mut cluster, &cache, round * 10 + 9..round * 10 + 10, 70_000);
+        let counts = cluster.send_command_per_key(&counters, 0..20, |key| format!("INCR n:{key}"));
+        assert_eq!(counts, vec![(round + 1).to_string(); 20], "{policy}");
+        let replies = cluster.send_command(&jobs, "LMOVE jobs jobs LEFT RIGHT\nLLEN jobs");
+        assert_eq!(replies, format!("job:{round}\n200"), "{policy}");
+        cluster.wait(SECOND / 50);
+    }
+    wait_below_limit(&mut cluster);
+    let used = (1..=nodes_count).map(|node| used_bytes(&mut cluster, node)).max();
+    assert!(used > Some(LIMIT_BYTES / 4 * 3), "{policy}: {used:?}");
+}
+
+#[test]
+fn busy_keys_of_small_databases_survive_a_cache_that_fills_one_node() {
+    use Policy::{AllKeysLfu, AllKeysLru, VolatileLfu, VolatileLru, VolatileTtl};
+    for policy in [AllKeysLru, AllKeysLfu, VolatileLru, VolatileLfu, VolatileTtl] {
+        check_busy_keys_survive(1, policy, 3200);
+    }
+}
+
+#[test]
+fn busy_keys_of_small_databases_survive_a_cache_that_fills_a_cluster() {
+    check_busy_keys_survive(3, Policy::AllKeysLru, 3201);
+}
+
+#[test]
+fn busy_keys_survive_if_the_nodes_have_different_partitions() {
+    check_busy_keys_survive(4, Policy::AllKeysLfu, 3203);
+}
+
+#[test]
+fn an_unused_database_is_evicted_before_one_that_is_only_read() {
+    for nodes_count in [1, 3] {
+        let (mut cluster, [new, read, unused]) = cluster(nodes_count, Policy::AllKeysLru, 3204);
+        // Followers see no reads: for them, this is the older database.
+        write(&mut cluster, &read, 0..1000, 950);
+        cluster.wait(2 * SECOND);
+        write(&mut cluster, &unused, 0..2000, 950);
+        cluster.wait(2 * SECOND);
+        cluster.send_command_per_key(&read, 0..1000, |key| format!("GET key:{key}"));
+        cluster.wait(2 * SECOND);
+        write_slowly(&mut cluster, &new, 0..2000);
+        wait_below_limit(&mut cluster);
+        let counts = [&new, &read, &unused].map(|it| keys_count(&mut cluster, it));
+        assert!(matches!(counts, [2000, 1000, 400..1100]), "{nodes_count} nodes: {counts:?}");
+    }
+}
+
+#[test]
+fn a_lower_limit_evicts_the_oldest_keys_of_the_node() {
+    let (mut cluster, [old, new, _]) = cluster(3, Policy::AllKeysLru, 3205);
+    write(&mut cluster, &old, 0..2800, 950);
+    cluster.wait(2 * SECOND);
+    write(&mut cluster, &new, 0..500, 950);
+    let follower = leader_of(&mut cluster, 1) % 3 + 1;
+    assert_eq!(send(&mut cluster, (follower, 0), "CONFIG SET maxmemory 1mb"), "OK");
+    cluster.wait_until("it is below the limit", |it| used_bytes(it, follower) <= 1 << 20);
+    assert_eq!(keys_count(&mut cluster, &new), 500);
+}
+
+#[test]
+fn random_eviction_takes_a_similar_part_of_small_and_large_databases() {
+    for nodes_count in [1, 3] {
+        let (mut cluster, [cache, small, _]) = cluster(nodes_count, Policy::AllKeysRandom, 3206);
+        write(&mut cluster, &small, 0..100, 950);
+        write_slowly(&mut cluster, &cache, 0..6000);
+        wait_below_limit(&mut cluster);
+        // A key survives the eviction of 0.6 times as many keys as fit with a probability of 55 %.
+        let count = keys_count(&mut cluster, &small);
+        assert!((30..85).contains(&count), "{nodes_count} nodes: {count}");
+    }
+}
+
+#[test]
+fn a_fast_writer_waits_for_the_eviction_of_small_keys_in_another_partition() {
+    let (mut cluster, [_, old, new]) = cluster(3, Policy::AllKeysLru, 3207);
+    write(&mut cluster, &old, 0..40_000, 40);
+    cluster.wait(2 * SECOND);
+    for key in 0..60 {
+        write(&mut cluster, &new, key..key + 1, 50_000);
+        let used = used_bytes(&mut cluster, 1);
+        assert!(used < LIMIT_BYTES + LIMIT_BYTES / 4, "{used} after {key} keys");
+    }
+    wait_below_limit(&mut cluster);
+    assert_eq!(keys_count(&mut cluster, &new), 60);
+}
+
+#[test]
+fn a_partition_that_does_not_evict_its_old_keys_does_not_stop_the_others() {
+    let faults: [fn(&mut Cluster, usize); 2] = [
+        |cluster, node| cluster.hold_tasks_at(node, Failpoint::BeforePropose),
+        |cluster, node| {
+            let settings = "CONFIG SET maxmemory 0 maxmemory-policy noeviction";
+            assert_eq!(send(cluster, (node, 0), settings), "OK");
+        },
+    ];
+    for fault in faults {
+        let (mut cluster, [new, old, _]) = cluster(3, Policy::AllKeysLru, 3208);
+        let stuck = leader_of(&mut cluster, 1);
+        let tag = (0..100).find(|tag| cluster.leader_of(&tag.to_string()) != stuck);
+        let tag = tag.expect("the leaders are balanced").to_string();
+        let working = cluster.leader_of(&tag);
+        write(&mut cluster, &old, 0..2000, 950);
+        cluster.wait(2 * SECOND);
+        fault(&mut cluster, stuck);
+        for key in 0..60 {
+            let set = format!("SET {{{tag}}}{key} {}", "v".repeat(50_000));
+            assert_eq!(cluster.send_command(&new, &set), "OK");
+        }
+        cluster.wait(3 * SECOND);
+        assert!(used_bytes(&mut cluster, working) <= LIMIT_BYTES + (256 << 10));
+        cluster.wait(30 * SECOND);
+        assert!(used_bytes(&mut cluster, working) <= LIMIT_BYTES);
+        assert_eq!(keys_count(&mut cluster, &old), 2000);
+        cluster.resume(stuck);
+    }
+}
+
+#[test]
+fn each_partition_evicts_its_share_in_the_first_cluster_version() {
+    let builder = Cluster::builder(3).partitions(2).version_max(ClusterVersion::FIRST);
+    let mut cluster = builder.maxmemory(LIMIT_BYTES, Policy::AllKeysLru).build(3209);
+    let [old, new] = [0, 1].map(|database| connect(&mut cluster, 1, database));
+    write(&mut cluster, &old, 0..3000, 950);
+    cluster.wait(2 * SECOND);
+    write_slowly(&mut cluster, &new, 0..2000);
+    wait_below_limit(&mut cluster);
+    assert!(keys_count(&mut cluster, &old) < 3000 && keys_count(&mut cluster, &new) < 2000);
+}

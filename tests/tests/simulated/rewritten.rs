@@ -1,0 +1,59 @@
+//! Writes that a leader changes before it logs them, on every path to the log.
+
+use std::time::Duration;
+
+use scatterhoard_node::ClusterVersion;
+use scatterhoard_tests::sim::{Cluster, Port};
+
+/// A sorted set of the RDB type 3, in which `a` has the score 7.
+const OLD_PAYLOAD: &[u8] = b"\x03\x01\x01\x61\x01\x37\x06\x00\xb6\xb3\x96\x82\xf4\x87\x6d\x45";
+
+/// Runs a command at each node: alone, in a transaction, and in a script. Returns the replies to `check` after each.
+fn on_every_path(
+    cluster: &mut Cluster,
+    setup: &str,
+    command: &[&[u8]],
+    check: &str,
+) -> Vec<String> {
+    let script =
+        [&[&b"EVAL"[..], b"return redis.call(unpack(ARGV))", b"1", b"k"], command].concat();
+    let paths: [&[&[&[u8]]]; 3] = [&[command], &[&[b"MULTI"], command, &[b"EXEC"]], &[&script]];
+    let mut replies = Vec::new();
+    for node in 1..=3 {
+        let connection = cluster.open_connection(node, Port::AnyKey);
+        for requests in paths {
+            cluster.send_command(&connection, setup);
+            for request in requests {
+                cluster.send_binary_command(&connection, request).expect("a reply");
+            }
+            replies.push(cluster.send_command(&connection, check));
+        }
+    }
+    replies
+}
+
+#[test]
+fn payloads_are_converted_at_once_and_ranges_of_names_are_checked_from_version_2_on() {
+    let (restore, remove): (&[&[u8]], &[&[u8]]) =
+        (&[b"RESTORE", b"k", b"0", OLD_PAYLOAD], &[b"ZREMRANGEBYLEX", b"k", b"[a", b"[n"]);
+    let fill = "DEL k\nZADD k 3 a 1 z 2 m";
+    let mut cluster = Cluster::builder(3).version_max(ClusterVersion::FIRST).build(1);
+    assert_eq!(on_every_path(&mut cluster, "DEL k", restore, "ZCOUNT k 7 7"), ["1"; 9]);
+    assert_eq!(on_every_path(&mut cluster, fill, remove, "ZCARD k"), ["0"; 9]);
+    let load = |cluster: &mut Cluster| {
+        let code = b"#!lua name=l\nredis.register_function('f', function() return [[a[[b]] end)";
+        let connection = cluster.open_connection(1, Port::AnyKey);
+        format!("{:?}", cluster.send_binary_command(&connection, &[b"FUNCTION", b"LOAD", code]))
+    };
+    assert!(load(&mut cluster).contains("UPGRADE"));
+    for node in 1..=3 {
+        cluster.kill(node);
+        cluster.install(node, ClusterVersion::new(2), Some(Duration::from_secs(1)));
+        cluster.restart(node);
+        cluster.wait_stable();
+    }
+    cluster
+        .wait_until("it is upgraded", |cluster| (1..=3).all(|it| cluster.versions(it) == (2, 2)));
+    assert_eq!(on_every_path(&mut cluster, fill, remove, "ZCARD k"), ["3"; 9]);
+    assert!(load(&mut cluster).starts_with("Some(Bulk"));
+}
