@@ -209,12 +209,12 @@ impl<'c> Evictor<'c> {
     ) -> (Demand, bool) {
         let is_small = excess_bytes <= self.growth_bytes_max();
         let stall_time_max = if is_small { SMALL_EXCESS_STALL_TIME_MAX } else { STALL_TIME_MAX };
-        // A leader ignores the shortage of a replica that is still being added.
+        // A leader ignores the shortage of a replica that is still being added. A small excess can wait for that.
         let works = |(partition, sample): &(&&Arc<Partition>, &Sample)| {
             let replica = partition.replica();
             !sample.scores.is_empty()
                 && self.replicas[&replica].stalled < stall_time_max
-                && partition.group.members().voters.contains(&replica)
+                && (is_small || partition.group.members().voters.contains(&replica))
         };
         let mut working: Vec<_> =
             partitions.iter().zip(samples).filter(works).map(|(_, sample)| sample).collect();

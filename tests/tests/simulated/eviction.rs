@@ -94,6 +94,27 @@ fn busy_keys_survive_if_the_nodes_have_different_partitions() {
 }
 
 #[test]
+fn busy_keys_survive_while_a_new_node_gets_the_snapshot_of_a_full_cache() {
+    let (mut cluster, [_, cache, jobs]) = cluster(3, Policy::AllKeysLru, 3210);
+    write(&mut cluster, &cache, 0..3500, 950);
+    cluster.wait(2 * SECOND);
+    assert_eq!(cluster.send_command(&jobs, "RPUSH jobs a b"), "2");
+    let lower_limit = format!("CONFIG SET maxmemory {}", used_bytes(&mut cluster, 3) - 100_000);
+    cluster.kill(3);
+    cluster.restart(3);
+    cluster.slow_down(3, Duration::from_millis(40));
+    cluster.wait(SECOND / 10);
+    assert_eq!(send(&mut cluster, (3, 0), &lower_limit), "OK");
+    for _ in 0..100 {
+        cluster.wait(SECOND / 10);
+        assert_ne!(cluster.send_command(&jobs, "LINDEX jobs 0"), "nil");
+    }
+    cluster.heal();
+    cluster.wait_stable();
+    assert!(keys_count(&mut cluster, &cache) < 3500);
+}
+
+#[test]
 fn an_unused_database_is_evicted_before_one_that_is_only_read() {
     for nodes_count in [1, 3] {
         let (mut cluster, [new, read, unused]) = cluster(nodes_count, Policy::AllKeysLru, 3204);
