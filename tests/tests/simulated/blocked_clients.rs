@@ -226,3 +226,20 @@ fn nothing_is_popped_for_a_client_that_disconnects_while_its_blocking_command_is
     cluster.wait(SECOND);
     assert_eq!(cluster.send_command(&writer, "LLEN {k}"), "2");
 }
+
+#[test]
+fn nothing_is_delivered_to_a_consumer_that_disconnects_while_its_first_attempt_is_held() {
+    let (mut cluster, leader) = cluster(10, 3, 1);
+    let silent = leader % 3 + 1;
+    let [writer, leaving] = [(); 2].map(|()| connect(&mut cluster, leader, 1));
+    assert_eq!(cluster.send_command(&writer, "XGROUP CREATE s g 0 MKSTREAM"), "OK");
+    let read = "XREADGROUP GROUP g one BLOCK 0 STREAMS s >";
+    let _woken = block(&mut cluster, (silent, 1), read);
+    cluster.pause(silent);
+    assert_eq!(cluster.send_command(&writer, "XADD s 1 f a"), "1-0");
+    cluster.send_without_reply(&leaving, read);
+    cluster.wait(MOMENT);
+    cluster.close_connection(&leaving);
+    cluster.wait(SECOND);
+    assert_eq!(cluster.send_command(&writer, "XPENDING s g - + 1"), "[]");
+}

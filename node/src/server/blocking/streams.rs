@@ -1,10 +1,12 @@
 //! The start of a blocking read of streams.
 
+use std::pin::pin;
+
 use scatterhoard_command::{Command, first_stream_id_index, parse};
 use scatterhoard_resp::{Args, Protocol, Value};
 use scatterhoard_store::{MultiKeyRead, MultiKeyWrite, Read, StreamCursor, Write};
 
-use super::{Blocking, is_null};
+use super::{BLOCKED_AFTER, Blocking, is_null};
 use crate::clock::WallClock as _;
 use crate::peer::forward::decode_reply;
 use crate::server::retry::RetryingExecutor;
@@ -21,13 +23,26 @@ impl Blocking<'_> {
             }
             // The first attempt creates the consumer, and returns its pending entries.
             Command::Write(Write::MultiKey(MultiKeyWrite::ReadGroups { .. })) => {
-                match self.execute(Args::from(&without_timeout(self.args))).await {
+                match self.read_groups_once().await {
                     reply if is_null(&reply) => self.wait_and_attempt().await,
                     reply => reply,
                 }
             }
             _ => self.wait_and_attempt().await,
         }
+    }
+
+    /// Executes `XREADGROUP` without blocking. If it is held for other clients, the session checks its connection.
+    async fn read_groups_once(&self) -> Vec<u8> {
+        let words = without_timeout(self.args);
+        let mut attempt = pin!(self.execute(Args::from(&words)));
+        if let Ok(reply) = tokio::time::timeout(BLOCKED_AFTER, &mut attempt).await {
+            return reply;
+        }
+        self.client.set_blocked(true);
+        let reply = attempt.await;
+        self.client.set_blocked(false);
+        reply
     }
 
     /// Replaces each `$` and `+` by the ID of the last entry, so that all attempts start at the same position.
