@@ -187,6 +187,7 @@ fn retry_after_change(before: &str, commands: &str, change: &str) -> (Cluster, u
 fn a_retry_without_effect_has_an_unknown_outcome_because_a_recovery_applies_the_first_attempt() {
     for (before, commands, value) in [
         ("PING", "SET {k}2 first NX", "first"),
+        ("PING", "SETNX {k}2 first", "first"),
         ("PING", "INCR {k}2", "1"),
         ("PING", "EVAL return(redis.call('INCR',KEYS[1])) 1 {k}2", "1"),
         ("WATCH {k}2\nMULTI\nSET {k}2 first", "EXEC", "first"),

@@ -7,7 +7,7 @@
 //! tell it from a write that a later leader has acknowledged.
 
 use scatterhoard_command::{AtomicCommand, Command};
-use scatterhoard_store::{Reply, SetCondition, SetReply, Write};
+use scatterhoard_store::{CollectionWrite, HashWrite, Reply, SetCondition, SetReply, Write};
 
 use super::{Op, OpOutcome};
 
@@ -21,7 +21,14 @@ pub(super) fn denies_effect(op: &Op<'_>, outcome: &OpOutcome) -> bool {
         OpOutcome::Encoded(reply) => matches!(&reply[..], b"$-1\r\n" | b"*-1\r\n" | b"_\r\n"),
         OpOutcome::Reply(reply) => matches!(reply, Reply::Nil | Reply::NilArray),
     };
+    let is_zero = match outcome {
+        OpOutcome::Encoded(reply) => &reply[..] == b":0\r\n",
+        other => *other == OpOutcome::Reply(Reply::Int(0)),
+    };
     match op {
+        Op::Write(write) | Op::Evaluated(_, Command::Write(write)) if is_zero => {
+            is_conditional(write)
+        }
         // The reply is the previous value.
         Op::Write(
             Write::Set { when, reply: SetReply::OldValue, .. }
@@ -35,4 +42,25 @@ pub(super) fn denies_effect(op: &Op<'_>, outcome: &OpOutcome) -> bool {
         Op::Evaluated(_, Command::Atomic(AtomicCommand::Script(_))) => false,
         _ => is_null,
     }
+}
+
+/// Returns true if the reply 0 means that the condition of a write has failed. Otherwise it is a count or a value.
+fn is_conditional(write: &Write<'_>) -> bool {
+    matches!(
+        write,
+        Write::Set { .. }
+            | Write::SetWithOptions { .. }
+            | Write::SetManyIfAbsent { .. }
+            | Write::SetManyWithExpiry { .. }
+            | Write::DeleteIf { .. }
+            | Write::DeleteIfEqual { .. }
+            | Write::Rename { .. }
+            | Write::Copy { .. }
+            | Write::Collection {
+                op: CollectionWrite::Hash {
+                    op: HashWrite::SetIfAbsent { .. } | HashWrite::SetWithExpiry { .. }
+                },
+                ..
+            }
+    )
 }
