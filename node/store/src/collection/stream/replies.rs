@@ -75,12 +75,20 @@ impl ReadBudget {
 pub(super) struct WriteBudget {
     bytes: usize,
     entries_count: usize,
+    /// The room for the ID and the headers of an entry, and for the header of each name or value.
+    entry_bytes: usize,
+    field_bytes: usize,
 }
 
 impl WriteBudget {
     pub(super) const fn new(value_bytes_max: usize) -> Self {
         let bytes = value_bytes_max + WRITE_REPLY_EXTRA_BYTES - KEYS_BYTES_MAX - ID_BYTES;
-        Self { bytes, entries_count: FIRST_ELEMENTS_MAX }
+        Self {
+            bytes,
+            entries_count: FIRST_ELEMENTS_MAX,
+            entry_bytes: ID_BYTES,
+            field_bytes: ELEMENT_BYTES,
+        }
     }
 
     /// The room for the entries that a group reads.
@@ -91,6 +99,9 @@ impl WriteBudget {
             _ => Self {
                 bytes: first.bytes.max(LONG_REPLY_BYTES_MAX),
                 entries_count: limits.changed_max(),
+                // A long reply is packed, so only its encoding counts.
+                entry_bytes: 56,
+                field_bytes: 7,
             },
         }
     }
@@ -104,7 +115,7 @@ impl WriteBudget {
     /// Takes the room for an entry, or for only an ID. Returns false if it does not fit.
     pub(super) fn take(&mut self, entry: Option<Entry<'_>>) -> bool {
         let fields = entry.map(|entry| entry.fields).unwrap_or_default();
-        let bytes = ID_BYTES + fields.plain_bytes() + fields.len() * ELEMENT_BYTES;
+        let bytes = self.entry_bytes + fields.plain_bytes() + fields.len() * self.field_bytes;
         let fits = bytes <= self.bytes && self.entries_count > 0;
         if fits {
             (self.bytes, self.entries_count) = (self.bytes - bytes, self.entries_count - 1);
