@@ -9,6 +9,7 @@ pub(crate) mod long_work;
 pub(crate) mod memory;
 pub(crate) mod proposer;
 pub(crate) mod queues;
+mod reads;
 mod received_snapshot;
 pub(crate) mod replicas;
 pub(crate) mod routing_table;
@@ -57,6 +58,8 @@ pub(crate) enum Payload {
     /// Encoded steps of an entry.
     Steps(Vec<u8>),
     Job(Box<dyn Job>),
+    /// A job that waits for the end of a snapshot, outside of the queue.
+    DeferredJob(Box<dyn Job>),
 }
 
 /// The content of a queued write batch. It is taken exactly once: by the proposer, which claims it for an entry, or
@@ -203,9 +206,9 @@ impl PendingWrite {
     pub(crate) fn stop_waiting(
         mut self,
     ) -> BoxFuture<'static, Result<Vec<Reply<'static>>, WriteError>> {
-        if self.background.long_writes.delay_others() {
+        if self.gets_more_time() {
             return Box::pin(async move {
-                while self.background.long_writes.delay_others() {
+                while self.gets_more_time() {
                     let outcome = tokio::time::timeout(LONG_WRITE_CHECK_INTERVAL, self.outcome());
                     if let Ok(outcome) = outcome.await {
                         return outcome;
@@ -223,11 +226,19 @@ impl PendingWrite {
                     self.result_receiver.try_recv().unwrap_or(Err(WriteError::InDoubt))
                 }
                 (false, Some(deadline)) => {
-                    let outcome = tokio::time::timeout_at(deadline, self.outcome()).await;
-                    outcome.unwrap_or(Err(WriteError::InDoubt))
+                    match tokio::time::timeout_at(deadline, self.outcome()).await {
+                        Ok(outcome) => outcome,
+                        Err(_) if self.gets_more_time() => self.stop_waiting().await,
+                        Err(_) => Err(WriteError::InDoubt),
+                    }
                 }
             }
         })
+    }
+
+    fn gets_more_time(&self) -> bool {
+        matches!(*self.payload.lock(), Some(Payload::DeferredJob(_)))
+            || self.background.long_writes.delay_others()
     }
 
     /// Returns true if the writes were still queued. Then they have no effect.

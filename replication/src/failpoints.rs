@@ -32,6 +32,8 @@ pub enum Failpoint {
     BeforeLeaseRenewal,
     /// A long command has copied its keys; the next step computes its result on another thread.
     DuringLongWork,
+    /// A slice of a command or an entry with many keys is done; the next step executes another one.
+    BetweenSlices,
 }
 
 /// A Raft group and its generation.

@@ -1,6 +1,7 @@
 //! Raft replication: Raft groups over shared peer connections, with their logs, snapshots and leader leases,
 //! and the controller's state machine. Generic over the state machine. Only this crate uses openraft.
 
+mod apply_lag;
 mod codec;
 mod compaction;
 mod controller_state;

@@ -446,6 +446,12 @@ async fn process_appends(group: Arc<RaftReplica>, mut appends: mpsc::Receiver<Ap
 
 async fn handle_append(group: Arc<RaftReplica>, Append { request, reply, .. }: Append) {
     let (before, last) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
+    let (applied_by_leader, now) = (last.and(before.min(request.leader_commit)), Instant::now());
+    let (term, applied) = (request.vote.leader_id.term, group.applied_index());
+    if last.is_some() && group.apply_lag.lock().is_excessive(term, applied, now) {
+        // The sender gets an error, and may retry at once.
+        return tokio::time::sleep(group.spec().timers.heartbeat()).await;
+    }
     let Ok(response) = group.raft().append_entries(request).await else { return };
     if response.is_conflict() && before.is_none() {
         // An append from the start of the log cannot conflict, so this case has no valid response.
@@ -454,6 +460,9 @@ async fn handle_append(group: Arc<RaftReplica>, Append { request, reply, .. }: A
     let result = response.into_stream_result(before, last.or(before));
     if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
         group.record_leader_contact();
+    }
+    if let Some(entry) = applied_by_leader.filter(|_| result.is_ok()) {
+        group.apply_lag.lock().observe(term, entry.index, applied, now);
     }
     let mut out = BytesMut::with_capacity(32);
     codec::encode_append_result(&mut out, &result);

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use crate::apply_lag::ApplyLag;
 use crate::codec::Header;
 use crate::failpoints::{self, GroupIncarnation, TraceEvent};
 use crate::followers::FollowerStates;
@@ -187,6 +188,7 @@ pub struct RaftReplica {
     impaired: watch::Sender<bool>,
     /// Time when this replica last had a leader, as far as it knows.
     leader_contact: Mutex<Instant>,
+    pub(crate) apply_lag: Mutex<ApplyLag>,
     /// Notified when a candidate was rejected because its log is behind.
     outdated_candidate: Notify,
     /// True while the bootstrap entries are still in the log. No replica may be added that would replay them.
@@ -247,6 +249,7 @@ impl RaftReplica {
             measured_faster_at: Mutex::default(),
             condition,
             impaired: watch::Sender::new(false),
+            apply_lag: Mutex::default(),
             leader_contact: Mutex::new(Instant::now()),
             outdated_candidate: Notify::new(),
             bootstrapping: AtomicBool::new(false),

@@ -10,6 +10,7 @@
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::error::{RPCError, Unreachable};
@@ -33,6 +34,9 @@ const MESSAGE_OVERHEAD_BYTES: usize = 128;
 
 /// Maximum size of a batch of entries, so that one message is one frame.
 const ENTRIES_BYTES_MAX: usize = 192 << 10;
+
+/// Pause between two checks whether the next piece can be made.
+const DELAY_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Sends a snapshot to the follower of this sender. Returns the follower's vote.
 pub(crate) async fn send_snapshot(
@@ -60,6 +64,7 @@ pub(crate) async fn send_snapshot(
     let mut position = if codec::entries_suffice(applied_index, purged) { None } else { Some(0) };
     let mut sent = position.is_none().then_some(applied_index);
     let meta = loop {
+        wait_for_whole_entry(&source).await;
         // Read the index before the piece, so that the piece is not older than the index.
         let meta = source.meta();
         let index = meta.last_log_id.map_or(0, |last| last.index);
@@ -92,6 +97,12 @@ pub(crate) async fn send_snapshot(
     codec::decode_vote(&mut reply).map_err(|error| malformed(&error))
 }
 
+async fn wait_for_whole_entry(source: &Applier) {
+    while source.state_machine().delays_snapshots() {
+        tokio::time::sleep(DELAY_INTERVAL).await;
+    }
+}
+
 /// A snapshot in progress. The receiver rejects a message out of order and all messages after it, so the next
 /// attempt after any failure starts from the beginning.
 struct SnapshotTransfer<'s> {
@@ -109,6 +120,7 @@ impl SnapshotTransfer<'_> {
         position: u64,
         index: u64,
     ) -> Rpc<Option<u64>> {
+        wait_for_whole_entry(source).await;
         let mut piece = Vec::new();
         let next = source.state_machine().snapshot_piece(position, &mut piece);
         self.send_message(RaftMessageKind::SnapshotPiece, piece.len(), |body| {

@@ -60,7 +60,7 @@ pub trait StateMachine: Send + Sync + 'static {
     fn apply(&self, index: u64, payload: &[u8], needs_result: bool)
     -> Result<ApplyResult, Corrupt>;
 
-    /// Work that makes [`Self::apply`] of this entry short, if it needs any. It does not change the state. The caller
+    /// Work that makes [`Self::apply`] of this entry short, if it needs any. Readers see no change. The caller
     /// waits for it, and then asks again.
     fn prepare(
         &self,
@@ -70,6 +70,11 @@ pub trait StateMachine: Send + Sync + 'static {
     ) -> Option<BoxFuture<'static, ()>> {
         let _ = (index, payload, needs_result);
         None
+    }
+
+    /// Returns true if a snapshot piece would take long now, because an entry is applied in part.
+    fn delays_snapshots(&self) -> bool {
+        false
     }
 
     /// This replica is about to become the leader in a term. No read or write of that term has been served

@@ -2,8 +2,6 @@
 //!
 //! A split command is not atomic: its parts are executed at different times, and some may fail.
 
-use std::collections::BTreeMap;
-
 use scatterhoard_ring::Slot;
 use scatterhoard_store::{OpError, Read, Reply, Write};
 
@@ -198,16 +196,19 @@ fn split<'a, Item: Copy, Op>(
     if items.iter().skip(1).all(|item| Slot::for_key(key_of(item)) == slot) {
         return Split::Single { slot, op: op_of(items) };
     }
-    let mut by_slot: BTreeMap<Slot, (Vec<Item>, Vec<usize>)> = BTreeMap::new();
-    for (place, item) in items.into_iter().enumerate() {
-        let (of_slot, places) = by_slot.entry(Slot::for_key(key_of(&item))).or_default();
-        of_slot.push(item);
-        places.push(place);
-    }
-    let (mut parts, mut places) = (Vec::with_capacity(by_slot.len()), Vec::new());
-    for (slot, (items, of_slot)) in by_slot {
-        parts.push((slot, op_of(items)));
-        places.extend(of_slot);
-    }
+    // One number for the slot and the position, because a million of these are sorted much faster than pairs.
+    let slot_of = |item| Slot::for_key(key_of(item));
+    let mut order: Vec<u64> = (0..)
+        .zip(&items)
+        .map(|(place, item)| u64::from(slot_of(item).number()) << 32 | place)
+        .collect();
+    order.sort_unstable();
+    let place_of = |number: &u64| *number as u32 as usize;
+    let part = |of_slot: &[u64]| {
+        let op = op_of(of_slot.iter().map(|it| items[place_of(it)]).collect());
+        (slot_of(&items[place_of(&of_slot[0])]), op)
+    };
+    let parts = order.chunk_by(|one, next| one >> 32 == next >> 32).map(part).collect();
+    let places = order.iter().map(place_of).collect();
     Split::Parts { parts, merge: merge_of(places) }
 }

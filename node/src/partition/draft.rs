@@ -10,12 +10,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
+use scatterhoard_cluster::PREFAULT_BYTES_MIN;
 use scatterhoard_command::{CrossSlot, Split, keys_of_write, slot_of_write, split_write};
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
-    DetachedKeys, EntryVersion, LogEntry, LoggedStep, MultiKeyWrite, OpError, Overlay, Receipt,
-    ReplaceCause, Reply, Sort, SortPhase, Step, Store, UnixMillis, Write, encode_flush,
-    encode_receipt, encode_step, hyperloglog_add_work_bytes,
+    DetachedKeys, EntryVersion, LogEntry, LoggedStep, MANY_KEYS_COUNT, MultiKeyWrite, OpError,
+    Overlay, Read, Receipt, ReplaceCause, Reply, SLICE_KEYS_COUNT, Sort, SortPhase, Step, Store,
+    UnixMillis, Write, encode_flush, encode_receipt, encode_step, hyperloglog_add_work_bytes,
 };
 
 use super::weight;
@@ -69,7 +70,7 @@ pub(crate) struct DraftSize {
     pub(crate) weight: usize,
     /// Memory of the written values, without `long_bytes`.
     pub(crate) copied_bytes: usize,
-    /// Memory that long writes have added. They count towards no limit, because replicas rehearse them.
+    /// Memory that long writes have added. They have a higher limit, because replicas rehearse them.
     pub(crate) long_bytes: usize,
 }
 
@@ -140,6 +141,14 @@ impl Draft {
         read(&self.overlay, &mut self.store.lock())
     }
 
+    /// As [`Self::view`], in a loop on another thread: the event loop gets the lock next.
+    pub(crate) fn view_slice<T>(&self, read: impl FnOnce(&Overlay, &Store) -> T) -> T {
+        let store = self.store.lock();
+        let result = read(&self.overlay, &store);
+        MutexGuard::unlock_fair(store);
+        result
+    }
+
     /// Copies keys, and those that the patterns of a sort need. The store is locked only briefly at a time.
     pub(crate) fn detach<'k>(
         &self,
@@ -152,9 +161,9 @@ impl Draft {
             let keys = detached.pattern_keys(sort, phase)?;
             let mut keys = keys.iter().peekable();
             while keys.peek().is_some() {
-                let store = self.store.lock();
-                self.overlay.detach_more(&store, &mut keys, &mut detached)?;
-                MutexGuard::unlock_fair(store);
+                self.view_slice(|overlay, store| {
+                    overlay.detach_more(store, &mut keys, &mut detached)
+                })?;
             }
         }
         Ok(detached)
@@ -163,6 +172,16 @@ impl Draft {
     /// Returns true if a write must not be added on the event loop.
     pub(crate) fn is_long(&self, write: &Write<'_>) -> bool {
         write.may_be_long() && self.overlay.is_long(&self.store.lock(), write)
+    }
+
+    /// Returns true if a write has sources that take long to copy to the overlay, to their target, and to the entry.
+    pub(crate) fn copies_long_strings(&self, write: &Write<'_>) -> bool {
+        let length = |key| match self.overlay.read(&self.store.lock(), &Read::Length { key }) {
+            Reply::Int(length) => length as usize,
+            _ => 0,
+        };
+        matches!(write, Write::Rename { .. } | Write::Copy { .. } | Write::CombineBits { .. })
+            && keys_of_write(write).map(length).sum::<usize>() >= PREFAULT_BYTES_MIN
     }
 
     /// Adds a write that overlays [support](Overlay::supports) and that has no patterns, and returns its reply.
@@ -176,11 +195,13 @@ impl Draft {
         let index = self.steps_count;
         let reply = self.execute(&write, copied_bytes_max).ok_or(NotLogged::TooLarge)?;
         match split_write(write.clone()) {
-            Ok(Split::Single { slot, op }) => self.log(slot, op),
-            Ok(Split::Parts { parts, .. }) => {
-                parts.into_iter().for_each(|(slot, op)| self.log(slot, op))
+            Ok(Split::Single { slot, op }) if !self.is_too_large_for_a_step(&op) => {
+                self.log_in_slices(slot, op)
             }
-            Err(CrossSlot) => {
+            Ok(Split::Parts { parts, .. }) => {
+                parts.into_iter().for_each(|(slot, op)| self.log_in_slices(slot, op))
+            }
+            Ok(Split::Single { .. }) | Err(CrossSlot) => {
                 // So that the size differs, and a rollback restores the overlay, even if nothing is logged.
                 self.weight += KEY_WEIGHT;
                 self.log_effects(&write, index, &reply)?;
@@ -294,9 +315,37 @@ impl Draft {
         matches!(write, Write::Copy { from, .. } if self.overlay.tree_bytes_of(from) > IMAGE_BYTES_MAX)
     }
 
+    /// Returns true if all replicas apply an entry with many keys in slices.
+    fn has_slices(&self) -> bool {
+        self.overlay.entry_version() == EntryVersion::V2
+    }
+
+    /// Returns true for a write to many keys that cannot be divided, because its condition depends on all of them.
+    fn is_too_large_for_a_step(&self, write: &Write<'_>) -> bool {
+        self.has_slices()
+            && write.has_many_keys()
+            && !matches!(write, Write::Delete { .. } | Write::SetMany { .. })
+    }
+
+    fn log_in_slices(&mut self, slot: Slot, write: Write<'_>) {
+        let is_divided = self.has_slices() && write.has_many_keys();
+        match write {
+            Write::Delete { keys } if is_divided => keys
+                .chunks(SLICE_KEYS_COUNT)
+                .for_each(|keys| self.log(slot, Write::Delete { keys: keys.to_vec() })),
+            Write::SetMany { pairs } if is_divided => pairs
+                .chunks(SLICE_KEYS_COUNT)
+                .for_each(|pairs| self.log(slot, Write::SetMany { pairs: pairs.to_vec() })),
+            write => self.log(slot, write),
+        }
+    }
+
     fn log(&mut self, slot: Slot, write: Write<'_>) {
         self.steps_count += 1;
-        self.weight += KEY_WEIGHT * keys_of_write(&write).count();
+        let unsliced_weight =
+            if self.has_slices() { KEY_WEIGHT * MANY_KEYS_COUNT } else { usize::MAX };
+        self.weight += (KEY_WEIGHT * keys_of_write(&write).count())
+            .min(unsliced_weight.saturating_sub(self.weight));
         // Without the estimate for the worst case: the values are known.
         self.weight += if write.work_bytes() == 0 { weight(&write) } else { 0 };
         encode_step(&mut self.entry, &Step { slot, write });

@@ -53,6 +53,8 @@ pub(crate) enum Progress {
     Done,
     /// The job must continue in the background.
     Interrupted,
+    /// The job has done nothing, and must start again after the snapshots in progress.
+    Deferred,
 }
 
 /// State of a partition's background job, from its start until its entry has an outcome.
@@ -103,19 +105,19 @@ impl BackgroundJob {
         (mut job, mut draft): (Box<dyn Job>, Draft),
         term: u64,
         deadline: Instant,
-    ) -> Option<(Box<dyn Job>, Draft, BackgroundGuard)> {
+    ) -> Option<(Box<dyn Job>, Draft, Progress, BackgroundGuard)> {
         *self.period.lock() = Some((Instant::now(), deadline));
         self.exists.store(true, Ordering::Relaxed);
         self.may_run.store(true, Ordering::Relaxed);
         let guard = BackgroundGuard(Arc::clone(self));
         #[expect(clippy::disallowed_methods, reason = "a long script would block heartbeats")]
         let evaluation = tokio::task::spawn_blocking(move || {
-            job.evaluate(&mut draft, term, Place::Background);
-            (job, draft)
+            let progress = job.evaluate(&mut draft, term, Place::Background);
+            (job, draft, progress)
         });
-        let (job, draft) = evaluation.await.ok()?;
+        let (job, draft, progress) = evaluation.await.ok()?;
         self.may_run.store(false, Ordering::Relaxed);
-        Some((job, draft, guard))
+        Some((job, draft, progress, guard))
     }
 }
 

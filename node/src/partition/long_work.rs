@@ -1,4 +1,4 @@
-//! Commands that take long: they run on other threads, so that the event loop serves heartbeats and other partitions.
+//! Commands that take long: they run on other threads or in slices, so that the event loop serves heartbeats and other partitions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,9 @@ use tokio::time::Instant;
 /// Time after a long command in which the writes that have waited for it are still expected to complete.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
+/// Until the next tick of the timers.
+const SLICE_PAUSE: Duration = Duration::from_micros(1);
+
 /// Runs a computation on another thread. It continues if the future is dropped.
 pub(crate) async fn off_loop<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     failpoints::failpoint(Failpoint::DuringLongWork).await;
@@ -20,6 +23,12 @@ pub(crate) async fn off_loop<T: Send + 'static>(work: impl FnOnce() -> T + Send 
         // The runtime stops.
         Err(_) => std::future::pending().await,
     }
+}
+
+/// Pauses long work on the event loop. A yield would give each other task only one poll, and a write needs many.
+pub(crate) async fn pause_between_slices() {
+    failpoints::failpoint(Failpoint::BetweenSlices).await;
+    tokio::time::sleep(SLICE_PAUSE).await;
 }
 
 /// The long commands that delay the writes to one partition. The timeout of a write does not end while it waits for them.

@@ -141,7 +141,7 @@ pub(crate) async fn serve(
     while pending.next().await.is_some() {}
 }
 
-/// Proposes entries for all write batches with steps, for the first jobs, and for the next evictions. No entry may
+/// Proposes entries for the write batches with steps, for the first jobs, and for the next evictions. No entry may
 /// be in progress. Returns true if something was evicted.
 async fn propose(
     core: &PartitionContext,
@@ -172,6 +172,8 @@ async fn propose(
     loop {
         prefault(remaining.peek().map_or(0, |batch| batch.steps_bytes)).await;
         add_batches(partition, &mut entry, &mut remaining);
+        let has_jobs = entry.waiters.first().is_some_and(|it| it.job.is_some());
+        let may_be_long = entry.weight > ENTRY_BYTES_MAX;
         prefault(entry.bytes.len()).await;
         if pending.is_empty()
             && entry.term.is_none_or(|term| partition.group.leader_term() == Some(term))
@@ -182,6 +184,12 @@ async fn propose(
             pending.extend(submit(partition, entry).await);
         }
         if remaining.peek().is_none() {
+            return has_evicted;
+        }
+        if may_be_long {
+            // The time stands still until it is applied, so the TTLs of the others would start too early.
+            *batches = remaining.collect();
+            jobs.must_yield = has_jobs;
             return has_evicted;
         }
         tokio::task::yield_now().await;

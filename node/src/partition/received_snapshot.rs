@@ -1,6 +1,6 @@
 //! Installs a snapshot in the store of a partition, slot by slot.
 //!
-//! A long entry among its parts is rehearsed on another thread. Later parts wait in a backlog meanwhile. They are few,
+//! A long entry among its parts is rehearsed on another thread, or executed in slices. Later parts wait in a backlog meanwhile. They are few,
 //! because the sender gets no response until the backlog is empty.
 
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use scatterhoard_replication::{Corrupt, SnapshotInstaller};
-use scatterhoard_store::{EventFilter, Rehearsal, SnapshotInstall};
+use scatterhoard_store::{EventFilter, SnapshotInstall};
 
 use super::state_machine::PartitionStateMachine;
 
@@ -57,13 +57,19 @@ impl Installation {
         installed.map_err(|_| Corrupt("piece of a partition's snapshot"))
     }
 
-    /// Installs an entry, or returns the rehearsal that it needs first.
-    fn install_entry(&mut self, index: u64, entry: &[u8]) -> Result<Option<Rehearsal>, Corrupt> {
-        let mut store = self.state_machine.store.lock();
-        let rehearsal =
-            store.plan_rehearsal((index, entry), Some(&self.install), EventFilter::default);
-        if rehearsal.is_some() {
-            return Ok(rehearsal);
+    /// Installs an entry, or returns the work to wait for before the next attempt.
+    fn install_entry(
+        &mut self,
+        index: u64,
+        entry: &Bytes,
+    ) -> Result<Option<BoxFuture<'static, ()>>, Corrupt> {
+        let (mut store, install) = (self.state_machine.store.lock(), Some(&self.install));
+        if let Some(rehearsal) = store.plan_rehearsal((index, entry), install, EventFilter::default)
+        {
+            return Ok(Some(self.state_machine.rehearse(rehearsal, entry.clone())));
+        }
+        if store.execute_slice(index, entry, install) {
+            return Ok(Some(self.state_machine.pause_between_slices()));
         }
         let applied = store.install_entry(&mut self.install, index, entry);
         self.state_machine.memory.update(&store);
@@ -74,27 +80,25 @@ impl Installation {
 /// Installs parts until none is left. Stops if the snapshot is dropped: another one may have begun.
 async fn install_backlog(installation: Weak<Mutex<Installation>>) -> Result<(), Corrupt> {
     loop {
-        let rehearsal = {
+        let work = {
             let installation = installation.upgrade().ok_or(DROPPED)?;
             let mut installation = installation.lock();
-            let rehearsal = match installation.backlog[0].clone() {
+            let work = match installation.backlog[0].clone() {
                 Part::Piece(index, piece) => {
                     installation.install_piece(index, &piece).map(|()| None)?
                 }
-                Part::Entry(index, entry) => installation
-                    .install_entry(index, &entry)?
-                    .map(|rehearsal| installation.state_machine.rehearse(rehearsal, entry)),
+                Part::Entry(index, entry) => installation.install_entry(index, &entry)?,
             };
-            if rehearsal.is_none() {
+            if work.is_none() {
                 installation.backlog.pop_front();
             }
             if installation.backlog.is_empty() {
                 return Ok(());
             }
-            rehearsal
+            work
         };
-        match rehearsal {
-            Some(rehearsal) => rehearsal.await,
+        match work {
+            Some(work) => work.await,
             None => tokio::task::coop::consume_budget().await,
         }
     }
@@ -111,15 +115,16 @@ impl SnapshotInstaller for ReceivedSnapshot {
     }
 
     fn install_entry(&mut self, index: u64, payload: &[u8]) -> Result<(), Corrupt> {
+        let payload = Bytes::copy_from_slice(payload);
         let mut installation = self.installation.lock();
         if installation.backlog.is_empty() {
-            if installation.install_entry(index, payload)?.is_none() {
+            if installation.install_entry(index, &payload)?.is_none() {
                 return Ok(());
             }
             self.worker =
                 Some(install_backlog(Arc::downgrade(&self.installation)).boxed().shared());
         }
-        installation.backlog.push_back(Part::Entry(index, Bytes::copy_from_slice(payload)));
+        installation.backlog.push_back(Part::Entry(index, payload));
         Ok(())
     }
 

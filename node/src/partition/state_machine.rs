@@ -10,12 +10,12 @@ use scatterhoard_replication::{
     ApplyResult, Corrupt, MemoryPressure, MissingPart, SnapshotInstaller, StateMachine,
 };
 use scatterhoard_ring::PartitionId;
-use scatterhoard_store::{self as store, EventFilter, Rehearsal, Reply, Store};
+use scatterhoard_store::{self as store, EventFilter, LogEntry, Rehearsal, Reply, Store};
 use tokio::time::Instant;
 
 use crate::clock::{PartitionClock, WallClock};
 use crate::partition::listener::{AppliedEntry, ReplicaListener};
-use crate::partition::long_work::{LongWrites, off_loop};
+use crate::partition::long_work::{LongWrites, off_loop, pause_between_slices};
 use crate::partition::memory::ReplicaMemory;
 use crate::partition::received_snapshot::ReceivedSnapshot;
 use crate::partition::sweeper::Sweeper;
@@ -57,6 +57,20 @@ impl PartitionStateMachine {
         })
     }
 
+    /// Returns true if an entry is applied in part, and its next slices will follow.
+    pub(super) fn is_applying_slices(&self) -> bool {
+        self.long_writes.delay_others() && self.store.lock().is_between_slices()
+    }
+
+    /// Lets other tasks run before the next slice of an entry.
+    pub(super) fn pause_between_slices(&self) -> BoxFuture<'static, ()> {
+        let guard = self.long_writes.begin();
+        Box::pin(async move {
+            pause_between_slices().await;
+            drop(guard);
+        })
+    }
+
     /// Reports writes to active expiry, memory accounting, keyspace notifications and blocked clients.
     pub(super) fn finish_change(&self, store: &mut Store) {
         if store.may_reclaim() {
@@ -82,7 +96,10 @@ impl StateMachine for PartitionStateMachine {
         let mut store = self.store.lock();
         let has_listener = self.listener.is_active();
         let needs_replies = needs_result || has_listener;
-        let (mut replies, mut steps) = (Vec::new(), Vec::new());
+        let (mut replies, mut steps) = (store.take_sliced_replies(index, payload), Vec::new());
+        if has_listener && let Ok(entry) = LogEntry::parse(payload) {
+            steps.extend(entry.steps().take(replies.len()).flatten());
+        }
         let each = |step, reply: Reply<'static>| {
             if needs_replies {
                 replies.push(reply);
@@ -115,8 +132,21 @@ impl StateMachine for PartitionStateMachine {
     ) -> Option<BoxFuture<'static, ()>> {
         let filter =
             || if needs_result { self.pubsub.event_filter() } else { EventFilter::default() };
-        let rehearsal = self.store.lock().plan_rehearsal((index, payload), None, filter)?;
-        Some(self.rehearse(rehearsal, payload.clone()))
+        let mut store = self.store.lock();
+        if let Some(rehearsal) = store.plan_rehearsal((index, payload), None, filter) {
+            return Some(self.rehearse(rehearsal, payload.clone()));
+        }
+        if !store.is_between_slices() && !LogEntry::parse(payload).ok()?.has_many_keys() {
+            return None;
+        }
+        store.record_events(filter());
+        let has_executed = store.execute_slice(index, payload, None);
+        self.pubsub.notify(self.partition, &store.take_events());
+        has_executed.then(|| self.pause_between_slices())
+    }
+
+    fn delays_snapshots(&self) -> bool {
+        self.is_applying_slices()
     }
 
     fn on_leadership_gained(&self, term: u64) {

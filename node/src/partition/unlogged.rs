@@ -67,7 +67,7 @@ impl Partition {
     }
 
     fn may_skip_log(&self, store: &Store) -> bool {
-        self.is_sole_replica(store) && !self.listener.is_active()
+        self.is_sole_replica(store) && !self.listener.is_active() && !store.is_between_slices()
     }
 
     fn change<T>(&self, store: &mut Store, change: impl FnOnce(&mut Store) -> T) -> T {

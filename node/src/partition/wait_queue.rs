@@ -296,13 +296,13 @@ impl Partition {
         let turn = queue.enter(&mut store, waiter, stage, now);
         self.may_have_waiters.store(!queue.tickets.is_empty(), Ordering::Relaxed);
         drop(queue);
-        let is_sole = self.is_sole_replica(&store);
+        let (is_sole, is_partial) = (self.is_sole_replica(&store), store.is_between_slices());
         drop(store);
         // A timeout reports that there is no element, so it must be a linearizable read. An attempt is one.
         let is_current = || {
             is_sole || lease.is_some_and(|lease| self.group.is_lease_valid(lease, Instant::now()))
         };
-        Some(if stage == Stage::Last && !is_current() { Turn::Ready } else { turn })
+        Some(if stage == Stage::Last && (is_partial || !is_current()) { Turn::Ready } else { turn })
     }
 
     /// See [`WaitQueue::leave`].

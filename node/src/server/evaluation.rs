@@ -150,6 +150,8 @@ enum Abort {
     Redirect(Slot),
     /// The sender can retry it: with a script that is missing here, or at the next leader.
     NotDone,
+    /// Its effects cannot be logged while a snapshot is sent.
+    DuringSnapshot,
 }
 
 impl Job for Evaluation {
@@ -180,7 +182,10 @@ impl Job for Evaluation {
                         (Abort::Timeout | Abort::OutOfMemory, Place::Inline { .. }) => {
                             return Progress::Interrupted;
                         }
-                        (Abort::NotDone, _) => break,
+                        (Abort::DuringSnapshot, _) if self.replies.is_empty() => {
+                            return Progress::Deferred;
+                        }
+                        (Abort::NotDone | Abort::DuringSnapshot, _) => break,
                         _ => reply = abort.reply(),
                     }
                 }
@@ -245,7 +250,9 @@ impl Abort {
             }
             Self::ReplyTooBig => put_error_reply(&mut out, &ErrorReply::ReplyTooBig),
             Self::Redirect(slot) => out.error(REDIRECT_CODE, slot),
-            Self::NotDone => put_error_reply(&mut out, &ErrorReply::ClusterDown),
+            Self::NotDone | Self::DuringSnapshot => {
+                put_error_reply(&mut out, &ErrorReply::ClusterDown)
+            }
         }
         reply
     }

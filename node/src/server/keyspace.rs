@@ -271,7 +271,7 @@ pub(crate) async fn put_slot_count(core: &ServerContext, slot: Slot, reply: &mut
         None => Ok(0),
         Some(partition) => {
             let deadline = Instant::now() + TIMEOUT;
-            partition::read(core, partition, deadline, |store, _| store.count_in_slot(slot)).await
+            partition::read(partition, deadline, |store, _| store.count_in_slot(slot)).await
         }
     };
     match counted {
@@ -292,7 +292,7 @@ pub(crate) async fn put_slot_keys(
         None => Ok(Vec::new()),
         Some(partition) => {
             let deadline = Instant::now() + TIMEOUT;
-            let keys = partition::read(core, partition, deadline, |store, time| {
+            let keys = partition::read(partition, deadline, |store, time| {
                 store.keys_in_slot(slot, count, time).into_iter().map(<[u8]>::to_vec).collect()
             });
             keys.await

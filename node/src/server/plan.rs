@@ -25,7 +25,13 @@ pub(super) fn plan(command: &Command<'_>, database: Database) -> Option<Plan> {
         Command::Read(_) if !is_sharded => Plan::Direct(Slot::FIRST),
         Command::Read(read) => slot_of_read(read).map_or(Plan::CrossSlot, Plan::Direct),
         Command::Write(write) => match slot_of_write(write) {
-            Ok(slot) if write.sort_with_patterns().is_some() => Plan::Evaluated(slot),
+            Ok(slot)
+                if write.sort_with_patterns().is_some()
+                    || write.has_many_keys()
+                    || write.has_long_conversion() =>
+            {
+                Plan::Evaluated(slot)
+            }
             Ok(slot) => Plan::Direct(slot),
             Err(CrossSlot) if is_sharded => Plan::CrossSlot,
             Err(CrossSlot) => Plan::Evaluated(Slot::FIRST),

@@ -58,16 +58,15 @@ pub(crate) struct RetryingExecutor {
     uses_sharded: bool,
     protocol: Protocol,
     requester: Requester,
-    /// End of the wait for leaders.
-    leader_deadline: Instant,
-    /// No command is started after this time: a batch may have thousands of commands that each take long.
-    start_deadline: Instant,
+    deadlines: Mutex<Deadlines>,
     /// The deadline of the node that sent the commands, if it was a node.
     deadline: Option<Instant>,
     /// The fence of its request, and the position of the current command in it.
     forwarded: Option<(Arc<Fence>, u32)>,
     /// Size of the replies so far, which are all kept in memory.
     held_bytes: AtomicUsize,
+    /// The largest of them that exceeds the limit alone, as that of a long command may. Later commands are still served.
+    long_reply_bytes: AtomicUsize,
     /// Their share of the memory budget for all clients.
     share: Mutex<BudgetShare>,
     /// A command of a peer was not executed. Later ones must not be executed either, because they would
@@ -75,6 +74,25 @@ pub(crate) struct RetryingExecutor {
     has_rejected: AtomicBool,
     /// True if the first attempt of the current command was [`Outcome::NotCommitted`].
     pub(super) may_be_logged: bool,
+}
+
+/// The time limits of the next commands.
+#[derive(Clone, Copy)]
+struct Deadlines {
+    /// End of the wait for leaders.
+    leader: Instant,
+    /// No command is started after this time: a batch may have thousands of commands that each take long.
+    start: Instant,
+}
+
+impl Deadlines {
+    fn from_now(core: &ServerContext, leader_timeout: Duration) -> Self {
+        let now = Instant::now();
+        Self {
+            leader: now + leader_timeout,
+            start: now + core.config.write_timeout.max(leader_timeout),
+        }
+    }
 }
 
 /// A decoder for requests that were decoded before.
@@ -111,6 +129,14 @@ impl<'a> Op<'a> {
         }
     }
 
+    fn has_many_keys(&self) -> bool {
+        match self {
+            Self::Read(read) => read.has_many_keys(),
+            Self::Write(write) => write.has_many_keys(),
+            Self::Evaluated(..) => false,
+        }
+    }
+
     /// The outcome after an error. `None`: the operation is retried, because it is a read or had no effect.
     fn failure(&self, error: WriteError) -> Option<OpOutcome> {
         match (error, self.effect()) {
@@ -137,7 +163,6 @@ enum OpOutcome {
 
 impl RetryingExecutor {
     pub(crate) fn new(core: &Arc<ServerContext>, origin: Origin, protocol: Protocol) -> Self {
-        let now = Instant::now();
         // A node that has just started may not have a cluster yet.
         let entering = core.cluster_map.newest().is_none().then_some(core.config.contact_timeout);
         let timeout = LEADER_TIMEOUT + entering.unwrap_or_default();
@@ -148,11 +173,11 @@ impl RetryingExecutor {
             uses_sharded: false,
             protocol,
             requester: Requester::default(),
-            leader_deadline: now + timeout,
-            start_deadline: now + core.config.write_timeout.max(timeout),
+            deadlines: Mutex::new(Deadlines::from_now(core, timeout)),
             deadline: None,
             forwarded: None,
             held_bytes: AtomicUsize::new(0),
+            long_reply_bytes: AtomicUsize::new(0),
             share: Mutex::new(BudgetShare::new(&core.clients.buffers)),
             has_rejected: AtomicBool::new(false),
             may_be_logged: false,
@@ -202,10 +227,12 @@ impl RetryingExecutor {
     }
 
     /// Gives the next commands their full time, after one was served. A pipeline of scripts may take long.
-    pub(crate) fn renew_deadlines(&mut self) {
-        let now = Instant::now();
-        self.leader_deadline = now + LEADER_TIMEOUT;
-        self.start_deadline = now + self.core.config.write_timeout.max(LEADER_TIMEOUT);
+    pub(crate) fn renew_deadlines(&self) {
+        *self.deadlines.lock() = Deadlines::from_now(&self.core, LEADER_TIMEOUT);
+    }
+
+    fn deadlines(&self) -> Deadlines {
+        *self.deadlines.lock()
     }
 
     /// Records that a command of a peer was not executed.
@@ -223,13 +250,18 @@ impl RetryingExecutor {
     /// Adds to the size of the replies in memory.
     pub(crate) fn add_held_bytes(&self, bytes: usize) {
         self.held_bytes.fetch_add(bytes, Ordering::Relaxed);
+        if self.origin != Origin::Peer && bytes > reply_bytes_max(&self.core, self.origin) {
+            self.long_reply_bytes.fetch_max(bytes, Ordering::Relaxed);
+        }
     }
 
     /// Returns true if there is room for more replies of this size, for this client and for all clients
     /// together.
     fn has_room(&self, more: usize) -> bool {
         let held_bytes = self.held_bytes.load(Ordering::Relaxed).saturating_add(more);
-        held_bytes <= reply_bytes_max(&self.core, self.origin)
+        held_bytes
+            <= reply_bytes_max(&self.core, self.origin)
+                + self.long_reply_bytes.load(Ordering::Relaxed)
             && self.share.lock().resize(held_bytes).is_ok()
     }
 
@@ -290,7 +322,7 @@ impl RetryingExecutor {
     async fn wait_for_map(&self) -> bool {
         let mut routes = self.core.routing.subscribe();
         let has_map = routes.wait_for(|_| self.core.routing.load().cluster_map().is_some());
-        tokio::time::timeout_at(self.leader_deadline, has_map).await.is_ok()
+        tokio::time::timeout_at(self.deadlines().leader, has_map).await.is_ok()
     }
 
     /// Serves a peer's command once, if this node leads the slot. There are no retries here, because the
@@ -307,7 +339,7 @@ impl RetryingExecutor {
         {
             return Outcome::Cancelled;
         }
-        let is_late = self.has_rejected.load(Ordering::Relaxed) || now >= self.start_deadline;
+        let is_late = self.has_rejected.load(Ordering::Relaxed) || now >= self.deadlines().start;
         let is_full = self.held_bytes.load(Ordering::Relaxed) >= REPLIES_BYTES_MAX;
         let served = match self.core.route(self.locate(slot)) {
             Route::Local(partition) if !is_late && !is_full => {
@@ -370,9 +402,9 @@ impl RetryingExecutor {
         (slot, op, args): (Slot, &Op<'_>, Option<Args<'_>>),
         may_be_logged: &mut bool,
     ) -> OpOutcome {
-        let (mut routes, mut deadline) = (self.core.routing.subscribe(), self.leader_deadline);
+        let (mut routes, mut deadline) = (self.core.routing.subscribe(), self.deadlines().leader);
         loop {
-            if Instant::now() >= self.start_deadline {
+            if Instant::now() >= self.deadlines().start {
                 return OpOutcome::Refused(ErrorReply::ClusterDown);
             }
             routes.mark_unchanged();
@@ -393,7 +425,7 @@ impl RetryingExecutor {
                     }
                 },
                 Route::Absent => {
-                    deadline = self.start_deadline;
+                    deadline = self.deadlines().start;
                     self.serve_absent(op).await
                 }
                 Route::Electing => None,
@@ -413,11 +445,15 @@ impl RetryingExecutor {
     /// Answers a read of a database that has not been created. Other operations create it, and are retried.
     async fn serve_absent(&self, op: &Op<'_>) -> Option<OpOutcome> {
         let Op::Read(read) = op else {
-            Box::pin(metadata::create_database(&self.core, self.database(), self.start_deadline))
-                .await;
+            Box::pin(metadata::create_database(
+                &self.core,
+                self.database(),
+                self.deadlines().start,
+            ))
+            .await;
             return None;
         };
-        let empty = self.core.confirm_absent(self.database(), self.start_deadline).await?;
+        let empty = self.core.confirm_absent(self.database(), self.deadlines().start).await?;
         let reply = empty.read_across_slots(read, empty.stamp());
         self.core.stats.count_hits(&reply);
         Some(OpOutcome::Reply(reply))
@@ -435,6 +471,10 @@ impl RetryingExecutor {
             Box::pin(partition.hold_if_needed(&hold, self.deadline)).await;
         }
         match op {
+            // Only a job can unlock the store between its keys.
+            _ if op.has_many_keys() => {
+                self.evaluate_locally(partition, op, Args::from(&command_words(op))).await
+            }
             Op::Read(read) => match (self.read_locally(partition, (slot, read)).await?, args) {
                 (LocalRead::Served(served), _) => Some(self.count_held(served)),
                 // Only a job sees the keys of the patterns at one time.

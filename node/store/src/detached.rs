@@ -13,8 +13,8 @@ use crate::limits::Limits;
 use crate::read::{Reader, Tables};
 use crate::slot_table::SlotTable;
 use crate::{
-    LONG_REPLY_BYTES_MAX, OpError, Overlay, Read, Reply, Sort, SortPhase, SortedList, Store,
-    UnixMillis, keys_of_read, reply_bytes,
+    LONG_REPLY_BYTES_MAX, OpError, Overlay, Read, Reply, SLICE_KEYS_COUNT, Sort, SortPhase,
+    SortedList, Store, UnixMillis, keys_of_read, reply_bytes,
 };
 
 /// Elements that a read may process while the store is locked: a few milliseconds if they are combined.
@@ -26,8 +26,7 @@ pub(crate) const BYTES_PER_ELEMENT: usize = 400;
 /// A larger collection is not dumped in an attempt: see [`BYTES_PER_ELEMENT`].
 const DUMPED_BYTES_PER_ELEMENT: usize = 32;
 
-/// Limits of the keys that are copied while the store is locked.
-const SLICE_KEYS_COUNT: usize = 2048;
+/// Maximum size of the keys that are copied while the store is locked.
 const SLICE_BYTES: usize = 2 << 20;
 
 /// A reply, and an upper bound of its encoded size.
@@ -45,8 +44,8 @@ pub struct DetachedKeys {
 }
 
 impl Store {
-    /// As [`Self::read`]; without a slot, as [`Self::read_across_slots`]. `None`: the read is long, and needs
-    /// [`Self::detach`].
+    /// As [`Self::read`]; without a slot, as [`Self::read_across_slots`]. `None`: the read is long, or must wait for
+    /// the slices of an entry.
     #[must_use]
     #[inline]
     pub fn try_read(
@@ -55,6 +54,9 @@ impl Store {
         read: &Read<'_>,
         now: UnixMillis,
     ) -> Option<MeasuredReply<'_>> {
+        if self.is_between_slices() {
+            return None;
+        }
         let tables = slot.map_or(Tables::Store(self), |slot| Tables::Slot(self.slot_table(slot)));
         self.reader(tables, now).attempt(read, SHORT_READ_ELEMENTS_MAX)
     }
@@ -170,6 +172,7 @@ impl<'s> Reader<'s> {
                 let tree_bytes = self.find(key).and_then(Item::tree).map_or(0, |it| it.bytes());
                 (tree_bytes <= elements_max * DUMPED_BYTES_PER_ELEMENT).then_some(usize::MAX)?
             }
+            _ if read.has_many_keys() => return None,
             // A string would be copied for its detachment, too.
             _ => usize::MAX,
         };

@@ -8,6 +8,8 @@
 //! followed by the bytes. A session encodes steps directly from the client's arguments; the proposer puts one
 //! header before the steps of many sessions. An entry without steps only advances the timestamp.
 
+use std::ops::Range;
+
 use scatterhoard_ring::{Slot, SlotRange};
 
 use crate::codec::{FieldReader, put_bytes};
@@ -185,6 +187,15 @@ impl<'a> LogEntry<'a> {
     #[must_use]
     pub fn needs_index(&self) -> bool {
         self.frames().any(|frame| frame.kind() == KIND_INVALIDATE_TAG)
+    }
+
+    pub(crate) fn steps_bytes(&self) -> usize {
+        self.steps.len()
+    }
+
+    /// The entry with only these bytes of its steps.
+    pub(crate) fn part(&self, bytes: Range<usize>) -> Self {
+        Self { steps: &self.steps[bytes], ..*self }
     }
 
     /// The encoded steps in order, up to the first one with an invalid length.

@@ -168,7 +168,10 @@ impl Store {
 
     /// Stops recording, and returns the events in their order.
     pub fn take_events(&mut self) -> Vec<KeyEvent> {
-        std::mem::take(&mut self.removals.events).events
+        let RecordedEvents { events, renamed_key, .. } = std::mem::take(&mut self.removals.events);
+        // The next slice may have the second step of a `RENAME`.
+        self.removals.events.renamed_key = renamed_key.filter(|_| self.is_between_slices());
+        events
     }
 }
 

@@ -51,6 +51,7 @@ mod rehearsal;
 mod removals;
 mod reply;
 mod scan;
+mod slices;
 mod slot_meta;
 mod slot_table;
 mod snapshot;
@@ -59,6 +60,7 @@ mod time;
 mod unlogged;
 mod value_type;
 mod version;
+mod visits;
 mod watch;
 mod work;
 mod write;
@@ -83,7 +85,6 @@ pub use collection::stream::op::{
     Claim, ClaimOptions, Delivery, DeliveryTime, GroupCursor, GroupWrite, NewStreamId,
     PendingRange, StreamCursor, StreamRead, StreamWrite, Trim, TrimThreshold,
 };
-pub use collection::tree::visits::tree_visits_count;
 pub use detached::{DetachedKeys, MeasuredReply, SHORT_READ_ELEMENTS_MAX};
 pub use entry::{
     CorruptEntry, EntryVersion, LogEntry, LoggedStep, SlotPart, Steps, encode_flush, encode_header,
@@ -117,10 +118,12 @@ pub use rehearsal::{Rehearsal, Rehearsed};
 pub use removals::{Removal, RemovalCause};
 pub use reply::{OpError, Reply, reply_bytes};
 pub use scan::{Cursor, Page};
+pub use slices::{MANY_KEYS_COUNT, SLICE_KEYS_COUNT};
 pub use slot_table::Usage;
 pub use snapshot::{CorruptSnapshot, SnapshotInstall};
 pub use store::Store;
 pub use time::UnixMillis;
 pub use value_type::ValueType;
+pub use visits::visits_count;
 pub use watch::Watch;
 pub use work::WriteCost;

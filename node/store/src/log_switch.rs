@@ -45,6 +45,7 @@ impl Store {
         (slot, phase): (&mut usize, &mut SwitchPhase),
         mut budget: usize,
     ) -> bool {
+        self.abandon_slices();
         self.applied_index = 0;
         self.revision += 1;
         self.versions.begin_log();

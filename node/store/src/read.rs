@@ -194,6 +194,7 @@ impl<'s> Reader<'s> {
     }
 
     fn table(&self, key: &[u8]) -> &'s SlotTable {
+        crate::visits::add(1);
         let in_store = |store: &'s Store| store.slot_table(Slot::for_key(key));
         match self.tables {
             Tables::Slot(table) | Tables::Detached(table) => table,

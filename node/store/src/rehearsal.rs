@@ -61,10 +61,9 @@ impl Store {
         filter: impl FnOnce() -> EventFilter,
     ) -> Option<Rehearsal> {
         let entry = LogEntry::parse(entry).ok()?;
-        let scope =
-            install.map_or_else(|| self.scope_of(index, &entry), |it| it.scope_of(index, &entry));
+        let scope = self.next_scope(index, &entry, install);
         let basis = Basis { scope, revision: self.revision };
-        if self.rehearsed.as_ref().is_some_and(|it| it.basis == basis) {
+        if self.is_between_slices() || self.rehearsed.as_ref().is_some_and(|it| it.basis == basis) {
             return None;
         }
         let long_steps = self.long_steps(scope, &entry)?;
@@ -73,11 +72,11 @@ impl Store {
         Some(Rehearsal { basis, scratch, steps })
     }
 
-    /// Returns true if this entry should be rehearsed, and so must not be applied [without the log](Self::apply_unlogged).
+    /// Returns true if this entry should be rehearsed or sliced, and so must not be applied [without the log](Self::apply_unlogged).
     #[must_use]
     pub fn is_long_entry(&self, entry: &LogEntry<'_>) -> bool {
         let scope = EntryScope { is_logged: false, ..self.scope_of(self.applied_index, entry) };
-        self.long_steps(scope, entry).is_some()
+        entry.has_many_keys() || self.long_steps(scope, entry).is_some()
     }
 
     /// Keeps the result of a rehearsal for the application of its entry. Returns the result that it replaces, or this one

@@ -176,6 +176,7 @@ impl Store {
     /// The size of a piece is about 192 KiB, or that of its only value if that is larger. If the slot was
     /// sent in part before, the changes to that part since the last piece are added.
     pub fn snapshot_piece(&mut self, position: u64, out: &mut Vec<u8>) -> Option<u64> {
+        self.finish_slices();
         let start = out.len();
         out.push(VERSION);
         if position == 0 {
@@ -268,6 +269,7 @@ impl Store {
         index: u64,
         piece: &[u8],
     ) -> Result<(), CorruptSnapshot> {
+        self.abandon_slices();
         self.revision += 1;
         let mut fields = FieldReader(piece);
         if fields.byte()? != VERSION {
@@ -321,6 +323,7 @@ impl Store {
 
     /// Completes a snapshot after its last piece and all log entries up to `index` are installed.
     pub fn finish_install(&mut self, install: SnapshotInstall, index: u64) {
+        self.abandon_slices();
         self.revision += 1;
         self.clear_unsent(&install, self.slots.len(), index);
         self.stamp = self.stamp.max(install.stamp);

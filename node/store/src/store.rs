@@ -1,5 +1,6 @@
 //! State of one partition: its slots and its current time.
 
+use std::collections::VecDeque;
 use std::slice;
 use std::sync::atomic::AtomicU64;
 
@@ -15,8 +16,9 @@ use crate::prefetch::PREFETCH_KEYS_MAX;
 use crate::receipts::Receipts;
 use crate::rehearsal::{Effect, Rehearsed, Scratch};
 use crate::removals::{Removal, RemovalCause, Removals};
+use crate::slices::SlicedEntry;
 use crate::slot_table::{SlotTable, Usage};
-use crate::snapshot::SnapshotCursors;
+use crate::snapshot::{SnapshotCursors, SnapshotInstall};
 use crate::version::Versions;
 use crate::watch::Watches;
 use crate::write::Writer;
@@ -55,6 +57,14 @@ pub struct Store {
     /// Increases with every change, except by active expiry. Not part of the replicated state.
     pub(crate) revision: u64,
     pub(crate) rehearsed: Option<Box<Rehearsed>>,
+    pub(crate) sliced: Option<Box<SlicedEntry>>,
+}
+
+/// The steps of an entry that are executed, and the rehearsed effects of the others.
+pub(crate) struct EntryProgress {
+    pub(crate) executed_bytes: usize,
+    steps_count: u64,
+    rehearsed: VecDeque<(u64, Box<Effect>)>,
 }
 
 /// The current log entry and the slots that it may change.
@@ -116,6 +126,7 @@ impl Store {
             draws_count: AtomicU64::new(0),
             revision: 0,
             rehearsed: None,
+            sliced: None,
         }
     }
 
@@ -163,6 +174,16 @@ impl Store {
         self.scope_at(index, entry.timestamp(), entry.version())
     }
 
+    /// The scope of the next entry of the log, or of a snapshot.
+    pub(crate) fn next_scope(
+        &self,
+        index: u64,
+        entry: &LogEntry<'_>,
+        install: Option<&SnapshotInstall>,
+    ) -> EntryScope {
+        install.map_or_else(|| self.scope_of(index, entry), |it| it.scope_of(index, entry))
+    }
+
     pub(crate) fn scope_at(
         &self,
         index: u64,
@@ -187,11 +208,43 @@ impl Store {
         &mut self,
         scope: EntryScope,
         entry: &LogEntry<'a>,
-        mut each: impl FnMut(LoggedStep<'a>, Reply<'static>),
+        each: impl FnMut(LoggedStep<'a>, Reply<'static>),
     ) -> Result<u64, CorruptEntry> {
+        let mut progress = match self.end_slices(scope)? {
+            Some(progress) => progress,
+            None => self.begin_steps(scope, entry)?,
+        };
+        let rest = entry.part(progress.executed_bytes..entry.steps_bytes());
+        self.continue_steps(scope, &rest, &mut progress, each)?;
+        // Only after all steps, so that a second step on the same slot is not skipped as already applied.
+        self.mark_touched(scope);
+        Ok(progress.steps_count)
+    }
+
+    pub(crate) fn begin_steps(
+        &mut self,
+        scope: EntryScope,
+        entry: &LogEntry<'_>,
+    ) -> Result<EntryProgress, CorruptEntry> {
         self.check_derivations(scope, entry)?;
-        let (mut steps, mut steps_count) = (entry.steps(), 0);
-        let mut rehearsed = self.take_rehearsed(scope);
+        Ok(EntryProgress {
+            executed_bytes: 0,
+            steps_count: 0,
+            rehearsed: self.take_rehearsed(scope),
+        })
+    }
+
+    /// Executes the part of an entry that follows its progress.
+    pub(crate) fn continue_steps<'a>(
+        &mut self,
+        scope: EntryScope,
+        part: &LogEntry<'a>,
+        progress: &mut EntryProgress,
+        mut each: impl FnMut(LoggedStep<'a>, Reply<'static>),
+    ) -> Result<(), CorruptEntry> {
+        let EntryProgress { executed_bytes, steps_count, rehearsed } = progress;
+        *executed_bytes += part.steps_bytes();
+        let mut steps = part.steps();
         self.revision += 1;
         let mut next = Vec::with_capacity(PREFETCH_KEYS_MAX);
         while let Some(step) = steps.next() {
@@ -203,9 +256,9 @@ impl Store {
                 self.prefetch(&next);
             }
             for step in next.drain(..) {
-                let scope = scope.of_step(steps_count);
-                let effect = rehearsed.pop_front_if(|it| it.0 == steps_count).map(|it| it.1);
-                steps_count += 1;
+                let scope = scope.of_step(*steps_count);
+                let effect = rehearsed.pop_front_if(|it| it.0 == *steps_count).map(|it| it.1);
+                *steps_count += 1;
                 let reply = match &step {
                     LoggedStep::Write(step) => {
                         let reply = self.apply_step(scope, step.slot, &step.write, effect)?;
@@ -228,9 +281,7 @@ impl Store {
                 each(step, reply);
             }
         }
-        // Only after all steps, so that a second step on the same slot is not skipped as already applied.
-        self.mark_touched(scope);
-        Ok(steps_count)
+        Ok(())
     }
 
     /// Records that the changed slots contain the current entry.
@@ -281,6 +332,7 @@ impl Store {
     /// Removes all items and pending writes. The cost does not depend on the number of items:
     /// [`Store::run_active_expiry`] frees them.
     pub fn clear(&mut self) {
+        self.sliced = None;
         self.revision += 1;
         for at in 0..self.slots.len() {
             if !self.slots[at].is_empty() {
@@ -390,6 +442,9 @@ impl Store {
             return Ok(Reply::Error(OpError::InDoubt));
         }
         self.touched.push(at as u16);
+        if cfg!(debug_assertions) {
+            crate::visits::add(keys_of_write(write).count());
+        }
         let (stamp, settings) = (scope.stamp, (self.seed, self.value_bytes_max));
         let (mut events, mut watches) =
             (std::mem::take(&mut self.removals.events), self.watches.take());

@@ -58,6 +58,12 @@ pub(crate) const fn may_take_long(kind: u8) -> bool {
     may_move_collection(kind) || matches!(kind, 24 | 34 | 41)
 }
 
+/// Returns true if a step of this kind writes a list of keys.
+pub(crate) const fn may_have_many_keys(kind: u8) -> bool {
+    // The forms of `SetMany`, and `Delete`.
+    matches!(kind, 2 | 3 | 29 | 10)
+}
+
 /// Returns true if a short step of this kind may put a large collection under a key.
 pub(crate) const fn may_move_collection(kind: u8) -> bool {
     // `Rename`, `Copy`, `Restore`, `Replace` and `MultiKey`.

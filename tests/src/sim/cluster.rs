@@ -22,7 +22,7 @@ use rand::seq::SliceRandom;
 use scatterhoard_node::Config;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::Slot;
-use scatterhoard_store::tree_visits_count;
+use scatterhoard_store::visits_count;
 use tokio::sync::mpsc;
 use turmoil::Sim;
 
@@ -740,9 +740,9 @@ impl Cluster {
         let mut order: Vec<_> = (0..self.hosts.len()).collect();
         order.shuffle(&mut self.rng);
         for at in order {
-            let before = tree_visits_count();
+            let before = visits_count();
             self.hosts[at].step(TICK, &self.invariants);
-            self.turn_work_max = self.turn_work_max.max(tree_visits_count() - before);
+            self.turn_work_max = self.turn_work_max.max(visits_count() - before);
         }
         self.app_hosts.iter().for_each(|host| host.step(TICK));
         self.step_pauses();

@@ -1,6 +1,7 @@
 //! Commands on large collections, in simulated time: they run beside the event loop, and take as long as they need.
 
 mod catalog;
+mod many_keys;
 
 use std::time::Duration;
 
@@ -76,6 +77,36 @@ fn a_write_that_outlasts_its_timeout_gets_its_reply_and_delays_only_writes_to_it
 }
 
 #[test]
+fn the_ttl_of_a_write_that_waits_for_a_long_one_starts_after_it() {
+    let mut cluster = Cluster::builder(3).build(3214);
+    let (leader, _) = with_sorted_set(&mut cluster);
+    let connections = [(); 3].map(|()| connect(&mut cluster, leader, 1));
+    // The first write holds the proposer, so that it takes the other two at once.
+    cluster.hold_tasks_at(leader, Failpoint::BeforePropose);
+    let commands = ["SET a 1", "ZUNIONSTORE {t}u 4 {t}z {t}z {t}z {t}z", "SET k v EX 2\nGET k"];
+    let tasks = [0, 1, 2].map(|at| {
+        let task = cluster.spawn_command(&connections[at], commands[at]);
+        cluster.wait(SECOND / 20);
+        task
+    });
+    cluster.resume(leader);
+    hold_long_work(&mut cluster);
+    cluster.wait(LONG_TIME);
+    resume_all(&mut cluster);
+    assert_eq!(tasks.map(|task| cluster.wait_task(&task)), ["OK", "20000", "OK\nv"]);
+}
+
+#[test]
+fn the_results_of_the_long_writes_of_one_transaction_have_a_limit() {
+    let mut cluster = Cluster::builder(1).build(3215);
+    let connection = connect(&mut cluster, 1, 1);
+    fill(&mut cluster, &connection, ("SADD s", 2000), |at| format!("{at:04000}"));
+    let stores: String = (0..50).map(|at| format!("SUNIONSTORE copy{at} s\n")).collect();
+    let replies = cluster.send_command(&connection, &format!("MULTI\n{stores}EXEC\nDBSIZE"));
+    assert!(replies.ends_with("for one atomic operation; nothing was changed\n1"), "{replies}");
+}
+
+#[test]
 fn a_forwarded_read_that_outlasts_its_timeout_returns_the_state_at_its_start() {
     let mut cluster = Cluster::builder(3).build(3201);
     let (leader, follower) = with_sorted_set(&mut cluster);
@@ -120,6 +151,25 @@ fn a_follower_that_applies_a_long_entry_keeps_acknowledging_later_ones() {
     assert_eq!(cluster.leaders_in(1, "k"), terms);
     resume_all(&mut cluster);
     cluster.wait_converged();
+}
+
+#[test]
+fn a_follower_that_is_far_behind_in_applying_is_not_elected() {
+    for offset in [0, 1] {
+        let mut cluster = Cluster::builder(3).build(3216);
+        let (leader, _) = with_sorted_set(&mut cluster);
+        let slow = (leader + offset) % 3 + 1;
+        cluster.hold_tasks_at(slow, Failpoint::DuringLongWork);
+        let lines = "ZUNIONSTORE {t}u 2 {t}z {t}z\nGET n\nINCR n";
+        assert_eq!(send(&mut cluster, (leader, 1), lines), "20000\nnil\n1");
+        cluster.wait(65 * SECOND);
+        assert_eq!(send(&mut cluster, (leader, 1), "INCR n"), "2");
+        cluster.wait(SECOND);
+        cluster.kill(leader);
+        cluster.wait_until("a leader serves", |it| send(it, (slow, 1), "GET n") == "2");
+        assert_eq!(send(&mut cluster, (slow, 1), "INCR n"), "3");
+        cluster.resume(slow);
+    }
 }
 
 #[test]
@@ -175,6 +225,32 @@ fn a_large_collection_is_renamed_to_another_slot_without_passing_through_the_log
         assert!(push.as_ref().is_some_and(|it| it.ends_with(event)), "{push:?}");
     }
     assert_eq!(cluster.receive_push(&subscriber, SECOND), None);
+    cluster.wait_converged();
+}
+
+#[test]
+fn a_rename_waits_for_a_snapshot_in_progress_while_other_writes_continue() {
+    let mut cluster = Cluster::builder(3).build(3209);
+    let (leader, follower) = with_sorted_set(&mut cluster);
+    let connection = connect(&mut cluster, follower % 3 + 1, 1);
+    fill(&mut cluster, &connection, ("RPUSH {t}l", 10_000), |at| format!("{at:01000}"));
+    for copy in 0..4 {
+        assert_eq!(cluster.send_command(&connection, &format!("COPY {{t}}l {{t}}{copy}")), "1");
+    }
+    cluster.kill(follower);
+    cluster.restart(follower);
+    cluster.slow_down(follower, Duration::from_millis(120));
+    let mut waits_count = 0;
+    for lines in ["RENAME {t}l live\nLLEN live", "RENAME live {t}l\nLLEN {t}l"].repeat(10) {
+        let rename = cluster.spawn_command(&connection, lines);
+        cluster.wait(SECOND * 3 / 2);
+        assert_eq!(send(&mut cluster, (leader, 1), "SET other 1"), "OK");
+        waits_count += usize::from(!rename.is_done());
+        assert_eq!(cluster.wait_task(&rename), "OK\n10000");
+    }
+    assert!(waits_count > 0);
+    cluster.heal();
+    cluster.wait_stable();
     cluster.wait_converged();
 }
 

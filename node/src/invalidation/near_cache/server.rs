@@ -9,9 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use scatterhoard_cluster::Responder;
 use scatterhoard_near::SubscriberId;
-use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
-use scatterhoard_store::{Read, Reply};
+use scatterhoard_store::{Read, Reply, Store};
 use tokio::time::Instant;
 
 use super::message::{self, LoadRequest, LoadedValue, PollMessage, PollPosition, PollResponse};
@@ -185,32 +184,21 @@ impl ServedLoad<'_> {
         indexes: &[usize],
         deadline: Instant,
     ) -> Option<Vec<LoadedValue>> {
-        let incarnation = partition.group.spec().incarnation();
-        if let Some(lease) = partition.lease(Instant::now()) {
-            let (loaded, bytes) = self.read_now(partition, indexes);
-            failpoints::failpoint(Failpoint::AfterRead).await;
-            if partition.group.is_lease_valid(lease, Instant::now()) {
-                failpoints::emit(|| TraceEvent::ServedRead { group: incarnation, by_lease: true });
-                self.bytes += bytes;
-                return Some(loaded);
-            }
-            failpoints::emit(|| TraceEvent::LeaseLost { group: incarnation });
-            self.core.stats.count_lost_lease();
-        }
-        partition.read_index(deadline).await.ok()?;
-        self.core.stats.count_confirmed_read();
-        failpoints::failpoint(Failpoint::AfterReadIndex).await;
-        failpoints::emit(|| TraceEvent::ServedRead { group: incarnation, by_lease: false });
-        let (loaded, bytes) = self.read_now(partition, indexes);
+        let query = |store: &Store, now| self.read_now(partition, store, indexes, now);
+        let (loaded, bytes) = partition.read(deadline, query).await?;
         self.bytes += bytes;
         Some(loaded)
     }
 
-    fn read_now(&self, partition: &Partition, indexes: &[usize]) -> (Vec<LoadedValue>, usize) {
-        let now = Instant::now();
+    fn read_now(
+        &self,
+        partition: &Partition,
+        store: &Store,
+        indexes: &[usize],
+        now: Instant,
+    ) -> (Vec<LoadedValue>, usize) {
         // The time of reads stops during a long entry, but the subscriber's clock does not.
         let (time, running_time) = (partition.time(now), partition.clock.running_at(now));
-        let store = partition.store.lock();
         let (mut loaded, mut bytes) = (Vec::with_capacity(indexes.len()), 0);
         for &at in indexes {
             if self.bytes + bytes >= REPLIES_BYTES_MAX {

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use scatterhoard_store::Receipt;
 use tokio::time::Instant;
@@ -12,9 +13,18 @@ use tokio::time::Instant;
 use super::{ENTRY_BYTES_MAX, NewEntry, Waiter, reject_all};
 use crate::partition::context::PartitionContext;
 use crate::partition::draft::{Draft, DraftSize};
-use crate::partition::job::{INLINE_TIME, Place, Progress};
+use crate::partition::job::{INLINE_TIME, Job, Place, Progress};
 use crate::partition::long_work::off_loop;
-use crate::partition::{ForwardedWrites, Partition, Payload, WriteBatch};
+use crate::partition::{ForwardedWrites, Partition, Payload, WriteBatch, WriteError};
+
+/// Copies of this size are freed in a few milliseconds.
+const FREED_BYTES_MAX: usize = 4 << 20;
+
+/// A deferred job is cancelled after this time.
+const DEFERRED_TIME_MAX: Duration = Duration::from_mins(5);
+
+/// Pause between two checks whether a deferred job can start.
+const DEFERRED_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The jobs that wait for their evaluation.
 #[derive(Default)]
@@ -53,12 +63,17 @@ pub(super) async fn add_jobs(
         }
         let before = draft.size();
         let place = Place::Inline { until: now + INLINE_TIME };
-        if job.evaluate(&mut draft, term, place) == Progress::Interrupted {
+        let mut progress = job.evaluate(&mut draft, term, place);
+        if progress == Progress::Interrupted {
             let deadline = now + core.config.script_timeout + core.config.write_timeout;
             let guard;
-            (job, draft, guard) =
+            (job, draft, progress, guard) =
                 Box::pin(partition.background.run((job, draft), term, deadline)).await?;
             entry.background = Some(guard);
+        }
+        if progress == Progress::Deferred {
+            core.tasks.spawn(defer(partition, batch, job));
+            break;
         }
         // Requests without effects need no receipt: they can be repeated.
         if let Some(ForwardedWrites { request, positions, .. }) = &batch.source.forwarded
@@ -85,13 +100,51 @@ pub(super) async fn add_jobs(
     }
     let DraftSize { weight, copied_bytes, long_bytes, .. } = draft.size();
     jobs.added_bytes = (copied_bytes + long_bytes).saturating_sub(evicted_keys_bytes) as u64;
-    let bytes = match long_bytes {
-        0 => draft.into_entry(),
-        // This frees large collections.
-        _ => {
-            let _guard = partition.long_writes().begin();
-            Box::pin(off_loop(|| draft.into_entry())).await
-        }
-    };
+    let bytes = into_entry(partition, draft, entry.background.is_some()).await;
     Some(NewEntry { bytes, weight, term: Some(term), ..entry })
+}
+
+/// Drops the copies of a draft: on another thread, if they are large collections or many keys.
+async fn into_entry(partition: &Partition, draft: Draft, has_long_job: bool) -> Vec<u8> {
+    let DraftSize { copied_bytes, long_bytes, .. } = draft.size();
+    if long_bytes == 0 && !(has_long_job && copied_bytes > FREED_BYTES_MAX) {
+        return draft.into_entry();
+    }
+    let _guard = partition.long_writes().begin();
+    Box::pin(off_loop(|| draft.into_entry())).await
+}
+
+/// Queues a job again after the snapshots in progress. Other writes continue, and its session may cancel it.
+fn defer(
+    partition: &Partition,
+    batch: WriteBatch,
+    job: Box<dyn Job>,
+) -> impl Future<Output = ()> + use<> {
+    *batch.payload.lock() = Some(Payload::DeferredJob(job));
+    let (group, queue) = (Arc::clone(&partition.group), partition.queue.clone());
+    let (long_writes, deadline) =
+        (Arc::clone(partition.long_writes()), Instant::now() + DEFERRED_TIME_MAX);
+    async move {
+        loop {
+            tokio::time::sleep(DEFERRED_CHECK_INTERVAL).await;
+            if batch.result_sender.is_closed()
+                || group.has_lost_quorum()
+                || Instant::now() >= deadline
+            {
+                let _ignored = batch.result_sender.send(Err(WriteError::Cancelled));
+                return;
+            }
+            if !group.is_sending_snapshot() || !group.is_leader() {
+                break;
+            }
+        }
+        // The timeout of the session has usually passed.
+        let _guard = long_writes.begin();
+        {
+            let mut payload = batch.payload.lock();
+            let Some(Payload::DeferredJob(job)) = payload.take() else { return };
+            *payload = Some(Payload::Job(job));
+        }
+        reject_all(queue.send(batch).await.err().map(|it| it.0).into_iter());
+    }
 }

@@ -110,8 +110,11 @@ impl Evaluator<'_> {
         if self.admit_patterns(write.sort_with_patterns(), out)
             && self.admit_keys(keys_of_write(write), out)?
         {
-            let mut buffer = Vec::new();
-            let rewritten = rewritten(self.core, write, &mut buffer);
+            let buffer = &mut Vec::new();
+            let rewritten = match write.has_long_conversion() {
+                true => self.run_long(|evaluator| Ok(rewritten(evaluator.core, write, buffer)))?,
+                false => rewritten(self.core, write, buffer),
+            };
             let write = rewritten.as_ref().unwrap_or(write);
             let reply = match self.core.settings.stream_block_entries_count() {
                 // Saves a copy.

@@ -3,7 +3,7 @@
 
 use scatterhoard_command::{encode_reply, keys_of_read, keys_of_write};
 use scatterhoard_resp::Encoder;
-use scatterhoard_store::{Read, Reply, Sort, Write};
+use scatterhoard_store::{Read, Reply, SLICE_KEYS_COUNT, Sort, Write, reply_bytes};
 use tokio::time::Instant;
 
 use super::{Abort, Evaluator};
@@ -17,6 +17,9 @@ impl Evaluator<'_> {
         read: &Read<'_>,
         out: &mut Encoder<'_>,
     ) -> Result<(), Abort> {
+        if read.has_many_keys() {
+            return self.run_long(|evaluator| evaluator.read_in_slices(read, out));
+        }
         let sort = read.sort_with_patterns();
         self.run_long(|evaluator| {
             let keys = evaluator.draft.detach(keys_of_read(read), sort);
@@ -31,6 +34,36 @@ impl Evaluator<'_> {
         })
     }
 
+    /// Executes a read of many keys. No entry is applied during a job, so all slices see the same state.
+    fn read_in_slices(&self, read: &Read<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
+        let keys: Vec<_> = keys_of_read(read).collect();
+        let (mut found_count, mut bytes) = (None, 0);
+        if let Read::GetMany { .. } = read {
+            out.array(keys.len());
+        }
+        for keys in keys.chunks(SLICE_KEYS_COUNT).map(<[_]>::to_vec) {
+            let slice = match read {
+                Read::GetMany { .. } => Read::GetMany { keys },
+                Read::Touch { .. } => Read::Touch { keys },
+                _ => Read::Exists { keys },
+            };
+            self.draft.view_slice(|overlay, store| {
+                let reply = overlay.read(store, &slice);
+                self.core.stats.count_hits(&reply);
+                bytes += reply_bytes(&reply);
+                self.check_size(bytes)?;
+                match reply {
+                    Reply::Array(values) => values.iter().for_each(|it| encode_reply(out, it)),
+                    Reply::Int(count) => *found_count.get_or_insert(0) += count,
+                    _ => unreachable!("these reads cannot fail"),
+                }
+                Ok(())
+            })?;
+        }
+        found_count.into_iter().for_each(|count| out.integer(count));
+        Ok(())
+    }
+
     /// Adds a write of any length to the draft.
     pub(super) fn write_to_draft(&mut self, write: &Write<'_>) -> Result<Reply<'static>, Abort> {
         if let Some((sort, to)) = write.sort_with_patterns().zip(keys_of_write(write).next()) {
@@ -40,10 +73,26 @@ impl Evaluator<'_> {
             let bytes_max = evaluator.copied_bytes_max();
             evaluator.draft.write(write, bytes_max).map_err(|error| match error {
                 NotLogged::TooLarge => Abort::TooManyWrites,
-                NotLogged::DuringSnapshot => Abort::NotDone,
+                NotLogged::DuringSnapshot => Abort::DuringSnapshot,
             })
         };
-        if self.draft.is_long(write) { self.run_long(add) } else { add(self) }
+        if write.has_many_keys()
+            || self.draft.copies_long_strings(write)
+            || self.draft.is_long(write)
+        {
+            self.check_long_bytes()?;
+            self.run_long(add)
+        } else {
+            add(self)
+        }
+    }
+
+    /// Checks that the request may start another long write. Replicas keep the results of all until its entry is applied.
+    fn check_long_bytes(&self) -> Result<(), Abort> {
+        let store_bytes = self.draft.view(|_, store| store.bytes()) as usize;
+        let bytes_max = (2 * store_bytes).max(self.copied_bytes_max());
+        let is_allowed = self.draft.size().long_bytes - self.start.long_bytes <= bytes_max;
+        is_allowed.then_some(()).ok_or(Abort::TooManyWrites)
     }
 
     /// A step sees only its own keys, so the result of a sort with patterns is logged.
@@ -61,7 +110,10 @@ impl Evaluator<'_> {
         }
     }
 
-    fn run_long<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T, Abort>) -> Result<T, Abort> {
+    pub(super) fn run_long<T>(
+        &mut self,
+        run: impl FnOnce(&mut Self) -> Result<T, Abort>,
+    ) -> Result<T, Abort> {
         if self.place != Place::Background {
             return Err(Abort::Timeout);
         }

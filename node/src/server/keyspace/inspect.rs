@@ -125,7 +125,6 @@ pub(super) fn key_fields(store: &Store, key: &[u8], now: UnixMillis) -> Fields {
 
 /// Examines all keys of a partition in slices, or as many as the time allows.
 pub(super) async fn top_keys(
-    core: &ServerContext,
     partition: &Partition,
     deadline: Instant,
     count: u32,
@@ -134,7 +133,7 @@ pub(super) async fn top_keys(
     let stop_at = deadline - deadline.saturating_duration_since(Instant::now()) / 4;
     let (mut top, mut cursor) = (TopKeys::default(), Cursor::START);
     loop {
-        (top, cursor) = read(core, partition, deadline, |store, now| {
+        (top, cursor) = read(partition, deadline, |store, now| {
             let mut top = TopKeys { keys_count: store.keys_count() as u64, ..top.clone() };
             let next = store.visit_keys(cursor, PAGE_KEYS_MAX as usize, now, |key, info| {
                 top.add(key, &info, count as usize);
@@ -161,7 +160,6 @@ pub(crate) async fn count_tagged(
 
 /// Counts the values with a tag in one partition, in slices.
 pub(super) async fn count_tagged_in(
-    core: &ServerContext,
     partition: &Partition,
     deadline: Instant,
     tag: &[u8],
@@ -170,7 +168,7 @@ pub(super) async fn count_tagged_in(
     while Instant::now() < deadline {
         let page =
             |store: &Store, now| store.count_tagged(tag, cursor, PAGE_KEYS_MAX as usize, now);
-        let (count, next) = read(core, partition, deadline, page).await?;
+        let (count, next) = read(partition, deadline, page).await?;
         (total, cursor) = (total + count, next);
         if cursor == Cursor::START {
             return Ok(total);

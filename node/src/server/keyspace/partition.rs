@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use scatterhoard_command::Glob;
-use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
 use scatterhoard_ring::Slot;
 use scatterhoard_store::{
     Cursor, Reply, SlotPart, Store, UnixMillis, encode_flush, encode_invalidate_prefix_in,
@@ -44,18 +43,18 @@ pub(super) async fn execute(
     }
     match request {
         KeyspaceRequest::Count => {
-            let count = read(core, partition, deadline, |store, _| store.keys_count() as u64);
+            let count = read(partition, deadline, |store, _| store.keys_count() as u64);
             count.await.map(KeyspaceReply::Count)
         }
         KeyspaceRequest::CountExpiring => {
-            let count = read(core, partition, deadline, |store, _| store.expires_count() as u64);
+            let count = read(partition, deadline, |store, _| store.expires_count() as u64);
             count.await.map(KeyspaceReply::Count)
         }
         KeyspaceRequest::Page { cursor, count, filter } => {
-            pages(core, partition, deadline, (*cursor, *count), filter).await
+            pages(partition, deadline, (*cursor, *count), filter).await
         }
         KeyspaceRequest::Random { random_number } => {
-            random_key(core, partition, deadline, *random_number).await
+            random_key(partition, deadline, *random_number).await
         }
         KeyspaceRequest::Flush => flush(partition, deadline).await,
         KeyspaceRequest::Invalidate(InvalidateScope::Tags(tags)) => {
@@ -68,48 +67,33 @@ pub(super) async fn execute(
             invalidate_prefix(core, partition, prefix, deadline).await
         }
         KeyspaceRequest::Queues { queue } => {
-            let statistics = read(core, partition, deadline, |store, now| match queue {
+            let statistics = read(partition, deadline, |store, now| match queue {
                 None => queues::queues(store, now),
                 Some(queue) => queues::buckets_of(store, &String::from_utf8_lossy(queue), now),
             });
             statistics.await.map(KeyspaceReply::Queues)
         }
         KeyspaceRequest::Inspect { key } => {
-            let fields = read(core, partition, deadline, |store, now| key_fields(store, key, now));
+            let fields = read(partition, deadline, |store, now| key_fields(store, key, now));
             fields.await.map(KeyspaceReply::Fields)
         }
         KeyspaceRequest::CountTagged { tag } => {
-            count_tagged_in(core, partition, deadline, tag).await.map(KeyspaceReply::Count)
+            count_tagged_in(partition, deadline, tag).await.map(KeyspaceReply::Count)
         }
         KeyspaceRequest::TopKeys { count } => {
-            top_keys(core, partition, deadline, *count).await.map(KeyspaceReply::TopKeys)
+            top_keys(partition, deadline, *count).await.map(KeyspaceReply::TopKeys)
         }
     }
 }
 
 /// Linearizable read of a partition that this node leads: under the lease, or confirmed by a quorum.
 pub(super) async fn read<T>(
-    core: &ServerContext,
     partition: &Partition,
     deadline: Instant,
     query: impl Fn(&Store, UnixMillis) -> T,
 ) -> Result<T, KeyspaceError> {
-    let incarnation = partition.group.spec().incarnation();
-    if let Some(lease) = partition.lease(Instant::now()) {
-        let result = query(&partition.store.lock(), partition.time(Instant::now()));
-        failpoints::failpoint(Failpoint::AfterRead).await;
-        if partition.group.is_lease_valid(lease, Instant::now()) {
-            failpoints::emit(|| TraceEvent::ServedRead { group: incarnation, by_lease: true });
-            return Ok(result);
-        }
-        failpoints::emit(|| TraceEvent::LeaseLost { group: incarnation });
-        core.stats.count_lost_lease();
-    }
-    partition.read_index(deadline).await.map_err(|_| KeyspaceError::NotDone)?;
-    core.stats.count_confirmed_read();
-    failpoints::failpoint(Failpoint::AfterReadIndex).await;
-    failpoints::emit(|| TraceEvent::ServedRead { group: incarnation, by_lease: false });
-    Ok(query(&partition.store.lock(), partition.time(Instant::now())))
+    let read = partition.read(deadline, |store, now| query(store, partition.time(now)));
+    read.await.ok_or(KeyspaceError::NotDone)
 }
 
 /// Keys of one page, copied.
@@ -148,7 +132,6 @@ fn page(
 /// Returns one page. If nearly all of its keys have expired, continues with the next pages, because a client
 /// would otherwise have to request each of them.
 async fn pages(
-    core: &ServerContext,
     partition: &Partition,
     deadline: Instant,
     (mut cursor, count): (Cursor, u32),
@@ -157,7 +140,7 @@ async fn pages(
     let (mut keys, mut bytes, mut left) = (Vec::new(), 0, count.clamp(1, PAGE_KEYS_MAX));
     for _ in 0..PAGES_COUNT_MAX {
         let query = |store: &Store, time| page(store, cursor, left, filter, time);
-        let page_keys = read(core, partition, deadline, query).await?;
+        let page_keys = read(partition, deadline, query).await?;
         bytes += page_keys.keys.iter().map(Vec::len).sum::<usize>();
         keys.extend(page_keys.keys);
         cursor = page_keys.next;
@@ -173,7 +156,6 @@ async fn pages(
 /// A random key that has not expired. If random draws find only expired keys, returns the first valid key
 /// after a random position.
 async fn random_key(
-    core: &ServerContext,
     partition: &Partition,
     deadline: Instant,
     random_number: u64,
@@ -181,7 +163,7 @@ async fn random_key(
     let draw = |store: &Store, time| {
         (store.random_key(random_number, time).map(<[u8]>::to_vec), store.keys_count() == 0)
     };
-    let (key, is_empty) = read(core, partition, deadline, draw).await?;
+    let (key, is_empty) = read(partition, deadline, draw).await?;
     if key.is_some() || is_empty {
         return Ok(KeyspaceReply::Random(key));
     }
@@ -191,7 +173,7 @@ async fn random_key(
     let (mut cursor, mut is_second_part) = (first, false);
     while !(is_second_part && cursor >= first) {
         let query = |store: &Store, time| page(store, cursor, 1, &any_key, time);
-        let mut page_keys = read(core, partition, deadline, query).await?;
+        let mut page_keys = read(partition, deadline, query).await?;
         if let Some(key) = page_keys.keys.pop() {
             return Ok(KeyspaceReply::Random(Some(key)));
         }

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use scatterhoard_command::{Split, split_read};
 use scatterhoard_ring::Slot;
 use scatterhoard_store::{Read, Reply};
 use tokio::time::Instant;
 
-use super::{Op, OpOutcome, RetryingExecutor, split::merge_outcomes};
+use super::{Op, OpOutcome, RetryingExecutor};
 use crate::invalidation::near_cache::{self, CachedValue, KeyToLoad};
 use crate::peer::forward;
 use crate::server::batch::{Effect, value_of};
@@ -76,8 +75,7 @@ impl RetryingExecutor {
             Split::Parts { parts, merge } => {
                 let parts: Vec<_> =
                     parts.into_iter().map(|(slot, read)| (slot, Op::Read(read))).collect();
-                let served = parts.iter().map(|(slot, op)| self.serve_one(*slot, op, None));
-                merge_outcomes(join_all(served).await, Effect::Reads, merge)
+                self.serve_parts(parts, Effect::Reads, merge).await
             }
         };
         match served {

@@ -1,9 +1,8 @@
 //! Single reads of partitions that this node leads.
 
-use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
 use scatterhoard_resp::Args;
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{DetachedKeys, Read};
+use scatterhoard_store::{DetachedKeys, Read, Store};
 use tokio::time::Instant;
 
 use super::{LEADER_TIMEOUT, OpOutcome, RetryingExecutor};
@@ -26,33 +25,25 @@ impl RetryingExecutor {
         partition: &Partition,
         (slot, read): (Slot, &Read<'_>),
     ) -> Option<LocalRead> {
-        let (now, incarnation) = (Instant::now(), partition.group.spec().incarnation());
-        if let Some(lease) = partition.lease(now) {
-            let served = self.read_now(partition, slot, read);
-            failpoints::failpoint(Failpoint::AfterRead).await;
-            if partition.group.is_lease_valid(lease, Instant::now()) {
-                failpoints::emit(|| TraceEvent::ServedRead { group: incarnation, by_lease: true });
-                return Some(served);
-            }
-            failpoints::emit(|| TraceEvent::LeaseLost { group: incarnation });
-            self.core.stats.count_lost_lease();
-        }
-        let deadline = (now + LEADER_TIMEOUT).min(self.start_deadline);
-        partition.read_index(deadline).await.ok()?;
-        self.core.stats.count_confirmed_read();
-        failpoints::failpoint(Failpoint::AfterReadIndex).await;
-        failpoints::emit(|| TraceEvent::ServedRead { group: incarnation, by_lease: false });
-        Some(self.read_now(partition, slot, read))
+        let deadline = (Instant::now() + LEADER_TIMEOUT).min(self.deadlines().start);
+        partition
+            .read(deadline, |store, now| self.read_now(partition, store, (slot, read), now))
+            .await
     }
 
-    fn read_now(&self, partition: &Partition, slot: Slot, read: &Read<'_>) -> LocalRead {
-        let time = partition.time(Instant::now());
-        let store = partition.store.lock();
+    fn read_now(
+        &self,
+        partition: &Partition,
+        store: &Store,
+        (slot, read): (Slot, &Read<'_>),
+        now: Instant,
+    ) -> LocalRead {
+        let time = partition.time(now);
         if let Some(reader) = self.requester.reader {
             let reader_ids = (partition.replica(), reader);
-            self.core.tracking.register(reader_ids, &store, (slot, read), time);
+            self.core.tracking.register(reader_ids, store, (slot, read), time);
         }
-        let Some((reply, bytes)) = partition.try_read(&store, (slot, read), time) else {
+        let Some((reply, bytes)) = partition.try_read(store, (slot, read), time) else {
             return LocalRead::Long(Box::new(store.detach(read, time)));
         };
         if !matches!(read, Read::Pending { .. }) {

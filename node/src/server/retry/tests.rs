@@ -66,7 +66,7 @@ async fn no_command_starts_after_the_deadline() {
     let node = node().await;
     let mut executor = RetryingExecutor::new(&node.core, Origin::AnyKey, Protocol::Resp2);
     assert_eq!(serve(&executor, &[b"SET", b"k", b"1"]).await, ("done", b"+OK\r\n".to_vec()));
-    executor.start_deadline = Instant::now();
+    executor.deadlines.get_mut().start = Instant::now();
     let down = b"-CLUSTERDOWN Hash slot not served\r\n";
     assert_eq!(serve(&executor, &[b"SET", b"k", b"2"]).await, ("done", down.to_vec()));
     assert_eq!(serve(&executor, &[b"MGET", b"k", b"j"]).await, ("done", down.to_vec()));
@@ -86,6 +86,15 @@ async fn no_forwarded_command_is_executed_after_a_rejected_one() {
     let executor = RetryingExecutor::new(&node.core, Origin::Peer, Protocol::Resp2);
     executor.add_held_bytes(REPLIES_BYTES_MAX);
     assert_eq!(serve(&executor, &[b"GET", b"k"]).await, ("not done", Vec::new()));
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn commands_are_served_after_the_reply_to_a_long_one() {
+    let node = node().await;
+    let executor = RetryingExecutor::new(&node.core, Origin::AnyKey, Protocol::Resp2);
+    executor.add_held_bytes(reply_bytes_max(&node.core, Origin::AnyKey) + 1);
+    assert_eq!(serve(&executor, &[b"SET", b"k", b"1"]).await, ("done", b"+OK\r\n".to_vec()));
     node.shutdown().await;
 }
 

@@ -9,7 +9,6 @@
 mod insert;
 mod prefetch;
 mod shared;
-pub(crate) mod visits;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -159,7 +158,7 @@ impl Tree {
         removed: &mut Vec<Subtree>,
     ) {
         assert!(cursor.position + count <= self.count(), "the range is in the tree");
-        visits::add(1 + new.len());
+        crate::visits::add(1 + new.len());
         self.count_sizes(new);
         if self.root.is_large_leaf() {
             self.root = Subtree::branch(vec![self.root.clone()]);
@@ -188,7 +187,7 @@ impl Tree {
     /// In sorted records: the last leaf that starts below this [prefix](prefix_of), or the first leaf. Faster than
     /// [`Self::seek`], because it counts no records. Returns `None` if the tree is too high for a path.
     pub(super) fn leaf_below(&self, prefix: u64) -> Option<(Path, Records<'_>)> {
-        visits::add(1);
+        crate::visits::add(1);
         let (mut subtree, mut path) = (&self.root, Path::ROOT);
         loop {
             match &*subtree.node {
@@ -210,7 +209,7 @@ impl Tree {
         loop {
             match &*subtree.node {
                 Node::Leaf(bytes) => {
-                    visits::add(subtree.count);
+                    crate::visits::add(subtree.count);
                     return (start, Records::new(bytes, subtree.count));
                 }
                 Node::Branch(children) => {
@@ -223,7 +222,7 @@ impl Tree {
 
     /// In sorted records: the number of those below the target, and the following ones in the same leaf.
     pub(super) fn seek(&self, target: &[u8]) -> (usize, Records<'_>) {
-        visits::add(1);
+        crate::visits::add(1);
         let target_prefix = prefix_of(target);
         let (mut subtree, mut position) = (&self.root, 0);
         let mut rest = loop {

@@ -50,18 +50,35 @@ pub fn unknown_type(payload: &[u8]) -> Option<(u8, u16)> {
     }
 }
 
-/// The payload to log instead of this one. Returns `None` if it needs no conversion, or has a wrong checksum.
-#[must_use]
-pub fn convert(payload: &[u8]) -> Option<Vec<u8>> {
-    let kind = *payload.first()?;
-    let run = match kind {
+/// A payload of this size is converted in a few milliseconds.
+const SHORT_BYTES_MAX: usize = 1 << 20;
+
+fn conversion_of<'a>(kind: u8) -> Option<fn(&mut Converter<'a>) -> Option<()>> {
+    Some(match kind {
         TYPE_TEXT_SCORES => Converter::text_scores,
         TYPE_ZIPMAP => Converter::zipmap,
         TYPE_ABSOLUTE_DEADLINES => Converter::absolute_deadlines,
         TYPE_EARLY_EXPIRING_LISTPACK => Converter::expiring_listpack,
         TYPE_STREAM_8_6 | TYPE_STREAM_8_8 => Converter::stream,
         _ => return None,
-    };
+    })
+}
+
+impl crate::Write<'_> {
+    /// Returns true for a `RESTORE` whose payload must not be converted on the event loop.
+    #[must_use]
+    #[inline]
+    pub fn has_long_conversion(&self) -> bool {
+        matches!(self, Self::Restore { payload, .. }
+            if payload.len() > SHORT_BYTES_MAX && conversion_of(payload[0]).is_some())
+    }
+}
+
+/// The payload to log instead of this one. Returns `None` if it needs no conversion, or has a wrong checksum.
+#[must_use]
+pub fn convert(payload: &[u8]) -> Option<Vec<u8>> {
+    let kind = *payload.first()?;
+    let run = conversion_of(kind)?;
     let (mut fields, version) = verify(payload)?;
     if kind >= TYPE_ABSOLUTE_DEADLINES && version >= VALKEY_VERSION_MIN {
         return None;

@@ -239,7 +239,7 @@ async fn a_script_beyond_its_memory_or_its_writes_has_no_effect() {
             "-ERR too many or too large writes for one atomic operation; nothing was changed",
         ),
         (
-            "EVAL \"local t = {} for i = 1, 7000 do t[i] = 'n' end for i = 1, 50 do redis.call('del', unpack(t)) end\" 1 n",
+            "EVAL \"local t = {} for i = 1, 7000 do t[i] = 'n' end for i = 1, 1000 do redis.call('del', unpack(t)) end\" 1 n",
             "-ERR too many or too large writes for one atomic operation; nothing was changed",
         ),
         ("GET n", "$-1"),

@@ -53,7 +53,7 @@ impl Tree {
         if new.len() == 0 {
             return;
         }
-        super::visits::add(1 + new.len());
+        crate::visits::add(1 + new.len());
         self.count_sizes(new);
         // Between two leaves, the first one is continued until it is full.
         let is_in_previous = position > 0
