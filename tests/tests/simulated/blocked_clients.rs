@@ -243,3 +243,15 @@ fn nothing_is_delivered_to_a_consumer_that_disconnects_while_its_first_attempt_i
     cluster.wait(SECOND);
     assert_eq!(cluster.send_command(&writer, "XPENDING s g - + 1"), "[]");
 }
+
+#[test]
+fn no_script_overtakes_a_blocked_client_in_a_busy_queue() {
+    let (mut cluster, leader) = cluster(11, 3, 1);
+    let writer = connect(&mut cluster, leader, 1);
+    for round in 0..20 {
+        let worker = block(&mut cluster, (leader % 3 + 1, 1), "BLPOP {k} 0");
+        let lines = "RPUSH {k} a\nEVAL return(redis.call('DEL',KEYS[1])) 1 {k}";
+        assert_eq!(cluster.send_command(&writer, lines), "1\n0", "round {round}");
+        assert_eq!(cluster.wait_task(&worker), "[{k} a]");
+    }
+}

@@ -56,8 +56,7 @@ impl Order {
                 if call.keys().is_empty() {
                     self.hold.add_all_keys();
                 }
-                // Not required: many job queues push with a script.
-                partition.add_to_hold(&mut self.hold, call.keys().iter().copied());
+                self.add_keys(partition, call.keys().iter().copied());
                 self.may_wake |= !call.is_read_only;
             }
             Command::Atomic(AtomicCommand::Watch { keys }) => {
