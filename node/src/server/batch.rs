@@ -181,6 +181,8 @@ pub(crate) struct Batch {
     write_barriers: Vec<WriteBarrier>,
     writes_bytes: usize,
     read_work_bytes: usize,
+    /// True if the last command alone fills the batch with its work.
+    pub(super) ends_with_long_command: bool,
     /// Memory to prepare for the next command, when the batch is finished.
     prefault_bytes: usize,
     holds: BatchHolds,
@@ -224,6 +226,7 @@ impl Batch {
             write_barriers: Vec::new(),
             writes_bytes: 0,
             read_work_bytes: 0,
+            ends_with_long_command: false,
             prefault_bytes: 0,
             holds: BatchHolds::default(),
             attempts_count: 0,
@@ -485,6 +488,7 @@ impl Batch {
         let Some((reply, bytes)) = partition.try_read(&store, (slot, read), time) else {
             // It is served alone, and ends the batch.
             self.read_work_bytes = READ_WORK_BYTES_MAX;
+            self.ends_with_long_command = true;
             self.postpone(partition.id, request);
             return Queued::Added;
         };

@@ -391,7 +391,7 @@ impl ConnectionState {
     }
 
     /// Records the time of the current command, which was served alone since `began`.
-    fn record_single(&mut self, began: Instant) {
+    pub(super) fn record_single(&mut self, began: Instant) {
         let now = Instant::now();
         let duration = now.saturating_duration_since(began);
         let before = began.saturating_duration_since(self.began);

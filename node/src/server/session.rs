@@ -17,6 +17,7 @@ use scatterhoard_command::{
 };
 use scatterhoard_resp::{Args, AuthState, Decoded, Decoder, Encoder, Limits};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::batch::{Batch, Queued};
@@ -205,7 +206,11 @@ impl Session {
                 return (at, READ_BYTES, NextAction::Close);
             }
             if self.batch.is_full() || self.out.len() >= OUT_BYTES_MAX {
+                let long_since = self.batch.ends_with_long_command.then(Instant::now);
                 self.finish_batch(buffer).await;
+                if let Some(began) = long_since {
+                    self.control.record_single(began);
+                }
                 if self.flush().await.is_err() {
                     return (at, READ_BYTES, NextAction::Close);
                 }

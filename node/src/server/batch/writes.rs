@@ -90,6 +90,7 @@ impl Batch {
         // The estimate does not know the elements that earlier steps add.
         let weight = weight + if write.depends_on_size() { before / 8 } else { 0 };
         writes.weight += weight;
+        self.ends_with_long_command = weight >= super::WRITES_BYTES_MAX;
         writes.creates_collection |= matches!(
             write,
             Write::Copy { .. }
