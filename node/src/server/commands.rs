@@ -30,7 +30,8 @@ use scatterhoard_resp::{Args, AuthState, Encoder, Limits, Protocol};
 use scatterhoard_ring::Database;
 use tokio::time::Instant;
 
-pub(super) use self::server::{put_file_counts, put_time};
+pub(super) use self::server::{put_file_counts, put_time, serve_memory};
+pub(super) use self::slowlog::serve_slow_log;
 use super::retry;
 use super::session::NextAction;
 use super::transaction::Transaction;

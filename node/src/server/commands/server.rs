@@ -6,10 +6,11 @@ use scatterhoard_command::{MemoryCommand, ServerCommand, write_help, write_query
 use scatterhoard_resp::Encoder;
 use scatterhoard_store::UnixMillis;
 
-use super::ConnectionState;
+use super::{ConnectionState, serve_slow_log};
 use crate::admin::info;
 use crate::clock::WallClock as _;
 use crate::control::memory_usage::MemoryUsage;
+use crate::server::context::ServerContext;
 use crate::server::session::NextAction;
 use crate::server::{functions, keyspace, scripts};
 
@@ -50,8 +51,8 @@ impl ConnectionState {
                 reply.ok();
             }
             ServerCommand::Latency(command) => self.serve_latency(command, &mut reply),
-            ServerCommand::SlowLog(command) => self.serve_slow_log(command, &mut reply),
-            ServerCommand::Memory(command) => self.serve_memory(command, &mut reply),
+            ServerCommand::SlowLog(command) => serve_slow_log(&self.core, command, &mut reply),
+            ServerCommand::Memory(command) => serve_memory(&self.core, command, &mut reply),
             ServerCommand::Time => put_time(&mut reply, self.core.wall.now()),
             ServerCommand::Role => {
                 reply.array(3);
@@ -66,38 +67,43 @@ impl ConnectionState {
         }
         NextAction::Continue
     }
+}
 
-    fn serve_memory(&self, command: MemoryCommand, reply: &mut Encoder<'_>) {
-        match command {
-            MemoryCommand::Doctor => reply.verbatim(&info::memory_advice(&self.core)),
-            MemoryCommand::Stats => {
-                let memory = MemoryUsage::measure(&self.core);
-                let numbers = [
-                    ("peak.allocated", self.core.stats.memory_peak_bytes()),
-                    ("total.allocated", memory.used_bytes()),
-                    ("dataset.bytes", memory.data_bytes),
-                    ("pending.writes.bytes", memory.pending_bytes),
-                    ("replication.log.bytes", memory.log_bytes),
-                    ("resident", memory.resident_bytes),
-                    ("keys.count", memory.keys_count),
-                    (
-                        "keys.bytes-per-key",
-                        memory.data_bytes.checked_div(memory.keys_count).unwrap_or(0),
-                    ),
-                ];
-                reply.map(numbers.len() + 1);
-                for (name, number) in numbers {
-                    reply.bulk(name.as_bytes());
-                    reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
-                }
-                reply.bulk(b"fragmentation");
-                reply.double(memory.fragmentation());
+/// Serves `MEMORY` without a key.
+pub(in crate::server) fn serve_memory(
+    core: &ServerContext,
+    command: MemoryCommand,
+    reply: &mut Encoder<'_>,
+) {
+    match command {
+        MemoryCommand::Doctor => reply.verbatim(&info::memory_advice(core)),
+        MemoryCommand::Stats => {
+            let memory = MemoryUsage::measure(core);
+            let numbers = [
+                ("peak.allocated", core.stats.memory_peak_bytes()),
+                ("total.allocated", memory.used_bytes()),
+                ("dataset.bytes", memory.data_bytes),
+                ("pending.writes.bytes", memory.pending_bytes),
+                ("replication.log.bytes", memory.log_bytes),
+                ("resident", memory.resident_bytes),
+                ("keys.count", memory.keys_count),
+                (
+                    "keys.bytes-per-key",
+                    memory.data_bytes.checked_div(memory.keys_count).unwrap_or(0),
+                ),
+            ];
+            reply.map(numbers.len() + 1);
+            for (name, number) in numbers {
+                reply.bulk(name.as_bytes());
+                reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
             }
-            // The allocator returns unused memory by itself.
-            MemoryCommand::Purge => reply.ok(),
-            MemoryCommand::MallocStats => {
-                reply.bulk(b"Stats not supported for the current allocator");
-            }
+            reply.bulk(b"fragmentation");
+            reply.double(memory.fragmentation());
+        }
+        // The allocator returns unused memory by itself.
+        MemoryCommand::Purge => reply.ok(),
+        MemoryCommand::MallocStats => {
+            reply.bulk(b"Stats not supported for the current allocator");
         }
     }
 }

@@ -8,6 +8,7 @@ use scatterhoard_resp::{Decoded, Decoder, Encoder};
 
 use super::ConnectionState;
 use crate::clock::WallClock as _;
+use crate::server::context::ServerContext;
 use crate::stats::{CommandCount, LatencyEvents, SlowCommand, bucket_usec_max};
 
 /// Commands in the request buffer that were slow, and are not in the log yet.
@@ -42,26 +43,6 @@ impl ConnectionState {
                     self.core.stats.slow_log.add(entry, count_max);
                 }
                 rest = &rest[request.bytes_consumed()..];
-            }
-        }
-    }
-
-    pub(super) fn serve_slow_log(&self, command: SlowLogCommand, reply: &mut Encoder<'_>) {
-        let log = &self.core.stats.slow_log;
-        match command {
-            SlowLogCommand::Get { count } => {
-                let count =
-                    count.map_or(usize::MAX, |it| usize::try_from(it).unwrap_or(usize::MAX));
-                let entries = log.newest(count);
-                reply.array(entries.len());
-                for entry in &entries {
-                    put_slow(reply, entry);
-                }
-            }
-            SlowLogCommand::Len => reply.integer(log.len() as i64),
-            SlowLogCommand::Reset => {
-                log.reset();
-                reply.ok();
             }
         }
     }
@@ -133,6 +114,30 @@ impl ConnectionState {
         reply.map(counts.len());
         for count in &counts {
             put_histogram(reply, count);
+        }
+    }
+}
+
+/// Serves `SLOWLOG`.
+pub(in crate::server) fn serve_slow_log(
+    core: &ServerContext,
+    command: SlowLogCommand,
+    reply: &mut Encoder<'_>,
+) {
+    let log = &core.stats.slow_log;
+    match command {
+        SlowLogCommand::Get { count } => {
+            let count = count.map_or(usize::MAX, |it| usize::try_from(it).unwrap_or(usize::MAX));
+            let entries = log.newest(count);
+            reply.array(entries.len());
+            for entry in &entries {
+                put_slow(reply, entry);
+            }
+        }
+        SlowLogCommand::Len => reply.integer(log.len() as i64),
+        SlowLogCommand::Reset => {
+            log.reset();
+            reply.ok();
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use scatterhoard_command::{
     Command, CommandError, Glob, KeyspaceCommand, PubSubQuery, ScanKind, ServerCommand,
-    SessionCommand, TopicKind, encode_error, encode_reply, keys_of_read, keys_of_write,
+    SessionCommand, TopicKind, encode_error, encode_reply, keys_of_read, keys_of_write, write_help,
     write_query,
 };
 use scatterhoard_resp::Encoder;
@@ -15,7 +15,7 @@ use crate::admin::info;
 use crate::origin::Origin;
 use crate::pubsub::{Name, Scope};
 use crate::server::batch::rewritten;
-use crate::server::commands::{put_file_counts, put_time};
+use crate::server::commands::{put_file_counts, put_time, serve_memory, serve_slow_log};
 use crate::server::keyspace::put_page;
 
 /// Number of keys that are examined while the store is locked.
@@ -76,6 +76,13 @@ impl Evaluator<'_> {
                 out.verbatim(&info::text(self.core, self.origin, sections));
             }
             Command::Server(ServerCommand::Command(query)) => write_query(out, query),
+            Command::Server(ServerCommand::Help(topic)) => write_help(out, topic),
+            Command::Server(ServerCommand::Memory(command)) => {
+                serve_memory(self.core, *command, out)
+            }
+            Command::Server(ServerCommand::SlowLog(command)) => {
+                serve_slow_log(self.core, *command, out)
+            }
             Command::Write(_)
             | Command::Lease(_)
             | Command::Atomic(_)

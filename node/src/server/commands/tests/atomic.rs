@@ -134,6 +134,8 @@ async fn commands_that_wait_return_at_once_in_scripts() {
         (&call("WAITAOF 0 1 0"), "*2\r\n:0\r\n:0"),
         ("WAITAOF 0 1 0", "*2\r\n:0\r\n:0"),
         (&call("SELECT 0"), "+OK"),
+        (&call("SLOWLOG GET 0"), "*0"),
+        (&call("MEMORY PURGE"), "+OK"),
         (&call("CLUSTER RESET"), "-ERR This Redis command is not allowed from script"),
     ];
     check(node.addresses().endpoints().any_key, &exchanges).await;
