@@ -43,14 +43,14 @@ pub(crate) struct Settings {
 /// Reason why the settings are invalid or unreadable. Nothing was started.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SettingsError {
-    #[error("cannot read the configuration {}: {error}", path.display())]
+    #[error("cannot read --config {}: {error}", path.display())]
     ConfigUnreadable { path: PathBuf, error: std::io::Error },
     #[error("{location}: {message}")]
     Config { location: String, message: String },
-    #[error("cannot read the secret {}: {error}", path.display())]
-    SecretUnreadable { path: PathBuf, error: std::io::Error },
-    #[error("{}: {error}", path.display())]
-    Secret { path: PathBuf, error: SecretError },
+    #[error("cannot read --{flag} {}: {error}", path.display())]
+    SecretUnreadable { flag: &'static str, path: PathBuf, error: std::io::Error },
+    #[error("--{flag} {}: {error}", path.display())]
+    Secret { flag: &'static str, path: PathBuf, error: SecretError },
     #[error("cannot resolve --{flag} {host}: {reason}")]
     Advertise { flag: &'static str, host: Host, reason: String },
     #[error(
@@ -450,22 +450,24 @@ fn resolve(flag: &'static str, host: &Host, like: IpAddr) -> Result<IpAddr, Sett
 }
 
 fn read_secret(path: PathBuf) -> Result<Secret, SettingsError> {
+    let flag = "secret-file";
     match fs::read(&path) {
         Ok(content) => {
-            Secret::parse(&content).map_err(|error| SettingsError::Secret { path, error })
+            Secret::parse(&content).map_err(|error| SettingsError::Secret { flag, path, error })
         }
-        Err(error) => Err(SettingsError::SecretUnreadable { path, error }),
+        Err(error) => Err(SettingsError::SecretUnreadable { flag, path, error }),
     }
 }
 
 /// Reads a token. White space around it is ignored.
 fn read_token(path: PathBuf) -> Result<String, SettingsError> {
+    let flag = "admin-token-file";
     match fs::read_to_string(&path).map(|content| content.replace(BYTE_ORDER_MARK, "")) {
         Ok(content) if content.trim().is_empty() => {
-            Err(SettingsError::Secret { path, error: SecretError::Empty })
+            Err(SettingsError::Secret { flag, path, error: SecretError::Empty })
         }
         Ok(content) => Ok(content.trim().to_owned()),
-        Err(error) => Err(SettingsError::SecretUnreadable { path, error }),
+        Err(error) => Err(SettingsError::SecretUnreadable { flag, path, error }),
     }
 }
 

@@ -71,6 +71,9 @@ fn an_empty_variable_is_unset_and_an_invalid_one_is_named() {
         2,
         "--replicas comes from HOARD_REPLICAS",
     );
+    for variable in ["HOARD_CONFIG", "HOARD_SECRET_FILE", "HOARD_ADMIN_TOKEN_FILE"] {
+        assert_error(&["node"], &[(variable, "/nowhere")], 1, &format!("comes from {variable}"));
+    }
     let variables = [("HOARD_MIN_REPLICAS", "3"), ("HOARD_REPLICAS", "5")];
     let (_, _, error) = hoard(&["node", "--replicas=2"], &variables);
     assert!(

@@ -116,14 +116,15 @@ pub(crate) struct LeaveArgs {
 pub(crate) struct HttpAddr(RemoteAddr);
 
 impl FromStr for HttpAddr {
-    type Err = scatterhoard_url::InvalidAddress;
+    type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
-        match text.parse::<u16>() {
+        let parsed = match text.parse::<u16>() {
             Ok(port) => format!("127.0.0.1:{port}").parse().map(Self),
             Err(_) => text.parse().map(Self),
-        }
+        };
+        parsed.map_err(|_| "expected HOST:PORT of an HTTP port, such as 10.0.0.5:8379")
     }
 }
 

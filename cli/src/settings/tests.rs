@@ -177,7 +177,7 @@ fn an_error_in_the_file_is_reported_with_its_line() {
         ":1",
         "`2`: a time is a number and a unit, such as 200ms, 30s or 5m",
     );
-    check("join = ['x']", ":1", "`x`: expected HOST:PORT, such as 10.0.0.5:16379");
+    check("join = ['x']", ":1", "`x`: expected HOST:PORT of a peer port, such as 10.0.0.5:16379");
     let (line, _) = refused("", Some("zone = "));
     assert!(line.contains(".toml:1: ") && !line.contains('\n'), "{line}");
 }
@@ -190,11 +190,11 @@ fn an_unreadable_file_is_named_in_the_error() {
         panic!("a node was asked for")
     };
     let error = Settings::from_args(*args).unwrap_err();
-    assert!(error.to_string().starts_with("cannot read the configuration /nowhere/a.toml: "));
+    assert!(error.to_string().starts_with("cannot read --config /nowhere/a.toml: "));
     assert!(!error.is_usage());
 
     let (line, is_usage) = refused("--secret-file /nowhere/secret", None);
-    assert!(line.starts_with("cannot read the secret /nowhere/secret: "), "{line}");
+    assert!(line.starts_with("cannot read --secret-file /nowhere/secret: "), "{line}");
     assert!(!is_usage);
 }
 

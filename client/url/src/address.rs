@@ -9,7 +9,7 @@ pub struct RemoteAddr(String);
 
 /// The text is not a [`RemoteAddr`].
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("expected HOST:PORT, such as 10.0.0.5:16379")]
+#[error("expected HOST:PORT of a peer port, such as 10.0.0.5:16379")]
 pub struct InvalidAddress;
 
 impl RemoteAddr {
