@@ -450,6 +450,7 @@ impl MetricsPage {
         for (number, (label, text)) in labels.iter().enumerate() {
             let before = if number == 0 { '{' } else { ',' };
             let text = text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+            let text = text.replace(char::is_control, "\u{fffd}");
             write!(self.0, "{before}{label}=\"{text}\"").expect("a String accepts all writes");
         }
         let after = if labels.is_empty() { "" } else { "}" };
@@ -464,8 +465,8 @@ mod tests {
     #[test]
     fn a_label_cannot_break_out_of_its_quotes() {
         let mut page = MetricsPage(String::new());
-        page.labelled("m", &[("a", "x\"y\\z\n"), ("b", "")], 7);
-        assert_eq!(page.0, "m{a=\"x\\\"y\\\\z\\n\",b=\"\"} 7\n");
+        page.labelled("m", &[("a", "x\"y\\z\n"), ("b", "\x1b")], 7);
+        assert_eq!(page.0, "m{a=\"x\\\"y\\\\z\\n\",b=\"\u{fffd}\"} 7\n");
     }
 
     #[test]
