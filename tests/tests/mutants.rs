@@ -53,7 +53,8 @@ fn mutants_change_only_sources_of_the_product() {
     for patch in patches() {
         let text = std::fs::read_to_string(&patch).expect("a patch is text");
         for file in text.lines().filter_map(|line| line.strip_prefix("+++ b/")) {
-            let of_the_product = ["ring/", "cluster/", "replication/", "node/", "client/"];
+            let of_the_product =
+                ["ring/", "protocol/", "cluster/", "replication/", "node/", "client/"];
             let is_source = of_the_product.iter().any(|folder| file.starts_with(folder));
             assert!(is_source && file.ends_with(".rs"), "{}: {file}", name(&patch));
         }
