@@ -13,7 +13,10 @@ use crate::{
 
 // They are only encoded as parts of messages between nodes.
 impl Versioned for LeaderReport {}
-impl Versioned for Vec<ReplicaInfo> {}
+impl Versioned for ReplicaInfos {}
+
+#[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct ReplicaInfos(pub(crate) Vec<ReplicaInfo>);
 
 /// Decodes one value. The first byte selects its type.
 ///
@@ -42,10 +45,10 @@ pub fn tables(input: &[u8]) {
             }
         }
         _ => {
-            if let Ok(infos) = decode::<Vec<ReplicaInfo>>(bytes) {
+            if let Ok(infos) = decode::<ReplicaInfos>(bytes) {
                 assert_eq!(decode(&encode(&infos)), Ok(infos.clone()));
                 let map = single_node_map();
-                let replicas_by_node = BTreeMap::from([(NodeId::new(1), infos)]);
+                let replicas_by_node = BTreeMap::from([(NodeId::new(1), infos.0)]);
                 check_quorum_status(
                     &map,
                     &ClusterReplicaInfo { replicas_by_node, terminated: BTreeSet::new() },
@@ -209,7 +212,7 @@ mod tests {
             bytes: 1000,
         };
         seeds.push([&[2][..], &encode(&report)].concat());
-        seeds.push([&[3][..], &encode(&infos())].concat());
+        seeds.push([&[3][..], &encode(&ReplicaInfos(infos()))].concat());
         run_bounded("tables", &seeds, tables);
     }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use scatterhoard_cluster::Target;
 use scatterhoard_ring::Member;
-use scatterhoard_ring::codec::encode;
+use scatterhoard_wire::encode;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_cluster::{RpcError, Target, is_other_cluster};
-use scatterhoard_ring::codec::encode;
 use scatterhoard_ring::{ClusterMap, NodeId};
+use scatterhoard_wire::encode;
 use tokio::time::Instant;
 
 use crate::control::context::ControlContext;

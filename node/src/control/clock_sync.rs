@@ -8,9 +8,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use scatterhoard_cluster::Target;
-use scatterhoard_ring::codec::decode;
 use scatterhoard_ring::{ClusterMap, NodeId};
 use scatterhoard_store::UnixMillis;
+use scatterhoard_wire::decode;
 use tokio::time::Instant;
 use tracing::warn;
 

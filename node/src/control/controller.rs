@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_cluster::{ConnectionClass, Target};
-use scatterhoard_ring::codec::encode;
 use scatterhoard_ring::{
     ClusterMap, Epoch, GroupId, LeaderReport, LeaderReports, MapChange, NodeId, Observed,
     known_to_all, plan,
 };
+use scatterhoard_wire::encode;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{info, warn};

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use scatterhoard_cluster::Target;
 use scatterhoard_replication::failpoints::{self, Failpoint};
 use scatterhoard_replication::{ChangeResult, ProposeError, RaftReplica};
-use scatterhoard_ring::codec::encode;
 use scatterhoard_ring::{ClusterMap, GroupId, MapChange, MemberState, NodeId};
+use scatterhoard_wire::encode;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

@@ -14,10 +14,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use scatterhoard_cluster::Target;
 use scatterhoard_replication::{RaftReplica, ReplicaSpec};
-use scatterhoard_ring::codec::encode;
 use scatterhoard_ring::{
     ChangeError, ClusterMap, GroupId, LeaderReport, LeaderReports, MapChange, NodeId, ReplicaId,
 };
+use scatterhoard_wire::encode;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 

@@ -20,9 +20,9 @@ use parking_lot::Mutex;
 use scatterhoard_cluster::{Target, Ticker};
 use scatterhoard_replication::RaftTimers;
 use scatterhoard_replication::failpoints::{self, TraceEvent};
-use scatterhoard_ring::codec::decode;
 use scatterhoard_ring::{ClusterMap, Member, NodeId};
 use scatterhoard_store::UnixMillis;
+use scatterhoard_wire::decode;
 use tokio::time::Instant;
 use tracing::{info, warn};
 

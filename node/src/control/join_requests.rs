@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use scatterhoard_cluster::Target;
-use scatterhoard_ring::codec::{decode, encode};
 use scatterhoard_ring::{ChangeError, ClusterMap, MapChange, Member, NodeId};
+use scatterhoard_wire::{decode, encode};
 use tokio::time::Instant;
 use tracing::info;
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use scatterhoard_cluster::Target;
-use scatterhoard_ring::codec::decode;
 use scatterhoard_ring::{ClusterMap, MemberState, NodeId};
+use scatterhoard_wire::decode;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 

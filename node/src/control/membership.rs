@@ -19,10 +19,10 @@ use scatterhoard_cluster::{
     Gossip, GossipConfig, GossipSenders, IncompatibleMember, RpcError, Target, probe_port,
 };
 use scatterhoard_replication::ControllerStateMachine;
-use scatterhoard_ring::codec::{decode, encode};
 use scatterhoard_ring::{
     ClusterId, ClusterMap, ClusterSettings, Epoch, Generation, GroupId, Member, MemberState, NodeId,
 };
+use scatterhoard_wire::{decode, encode};
 use tokio::time::Instant;
 use tracing::{info, warn};
 

@@ -1,14 +1,14 @@
-//! Messages of the control plane between nodes. They are encoded by [`scatterhoard_ring::codec`], which also
+//! Messages of the control plane between nodes. They are encoded by [`scatterhoard_wire`], which also
 //! explains how a message may change. Cluster maps are sent as they are.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use scatterhoard_ring::codec::{Versioned, socket_addr};
 use scatterhoard_ring::{
     ClusterId, ClusterMap, ClusterVersion, Epoch, GroupId, LABEL_BYTES_MAX, LeaderReport, Member,
     NodeId, PartitionId, ReplicaId, ReplicaInfo,
 };
+use scatterhoard_wire::{Versioned, socket_addr};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 

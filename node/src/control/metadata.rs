@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use scatterhoard_cluster::{RpcError, Target};
 use scatterhoard_replication::ProposeError;
-use scatterhoard_ring::codec::{decode, encode};
 use scatterhoard_ring::{ClusterMap, Database, Generation, MapChange, NodeId};
+use scatterhoard_wire::{decode, encode};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 

@@ -4,8 +4,8 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use scatterhoard_recorded::Transcript;
-use scatterhoard_ring::codec::{Versioned, decode, encode};
 use scatterhoard_ring::{GroupId, NodeId, PartitionId, ReplicaId};
+use scatterhoard_wire::{Versioned, decode, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -15,11 +15,11 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use scatterhoard_cluster::{ConnectionClass, Target};
-use scatterhoard_ring::codec::encode;
 use scatterhoard_ring::{
     ClusterMap, Epoch, Generation, GroupId, MapChange, MemberState, NodeId, PartitionId,
     QuorumStatus, quorum_status,
 };
+use scatterhoard_wire::encode;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{error, info, warn};

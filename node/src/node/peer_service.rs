@@ -6,7 +6,7 @@ use bytes::Bytes;
 use scatterhoard_cluster::{Caller, Responder, Service};
 use scatterhoard_replication::MultiRaft;
 use scatterhoard_ring::NodeId;
-use scatterhoard_ring::codec::{self, Versioned, encode};
+use scatterhoard_wire::{Versioned, encode};
 use serde::de::DeserializeOwned;
 
 use crate::admin::inspect;
@@ -150,5 +150,5 @@ fn acknowledge(reply: Responder, result: Result<(), String>) {
 }
 
 fn decode<T: Versioned + DeserializeOwned>(kind: RequestKind, body: &[u8]) -> Result<T, String> {
-    codec::decode(body).map_err(|error| format!("malformed {kind:?} request: {error}"))
+    scatterhoard_wire::decode(body).map_err(|error| format!("malformed {kind:?} request: {error}"))
 }

@@ -20,9 +20,9 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use scatterhoard_cluster::ConnectionClass;
-use scatterhoard_ring::codec::{decode, encode};
 use scatterhoard_ring::{Feature, NodeId, ReplicaId};
 use scatterhoard_store::Policy;
+use scatterhoard_wire::{decode, encode};
 use tokio::time::Instant;
 
 use self::demand::{Demand, EvictRequest, EvictResponse, ROUND_INTERVAL, Shortage};

@@ -1,7 +1,7 @@
 //! The numbers of request kinds, and the messages for scripts, are those of 5078941.
 
 use scatterhoard_recorded::Transcript;
-use scatterhoard_ring::codec::{decode, encode};
+use scatterhoard_wire::{decode, encode};
 
 use super::scripts::{ScriptRequest, ScriptResponse};
 use crate::peer::kind::RequestKind;

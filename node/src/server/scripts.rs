@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use scatterhoard_cluster::LogLimiter;
 use scatterhoard_command::{AtomicCommand, CommandError, ProgramName, ScriptCommand};
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::codec::{Versioned, decode, encode};
 use scatterhoard_script::{Engine, LoadError, SOURCE_BYTES_MAX, Script, ScriptId};
+use scatterhoard_wire::{Versioned, decode, encode};
 use serde::{Deserialize, Serialize};
 
 use super::context::ServerContext;

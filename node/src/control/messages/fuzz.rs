@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use scatterhoard_ring::codec::{Versioned, decode, encode};
+use scatterhoard_wire::{Versioned, decode, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -136,7 +136,7 @@ mod tests {
         ]
     }
 
-    /// If this fails, a message needs a new version: see [`scatterhoard_ring::codec`].
+    /// If this fails, a message needs a new version: see [`scatterhoard_wire`].
     #[test]
     fn encodings_do_not_change() {
         let hex = |bytes: &Vec<u8>| bytes.iter().map(|byte| format!("{byte:02x}")).collect();

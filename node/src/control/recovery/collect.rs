@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use scatterhoard_cluster::Target;
-use scatterhoard_ring::codec::decode;
 use scatterhoard_ring::{ClusterMap, ClusterReplicaInfo, Epoch, GroupId, NodeId};
+use scatterhoard_wire::decode;
 use tokio::time::Instant;
 
 use crate::control::context::ControlContext;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_replication::MemoryPressure;
-use scatterhoard_ring::codec::Versioned;
 use scatterhoard_ring::{NodeId, PartitionId, ReplicaId};
 use scatterhoard_store::{Policy, Store};
+use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Messages of keyspace commands between nodes, encoded by [`scatterhoard_ring::codec`].
+//! Messages of keyspace commands between nodes, encoded by [`scatterhoard_wire`].
 //!
 //! They borrow keys and patterns, which may be as long as values.
 
@@ -6,9 +6,9 @@ use bytes::Bytes;
 use scatterhoard_command::KeyspaceCommand;
 use scatterhoard_pending::{Answer, Statistics};
 use scatterhoard_ring::PartitionId;
-use scatterhoard_ring::codec::{Versioned, decode_up_to, encode};
 use scatterhoard_store::Cursor;
 use scatterhoard_store::ValueType;
+use scatterhoard_wire::{Versioned, decode_up_to, encode};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::inspect::{Fields, TopKeys};
@@ -337,7 +337,7 @@ mod tests {
 
     #[test]
     fn keys_may_be_longer_than_other_messages() {
-        let keys = vec![vec![b'k'; scatterhoard_ring::codec::ENCODED_BYTES_MAX + 1]];
+        let keys = vec![vec![b'k'; scatterhoard_wire::ENCODED_BYTES_MAX + 1]];
         let response = Ok(KeyspaceReply::Page { next: Cursor::START, keys });
         let [_, page, ..] = requests();
         assert!(decode_response(encode_response(&response), &page) == Some(response));
