@@ -171,8 +171,8 @@ impl Node {
                 shutdown,
             });
             let core = connect_layers(shared, groups, state_dir);
-            core.tasks.spawn(routing_table::serve(Arc::clone(&core)));
-            core.tasks.spawn(pubsub::tasks::serve(Arc::clone(&core.pubsub)));
+            core.shared.tasks.spawn(routing_table::serve(Arc::clone(&core.partitions)));
+            core.shared.tasks.spawn(pubsub::tasks::serve(Arc::clone(&core.partitions.pubsub)));
             ports.start_servers(&core);
             Ok(Self { core })
         })
@@ -184,27 +184,27 @@ impl Node {
     /// The cluster rejected the node.
     pub fn join_or_create(&self) -> BoxFuture<'_, Result<(), StartError>> {
         Box::pin(async move {
-            membership::join_or_create(&self.core).await?;
+            membership::join_or_create(&self.core.control).await?;
             let core = &self.core;
-            if core.exclusive_name().is_none() {
-                core.tasks.spawn(state_file::serve(Arc::clone(core)));
+            if core.shared.exclusive_name().is_none() {
+                core.shared.tasks.spawn(state_file::serve(Arc::clone(&core.control)));
             }
-            core.tasks.spawn(announcer::serve(Arc::clone(core)));
-            core.tasks.spawn(monitor::serve(Arc::clone(core)));
-            core.tasks.spawn(replicas::serve(Arc::clone(core)));
-            core.tasks.spawn(failed_replicas::watch_replicas(Arc::clone(core)));
-            core.tasks.spawn(controller::serve(Arc::clone(core)));
-            core.tasks.spawn(controller::send_reports(Arc::clone(core)));
-            core.tasks.spawn(recovery::serve(Arc::clone(core)));
-            core.tasks.spawn(maintenance::serve(Arc::clone(core)));
-            core.tasks.spawn(upgrade::serve(Arc::clone(core)));
-            core.tasks.spawn(sweeper::serve(Arc::clone(core)));
-            core.tasks.spawn(eviction::serve(Arc::clone(core)));
-            core.tasks.spawn(clock_sync::serve(Arc::clone(core)));
-            core.tasks.spawn(tracking::serve(Arc::clone(core)));
-            core.tasks.spawn(watch_shard_channels(Arc::clone(core)));
-            core.tasks.spawn(health::watch_event_loop(Arc::clone(core)));
-            core.tasks.spawn(health::watch_round_trips(Arc::clone(core)));
+            core.shared.tasks.spawn(announcer::serve(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(monitor::serve(Arc::clone(&core.admin)));
+            core.shared.tasks.spawn(replicas::serve(Arc::clone(&core.partitions)));
+            core.shared.tasks.spawn(failed_replicas::watch_replicas(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(controller::serve(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(controller::send_reports(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(recovery::serve(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(maintenance::serve(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(upgrade::serve(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(sweeper::serve(Arc::clone(&core.partitions)));
+            core.shared.tasks.spawn(eviction::serve(Arc::clone(&core.partitions)));
+            core.shared.tasks.spawn(clock_sync::serve(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(tracking::serve(Arc::clone(&core.invalidation)));
+            core.shared.tasks.spawn(watch_shard_channels(Arc::clone(core)));
+            core.shared.tasks.spawn(health::watch_event_loop(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(health::watch_round_trips(Arc::clone(&core.control)));
             Ok(())
         })
     }
@@ -212,13 +212,13 @@ impl Node {
     /// Id of this process. A restarted process has a new id.
     #[must_use]
     pub fn id(&self) -> NodeId {
-        self.core.node
+        self.core.shared.node
     }
 
     /// The advertised addresses.
     #[must_use]
     pub fn addresses(&self) -> Addresses {
-        Addresses(self.core.endpoints)
+        Addresses(self.core.shared.endpoints)
     }
 
     /// An in-process connection to the port for cluster clients, without a socket. It counts as a client;
@@ -226,26 +226,26 @@ impl Node {
     #[must_use]
     pub fn connect(&self) -> Option<BoxStream> {
         let core = &self.core;
-        let addr = core.bound.listen;
+        let addr = core.shared.bound.listen;
         let client = core.admit_client(addr, addr, Origin::Cluster).ok()?;
         let (client_end, server_end) = tokio::io::duplex(DUPLEX_BUFFER_BYTES);
         let served =
             session::serve(Arc::clone(core), client, Box::new(server_end), Origin::Cluster);
-        core.tasks.spawn(served);
+        core.shared.tasks.spawn(served);
         Some(Box::new(client_end))
     }
 
     /// Returns when the cluster has removed this node or it was shut down. It no longer serves then.
     pub async fn stopped(&self) {
         tokio::select! {
-            () = self.core.removed.cancelled() => {}
-            () = self.core.shutdown.cancelled() => {}
+            () = self.core.control.removed.cancelled() => {}
+            () = self.core.shared.shutdown.cancelled() => {}
         }
     }
 
     /// Returns when this node was requested to leave over the admin interface, or when it has been drained.
     pub async fn leave_requested(&self) {
-        self.core.leave_requested.cancelled().await;
+        self.core.control.leave_requested.cancelled().await;
     }
 
     crate::deprecated::node_methods!();
@@ -254,10 +254,11 @@ impl Node {
     /// members that this node has ended, so that they do not wait for replicas that could not be transferred.
     pub fn leave(&self, timeout: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let LeaveProgress { remaining, reduced } = membership::leave(&self.core, timeout).await;
-            self.core.groups_closed.cancel();
-            self.core.groups.close_all().await;
-            recovery::broadcast_ended(&self.core, self.core.node).await;
+            let LeaveProgress { remaining, reduced } =
+                membership::leave(&self.core.control, timeout).await;
+            self.core.partitions.groups_closed.cancel();
+            self.core.partitions.groups.close_all().await;
+            recovery::broadcast_ended(&self.core.control, self.core.shared.node).await;
             let partitions = |groups: &[GroupId]| {
                 let partitions = groups.iter().filter(|group| **group != GroupId::Controller);
                 partitions.map(|group| format!("{group}")).collect::<Vec<_>>().join(", ")
@@ -281,16 +282,16 @@ impl Node {
     /// gossip tells the other nodes first.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            self.core.shutdown.cancel();
-            let gossip = self.core.gossip.lock().take();
+            self.core.shared.shutdown.cancel();
+            let gossip = self.core.control.gossip.lock().take();
             let stop_gossip = async {
                 if let Some(gossip) = gossip {
                     gossip.stop().await;
                 }
             };
-            tokio::join!(self.core.groups.close_all(), stop_gossip);
-            self.core.tasks.wait().await;
-            self.core.peers.wait_stopped().await;
+            tokio::join!(self.core.partitions.groups.close_all(), stop_gossip);
+            self.core.shared.tasks.wait().await;
+            self.core.shared.peers.wait_stopped().await;
         })
     }
 }
@@ -326,13 +327,13 @@ impl Ports {
 
     fn start_servers(self, core: &Arc<ServerContext>) {
         let service = Arc::new(peer_service::PeerService(Arc::clone(core)));
-        let peers = core.peers.clone();
-        core.tasks.spawn(async move { peers.serve(self.peer, service).await });
-        core.tasks.spawn(listener::serve(Arc::clone(core), self.listen, Origin::Cluster));
-        core.tasks.spawn(listener::serve(Arc::clone(core), self.any_key, Origin::AnyKey));
-        core.tasks.spawn(listener::close_idle_clients(Arc::clone(core)));
+        let peers = core.shared.peers.clone();
+        core.shared.tasks.spawn(async move { peers.serve(self.peer, service).await });
+        core.shared.tasks.spawn(listener::serve(Arc::clone(core), self.listen, Origin::Cluster));
+        core.shared.tasks.spawn(listener::serve(Arc::clone(core), self.any_key, Origin::AnyKey));
+        core.shared.tasks.spawn(listener::close_idle_clients(Arc::clone(core)));
         let commands = Arc::new(InternalExecutor(Arc::clone(core)));
-        core.tasks.spawn(http::serve(Arc::clone(&core.admin), commands, self.http));
+        core.shared.tasks.spawn(http::serve(Arc::clone(&core.admin), commands, self.http));
     }
 }
 
@@ -354,7 +355,12 @@ fn connect_layers(
     };
     let clients = Arc::new(Clients::new(shared.config.clients_max, shared.shutdown.clone()));
     let partitions = Arc::new(PartitionContext::new(shared, groups, Box::new(new_listener)));
-    let invalidation = Arc::new(InvalidationContext { partitions, tracking, near });
+    let invalidation = Arc::new(InvalidationContext {
+        shared: Arc::clone(&partitions.shared),
+        partitions,
+        tracking,
+        near,
+    });
     let control = Arc::new(ControlContext::new(invalidation, state_dir));
     let registry = Arc::<Clients>::clone(&clients);
     let admin = Arc::new(AdminContext::new(control, registry));

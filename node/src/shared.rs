@@ -5,8 +5,8 @@
 //! [`InvalidationContext`](crate::invalidation::context::InvalidationContext),
 //! [`ControlContext`](crate::control::context::ControlContext),
 //! [`AdminContext`](crate::admin::context::AdminContext) and
-//! [`ServerContext`](crate::server::context::ServerContext). Each dereferences to the layer below. So the
-//! signature of a function names the highest layer that it uses, and a lower layer cannot use a higher one.
+//! [`ServerContext`](crate::server::context::ServerContext). Each has a field for every layer below. So
+//! the signature of a function names the highest layer that it uses, and a lower layer cannot use a higher one.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -73,12 +73,13 @@ pub(crate) fn node_of(hex: &[u8]) -> Option<NodeId> {
 /// known, so that every slot has an owner. If this node is cut off, it names other nodes for partitions
 /// that it does not serve: they may have elected a leader.
 fn partition_owners(core: &AdminContext, map: &ClusterMap) -> BTreeMap<PartitionId, NodeId> {
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let is_cut_off = readiness::is_cut_off(core, map);
     let owner = |(&id, partition): (&PartitionId, &Partition)| {
         let placement = &partition.placement;
-        let may_lead =
-            |node: &NodeId| map.members.contains_key(node) && !(is_cut_off && *node == core.node);
+        let may_lead = |node: &NodeId| {
+            map.members.contains_key(node) && !(is_cut_off && *node == core.shared.node)
+        };
         let planned = || placement.leader_node().filter(may_lead);
         let any = || placement.nodes().find(may_lead).or_else(|| placement.nodes().next());
         let node = routes.server_of(id).or_else(planned).or_else(any)?;
@@ -90,17 +91,20 @@ fn partition_owners(core: &AdminContext, map: &ClusterMap) -> BTreeMap<Partition
 impl<'a> ClusterView<'a> {
     pub(crate) fn new(core: &AdminContext, map: &'a ClusterMap) -> Self {
         let owners = partition_owners(core, map);
-        let view = std::sync::Arc::clone(&core.views.borrow());
+        let view = std::sync::Arc::clone(&core.partitions.views.borrow());
         let alive = |node: NodeId| {
-            node == core.node || view.alive.contains_key(&node) || core.peers.is_connected(node)
+            node == core.shared.node
+                || view.alive.contains_key(&node)
+                || core.shared.peers.is_connected(node)
         };
         let is_cut_off = readiness::is_cut_off(core, map);
         // Gossip still names a leader for some seconds after its last message.
-        let is_responsive = |node| node == core.node || !core.peers.is_unresponsive(node);
-        let routes = core.routing.load();
+        let is_responsive =
+            |node| node == core.shared.node || !core.shared.peers.is_unresponsive(node);
+        let routes = core.partitions.routing.load();
         let is_served =
             |id| routes.server_of(id).is_some_and(|it| !is_cut_off || is_responsive(it));
-        let seen_by = (core.node, core.config.preferred_endpoint);
+        let seen_by = (core.shared.node, core.shared.config.preferred_endpoint);
         let view = Self::from_parts(seen_by, map, &owners, alive, is_served);
         Self { is_cut_off, ..view }
     }

@@ -1,7 +1,6 @@
 //! State of the administration layer.
 
 use std::net::SocketAddr;
-use std::ops::Deref;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -18,6 +17,9 @@ use crate::admin::history::History;
 use crate::admin::readiness::Readiness;
 use crate::admin::risks::StalledQueues;
 use crate::control::context::ControlContext;
+use crate::invalidation::context::InvalidationContext;
+use crate::partition::context::PartitionContext;
+use crate::shared::Shared;
 use crate::stats::Stats;
 
 /// Maximum number of values that the HTTP interface receives or sends at a time. Each may have many megabytes.
@@ -25,7 +27,10 @@ const VALUES_COUNT_MAX: usize = 2;
 
 /// State of the administration layer.
 pub(crate) struct AdminContext {
-    control: Arc<ControlContext>,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) partitions: Arc<PartitionContext>,
+    pub(crate) invalidation: Arc<InvalidationContext>,
+    pub(crate) control: Arc<ControlContext>,
     /// Times since which partitions have had no leader.
     pub(crate) readiness: Readiness,
     pub(super) stalled_queues: StalledQueues,
@@ -119,6 +124,9 @@ impl AdminContext {
         client_registry: Arc<dyn ClientRegistry>,
     ) -> Self {
         Self {
+            shared: Arc::clone(&control.shared),
+            partitions: Arc::clone(&control.partitions),
+            invalidation: Arc::clone(&control.invalidation),
             control,
             readiness: Readiness::default(),
             stalled_queues: StalledQueues::default(),
@@ -130,13 +138,5 @@ impl AdminContext {
             value_permits: Arc::new(Semaphore::new(VALUES_COUNT_MAX)),
             client_registry,
         }
-    }
-}
-
-impl Deref for AdminContext {
-    type Target = Arc<ControlContext>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.control
     }
 }

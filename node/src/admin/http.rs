@@ -77,7 +77,7 @@ pub(crate) async fn serve(
     loop {
         let accepted = tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
             accepted = listener.accept() => accepted,
         };
         let Ok((stream, from)) = accepted else {
@@ -86,8 +86,8 @@ pub(crate) async fn serve(
         };
         let admission = limit.admit(from.ip());
         let (core, commands) = (Arc::clone(&core), Arc::clone(&commands));
-        core.tasks.clone().spawn(async move {
-            let shutdown = core.shutdown.clone();
+        core.shared.tasks.clone().spawn(async move {
+            let shutdown = core.shared.shutdown.clone();
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => {}
@@ -196,7 +196,7 @@ async fn handle_request(
         Operation::Clients => inspect(InspectRequest::Clients).await,
         Operation::Live => response(StatusCode::OK, "text/event-stream", live::body(core)),
         Operation::Leave => {
-            core.leave_requested.cancel();
+            core.control.leave_requested.cancel();
             text_response(StatusCode::ACCEPTED, "leaving\n".to_owned())
         }
         Operation::Drain => match query_value(query, "node") {
@@ -246,10 +246,10 @@ fn release_leaderships(core: &AdminContext, query: &str) -> Response<Body> {
         let text = format!("minutes is not a number from 0 to {RELEASE_MINUTES_MAX}\n");
         return text_response(StatusCode::BAD_REQUEST, text);
     };
-    health::release_leaderships(core, Duration::from_mins(minutes));
+    health::release_leaderships(&core.control, Duration::from_mins(minutes));
     let text = match minutes {
-        0 => format!("{} accepts leaderships again\n", core.name),
-        _ => format!("{} leads no partitions for {minutes} min\n", core.name),
+        0 => format!("{} accepts leaderships again\n", core.shared.name),
+        _ => format!("{} leads no partitions for {minutes} min\n", core.shared.name),
     };
     text_response(StatusCode::ACCEPTED, text)
 }
@@ -286,7 +286,7 @@ fn readiness_response(reasons: &[String]) -> Response<Body> {
 }
 
 async fn drain_node(core: &Arc<AdminContext>, name: &str) -> Response<Body> {
-    let Some(map) = core.cluster_map.newest() else {
+    let Some(map) = core.shared.cluster_map.newest() else {
         return text_response(StatusCode::SERVICE_UNAVAILABLE, "not a member yet\n".to_owned());
     };
     let Some(member) = map.member_named(name) else {
@@ -297,7 +297,7 @@ async fn drain_node(core: &Arc<AdminContext>, name: &str) -> Response<Body> {
     if let Err(reason) = scale::check_members_count(&map, staying.count()) {
         return text_response(StatusCode::CONFLICT, format!("{reason}; add a node first\n"));
     }
-    match controller_client::request_leave(core, member.node, LeaveMode::Drain).await {
+    match controller_client::request_leave(&core.control, member.node, LeaveMode::Drain).await {
         Ok(()) => text_response(StatusCode::ACCEPTED, format!("{name} is being drained\n")),
         Err(reason) => text_response(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
@@ -305,25 +305,25 @@ async fn drain_node(core: &Arc<AdminContext>, name: &str) -> Response<Body> {
 
 /// Requests that this node creates a cluster without waiting for other nodes. Responds when it is a member.
 async fn create_cluster(core: &AdminContext) -> Response<Body> {
-    let mut maps = core.cluster_map.subscribe();
+    let mut maps = core.shared.cluster_map.subscribe();
     if maps.borrow_and_update().is_some() {
         return text_response(StatusCode::CONFLICT, "a member of a cluster already\n".to_owned());
     }
     let refusal = || {
-        let text = format!("no cluster created: {}\n", core.bootstrap.refusal()?);
+        let text = format!("no cluster created: {}\n", core.control.bootstrap.refusal()?);
         Some(text_response(StatusCode::CONFLICT, text))
     };
     if let Some(response) = refusal() {
         return response;
     }
-    core.bootstrap.request_create();
+    core.control.bootstrap.request_create();
     let member = maps.wait_for(Option::is_some);
     let member = tokio::time::timeout(BOOTSTRAP_TIMEOUT, member).await.ok().and_then(Result::ok);
     let Some(cluster) = member.and_then(|map| map.as_ref().map(|map| map.cluster)) else {
         let text = "request accepted, but no cluster created yet; see the log for the reason\n";
         return refusal().unwrap_or_else(|| text_response(StatusCode::ACCEPTED, text.to_owned()));
     };
-    match core.bootstrap.unanswered_at_create() {
+    match core.control.bootstrap.unanswered_at_create() {
         Some(unanswered) if unanswered.is_empty() => {
             text_response(StatusCode::OK, format!("cluster {cluster} created\n"))
         }
@@ -345,9 +345,9 @@ async fn create_cluster(core: &AdminContext) -> Response<Body> {
 }
 
 async fn upgrade_cluster(core: &Arc<AdminContext>) -> Response<Body> {
-    let (status, text) = match core.cluster_map.newest() {
-        None => (StatusCode::SERVICE_UNAVAILABLE, core.bootstrap.not_member_text()),
-        Some(_) => match upgrade::request(core).await {
+    let (status, text) = match core.shared.cluster_map.newest() {
+        None => (StatusCode::SERVICE_UNAVAILABLE, core.control.bootstrap.not_member_text()),
+        Some(_) => match upgrade::request(&core.control).await {
             Ok(map) => (StatusCode::OK, VersionStatus::of(core, &map).text),
             Err(UpgradeError::OldMembers(reason)) => (StatusCode::CONFLICT, reason),
             Err(UpgradeError::Waiting(reason)) => (StatusCode::SERVICE_UNAVAILABLE, reason),
@@ -358,7 +358,7 @@ async fn upgrade_cluster(core: &Arc<AdminContext>) -> Response<Body> {
 
 /// The Raft groups that cannot recover automatically, one per line.
 async fn lost_groups_response(core: &Arc<AdminContext>) -> Response<Body> {
-    match recovery::collect_lost_groups(core).await {
+    match recovery::collect_lost_groups(&core.control).await {
         Ok(losses) => {
             let lines = losses.iter().map(|(group, reason)| format!("{group} {reason}\n"));
             text_response(StatusCode::OK, lines.collect())
@@ -368,7 +368,7 @@ async fn lost_groups_response(core: &Arc<AdminContext>) -> Response<Body> {
 }
 
 async fn confirm_node_ended(core: &Arc<AdminContext>, name: &str) -> Response<Body> {
-    match recovery::confirm_ended(core, name).await {
+    match recovery::confirm_ended(&core.control, name).await {
         Ok(_) => text_response(StatusCode::ACCEPTED, format!("{name} counts as ended\n")),
         Err(reason) => text_response(StatusCode::CONFLICT, format!("{reason}\n")),
     }
@@ -389,7 +389,7 @@ fn members_named<'a>(
     core: &AdminContext,
     names: impl Iterator<Item = Cow<'a, str>>,
 ) -> Result<BTreeSet<NodeId>, Cow<'a, str>> {
-    let Some(map) = core.cluster_map.newest() else { return Ok(BTreeSet::new()) };
+    let Some(map) = core.shared.cluster_map.newest() else { return Ok(BTreeSet::new()) };
     let members = names.map(|name| map.member_named(&name).map(|it| it.node).ok_or(name));
     members.collect()
 }

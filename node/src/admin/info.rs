@@ -92,7 +92,7 @@ impl Lines {
 
 /// The replica here that uses the most memory.
 fn largest_partition(core: &AdminContext) -> Option<(Arc<Partition>, u64)> {
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let sizes =
         routes.all_local().map(|partition| (Arc::clone(partition), partition.store.lock().bytes()));
     sizes.max_by_key(|(_, bytes)| *bytes)
@@ -100,7 +100,7 @@ fn largest_partition(core: &AdminContext) -> Option<(Arc<Partition>, u64)> {
 
 /// `MEMORY DOCTOR`
 pub(crate) fn memory_advice(core: &AdminContext) -> String {
-    let (used, max) = (core.memory.used_bytes(), core.settings.maxmemory());
+    let (used, max) = (core.partitions.memory.used_bytes(), core.shared.settings.maxmemory());
     let mut advice = String::new();
     if max > 0 && used > max / 10 * 9 {
         let (used, max) = (human_bytes(used), human_bytes(max));
@@ -112,7 +112,7 @@ pub(crate) fn memory_advice(core: &AdminContext) -> String {
                 "The largest partition here is {id}, slots {first} to {last}, with {bytes}. "
             );
         }
-        advice.push_str(match (core.settings.refuses_when_full(), core.memory.can_evict()) {
+        advice.push_str(match (core.shared.settings.refuses_when_full(), core.partitions.memory.can_evict()) {
             (true, _) => "The policy is noeviction: writes that need memory are refused.\n",
             (false, false) => {
                 "The policy evicts only keys with a TTL, and there are none: writes that need memory are refused.\n"
@@ -120,7 +120,8 @@ pub(crate) fn memory_advice(core: &AdminContext) -> String {
             (false, true) => "Keys are evicted.\n",
         });
     }
-    let (pending, pending_max) = (core.memory.pending_bytes(), core.settings.pending_max());
+    let (pending, pending_max) =
+        (core.partitions.memory.pending_bytes(), core.shared.settings.pending_max());
     if pending > pending_max / 10 * 9 {
         let (pending, pending_max) = (human_bytes(pending), human_bytes(pending_max));
         advice += &format!(
@@ -128,7 +129,7 @@ pub(crate) fn memory_advice(core: &AdminContext) -> String {
              refused until others have been written: `hoard queues` shows them.\n"
         );
     }
-    for partition in core.routing.load().all_led() {
+    for partition in core.partitions.routing.load().all_led() {
         if partition.group.follower_excess_bytes() > 0 {
             let id = partition.id;
             advice += &format!(
@@ -141,11 +142,11 @@ pub(crate) fn memory_advice(core: &AdminContext) -> String {
 
 fn server(core: &AdminContext, origin: Origin, lines: &mut Lines) {
     let port = match origin {
-        Origin::Cluster | Origin::Peer => core.bound.listen.port(),
-        Origin::AnyKey => core.bound.any_key.port(),
+        Origin::Cluster | Origin::Peer => core.shared.bound.listen.port(),
+        Origin::AnyKey => core.shared.bound.any_key.port(),
     };
-    let uptime = Instant::now().saturating_duration_since(core.started).as_secs();
-    let now = core.wall.now().millis();
+    let uptime = Instant::now().saturating_duration_since(core.shared.started).as_secs();
+    let now = core.shared.wall.now().millis();
     lines.put("redis_version", REDIS_VERSION);
     lines.put("server_name", "scatterhoard");
     lines.put("scatterhoard_version", VERSION);
@@ -158,7 +159,7 @@ fn server(core: &AdminContext, origin: Origin, lines: &mut Lines) {
     lines.put("multiplexing_api", "tokio");
     lines.put("process_id", std::process::id());
     lines.put("process_supervised", "no");
-    lines.put("run_id", hex_of(core.node));
+    lines.put("run_id", hex_of(core.shared.node));
     lines.put("tcp_port", port);
     lines.put("server_time_usec", now * 1000);
     lines.put("uptime_in_seconds", uptime);
@@ -167,8 +168,8 @@ fn server(core: &AdminContext, origin: Origin, lines: &mut Lines) {
     lines.put("configured_hz", 5);
     lines.put("config_file", "");
     lines.put("io_threads_active", 0);
-    lines.put("node_name", &core.name);
-    lines.put("availability_zone", &core.config.zone);
+    lines.put("node_name", &core.shared.name);
+    lines.put("availability_zone", &core.shared.config.zone);
 }
 
 fn clients(core: &AdminContext, _: Origin, lines: &mut Lines) {
@@ -180,21 +181,27 @@ fn clients(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("client_recent_max_input_buffer", 0);
     lines.put("client_recent_max_output_buffer", 0);
     lines.put("blocked_clients", clients.blocked_count);
-    lines.put("tracking_clients", core.tracking.stats().trackers_count);
+    lines.put("tracking_clients", core.invalidation.tracking.stats().trackers_count);
     lines.put("pubsub_clients", clients.subscribed_count);
     lines.put("watching_clients", 0);
     lines.put("clients_in_timeout_table", 0);
     lines.put("total_watched_keys", 0);
-    let awaited: Vec<_> =
-        core.routing.load().all_led().iter().map(|it| it.awaited_keys_counts()).collect();
+    let awaited: Vec<_> = core
+        .partitions
+        .routing
+        .load()
+        .all_led()
+        .iter()
+        .map(|it| it.awaited_keys_counts())
+        .collect();
     lines.put("total_blocking_keys", awaited.iter().map(|it| it.all).sum::<usize>());
     lines.put("total_blocking_keys_on_nokey", awaited.iter().map(|it| it.by_groups).sum::<usize>());
 }
 
 fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {
-    let memory = MemoryUsage::measure(core);
-    let (used, max) = (memory.used_bytes(), core.settings.maxmemory());
-    let (peak, system) = (core.stats.memory_peak_bytes(), system_bytes().unwrap_or(0));
+    let memory = MemoryUsage::measure(&core.control);
+    let (used, max) = (memory.used_bytes(), core.shared.settings.maxmemory());
+    let (peak, system) = (core.shared.stats.memory_peak_bytes(), system_bytes().unwrap_or(0));
     lines.put("used_memory", used);
     lines.put("used_memory_human", human_bytes(used));
     lines.put("used_memory_rss", memory.resident_bytes);
@@ -209,12 +216,12 @@ fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("total_system_memory", system);
     lines.put("total_system_memory_human", human_bytes(system));
     lines.put("used_memory_lua", 0);
-    let (scripts_count, scripts_bytes) = core.stats.cached_scripts();
+    let (scripts_count, scripts_bytes) = core.shared.stats.cached_scripts();
     lines.put("used_memory_scripts", scripts_bytes);
     lines.put("number_of_cached_scripts", scripts_count);
     lines.put("maxmemory", max);
     lines.put("maxmemory_human", human_bytes(max));
-    lines.put("maxmemory_policy", core.settings.policy());
+    lines.put("maxmemory_policy", core.shared.settings.policy());
     lines.put("mem_fragmentation_ratio", format_args!("{:.2}", memory.fragmentation()));
     lines.put("mem_fragmentation_bytes", memory.resident_bytes.saturating_sub(used));
     lines.put("mem_not_counted_for_evict", used - memory.data_bytes);
@@ -230,7 +237,7 @@ fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {
         lines.put("mem_largest_partition_bytes", bytes);
     }
     lines.put("mem_pending_writes", memory.pending_bytes);
-    lines.put("pending_max", core.settings.pending_max());
+    lines.put("pending_max", core.shared.settings.pending_max());
     lines.put("mem_replication_log", memory.log_bytes);
     lines.put("mem_tracking_table", memory.tracking_bytes);
     lines.put("mem_near_copies", memory.near_bytes);
@@ -240,14 +247,14 @@ fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {
 
 /// The start of the node in Unix seconds, as in a Redis server that has never saved.
 pub(crate) fn last_save_secs(core: &AdminContext) -> u64 {
-    core.started_at.millis() / 1000
+    core.shared.started_at.millis() / 1000
 }
 
 /// Number of write commands that clients and scripts on this node have executed without an error.
 fn writes_count(core: &AdminContext) -> u64 {
     let is_write =
         |name| scatterhoard_command::commands().any(|it| it.is_write() && it.name == name);
-    let writes = core.stats.commands().into_iter().filter(|count| is_write(count.name));
+    let writes = core.shared.stats.commands().into_iter().filter(|count| is_write(count.name));
     writes.map(|count| (count.calls + count.script_calls).saturating_sub(count.failed)).sum()
 }
 
@@ -271,7 +278,8 @@ fn persistence(core: &AdminContext, _: Origin, lines: &mut Lines) {
 }
 
 fn stats(core: &AdminContext, _: Origin, lines: &mut Lines) {
-    let (stats, Rates { commands, bytes_in, bytes_out }) = (&core.stats, core.stats.rates());
+    let (stats, Rates { commands, bytes_in, bytes_out }) =
+        (&core.shared.stats, core.shared.stats.rates());
     let clients = core.client_registry.stats();
     let errors: u64 = stats.errors_by_name().values().sum();
     lines.put("total_connections_received", clients.admitted_count);
@@ -293,18 +301,18 @@ fn stats(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("evicted_clients", clients.evicted_count);
     lines.put("keyspace_hits", stats.hits());
     lines.put("keyspace_misses", stats.misses());
-    let pubsub = core.pubsub.stats();
+    let pubsub = core.partitions.pubsub.stats();
     lines.put("pubsub_channels", pubsub.channels_count);
     lines.put("pubsub_patterns", pubsub.patterns_count);
     lines.put("pubsubshard_channels", pubsub.shard_channels_count);
     lines.put("pubsub_dropped_messages", pubsub.dropped_count);
     lines.put("client_output_buffer_limit_disconnections", pubsub.closed_count);
     lines.put("latest_fork_usec", 0);
-    let tracked = core.tracking.stats();
+    let tracked = core.invalidation.tracking.stats();
     lines.put("tracking_total_keys", tracked.keys_count);
     lines.put("tracking_total_items", tracked.items_count);
     lines.put("tracking_total_prefixes", tracked.prefixes_count);
-    let near = core.near.stats();
+    let near = core.invalidation.near.stats();
     lines.put("near_hits", near.hits);
     lines.put("near_misses", near.misses);
     lines.put("near_joined_loads", near.joined);
@@ -317,7 +325,7 @@ fn stats(core: &AdminContext, _: Origin, lines: &mut Lines) {
 /// The sum of the applied log indexes of this node's partitions.
 pub(crate) fn replication_offset(core: &AdminContext) -> u64 {
     let applied = |partition: &Arc<crate::partition::Partition>| partition.group.applied_index();
-    core.routing.load().all_local().map(applied).sum()
+    core.partitions.routing.load().all_local().map(applied).sum()
 }
 
 /// Every node is a master to clients.
@@ -325,7 +333,7 @@ fn replication(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("role", "master");
     lines.put("connected_slaves", 0);
     lines.put("master_failover_state", "no-failover");
-    lines.put("master_replid", hex_of(core.node));
+    lines.put("master_replid", hex_of(core.shared.node));
     lines.put("master_repl_offset", replication_offset(core));
     lines.put("second_repl_offset", -1);
     lines.put("repl_backlog_active", 0);
@@ -343,7 +351,7 @@ fn cpu(_: &AdminContext, _: Origin, lines: &mut Lines) {
 }
 
 fn commands(core: &AdminContext, _: Origin, lines: &mut Lines) {
-    for count in core.stats.commands() {
+    for count in core.shared.stats.commands() {
         let CommandCount { name, calls, script_calls, usec, rejected, failed, .. } = count;
         let calls = calls + script_calls;
         let each = usec as f64 / calls.max(1) as f64;
@@ -359,7 +367,7 @@ fn commands(core: &AdminContext, _: Origin, lines: &mut Lines) {
 
 /// Percentiles are the upper bounds of their histogram buckets: at most twice the real duration.
 fn latencies(core: &AdminContext, _: Origin, lines: &mut Lines) {
-    for count in core.stats.commands().iter().filter(|count| count.calls > 0) {
+    for count in core.shared.stats.commands().iter().filter(|count| count.calls > 0) {
         let [p50, p99, p999] = [500, 990, 999].map(|per_mille| count.usec_max(per_mille));
         lines.put(
             format_args!("latency_percentiles_usec_{}", count.name),
@@ -369,14 +377,14 @@ fn latencies(core: &AdminContext, _: Origin, lines: &mut Lines) {
 }
 
 fn errors(core: &AdminContext, _: Origin, lines: &mut Lines) {
-    for (code, count) in core.stats.errors_by_name() {
+    for (code, count) in core.shared.stats.errors_by_name() {
         lines.put(format_args!("errorstat_{code}"), format_args!("count={count}"));
     }
 }
 
 fn cluster(core: &AdminContext, origin: Origin, lines: &mut Lines) {
     lines.put("cluster_enabled", u8::from(origin == Origin::Cluster));
-    if core.leaving.load(Ordering::Relaxed) {
+    if core.control.leaving.load(Ordering::Relaxed) {
         lines.put("cluster_leaving", 1);
     }
 }

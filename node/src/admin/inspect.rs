@@ -39,12 +39,12 @@ pub(crate) fn report(core: &AdminContext, request: &InspectRequest) -> Value {
         InspectRequest::Statistics => statistics(core),
         InspectRequest::History { after_ms } => json!(core.history.after(*after_ms)),
         InspectRequest::Events => json!({
-            "observed_seconds": core.started.elapsed().as_secs(),
+            "observed_seconds": core.shared.started.elapsed().as_secs(),
             "events": core.events.all(),
         }),
         InspectRequest::SlowCommands => slow_commands(core),
         InspectRequest::Clients => {
-            json!(core.client_registry.summaries(&core.stats, CLIENTS_COUNT_MAX))
+            json!(core.client_registry.summaries(&core.shared.stats, CLIENTS_COUNT_MAX))
         }
     }
 }
@@ -58,10 +58,10 @@ pub(crate) async fn collect(core: &Arc<AdminContext>, request: &InspectRequest) 
         tokio::time::sleep_until(*next).await;
         *next = Instant::now() + COLLECTION_INTERVAL_MIN;
     }
-    let Some(map) = core.cluster_map.newest() else { return json!([]) };
+    let Some(map) = core.shared.cluster_map.newest() else { return json!([]) };
     let body = Bytes::from(encode(request));
     let reports = map.members.values().map(async |member| {
-        let report = if member.node == core.node {
+        let report = if member.node == core.shared.node {
             Ok(report(core, request))
         } else {
             request_report(core, member, body.clone()).await
@@ -104,15 +104,16 @@ async fn request_report(
     body: Bytes,
 ) -> Result<Value, String> {
     let to = Target { node: member.node, addr: member.endpoints.peer };
-    let response = core.call(to, RequestKind::Inspect, body, Instant::now() + TIMEOUT).await;
+    let response =
+        core.control.call(to, RequestKind::Inspect, body, Instant::now() + TIMEOUT).await;
     let response = response.map_err(|error| error.to_string())?;
     serde_json::from_slice(&response).map_err(|error| error.to_string())
 }
 
 fn statistics(core: &AdminContext) -> Value {
-    let (stats, clients) = (&core.stats, core.client_registry.stats());
-    let memory = MemoryUsage::measure(core);
-    let routes = core.routing.load();
+    let (stats, clients) = (&core.shared.stats, core.client_registry.stats());
+    let memory = MemoryUsage::measure(&core.control);
+    let routes = core.partitions.routing.load();
     let led_keys =
         routes.all_led().into_iter().map(|partition| partition.store.lock().keys_count());
     let errors: serde_json::Map<_, _> = stats
@@ -122,12 +123,12 @@ fn statistics(core: &AdminContext) -> Value {
         .collect();
     json!({
         "version": VERSION,
-        "uptime_seconds": core.started.elapsed().as_secs(),
-        "clock_ms": core.wall.now().millis(),
+        "uptime_seconds": core.shared.started.elapsed().as_secs(),
+        "clock_ms": core.shared.wall.now().millis(),
         "leader_keys": led_keys.sum::<usize>(),
         "replica_keys": memory.keys_count,
         "data_bytes": memory.data_bytes,
-        "data_bytes_max": core.settings.maxmemory(),
+        "data_bytes_max": core.shared.settings.maxmemory(),
         "resident_bytes": memory.resident_bytes,
         "operations": stats.commands_count(),
         "operations_per_second": stats.rates().commands,
@@ -143,7 +144,7 @@ fn statistics(core: &AdminContext) -> Value {
 }
 
 fn slow_commands(core: &AdminContext) -> Value {
-    let entries = core.stats.slow_log.newest(SLOW_COUNT_MAX).into_iter().map(|entry| {
+    let entries = core.shared.stats.slow_log.newest(SLOW_COUNT_MAX).into_iter().map(|entry| {
         json!({
             "time_ms": entry.at.millis(),
             "duration_usec": entry.duration.as_micros() as u64,

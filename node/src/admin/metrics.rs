@@ -25,11 +25,15 @@ use crate::stats::{CommandCount, ErrorCode, bucket_usec_max};
 /// All metric families.
 pub(crate) fn text(core: &AdminContext) -> String {
     let mut page = MetricsPage(String::with_capacity(8 * 1024));
-    let map = core.cluster_map.newest();
-    let stats = &core.stats;
+    let map = core.shared.cluster_map.newest();
+    let stats = &core.shared.stats;
     page.family("hoard_build_info", "gauge", "Build of this node.");
-    page.labelled("hoard_build_info", &[("version", VERSION), ("name", &core.name)], 1);
-    page.gauge("hoard_uptime_seconds", "Seconds since start.", core.started.elapsed().as_secs());
+    page.labelled("hoard_build_info", &[("version", VERSION), ("name", &core.shared.name)], 1);
+    page.gauge(
+        "hoard_uptime_seconds",
+        "Seconds since start.",
+        core.shared.started.elapsed().as_secs(),
+    );
     ready(&mut page, core);
     if let Some(map) = &map {
         cluster(&mut page, core, map);
@@ -38,14 +42,14 @@ pub(crate) fn text(core: &AdminContext) -> String {
     page.counter(
         "hoard_partitions_recovered_total",
         "Raft groups that permanently lost their quorum and were recovered by this node.",
-        core.stats.groups_recovered_count(),
+        core.shared.stats.groups_recovered_count(),
     );
     page.gauge(
         "hoard_groups_lost",
         "Raft groups without a quorum that wait for nodes, as seen by this node.",
-        core.recovery.lost_groups().len(),
+        core.control.recovery.lost_groups().len(),
     );
-    let alive_count = core.views.borrow().alive.len();
+    let alive_count = core.partitions.views.borrow().alive.len();
     page.gauge("hoard_members_alive", "Members that are alive according to gossip.", alive_count);
     clients(&mut page, core);
     page.counter("hoard_commands_processed_total", "Commands.", stats.commands_count());
@@ -62,12 +66,12 @@ pub(crate) fn text(core: &AdminContext) -> String {
     page.counter(
         "hoard_replica_failures_total",
         "Replicas on this node whose Raft core failed.",
-        core.failed_replicas.count(),
+        core.control.failed_replicas.count(),
     );
     page.gauge(
         "hoard_replicas_failed",
         "Failed replicas that are kept until their Raft group has replaced them.",
-        core.replicas.failed().len(),
+        core.partitions.replicas.failed().len(),
     );
     memory(&mut page, core);
     pending_writes(&mut page, core);
@@ -109,7 +113,7 @@ fn versions(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
     page.gauge(
         "hoard_cluster_version_max",
         "The highest cluster version that this node supports.",
-        core.build().version_max,
+        core.shared.build().version_max,
     );
     page.gauge(
         "hoard_rollback_possible",
@@ -128,7 +132,7 @@ fn versions(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
 }
 
 fn pubsub(page: &mut MetricsPage, core: &AdminContext) {
-    let stats = core.pubsub.stats();
+    let stats = core.partitions.pubsub.stats();
     let topics_count = stats.channels_count + stats.patterns_count + stats.shard_channels_count;
     page.gauge("hoard_pubsub_topics", "Channels and patterns with subscribers.", topics_count);
     page.gauge("hoard_pubsub_queued_bytes", "Memory of queued messages.", stats.queued_bytes);
@@ -173,7 +177,7 @@ fn memory(page: &mut MetricsPage, core: &AdminContext) {
     page.gauge(
         "hoard_memory_used_bytes",
         "Bytes of keys and values in all replicas on this node.",
-        core.memory.used_bytes(),
+        core.partitions.memory.used_bytes(),
     );
     page.gauge(
         "hoard_memory_missing_bytes",
@@ -183,27 +187,27 @@ fn memory(page: &mut MetricsPage, core: &AdminContext) {
     page.gauge(
         "hoard_memory_max_bytes",
         "Value of maxmemory; 0: no limit.",
-        core.settings.maxmemory(),
+        core.shared.settings.maxmemory(),
     );
     page.gauge(
         "hoard_memory_resident_bytes",
         "Memory of the process, as the operating system counts it.",
-        MemoryUsage::measure(core).resident_bytes,
+        MemoryUsage::measure(&core.control).resident_bytes,
     );
     page.gauge(
         "hoard_eviction_enabled",
         "1 if keys may be evicted when memory is full, 0 with the policy noeviction.",
-        u8::from(!core.settings.refuses_when_full()),
+        u8::from(!core.shared.settings.refuses_when_full()),
     );
     page.gauge(
         "hoard_pending_bytes",
         "Bytes of pending writes to databases in all replicas on this node.",
-        core.memory.pending_bytes(),
+        core.partitions.memory.pending_bytes(),
     );
     page.gauge(
         "hoard_pending_max_bytes",
         "Value of pending-max: above it, pending writes are rejected.",
-        core.settings.pending_max(),
+        core.shared.settings.pending_max(),
     );
 }
 
@@ -227,11 +231,11 @@ fn pending_writes(page: &mut MetricsPage, core: &AdminContext) {
         ),
     ];
     let mut queues = QueueStatistics::new();
-    for partition in core.routing.load().all_led() {
+    for partition in core.partitions.routing.load().all_led() {
         let part = queues::queues(&partition.store.lock(), partition.time(Instant::now()));
         part.into_iter().for_each(|(name, part)| queues::add(&mut queues, name, part));
     }
-    let now_ms = core.wall.now().millis();
+    let now_ms = core.shared.wall.now().millis();
     for (name, help, value) in families {
         page.family(name, "gauge", help);
         for (queue, statistics) in &queues {
@@ -242,7 +246,7 @@ fn pending_writes(page: &mut MetricsPage, core: &AdminContext) {
 
 /// Lost leases, reads that a quorum confirmed, and installed snapshots.
 fn replicas(page: &mut MetricsPage, core: &AdminContext) {
-    let stats = &core.stats;
+    let stats = &core.shared.stats;
     page.counter(
         "hoard_leases_lost_total",
         "Leader leases that expired between a read and its reply.",
@@ -262,7 +266,7 @@ fn replicas(page: &mut MetricsPage, core: &AdminContext) {
 
 /// Measurements that decide whether this node may lead, and leadership changes.
 fn health(page: &mut MetricsPage, core: &AdminContext) {
-    let delay = core.health.loop_delay();
+    let delay = core.control.health.loop_delay();
     let name = "hoard_event_loop_delay_seconds";
     page.family(name, "gauge", "Delay of this node's timers in the last 10 seconds.");
     page.labelled(name, &[("of", "mean")], delay.mean.as_secs_f64());
@@ -270,22 +274,22 @@ fn health(page: &mut MetricsPage, core: &AdminContext) {
     page.gauge(
         "hoard_majority_round_trip_seconds",
         "Time until a majority of the members has replied to this node.",
-        core.health.round_trip().as_secs_f64(),
+        core.control.health.round_trip().as_secs_f64(),
     );
     page.gauge(
         "hoard_slow",
         "1 if this node is too slow to lead partitions.",
-        u8::from(core.health.is_slow()),
+        u8::from(core.control.health.is_slow()),
     );
     page.counter(
         "hoard_leaderships_gained_total",
         "Times that this node became the leader of a Raft group.",
-        core.stats.leaderships_gained_count(),
+        core.shared.stats.leaderships_gained_count(),
     );
     page.counter(
         "hoard_leaderships_lost_total",
         "Times that this node lost the leadership of a Raft group.",
-        core.stats.leaderships_lost_count(),
+        core.shared.stats.leaderships_lost_count(),
     );
 }
 
@@ -304,7 +308,7 @@ fn followers(page: &mut MetricsPage, core: &AdminContext) {
             |lag| lag.lag_time.as_secs_f64(),
         ),
     ];
-    let (routes, map) = (core.routing.load(), core.cluster_map.newest());
+    let (routes, map) = (core.partitions.routing.load(), core.shared.cluster_map.newest());
     let name_of = |node| Some(map.as_ref()?.members.get(&node)?.name.as_str());
     for (name, help, value) in families {
         page.family(name, "gauge", help);
@@ -320,7 +324,7 @@ fn followers(page: &mut MetricsPage, core: &AdminContext) {
 
 /// The near cache of this node, and the number of nodes that cache its values.
 fn near(page: &mut MetricsPage, core: &AdminContext) {
-    let near = core.near.stats();
+    let near = core.invalidation.near.stats();
     page.counter("hoard_near_hits_total", "Keys served from a cached value.", near.hits);
     page.counter(
         "hoard_near_misses_total",
@@ -348,7 +352,7 @@ fn near(page: &mut MetricsPage, core: &AdminContext) {
         near.values_count,
     );
     page.gauge("hoard_near_bytes", "Estimated bytes of the cached values.", near.bytes);
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let readers =
         routes.all_local().map(|partition| subscribers_of(partition).subscribers_count()).max();
     page.gauge(
@@ -361,7 +365,7 @@ fn near(page: &mut MetricsPage, core: &AdminContext) {
 fn errors(page: &mut MetricsPage, core: &AdminContext) {
     page.family("hoard_errors_total", "counter", "Error replies to clients, by first word.");
     // Errors that never occurred are included: the rate of a series that starts with its first error would be 0.
-    let counts: Vec<_> = core.stats.errors().collect();
+    let counts: Vec<_> = core.shared.stats.errors().collect();
     for code in ErrorCode::ALL {
         let count =
             counts.iter().find(|(counted, _)| *counted == code).map_or(0, |&(_, count)| count);
@@ -371,7 +375,7 @@ fn errors(page: &mut MetricsPage, core: &AdminContext) {
 
 fn commands(page: &mut MetricsPage, core: &AdminContext) {
     page.family("hoard_commands_total", "counter", "Commands by name.");
-    let counts = core.stats.commands();
+    let counts = core.shared.stats.commands();
     for command in counts.iter().filter(|command| command.calls > 0) {
         page.labelled("hoard_commands_total", &[("command", command.name)], command.calls);
     }
@@ -398,7 +402,7 @@ fn partitions(page: &mut MetricsPage, core: &AdminContext) {
         }),
         ("hoard_partition_leads", "1 if this node leads the partition.", |it| it.leads().into()),
     ];
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     for (name, help, value) in families {
         page.family(name, "gauge", help);
         for partition in routes.all_local() {

@@ -19,23 +19,23 @@ pub(super) const INTERVAL: Duration = Duration::from_millis(500);
 /// Runs until shutdown.
 pub(crate) async fn serve(core: Arc<AdminContext>) {
     loop {
-        let (now, wall) = (Instant::now(), core.wall.now());
-        if let Some(map) = core.cluster_map.newest() {
+        let (now, wall) = (Instant::now(), core.shared.wall.now());
+        if let Some(map) = core.shared.cluster_map.newest() {
             readiness::record_leaders(&core, &map);
             core.events.observe(observe(&core, &map), wall);
             core.events.observe_summary(&status::summary(&core, &map), wall);
         }
-        core.history.sample(&core.stats, core.memory.used_bytes(), now, wall);
+        core.history.sample(&core.shared.stats, core.partitions.memory.used_bytes(), now, wall);
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
-            () = core.tick(INTERVAL) => {}
+            () = core.shared.shutdown.cancelled() => return,
+            () = core.shared.tick(INTERVAL) => {}
         }
     }
 }
 
 fn observe(core: &AdminContext, map: &ClusterMap) -> Observation {
-    let (slow, now_ms) = (health::slow_members(core), core.wall.now().millis());
+    let (slow, now_ms) = (health::slow_members(&core.control), core.shared.wall.now().millis());
     let members = map.members.values().map(|member| {
         let status = MemberStatus {
             name: member.name.clone(),
@@ -46,7 +46,7 @@ fn observe(core: &AdminContext, map: &ClusterMap) -> Observation {
         };
         (member.node, status)
     });
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let leaders = map.partitions.keys().filter_map(|&id| {
         let leader = routes.leader_of(GroupId::Partition(id))?;
         Some((id, leader))

@@ -45,8 +45,10 @@ impl Readiness {
 /// Returns true if there was no contact with a majority of the members for a second. Others may have elected
 /// leaders that are unknown here.
 pub(crate) fn is_cut_off(core: &AdminContext, map: &ClusterMap) -> bool {
-    let responsive =
-        map.members.keys().filter(|&&it| it == core.node || !core.peers.is_unresponsive(it));
+    let responsive = map
+        .members
+        .keys()
+        .filter(|&&it| it == core.shared.node || !core.shared.peers.is_unresponsive(it));
     2 * responsive.count() <= map.members.len()
 }
 
@@ -68,17 +70,17 @@ pub(super) fn record_leaders(core: &AdminContext, map: &ClusterMap) {
 
 /// Reasons why this node cannot serve clients; empty if it can.
 pub(crate) fn not_ready(core: &AdminContext) -> Vec<String> {
-    let Some(map) = core.cluster_map.newest() else {
-        return vec![core.bootstrap.not_member_text()];
+    let Some(map) = core.shared.cluster_map.newest() else {
+        return vec![core.control.bootstrap.not_member_text()];
     };
-    let Some(member) = map.members.get(&core.node) else {
+    let Some(member) = map.members.get(&core.shared.node) else {
         return vec!["this node is no longer a member of the cluster".to_owned()];
     };
     let mut reasons = Vec::new();
-    if core.leaving.load(Ordering::SeqCst) || member.state == MemberState::Leaving {
+    if core.control.leaving.load(Ordering::SeqCst) || member.state == MemberState::Leaving {
         reasons.push("this node is leaving".to_owned());
     }
-    if !core.wall.is_synced() {
+    if !core.shared.wall.is_synced() {
         reasons.push(
             "the clock of this node is not synchronized yet, so it opens no partition".to_owned(),
         );
@@ -94,21 +96,24 @@ pub(crate) fn not_ready(core: &AdminContext) -> Vec<String> {
 }
 
 fn reaches_controller(core: &AdminContext) -> bool {
-    controller_client::is_leader(core)
-        || controller_client::leader(core).is_some_and(|node| core.peers.is_connected(node))
+    controller_client::is_leader(&core.control)
+        || controller_client::leader(&core.control)
+            .is_some_and(|node| core.shared.peers.is_connected(node))
 }
 
 fn reaches_majority(core: &AdminContext, map: &ClusterMap) -> bool {
-    let connected =
-        map.members.keys().filter(|&&it| it == core.node || core.peers.is_connected(it));
+    let connected = map
+        .members
+        .keys()
+        .filter(|&&it| it == core.shared.node || core.shared.peers.is_connected(it));
     2 * connected.count() > map.members.len()
 }
 
 fn without_leader(core: &AdminContext, map: &ClusterMap) -> Vec<PartitionId> {
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let has_leader = |id| match routes.leader_of(GroupId::Partition(id)) {
         // A leader without contact to a quorum cannot serve requests.
-        Some(node) if node == core.node => status::has_quorum(core, id),
+        Some(node) if node == core.shared.node => status::has_quorum(core, id),
         Some(_) => true,
         None => false,
     };

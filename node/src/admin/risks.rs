@@ -27,12 +27,12 @@ pub(crate) struct StalledQueues(Mutex<Option<(Instant, Option<Stalled>)>>);
 
 /// Number of further nodes that may fail, whichever they are, before some Raft group has no majority.
 pub(super) fn tolerated_failures(core: &AdminContext, map: &ClusterMap) -> usize {
-    let local = core.replicas.all();
+    let local = core.partitions.replicas.all();
     let local: BTreeMap<_, _> =
         local.iter().map(|it| (it.group.spec().replica, &it.group)).collect();
     let voters = |placement: &Placement| -> Vec<NodeId> {
         let members =
-            placement.replica_on(core.node).and_then(|id| Some(local.get(&id)?.members()));
+            placement.replica_on(core.shared.node).and_then(|id| Some(local.get(&id)?.members()));
         match members.filter(|it| !it.voters.is_empty()) {
             Some(it) => it.voters.iter().filter_map(|id| it.nodes.get(id).copied()).collect(),
             // Only the plan is known here.
@@ -54,7 +54,7 @@ pub(super) fn tolerated_failures(core: &AdminContext, map: &ClusterMap) -> usize
 
 /// The queue with the oldest pending write in the replicas of this node, if that write is stalled.
 pub(super) fn stalled_queue(core: &AdminContext) -> Option<Stalled> {
-    if core.memory.pending_bytes() == 0 {
+    if core.partitions.memory.pending_bytes() == 0 {
         return None;
     }
     let (mut last, now) = (core.stalled_queues.0.lock(), Instant::now());
@@ -63,7 +63,7 @@ pub(super) fn stalled_queue(core: &AdminContext) -> Option<Stalled> {
 }
 
 fn search(core: &AdminContext, now: Instant) -> Option<Stalled> {
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let ages = routes.all_local().flat_map(|partition| {
         let time = partition.time(now);
         let queues = queues::queues(&partition.store.lock(), time).into_iter();

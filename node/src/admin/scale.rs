@@ -22,17 +22,19 @@ pub(crate) async fn scale(
     target: usize,
     is_dry_run: bool,
 ) -> Result<Value, String> {
-    let map = core.cluster_map.newest().ok_or("not a member yet")?;
+    let map = core.shared.cluster_map.newest().ok_or("not a member yet")?;
     check_members_count(&map, target)?;
-    let now_ms = core.wall.now().millis();
+    let now_ms = core.shared.wall.now().millis();
     // Without those that have only released their leaderships.
-    let slow = health::slow_members(core).into_iter().filter(|&(_, since_ms)| since_ms <= now_ms);
+    let slow =
+        health::slow_members(&core.control).into_iter().filter(|&(_, since_ms)| since_ms <= now_ms);
     let mut unfit: BTreeSet<_> = slow.map(|(node, _)| node).collect();
     unfit.extend(map.members.keys().copied().filter(|&node| !status::is_responsive(core, node)));
     let (active_count, surplus) = surplus_members(&map, &unfit, target);
     if !is_dry_run {
         for (drained_count, member) in surplus.iter().enumerate() {
-            let requested = controller_client::request_leave(core, member.node, LeaveMode::Drain);
+            let requested =
+                controller_client::request_leave(&core.control, member.node, LeaveMode::Drain);
             requested.await.map_err(|reason| {
                 format!(
                     "{drained_count} of {} surplus members are leaving, and possibly {}: {reason}; repeat the request",

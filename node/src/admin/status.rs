@@ -30,14 +30,14 @@ use crate::partition::replicas::LocalReplica;
 ///
 /// Members in `ignored` are skipped: they may be disconnected, and still lack replicas that others substitute.
 pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<String> {
-    let Some(map) = core.cluster_map.newest() else {
-        return vec![core.bootstrap.not_member_text()];
+    let Some(map) = core.shared.cluster_map.newest() else {
+        return vec![core.control.bootstrap.not_member_text()];
     };
-    if !map.members.contains_key(&core.node) {
+    if !map.members.contains_key(&core.shared.node) {
         return vec!["this node is not in the cluster map".to_owned()];
     }
     let mut reasons = failed_replicas(core, &map);
-    if !core.wall.is_synced() {
+    if !core.shared.wall.is_synced() {
         reasons.push(
             "the clock of this node is not synchronized yet, so it opens no partition".to_owned(),
         );
@@ -48,11 +48,11 @@ pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<
     reasons.extend(too_few_members(&map));
     reasons.extend(controller_problem(core, &map, active_count, ignored));
     // Slow members do not lead. Unless they are a minority, leaders stay where they are.
-    let slow = health::slow_members(core);
+    let slow = health::slow_members(&core.control);
     let is_healthy = |node| !slow.contains_key(&node) && !ignored.contains(&node);
     let healthy = active.filter(|member| is_healthy(member.node));
     let mut leads: BTreeMap<NodeId, usize> = healthy.map(|member| (member.node, 0)).collect();
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     for (&id, partition) in &map.partitions {
         reasons.extend(partition_problems(core, &map, id, partition, required, ignored));
         if let Some(node) = routes.leader_of(GroupId::Partition(id)) {
@@ -63,13 +63,15 @@ pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<
     // ends, long before gossip detects this. And if a node ends without any contact with this one, it may
     // have made decisions that no other node knows.
     for member in map.members.values() {
-        let is_connected =
-            || core.peers.is_connected(member.node) && core.recovery.has_seen(member.node);
-        if member.node != core.node && !ignored.contains(&member.node) && !is_connected() {
+        let is_connected = || {
+            core.shared.peers.is_connected(member.node)
+                && core.control.recovery.has_seen(member.node)
+        };
+        if member.node != core.shared.node && !ignored.contains(&member.node) && !is_connected() {
             reasons.push(format!("{} is not connected", member.name));
         }
     }
-    for (group, reason) in core.recovery.lost_groups() {
+    for (group, reason) in core.control.recovery.lost_groups() {
         reasons.push(format!("{group} has lost its quorum and {reason}"));
     }
     let (leads_min, leads_max) = (leads.values().min(), leads.values().max());
@@ -109,8 +111,8 @@ fn controller_problem(
     if placed < required {
         return Some(format!("the controller is placed on {placed} nodes of {required}"));
     }
-    map.controller.replica_on(core.node)?;
-    let Some(group) = core.replicas.controller() else {
+    map.controller.replica_on(core.shared.node)?;
+    let Some(group) = core.partitions.replicas.controller() else {
         return Some("the controller replica is not open on this node yet".to_owned());
     };
     let mismatch = membership_mismatch(core, &group.members(), &map.controller, ignored)?;
@@ -125,7 +127,7 @@ fn membership_mismatch(
     ignored: &BTreeSet<NodeId>,
 ) -> Option<String> {
     let planned: BTreeSet<_> = placement.ids().collect();
-    let is_running = |node| node == core.node || core.peers.is_connected(node);
+    let is_running = |node| node == core.shared.node || core.shared.peers.is_connected(node);
     (!is_fully_replicated(members, placement, ignored, is_running)).then(|| {
         let voters = members.voters.intersection(&planned).count();
         format!("{voters} voters of {}", planned.len())
@@ -164,14 +166,14 @@ fn partition_problems(
     ignored: &BTreeSet<NodeId>,
 ) -> Vec<String> {
     let mut reasons = Vec::new();
-    match core.routing.load().leader_of(GroupId::Partition(id)) {
-        Some(node) if node == core.node && !has_quorum(core, id) => {
+    match core.partitions.routing.load().leader_of(GroupId::Partition(id)) {
+        Some(node) if node == core.shared.node && !has_quorum(core, id) => {
             reasons.push(format!("partition {id} has a leader on this node, but no quorum"));
         }
         Some(node) => {
             // A node that is slow, or has released its leaderships, gets none.
             let is_expected = |planned: &NodeId| {
-                *planned != node && !health::slow_members(core).contains_key(planned)
+                *planned != node && !health::slow_members(&core.control).contains_key(planned)
             };
             let successor = partition.placement.leader_node().filter(is_expected);
             if let Some(successor) = successor {
@@ -205,10 +207,10 @@ fn leaving_members<'t>(map: &'t ClusterMap, placement: &Placement) -> Vec<&'t st
 
 /// Failed replicas here that the cluster map still contains.
 fn failed_replicas(core: &AdminContext, map: &ClusterMap) -> Vec<String> {
-    let failed = core.replicas.failed().into_iter();
+    let failed = core.partitions.replicas.failed().into_iter();
     let assigned = failed.filter(|local| {
         let spec = local.group.spec();
-        map.replicas_on(core.node).any(|(_, _, replica)| replica == spec.replica)
+        map.replicas_on(core.shared.node).any(|(_, _, replica)| replica == spec.replica)
     });
     assigned
         .map(|local| {
@@ -222,7 +224,7 @@ fn failed_replicas(core: &AdminContext, map: &ClusterMap) -> Vec<String> {
 
 /// Returns true if the leading replica here has had recent contact with a quorum.
 pub(crate) fn has_quorum(core: &AdminContext, id: PartitionId) -> bool {
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     routes.local(id).is_some_and(|partition| partition.group.leader_report().is_some())
 }
 
@@ -234,11 +236,11 @@ fn partition_mismatch(
     ignored: &BTreeSet<NodeId>,
 ) -> Option<String> {
     let placement = &map.partitions.get(&id)?.placement;
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let members = match routes.local(id) {
         Some(partition) => partition.group.members(),
         None => {
-            let missing = placement.replica_on(core.node).is_some();
+            let missing = placement.replica_on(core.shared.node).is_some();
             return missing.then(|| format!("partition {id} is not open on this node yet"));
         }
     };
@@ -248,16 +250,16 @@ fn partition_mismatch(
 
 /// The complete status as JSON, for `hoard status` and other programs.
 pub(crate) fn json(core: &AdminContext) -> Value {
-    let Some(map) = core.cluster_map.newest() else {
+    let Some(map) = core.shared.cluster_map.newest() else {
         return json!({
             "cluster": null,
-            "node": core.node.to_string(),
-            "name": core.name,
-            "not_ready": [core.bootstrap.not_member_text()],
+            "node": core.shared.node.to_string(),
+            "name": core.shared.name,
+            "not_ready": [core.control.bootstrap.not_member_text()],
         });
     };
     let name_of = |node: NodeId| map.members.get(&node).map(|member| member.name.clone());
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let leaders = leaders(core, &map);
     let controller_leader = routes.leader_of(GroupId::Controller).and_then(name_of);
     let reasons = not_ready(core, &BTreeSet::new());
@@ -266,11 +268,11 @@ pub(crate) fn json(core: &AdminContext) -> Value {
     json!({
         "cluster": map.cluster.to_string(),
         "epoch": map.epoch.to_string(),
-        "node": core.node.to_string(),
-        "name": core.name,
+        "node": core.shared.node.to_string(),
+        "name": core.shared.name,
         "version": crate::shared::VERSION,
         "cluster_version": VersionStatus::of(core, &map),
-        "wall_clock_ms": core.wall.reading(Instant::now()).own.millis(),
+        "wall_clock_ms": core.shared.wall.reading(Instant::now()).own.millis(),
         "summary": {
             "level": summary.level,
             "text": summary.text,
@@ -282,7 +284,7 @@ pub(crate) fn json(core: &AdminContext) -> Value {
         "ready": reasons.is_empty(),
         "not_ready": reasons,
         "node_ready": readiness::not_ready(core).is_empty(),
-        "lost_groups": core.recovery.lost_groups().iter().map(|(group, reason)| json!({
+        "lost_groups": core.control.recovery.lost_groups().iter().map(|(group, reason)| json!({
             "group": group.to_string(),
             "reason": reason,
         })).collect::<Vec<_>>(),
@@ -296,8 +298,8 @@ pub(crate) fn json(core: &AdminContext) -> Value {
             .keys()
             .map(|&id| partition(core, &map, id, leaders.get(&id).copied()))
             .collect::<Vec<_>>(),
-        "failed_replicas_count": core.failed_replicas.count(),
-        "failed_replicas": core.replicas.failed().iter().map(|replica| failed_replica_json(core, replica)).collect::<Vec<_>>(),
+        "failed_replicas_count": core.control.failed_replicas.count(),
+        "failed_replicas": core.partitions.replicas.failed().iter().map(|replica| failed_replica_json(core, replica)).collect::<Vec<_>>(),
     })
 }
 
@@ -308,7 +310,7 @@ pub(crate) fn summary(core: &AdminContext, map: &ClusterMap) -> Summary {
 
 /// The known leaders.
 fn leaders(core: &AdminContext, map: &ClusterMap) -> BTreeMap<PartitionId, NodeId> {
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let leader = |&id| Some((id, routes.leader_of(GroupId::Partition(id))?));
     map.partitions.keys().filter_map(leader).collect()
 }
@@ -316,7 +318,9 @@ fn leaders(core: &AdminContext, map: &ClusterMap) -> BTreeMap<PartitionId, NodeI
 /// Returns true if a member is connected to this node. This detects the end of a process long before gossip does. A new
 /// member that was never connected is responsive.
 pub(crate) fn is_responsive(core: &AdminContext, node: NodeId) -> bool {
-    node == core.node || core.peers.is_connected(node) || !core.recovery.has_seen(node)
+    node == core.shared.node
+        || core.shared.peers.is_connected(node)
+        || !core.control.recovery.has_seen(node)
 }
 
 /// Facts for the summary. `leaders` are the known leaders, `not_ready` the reasons from [`not_ready`].
@@ -326,8 +330,9 @@ fn facts(
     leaders: &BTreeMap<PartitionId, NodeId>,
     not_ready: Vec<String>,
 ) -> Facts {
-    let (view, slow) = (core.views.borrow().clone(), health::slow_members(core));
-    let now_ms = core.wall.now().millis();
+    let (view, slow) =
+        (core.partitions.views.borrow().clone(), health::slow_members(&core.control));
+    let now_ms = core.shared.wall.now().millis();
     let names = |is: &dyn Fn(&Member) -> bool| {
         let members = map.members.values().filter(|member| is(member));
         members.map(|member| member.name.clone()).collect::<Vec<_>>()
@@ -336,7 +341,8 @@ fn facts(
         |placement: &Placement| placement.nodes().any(|node| memory::is_full(&view, node));
     let full = map.partitions.values().filter(|partition| is_full(&partition.placement));
     let active_count = names(&|member| member.state == MemberState::Active).len();
-    let serving = leaders.iter().filter(|&(&id, &node)| node != core.node || has_quorum(core, id));
+    let serving =
+        leaders.iter().filter(|&(&id, &node)| node != core.shared.node || has_quorum(core, id));
     Facts {
         members_count: map.members.len(),
         partitions_count: map.partitions.len(),
@@ -345,6 +351,7 @@ fn facts(
         tolerated_failures: risks::tolerated_failures(core, map),
         stalled_queue: risks::stalled_queue(core),
         lost_groups: core
+            .control
             .recovery
             .lost_groups()
             .iter()
@@ -368,7 +375,7 @@ fn failed_replica_json(core: &AdminContext, replica: &LocalReplica) -> Value {
         "group": spec.group.to_string(),
         "replica": spec.replica.to_string(),
         "cause": replica.group.failure(),
-        "not_replaced_because": core.failed_replicas.pending_reason(spec.group),
+        "not_replaced_because": core.control.failed_replicas.pending_reason(spec.group),
     })
 }
 
@@ -377,9 +384,9 @@ fn members(
     map: &ClusterMap,
     leaders: &BTreeMap<PartitionId, NodeId>,
 ) -> Vec<Value> {
-    let view = core.views.borrow().clone();
-    let now_ms = core.wall.now().millis();
-    let slow = health::slow_members(core);
+    let view = core.partitions.views.borrow().clone();
+    let now_ms = core.shared.wall.now().millis();
+    let slow = health::slow_members(&core.control);
     let member = |member: &Member| {
         let is_partition = |(group, _, _): &(GroupId, _, _)| matches!(group, GroupId::Partition(_));
         json!({
@@ -393,7 +400,7 @@ fn members(
                 MemberState::Active => "active",
                 MemberState::Leaving => "leaving",
             },
-            "alive": member.node == core.node || view.alive.contains_key(&member.node),
+            "alive": member.node == core.shared.node || view.alive.contains_key(&member.node),
             "slow_seconds": slow
                 .get(&member.node)
                 .and_then(|since_ms| Some(now_ms.checked_sub(*since_ms)? / 1000)),
@@ -429,9 +436,10 @@ fn lagging_followers(map: &ClusterMap, group: &RaftReplica) -> Vec<Value> {
 
 /// The largest amount of memory that a partition here lacks for another replica.
 pub(crate) fn memory_missing(core: &AdminContext) -> u64 {
-    let Some(map) = core.cluster_map.newest() else { return 0 };
-    let view = core.views.borrow().clone();
+    let Some(map) = core.shared.cluster_map.newest() else { return 0 };
+    let view = core.partitions.views.borrow().clone();
     let missing = core
+        .partitions
         .routing
         .load()
         .all_local()
@@ -445,10 +453,10 @@ pub(crate) fn memory_missing(core: &AdminContext) -> u64 {
 
 /// The partitions that this node leads, and those that it is copying, with the size of the copy so far.
 pub(crate) fn led_partitions(core: &AdminContext) -> Value {
-    let Some(map) = core.cluster_map.newest() else { return json!([]) };
-    let routes = core.routing.load();
+    let Some(map) = core.shared.cluster_map.newest() else { return json!([]) };
+    let routes = core.partitions.routing.load();
     let led = routes.all_led().into_iter();
-    let led = led.map(|it| partition(core, &map, it.id, Some(core.node)));
+    let led = led.map(|it| partition(core, &map, it.id, Some(core.shared.node)));
     let is_copying = |group: &RaftReplica| !group.members().voters.contains(&group.spec().replica);
     let copies = routes
         .all_local()
@@ -464,9 +472,9 @@ fn partition(
     leader: Option<NodeId>,
 ) -> Value {
     let Some(partition) = map.partitions.get(&id) else { return Value::Null };
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let local = routes.local(id);
-    let reported = core.leader_reports.latest_report(GroupId::Partition(id));
+    let reported = core.control.leader_reports.latest_report(GroupId::Partition(id));
     let members = local.map(|local| local.group.members());
     let node_of = |replica| {
         let known = members.as_ref().and_then(|members| members.nodes.get(&replica).copied());
@@ -484,7 +492,7 @@ fn partition(
     let active = map.members.values().filter(|member| member.state == MemberState::Active);
     let required = usize::from(map.settings.replicas).min(active.count());
     let required = required.max(map.settings.replicas_min.into());
-    let view = core.views.borrow().clone();
+    let view = core.partitions.views.borrow().clone();
     let bytes =
         local.map(|local| local.store.lock().bytes()).or(reported.map(|report| report.bytes));
     let nodes: Vec<_> = partition.placement.nodes().collect();

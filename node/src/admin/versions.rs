@@ -24,7 +24,7 @@ pub(crate) struct VersionStatus {
 
 impl VersionStatus {
     pub(crate) fn of(core: &AdminContext, map: &ClusterMap) -> Self {
-        let (state, left) = (map.upgrade_state(), upgrade::automatic_in(core, map));
+        let (state, left) = (map.upgrade_state(), upgrade::automatic_in(&core.control, map));
         let progress = match state {
             UpgradeState::Complete if map.versions.required == ClusterVersion::FIRST => {
                 String::new()
@@ -63,7 +63,7 @@ impl VersionStatus {
 fn schedule(core: &AdminContext, map: &ClusterMap, left: Option<Duration>) -> String {
     match left.map(|left| left.as_secs()) {
         None => "which `hoard upgrade` starts".to_owned(),
-        Some(0) => match upgrade::obstacle(core, map) {
+        Some(0) => match upgrade::obstacle(&core.control, map) {
             Some(obstacle) => format!("which is delayed: {obstacle}"),
             None => "which is due".to_owned(),
         },

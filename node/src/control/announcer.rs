@@ -62,35 +62,36 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
     loop {
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
-            () = core.groups_closed.cancelled() => return,
-            () = core.tick(ANNOUNCE_INTERVAL) => {}
+            () = core.shared.shutdown.cancelled() => return,
+            () = core.partitions.groups_closed.cancelled() => return,
+            () = core.shared.tick(ANNOUNCE_INTERVAL) => {}
         }
-        let Some(map) = core.cluster_map.newest() else { continue };
+        let Some(map) = core.shared.cluster_map.newest() else { continue };
         addresses.lock().update(&map, Instant::now());
-        let is_connected = |node: &&NodeId| **node == core.node || core.peers.is_connected(**node);
+        let is_connected =
+            |node: &&NodeId| **node == core.shared.node || core.shared.peers.is_connected(**node);
         if !map
             .members
             .keys()
             .filter(is_connected)
             .take(ANNOUNCERS_COUNT)
-            .any(|&it| it == core.node)
+            .any(|&it| it == core.shared.node)
         {
             continue;
         }
         let unresponsive = map.members.values().filter(|member| !is_connected(&&member.node));
         let mut targets: BTreeSet<_> = unresponsive.map(|member| member.endpoints.peer).collect();
-        if !targets.is_empty() && core.exclusive_name().is_some() {
+        if !targets.is_empty() && core.shared.exclusive_name().is_some() {
             // The replacement of an unresponsive member may have another address.
             let by = Instant::now() + ANNOUNCE_INTERVAL;
-            let all = core.join_list.resolve(&core.net, by).await.resolved;
+            let all = core.join_list.resolve(&core.shared.net, by).await.resolved;
             let is_member =
                 |addr: &SocketAddr| map.members.values().any(|it| it.endpoints.peer == *addr);
             targets.extend(all.into_iter().filter(|addr| !is_member(addr)));
         }
         let former: Vec<_> = addresses.lock().former.keys().copied().collect();
         for addr in targets.into_iter().chain(former) {
-            core.tasks.spawn(announce(Arc::clone(&core), Arc::clone(&addresses), addr));
+            core.shared.tasks.spawn(announce(Arc::clone(&core), Arc::clone(&addresses), addr));
         }
     }
 }
@@ -100,7 +101,7 @@ async fn announce(core: Arc<ControlContext>, addresses: Arc<Mutex<Addresses>>, a
     let (kind, by) = (RequestKind::Discover.number(), Instant::now() + TIMEOUT);
     let body = encode(&membership::discover_request(&core)).into();
     // A node that refuses for another reason may be restarted with the right secret, and has to be told again.
-    if let Err(RpcError::Refused(reason)) = core.peers.call_once(to, kind, body, by).await
+    if let Err(RpcError::Refused(reason)) = core.shared.peers.call_once(to, kind, body, by).await
         && is_other_cluster(&reason)
     {
         tracing::debug!(%addr, reason, "address of a former member now belongs to another cluster");

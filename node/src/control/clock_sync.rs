@@ -38,7 +38,7 @@ const LOG_DELAY: Duration = Duration::from_secs(10);
 
 /// The clock readings and the health of this node, for a member that requests them.
 pub(crate) fn handle_request(core: &ControlContext) -> ClockResponse {
-    let reading = core.wall.reading(Instant::now());
+    let reading = core.shared.wall.reading(Instant::now());
     ClockResponse {
         own_ms: reading.own.millis(),
         cluster_time_ms: reading.cluster_time.map(UnixMillis::millis),
@@ -54,8 +54,8 @@ pub(crate) async fn set_initial_time(core: &ControlContext, others: &BTreeSet<So
     let now = Instant::now();
     // With this number of members, the answers never count as complete, so the time is set only if there are
     // enough clocks.
-    if core.wall.sync(now, &readings, usize::MAX).is_none() {
-        core.wall.use_own_clock(now);
+    if core.shared.wall.sync(now, &readings, usize::MAX).is_none() {
+        core.shared.wall.use_own_clock(now);
     }
 }
 
@@ -64,7 +64,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
     let started_at = Instant::now();
     let (mut is_skew_logged, mut is_wait_logged) = (false, false);
     loop {
-        if let Some(map) = core.cluster_map.newest() {
+        if let Some(map) = core.shared.cluster_map.newest() {
             if let Some(median_ms) = measure(&core, &map).await {
                 let allowed_ms = u64::from(map.settings.clock_skew_ms_max);
                 let is_skewed = median_ms.unsigned_abs() > allowed_ms;
@@ -82,11 +82,12 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
                 );
             }
         }
-        let pause = if core.wall.is_synced() { MEASURE_INTERVAL } else { MEASURE_INTERVAL_INITIAL };
+        let pause =
+            if core.shared.wall.is_synced() { MEASURE_INTERVAL } else { MEASURE_INTERVAL_INITIAL };
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
-            () = core.tick(pause) => {}
+            () = core.shared.shutdown.cancelled() => return,
+            () = core.shared.tick(pause) => {}
         }
     }
 }
@@ -117,12 +118,12 @@ impl PeerReading {
 /// Queries all members. Returns the difference between the agreed time and the clock of this node in
 /// milliseconds, if the time is known. It is positive if the agreed time is ahead.
 async fn measure(core: &ControlContext, map: &ClusterMap) -> Option<i64> {
-    let others = map.members.values().filter(|member| member.node != core.node);
+    let others = map.members.values().filter(|member| member.node != core.shared.node);
     let targets: Vec<_> =
         others.map(|member| Target { node: member.node, addr: member.endpoints.peer }).collect();
     for timeout in [RESPONSE_TIMEOUT, RESPONSE_TIMEOUT_INITIAL] {
         let readings = query_all(core, targets.iter().copied(), timeout).await;
-        let median_ms = core.wall.sync(Instant::now(), &readings, map.members.len());
+        let median_ms = core.shared.wall.sync(Instant::now(), &readings, map.members.len());
         if median_ms.is_some() {
             return median_ms;
         }
@@ -138,7 +139,7 @@ async fn query_all(
 ) -> Vec<ClockReading> {
     let readings = join_all(targets.map(|to| query(core, to, timeout))).await;
     let now = Instant::now();
-    let ours = core.wall.reading(now).own;
+    let ours = core.shared.wall.reading(now).own;
     readings.into_iter().flatten().map(|reading| reading.at(now, ours)).collect()
 }
 

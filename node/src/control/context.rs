@@ -1,6 +1,5 @@
 //! State of the control plane.
 
-use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -21,13 +20,17 @@ use crate::control::recovery::Recovery;
 use crate::control::state_file::StateDir;
 use crate::control::upgrade::UpgradeTimer;
 use crate::invalidation::context::InvalidationContext;
+use crate::partition::context::PartitionContext;
 use crate::partition::replicas::LocalReplica;
 use crate::peer::kind::RequestKind;
+use crate::shared::Shared;
 use crate::shared::VERSION;
 
 /// State of the control plane.
 pub(crate) struct ControlContext {
-    invalidation: Arc<InvalidationContext>,
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) partitions: Arc<PartitionContext>,
+    pub(crate) invalidation: Arc<InvalidationContext>,
     /// From the start of the membership until the shutdown.
     pub(crate) gossip: Mutex<Option<Gossip>>,
     pub(crate) health: HealthMonitor,
@@ -57,7 +60,9 @@ impl ControlContext {
         state_dir: Option<Arc<dyn StateDir>>,
     ) -> Self {
         Self {
-            join_list: JoinList::new(&invalidation.config.join),
+            shared: Arc::clone(&invalidation.shared),
+            partitions: Arc::clone(&invalidation.partitions),
+            join_list: JoinList::new(&invalidation.shared.config.join),
             invalidation,
             gossip: Mutex::default(),
             health: HealthMonitor::new(Instant::now()),
@@ -82,7 +87,7 @@ impl ControlContext {
         body: Bytes,
         by: Instant,
     ) -> impl Future<Output = Result<Bytes, RpcError>> + Send + 'static + use<> {
-        self.peers.call(to, ConnectionClass::Control, kind.number(), body, by)
+        self.shared.peers.call(to, ConnectionClass::Control, kind.number(), body, by)
     }
 
     /// Publishes the current metadata of this node by gossip.
@@ -96,20 +101,20 @@ impl ControlContext {
     /// Gossip metadata of this node.
     pub(crate) fn node_meta(&self) -> NodeMeta {
         let leads = |it: &LocalReplica| it.group.is_leader() && !it.group.has_lost_quorum();
-        let led = self.replicas.all().into_iter().filter(leads);
+        let led = self.partitions.replicas.all().into_iter().filter(leads);
         let leadership = |it: LocalReplica| LeaderHint {
             group: it.group.spec().group,
             generation: it.group.spec().generation,
             term: it.group.leadership().borrow().term,
         };
         NodeMeta {
-            name: self.name.clone(),
-            zone: self.config.zone.clone(),
+            name: self.shared.name.clone(),
+            zone: self.shared.config.zone.clone(),
             version: VERSION.to_owned(),
-            endpoints: self.endpoints,
-            epoch: self.cluster_map.newest().map(|map| map.epoch).unwrap_or_default(),
+            endpoints: self.shared.endpoints,
+            epoch: self.shared.cluster_map.newest().map(|map| map.epoch).unwrap_or_default(),
             leaderships: led.map(leadership).collect(),
-            memory: self.memory.metadata(),
+            memory: self.partitions.memory.metadata(),
             state: if self.leaving.load(Ordering::SeqCst) {
                 MemberState::Leaving
             } else {
@@ -117,13 +122,5 @@ impl ControlContext {
             },
             slow_since_ms: self.health.slow_since().map(UnixMillis::millis),
         }
-    }
-}
-
-impl Deref for ControlContext {
-    type Target = Arc<InvalidationContext>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.invalidation
     }
 }

@@ -113,14 +113,14 @@ impl LeaderReportStore {
 /// Runs planning rounds while this node leads the controller.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
     let mut unseen = UnseenMembers::default();
-    let mut maps = core.cluster_map.subscribe();
+    let mut maps = core.shared.cluster_map.subscribe();
     loop {
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
             changed = maps.changed() => if changed.is_err() { return },
             () = core.leader_reports.changed.notified() => {}
-            () = core.tick(interval(&core, PLAN_INTERVAL)) => {}
+            () = core.shared.tick(interval(&core, PLAN_INTERVAL)) => {}
         }
         if !controller_client::is_leader(&core) {
             unseen = UnseenMembers::default();
@@ -132,18 +132,21 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
 
 /// The interval of a periodic task. It is shorter while clients wait for a new database.
 fn interval(core: &ControlContext, normal: Duration) -> Duration {
-    let is_creating =
-        core.cluster_map.newest().is_some_and(|map| map.partitions.values().any(|it| !it.is_open));
+    let is_creating = core
+        .shared
+        .cluster_map
+        .newest()
+        .is_some_and(|map| map.partitions.values().any(|it| !it.is_open));
     if is_creating { normal / 5 } else { normal }
 }
 
 async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembers) {
-    let view = Arc::clone(&core.views.borrow());
+    let view = Arc::clone(&core.partitions.views.borrow());
     let mut alive: BTreeSet<_> = view.alive.keys().copied().collect();
-    alive.insert(core.node);
+    alive.insert(core.shared.node);
     for _ in 0..CHANGES_COUNT_MAX {
-        let Some(map) = core.cluster_map.newest() else { return };
-        let is_seen = |node: NodeId| alive.contains(&node) || core.peers.is_connected(node);
+        let Some(map) = core.shared.cluster_map.newest() else { return };
+        let is_seen = |node: NodeId| alive.contains(&node) || core.shared.peers.is_connected(node);
         let reports = core.leader_reports.reports();
         let unresponsive = unseen.find_unresponsive(&map, Instant::now(), is_seen);
         let to_remove = unresponsive.filter(|&node| is_dispensable(&map, &reports, node));
@@ -151,7 +154,7 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
         // would move everything to this node.
         let sees_majority =
             2 * map.members.keys().filter(|node| alive.contains(node)).count() > map.members.len();
-        core.leader_reports.record_epoch(core.node, map.epoch);
+        core.leader_reports.record_epoch(core.shared.node, map.epoch);
         for (&node, live) in view.alive.iter().filter(|(node, _)| map.members.contains_key(node)) {
             core.leader_reports.record_epoch(node, live.meta.epoch);
         }
@@ -161,9 +164,12 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
         let free_bytes = memory::free_bytes_by_node(&view);
         let departing = core.leader_reports.departing(&map);
         let is_connected =
-            |node| core.peers.is_connected(node) && !core.peers.is_unresponsive(node);
-        let disconnected =
-            alive.iter().copied().filter(|&it| it != core.node && !is_connected(it)).collect();
+            |node| core.shared.peers.is_connected(node) && !core.shared.peers.is_unresponsive(node);
+        let disconnected = alive
+            .iter()
+            .copied()
+            .filter(|&it| it != core.shared.node && !is_connected(it))
+            .collect();
         let alive = alive.clone();
         let observed =
             Observed { alive, known, disconnected, slow, slow_for_long, free_bytes, departing };
@@ -223,12 +229,12 @@ pub(crate) async fn send_reports(core: Arc<ControlContext>) {
     loop {
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
-            () = core.tick(interval(&core, REPORT_INTERVAL)) => {}
+            () = core.shared.shutdown.cancelled() => return,
+            () = core.shared.tick(interval(&core, REPORT_INTERVAL)) => {}
         }
-        let Some(map) = core.cluster_map.newest() else { continue };
+        let Some(map) = core.shared.cluster_map.newest() else { continue };
         let mut reports = Vec::new();
-        for replica in core.replicas.all() {
+        for replica in core.partitions.replicas.all() {
             let Some(report) = replica.group.leader_report() else { continue };
             let group = replica.group.spec().group;
             core.leader_reports.put(group, report.clone());
@@ -241,7 +247,7 @@ pub(crate) async fn send_reports(core: Arc<ControlContext>) {
         if let Some(member) = leader.and_then(|node| map.members.get(&node)) {
             let to = Target { node: member.node, addr: member.endpoints.peer };
             let (kind, body) = (RequestKind::Report.number(), encode(&ReportRequest { reports }));
-            core.peers.send(to, ConnectionClass::Control, kind, body.into());
+            core.shared.peers.send(to, ConnectionClass::Control, kind, body.into());
         }
     }
 }

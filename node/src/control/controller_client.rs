@@ -22,20 +22,21 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns true if this node leads the controller and has recently received responses from a quorum.
 pub(crate) fn is_leader(core: &ControlContext) -> bool {
-    core.replicas
+    core.partitions
+        .replicas
         .controller()
         .is_some_and(|group| group.is_leader() && group.leader_report().is_some())
 }
 
 /// The known leader of the controller.
 pub(crate) fn leader(core: &ControlContext) -> Option<NodeId> {
-    core.routing.load().leader_of(GroupId::Controller)
+    core.partitions.routing.load().leader_of(GroupId::Controller)
 }
 
 /// Address of the controller's leader, or of another controller member, which may know the leader.
 pub(crate) fn leader_address(core: &ControlContext, map: &ClusterMap) -> Option<SocketAddr> {
-    let others = || map.controller.nodes().filter(|&node| node != core.node);
-    let view = Arc::clone(&core.views.borrow());
+    let others = || map.controller.nodes().filter(|&node| node != core.shared.node);
+    let view = Arc::clone(&core.partitions.views.borrow());
     let node = leader(core)
         .or_else(|| others().find(|node| view.alive.contains_key(node)))
         .or_else(|| others().next())?;
@@ -51,7 +52,7 @@ pub(crate) async fn propose(
     core: &Arc<ControlContext>,
     change: &MapChange,
 ) -> Result<ChangeResult, ProposeError> {
-    let group = core.replicas.controller().ok_or(ProposeError::NotLeader)?;
+    let group = core.partitions.replicas.controller().ok_or(ProposeError::NotLeader)?;
     failpoints::failpoint(Failpoint::BeforeMapChange).await;
     let outcome = commit_change(&group, change).await?;
     if let Ok(map) = &outcome {
@@ -74,11 +75,11 @@ async fn commit_change(
 /// when gossip shows a newer epoch.
 pub(crate) fn broadcast_map(core: &Arc<ControlContext>, map: &Arc<ClusterMap>) {
     let body = Bytes::from(map.encode());
-    for member in map.members.values().filter(|member| member.node != core.node) {
+    for member in map.members.values().filter(|member| member.node != core.shared.node) {
         let to = Target { node: member.node, addr: member.endpoints.peer };
         let push = core.call(to, RequestKind::PushMap, body.clone(), Instant::now() + TIMEOUT);
         let (core, node, epoch) = (Arc::clone(core), member.node, map.epoch);
-        core.tasks.clone().spawn(async move {
+        core.shared.tasks.clone().spawn(async move {
             if push.await.is_ok() {
                 core.leader_reports.record_epoch(node, epoch);
             }
@@ -109,7 +110,7 @@ pub(crate) async fn request_leave(
     node: NodeId,
     mode: LeaveMode,
 ) -> Result<(), String> {
-    let Some(map) = core.cluster_map.newest() else {
+    let Some(map) = core.shared.cluster_map.newest() else {
         return Err("no cluster map yet".to_owned());
     };
     if is_leader(core) {
@@ -142,7 +143,7 @@ async fn record_leave(
     node: NodeId,
     mode: LeaveMode,
 ) -> Result<(), String> {
-    let Some(map) = core.cluster_map.newest() else {
+    let Some(map) = core.shared.cluster_map.newest() else {
         return Err("no cluster map yet".to_owned());
     };
     let Some(member) = map.members.get(&node) else { return Ok(()) };

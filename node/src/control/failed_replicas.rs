@@ -119,19 +119,22 @@ impl ReplaceBackoff {
 /// Publishes each leadership change of the local replicas by gossip, and replaces failed replicas, until
 /// shutdown.
 pub(crate) async fn watch_replicas(core: Arc<ControlContext>) {
-    let mut changes = core.replicas.subscribe();
+    let mut changes = core.partitions.replicas.subscribe();
     let mut handled = BTreeSet::new();
     loop {
         core.publish_meta();
-        let failed = core.replicas.failed();
+        let failed = core.partitions.replicas.failed();
         handled.retain(|replica| failed.iter().any(|it| it.group.spec().replica == *replica));
         for replica in failed.into_iter().filter(|it| handled.insert(it.group.spec().replica)) {
             let core = Arc::clone(&core);
-            core.tasks.clone().spawn(async move { replace_failed(&core, &replica.group).await });
+            core.shared
+                .tasks
+                .clone()
+                .spawn(async move { replace_failed(&core, &replica.group).await });
         }
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
             changed = changes.changed() => if changed.is_err() { return },
         }
     }
@@ -147,7 +150,7 @@ async fn replace_failed(core: &Arc<ControlContext>, group: &RaftReplica) {
         group = %spec.group, replica = %spec.replica, cause, seconds,
         "Raft core of a replica died; requesting a new replica after a delay"
     );
-    let mut maps = core.cluster_map.subscribe();
+    let mut maps = core.shared.cluster_map.subscribe();
     loop {
         let map = maps.borrow_and_update().clone();
         if map.is_some_and(|map| !is_in_map(&map, spec)) {
@@ -156,7 +159,7 @@ async fn replace_failed(core: &Arc<ControlContext>, group: &RaftReplica) {
         }
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
             changed = maps.changed() => if changed.is_err() { return },
             () = tokio::time::sleep_until(request_at) => {
                 if let Err(reason) = request_replacement(core, spec).await
@@ -180,9 +183,9 @@ fn is_in_map(map: &ClusterMap, spec: &ReplicaSpec) -> bool {
 async fn request_replacement(core: &Arc<ControlContext>, spec: &ReplicaSpec) -> Result<(), String> {
     let ReplicaSpec { group, replica, .. } = *spec;
     if controller_client::is_leader(core) {
-        return replace_replica(core, core.node, group, replica).await;
+        return replace_replica(core, core.shared.node, group, replica).await;
     }
-    let map = core.cluster_map.newest().ok_or("no cluster map yet")?;
+    let map = core.shared.cluster_map.newest().ok_or("no cluster map yet")?;
     let addr = controller_client::leader_address(core, &map).ok_or("no known controller leader")?;
     let to = Target { node: NodeId::new(0), addr };
     let body = encode(&ReplaceReplicaRequest { group, replica }).into();
@@ -212,7 +215,7 @@ async fn replace_replica(
     group: GroupId,
     replica: ReplicaId,
 ) -> Result<(), String> {
-    let map = core.cluster_map.newest().ok_or("no cluster map yet")?;
+    let map = core.shared.cluster_map.newest().ok_or("no cluster map yet")?;
     match decide(&map, &core.leader_reports.reports(), from, (group, replica)) {
         ReplaceDecision::Granted => {}
         ReplaceDecision::Done => return Ok(()),

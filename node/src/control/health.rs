@@ -140,7 +140,7 @@ impl HealthMonitor {
 
 /// Transfers the leaderships of this node to other members, and accepts none for this time. 0 ends it early.
 pub(crate) fn release_leaderships(core: &ControlContext, time: Duration) {
-    let until = UnixMillis::new(core.wall.now().millis() + time.as_millis() as u64);
+    let until = UnixMillis::new(core.shared.wall.now().millis() + time.as_millis() as u64);
     core.health.0.lock().released_until = (!time.is_zero()).then_some(until);
     info!(?time, "leaderships released on request");
     core.publish_meta();
@@ -148,8 +148,9 @@ pub(crate) fn release_leaderships(core: &ControlContext, time: Duration) {
 
 /// Ends the release of the leaderships when its time is over.
 fn end_release(core: &ControlContext) {
-    let is_over =
-        |until: &mut UnixMillis| until.millis() <= core.wall.now().millis() + RELEASE_MARGIN_MS;
+    let is_over = |until: &mut UnixMillis| {
+        until.millis() <= core.shared.wall.now().millis() + RELEASE_MARGIN_MS
+    };
     let ended = core.health.0.lock().released_until.take_if(is_over);
     if ended.is_some() {
         info!("leaderships are accepted again");
@@ -160,16 +161,16 @@ fn end_release(core: &ControlContext) {
 /// The members that report themselves as too slow to lead, each with the start time in Unix milliseconds. If that is in
 /// the future, the member has released its leaderships until then.
 pub(crate) fn slow_members(core: &ControlContext) -> BTreeMap<NodeId, u64> {
-    let view = Arc::clone(&core.views.borrow());
-    let others = view.alive.iter().filter(|&(&node, _)| node != core.node);
+    let view = Arc::clone(&core.partitions.views.borrow());
+    let others = view.alive.iter().filter(|&(&node, _)| node != core.shared.node);
     let slow = others.filter_map(|(&node, live)| Some((node, live.meta.slow_since_ms?)));
-    let own = core.health.slow_since().map(|since| (core.node, since.millis()));
+    let own = core.health.slow_since().map(|since| (core.shared.node, since.millis()));
     slow.chain(own).collect()
 }
 
 /// The members that have been slow for at least this time.
 pub(crate) fn members_slow_for(core: &ControlContext, time_min: Duration) -> BTreeSet<NodeId> {
-    let now_ms = core.wall.now().millis();
+    let now_ms = core.shared.wall.now().millis();
     let is_due = |since_ms| Duration::from_millis(now_ms.saturating_sub(since_ms)) >= time_min;
     let slow = slow_members(core).into_iter();
     slow.filter(|&(_, since_ms)| is_due(since_ms)).map(|(node, _)| node).collect()
@@ -186,7 +187,7 @@ fn unfit_leaders(core: &ControlContext, map: &ClusterMap) -> BTreeSet<NodeId> {
             .get(node)
             .is_some_and(|&at| state.degraded_since.is_none_or(|since| at >= since))
     };
-    unfit.extend(map.members.keys().filter(|node| **node != core.node && !is_healthy(node)));
+    unfit.extend(map.members.keys().filter(|node| **node != core.shared.node && !is_healthy(node)));
     unfit
 }
 
@@ -197,15 +198,15 @@ pub(crate) async fn watch_event_loop(core: Arc<ControlContext>) {
         let now = Instant::now();
         let due = match now < suspect_until {
             true => now + TIMER,
-            false => core.peers.ticker().next(Ticker::BASE_INTERVAL, now),
+            false => core.shared.peers.ticker().next(Ticker::BASE_INTERVAL, now),
         };
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
             () = tokio::time::sleep_until(due) => {}
         }
         end_release(&core);
-        let Some(map) = core.cluster_map.newest() else { continue };
+        let Some(map) = core.shared.cluster_map.newest() else { continue };
         let now = Instant::now();
         let delay = now.saturating_duration_since(due);
         if delay > SUSPECT_DELAY {
@@ -226,7 +227,7 @@ pub(crate) async fn watch_event_loop(core: Arc<ControlContext>) {
             }
         }
         observe(&core, (delay, limit), |it| it.observe_loop(now, delay, limit));
-        core.groups.set_slow_nodes(unfit_leaders(&core, &map));
+        core.partitions.groups.set_slow_nodes(unfit_leaders(&core, &map));
     }
 }
 
@@ -236,15 +237,15 @@ pub(crate) async fn watch_round_trips(core: Arc<ControlContext>) {
     loop {
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
-            () = core.tick(ROUND_TRIP_INTERVAL_DEGRADED) => {}
+            () = core.shared.shutdown.cancelled() => return,
+            () = core.shared.tick(ROUND_TRIP_INTERVAL_DEGRADED) => {}
         }
         if !core.health.is_degraded()
-            && Instant::now() < core.peers.ticker().next(ROUND_TRIP_INTERVAL, sent_at)
+            && Instant::now() < core.shared.peers.ticker().next(ROUND_TRIP_INTERVAL, sent_at)
         {
             continue;
         }
-        let Some(map) = core.cluster_map.newest() else { continue };
+        let Some(map) = core.shared.cluster_map.newest() else { continue };
         sent_at = Instant::now();
         let Some(round_trip) = query_members(&core, &map).await else { continue };
         // By then the other task has detected whether this node itself was late: such a delay must count only
@@ -274,7 +275,7 @@ async fn query_members(core: &ControlContext, map: &ClusterMap) -> Option<Durati
         let response = core.call(to, RequestKind::Clock, Bytes::new(), by).await.ok()?;
         Some((member.node, decode::<ClockResponse>(&response).ok()?.is_degraded))
     };
-    let others = map.members.values().filter(|member| member.node != core.node);
+    let others = map.members.values().filter(|member| member.node != core.shared.node);
     let mut responses: FuturesUnordered<_> = others.map(query).collect();
     let (mut responses_count, mut round_trip) = (0, None);
     loop {
@@ -306,13 +307,13 @@ fn observe(
     {
         let mut state = core.health.0.lock();
         let is_slow = detect(&mut state.detector);
-        core.groups.set_health(state.detector.health());
+        core.partitions.groups.set_health(state.detector.health());
         state.degraded_since =
             state.detector.is_degraded().then(|| state.degraded_since.unwrap_or_else(Instant::now));
         if is_slow == state.slow_since.is_some() {
             return;
         }
-        state.slow_since = is_slow.then(|| core.wall.now());
+        state.slow_since = is_slow.then(|| core.shared.wall.now());
         let healthy_for = state.detector.probation();
         if is_slow {
             failpoints::emit(|| TraceEvent::Slow);

@@ -20,9 +20,9 @@ pub(crate) fn handle_discover(
     core: &ControlContext,
     request: &DiscoverRequest,
 ) -> DiscoverResponse {
-    let map = core.cluster_map.newest();
+    let map = core.shared.cluster_map.newest();
     let phase = match map {
-        None => core.bootstrap.handle_request(core.endpoints.peer, request),
+        None => core.bootstrap.handle_request(core.shared.endpoints.peer, request),
         Some(_) => core.bootstrap.phase(),
     };
     if map.is_some() && request.cluster.is_none() {
@@ -32,14 +32,14 @@ pub(crate) fn handle_discover(
         cluster: map.as_ref().map(|map| map.cluster),
         epoch: map.map(|map| map.epoch).unwrap_or_default(),
         phase,
-        exclusive_name: core.exclusive_name().map(str::to_owned),
+        exclusive_name: core.shared.exclusive_name().map(str::to_owned),
     }
 }
 
 /// Decides about a join request, as the controller's leader. Other nodes return the leader's address.
 pub(crate) async fn handle_join(core: &Arc<ControlContext>, request: JoinRequest) -> JoinResponse {
     let JoinRequest { member } = request;
-    let Some(map) = core.cluster_map.newest() else { return JoinResponse::NoLeader };
+    let Some(map) = core.shared.cluster_map.newest() else { return JoinResponse::NoLeader };
     if !controller_client::is_leader(core) {
         let leader = controller_client::leader_address(core, &map);
         return leader.map_or(JoinResponse::NoLeader, JoinResponse::LeaderAt);
@@ -64,7 +64,7 @@ pub(crate) async fn handle_join(core: &Arc<ControlContext>, request: JoinRequest
     match controller_client::propose(core, &MapChange::AddMember { member, replaces }).await {
         Ok(Ok(map)) => admitted(&map),
         Ok(Err(ChangeError::AlreadyMember(_))) => {
-            core.cluster_map.newest().map_or(JoinResponse::NoLeader, |map| admitted(&map))
+            core.shared.cluster_map.newest().map_or(JoinResponse::NoLeader, |map| admitted(&map))
         }
         // The cluster map has changed since the decision; the next attempt uses the new one.
         Ok(Err(error)) => JoinResponse::Retry(error.to_string()),
@@ -96,14 +96,16 @@ fn replaced_member(
     }
     if is_name_exclusive {
         // Happens only if a second process was started with the same exclusive name, which is not allowed.
-        return match namesake.node == core.node || core.peers.is_connected(namesake.node) {
+        return match namesake.node == core.shared.node
+            || core.shared.peers.is_connected(namesake.node)
+        {
             true => Err(JoinResponse::Retry(format!(
                 "the exclusive name {name:?} belongs to the node at {other_addr}, which is still connected"
             ))),
             false => Ok(Some(namesake.node)),
         };
     }
-    Err(match core.views.borrow().alive.contains_key(&namesake.node) {
+    Err(match core.partitions.views.borrow().alive.contains_key(&namesake.node) {
         true => JoinResponse::Refused(format!(
             "the name {name:?} belongs to the live node at {other_addr}; give this one another --name"
         )),

@@ -34,14 +34,14 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
     loop {
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
-            () = core.tick(CHECK_INTERVAL) => {}
+            () = core.shared.shutdown.cancelled() => return,
+            () = core.shared.tick(CHECK_INTERVAL) => {}
         }
         fetch_newer_map(&core).await;
-        let Some(map) = core.cluster_map.newest() else { continue };
-        if !map.members.contains_key(&core.node) && may_stop(&core, &mut is_removal_logged) {
+        let Some(map) = core.shared.cluster_map.newest() else { continue };
+        if !map.members.contains_key(&core.shared.node) && may_stop(&core, &mut is_removal_logged) {
             // This node has no data and no vote any more: no other node needs to wait for it.
-            recovery::broadcast_ended(&core, core.node).await;
+            recovery::broadcast_ended(&core, core.shared.node).await;
             if core.leaving.load(Ordering::SeqCst) {
                 // A drained node that was removed early stops without an error.
                 core.leave_requested.cancel();
@@ -49,13 +49,13 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             core.removed.cancel();
             return;
         }
-        let state = map.members.get(&core.node).map(|member| member.state);
+        let state = map.members.get(&core.shared.node).map(|member| member.state);
         if state == Some(MemberState::Leaving) {
             drain(&core, &map);
         }
         core.publish_meta();
-        let (now, wall) = core.wall.last_tick(Instant::now());
-        for partition in core.routing.load().all_local() {
+        let (now, wall) = core.shared.wall.last_tick(Instant::now());
+        for partition in core.partitions.routing.load().all_local() {
             partition.clock.correct(now, wall);
             if partition.leads() && partition.excess_bytes() > 0 {
                 partition.over_limit.notify_one();
@@ -63,13 +63,13 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             subscribers_of(partition).remove_inactive(now);
             if partition.leads() && needs_expiry(partition) {
                 let partition = Arc::clone(partition);
-                core.tasks.spawn(async move {
+                core.shared.tasks.spawn(async move {
                     proposer::propose_time(&partition, now + CHECK_INTERVAL).await
                 });
             }
         }
-        core.memory.check_limit();
-        core.stats.sample();
+        core.partitions.memory.check_limit();
+        core.shared.stats.sample();
         let _updates_the_peak = MemoryUsage::measure_counted(&core);
     }
 }
@@ -80,7 +80,9 @@ fn drain(core: &ControlContext, map: &ClusterMap) {
     if !core.leaving.swap(true, Ordering::SeqCst) {
         info!("draining; this node stops after other nodes have taken over its replicas");
     }
-    if map.replicas_on(core.node).next().is_none() && core.replicas.all().is_empty() {
+    if map.replicas_on(core.shared.node).next().is_none()
+        && core.partitions.replicas.all().is_empty()
+    {
         core.leave_requested.cancel();
     }
 }
@@ -88,7 +90,7 @@ fn drain(core: &ControlContext, map: &ClusterMap) {
 /// Returns true if a removed node may stop. A replica stays as long as its Raft group still counts on it: its
 /// data may be needed, and the removal does not prove the opposite.
 fn may_stop(core: &ControlContext, is_removal_logged: &mut bool) -> bool {
-    let replicas_count = core.replicas.all().len();
+    let replicas_count = core.partitions.replicas.all().len();
     if !*is_removal_logged && !core.leaving.load(Ordering::SeqCst) {
         *is_removal_logged = true;
         error!(
@@ -106,8 +108,8 @@ fn needs_expiry(partition: &Partition) -> bool {
 
 /// Fetches the cluster map from a node that has a newer one according to gossip.
 async fn fetch_newer_map(core: &ControlContext) {
-    let Some(ours) = core.cluster_map.newest() else { return };
-    let view = Arc::clone(&core.views.borrow());
+    let Some(ours) = core.shared.cluster_map.newest() else { return };
+    let view = Arc::clone(&core.partitions.views.borrow());
     let newest = view.alive.values().max_by_key(|node| node.meta.epoch);
     let Some(node) = newest.filter(|node| node.meta.epoch > ours.epoch) else { return };
     fetch_map(core, node.meta.endpoints.peer).await;
@@ -129,8 +131,8 @@ pub(crate) async fn fetch_map(core: &ControlContext, addr: SocketAddr) {
 pub(crate) fn receive_map(core: &ControlContext, map: ClusterMap) {
     let epoch = map.epoch;
     // A node that acts like an earlier release cannot read such a map.
-    let is_supported = map.versions.required <= core.build().version_max;
-    if is_supported && core.cluster_map.adopt(Arc::new(map)) {
+    let is_supported = map.versions.required <= core.shared.build().version_max;
+    if is_supported && core.shared.cluster_map.adopt(Arc::new(map)) {
         info!(%epoch, "cluster map adopted");
     }
 }

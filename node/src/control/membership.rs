@@ -63,13 +63,13 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), StartError> {
     // With exclusive names, `--join` resolves to all nodes, and remembered addresses may now belong to other
     // nodes.
-    let remembered = match core.exclusive_name() {
+    let remembered = match core.shared.exclusive_name() {
         Some(_) => None,
         None => state_file::load(core).await,
     };
     let mut discovery = Discovery::new(remembered);
     loop {
-        if core.shutdown.is_cancelled() {
+        if core.shared.shutdown.is_cancelled() {
             return Err(StartError::Stopped);
         }
         let round = discovery.query_all(core).await;
@@ -108,7 +108,7 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
         discovery.log_waiting(&reason);
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => {}
+            () = core.shared.shutdown.cancelled() => {}
             () = tokio::time::sleep(RETRY_INTERVAL) => {}
         }
     }
@@ -148,8 +148,8 @@ impl Discovery {
     /// Contacts all known addresses.
     async fn query_all(&mut self, core: &ControlContext) -> DiscoveryRound {
         let by = Instant::now() + REQUEST_TIMEOUT;
-        let Addresses { resolved, unresolved } = core.join_list.resolve(&core.net, by).await;
-        let me = core.endpoints.peer;
+        let Addresses { resolved, unresolved } = core.join_list.resolve(&core.shared.net, by).await;
+        let me = core.shared.endpoints.peer;
         if resolved.iter().all(|&addr| addr == me) {
             self.query_gossip_senders(core).await;
         }
@@ -176,11 +176,12 @@ impl Discovery {
             unresolved,
             previous_members,
             previous_cluster: self.remembered.as_ref().map(|it| it.cluster),
-            contact_wait_over: contactable_for >= core.config.contact_timeout,
-            has_exclusive_name: core.exclusive_name().is_some(),
+            contact_wait_over: contactable_for >= core.shared.config.contact_timeout,
+            has_exclusive_name: core.shared.exclusive_name().is_some(),
             answers,
             refusal,
             incompatible_member: core
+                .shared
                 .peers
                 .incompatible_member()
                 .or(self.incompatible_sender.clone()),
@@ -192,7 +193,7 @@ impl Discovery {
     async fn query_gossip_senders(&mut self, core: &ControlContext) {
         if self.gossip.is_none() {
             // If the port is in use, the start of gossip reports that.
-            self.gossip = GossipSenders::bind(&*core.net, core.bound.peer).await.ok();
+            self.gossip = GossipSenders::bind(&*core.shared.net, core.shared.bound.peer).await.ok();
         }
         let Some(gossip) = &self.gossip else { return };
         let query = |addr| async move { (addr, discover(core, addr).await) };
@@ -292,7 +293,7 @@ async fn discover(core: &ControlContext, addr: SocketAddr) -> Result<DiscoverRes
     };
     let (kind, by) = (RequestKind::Discover.number(), Instant::now() + timeout);
     let body = encode(&discover_request(core)).into();
-    let response = match core.peers.call_once(to, kind, body, by).await {
+    let response = match core.shared.peers.call_once(to, kind, body, by).await {
         Ok(response) => response,
         Err(error) => {
             tracing::debug!(%addr, %error, "discovery request failed");
@@ -314,12 +315,14 @@ async fn discover(core: &ControlContext, addr: SocketAddr) -> Result<DiscoverRes
 async fn dial_failure(core: &ControlContext, addr: SocketAddr, error: RpcError) -> DialFailure {
     match error {
         RpcError::Refused(reason) => DialFailure::Rejected(reason),
-        RpcError::NotSent(_) if core.peers.is_refusing(addr) => DialFailure::Refused,
+        RpcError::NotSent(_) if core.shared.peers.is_refusing(addr) => DialFailure::Refused,
         // The port has accepted the connection, and not answered the handshake.
-        RpcError::DeadlineExceeded { sent: false } => match probe_port(&*core.net, addr).await {
-            Some(description) => DialFailure::Rejected(description.to_owned()),
-            None => DialFailure::Unresponsive,
-        },
+        RpcError::DeadlineExceeded { sent: false } => {
+            match probe_port(&*core.shared.net, addr).await {
+                Some(description) => DialFailure::Rejected(description.to_owned()),
+                None => DialFailure::Unresponsive,
+            }
+        }
         RpcError::NotSent(_) | RpcError::NoReply | RpcError::DeadlineExceeded { sent: true } => {
             DialFailure::Unresponsive
         }
@@ -329,10 +332,10 @@ async fn dial_failure(core: &ControlContext, addr: SocketAddr, error: RpcError) 
 /// The discovery request of this node, with its present state.
 pub(crate) fn discover_request(core: &ControlContext) -> DiscoverRequest {
     DiscoverRequest {
-        addr: core.endpoints.peer,
-        exclusive_name: core.exclusive_name().map(str::to_owned),
+        addr: core.shared.endpoints.peer,
+        exclusive_name: core.shared.exclusive_name().map(str::to_owned),
         phase: core.bootstrap.phase(),
-        cluster: core.cluster_map.newest().map(|map| map.cluster),
+        cluster: core.shared.cluster_map.newest().map(|map| map.cluster),
     }
 }
 
@@ -341,17 +344,17 @@ async fn create_cluster(
     core: &Arc<ControlContext>,
     others: &BTreeSet<SocketAddr>,
 ) -> Result<(), StartError> {
-    let config = &core.config;
+    let config = &core.shared.config;
     let settings = ClusterSettings {
         replicas: config.replicas,
         replicas_min: config.replicas_min,
         replace_after_ms: u32::try_from(config.replace_after.as_millis()).unwrap_or(u32::MAX),
-        hash_seed: core.rng.next_u64(),
+        hash_seed: core.shared.rng.next_u64(),
         value_bytes_max: u32::try_from(config.value_bytes_max).unwrap_or(u32::MAX),
         any_key_database_0: config.any_key_database_0,
         ..ClusterSettings::default()
     };
-    let cluster = core.rng.cluster_id();
+    let cluster = core.shared.rng.cluster_id();
     let generation = Generation::new(1);
     let epoch = Epoch { generation, index: 0 };
     let map = ClusterMap::create(cluster, settings, own_member(core), config.partitions, epoch)
@@ -363,11 +366,12 @@ async fn create_cluster(
 
     let replica = map.controller.ids().next().expect("the first cluster map places the controller");
     let machine =
-        ControllerStateMachine::with_cluster_map(Arc::clone(&map), core.cluster_map.clone());
-    let group = replicas::open_controller(core, &map, generation, replica, machine).await;
+        ControllerStateMachine::with_cluster_map(Arc::clone(&map), core.shared.cluster_map.clone());
+    let group =
+        replicas::open_controller(&core.partitions, &map, generation, replica, machine).await;
     group.bootstrap(epoch).await;
-    replicas::open_missing(core, &map).await;
-    let partitions = core.routing.load();
+    replicas::open_missing(&core.partitions, &map).await;
+    let partitions = core.partitions.routing.load();
     join_all(partitions.all_local().map(|partition| partition.group.bootstrap(epoch))).await;
     Ok(())
 }
@@ -419,7 +423,7 @@ async fn join(
 /// Checks that this node can work with the settings of a cluster. Must precede the join request: a member that stops
 /// at once would get replicas, and count as a failed node.
 fn check_settings(core: &ControlContext, settings: &ClusterSettings) -> Result<(), StartError> {
-    if settings.value_bytes_max as usize > core.config.value_bytes_max {
+    if settings.value_bytes_max as usize > core.shared.config.value_bytes_max {
         return Err(StartError::Refused(format!(
             "the cluster allows values of {} bytes, more than this node accepts from its peers: \
              start it with --max-value {0}",
@@ -437,33 +441,33 @@ async fn start_membership(
 ) -> Result<(), StartError> {
     let settings = &map.settings;
     let timers = [settings.heartbeat_ms, settings.election_ms_min, settings.election_ms_max];
-    core.peers.set_timers(&format!("{timers:?}"));
-    core.peers.set_cluster(map.cluster);
-    let others = map.members.values().filter(|member| member.node != core.node);
+    core.shared.peers.set_timers(&format!("{timers:?}"));
+    core.shared.peers.set_cluster(map.cluster);
+    let others = map.members.values().filter(|member| member.node != core.shared.node);
     let seeds = others.map(|member| member.endpoints.peer).chain(core.join_list.latest());
     let config = GossipConfig {
         cluster: map.cluster,
-        node: core.node,
-        incarnation_ms: core.wall.now().millis(),
-        advertise: core.endpoints.peer,
-        listen: core.config.peer,
+        node: core.shared.node,
+        incarnation_ms: core.shared.wall.now().millis(),
+        advertise: core.shared.endpoints.peer,
+        listen: core.shared.config.peer,
         seeds: seeds.collect(),
         interval: GossipConfig::INTERVAL,
-        secret: core.config.secret.clone(),
+        secret: core.shared.config.secret.clone(),
     };
-    core.cluster_map.adopt(Arc::clone(map));
-    let start = || Gossip::start(Arc::clone(&core.net), config.clone(), core.node_meta());
-    let gossip = bind::bind(core.config.peer, start).await?;
+    core.shared.cluster_map.adopt(Arc::clone(map));
+    let start = || Gossip::start(Arc::clone(&core.shared.net), config.clone(), core.node_meta());
+    let gossip = bind::bind(core.shared.config.peer, start).await?;
     let mut views = gossip.views();
     *core.gossip.lock() = Some(gossip);
     let core = Arc::clone(core);
-    core.tasks.clone().spawn(async move {
+    core.shared.tasks.clone().spawn(async move {
         loop {
             let view = views.borrow_and_update().clone();
-            core.views.send_replace(view);
+            core.partitions.views.send_replace(view);
             tokio::select! {
                 biased;
-                () = core.shutdown.cancelled() => return,
+                () = core.shared.shutdown.cancelled() => return,
                 changed = views.changed() => if changed.is_err() { return },
             }
         }
@@ -473,14 +477,14 @@ async fn start_membership(
 
 fn own_member(core: &ControlContext) -> Member {
     Member {
-        node: core.node,
-        name: core.name.clone(),
-        zone: core.config.zone.clone(),
-        endpoints: core.endpoints,
+        node: core.shared.node,
+        name: core.shared.name.clone(),
+        zone: core.shared.config.zone.clone(),
+        endpoints: core.shared.endpoints,
         state: MemberState::Active,
         admitted: Epoch::default(),
-        version: core.build().to_string(),
-        hostname: core.config.hostname.clone(),
+        version: core.shared.build().to_string(),
+        hostname: core.shared.config.hostname.clone(),
     }
 }
 
@@ -499,16 +503,18 @@ pub(crate) async fn leave(core: &Arc<ControlContext>, timeout: Duration) -> Leav
     let (by, drop_at) = (Instant::now() + timeout, Instant::now() + timeout * 3 / 4);
     core.leaving.store(true, Ordering::SeqCst);
     core.publish_meta();
-    if core.cluster_map.newest().is_none_or(|map| map.members.len() < 2) {
+    if core.shared.cluster_map.newest().is_none_or(|map| map.members.len() < 2) {
         return LeaveProgress { remaining: local_groups(core), reduced: Vec::new() };
     }
-    let mut maps = core.cluster_map.subscribe();
+    let mut maps = core.shared.cluster_map.subscribe();
     let mut dropped = BTreeSet::new();
     while Instant::now() < by {
         let map = maps.borrow_and_update().clone();
-        let state = map.as_ref().and_then(|map| map.members.get(&core.node)).map(|it| it.state);
+        let state =
+            map.as_ref().and_then(|map| map.members.get(&core.shared.node)).map(|it| it.state);
         let Some((map, state)) = map.as_ref().zip(state) else { break };
-        let placed: BTreeSet<_> = map.replicas_on(core.node).map(|(group, ..)| group).collect();
+        let placed: BTreeSet<_> =
+            map.replicas_on(core.shared.node).map(|(group, ..)| group).collect();
         let mode = if state == MemberState::Leaving && Instant::now() >= drop_at {
             dropped.extend(placed.iter().copied());
             LeaveMode::Immediate
@@ -517,7 +523,8 @@ pub(crate) async fn leave(core: &Arc<ControlContext>, timeout: Duration) -> Leav
         };
         let is_waiting = state == MemberState::Leaving && !local_groups(core).is_empty();
         if (!is_waiting || (mode == LeaveMode::Immediate && !placed.is_empty()))
-            && let Err(reason) = controller_client::request_leave(core, core.node, mode).await
+            && let Err(reason) =
+                controller_client::request_leave(core, core.shared.node, mode).await
         {
             info!(reason, "leave request not accepted yet");
         }
@@ -525,7 +532,7 @@ pub(crate) async fn leave(core: &Arc<ControlContext>, timeout: Duration) -> Leav
     }
     let remaining = local_groups(core);
     // All at once: a transfer to an unresponsive node takes until its timeout.
-    let mut led = core.replicas.all();
+    let mut led = core.partitions.replicas.all();
     led.retain(|replica| replica.group.is_leader());
     let transfers: Vec<_> = led.iter().map(|it| it.group.transfer_leadership(None)).collect();
     join_all(transfers).await;
@@ -534,5 +541,5 @@ pub(crate) async fn leave(core: &Arc<ControlContext>, timeout: Duration) -> Leav
 }
 
 fn local_groups(core: &ControlContext) -> Vec<GroupId> {
-    core.replicas.all().iter().map(|replica| replica.group.spec().group).collect()
+    core.partitions.replicas.all().iter().map(|replica| replica.group.spec().group).collect()
 }

@@ -31,12 +31,12 @@ impl MemoryUsage {
     /// Memory use without `resident_bytes`. Updates the peak.
     pub(crate) fn measure_counted(core: &ControlContext) -> Self {
         let mut memory = Self {
-            near_bytes: core.near.stats().bytes,
-            tracking_bytes: core.tracking.stats().bytes as u64,
-            garbage_bytes: core.sweeper.garbage_bytes(),
+            near_bytes: core.invalidation.near.stats().bytes,
+            tracking_bytes: core.invalidation.tracking.stats().bytes as u64,
+            garbage_bytes: core.partitions.sweeper.garbage_bytes(),
             ..Self::default()
         };
-        for partition in core.routing.load().all_local() {
+        for partition in core.partitions.routing.load().all_local() {
             let (usage, garbage_bytes) = {
                 let store = partition.store.lock();
                 (store.usage(), store.garbage_bytes())
@@ -47,7 +47,7 @@ impl MemoryUsage {
             memory.keys_count += usage.keys_count as u64;
             memory.log_bytes += partition.group.log_bytes() as u64;
         }
-        core.stats.update_memory_peak(memory.used_bytes());
+        core.shared.stats.update_memory_peak(memory.used_bytes());
         memory
     }
 

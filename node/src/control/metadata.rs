@@ -41,7 +41,7 @@ pub(crate) async fn current_map(
     deadline: Instant,
 ) -> Option<Arc<ClusterMap>> {
     request(core, &MetadataAction::Read, deadline).await.ok()?;
-    core.cluster_map.newest()
+    core.shared.cluster_map.newest()
 }
 
 /// Starts the creation of an unsharded database, unless it has begun. A later cluster map shows it as open.
@@ -50,7 +50,9 @@ pub(crate) async fn create_database(
     database: Database,
     deadline: Instant,
 ) {
-    let Some((id, map)) = database.partition().zip(core.cluster_map.newest()) else { return };
+    let Some((id, map)) = database.partition().zip(core.shared.cluster_map.newest()) else {
+        return;
+    };
     if !map.partitions.contains_key(&id) {
         let _shown_by_the_map = request(core, &MetadataAction::CreateDatabase(id), deadline).await;
     }
@@ -58,15 +60,15 @@ pub(crate) async fn create_database(
 
 /// Waits until all responsive members have the cluster map of this node.
 pub(crate) async fn distribute_map(core: &ControlContext) {
-    if let Some(map) = core.cluster_map.newest() {
+    if let Some(map) = core.shared.cluster_map.newest() {
         broadcast(core, RequestKind::PushMap, map.encode().into()).await;
     }
 }
 
 /// Sends a request to all other responsive members. Returns the responses that arrive in time.
 pub(crate) async fn broadcast(core: &ControlContext, kind: RequestKind, body: Bytes) -> Vec<Bytes> {
-    let Some(map) = core.cluster_map.newest() else { return Vec::new() };
-    let is_other = |node| node != core.node && !core.peers.is_unresponsive(node);
+    let Some(map) = core.shared.cluster_map.newest() else { return Vec::new() };
+    let is_other = |node| node != core.shared.node && !core.shared.peers.is_unresponsive(node);
     let calls = map.members.values().filter(|member| is_other(member.node)).map(|member| {
         let to = Target { node: member.node, addr: member.endpoints.peer };
         core.call(to, kind, body.clone(), Instant::now() + TIMEOUT)
@@ -104,11 +106,11 @@ async fn send(
     action: MetadataAction,
     deadline: Instant,
 ) -> Result<(), MetadataError> {
-    let map = core.cluster_map.newest().ok_or(MetadataError::NotDone)?;
+    let map = core.shared.cluster_map.newest().ok_or(MetadataError::NotDone)?;
     let addr = controller_client::leader_address(core, &map).ok_or(MetadataError::NotDone)?;
     let node = map.members.values().find(|it| it.endpoints.peer == addr).map(|it| it.node);
     let to = Target { node: node.unwrap_or(NodeId::new(0)), addr };
-    if to.node == core.node || core.peers.is_unresponsive(to.node) {
+    if to.node == core.shared.node || core.shared.peers.is_unresponsive(to.node) {
         return Err(MetadataError::NotDone);
     }
     let body = encode(&MetadataRequest { known_epoch: map.epoch, action }).into();
@@ -136,12 +138,13 @@ pub(crate) async fn handle_request(
     request: MetadataRequest,
 ) -> MetadataResponse {
     let result = execute(core, request.action).await;
-    let newer_map = core.cluster_map.newest().filter(|map| map.epoch > request.known_epoch);
+    let newer_map = core.shared.cluster_map.newest().filter(|map| map.epoch > request.known_epoch);
     MetadataResponse { result, newer_map: newer_map.map(|map| Box::new(ClusterMap::clone(&map))) }
 }
 
 async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(), MetadataError> {
-    let controller = core.replicas.controller().filter(|_| controller_client::is_leader(core));
+    let controller =
+        core.partitions.replicas.controller().filter(|_| controller_client::is_leader(core));
     let controller = controller.ok_or(MetadataError::NotDone)?;
     let change = match action {
         // The map is read after this. It only gets newer, so the lease needs no second check.
@@ -150,9 +153,11 @@ async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(
             let confirmed = controller.read_index(Instant::now() + TIMEOUT).await;
             return confirmed.map_err(|_| MetadataError::NotDone);
         }
-        MetadataAction::CreateDatabase(partition) => {
-            MapChange::CreateDatabase { partition, generation: Generation::new(1), node: core.node }
-        }
+        MetadataAction::CreateDatabase(partition) => MapChange::CreateDatabase {
+            partition,
+            generation: Generation::new(1),
+            node: core.shared.node,
+        },
         MetadataAction::SetLibraries { replaces, sources } => {
             MapChange::SetLibraries { replaces, sources }
         }

@@ -132,14 +132,14 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
     loop {
         let is_requested = tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
-            () = core.groups_closed.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
+            () = core.partitions.groups_closed.cancelled() => return,
             () = core.recovery.recovery_requested.notified() => true,
-            () = core.tick(CHECK_INTERVAL) => false,
+            () = core.shared.tick(CHECK_INTERVAL) => false,
         };
-        let Some(map) = core.cluster_map.newest() else { continue };
+        let Some(map) = core.shared.cluster_map.newest() else { continue };
         record_connections(&core, &map);
-        if !map.members.contains_key(&core.node) {
+        if !map.members.contains_key(&core.shared.node) {
             continue;
         }
         let now = Instant::now();
@@ -200,7 +200,7 @@ fn record_connections(core: &ControlContext, map: &ClusterMap) {
     let now = Instant::now();
     let mut connected = core.recovery.last_connected.lock();
     connected.retain(|node, _| map.members.contains_key(node));
-    for &node in map.members.keys().filter(|&&node| core.peers.is_connected(node)) {
+    for &node in map.members.keys().filter(|&&node| core.shared.peers.is_connected(node)) {
         connected.insert(node, now);
     }
 }
@@ -208,7 +208,7 @@ fn record_connections(core: &ControlContext, map: &ClusterMap) {
 fn has_controller_leader(core: &ControlContext) -> bool {
     match controller_client::leader(core) {
         // A leader without contact to a quorum does not count.
-        Some(node) if node == core.node => controller_client::is_leader(core),
+        Some(node) if node == core.shared.node => controller_client::is_leader(core),
         Some(_) => true,
         None => false,
     }
@@ -353,12 +353,12 @@ async fn recover_controller(core: &Arc<ControlContext>) {
     let is_member = |node: &&NodeId| map.members.contains_key(node);
     let lowest = || collection.replica_info.replicas_by_node.keys().find(is_member).copied();
     match survivor.or_else(lowest) {
-        Some(node) if node == core.node => ballot::request_promises(core, &collection).await,
+        Some(node) if node == core.shared.node => ballot::request_promises(core, &collection).await,
         Some(node) => {
             if let Some(member) = map.members.get(&node) {
                 let to = Target { node, addr: member.endpoints.peer };
                 let kind = RequestKind::RecoverController.number();
-                core.peers.send(to, ConnectionClass::Control, kind, Bytes::new());
+                core.shared.peers.send(to, ConnectionClass::Control, kind, Bytes::new());
             }
         }
         None => {}
@@ -366,7 +366,8 @@ async fn recover_controller(core: &Arc<ControlContext>) {
 }
 
 fn unknown_epoch_reason(core: &ControlContext, member: NodeId, epoch: Epoch) -> String {
-    let name = core.cluster_map.newest().map(|map| node_name(&map, member)).unwrap_or_default();
+    let name =
+        core.shared.cluster_map.newest().map(|map| node_name(&map, member)).unwrap_or_default();
     format!("waits for a node that has cluster map {epoch}; {name} has only received its epoch")
 }
 
@@ -389,7 +390,7 @@ fn node_name(map: &ClusterMap, node: NodeId) -> String {
 pub(crate) async fn collect_lost_groups(
     core: &Arc<ControlContext>,
 ) -> Result<BTreeMap<GroupId, String>, String> {
-    if core.cluster_map.newest().is_none() {
+    if core.shared.cluster_map.newest().is_none() {
         return Err("not a member of a cluster yet".to_owned());
     }
     let collection = match ReplicaInfoCollection::collect(core).await {
@@ -427,13 +428,16 @@ pub(crate) async fn confirm_ended(
     core: &Arc<ControlContext>,
     name: &str,
 ) -> Result<NodeId, String> {
-    let map = core.cluster_map.newest().ok_or("not a member of a cluster yet")?;
+    let map = core.shared.cluster_map.newest().ok_or("not a member of a cluster yet")?;
     let members = map.members.iter().map(|(&node, it)| (node, &it.name));
     let removed = map.removed_members.iter().map(|(&node, it)| (node, &it.name));
     let found = members.chain(removed).find(|(node, it)| *it == name || node.to_string() == name);
     let (node, _) = found.ok_or_else(|| format!("no node has the name {name}"))?;
-    let view = core.views.borrow().clone();
-    if node == core.node || view.alive.contains_key(&node) || core.peers.is_connected(node) {
+    let view = core.partitions.views.borrow().clone();
+    if node == core.shared.node
+        || view.alive.contains_key(&node)
+        || core.shared.peers.is_connected(node)
+    {
         return Err(format!("{name} is alive"));
     }
     warn!(%node, name, "operator confirmed that the node has ended");
@@ -444,9 +448,9 @@ pub(crate) async fn confirm_ended(
 
 /// Reports to all members that a node has ended: its process will never vote again.
 pub(crate) async fn broadcast_ended(core: &Arc<ControlContext>, node: NodeId) {
-    let Some(map) = core.cluster_map.newest() else { return };
+    let Some(map) = core.shared.cluster_map.newest() else { return };
     let body = Bytes::from(encode(&NodeEndedRequest { node }));
-    let others = map.members.values().filter(|it| it.node != core.node && it.node != node);
+    let others = map.members.values().filter(|it| it.node != core.shared.node && it.node != node);
     let by = Instant::now() + REPORT_TIMEOUT;
     let report = |addr| {
         let to = Target { node: NodeId::new(0), addr };
@@ -457,11 +461,11 @@ pub(crate) async fn broadcast_ended(core: &Arc<ControlContext>, node: NodeId) {
 
 /// Records that a node has ended, as another node or an operator reported.
 pub(crate) fn record_ended(core: &ControlContext, node: NodeId) {
-    if node == core.node {
+    if node == core.shared.node {
         return error!("this node was declared as ended; restart it if the cluster removes it");
     }
     let mut ended = core.recovery.reported_ended.lock();
-    if let Some(map) = core.cluster_map.newest() {
+    if let Some(map) = core.shared.cluster_map.newest() {
         let is_known =
             |it: &NodeId| map.members.contains_key(it) || map.removed_members.contains_key(it);
         ended.retain(is_known);

@@ -100,9 +100,9 @@ struct FileContent {
 
 impl KnownMembers {
     fn from_map(core: &ControlContext, map: &ClusterMap) -> Self {
-        let others = map.members.values().filter(|member| member.node != core.node);
+        let others = map.members.values().filter(|member| member.node != core.shared.node);
         let addresses = others.map(|member| member.endpoints.peer);
-        let members = addresses.filter(|&addr| addr != core.endpoints.peer).collect();
+        let members = addresses.filter(|&addr| addr != core.shared.endpoints.peer).collect();
         Self { cluster: map.cluster, members }
     }
 
@@ -129,13 +129,13 @@ fn file_name(peer: SocketAddr) -> String {
 
 /// The path of this node's file, if it has one.
 pub(crate) fn path(core: &ControlContext) -> Option<PathBuf> {
-    Some(core.state_dir.as_ref()?.path(&file_name(core.endpoints.peer)))
+    Some(core.state_dir.as_ref()?.path(&file_name(core.shared.endpoints.peer)))
 }
 
 /// Loads the state that the last run of this node stored.
 pub(crate) async fn load(core: &ControlContext) -> Option<KnownMembers> {
     let dir = core.state_dir.as_ref()?;
-    let name = file_name(core.endpoints.peer);
+    let name = file_name(core.shared.endpoints.peer);
     let path = dir.path(&name);
     let text = match dir.read(&name).await {
         Ok(text) => text,
@@ -161,12 +161,12 @@ pub(crate) async fn load(core: &ControlContext) -> Option<KnownMembers> {
 /// Writes the file whenever the members change, until shutdown.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
     let Some(dir) = core.state_dir.clone() else { return };
-    let name = file_name(core.endpoints.peer);
-    let (mut maps, mut written, mut warned) = (core.cluster_map.subscribe(), None, false);
+    let name = file_name(core.shared.endpoints.peer);
+    let (mut maps, mut written, mut warned) = (core.shared.cluster_map.subscribe(), None, false);
     loop {
         let now = maps.borrow_and_update().as_ref().map(|map| KnownMembers::from_map(&core, map));
         if let Some(now) = now.filter(|now| written.as_ref() != Some(now)) {
-            if let Err(error) = dir.write(&name, now.to_toml(&core.name)).await
+            if let Err(error) = dir.write(&name, now.to_toml(&core.shared.name)).await
                 && !std::mem::replace(&mut warned, true)
             {
                 let path = dir.path(&name);
@@ -180,7 +180,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         }
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
             changed = maps.changed() => if changed.is_err() { return },
         }
     }

@@ -41,7 +41,7 @@ pub(crate) fn automatic_in(core: &ControlContext, map: &ClusterMap) -> Option<Du
     let (version, since) = (*core.upgrade_timer.0.lock())?;
     let is_automatic = map.upgrade_state() == UpgradeState::Supported(version)
         && !map.members.values().any(|member| member.build().is_manual);
-    let delay = core.config.auto_upgrade_after.filter(|_| is_automatic)?;
+    let delay = core.shared.config.auto_upgrade_after.filter(|_| is_automatic)?;
     Some(delay.saturating_sub(since.elapsed()))
 }
 
@@ -52,8 +52,9 @@ pub(crate) fn obstacle(core: &ControlContext, map: &ClusterMap) -> Option<String
     if let Some(removed) = map.removed_members.values().next() {
         return Some(format!("the removed member {} may still have a vote", removed.name));
     }
-    let responds = |node| core.peers.is_connected(node) && !core.peers.is_unresponsive(node);
-    let silent = names(map, |member| member.node != core.node && !responds(member.node));
+    let responds =
+        |node| core.shared.peers.is_connected(node) && !core.shared.peers.is_unresponsive(node);
+    let silent = names(map, |member| member.node != core.shared.node && !responds(member.node));
     (!silent.is_empty()).then(|| format!("no response from {silent}"))
 }
 
@@ -67,7 +68,7 @@ pub(crate) fn names(map: &ClusterMap, matches: impl Fn(&Member) -> bool) -> Stri
 
 /// Follows the versions in the cluster map until shutdown. Takes the next step as the controller's leader.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
-    let mut maps = core.cluster_map.subscribe();
+    let mut maps = core.shared.cluster_map.subscribe();
     let mut logged = None;
     loop {
         let Some(map) = maps.borrow_and_update().clone() else { return };
@@ -87,9 +88,9 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         let is_pending = matches!(state, UpgradeState::Supported(_) | UpgradeState::Required(_));
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
             changed = maps.changed() => if changed.is_err() { return },
-            () = core.tick(CHECK_INTERVAL), if is_pending => {}
+            () = core.shared.tick(CHECK_INTERVAL), if is_pending => {}
         }
     }
 }
@@ -105,7 +106,8 @@ fn next_change(core: &ControlContext, map: &ClusterMap) -> Option<MapChange> {
         UpgradeState::Required(version) => {
             // Otherwise the controller could be recovered from an earlier map, and admit an old release to groups that
             // have new steps in their logs. A member that was removed since may lack the map, too.
-            let has_map = |&node| node == core.node || core.leader_reports.has_map(node, map.epoch);
+            let has_map =
+                |&node| node == core.shared.node || core.leader_reports.has_map(node, map.epoch);
             let is_confirmed = map.members.keys().all(has_map) && map.removed_members.is_empty();
             is_confirmed.then_some(MapChange::ActivateVersion { version })
         }

@@ -340,7 +340,7 @@ pub(crate) async fn serve(core: Arc<InvalidationContext>) {
         };
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
             () = pause => {}
         }
         check_leaderships(&core);
@@ -354,8 +354,8 @@ fn check_leaderships(core: &InvalidationContext) {
     // Read before the partitions, so that leaderships that begin in the meantime are not affected.
     let leaderships = core.tracking.table.lock().leaderships();
     let now = Instant::now();
-    let routes = core.routing.load();
-    let partitions = core.replicas.all().into_iter().filter_map(|local| local.partition);
+    let routes = core.partitions.routing.load();
+    let partitions = core.partitions.replicas.all().into_iter().filter_map(|local| local.partition);
     // The tracking table is not locked here. A replica that begins to lead waits for this lock, while it
     // holds locks that are needed here.
     let states: BTreeMap<_, _> = partitions

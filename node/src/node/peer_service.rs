@@ -37,7 +37,7 @@ pub(crate) struct PeerService(pub(crate) Arc<ServerContext>);
 impl Service for PeerService {
     fn handle(&self, caller: Caller, kind: u8, body: Bytes, reply: Responder) {
         if MultiRaft::accepts_kind(kind) {
-            return self.0.groups.handle(caller, kind, body, reply);
+            return self.0.partitions.groups.handle(caller, kind, body, reply);
         }
         let Some(kind) = RequestKind::from_number(kind) else {
             return reply.refuse("unknown message kind");
@@ -46,7 +46,7 @@ impl Service for PeerService {
     }
 
     fn connection_closed(&self, connection: u64) {
-        self.0.groups.remove_connection(connection);
+        self.0.partitions.groups.remove_connection(connection);
     }
 }
 
@@ -56,73 +56,93 @@ impl PeerService {
         let core = Arc::clone(&self.0);
         match kind {
             RequestKind::Discover => {
-                let handle = |request| encode(&join_requests::handle_discover(&core, &request));
+                let handle =
+                    |request| encode(&join_requests::handle_discover(&core.control, &request));
                 respond(reply, decode(kind, &body).map(handle));
             }
             RequestKind::Join => self.respond_later(reply, async move {
-                Ok(encode(&join_requests::handle_join(&core, decode(kind, &body)?).await))
+                Ok(encode(&join_requests::handle_join(&core.control, decode(kind, &body)?).await))
             }),
             RequestKind::Leave => self.respond_later(reply, async move {
-                controller_client::handle_leave(&core, decode(kind, &body)?).await?;
+                controller_client::handle_leave(&core.control, decode(kind, &body)?).await?;
                 Ok(Vec::new())
             }),
             RequestKind::ReplaceReplica => self.respond_later(reply, async move {
-                failed_replicas::handle_request(&core, from, decode(kind, &body)?).await?;
+                failed_replicas::handle_request(&core.control, from, decode(kind, &body)?).await?;
                 Ok(Vec::new())
             }),
             RequestKind::Metadata => self.respond_later(reply, async move {
-                Ok(encode(&metadata::handle_request(&core, decode(kind, &body)?).await))
+                Ok(encode(&metadata::handle_request(&core.control, decode(kind, &body)?).await))
             }),
             RequestKind::Scripts => {
                 let handle = |request| encode(&scripts::handle_request(&core, &request));
                 respond(reply, decode(kind, &body).map(handle));
             }
             RequestKind::PushMap => {
-                let adopt = |map| maintenance::receive_map(&core, map);
+                let adopt = |map| maintenance::receive_map(&core.control, map);
                 acknowledge(reply, decode(kind, &body).map(adopt));
             }
             RequestKind::FetchMap => {
-                let map = core.cluster_map.newest().ok_or_else(|| "no cluster map yet".to_owned());
+                let map =
+                    core.shared.cluster_map.newest().ok_or_else(|| "no cluster map yet".to_owned());
                 respond(reply, map.map(|map| map.encode()));
             }
             RequestKind::Report => {
-                let store = |request| controller::receive_reports(&core, request);
+                let store = |request| controller::receive_reports(&core.control, request);
                 acknowledge(reply, decode(kind, &body).map(store));
             }
-            RequestKind::Clock => respond(reply, Ok(encode(&clock_sync::handle_request(&core)))),
-            RequestKind::ReplicaInfo => respond(reply, Ok(encode(&collect::handle_request(&core)))),
+            RequestKind::Clock => {
+                respond(reply, Ok(encode(&clock_sync::handle_request(&core.control))))
+            }
+            RequestKind::ReplicaInfo => {
+                respond(reply, Ok(encode(&collect::handle_request(&core.control))))
+            }
             RequestKind::Promise => {
-                let promise = |request| ballot::handle_request(&core, &request);
+                let promise = |request| ballot::handle_request(&core.control, &request);
                 acknowledge(reply, decode(kind, &body).and_then(promise));
             }
-            RequestKind::RecoverController => core.recovery.recovery_requested.notify_one(),
+            RequestKind::RecoverController => core.control.recovery.recovery_requested.notify_one(),
             RequestKind::Inspect => {
-                let inspect = |request| inspect::report(&core, &request).to_string().into_bytes();
+                let inspect =
+                    |request| inspect::report(&core.admin, &request).to_string().into_bytes();
                 respond(reply, decode(kind, &body).map(inspect));
             }
             RequestKind::NodeEnded => {
                 let record =
-                    |request: NodeEndedRequest| recovery::record_ended(&core, request.node);
+                    |request: NodeEndedRequest| recovery::record_ended(&core.control, request.node);
                 acknowledge(reply, decode(kind, &body).map(record));
             }
-            RequestKind::PubSub => pubsub::tasks::handle_request(&core.pubsub, from, &body, reply),
+            RequestKind::PubSub => {
+                pubsub::tasks::handle_request(&core.partitions.pubsub, from, &body, reply)
+            }
             RequestKind::Blocking => blocking::handle_message(&core, from, &body, reply),
             RequestKind::Forward => forwarded::start(&core, from, body, reply),
             RequestKind::CancelForward => core.forwarded.cancel(from, body),
             RequestKind::ContinueForward => core.continued.poll(from, body, reply),
             RequestKind::Receipts => respond(reply, forwarding::serve_receipts(&core, body)),
             RequestKind::Evict => {
-                let handle = |request| encode(&demand::handle_request(&core, from, &request));
+                let handle =
+                    |request| encode(&demand::handle_request(&core.partitions, from, &request));
                 respond(reply, decode(kind, &body).map(handle));
             }
             RequestKind::Keyspace => {
-                core.tasks.clone().spawn(keyspace::serve(core, body, reply));
+                core.shared.tasks.clone().spawn(keyspace::serve(core, body, reply));
             }
             RequestKind::Load => {
-                core.tasks.spawn(near_cache::serve_load(Arc::clone(&core), from, body, reply));
+                core.shared.tasks.spawn(near_cache::serve_load(
+                    Arc::clone(&core.invalidation),
+                    from,
+                    body,
+                    reply,
+                ));
             }
             RequestKind::PollInvalidations => {
-                core.tasks.spawn(near_cache::serve_poll(Arc::clone(&core), from, body, reply));
+                core.shared.tasks.spawn(near_cache::serve_poll(
+                    Arc::clone(&core.invalidation),
+                    from,
+                    body,
+                    reply,
+                ));
             }
         }
     }
@@ -133,7 +153,7 @@ impl PeerService {
         reply: Responder,
         response: impl Future<Output = Result<Vec<u8>, String>> + Send + 'static,
     ) {
-        self.0.tasks.spawn(async move { respond(reply, response.await) });
+        self.0.shared.tasks.spawn(async move { respond(reply, response.await) });
     }
 }
 

@@ -1,6 +1,5 @@
 //! State of the partition layer: local replicas, routing, memory.
 
-use std::ops::Deref;
 use std::sync::Arc;
 
 use scatterhoard_cluster::View;
@@ -18,7 +17,7 @@ use crate::shared::Shared;
 
 /// State of the partition layer.
 pub(crate) struct PartitionContext {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     pub(crate) groups: MultiRaft,
     pub(crate) replicas: Replicas,
     pub(crate) routing: Routing,
@@ -49,13 +48,5 @@ impl PartitionContext {
             groups_closed: CancellationToken::new(),
             new_listener,
         }
-    }
-}
-
-impl Deref for PartitionContext {
-    type Target = Arc<Shared>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.shared
     }
 }

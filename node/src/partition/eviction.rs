@@ -64,14 +64,14 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
     let evict = async {
         loop {
             core.memory.over_limit.notified().await;
-            if core.allows(Feature::NodeEviction) {
+            if core.shared.allows(Feature::NodeEviction) {
                 evictor.end_shortage().await;
             }
         }
     };
     tokio::select! {
         biased;
-        () = core.shutdown.cancelled() => {}
+        () = core.shared.shutdown.cancelled() => {}
         () = evict => {}
     }
 }
@@ -158,7 +158,7 @@ impl<'c> Evictor<'c> {
 
     /// Records the state of the local replicas, and the responses that have arrived.
     fn update_replicas(&mut self, partitions: &[&Arc<Partition>], excess_bytes: u64) {
-        let policy = self.core.settings.policy();
+        let policy = self.core.shared.settings.policy();
         if std::mem::replace(&mut self.policy, policy) != policy {
             (self.replicas, self.asked, self.responses) = Default::default();
         }
@@ -185,7 +185,7 @@ impl<'c> Evictor<'c> {
     }
 
     fn growth_bytes_max(&self) -> u64 {
-        GROWTH_BYTES_MIN.max(self.core.settings.maxmemory() / GROWTH_PARTS)
+        GROWTH_BYTES_MIN.max(self.core.shared.settings.maxmemory() / GROWTH_PARTS)
     }
 
     const fn is_random(&self) -> bool {
@@ -245,14 +245,15 @@ impl<'c> Evictor<'c> {
     }
 
     fn send(&mut self, node: NodeId, request: &EvictRequest) {
-        if node == self.core.node {
+        if node == self.core.shared.node {
             demand::handle_request(self.core, node, request);
-        } else if let Some(target) = target_of(self.core, node)
+        } else if let Some(target) = target_of(&self.core.shared, node)
             && self.asked.insert(node)
         {
             let (kind, body) = (RequestKind::Evict.number(), Bytes::from(encode(request)));
             let (class, sent_at) = (ConnectionClass::Control, Instant::now());
-            let call = self.core.peers.call(target, class, kind, body, sent_at + SAMPLE_TIMEOUT);
+            let call =
+                self.core.shared.peers.call(target, class, kind, body, sent_at + SAMPLE_TIMEOUT);
             self.responses.push(Box::pin(async move {
                 let samples = call.await.ok().and_then(|body| decode(&body).ok());
                 Response { node, sent_at, samples }

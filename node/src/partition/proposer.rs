@@ -263,7 +263,7 @@ pub(crate) async fn propose_time(partition: &Partition, deadline: Instant) {
 fn begin_entry(core: &PartitionContext, partition: &Partition) -> (NewEntry, UnixMillis) {
     let (mut bytes, now) = (Vec::with_capacity(1024), partition.clock.hold(Instant::now()));
     let version =
-        if core.allows(Feature::LongCommands) { EntryVersion::V2 } else { EntryVersion::V1 };
+        if core.shared.allows(Feature::LongCommands) { EntryVersion::V2 } else { EntryVersion::V1 };
     encode_header_of(version, &mut bytes, now);
     (NewEntry { bytes, ..NewEntry::default() }, now)
 }
@@ -311,12 +311,12 @@ fn append_evictions(
     (now, added_bytes): (UnixMillis, u64),
 ) -> usize {
     let excess_bytes = partition.excess_bytes();
-    let policy = core.settings.policy();
+    let policy = core.shared.settings.policy();
     let ordered_count = partition.demands.ordered_count(&partition.store);
     if excess_bytes == 0 && ordered_count == 0 || policy == Policy::NoEviction {
         return 0;
     }
-    let score_min = match core.allows(Feature::NodeEviction) {
+    let score_min = match core.shared.allows(Feature::NodeEviction) {
         true => partition.demands.score_min(policy),
         false => Some(0),
     };
@@ -332,7 +332,7 @@ fn append_evictions(
             EvictionSlice { bytes: u64::MAX, bytes_min: 0, keys_count_max }
         }
     };
-    let (store, random) = (partition.store.lock(), &mut || core.rng.next_u64());
+    let (store, random) = (partition.store.lock(), &mut || core.shared.rng.next_u64());
     let victims = store.select_cold_victims((policy, score_min.unwrap_or(0)), slice, random, now);
     drop(store);
     if !victims.is_empty() {
@@ -344,7 +344,7 @@ fn append_evictions(
         encode_step(bytes, &Step { slot: victims[0].slot, write: Write::Evict { keys } });
         steps_count += 1;
     }
-    core.stats.evicted(victims.len() as u64);
+    core.shared.stats.evicted(victims.len() as u64);
     steps_count
 }
 

@@ -119,9 +119,9 @@ pub(super) fn newest_replica<'a>(replicas: &[&'a LocalReplica]) -> Option<&'a Ar
 
 /// Opens and closes replicas until shutdown.
 pub(crate) async fn serve(core: Arc<PartitionContext>) {
-    let mut maps = core.cluster_map.subscribe();
+    let mut maps = core.shared.cluster_map.subscribe();
     loop {
-        let is_synced = core.wall.is_synced();
+        let is_synced = core.shared.wall.is_synced();
         let map = maps.borrow_and_update().clone();
         if let Some(map) = map {
             open_missing(&core, &map).await;
@@ -129,11 +129,11 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
         }
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
             () = core.groups_closed.cancelled() => return,
-            () = core.wall.synced(), if !is_synced => {}
+            () = core.shared.wall.synced(), if !is_synced => {}
             changed = maps.changed() => if changed.is_err() { return },
-            () = core.tick(CHECK_INTERVAL) => {}
+            () = core.shared.tick(CHECK_INTERVAL) => {}
         }
     }
 }
@@ -142,17 +142,17 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
 /// synchronized: otherwise a new leader would use its unsynchronized clock for the timestamps in the log. New
 /// replicas wait for their leader.
 pub(crate) async fn open_missing(core: &Arc<PartitionContext>, map: &Arc<ClusterMap>) {
-    let assigned: Vec<_> = map.replicas_on(core.node).collect();
+    let assigned: Vec<_> = map.replicas_on(core.shared.node).collect();
     for (group, generation, replica) in assigned {
         if core.replicas.has(replica) || core.groups_closed.is_cancelled() {
             continue;
         }
         match group {
             GroupId::Controller => {
-                let controller = ControllerStateMachine::empty(core.cluster_map.clone());
+                let controller = ControllerStateMachine::empty(core.shared.cluster_map.clone());
                 open_controller(core, map, generation, replica, controller).await;
             }
-            GroupId::Partition(_) if !core.wall.is_synced() => {}
+            GroupId::Partition(_) if !core.shared.wall.is_synced() => {}
             GroupId::Partition(partition) => {
                 let initial =
                     map.partitions.get(&partition).filter(|it| it.initial_replica == replica);
@@ -161,7 +161,7 @@ pub(crate) async fn open_missing(core: &Arc<PartitionContext>, map: &Arc<Cluster
                     if let Some(new) =
                         open_partition(core, map, partition, generation, replica, None).await
                     {
-                        core.tasks.spawn(async move { new.group.bootstrap(epoch).await });
+                        core.shared.tasks.spawn(async move { new.group.bootstrap(epoch).await });
                     }
                     continue;
                 }
@@ -184,7 +184,7 @@ pub(crate) async fn open_controller(
     state_machine: Arc<ControllerStateMachine>,
 ) -> Arc<RaftReplica> {
     let spec = spec_of(core, map, GroupId::Controller, generation, replica);
-    let group = core.groups.open(spec, state_machine, &core.cluster_map).await;
+    let group = core.groups.open(spec, state_machine, &core.shared.cluster_map).await;
     info!(%replica, "controller replica opened");
     add_replica(core, LocalReplica { group: Arc::clone(&group), partition: None });
     group
@@ -209,12 +209,12 @@ async fn recover_partition(
     let (Some(partition), Some(placement)) = (opened, map.placement(GroupId::Partition(id))) else {
         return;
     };
-    core.stats.count_recovered_group();
+    core.shared.stats.count_recovered_group();
     let epoch = placement.epoch;
     // A leader of the previous generation may still have a lease. It was granted before the quorum was lost
     // and lasts no longer than this.
     let lease = Duration::from_millis(map.settings.election_ms_max.into());
-    core.tasks.spawn(async move {
+    core.shared.tasks.spawn(async move {
         tokio::time::sleep(lease).await;
         failpoints::failpoint(Failpoint::BeforeBootstrap).await;
         partition.group.bootstrap(epoch).await;
@@ -224,7 +224,7 @@ async fn recover_partition(
 /// Closes a replica whose Raft group is lost. Returns its store after all of its log was applied.
 async fn take_store(core: &PartitionContext, local: &LocalReplica) -> Option<Store> {
     let partition = local.partition.as_ref()?;
-    let (slots, map) = (partition.slots, core.cluster_map.newest()?);
+    let (slots, map) = (partition.slots, core.shared.cluster_map.newest()?);
     close_and_apply_log(core, &local.group).await;
     // Moved out, not shared: users of the old replica must not access it any more.
     let value_bytes_max = map.settings.value_bytes_max as usize;
@@ -270,8 +270,8 @@ pub(crate) async fn open_partition(
         store: Arc::clone(&store),
         clock,
         skew_ms_max: map.settings.clock_skew_ms_max.into(),
-        wall: core.wall.clone(),
-        stats: Arc::clone(&core.stats),
+        wall: core.shared.wall.clone(),
+        stats: Arc::clone(&core.shared.stats),
         sweeper: Arc::clone(&core.sweeper),
         partition: id,
         pubsub: Arc::clone(&core.pubsub),
@@ -288,10 +288,10 @@ pub(crate) async fn open_partition(
         replica,
         state: &state,
     });
-    let group = core.groups.open(spec, state_machine.clone(), &core.cluster_map).await;
+    let group = core.groups.open(spec, state_machine.clone(), &core.shared.cluster_map).await;
     let replicas_min = usize::from(map.settings.replicas_min);
     let (partition, queue) = Partition::new(slots, Arc::clone(&group), state_machine, replicas_min);
-    core.tasks.spawn(proposer::serve(Arc::clone(core), Arc::clone(&partition), queue));
+    core.shared.tasks.spawn(proposer::serve(Arc::clone(core), Arc::clone(&partition), queue));
     info!(partition = %id, %replica, "replica opened");
     add_replica(core, LocalReplica { group, partition: Some(Arc::clone(&partition)) });
     Some(partition)
@@ -309,9 +309,9 @@ fn spec_of(
         group,
         generation,
         replica,
-        node: core.node,
+        node: core.shared.node,
         timers: RaftTimers::from_cluster_map(map),
-        log_bytes_max: core.config.log_bytes_max,
+        log_bytes_max: core.shared.config.log_bytes_max,
     }
 }
 
@@ -320,7 +320,7 @@ fn add_replica(core: &Arc<PartitionContext>, local: LocalReplica) {
     core.replicas.open.lock().insert(group.spec().replica, local);
     routing_table::rebuild(core);
     let core = Arc::clone(core);
-    core.tasks.clone().spawn(async move {
+    core.shared.tasks.clone().spawn(async move {
         let mut leadership = group.leadership();
         let mut was_leader = false;
         loop {
@@ -331,7 +331,7 @@ fn add_replica(core: &Arc<PartitionContext>, local: LocalReplica) {
             }
             if group.is_leader() != was_leader {
                 was_leader = !was_leader;
-                core.stats.count_leadership_change(was_leader);
+                core.shared.stats.count_leadership_change(was_leader);
                 if !was_leader {
                     core.routing.record_lost_leadership();
                 }
@@ -346,7 +346,8 @@ fn add_replica(core: &Arc<PartitionContext>, local: LocalReplica) {
 
 /// Checks the replicas that are not in the cluster map, and closes those that are proven to be obsolete.
 async fn close_obsolete(core: &Arc<PartitionContext>, map: &Arc<ClusterMap>) {
-    let assigned: BTreeSet<_> = map.replicas_on(core.node).map(|(_, _, replica)| replica).collect();
+    let assigned: BTreeSet<_> =
+        map.replicas_on(core.shared.node).map(|(_, _, replica)| replica).collect();
     for local in core.replicas.all() {
         let spec = *local.group.spec();
         if assigned.contains(&spec.replica) {

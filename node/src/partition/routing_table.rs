@@ -288,9 +288,9 @@ impl Routing {
 pub(crate) fn rebuild(core: &PartitionContext) {
     let routing = &core.routing;
     let building = routing.building.lock();
-    let Some(map) = core.cluster_map.newest() else { return };
+    let Some(map) = core.shared.cluster_map.newest() else { return };
     let (replicas, view) = (core.replicas.all(), Arc::clone(&core.views.borrow()));
-    let table = RoutingTable::build(&routing.load(), map, &replicas, &view, core.node);
+    let table = RoutingTable::build(&routing.load(), map, &replicas, &view, core.shared.node);
     routing.current.store(Arc::new(table));
     drop(building);
     routing.version.send_modify(|version| *version += 1);
@@ -298,13 +298,13 @@ pub(crate) fn rebuild(core: &PartitionContext) {
 
 /// Rebuilds the table when the cluster map or the gossip view changes, until shutdown.
 pub(crate) async fn serve(core: Arc<PartitionContext>) {
-    let (mut maps, mut views) = (core.cluster_map.subscribe(), core.views.subscribe());
+    let (mut maps, mut views) = (core.shared.cluster_map.subscribe(), core.views.subscribe());
     loop {
         // First, because the node may have got its cluster map before this task began.
         rebuild(&core);
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
             changed = maps.changed() => if changed.is_err() { return },
             changed = views.changed() => if changed.is_err() { return },
         }

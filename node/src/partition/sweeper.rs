@@ -91,7 +91,7 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
     };
     tokio::select! {
         biased;
-        () = core.shutdown.cancelled() => {}
+        () = core.shared.shutdown.cancelled() => {}
         () = sweep => {}
     }
 }
@@ -142,7 +142,7 @@ async fn sweep_each(core: &PartitionContext) -> Round {
         if let Some(listener) = listener {
             listener.keys_expired(&expired_keys);
         }
-        core.stats.expired(stats.keys_count as u64);
+        core.shared.stats.expired(stats.keys_count as u64);
         round.add(&stats, has_garbage);
         if stats.examined_count > 0 {
             tokio::task::yield_now().await;

@@ -202,13 +202,13 @@ impl Batch {
     pub(crate) fn new(core: &Arc<ServerContext>, origin: Origin) -> Self {
         Self {
             core: Arc::clone(core),
-            routes: core.routing.load(),
+            routes: core.partitions.routing.load(),
             origin,
             selected: Database::ZERO,
             database: Database::ZERO,
             protocol: Protocol::Resp2,
             now: Instant::now(),
-            wall: core.wall.now(),
+            wall: core.shared.wall.now(),
             requester: Requester::default(),
             spec: None,
             reader: None,
@@ -261,11 +261,11 @@ impl Batch {
     /// Starts a new batch: reads the clock and the local partitions again.
     pub(crate) fn begin(&mut self, protocol: Protocol) {
         debug_assert!(self.parts.is_empty(), "the previous batch must be finished");
-        self.core.routing.refresh(&mut self.routes);
+        self.core.partitions.routing.refresh(&mut self.routes);
         self.database = self.resolve(self.selected);
         self.protocol = protocol;
         self.now = Instant::now();
-        self.wall = self.core.wall.time_at(self.now);
+        self.wall = self.core.shared.wall.time_at(self.now);
         self.holds.begin_batch();
     }
 
@@ -450,7 +450,7 @@ impl Batch {
         }
         let has_reply = !has_earlier_write
             && partition.store.lock().lookup(slot, load.key(), time).reply(load.mode()).is_some();
-        let write = load.write(LeaseToken(self.core.rng.next_u64())).filter(|_| !has_reply);
+        let write = load.write(LeaseToken(self.core.shared.rng.next_u64())).filter(|_| !has_reply);
         if let (Some(reader), Some(_)) = (self.requester.reader, &write) {
             register_lease(&self.core, partition, reader, (slot, &load.read()));
         }
@@ -483,7 +483,7 @@ impl Batch {
         let time = partition.time(self.now);
         if let Some(reader) = self.requester.reader {
             let ids = (partition.replica(), reader);
-            self.core.tracking.register(ids, &store, (slot, read), time);
+            self.core.invalidation.tracking.register(ids, &store, (slot, read), time);
         }
         let Some((reply, bytes)) = partition.try_read(&store, (slot, read), time) else {
             // It is served alone, and ends the batch.
@@ -497,7 +497,7 @@ impl Batch {
             return Queued::FinishFirst;
         }
         if !matches!(read, Read::Pending { .. }) {
-            self.core.stats.count_hits(&reply);
+            self.core.shared.stats.count_hits(&reply);
         }
         let mut encoder = Encoder::new(&mut self.ready, self.protocol);
         if is_too_big {
@@ -537,7 +537,7 @@ pub(crate) fn register_lease(
 ) {
     let store = partition.store.lock();
     let time = partition.time(Instant::now());
-    core.tracking.register((partition.replica(), reader), &store, read, time);
+    core.invalidation.tracking.register((partition.replica(), reader), &store, read, time);
 }
 
 #[cfg(test)]

@@ -200,7 +200,7 @@ impl Blocking<'_> {
 
     /// `None`: the keys are in several slots of the sharded database.
     fn location(&self) -> Option<DatabaseSlot> {
-        let database = self.core.routing.load().database(self.origin, self.database);
+        let database = self.core.partitions.routing.load().database(self.origin, self.database);
         match plan(&self.command, database)? {
             Plan::Direct(slot) | Plan::Evaluated(slot) => Some(DatabaseSlot { database, slot }),
             Plan::EvaluatedAnywhere | Plan::CrossSlot => None,
@@ -228,7 +228,7 @@ impl Blocking<'_> {
     ) -> Next {
         self.client.set_blocked(true);
         let until = deadline.into_iter().fold(Instant::now() + interval, Instant::min);
-        let (mut routes, leader) = (self.core.routing.subscribe(), Leader::of(route));
+        let (mut routes, leader) = (self.core.partitions.routing.subscribe(), Leader::of(route));
         let has_moved = |_: &u64| {
             self.location().is_none_or(|location| Leader::of(&self.route(location)) != leader)
         };

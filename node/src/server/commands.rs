@@ -105,8 +105,8 @@ enum SuppressedReplies {
 
 impl ConnectionState {
     pub(super) fn new(core: Arc<ServerContext>, client: Arc<Client>, origin: Origin) -> Self {
-        let authenticated = !core.settings.has_password();
-        let value_bytes_max = core.value_bytes_max();
+        let authenticated = !core.shared.settings.has_password();
+        let value_bytes_max = core.shared.value_bytes_max();
         let near = client::uses_near_cache(&core, origin);
         Self {
             core,
@@ -164,9 +164,10 @@ impl ConnectionState {
     /// Starts a batch, after these bytes were read.
     pub(super) fn begin_batch(&mut self, bytes: usize) {
         self.began = Instant::now();
-        self.value_bytes_max = self.core.routing.value_bytes_max().unwrap_or(self.value_bytes_max);
+        self.value_bytes_max =
+            self.core.partitions.routing.value_bytes_max().unwrap_or(self.value_bytes_max);
         self.client.record_received(bytes, self.began);
-        self.core.stats.count_bytes_in(bytes as u64);
+        self.core.shared.stats.count_bytes_in(bytes as u64);
     }
 
     /// Counts and times the served commands. Their replies have this size.
@@ -177,7 +178,7 @@ impl ConnectionState {
         let now = Instant::now();
         let duration = now.saturating_duration_since(self.began);
         self.began = now;
-        self.core.stats.count_bytes_out(bytes as u64);
+        self.core.shared.stats.count_bytes_out(bytes as u64);
         self.client.record_transaction(&self.transaction);
         let batch = self.record_batch(duration);
         self.client.record_batch(BatchStats { bytes_out: bytes as u64, ..batch });
@@ -198,7 +199,7 @@ impl ConnectionState {
             return Err(CommandError::NoAuth);
         }
         if self.core.long_runs.has_any()
-            && let Some(threshold) = self.core.settings.node_busy_threshold()
+            && let Some(threshold) = self.core.shared.settings.node_busy_threshold()
         {
             return self.core.long_runs.check(spec, threshold);
         }
@@ -209,13 +210,13 @@ impl ConnectionState {
     #[cold]
     pub(super) fn count_rejected(&self, args: Args<'_>) {
         if let Some(spec) = resolve_name(args) {
-            self.core.stats.count_rejected(spec);
+            self.core.shared.stats.count_rejected(spec);
         }
     }
 
     /// Counts a call with invalid arguments.
     pub(super) fn count_failed(&self, spec: &'static CommandSpec) {
-        self.core.stats.count_failed(spec);
+        self.core.shared.stats.count_failed(spec);
     }
 
     /// Counts an error reply to a command that was served alone.
@@ -223,7 +224,7 @@ impl ConnectionState {
         if reply.starts_with(b"-")
             && let Some(spec) = resolve_name(args)
         {
-            self.core.stats.count_call_error(spec, reply);
+            self.core.shared.stats.count_call_error(spec, reply);
         }
     }
 
@@ -247,7 +248,7 @@ impl ConnectionState {
 
     /// The index in `runs` for a command that differs from the one before.
     fn find_run(&mut self, spec: &'static CommandSpec, request_at: usize) -> usize {
-        let number = self.core.stats.number(spec);
+        let number = self.core.shared.stats.number(spec);
         let at = self.runs.iter().position(|run| run.number == number).unwrap_or_else(|| {
             if self.runs.len() == RUNS_COUNT_MAX {
                 self.count_early();
@@ -264,7 +265,7 @@ impl ConnectionState {
 
     /// Counts an error reply that was created elsewhere.
     pub(super) fn count_error_reply(&self, reply: &[u8]) {
-        self.core.stats.count_error_reply(reply);
+        self.core.shared.stats.count_error_reply(reply);
     }
 
     /// The client of this connection.
@@ -357,11 +358,11 @@ impl ConnectionState {
     }
 
     fn is_authorized(&self) -> bool {
-        self.authenticated || !self.core.settings.has_password()
+        self.authenticated || !self.core.shared.settings.has_password()
     }
 
     fn put_error(&self, out: &mut Encoder<'_>, error: &CommandError) {
-        self.core.stats.count_error(ErrorCode::from_text(&error.to_string()));
+        self.core.shared.stats.count_error(ErrorCode::from_text(&error.to_string()));
         encode_error(out, error);
     }
 
@@ -373,7 +374,7 @@ impl ConnectionState {
         if let Some(each) = u32::try_from(count).ok().and_then(|count| duration.checked_div(count))
         {
             for run in &self.runs {
-                self.core.stats.count_calls(run.number, run.count, each);
+                self.core.shared.stats.count_calls(run.number, run.count, each);
             }
             self.record_latency(each);
         }
@@ -419,7 +420,7 @@ impl ConnectionState {
 
     /// Logs the batch if its commands were too slow on average.
     fn record_latency(&mut self, each: Duration) {
-        let settings = &self.core.settings;
+        let settings = &self.core.shared.settings;
         let (slow_usec, spike_ms) = (settings.slow_usec(), settings.latency_threshold_ms());
         if u64::try_from(slow_usec).is_ok_and(|usec| each >= Duration::from_micros(usec)) {
             self.slow_requests
@@ -427,7 +428,7 @@ impl ConnectionState {
         }
         if spike_ms > 0 && each >= Duration::from_millis(spike_ms) {
             let ms = u64::try_from(each.as_millis()).unwrap_or(u64::MAX);
-            self.core.stats.latency_events.add(self.core.wall.now(), ms);
+            self.core.shared.stats.latency_events.add(self.core.shared.wall.now(), ms);
         }
     }
 }

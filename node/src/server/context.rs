@@ -1,7 +1,6 @@
 //! State of the server layer, and the routing of commands.
 
 use std::net::SocketAddr;
-use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 
 use scatterhoard_ring::{Database, DatabaseSlot, Endpoints, NodeId, Slot, SlotRange};
@@ -19,12 +18,20 @@ use super::scripts::ScriptCache;
 use crate::admin::cluster_view::endpoint_of;
 use crate::admin::context::AdminContext;
 use crate::admin::readiness;
+use crate::control::context::ControlContext;
 use crate::control::metadata;
+use crate::invalidation::context::InvalidationContext;
 use crate::origin::Origin;
 use crate::partition::Partition;
+use crate::partition::context::PartitionContext;
+use crate::shared::Shared;
 
 /// State of the server layer.
 pub(crate) struct ServerContext {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) partitions: Arc<PartitionContext>,
+    pub(crate) invalidation: Arc<InvalidationContext>,
+    pub(crate) control: Arc<ControlContext>,
     pub(crate) admin: Arc<AdminContext>,
     pub(crate) clients: Arc<Clients>,
     pub(crate) scripts: ScriptCache,
@@ -53,7 +60,11 @@ pub(crate) enum Route {
 impl ServerContext {
     pub(crate) fn new(admin: Arc<AdminContext>, clients: Arc<Clients>) -> Self {
         Self {
-            scripts: ScriptCache::new(Arc::clone(&admin.stats)),
+            shared: Arc::clone(&admin.shared),
+            partitions: Arc::clone(&admin.partitions),
+            invalidation: Arc::clone(&admin.invalidation),
+            control: Arc::clone(&admin.control),
+            scripts: ScriptCache::new(Arc::clone(&admin.shared.stats)),
             admin,
             clients,
             functions: FunctionCache::default(),
@@ -72,7 +83,7 @@ impl ServerContext {
     ) -> Option<&'static Store> {
         static EMPTY: LazyLock<Store> =
             LazyLock::new(|| Store::new(SlotRange::ALL, 0, u32::MAX as usize));
-        let map = Box::pin(metadata::current_map(self, deadline)).await?;
+        let map = Box::pin(metadata::current_map(&self.control, deadline)).await?;
         (!map.is_open(database)).then(|| &*EMPTY)
     }
 
@@ -83,15 +94,19 @@ impl ServerContext {
         local: SocketAddr,
         origin: Origin,
     ) -> Result<Arc<Client>, TooMany> {
-        self.clients.admit(addr, local, origin, self.settings.has_password())
+        self.clients.admit(addr, local, origin, self.shared.settings.has_password())
     }
 
     /// The known route to the node that serves a slot.
     pub(crate) fn route(&self, slot: DatabaseSlot) -> Route {
-        let routes = self.routing.load();
+        let routes = self.partitions.routing.load();
         let Some(map) = routes.cluster_map() else { return Route::Electing };
         let Some(partition) = routes.partition_of(slot) else {
-            return if readiness::is_cut_off(self, map) { Route::Down } else { Route::Absent };
+            return if readiness::is_cut_off(&self.admin, map) {
+                Route::Down
+            } else {
+                Route::Absent
+            };
         };
         let led = partition.led();
         if let Some(partition) = led
@@ -100,12 +115,12 @@ impl ServerContext {
             return Route::Local(Arc::clone(partition));
         }
         match partition.leader() {
-            Some(node) if node != self.node => match map.members.get(&node) {
+            Some(node) if node != self.shared.node => match map.members.get(&node) {
                 Some(member) => Route::Remote { node, endpoints: member.endpoints },
                 None => Route::Electing,
             },
             Some(_) | None if led.is_some() => Route::Down,
-            None if readiness::is_down(self, map, partition.id) => Route::Down,
+            None if readiness::is_down(&self.admin, map, partition.id) => Route::Down,
             // This node has just become the leader, or an election is in progress.
             Some(_) | None => Route::Electing,
         }
@@ -114,9 +129,9 @@ impl ServerContext {
     /// The route to a slot for a command that this node forwards: an unresponsive leader does not count.
     pub(crate) fn route_to_forward(&self, slot: DatabaseSlot) -> Route {
         match self.route(slot) {
-            Route::Remote { node, .. } if self.peers.is_unresponsive(node) => {
-                let map = self.cluster_map.newest();
-                match map.is_some_and(|map| readiness::is_cut_off(self, &map)) {
+            Route::Remote { node, .. } if self.shared.peers.is_unresponsive(node) => {
+                let map = self.shared.cluster_map.newest();
+                match map.is_some_and(|map| readiness::is_cut_off(&self.admin, &map)) {
                     true => Route::Down,
                     false => Route::Electing,
                 }
@@ -127,21 +142,14 @@ impl ServerContext {
 
     /// The `MOVED` redirection of a cluster client to the node that serves a slot.
     pub(crate) fn moved(&self, slot: Slot, node: NodeId) -> ErrorReply {
-        let map = self.cluster_map.newest();
+        let map = self.shared.cluster_map.newest();
         match map.as_ref().and_then(|map| map.members.get(&node)) {
-            Some(member) => {
-                ErrorReply::Moved { slot, to: endpoint_of(member, self.config.preferred_endpoint) }
-            }
+            Some(member) => ErrorReply::Moved {
+                slot,
+                to: endpoint_of(member, self.shared.config.preferred_endpoint),
+            },
             // The node was removed a moment ago.
             None => ErrorReply::ClusterDown,
         }
-    }
-}
-
-impl Deref for ServerContext {
-    type Target = Arc<AdminContext>;
-
-    fn deref(&self) -> &Self::Target {
-        &self.admin
     }
 }

@@ -219,7 +219,7 @@ impl Job for Evaluation {
 
     fn complete(self: Box<Self>) -> Vec<Reply<'static>> {
         for Message { kind, channel, payload } in &self.messages {
-            self.core.pubsub.publish(*kind, channel, payload);
+            self.core.partitions.pubsub.publish(*kind, channel, payload);
         }
         self.replies.into_iter().map(|reply| Reply::Bulk(Cow::Owned(reply))).collect()
     }
@@ -288,7 +288,7 @@ impl<'e> Evaluator<'e> {
     fn new(job: &'e Evaluation, draft: &'e mut Draft, term: u64, place: Place) -> Self {
         let deadline = match place {
             Place::Inline { until } => until,
-            Place::Background => Instant::now() + job.core.config.script_timeout,
+            Place::Background => Instant::now() + job.core.shared.config.script_timeout,
         };
         Self {
             core: &job.core,
@@ -302,7 +302,7 @@ impl<'e> Evaluator<'e> {
             place,
             deadline,
             long_time: Duration::ZERO,
-            value_bytes_max: job.core.value_bytes_max(),
+            value_bytes_max: job.core.shared.value_bytes_max(),
             reply_bytes_max: evaluated_bytes_max(&job.core, job.caller.origin),
             slot: None,
             messages: Vec::new(),

@@ -61,7 +61,7 @@ pub(crate) fn start(
     let (key, (registration, cancelled)) = ((sender, fence.request.nonce), oneshot::channel());
     core.forwarded.0.lock().insert(key, registration);
     let (core, deadline) = (Arc::clone(core), deadline_after(remaining_ms));
-    core.tasks.clone().spawn(async move {
+    core.shared.tasks.clone().spawn(async move {
         let mut batch = Batch::new(&core, Origin::Peer);
         batch.set_forwarded(fence, deadline);
         batch.select(database);
@@ -88,7 +88,7 @@ async fn respond(
     let mut execution = pin!(execution);
     let is_late = async {
         sleep_until(respond_by).await;
-        if !core.allows(Feature::LongCommands) {
+        if !core.shared.allows(Feature::LongCommands) {
             std::future::pending().await
         }
     };
@@ -99,7 +99,7 @@ async fn respond(
     };
     if parts.len() == 1 {
         responder.send(parts.remove(0));
-    } else if core.allows(Feature::LongCommands) {
+    } else if core.shared.allows(Feature::LongCommands) {
         Box::pin(continued::serve(core, (key, responder), std::future::ready(parts))).await;
     } else {
         responder.send(parts.concat().into());
@@ -116,7 +116,7 @@ async fn execute(
     // No limit here: the size of the message was limited already.
     let mut decoder = Decoder::new(Limits {
         // The payload of `RESTORE` is a little longer than its value.
-        bulk_bytes_max: core.value_bytes_max() + 64,
+        bulk_bytes_max: core.shared.value_bytes_max() + 64,
         request_bytes_max: usize::MAX,
         ..Limits::DEFAULT
     });

@@ -56,8 +56,14 @@ pub(super) fn send(
             true => ResponseDeadline::AfterScripts(deadline),
             false => ResponseDeadline::At(deadline),
         };
-        let response =
-            forward::send(core, (node, database), protocol, (count, &requests), &fence, respond_by);
+        let response = forward::send(
+            &core.shared,
+            (node, database),
+            protocol,
+            (count, &requests),
+            &fence,
+            respond_by,
+        );
         (
             Request { core: Arc::clone(core), protocol, fence, commands, awaited_node: Some(node) },
             response,
@@ -95,8 +101,9 @@ pub(super) fn send(
 
 /// `None`: a partition has lost its leader since the commands were routed.
 fn fence_for(core: &ServerContext, commands: &[(PartitionId, Effect)]) -> Option<Fence> {
-    let request = RequestId { time: core.wall.now(), nonce: core.rng.next_u64() };
-    let (mut fence, routes) = (Fence { request, terms: Vec::new() }, core.routing.load());
+    let request = RequestId { time: core.shared.wall.now(), nonce: core.shared.rng.next_u64() };
+    let (mut fence, routes) =
+        (Fence { request, terms: Vec::new() }, core.partitions.routing.load());
     for &(partition, _) in commands {
         if fence.term_of(partition).is_none() {
             fence.terms.push((partition, routes.leadership_of(partition)?.1));
@@ -118,7 +125,7 @@ struct Request {
 impl Drop for Request {
     fn drop(&mut self) {
         if let Some(node) = self.awaited_node {
-            forward::cancel(&self.core, node, self.fence.request);
+            forward::cancel(&self.core.shared, node, self.fence.request);
         }
     }
 }
@@ -128,9 +135,14 @@ impl Request {
     /// unnecessary. Without this, a request to a suspended or cut-off leader would wait until its deadline.
     async fn ask_successors(&self, replies: &mut Replies) {
         let has_ended = |&(partition, term): &(PartitionId, LeaderTerm)| {
-            self.core.routing.load().leadership_of(partition).is_some_and(|(_, it)| it != term)
+            self.core
+                .partitions
+                .routing
+                .load()
+                .leadership_of(partition)
+                .is_some_and(|(_, it)| it != term)
         };
-        let mut routes = self.core.routing.subscribe();
+        let mut routes = self.core.partitions.routing.subscribe();
         let _stopped = routes.wait_for(|_| self.fence.terms.iter().all(has_ended)).await.is_err();
         *replies = all_with(Outcome::InDoubt, self.commands.len());
         self.resolve(replies).await;
@@ -143,7 +155,8 @@ impl Request {
 
     /// Asks the leaders about the writes in doubt, until further answers would not help.
     async fn resolve(&self, replies: &mut Replies) {
-        let (mut open, mut routes) = (self.fence.terms.clone(), self.core.routing.subscribe());
+        let (mut open, mut routes) =
+            (self.fence.terms.clone(), self.core.partitions.routing.subscribe());
         loop {
             routes.mark_unchanged();
             for (partition, term) in std::mem::take(&mut open) {

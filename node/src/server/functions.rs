@@ -100,7 +100,7 @@ async fn execute(
     command: FunctionCommand<'_>,
     reply: &mut Encoder<'_>,
 ) -> Result<(), FunctionError> {
-    let known = || compiled(core, core.cluster_map.newest());
+    let known = || compiled(core, core.shared.cluster_map.newest());
     match command {
         FunctionCommand::Load(source, policy) => {
             let new = load_all(core, vec![source.to_vec()]).await?;
@@ -166,12 +166,12 @@ async fn load_all(
     core: &ServerContext,
     sources: Vec<Vec<u8>>,
 ) -> Result<Vec<Arc<Library>>, FunctionError> {
-    if core.memory.is_full() {
+    if core.partitions.memory.is_full() {
         return Err(FunctionError::Cluster(ErrorReply::OutOfMemory));
     }
     check_size(&sources)?;
     // A node that cannot compile a library would remove it with its next change.
-    if !core.allows(Feature::PatchedLua) && sources.iter().any(|it| needs_patched_lua(it)) {
+    if !core.shared.allows(Feature::PatchedLua) && sources.iter().any(|it| needs_patched_lua(it)) {
         return Err(FunctionError::Cluster(ErrorReply::NeedsUpgrade(Feature::PatchedLua)));
     }
     core.scripts
@@ -228,9 +228,9 @@ async fn change(
     core: &ServerContext,
     edit: impl Fn(&mut Vec<Arc<Library>>) -> Result<(), String>,
 ) -> Result<(), FunctionError> {
-    let deadline = Instant::now() + core.config.write_timeout;
+    let deadline = Instant::now() + core.shared.config.write_timeout;
     while Instant::now() < deadline
-        && let Some(map) = metadata::current_map(core, deadline).await
+        && let Some(map) = metadata::current_map(&core.control, deadline).await
     {
         let mut libraries = compiled(core, Some(Arc::clone(&map))).await.libraries.clone();
         edit(&mut libraries).map_err(FunctionError::Invalid)?;
@@ -238,7 +238,7 @@ async fn change(
         check_size(&sources)?;
         if sources != map.libraries.sources {
             let action = MetadataAction::SetLibraries { replaces: map.libraries.epoch, sources };
-            match metadata::request(core, &action, deadline).await {
+            match metadata::request(&core.control, &action, deadline).await {
                 Ok(()) => {}
                 Err(MetadataError::Conflict) => continue,
                 Err(MetadataError::NotDone) => break,
@@ -247,7 +247,7 @@ async fn change(
                 }
             }
         }
-        metadata::distribute_map(core).await;
+        metadata::distribute_map(&core.control).await;
         return Ok(());
     }
     Err(FunctionError::Cluster(ErrorReply::ClusterDown))

@@ -25,10 +25,10 @@ impl CommandExecutor for InternalExecutor {
     ) -> BoxFuture<'a, Value> {
         async move {
             let (args, protocol, mut reply) = (Args::from(words), Protocol::Resp3, Vec::new());
-            if words.iter().any(|word| word.len() > self.0.value_bytes_max()) {
+            if words.iter().any(|word| word.len() > self.0.shared.value_bytes_max()) {
                 return Value::Error("ERR an argument is longer than --max-value".to_owned());
             }
-            let command = scatterhoard_command::parse(args, self.0.wall.now());
+            let command = scatterhoard_command::parse(args, self.0.shared.wall.now());
             if let Ok(command) = &command {
                 self.0.clients.wait_until_unpaused(command).await;
             }

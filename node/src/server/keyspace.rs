@@ -225,7 +225,7 @@ async fn serve_with(
             }
         }),
         KeyspaceCommand::Queues { queue } => client.queues(*queue).await.map(|queues| {
-            put_queues(&mut Encoder::new(out, protocol), &queues, core.wall.now());
+            put_queues(&mut Encoder::new(out, protocol), &queues, core.shared.wall.now());
         }),
         KeyspaceCommand::Inspect { key } => client.inspect(key).await.map(|fields| {
             put_fields(&mut Encoder::new(out, protocol), &fields);
@@ -253,7 +253,7 @@ pub(crate) async fn serve(core: Arc<ServerContext>, body: Bytes, responder: Resp
     let Some((id, remaining_ms, request)) = message::decode_request(body) else {
         return responder.refuse("malformed keyspace request");
     };
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let response = match routes.led(id) {
         Some(partition) => {
             let deadline = forward::deadline_after(remaining_ms);
@@ -266,7 +266,7 @@ pub(crate) async fn serve(core: Arc<ServerContext>, body: Bytes, responder: Resp
 
 /// `CLUSTER COUNTKEYSINSLOT`: as in Redis 0 for a slot that this node does not lead.
 pub(crate) async fn put_slot_count(core: &ServerContext, slot: Slot, reply: &mut Encoder<'_>) {
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let counted = match routes.led_partition_of(DatabaseSlot { database: Database::ZERO, slot }) {
         None => Ok(0),
         Some(partition) => {
@@ -287,7 +287,7 @@ pub(crate) async fn put_slot_keys(
     count: usize,
     reply: &mut Encoder<'_>,
 ) {
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let result = match routes.led_partition_of(DatabaseSlot { database: Database::ZERO, slot }) {
         None => Ok(Vec::new()),
         Some(partition) => {
@@ -318,7 +318,7 @@ fn put_keyspace_error(core: &ServerContext, error: KeyspaceError, reply: &mut En
         KeyspaceError::TooFewReplicas => (ErrorReply::TooFewReplicas, ErrorCode::NoReplicas),
         KeyspaceError::InDoubt => (ErrorReply::InDoubt, ErrorCode::InDoubt),
     };
-    core.stats.count_error(code);
+    core.shared.stats.count_error(code);
     put_error_reply(reply, &error_reply);
 }
 
@@ -334,7 +334,7 @@ impl KeyspaceClient {
     /// `None` on the any-key port until the node has a cluster map, which determines its database 0.
     fn new(core: &Arc<ServerContext>, origin: Origin, selected: Database) -> Option<Self> {
         let database = match origin {
-            Origin::AnyKey => core.cluster_map.newest()?.any_key_database(selected),
+            Origin::AnyKey => core.shared.cluster_map.newest()?.any_key_database(selected),
             Origin::Cluster | Origin::Peer => selected,
         };
         Some(Self { core: Arc::clone(core), origin, database })
@@ -360,6 +360,7 @@ impl KeyspaceClient {
         let mut ranges: Vec<_> = match self.origin {
             Origin::Cluster | Origin::Peer => self
                 .core
+                .partitions
                 .routing
                 .load()
                 .led_shards()
@@ -368,7 +369,7 @@ impl KeyspaceClient {
                 .collect(),
             Origin::AnyKey if !self.database.is_sharded() => vec![SlotRange::ALL],
             Origin::AnyKey => {
-                let map = self.core.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
+                let map = self.core.shared.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
                 map.partitions_of(self.database).map(|(_, partition)| partition.slots).collect()
             }
         };
@@ -396,7 +397,7 @@ impl KeyspaceClient {
         request: &KeyspaceRequest,
     ) -> Result<KeyspaceReply, KeyspaceError> {
         let deadline = Instant::now() + TIMEOUT;
-        let mut routes = self.core.routing.subscribe();
+        let mut routes = self.core.partitions.routing.subscribe();
         let first = DatabaseSlot { database: self.database, slot: range.first() };
         loop {
             routes.mark_unchanged();
@@ -436,7 +437,7 @@ impl KeyspaceClient {
     /// Deadline of a response: reads wait as long as for a leader, changes as long as any write.
     fn response_deadline(&self, request: &KeyspaceRequest, deadline: Instant) -> Instant {
         match request.is_change() {
-            true => Instant::now() + self.core.config.write_timeout,
+            true => Instant::now() + self.core.shared.config.write_timeout,
             false => deadline,
         }
     }
@@ -449,11 +450,11 @@ impl KeyspaceClient {
         request: &KeyspaceRequest,
         deadline: Instant,
     ) -> Result<KeyspaceReply, KeyspaceError> {
-        let map = self.core.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
+        let map = self.core.shared.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
         let id = self.partition_of(&map, range.first());
         let body = message::encode_request(id, forward::remaining_ms(deadline), request);
         let target = Target { node, addr: endpoints.peer };
-        let call = self.core.peers.call(
+        let call = self.core.shared.peers.call(
             target,
             ConnectionClass::Bulk,
             RequestKind::Keyspace.number(),
@@ -497,14 +498,15 @@ impl KeyspaceClient {
             if sum == 0 {
                 return Ok(None);
             }
-            let mut rank = self.core.rng.next_u64() % sum;
+            let mut rank = self.core.shared.rng.next_u64() % sum;
             let chosen = counts.iter().position(|&(_, count)| {
                 let is_here = rank < count;
                 rank = rank.saturating_sub(count);
                 is_here
             });
             let chosen = chosen.expect("the rank is below the sum of all counts");
-            let request = KeyspaceRequest::Random { random_number: self.core.rng.next_u64() };
+            let request =
+                KeyspaceRequest::Random { random_number: self.core.shared.rng.next_u64() };
             match self.query(counts[chosen].0, &request).await {
                 Ok(KeyspaceReply::Random(Some(key))) => return Ok(Some(key)),
                 // The counted keys have expired, or are no longer here.
@@ -530,7 +532,7 @@ impl KeyspaceClient {
     async fn change_all(&self, request: KeyspaceRequest) -> Result<u64, KeyspaceError> {
         let invalidate_near_cache = || {
             if self.database.is_sharded() {
-                self.core.near.invalidate_all();
+                self.core.invalidation.near.invalidate_all();
             }
         };
         invalidate_near_cache();

@@ -27,11 +27,11 @@ pub(crate) async fn serve(
     origin: Origin,
 ) {
     let log_limiter = LogLimiter::default();
-    let keepalive = || core.settings.tcp_keepalive();
+    let keepalive = || core.shared.settings.tcp_keepalive();
     loop {
         let accepted = tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
             accepted = listener.accept_with_keepalive(&keepalive) => accepted,
         };
         let (stream, addr) = match accepted {
@@ -45,16 +45,16 @@ pub(crate) async fn serve(
             }
         };
         let local = match origin {
-            Origin::AnyKey => core.bound.any_key,
-            Origin::Cluster | Origin::Peer => core.bound.listen,
+            Origin::AnyKey => core.shared.bound.any_key,
+            Origin::Cluster | Origin::Peer => core.shared.bound.listen,
         };
         match core.admit_client(addr, local, origin) {
             Ok(client) => {
                 // Ends by the client's own token, which is cancelled together with the node's.
-                core.tasks.spawn(session::serve(Arc::clone(&core), client, stream, origin));
+                core.shared.tasks.spawn(session::serve(Arc::clone(&core), client, stream, origin));
             }
             Err(_) => {
-                core.tasks.spawn(reject_client(stream));
+                core.shared.tasks.spawn(reject_client(stream));
             }
         }
     }
@@ -62,8 +62,14 @@ pub(crate) async fn serve(
 
 /// Closes the clients that are idle for longer than the setting `timeout`, until shutdown.
 pub(crate) async fn close_idle_clients(core: Arc<ServerContext>) {
-    while core.shutdown.run_until_cancelled(core.tick(IDLE_CHECK_INTERVAL)).await.is_some() {
-        let (timeout, now) = (core.settings.idle_timeout(), Instant::now());
+    while core
+        .shared
+        .shutdown
+        .run_until_cancelled(core.shared.tick(IDLE_CHECK_INTERVAL))
+        .await
+        .is_some()
+    {
+        let (timeout, now) = (core.shared.settings.idle_timeout(), Instant::now());
         if !timeout.is_zero() {
             let clients = core.clients.all().into_iter();
             clients

@@ -80,14 +80,14 @@ impl LongRead {
         let Ok(Decoded::Request(request)) = decoder.decode(&self.request) else {
             unreachable!("it was encoded from a request");
         };
-        let Ok(Command::Read(read)) = parse(request.args(), self.core.wall.now()) else {
+        let Ok(Command::Read(read)) = parse(request.args(), self.core.shared.wall.now()) else {
             unreachable!("it was parsed as a read");
         };
         let (reply, bytes) = match elements_max {
             Some(elements_max) => self.keys.try_read(&read, elements_max)?,
             None => self.keys.read(&read),
         };
-        self.core.stats.count_hits(&reply);
+        self.core.shared.stats.count_hits(&reply);
         if bytes > self.reply_bytes_max {
             return Some(Err(ErrorReply::ReplyTooBig));
         }

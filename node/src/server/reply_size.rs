@@ -24,14 +24,16 @@ const PEER_REPLY_EXTRA_BYTES: usize = 8 << 20;
 pub(super) fn reply_bytes_max(core: &ServerContext, origin: Origin) -> usize {
     match origin {
         Origin::Cluster | Origin::AnyKey => REPLY_BYTES_MAX,
-        Origin::Peer => (core.value_bytes_max() + PEER_REPLY_EXTRA_BYTES).min(REPLY_BYTES_MAX),
+        Origin::Peer => {
+            (core.shared.value_bytes_max() + PEER_REPLY_EXTRA_BYTES).min(REPLY_BYTES_MAX)
+        }
     }
 }
 
 /// Maximum size of the reply to one long read on this port.
 pub(super) fn long_reply_bytes_max(core: &ServerContext, origin: Origin) -> usize {
     match origin {
-        Origin::Peer if !core.allows(Feature::LongCommands) => reply_bytes_max(core, origin),
+        Origin::Peer if !core.shared.allows(Feature::LongCommands) => reply_bytes_max(core, origin),
         Origin::Cluster | Origin::AnyKey | Origin::Peer => LONG_REPLY_BYTES_MAX,
     }
 }

@@ -90,7 +90,7 @@ impl Deadlines {
         let now = Instant::now();
         Self {
             leader: now + leader_timeout,
-            start: now + core.config.write_timeout.max(leader_timeout),
+            start: now + core.shared.config.write_timeout.max(leader_timeout),
         }
     }
 }
@@ -164,7 +164,12 @@ enum OpOutcome {
 impl RetryingExecutor {
     pub(crate) fn new(core: &Arc<ServerContext>, origin: Origin, protocol: Protocol) -> Self {
         // A node that has just started may not have a cluster yet.
-        let entering = core.cluster_map.newest().is_none().then_some(core.config.contact_timeout);
+        let entering = core
+            .shared
+            .cluster_map
+            .newest()
+            .is_none()
+            .then_some(core.shared.config.contact_timeout);
         let timeout = LEADER_TIMEOUT + entering.unwrap_or_default();
         Self {
             core: Arc::clone(core),
@@ -204,7 +209,7 @@ impl RetryingExecutor {
         if self.uses_sharded {
             return Database::ZERO;
         }
-        self.core.routing.load().database(self.origin, self.selected)
+        self.core.partitions.routing.load().database(self.origin, self.selected)
     }
 
     pub(super) fn locate(&self, slot: Slot) -> DatabaseSlot {
@@ -243,7 +248,7 @@ impl RetryingExecutor {
 
     /// Deadline of a write that is submitted now.
     fn write_deadline(&self) -> Instant {
-        let write_by = Instant::now() + self.core.config.write_timeout;
+        let write_by = Instant::now() + self.core.shared.config.write_timeout;
         self.deadline.map_or(write_by, |deadline| deadline.min(write_by))
     }
 
@@ -275,7 +280,7 @@ impl RetryingExecutor {
             return Outcome::NotDone;
         };
         let args = request.args();
-        match scatterhoard_command::parse(args, self.core.wall.now()) {
+        match scatterhoard_command::parse(args, self.core.shared.wall.now()) {
             Ok(command) => self.serve_command(args, command, out).await,
             Err(_) => Outcome::NotDone,
         }
@@ -295,10 +300,12 @@ impl RetryingExecutor {
         let op = match (command, plan) {
             (Command::Read(read), _) => Op::Read(read),
             (Command::Write(write), Plan::Direct(_) | Plan::CrossSlot) => Op::Write(write),
-            (Command::Lease(load), _) => match load.write(LeaseToken(self.core.rng.next_u64())) {
-                Some(write) => Op::Write(write),
-                None => return Outcome::NotDone,
-            },
+            (Command::Lease(load), _) => {
+                match load.write(LeaseToken(self.core.shared.rng.next_u64())) {
+                    Some(write) => Op::Write(write),
+                    None => return Outcome::NotDone,
+                }
+            }
             (command, _) => Op::Evaluated(args, command),
         };
         let served = match (plan, self.origin) {
@@ -320,8 +327,9 @@ impl RetryingExecutor {
 
     /// Waits for the first cluster map, which determines database 0. Returns false after the timeout.
     async fn wait_for_map(&self) -> bool {
-        let mut routes = self.core.routing.subscribe();
-        let has_map = routes.wait_for(|_| self.core.routing.load().cluster_map().is_some());
+        let mut routes = self.core.partitions.routing.subscribe();
+        let has_map =
+            routes.wait_for(|_| self.core.partitions.routing.load().cluster_map().is_some());
         tokio::time::timeout_at(self.deadlines().leader, has_map).await.is_ok()
     }
 
@@ -402,7 +410,8 @@ impl RetryingExecutor {
         (slot, op, args): (Slot, &Op<'_>, Option<Args<'_>>),
         may_be_logged: &mut bool,
     ) -> OpOutcome {
-        let (mut routes, mut deadline) = (self.core.routing.subscribe(), self.deadlines().leader);
+        let (mut routes, mut deadline) =
+            (self.core.partitions.routing.subscribe(), self.deadlines().leader);
         loop {
             if Instant::now() >= self.deadlines().start {
                 return OpOutcome::Refused(ErrorReply::ClusterDown);
@@ -446,7 +455,7 @@ impl RetryingExecutor {
     async fn serve_absent(&self, op: &Op<'_>) -> Option<OpOutcome> {
         let Op::Read(read) = op else {
             Box::pin(metadata::create_database(
-                &self.core,
+                &self.core.control,
                 self.database(),
                 self.deadlines().start,
             ))
@@ -455,7 +464,7 @@ impl RetryingExecutor {
         };
         let empty = self.core.confirm_absent(self.database(), self.deadlines().start).await?;
         let reply = empty.read_across_slots(read, empty.stamp());
-        self.core.stats.count_hits(&reply);
+        self.core.shared.stats.count_hits(&reply);
         Some(OpOutcome::Reply(reply))
     }
 
@@ -535,7 +544,7 @@ impl RetryingExecutor {
         if !self.has_room(0) {
             return Some(OpOutcome::Refused(ErrorReply::ReplyTooBig));
         }
-        let partition = self.core.routing.load().partition_of(self.locate(slot))?.id;
+        let partition = self.core.partitions.routing.load().partition_of(self.locate(slot))?.id;
         let mut requests = Vec::new();
         let mut encoder = Encoder::new(&mut requests, Protocol::Resp2);
         match (op, args) {
@@ -553,7 +562,7 @@ impl RetryingExecutor {
         let mut replies =
             forwarding::send(&self.core, settings, pipeline, self.write_deadline()).await;
         if let Some(barrier) = barrier {
-            self.core.near.end_write(&barrier);
+            self.core.invalidation.near.end_write(&barrier);
         }
         match replies.pop() {
             Some((Outcome::Done, reply)) => {

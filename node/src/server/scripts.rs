@@ -255,7 +255,9 @@ pub(super) async fn serve(
 async fn execute(core: &ServerContext, origin: Origin, request: &ScriptRequest) -> ScriptResponse {
     let mut merged = handle_request(core, request);
     if origin == Origin::AnyKey {
-        for body in metadata::broadcast(core, RequestKind::Scripts, encode(request).into()).await {
+        for body in
+            metadata::broadcast(&core.control, RequestKind::Scripts, encode(request).into()).await
+        {
             merged.has_killed |= decode(&body).is_ok_and(|it: ScriptResponse| it.has_killed);
         }
     }
@@ -269,7 +271,11 @@ pub(crate) fn handle_request(core: &ServerContext, request: &ScriptRequest) -> S
         ScriptRequest::Load(source) => core.scripts.keep(source),
         ScriptRequest::Flush => core.scripts.clear(),
         ScriptRequest::Kill => {
-            core.routing.load().all_local().for_each(|it| has_killed |= it.background.kill());
+            core.partitions
+                .routing
+                .load()
+                .all_local()
+                .for_each(|it| has_killed |= it.background.kill());
         }
     }
     ScriptResponse { has_killed }

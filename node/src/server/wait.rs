@@ -38,13 +38,13 @@ impl Wait<'_> {
         let location = executor().locate(slot);
         loop {
             // Registered before the lookup, so that no later change is missed.
-            let changed = core.tracking.wait_for(self.key);
+            let changed = core.invalidation.tracking.wait_for(self.key);
             let start = out.len();
             let left = executor().serve_wait(slot, self.key, out).await;
             let now = Instant::now();
             let Some(left) = left.filter(|_| now < deadline) else { return };
             out.truncate(start);
-            let is_local = core.routing.load().led_partition_of(location).is_some();
+            let is_local = core.partitions.routing.load().led_partition_of(location).is_some();
             let interval = if is_local { LOOKUP_INTERVAL } else { LOOKUP_INTERVAL_REMOTE };
             let until = deadline.min(now + left.min(interval));
             let _changed_or_timeout = tokio::time::timeout_at(until, changed.wait()).await;

@@ -55,7 +55,7 @@ pub(super) async fn check<B>(
     request: &Request<B>,
     is_private: bool,
 ) -> Result<(), Denied> {
-    check_source(request, core.config.advertise_name.as_deref())?;
+    check_source(request, core.shared.config.advertise_name.as_deref())?;
     if is_private || !request.method().is_safe() {
         return check_password(core, from, request).await;
     }
@@ -92,8 +92,8 @@ async fn check_password<B>(
     from: SocketAddr,
     request: &Request<B>,
 ) -> Result<(), Denied> {
-    let token = core.config.admin_token.as_deref();
-    if token.is_none() && !core.settings.has_password() {
+    let token = core.shared.config.admin_token.as_deref();
+    if token.is_none() && !core.shared.settings.has_password() {
         return Ok(());
     }
     let (user, password) = credentials(request.headers()).ok_or(Denied::Password)?;
@@ -102,7 +102,7 @@ async fn check_password<B>(
         user == DEFAULT_USER
             && match token {
                 Some(token) => constant_time_eq(token.as_bytes(), &password),
-                None => core.settings.is_password(&password),
+                None => core.shared.settings.is_password(&password),
             }
     };
     if core.auth_throttle.check(attempt, is_correct).await { Ok(()) } else { Err(Denied::Password) }

@@ -114,7 +114,7 @@ pub(super) async fn set_value(
     let Some(database) = query_database(query) else { return invalid_database() };
     let Some(key) = query_bytes(query, "key") else { return missing_key() };
     let Some(_permit) = value_permit(core).await else { return too_many_values() };
-    let bytes_max = VALUE_BYTES_MAX.min(core.value_bytes_max());
+    let bytes_max = VALUE_BYTES_MAX.min(core.shared.value_bytes_max());
     let Ok(value) = Limited::new(body, bytes_max).collect().await else {
         let text = format!("the value is incomplete, or longer than {bytes_max} bytes\n");
         return text_response(StatusCode::PAYLOAD_TOO_LARGE, text);

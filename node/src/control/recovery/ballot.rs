@@ -103,7 +103,9 @@ pub(super) async fn request_promises(
 ) {
     let map = &collection.cluster_map;
     let Some(generation) = next_generation(Some(map.epoch.generation)) else { return };
-    let Some(ballot) = core.recovery.promise.next_ballot(generation, core.node) else { return };
+    let Some(ballot) = core.recovery.promise.next_ballot(generation, core.shared.node) else {
+        return;
+    };
     let body = Bytes::from(encode(&PromiseRequest { ballot, epoch: map.epoch }));
     let by = Instant::now() + TIMEOUT;
     let request = |node: NodeId| {
@@ -114,7 +116,7 @@ pub(super) async fn request_promises(
         async move { call?.await.ok() }
     };
     let nodes = collection.replica_info.replicas_by_node.keys().copied();
-    let promises = join_all(nodes.filter(|&node| node != core.node).map(request)).await;
+    let promises = join_all(nodes.filter(|&node| node != core.shared.node).map(request)).await;
     if promises.iter().any(Option::is_none) {
         return info!("controller not recovered: not all nodes gave their promise");
     }
@@ -129,13 +131,13 @@ pub(super) async fn request_promises(
 /// Creates the controller's next generation from the newest cluster map, with this node as its only voter.
 /// Returns false if that is not possible.
 async fn create_generation(core: &Arc<ControlContext>) -> bool {
-    if let Some(old) = core.replicas.controller() {
+    if let Some(old) = core.partitions.replicas.controller() {
         // The old log may contain acknowledged changes. They are applied to the cluster map before the old
         // replica is closed.
-        replicas::close_and_apply_log(core, &old).await;
+        replicas::close_and_apply_log(&core.partitions, &old).await;
     }
-    let Some(map) = core.cluster_map.newest() else { return false };
-    let new_map = match map.recover_controller(core.node, 0) {
+    let Some(map) = core.shared.cluster_map.newest() else { return false };
+    let new_map = match map.recover_controller(core.shared.node, 0) {
         Ok(new_map) => Arc::new(new_map),
         Err(error) => {
             warn!(%error, "controller recovery failed");
@@ -148,13 +150,16 @@ async fn create_generation(core: &Arc<ControlContext>) -> bool {
         "controller quorum permanently lost, recovering from this node's cluster map; changes that only the lost nodes had are lost"
     );
     let Some(replica) = new_map.controller.ids().next() else { return false };
-    let machine =
-        ControllerStateMachine::with_cluster_map(Arc::clone(&new_map), core.cluster_map.clone());
-    let group = replicas::open_controller(core, &new_map, generation, replica, machine).await;
+    let machine = ControllerStateMachine::with_cluster_map(
+        Arc::clone(&new_map),
+        core.shared.cluster_map.clone(),
+    );
+    let group =
+        replicas::open_controller(&core.partitions, &new_map, generation, replica, machine).await;
     // Adopted only now, because other tasks then open the replicas in the cluster map that are not open yet.
-    core.cluster_map.adopt(Arc::clone(&new_map));
+    core.shared.cluster_map.adopt(Arc::clone(&new_map));
     group.bootstrap(epoch).await;
-    core.stats.count_recovered_group();
+    core.shared.stats.count_recovered_group();
     controller_client::broadcast_map(core, &new_map);
     true
 }
@@ -168,7 +173,7 @@ pub(crate) fn handle_request(
     request: &PromiseRequest,
 ) -> Result<(), String> {
     let PromiseRequest { ballot, epoch } = *request;
-    let newest = core.cluster_map.newest().map(|map| map.epoch).unwrap_or_default();
+    let newest = core.shared.cluster_map.newest().map(|map| map.epoch).unwrap_or_default();
     if newest > epoch || newest.generation >= ballot.generation {
         return Err(format!("this node has cluster map {newest}"));
     }

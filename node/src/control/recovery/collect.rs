@@ -56,7 +56,7 @@ impl ReplicaInfoCollection {
     /// # Errors
     /// Another node knows a newer cluster map, or this node has none.
     pub(crate) async fn collect(core: &Arc<ControlContext>) -> Result<Self, CollectError> {
-        let map = core.cluster_map.newest().ok_or(CollectError::Fetched)?;
+        let map = core.shared.cluster_map.newest().ok_or(CollectError::Fetched)?;
         let reported_ended = core.recovery.reported_ended();
         let (responses, is_complete) = query_others(core, &map).await;
         // If a member was reported as ended, epochs from its replacement are ignored: the newer cluster map
@@ -68,7 +68,8 @@ impl ReplicaInfoCollection {
             && response.epoch > map.epoch
         {
             maintenance::fetch_map(core, *addr).await;
-            let is_fetched = core.cluster_map.newest().is_some_and(|now| now.epoch > map.epoch);
+            let is_fetched =
+                core.shared.cluster_map.newest().is_some_and(|now| now.epoch > map.epoch);
             let unknown = CollectError::Unknown { member: *member, epoch: response.epoch };
             return Err(if is_fetched { CollectError::Fetched } else { unknown });
         }
@@ -149,11 +150,11 @@ async fn query_others(
     let members = map.members.values().map(|it| (Some(it.node), it.endpoints.peer));
     let removed = map.removed_members.iter().map(|(&node, it)| (Some(node), it.peer));
     let mut targets: Vec<_> =
-        members.chain(removed).filter(|&(node, _)| node != Some(core.node)).collect();
+        members.chain(removed).filter(|&(node, _)| node != Some(core.shared.node)).collect();
     let join_addresses = join_list_addresses(core).await;
     let mut unknown = core.recovery.searching();
     unknown.extend(join_addresses.iter().flatten());
-    unknown.remove(&core.endpoints.peer);
+    unknown.remove(&core.shared.endpoints.peer);
     targets.iter().for_each(|(_, addr)| _ = unknown.remove(addr));
     targets.extend(unknown.into_iter().map(|addr| (None, addr)));
     let all = join_addresses.as_ref();
@@ -166,7 +167,7 @@ async fn query_others(
     }));
     let responses: Vec<_> = responses.await.into_iter().flatten().collect();
     let has_answered = |addr: &SocketAddr| {
-        *addr == core.endpoints.peer || responses.iter().any(|(_, it, _)| it == addr)
+        *addr == core.shared.endpoints.peer || responses.iter().any(|(_, it, _)| it == addr)
     };
     let is_complete = join_addresses.is_some_and(|all| all.iter().all(has_answered));
     (responses, is_complete)
@@ -188,9 +189,10 @@ fn former_processes(
 /// Addresses of all nodes. `None` if they are unknown: `--join` includes all nodes only if names are
 /// exclusive, all entries have an address, and this node is among them.
 async fn join_list_addresses(core: &ControlContext) -> Option<BTreeSet<SocketAddr>> {
-    core.exclusive_name()?;
-    let list = core.join_list.resolve(&core.net, Instant::now() + TIMEOUT).await;
-    let is_complete = list.unresolved.is_empty() && list.resolved.contains(&core.endpoints.peer);
+    core.shared.exclusive_name()?;
+    let list = core.join_list.resolve(&core.shared.net, Instant::now() + TIMEOUT).await;
+    let is_complete =
+        list.unresolved.is_empty() && list.resolved.contains(&core.shared.endpoints.peer);
     is_complete.then_some(list.resolved)
 }
 
@@ -203,20 +205,20 @@ async fn query(core: &Arc<ControlContext>, addr: SocketAddr) -> Option<ReplicaIn
 
 /// The replica information of this node.
 pub(crate) fn handle_request(core: &ControlContext) -> ReplicaInfoResponse {
-    let (now, map) = (Instant::now(), core.cluster_map.newest());
+    let (now, map) = (Instant::now(), core.shared.cluster_map.newest());
     let reported_epoch = *core.recovery.reported_epoch.lock();
     let last_connected = core.recovery.last_connected.lock().clone();
     let last_seen = last_connected.into_iter().filter_map(|(node, at)| {
         let addr = map.as_ref()?.members.get(&node)?.endpoints.peer;
-        let refused = core.peers.refused_since(addr).map(|since| now - since);
+        let refused = core.shared.peers.refused_since(addr).map(|since| now - since);
         Some((node, LastSeen { connected: now - at, refused }))
     });
     ReplicaInfoResponse {
-        node: core.node,
-        exclusive_name: core.exclusive_name().map(str::to_owned),
+        node: core.shared.node,
+        exclusive_name: core.shared.exclusive_name().map(str::to_owned),
         epoch: map.as_ref().map(|map| map.epoch).unwrap_or_default().max(reported_epoch),
-        uptime: core.started.elapsed(),
+        uptime: core.shared.started.elapsed(),
         last_seen: last_seen.collect(),
-        replicas: core.replicas.all().iter().map(|it| it.group.replica_info()).collect(),
+        replicas: core.partitions.replicas.all().iter().map(|it| it.group.replica_info()).collect(),
     }
 }

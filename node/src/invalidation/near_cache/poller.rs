@@ -134,7 +134,7 @@ impl PollSchedule {
         node: NodeId,
         now: MonotonicNanos,
     ) -> Option<PollAssignment> {
-        let routes = core.routing.load();
+        let routes = core.partitions.routing.load();
         routes.cluster_map()?;
         let mut tasks = self.tasks.lock();
         let ids = tasks
@@ -150,7 +150,7 @@ impl PollSchedule {
             match (cached, leader) {
                 (None, _) => drop(tasks.node_by_partition.remove(&id)),
                 // A node does not cache the keys that it leads.
-                (Some(_), Some(leader)) if leader == core.node => {
+                (Some(_), Some(leader)) if leader == core.shared.node => {
                     tasks.node_by_partition.remove(&id);
                 }
                 (Some(_), Some(leader)) if leader != node => {
@@ -202,7 +202,7 @@ fn spawn_poller(core: &Arc<InvalidationContext>, cache: &Arc<NearCacheState>, no
         node,
         subscriptions: BTreeMap::new(),
     };
-    core.tasks.spawn(poller.run());
+    core.shared.tasks.spawn(poller.run());
 }
 
 /// Polls one node.
@@ -215,7 +215,7 @@ struct Poller {
 
 impl Poller {
     async fn run(mut self) {
-        let shutdown = self.core.shutdown.clone();
+        let shutdown = self.core.shared.shutdown.clone();
         while self.prepare() {
             let succeeded = tokio::select! {
                 biased;
@@ -278,7 +278,7 @@ impl Poller {
         hold: Duration,
         deadline: Instant,
     ) -> Option<Bytes> {
-        let map = self.core.cluster_map.newest()?;
+        let map = self.core.shared.cluster_map.newest()?;
         let addr = map.members.get(&self.node)?.endpoints.peer;
         let position =
             |&(partition, PollRequest { stream, received, .. }): &(PartitionId, PollRequest)| {
@@ -288,7 +288,7 @@ impl Poller {
         let request = PollMessage { hold_ms, partitions: requests.iter().map(position).collect() };
         let body = message::encode_poll_request(&request);
         let target = Target { node: self.node, addr };
-        let call = self.core.peers.call(
+        let call = self.core.shared.peers.call(
             target,
             ConnectionClass::Control,
             RequestKind::PollInvalidations.number(),

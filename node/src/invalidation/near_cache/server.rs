@@ -44,7 +44,7 @@ pub(crate) async fn serve_load(
     if !is_member(&core, reader) {
         return responder.refuse("not a member");
     }
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let mut by_partition = BTreeMap::<PartitionId, (Arc<Partition>, Vec<usize>)>::new();
     for (index, key) in load.keys.iter().enumerate() {
         if let Some(partition) = routes
@@ -83,13 +83,13 @@ pub(crate) async fn serve_poll(
     let reader = subscriber_id(reader);
     tokio::select! {
         biased;
-        () = core.shutdown.cancelled() => return,
+        () = core.shared.shutdown.cancelled() => return,
         () = wait_for_invalidations(&core, reader, &request) => {}
     }
     // The leases are checked after the request has arrived. So they prove that no other node had acknowledged
     // a write before the request was sent.
     let now = Instant::now();
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let responses: Vec<PollResponse> = request
         .partitions
         .iter()
@@ -143,7 +143,7 @@ fn wakeup_reason(
     reader: SubscriberId,
     request: &PollMessage,
 ) -> Option<PollWakeup> {
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let mut has_invalidations = false;
     for &PollPosition { partition, stream, .. } in &request.partitions {
         let local = routes.led(partition);
@@ -159,7 +159,7 @@ fn wakeup_reason(
 
 /// Only members may subscribe. This limits the number of subscribers to the number of nodes.
 fn is_member(core: &InvalidationContext, node: NodeId) -> bool {
-    core.cluster_map.newest().is_some_and(|map| map.members.contains_key(&node))
+    core.shared.cluster_map.newest().is_some_and(|map| map.members.contains_key(&node))
 }
 
 fn subscriber_id(node: NodeId) -> SubscriberId {
@@ -209,7 +209,7 @@ impl ServedLoad<'_> {
             let slot = Slot::for_key(key);
             subscribers_of(partition).register(self.subscriber, slot, key);
             let reply = store.read(slot, &Read::Get { key }, time);
-            self.core.stats.count_hits(&reply);
+            self.core.shared.stats.count_hits(&reply);
             loaded.push(match reply {
                 Reply::Bulk(value) if value.len() <= self.load.value_bytes_max as usize => {
                     bytes += value.len();

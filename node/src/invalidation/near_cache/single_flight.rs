@@ -84,7 +84,7 @@ pub(crate) fn load(
     core: &Arc<InvalidationContext>,
     keys: &[KeyToLoad],
 ) -> Vec<Option<PendingValue>> {
-    let Some(map) = core.cluster_map.newest() else {
+    let Some(map) = core.shared.cluster_map.newest() else {
         return keys.iter().map(|_| None).collect();
     };
     let near = &core.near;
@@ -164,10 +164,16 @@ fn send_batch(
         let target = Target { node: batch.node, addr: member.endpoints.peer };
         let body = message::encode_load_request(cache.values.value_bytes_max(), &batch.keys);
         let deadline = Instant::now() + LOAD_TIMEOUT;
-        core.peers.call(target, ConnectionClass::Bulk, RequestKind::Load.number(), body, deadline)
+        core.shared.peers.call(
+            target,
+            ConnectionClass::Bulk,
+            RequestKind::Load.number(),
+            body,
+            deadline,
+        )
     });
     let cache = Arc::clone(cache);
-    core.tasks.spawn(async move {
+    core.shared.tasks.spawn(async move {
         let response = match call {
             Some(call) => call.await.ok(),
             None => None,

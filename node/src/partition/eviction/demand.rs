@@ -150,7 +150,7 @@ pub(crate) fn handle_request(
     from: NodeId,
     request: &EvictRequest,
 ) -> EvictResponse {
-    let (routes, policy) = (core.routing.load(), core.settings.policy());
+    let (routes, policy) = (core.routing.load(), core.shared.settings.policy());
     let is_comparable = request.policy == policy.name();
     let demand = if is_comparable { request.demand } else { Demand::Cold { score_min: 0 } };
     let mut samples = Vec::new();
@@ -160,7 +160,7 @@ pub(crate) fn handle_request(
         let is_voter = partition.group.members().voters.contains(&replica);
         let lag = partition.group.applied_index().saturating_sub(applied_index);
         let must_wait = must_wait && is_voter && lag <= LAG_ENTRIES_MAX;
-        if from != core.node && is_voter {
+        if from != core.shared.node && is_voter {
             let pressure = MemoryPressure { excess_bytes, is_full };
             partition.group.record_pressure(replica, pressure, applied_index);
         }
@@ -173,10 +173,10 @@ pub(crate) fn handle_request(
             }
             Demand::Random { part } => {
                 // A follower may not have applied the last evictions yet.
-                if from == core.node || partition.group.follower_excess_bytes() > 0 {
+                if from == core.shared.node || partition.group.follower_excess_bytes() > 0 {
                     let (keys_count, _) = partition.store.lock().evictable(policy);
                     // Rounded at random, so that each key of a small partition has the same chance.
-                    let rounding = core.rng.next_u64() as f64 / u64::MAX as f64;
+                    let rounding = core.shared.rng.next_u64() as f64 / u64::MAX as f64;
                     let count = part * keys_count as f64 + rounding;
                     partition.demands.order(&partition.store, count as u64);
                 }
@@ -201,12 +201,12 @@ pub(super) fn sample(core: &PartitionContext, partition: &Partition, policy: Pol
     {
         return sample.clone();
     }
-    let time = partition.time(now).max(core.wall.now());
+    let time = partition.time(now).max(core.shared.wall.now());
     let store = partition.store.lock();
     let (keys_count, bytes) = store.evictable(policy);
     // No use of a key may be later than this time.
     let time = time.max(store.stamp());
-    let scores = store.sample_scores(policy, &mut || core.rng.next_u64(), time);
+    let scores = store.sample_scores(policy, &mut || core.shared.rng.next_u64(), time);
     let sample = Sample { keys_count, bytes, scores };
     *cached = Some((now, policy, sample.clone()));
     sample

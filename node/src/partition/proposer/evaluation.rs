@@ -65,14 +65,15 @@ pub(super) async fn add_jobs(
         let place = Place::Inline { until: now + INLINE_TIME };
         let mut progress = job.evaluate(&mut draft, term, place);
         if progress == Progress::Interrupted {
-            let deadline = now + core.config.script_timeout + core.config.write_timeout;
+            let deadline =
+                now + core.shared.config.script_timeout + core.shared.config.write_timeout;
             let guard;
             (job, draft, progress, guard) =
                 Box::pin(partition.background.run((job, draft), term, deadline)).await?;
             entry.background = Some(guard);
         }
         if progress == Progress::Deferred {
-            core.tasks.spawn(defer(partition, batch, job));
+            core.shared.tasks.spawn(defer(partition, batch, job));
             break;
         }
         // Requests without effects need no receipt: they can be repeated.

@@ -21,7 +21,7 @@ pub(crate) fn unavailability(
     // As in Redis, clients wait for a long command.
     let script_time =
         partition.background.elapsed().filter(|_| !partition.long_writes().delay_others())?;
-    let threshold_ms = core.settings.busy_threshold_ms();
+    let threshold_ms = core.shared.settings.busy_threshold_ms();
     (threshold_ms > 0 && script_time.as_millis() >= threshold_ms.into()).then_some(ErrorReply::Busy)
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn rejection_reason(
 pub(super) fn upgrade_error(core: &ServerContext, write: &Write<'_>) -> Option<ErrorReply> {
     let Write::UpdatePending { request, .. } = write else { return None };
     let feature = RequestV2::needs_version_2(request).then_some(Feature::PendingRequestV2)?;
-    (!core.allows(feature)).then_some(ErrorReply::NeedsUpgrade(feature))
+    (!core.shared.allows(feature)).then_some(ErrorReply::NeedsUpgrade(feature))
 }
 
 /// The write that a leader executes and logs instead of a parsed one, if they differ. It may borrow from `buffer`.
@@ -64,7 +64,7 @@ pub(crate) fn rewritten<'a>(
             *buffer = dump::convert(payload)?;
             Some(Write::Restore { key, payload: buffer, expiry, replace, access })
         }
-        _ => write.with_checked_bounds().filter(|_| core.allows(Feature::CheckedLexBounds)),
+        _ => write.with_checked_bounds().filter(|_| core.shared.allows(Feature::CheckedLexBounds)),
     }
 }
 

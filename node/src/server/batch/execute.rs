@@ -83,7 +83,7 @@ impl Batch {
         out: &mut Vec<u8>,
         each: &mut impl FnMut(Outcome, usize),
     ) {
-        let write_by = self.now + self.core.config.write_timeout;
+        let write_by = self.now + self.core.shared.config.write_timeout;
         let write_by = self.deadline.map_or(write_by, |deadline| deadline.min(write_by));
         // Submitted before the first await: the order of the sessions' calls is the order in the log.
         let pending = self.submit_writes(valid_leases);
@@ -199,9 +199,9 @@ impl Batch {
         if self.origin == Origin::Peer || !reply.starts_with(b"-") {
             return;
         }
-        self.core.stats.count_error_reply(reply);
+        self.core.shared.stats.count_error_reply(reply);
         if let Some(spec) = spec {
-            self.core.stats.count_call_error(spec, reply);
+            self.core.shared.stats.count_call_error(spec, reply);
         }
     }
 
@@ -252,7 +252,7 @@ impl Batch {
                 false => TraceEvent::LeaseLost { group: incarnation },
             });
             if !is_valid {
-                self.core.stats.count_lost_lease();
+                self.core.shared.stats.count_lost_lease();
             }
             is_valid
         };
@@ -279,7 +279,7 @@ impl Batch {
         self.read_work_bytes = 0;
         self.ends_with_long_command = false;
         for barrier in self.write_barriers.drain(..) {
-            self.core.near.end_write(&barrier);
+            self.core.invalidation.near.end_write(&barrier);
         }
         self.writes_bytes = 0;
     }

@@ -66,7 +66,7 @@ impl Batch {
             }
             _ => return None,
         };
-        let lookup = |key: &&[u8]| self.core.near.get(key, self.now);
+        let lookup = |key: &&[u8]| self.core.invalidation.near.get(key, self.now);
         let values: Vec<_> = keys.iter().map(lookup).collect();
         if values.iter().flatten().any(|value| **value == CachedValue::Uncacheable) {
             return None;
@@ -138,7 +138,8 @@ impl Batch {
         if to_load.is_empty() {
             return 0;
         }
-        for ((read, index), pending) in positions.into_iter().zip(near_cache::load(core, &to_load))
+        for ((read, index), pending) in
+            positions.into_iter().zip(near_cache::load(&core.invalidation, &to_load))
         {
             if let (Some(pending), Some(near_read)) = (pending, &mut near_reads[read]) {
                 near_read.values[index] = pending.result().await;

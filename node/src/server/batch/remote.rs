@@ -134,10 +134,13 @@ pub(in crate::server) fn begin_near_write(
     command: &Command<'_>,
 ) -> Option<WriteBarrier> {
     match command {
-        _ if !core.near.is_enabled() || !partition.database().is_sharded() => None,
-        Command::Write(write) => Some(core.near.begin_write(partition, keys_of_write(write))),
+        _ if !core.invalidation.near.is_enabled() || !partition.database().is_sharded() => None,
+        Command::Write(write) => {
+            Some(core.invalidation.near.begin_write(partition, keys_of_write(write)))
+        }
         Command::Atomic(atomic) if !atomic.is_read_only() => Some(
-            core.near
+            core.invalidation
+                .near
                 .begin_slot_write(partition, atomic.keys().first().map(|key| Slot::for_key(key))),
         ),
         _ => None,

@@ -47,7 +47,7 @@ fn new_batch(core: &Arc<ServerContext>, origin: Origin, buffer: &[u8]) -> Batch 
     let mut batch = Batch::new(core, origin);
     batch.begin(Protocol::Resp2);
     let location = DatabaseSlot { database: batch.database, slot: Slot::for_key(b"k") };
-    batch.lease(core.routing.load().led_partition_of(location).unwrap()).unwrap();
+    batch.lease(core.partitions.routing.load().led_partition_of(location).unwrap()).unwrap();
     let (mut decoder, mut at) = (Decoder::new(Limits::DEFAULT), 0);
     while let Ok(Decoded::Request(request)) = decoder.decode(&buffer[at..]) {
         let range = at..at + request.bytes_consumed();
@@ -135,7 +135,7 @@ async fn forward(node: &Node, terms: Vec<(PartitionId, LeaderTerm)>, requests: &
 #[tokio::test]
 async fn a_forwarded_write_is_executed_only_in_the_expected_term() {
     let node = node().await;
-    let (routes, slot) = (node.core.routing.load(), Slot::for_key(b"k"));
+    let (routes, slot) = (node.core.partitions.routing.load(), Slot::for_key(b"k"));
     let id = routes.partition_of(DatabaseSlot { database: Database::ZERO, slot }).unwrap().id;
     let (_, current) = routes.leadership_of(id).unwrap();
     let generation = Generation::new(current.generation.number() + 1);

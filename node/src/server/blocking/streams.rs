@@ -65,7 +65,8 @@ impl Blocking<'_> {
         let mut words: Vec<_> = self.args.iter().collect();
         ids.iter().for_each(|(at, id)| words[first + at] = id);
         let args = Args::from(&words);
-        let command = parse(args, self.core.wall.now()).expect("only valid IDs were inserted");
+        let command =
+            parse(args, self.core.shared.wall.now()).expect("only valid IDs were inserted");
         Blocking { args, command, core: self.core.clone(), client: self.client.clone(), ..*self }
             .wait_and_attempt()
             .await
@@ -75,7 +76,7 @@ impl Blocking<'_> {
     async fn last_id(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Vec<u8>> {
         let words: [&[u8]; 6] = [b"XREVRANGE", key, b"+", b"-", b"COUNT", b"1"];
         let (args, mut reply) = (Args::from(&words), Vec::new());
-        let command = parse(args, self.core.wall.now()).expect("a valid command");
+        let command = parse(args, self.core.shared.wall.now()).expect("a valid command");
         let executor = RetryingExecutor::new(&self.core, self.origin, Protocol::Resp2)
             .with_database(self.database);
         executor.serve_command(args, command, &mut reply).await;

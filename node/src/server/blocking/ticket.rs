@@ -103,8 +103,8 @@ impl<'a> Ticket<'a> {
         self.held_by = Some((leader.clone(), location));
         let turn = match leader {
             Leader::Local(partition) => {
-                let command = parse(self.args, self.core.wall.now()).ok()?;
-                let id = WaiterId { node: self.core.node, client: self.client };
+                let command = parse(self.args, self.core.shared.wall.now()).ok()?;
+                let id = WaiterId { node: self.core.shared.node, client: self.client };
                 let waiter = waiter(self.core, id, self.since, &command);
                 if let Some(hold) = hold_of(&partition, &waiter, stage) {
                     partition.hold_if_needed(&hold, None).await;
@@ -116,7 +116,7 @@ impl<'a> Ticket<'a> {
                 body.extend([location.database.number(), stage as u8]);
                 body.put_u64(u64::try_from(self.since.elapsed().as_micros()).unwrap_or(u64::MAX));
                 Encoder::new(&mut body, Protocol::Resp2).request(self.args);
-                let call = self.core.peers.call(
+                let call = self.core.shared.peers.call(
                     target,
                     CLASS,
                     KIND,
@@ -136,13 +136,16 @@ impl<'a> Ticket<'a> {
         match self.held_by.take() {
             None => {}
             Some((Leader::Local(partition), _)) => {
-                partition.leave_wait_queue(WaiterId { node: self.core.node, client: self.client });
+                partition.leave_wait_queue(WaiterId {
+                    node: self.core.shared.node,
+                    client: self.client,
+                });
             }
             Some((Leader::Remote(target), DatabaseSlot { database, slot })) => {
                 let mut body = message(self.client, LEAVE);
                 body.put_u8(database.number());
                 body.put_u16(slot.number());
-                self.core.peers.send(target, CLASS, KIND, body.into());
+                self.core.shared.peers.send(target, CLASS, KIND, body.into());
             }
         }
     }
@@ -160,16 +163,17 @@ fn message(client: u64, kind: u8) -> Vec<u8> {
 
 /// The entry for the queue of a local leader.
 fn waiter(core: &ServerContext, id: WaiterId, since: Instant, command: &Command<'_>) -> Waiter {
-    let wake: Box<dyn Fn() -> bool + Send> = if id.node == core.node {
+    let wake: Box<dyn Fn() -> bool + Send> = if id.node == core.shared.node {
         let client =
             core.clients.with_id(id.client).as_ref().map(Arc::downgrade).unwrap_or_default();
         Box::new(move || client.upgrade().is_some_and(|client| client.signal(Signal::Ready)))
     } else {
         let addr = core
+            .shared
             .cluster_map
             .newest()
             .and_then(|map| Some(map.members.get(&id.node)?.endpoints.peer));
-        let peers = core.peers.clone();
+        let peers = core.shared.peers.clone();
         Box::new(move || {
             let addr =
                 addr.filter(|_| peers.is_connected(id.node) && !peers.is_unresponsive(id.node));
@@ -224,7 +228,7 @@ pub(crate) fn handle_message(
         respond(responder, turn.map(|turn| Bytes::from(vec![turn as u8])));
     };
     let Some(hold) = hold else { return enter(&partition) };
-    core.tasks.spawn(async move {
+    core.shared.tasks.spawn(async move {
         partition.hold_if_needed(&hold, None).await;
         enter(&partition);
     });
@@ -248,8 +252,9 @@ fn receive(core: &ServerContext, node: NodeId, mut body: &[u8]) -> Option<Receiv
         return Some(Received::Done);
     }
     let (id, database) = (WaiterId { node, client }, Database::new(body.try_get_u8().ok()?)?);
-    let led_partition =
-        |slot| core.routing.load().led_partition_of(DatabaseSlot { database, slot }).cloned();
+    let led_partition = |slot| {
+        core.partitions.routing.load().led_partition_of(DatabaseSlot { database, slot }).cloned()
+    };
     if kind == LEAVE {
         led_partition(Slot::new(body.try_get_u16().ok()?)?)?.leave_wait_queue(id);
         return Some(Received::Done);
@@ -258,7 +263,7 @@ fn receive(core: &ServerContext, node: NodeId, mut body: &[u8]) -> Option<Receiv
     let (waited, now) = (Duration::from_micros(body.try_get_u64().ok()?), Instant::now());
     let mut decoder = decoder();
     let Ok(Decoded::Request(request)) = decoder.decode(body) else { return None };
-    let command = parse(request.args(), core.wall.now()).ok()?;
+    let command = parse(request.args(), core.shared.wall.now()).ok()?;
     let (Plan::Direct(slot) | Plan::Evaluated(slot)) = plan(&command, database)? else {
         return None;
     };

@@ -11,7 +11,7 @@ use crate::runtime_config::DEFAULT_USER;
 
 impl ConnectionState {
     pub(super) fn serve_acl(&self, command: AclCommand<'_>, reply: &mut Encoder<'_>) {
-        let has_password = self.core.settings.has_password();
+        let has_password = self.core.shared.settings.has_password();
         let (flags, passwords): (&[&str], &[&str]) = match has_password {
             true => (&["on", "sanitize-payload"], &[HIDDEN]),
             false => (&["on", "nopass", "sanitize-payload"], &[]),

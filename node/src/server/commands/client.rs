@@ -31,11 +31,11 @@ const NEAR_DISABLED: &str = "CLIENT NEAR ON is not possible: the near cache of t
 
 /// Returns true if a client reads from the near cache by default, before it sends `CLIENT NEAR`.
 pub(super) fn uses_near_cache(core: &ServerContext, origin: Origin) -> bool {
-    let reads_near = match core.config.any_key_reads {
+    let reads_near = match core.shared.config.any_key_reads {
         AnyKeyReads::Near => true,
         AnyKeyReads::Leader => false,
     };
-    reads_near && origin == Origin::AnyKey && core.near.is_enabled()
+    reads_near && origin == Origin::AnyKey && core.invalidation.near.is_enabled()
 }
 
 impl ConnectionState {
@@ -117,7 +117,9 @@ impl ConnectionState {
 
     fn set_near(&mut self, on: bool, reply: &mut Encoder<'_>) {
         let error = match (self.origin, on) {
-            (Origin::AnyKey, true) if !self.core.near.is_enabled() => Some(NEAR_DISABLED),
+            (Origin::AnyKey, true) if !self.core.invalidation.near.is_enabled() => {
+                Some(NEAR_DISABLED)
+            }
             (Origin::AnyKey, _) => None,
             (Origin::Cluster | Origin::Peer, _) => Some(NEAR_WRONG_PORT),
         };
@@ -175,7 +177,7 @@ impl ConnectionState {
 
     fn lines(&self, clients: &[Arc<Client>]) -> String {
         let now = Instant::now();
-        let line = |client: &Arc<Client>| client.line(&self.core.stats, now) + "\n";
+        let line = |client: &Arc<Client>| client.line(&self.core.shared.stats, now) + "\n";
         clients.iter().map(line).collect()
     }
 

@@ -42,15 +42,15 @@ impl ConnectionState {
                 return self.put_map(&mut reply, |view, reply| reply.verbatim(&view.nodes_text()));
             }
             ClusterCommand::Info => {
-                let map = self.core.cluster_map.newest();
+                let map = self.core.shared.cluster_map.newest();
                 reply.verbatim(&match &map {
-                    Some(map) => ClusterView::new(&self.core, map).info_text(),
+                    Some(map) => ClusterView::new(&self.core.admin, map).info_text(),
                     None => info_text_without_cluster(),
                 });
             }
             // A shard is a node with the partitions that it leads.
             ClusterCommand::MyId | ClusterCommand::MyShardId => {
-                reply.bulk(hex_of(self.core.node).as_bytes());
+                reply.bulk(hex_of(self.core.shared.node).as_bytes());
             }
             ClusterCommand::KeySlot { key } => {
                 reply.integer(i64::from(Slot::for_key(key).number()));
@@ -68,7 +68,7 @@ impl ConnectionState {
             ClusterCommand::Meet { .. } => {
                 let text = format!(
                     "nodes join automatically: start the other node with `hoard node --join {}`",
-                    self.core.endpoints.peer
+                    self.core.shared.endpoints.peer
                 );
                 self.put_error_text(&mut reply, &text);
             }
@@ -83,7 +83,7 @@ impl ConnectionState {
     }
 
     pub(super) fn put_error_text(&self, reply: &mut Encoder<'_>, text: &str) {
-        self.core.stats.count_error(crate::stats::ErrorCode::Err);
+        self.core.shared.stats.count_error(crate::stats::ErrorCode::Err);
         reply.error("ERR", text);
     }
 
@@ -93,8 +93,8 @@ impl ConnectionState {
         reply: &mut Encoder<'_>,
         encode: impl FnOnce(&ClusterView<'_>, &mut Encoder<'_>),
     ) -> NextAction {
-        let Some(map) = self.core.cluster_map.newest() else { return NextAction::Close };
-        let view = ClusterView::new(&self.core, &map);
+        let Some(map) = self.core.shared.cluster_map.newest() else { return NextAction::Close };
+        let view = ClusterView::new(&self.core.admin, &map);
         if view.is_unusable() {
             return NextAction::Close;
         }
@@ -125,7 +125,7 @@ impl ConnectionState {
 
     /// The name of the member with this id.
     fn member_name(&self, id: &[u8]) -> Option<String> {
-        let (node, map) = (node_of(id)?, self.core.cluster_map.newest()?);
+        let (node, map) = (node_of(id)?, self.core.shared.cluster_map.newest()?);
         map.members.get(&node).map(|member| member.name.clone())
     }
 }

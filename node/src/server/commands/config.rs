@@ -34,13 +34,13 @@ impl ConnectionState {
                     parsed.into_iter().for_each(|setting| self.apply_setting(setting));
                     self.record_change(&settings);
                     // Other nodes need the memory limit of this node.
-                    self.core.publish_meta();
+                    self.core.control.publish_meta();
                     reply.ok();
                 }
                 Err(text) => self.put_error_text(reply, &text),
             },
             ConfigCommand::ResetStat => {
-                self.core.stats.reset();
+                self.core.shared.stats.reset();
                 reply.ok();
             }
             ConfigCommand::Rewrite => {
@@ -68,8 +68,10 @@ impl ConnectionState {
                 format!("CONFIG SET failed (possibly related to argument '{name}') - {reason}")
             };
             match Setting::parse(&name, value) {
-                Some(Ok(Setting::ClientsMax(count))) if count > self.core.config.clients_limit => {
-                    let count_max = self.core.config.clients_limit;
+                Some(Ok(Setting::ClientsMax(count)))
+                    if count > self.core.shared.config.clients_limit =>
+                {
+                    let count_max = self.core.shared.config.clients_limit;
                     return Err(failed(&format!(
                         "The operating system is not able to handle the specified number of clients, \
                          try with {count_max}"
@@ -101,19 +103,23 @@ impl ConnectionState {
                 "requirepass" => "a new value".into(),
                 _ => String::from_utf8_lossy(value),
             };
-            let text = format!("{name} of {} was set to {value:.64}", self.core.name);
-            self.core.events.add(EventKind::SettingChanged, text, self.core.wall.now());
+            let text = format!("{name} of {} was set to {value:.64}", self.core.shared.name);
+            self.core.admin.events.add(
+                EventKind::SettingChanged,
+                text,
+                self.core.shared.wall.now(),
+            );
         }
     }
 
     /// Returns true if the node must have a password.
     fn requires_password(&self) -> bool {
-        let config = &self.core.config;
+        let config = &self.core.shared.config;
         config.protected_mode && config.client_address_beyond_loopback().is_some()
     }
 
     fn apply_setting(&mut self, setting: Setting) {
-        let settings = &self.core.settings;
+        let settings = &self.core.shared.settings;
         match setting {
             Setting::MaxMemory(bytes) => settings.set_maxmemory(bytes),
             Setting::PendingMax(bytes) => settings.set_pending_max(bytes),
@@ -128,13 +134,17 @@ impl ConnectionState {
             Setting::LatencyThresholdMs(ms) => settings.set_latency_threshold_ms(ms),
             Setting::TcpKeepaliveSecs(seconds) => settings.set_tcp_keepalive_secs(seconds),
             Setting::IdleTimeoutSecs(seconds) => settings.set_idle_timeout_secs(seconds),
-            Setting::TrackedKeysMax(count) => self.core.tracking.set_keys_count_limit(count),
+            Setting::TrackedKeysMax(count) => {
+                self.core.invalidation.tracking.set_keys_count_limit(count)
+            }
             Setting::Password(password) => settings.set_password(&password),
             Setting::KeyspaceEvents(filter) => {
-                let version = self.core.pubsub.set_event_filter(self.scope(), filter);
+                let version = self.core.partitions.pubsub.set_event_filter(self.scope(), filter);
                 self.subscriptions.unconfirmed = Some(version);
             }
-            Setting::OutputLimit(Some(limit)) => self.core.pubsub.set_output_limit(limit),
+            Setting::OutputLimit(Some(limit)) => {
+                self.core.partitions.pubsub.set_output_limit(limit)
+            }
             Setting::OutputLimit(None) | Setting::Ignored => {}
         }
     }
@@ -156,13 +166,13 @@ fn immutable_reason(name: &str) -> &'static str {
 
 /// All settings under their names in Redis, with the values that apply to this node.
 fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, str>)> {
-    let (config, settings) = (&core.config, &core.settings);
+    let (config, settings) = (&core.shared.config, &core.shared.settings);
     let listen = match origin {
-        Origin::Cluster | Origin::Peer => core.bound.listen,
-        Origin::AnyKey => core.bound.any_key,
+        Origin::Cluster | Origin::Peer => core.shared.bound.listen,
+        Origin::AnyKey => core.shared.bound.any_key,
     };
-    let (cluster, advertised) = (origin == Origin::Cluster, core.endpoints.listen);
-    let map = core.cluster_map.newest();
+    let (cluster, advertised) = (origin == Origin::Cluster, core.shared.endpoints.listen);
+    let map = core.shared.cluster_map.newest();
     let timers = map.as_ref().map(|map| map.settings).unwrap_or_default();
     let number = |number: u64| Cow::Owned(number.to_string());
     let yes = |yes: bool| Cow::Borrowed(if yes { "yes" } else { "no" });
@@ -176,14 +186,17 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, 
         ("any-key-reads", Cow::Borrowed(any_key_reads)),
         ("appendonly", yes(false)),
         ("bind", Cow::Owned(listen.ip().to_string())),
-        ("client-output-buffer-limit", Cow::Owned(core.pubsub.output_limit().to_string())),
+        (
+            "client-output-buffer-limit",
+            Cow::Owned(core.partitions.pubsub.output_limit().to_string()),
+        ),
         ("cluster-announce-hostname", Cow::Borrowed(&config.hostname)),
         ("cluster-announce-ip", Cow::Owned(advertised.ip().to_string())),
         ("cluster-announce-port", number(advertised.port().into())),
         ("cluster-enabled", yes(cluster)),
         ("cluster-node-timeout", number(timers.election_ms_max.into())),
         ("cluster-preferred-endpoint-type", Cow::Borrowed(config.preferred_endpoint.name())),
-        ("cluster-port", number(core.endpoints.peer.port().into())),
+        ("cluster-port", number(core.shared.endpoints.peer.port().into())),
         ("cluster-require-full-coverage", yes(false)),
         ("cluster-allow-reads-when-down", yes(false)),
         ("databases", number(if cluster { 1 } else { Database::COUNT.into() })),
@@ -198,9 +211,9 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, 
         ("min-replicas-to-write", number(timers.replicas_min.saturating_sub(1).into())),
         ("near-cache-bytes", number(config.near_cache_bytes)),
         ("near-max-staleness", number(config.near_staleness_max.as_millis() as u64)),
-        ("notify-keyspace-events", Cow::Owned(core.pubsub.event_filter().to_string())),
+        ("notify-keyspace-events", Cow::Owned(core.partitions.pubsub.event_filter().to_string())),
         ("port", number(listen.port().into())),
-        ("proto-max-bulk-len", number(core.value_bytes_max() as u64)),
+        ("proto-max-bulk-len", number(core.shared.value_bytes_max() as u64)),
         ("protected-mode", yes(config.protected_mode)),
         ("requirepass", Cow::Borrowed(if settings.has_password() { HIDDEN } else { "" })),
         ("save", empty()),
@@ -209,7 +222,7 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, 
         ("stream-node-max-entries", number(settings.stream_block_entries_count())),
         ("tcp-keepalive", number(settings.tcp_keepalive().as_secs())),
         ("timeout", number(settings.idle_timeout().as_secs())),
-        ("tracking-table-max-keys", number(core.tracking.keys_count_limit())),
+        ("tracking-table-max-keys", number(core.invalidation.tracking.keys_count_limit())),
     ];
     all.extend(encoding_limits::all().map(|(name, value)| (name, Cow::Borrowed(value))));
     all

@@ -98,7 +98,7 @@ impl ConnectionState {
             return self.put_error(&mut Encoder::new(out, self.protocol), error);
         }
         if !self.is_authorized() {
-            self.core.stats.count_error(ErrorCode::NoAuth);
+            self.core.shared.stats.count_error(ErrorCode::NoAuth);
             return Encoder::new(out, self.protocol).error(
                 "NOAUTH",
                 "HELLO must be called with the client already authenticated, otherwise the HELLO \
@@ -120,7 +120,7 @@ impl ConnectionState {
             Origin::Cluster => ("cluster", self.protocol),
             Origin::AnyKey | Origin::Peer => ("standalone", self.protocol),
         };
-        let zone = &self.core.config.zone;
+        let zone = &self.core.shared.config.zone;
         reply.map(if zone.is_empty() { 7 } else { 8 });
         for (name, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
             reply.bulk(name.as_bytes());
@@ -146,7 +146,7 @@ impl ConnectionState {
     }
 
     async fn authenticate(&mut self, credentials: &Credentials<'_>) -> Result<(), AuthError> {
-        let settings = &self.core.settings;
+        let settings = &self.core.shared.settings;
         let &Credentials { user, password } = credentials;
         let is_user = user.is_none_or(|user| user == DEFAULT_USER);
         let is_correct = if settings.has_password() {
@@ -154,7 +154,7 @@ impl ConnectionState {
             let from = self.client.addr;
             let attempt = Attempt { from, password, failed_before: self.has_failed_auth };
             let is_correct = || is_user && settings.is_password(password);
-            let is_correct = self.core.auth_throttle.check(attempt, is_correct).await;
+            let is_correct = self.core.admin.auth_throttle.check(attempt, is_correct).await;
             // The throttling delay does not count as time of the command.
             self.began += start.elapsed();
             is_correct
@@ -181,11 +181,11 @@ impl ConnectionState {
     fn put_auth_error(&self, reply: &mut Encoder<'_>, error: AuthError) {
         match error {
             AuthError::WrongPassword => {
-                self.core.stats.count_error(ErrorCode::WrongPass);
+                self.core.shared.stats.count_error(ErrorCode::WrongPass);
                 reply.error("WRONGPASS", "invalid username-password pair or user is disabled.");
             }
             AuthError::NoPasswordSet => {
-                self.core.stats.count_error(ErrorCode::Err);
+                self.core.shared.stats.count_error(ErrorCode::Err);
                 reply.error(
                     "ERR",
                     "AUTH <password> called without any password configured for the default user. \
@@ -201,7 +201,7 @@ impl ConnectionState {
         if self.suppressed != SuppressedReplies::This {
             self.suppressed = SuppressedReplies::None;
         }
-        self.set_authenticated(!self.core.settings.has_password());
+        self.set_authenticated(!self.core.shared.settings.has_password());
         self.client.update_details(|details| details.name.clear());
         self.client.set_no_evict(false);
         self.disable_tracking();
@@ -228,12 +228,12 @@ impl ConnectionState {
 /// Number of other replicas that certainly have every write acknowledged on this port: a majority of each
 /// partition's voters, without the leader. With three replicas that is 1.
 fn acked_replicas_min(core: &ServerContext, origin: Origin) -> i64 {
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let acked =
         |partition: &crate::partition::Partition| partition.group.members().voters.len() / 2;
     let minimum = match origin {
         Origin::Cluster | Origin::Peer => routes.led_shards().iter().map(|it| acked(it)).min(),
-        Origin::AnyKey => core.cluster_map.newest().and_then(|map| {
+        Origin::AnyKey => core.shared.cluster_map.newest().and_then(|map| {
             let counts =
                 map.partitions.iter().filter(|(_, it)| it.is_open).map(|(&id, partition)| {
                     let placed = partition.placement.replicas.len() / 2;

@@ -47,7 +47,7 @@ impl ConnectionState {
         if is_queued || self.client.is_monitor() && matches!(spec.name, "reset" | "quit") {
             return;
         }
-        let (time, database) = (self.core.wall.now(), self.database.index());
+        let (time, database) = (self.core.shared.wall.now(), self.database.index());
         let mut head = MonitorHead { time, database, source: &self.client.addr };
         let mut send = |spec: &CommandSpec, args: Args<'_>| {
             head.database = self.selected_index(spec, args).unwrap_or(head.database);

@@ -53,7 +53,7 @@ impl ConnectionState {
         }
         for &name in names {
             let name = Name::from(name);
-            match self.core.pubsub.subscribe(&self.client.subscriber, kind, &name) {
+            match self.core.partitions.pubsub.subscribe(&self.client.subscriber, kind, &name) {
                 Ok(version) => self.subscriptions.unconfirmed = Some(version),
                 Err(error) => {
                     self.put_error_text(&mut Encoder::new(out, self.protocol), &error.to_string());
@@ -111,9 +111,9 @@ impl ConnectionState {
         }
         let all = std::mem::take(&mut self.subscriptions.names);
         let (pubsub, subscriber) =
-            (Arc::clone(&self.core.pubsub), Arc::clone(&self.client.subscriber));
+            (Arc::clone(&self.core.partitions.pubsub), Arc::clone(&self.client.subscriber));
         subscriber.close();
-        self.core.tasks.spawn(async move {
+        self.core.shared.tasks.spawn(async move {
             for (kind, names) in TopicKind::ALL.into_iter().zip(all) {
                 for name in names {
                     pubsub.unsubscribe(&subscriber, kind, &name);
@@ -126,7 +126,8 @@ impl ConnectionState {
     /// Writes the queued messages, because none may follow the confirmation.
     async fn remove_subscription(&mut self, kind: TopicKind, name: &[u8], out: &mut Vec<u8>) {
         if let Some(name) = self.subscriptions.names[kind as usize].take(name) {
-            let version = self.core.pubsub.unsubscribe(&self.client.subscriber, kind, &name);
+            let version =
+                self.core.partitions.pubsub.unsubscribe(&self.client.subscriber, kind, &name);
             self.subscriptions.unconfirmed = Some(version);
             let before = out.len();
             self.client.subscriber.drain(self.protocol, out).await;
@@ -143,7 +144,7 @@ impl ConnectionState {
         message: &[u8],
         out: &mut Vec<u8>,
     ) {
-        let pubsub = &self.core.pubsub;
+        let pubsub = &self.core.partitions.pubsub;
         if kind == ChannelKind::Shard
             && let Err(error) = self.check_route(&[channel]).await
         {
@@ -168,9 +169,11 @@ impl ConnectionState {
                 reply.array(2 * channels.len());
                 for channel in channels {
                     reply.bulk(channel);
-                    reply.integer(
-                        self.core.pubsub.subscribers_count(self.scope(), kind, channel) as i64
-                    );
+                    reply.integer(self.core.partitions.pubsub.subscribers_count(
+                        self.scope(),
+                        kind,
+                        channel,
+                    ) as i64);
                     consume_budget().await;
                 }
             }
@@ -194,7 +197,7 @@ impl ConnectionState {
         const NAME_WORK: usize = 500;
         let (mut names, mut last, mut work) = (Vec::new(), None::<Name>, 0);
         loop {
-            let page = self.core.pubsub.names_after(self.scope(), kind, last.as_deref());
+            let page = self.core.partitions.pubsub.names_after(self.scope(), kind, last.as_deref());
             if page.is_empty() {
                 return names;
             }
@@ -234,7 +237,7 @@ impl ConnectionState {
     /// whose slots this node no longer serves.
     pub(in crate::server) async fn sync_subscriptions(&mut self, out: &mut Vec<u8>) {
         if let Some(version) = self.subscriptions.unconfirmed {
-            self.core.pubsub.confirm(version).await;
+            self.core.partitions.pubsub.confirm(version).await;
         }
         if self.client.subscriber.take_slots_check() {
             for name in self.subscriptions.names[TopicKind::Shard as usize].clone() {
@@ -265,7 +268,7 @@ impl ConnectionState {
             return Err(ErrorReply::CrossSlot);
         }
         let (location, deadline) = (slot_of(first), Instant::now() + ELECTION_TIMEOUT);
-        let mut routes = self.core.routing.subscribe();
+        let mut routes = self.core.partitions.routing.subscribe();
         loop {
             match self.core.route(location) {
                 Route::Local(_) => return Ok(()),
@@ -333,21 +336,22 @@ fn is_cross_slot(channels: &[&[u8]]) -> bool {
 
 /// Wakes the subscribers of shard channels when the partitions that this node serves change, until shutdown.
 pub(crate) async fn watch_shard_channels(core: Arc<ServerContext>) {
-    let (mut changes, mut known) = (core.routing.subscribe(), None);
+    let (mut changes, mut known) = (core.partitions.routing.subscribe(), None);
     loop {
-        let routes = core.routing.load();
+        let routes = core.partitions.routing.load();
         let ids = routes.all_local().map(|partition| partition.id);
-        let served: Vec<_> = ids.filter(|&id| routes.server_of(id) == Some(core.node)).collect();
+        let served: Vec<_> =
+            ids.filter(|&id| routes.server_of(id) == Some(core.shared.node)).collect();
         drop(routes);
         // The time shows a leadership that was gained and lost since the last check.
-        let current = Some((served, core.routing.leadership_lost_at()));
+        let current = Some((served, core.partitions.routing.leadership_lost_at()));
         if current != known {
             known = current;
-            core.pubsub.leaderships_changed();
+            core.partitions.pubsub.leaderships_changed();
         }
         tokio::select! {
             biased;
-            () = core.shutdown.cancelled() => return,
+            () = core.shared.shutdown.cancelled() => return,
             changed = changes.changed() => if changed.is_err() { return },
         }
     }

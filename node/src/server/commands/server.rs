@@ -26,7 +26,7 @@ impl ConnectionState {
         let mut reply = Encoder::new(out, self.protocol);
         match command {
             ServerCommand::Info { sections } => {
-                let mut text = info::text(&self.core, self.origin, &sections);
+                let mut text = info::text(&self.core.admin, self.origin, &sections);
                 if info::has_keyspace(&sections) {
                     let sizes = keyspace::database_sizes(&self.core, self.origin).await;
                     text = info::put_keyspace(text, &sizes);
@@ -53,14 +53,14 @@ impl ConnectionState {
             ServerCommand::Latency(command) => self.serve_latency(command, &mut reply),
             ServerCommand::SlowLog(command) => serve_slow_log(&self.core, command, &mut reply),
             ServerCommand::Memory(command) => serve_memory(&self.core, command, &mut reply),
-            ServerCommand::Time => put_time(&mut reply, self.core.wall.now()),
+            ServerCommand::Time => put_time(&mut reply, self.core.shared.wall.now()),
             ServerCommand::Role => {
                 reply.array(3);
                 reply.bulk(b"master");
-                reply.integer(info::replication_offset(&self.core) as i64);
+                reply.integer(info::replication_offset(&self.core.admin) as i64);
                 reply.array(0);
             }
-            ServerCommand::LastSave => reply.integer(info::last_save_secs(&self.core) as i64),
+            ServerCommand::LastSave => reply.integer(info::last_save_secs(&self.core.admin) as i64),
             ServerCommand::Modules => reply.array(0),
             ServerCommand::Acl(command) => self.serve_acl(command, &mut reply),
             ServerCommand::Help(topic) => write_help(&mut reply, topic),
@@ -76,11 +76,11 @@ pub(in crate::server) fn serve_memory(
     reply: &mut Encoder<'_>,
 ) {
     match command {
-        MemoryCommand::Doctor => reply.verbatim(&info::memory_advice(core)),
+        MemoryCommand::Doctor => reply.verbatim(&info::memory_advice(&core.admin)),
         MemoryCommand::Stats => {
-            let memory = MemoryUsage::measure(core);
+            let memory = MemoryUsage::measure(&core.control);
             let numbers = [
-                ("peak.allocated", core.stats.memory_peak_bytes()),
+                ("peak.allocated", core.shared.stats.memory_peak_bytes()),
                 ("total.allocated", memory.used_bytes()),
                 ("dataset.bytes", memory.data_bytes),
                 ("pending.writes.bytes", memory.pending_bytes),

@@ -29,9 +29,10 @@ impl ConnectionState {
     /// Decodes the requests again, so that fast commands need not keep their words.
     #[cold]
     fn add_to_slow_log(&mut self, buffer: &[u8]) {
-        let count_max = usize::try_from(self.core.settings.slow_count_max()).unwrap_or(usize::MAX);
+        let count_max =
+            usize::try_from(self.core.shared.settings.slow_count_max()).unwrap_or(usize::MAX);
         let (at, addr, client_name) =
-            (self.core.wall.now(), self.client.addr, self.client.details().name);
+            (self.core.shared.wall.now(), self.client.addr, self.client.details().name);
         for SlowRequests { range, duration } in std::mem::take(&mut self.slow_requests) {
             let mut decoder = Decoder::new(self.limits());
             let mut rest = buffer.get(range).unwrap_or_default();
@@ -40,7 +41,7 @@ impl ConnectionState {
                     let (words, client_name) =
                         (slow_log_words(spec, request.args()), client_name.clone());
                     let entry = SlowCommand { id: 0, at, duration, words, addr, client_name };
-                    self.core.stats.slow_log.add(entry, count_max);
+                    self.core.shared.stats.slow_log.add(entry, count_max);
                 }
                 rest = &rest[request.bytes_consumed()..];
             }
@@ -48,7 +49,7 @@ impl ConnectionState {
     }
 
     pub(super) fn serve_latency(&self, command: LatencyCommand<'_>, reply: &mut Encoder<'_>) {
-        let latency = &self.core.stats.latency_events;
+        let latency = &self.core.shared.stats.latency_events;
         match command {
             LatencyCommand::Latest => match latency.latest() {
                 None => reply.array(0),
@@ -89,8 +90,8 @@ impl ConnectionState {
     }
 
     fn latency_advice(&self) -> String {
-        let threshold = self.core.settings.latency_threshold_ms();
-        match self.core.stats.latency_events.latest() {
+        let threshold = self.core.shared.settings.latency_threshold_ms();
+        match self.core.shared.stats.latency_events.latest() {
             None if threshold == 0 => "Latency monitoring is disabled. \"CONFIG SET \
                  latency-monitor-threshold <milliseconds>\" enables it.\n"
                 .to_owned(),
@@ -105,7 +106,7 @@ impl ConnectionState {
     }
 
     fn put_histograms(&self, names: &[&[u8]], reply: &mut Encoder<'_>) {
-        let mut counts = self.core.stats.commands();
+        let mut counts = self.core.shared.stats.commands();
         counts.retain(|count| {
             let is_selected =
                 names.is_empty() || names.iter().any(|name| has_name(count.name, name));
@@ -124,7 +125,7 @@ pub(in crate::server) fn serve_slow_log(
     command: SlowLogCommand,
     reply: &mut Encoder<'_>,
 ) {
-    let log = &core.stats.slow_log;
+    let log = &core.shared.stats.slow_log;
     match command {
         SlowLogCommand::Get { count } => {
             let count = count.map_or(usize::MAX, |it| usize::try_from(it).unwrap_or(usize::MAX));

@@ -409,7 +409,7 @@ async fn a_long_command_does_not_share_its_time_with_its_pipeline() {
     check(addr, &[(&format!("RPUSH l{}", " 1".repeat(30_000)), ":30000")]).await;
     let lines = ["CONFIG SET slowlog-log-slower-than 0", "GET a", "SORT l LIMIT 0 1", "QUIT"];
     send_lines(addr, &lines).await;
-    let entries = node.core.stats.slow_log.newest(10);
+    let entries = node.core.shared.stats.slow_log.newest(10);
     let duration_of = |name: &[u8]| entries.iter().find(|it| it.words[0] == name).unwrap().duration;
     assert_ne!(duration_of(b"GET"), duration_of(b"SORT"));
     node.shutdown().await;

@@ -109,7 +109,7 @@ impl ConnectionState {
             return self.put_error(&mut Encoder::new(out, self.protocol), &error);
         }
         let now = Instant::now();
-        let partitions = self.core.routing.load().led_shards();
+        let partitions = self.core.partitions.routing.load().led_shards();
         let confirmed: Vec<_> =
             partitions.iter().filter_map(|it| Some((it, it.term(now)?))).collect();
         // If the client wants no replies, everything written here is dropped. Invalidations are not replies,
@@ -153,8 +153,8 @@ impl ConnectionState {
 
     fn set_tracker(&mut self, tracker: Option<Arc<TrackingClient>>) {
         match (&tracker, &self.tracker) {
-            (Some(new), _) => self.core.tracking.add_tracker(Arc::clone(new)),
-            (None, Some(old)) => self.core.tracking.remove_tracker(old),
+            (Some(new), _) => self.core.invalidation.tracking.add_tracker(Arc::clone(new)),
+            (None, Some(old)) => self.core.invalidation.tracking.remove_tracker(old),
             (None, None) => {}
         }
         self.client.set_tracker(tracker.clone());
@@ -163,7 +163,7 @@ impl ConnectionState {
 
     fn tracker_for(&self, options: &TrackingOptions<'_>) -> Result<TrackingClient, TrackingError> {
         if self.origin != Origin::Cluster {
-            return Err(TrackingError::AnyKey { port: self.core.endpoints.listen.port() });
+            return Err(TrackingError::AnyKey { port: self.core.shared.endpoints.listen.port() });
         }
         let redirect = match options.redirect {
             None => None,
@@ -175,7 +175,10 @@ impl ConnectionState {
         };
         let mode = mode_for(options, self.tracker.as_ref().map(|tracker| &tracker.mode))?;
         Ok(TrackingClient {
-            id: self.tracker.as_ref().map_or_else(|| self.core.tracking.next_id(), |it| it.id),
+            id: self
+                .tracker
+                .as_ref()
+                .map_or_else(|| self.core.invalidation.tracking.next_id(), |it| it.id),
             mode,
             no_loop: options.no_loop,
             redirect,

@@ -70,10 +70,10 @@ impl Evaluator<'_> {
                 put_time(out, self.partition.clock.running_at(Instant::now()))
             }
             Command::Server(ServerCommand::LastSave) => {
-                out.integer(info::last_save_secs(self.core) as i64)
+                out.integer(info::last_save_secs(&self.core.admin) as i64)
             }
             Command::Server(ServerCommand::Info { sections }) => {
-                out.verbatim(&info::text(self.core, self.origin, sections));
+                out.verbatim(&info::text(&self.core.admin, self.origin, sections));
             }
             Command::Server(ServerCommand::Command(query)) => write_query(out, query),
             Command::Server(ServerCommand::Help(topic)) => write_help(out, topic),
@@ -102,10 +102,10 @@ impl Evaluator<'_> {
         let is_done = self.draft.view(|overlay, store| {
             if let Some((reader, slot)) = self.reader.zip(self.slot) {
                 let ids = (self.partition.replica(), reader);
-                self.core.tracking.register(ids, store, (slot, read), overlay.stamp());
+                self.core.invalidation.tracking.register(ids, store, (slot, read), overlay.stamp());
             }
             let Some((reply, bytes)) = overlay.try_read(store, read) else { return Ok(false) };
-            self.core.stats.count_hits(&reply);
+            self.core.shared.stats.count_hits(&reply);
             self.check_size(bytes)?;
             encode_reply(out, &reply);
             Ok(true)
@@ -123,7 +123,7 @@ impl Evaluator<'_> {
                 false => rewritten(self.core, write, buffer),
             };
             let write = rewritten.as_ref().unwrap_or(write);
-            let reply = match self.core.settings.stream_block_entries_count() {
+            let reply = match self.core.shared.settings.stream_block_entries_count() {
                 // Saves a copy.
                 Trim::BLOCK_ENTRIES_COUNT_MAX => self.write_to_draft(write)?,
                 count => self.write_to_draft(&write.clone().with_trim_block(count))?,
@@ -166,7 +166,7 @@ impl Evaluator<'_> {
             }
             SessionCommand::WaitForFiles => put_file_counts(out),
             SessionCommand::Publish { kind, channel, message } => {
-                let receivers_count = self.core.pubsub.receivers_count(kind, channel);
+                let receivers_count = self.core.partitions.pubsub.receivers_count(kind, channel);
                 out.integer(i64::try_from(receivers_count).unwrap_or(i64::MAX));
                 self.messages_bytes += size_of::<Message>() + channel.len() + message.len();
                 self.messages.push(Message {
@@ -187,7 +187,9 @@ impl Evaluator<'_> {
                 out.array(2 * channels.len());
                 for channel in channels.iter() {
                     out.bulk(channel);
-                    out.integer(self.core.pubsub.subscribers_count(scope, *kind, channel) as i64);
+                    out.integer(
+                        self.core.partitions.pubsub.subscribers_count(scope, *kind, channel) as i64,
+                    );
                 }
             }
             PubSubQuery::PatternsCount => {
@@ -210,7 +212,7 @@ impl Evaluator<'_> {
     ) -> Result<Vec<Name>, Abort> {
         let (mut names, mut last, mut bytes) = (Vec::new(), None::<Name>, 0);
         loop {
-            let page = self.core.pubsub.names_after(scope, kind, last.as_deref());
+            let page = self.core.partitions.pubsub.names_after(scope, kind, last.as_deref());
             let Some(end) = page.last() else { return Ok(names) };
             last = Some(end.clone());
             for name in page {
@@ -298,7 +300,7 @@ impl Evaluator<'_> {
     /// A random key of the store, or else the first key that exists.
     fn random_key(&self) -> Result<Option<Vec<u8>>, Abort> {
         let mut key = self.draft.view(|overlay, store| {
-            let drawn = store.random_key(self.core.rng.next_u64(), overlay.stamp());
+            let drawn = store.random_key(self.core.shared.rng.next_u64(), overlay.stamp());
             drawn.filter(|key| overlay.exists(store, key)).map(<[u8]>::to_vec)
         });
         let mut next = Some(Cursor::START);

@@ -27,7 +27,7 @@ impl Evaluator<'_> {
                 Ok(keys) => keys.read(read),
                 Err(error) => (Reply::Error(*error), 0),
             };
-            evaluator.core.stats.count_hits(&reply);
+            evaluator.core.shared.stats.count_hits(&reply);
             evaluator.check_size(bytes)?;
             encode_reply(out, &reply);
             Ok(())
@@ -49,7 +49,7 @@ impl Evaluator<'_> {
             };
             self.draft.view_slice(|overlay, store| {
                 let reply = overlay.read(store, &slice);
-                self.core.stats.count_hits(&reply);
+                self.core.shared.stats.count_hits(&reply);
                 bytes += reply_bytes(&reply);
                 self.check_size(bytes)?;
                 match reply {

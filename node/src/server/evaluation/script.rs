@@ -61,7 +61,7 @@ impl Evaluator<'_> {
     }
 
     fn find_function(&self, name: &[u8]) -> Result<Option<(Arc<Library>, usize)>, Abort> {
-        let map = self.core.cluster_map.newest().ok_or(Abort::NotDone)?;
+        let map = self.core.shared.cluster_map.newest().ok_or(Abort::NotDone)?;
         if self.place != Place::Background && !self.core.functions.is_compiled(&map.libraries) {
             // The compilation of a library cannot be interrupted.
             return Err(Abort::Timeout);
@@ -87,7 +87,7 @@ impl Evaluator<'_> {
             Place::Inline { .. } => INLINE_MEMORY_BYTES,
             Place::Background => 2 * self.value_bytes_max + MEMORY_EXTRA_BYTES,
         };
-        let (keys, args, random_seed) = (call.keys(), call.args(), self.core.rng.next_u64());
+        let (keys, args, random_seed) = (call.keys(), call.args(), self.core.shared.rng.next_u64());
         let invocation =
             Invocation { program, keys, args, protocol, random_seed, memory_bytes_max };
         let is_read_only = call.is_read_only || flags.is_some_and(|flags| flags.no_writes);
@@ -105,7 +105,7 @@ impl Evaluator<'_> {
         if let Some(code) = host.last_error
             && host.last_error != ErrorCode::from_reply(&out[start..])
         {
-            core.stats.count_caught_error(code);
+            core.shared.stats.count_caught_error(code);
         }
         if host.state == Err(Abort::Killed) && matches!(call.program, ProgramName::Function(_)) {
             return Err(Abort::FunctionKilled);
@@ -122,7 +122,8 @@ impl Evaluator<'_> {
             && self.monitor_lines.len() < MONITORED_BYTES_MAX
             && let Some(spec) = resolve_name(args)
         {
-            let (time, database) = (self.core.wall.now(), self.partition.id.database().index());
+            let (time, database) =
+                (self.core.shared.wall.now(), self.partition.id.database().index());
             write_monitor_line(
                 &mut self.monitor_lines,
                 &MonitorHead { time, database, source: &"lua" },
@@ -222,7 +223,8 @@ impl Host for ScriptHost<'_, '_> {
             reply.truncate(start);
             return Encoder::new(reply, protocol).null();
         }
-        let (stats, error) = (&self.evaluator.core.stats, ErrorCode::from_reply(&reply[start..]));
+        let (stats, error) =
+            (&self.evaluator.core.shared.stats, ErrorCode::from_reply(&reply[start..]));
         if let Some(earlier) = error.and_then(|code| self.last_error.replace(code)) {
             stats.count_caught_error(earlier);
         }
@@ -259,7 +261,7 @@ impl Host for ScriptHost<'_, '_> {
     }
 
     fn clock(&self) -> Duration {
-        self.evaluator.core.started.elapsed()
+        self.evaluator.core.shared.started.elapsed()
     }
 
     fn has_command(&self, args: Args<'_>) -> bool {

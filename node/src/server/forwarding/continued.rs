@@ -117,9 +117,11 @@ pub(super) async fn fetch(core: &ServerContext, node: NodeId, nonce: u64) -> Opt
     let poll = Bytes::from([&[VERSION][..], &nonce.to_be_bytes()].concat());
     let (mut response, mut share) = (Vec::new(), BudgetShare::new(&core.clients.buffers));
     loop {
-        let (target, kind) = (target_of(core, node)?, RequestKind::ContinueForward.number());
-        let deadline = Instant::now() + POLL_TIME_MAX + core.config.write_timeout;
-        let call = core.peers.call(target, ConnectionClass::Bulk, kind, poll.clone(), deadline);
+        let (target, kind) =
+            (target_of(&core.shared, node)?, RequestKind::ContinueForward.number());
+        let deadline = Instant::now() + POLL_TIME_MAX + core.shared.config.write_timeout;
+        let call =
+            core.shared.peers.call(target, ConnectionClass::Bulk, kind, poll.clone(), deadline);
         let mut answer = call.await.ok()?;
         if answer.is_empty() {
             continue;

@@ -46,15 +46,16 @@ pub(super) struct Answer {
 
 /// Asks the known leader of the fence's only partition. `None`: there is no answer.
 pub(super) async fn ask(core: &ServerContext, fence: &Fence, protocol: Protocol) -> Option<Answer> {
-    let (node, _) = core.routing.load().leadership_of(fence.terms.first()?.0)?;
-    if node == core.node {
+    let (node, _) = core.partitions.routing.load().leadership_of(fence.terms.first()?.0)?;
+    if node == core.shared.node {
         return decode_answer(encode_answer(core, fence, protocol)?.into());
     }
     let mut body = vec![VERSION, encode_protocol(protocol)];
     fence.encode(&mut body);
-    let target = target_of(core, node)?;
+    let target = target_of(&core.shared, node)?;
     let (kind, deadline) = (RequestKind::Receipts.number(), Instant::now() + ANSWER_TIMEOUT);
-    let response = core.peers.call(target, ConnectionClass::Bulk, kind, body.into(), deadline);
+    let response =
+        core.shared.peers.call(target, ConnectionClass::Bulk, kind, body.into(), deadline);
     decode_answer(response.await.ok()?)
 }
 
@@ -71,7 +72,7 @@ pub(crate) fn serve_receipts(core: &ServerContext, mut body: Bytes) -> Result<Ve
 
 /// `None`: this node does not lead the partition. It needs no lease, because it reports only committed entries.
 fn encode_answer(core: &ServerContext, fence: &Fence, protocol: Protocol) -> Option<Vec<u8>> {
-    let (&(partition, fenced), routes) = (fence.terms.first()?, core.routing.load());
+    let (&(partition, fenced), routes) = (fence.terms.first()?, core.partitions.routing.load());
     let partition = routes.led(partition)?;
     // Read before the store: a leader that is ready has applied all entries of earlier terms.
     let term = partition.group.leader_term()?;

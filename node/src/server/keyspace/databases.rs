@@ -24,7 +24,7 @@ const SIZE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The sizes of the databases, from database 0 on. On the cluster port: the keys that this node leads.
 pub(crate) async fn database_sizes(core: &Arc<ServerContext>, origin: Origin) -> Vec<DatabaseSize> {
-    let routes = core.routing.load();
+    let routes = core.partitions.routing.load();
     let Some(map) = routes.cluster_map().filter(|_| origin == Origin::AnyKey) else {
         return vec![size_of(routes.led_shards().iter())];
     };
@@ -67,7 +67,8 @@ impl KeyspaceClient {
             return self.flush().await;
         }
         // Another node may have just created a database.
-        let map = Box::pin(metadata::current_map(&self.core, Instant::now() + TIMEOUT)).await;
+        let map =
+            Box::pin(metadata::current_map(&self.core.control, Instant::now() + TIMEOUT)).await;
         let map = map.ok_or(KeyspaceError::NotDone)?;
         let open: Vec<_> = any_key_databases(&map).filter(|&it| map.is_open(it)).collect();
         let flushes = open.into_iter().map(|database| async move {

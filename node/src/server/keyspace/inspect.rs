@@ -60,10 +60,11 @@ impl KeyspaceClient {
         let KeyspaceReply::Fields(mut fields) = client.query(range, &request).await? else {
             return Err(KeyspaceError::NotDone);
         };
-        let map = self.core.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
+        let map = self.core.shared.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
         let id = self.partition_of(&map, slot);
         let name = |node| map.members.get(&node).map(|member| member.name.clone());
-        let leader = self.core.routing.load().leader_of(GroupId::Partition(id)).and_then(name);
+        let leader =
+            self.core.partitions.routing.load().leader_of(GroupId::Partition(id)).and_then(name);
         let placement = map.partitions.get(&id).map(|partition| &partition.placement);
         let replicas = placement.into_iter().flat_map(|it| it.nodes()).filter_map(name);
         let location = [

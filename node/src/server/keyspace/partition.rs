@@ -213,7 +213,7 @@ async fn invalidate_prefix(
             let mut steps = Vec::new();
             encode_invalidate_prefix_in(&mut steps, slots, part, prefix);
             let deadline =
-                if is_begun { Instant::now() + core.config.write_timeout } else { deadline };
+                if is_begun { Instant::now() + core.shared.config.write_timeout } else { deadline };
             let replies = change(partition, (steps, 1), deadline).await.map_err(|error| {
                 // Entries already removed are not restored.
                 if is_begun { KeyspaceError::InDoubt } else { error }

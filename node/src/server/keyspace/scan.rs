@@ -159,19 +159,20 @@ impl KeyspaceClient {
     /// has already queried may now lead more than it returned. Waits for the new leader first, so that the
     /// client's retry succeeds.
     async fn check_leaders(&self) -> Result<(), KeyspaceError> {
-        let map = self.core.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
+        let map = self.core.shared.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
         let are_known = || {
-            let routes = self.core.routing.load();
+            let routes = self.core.partitions.routing.load();
             // A partition that has lost its quorum is ignored. No node answers for it, so the keys of the
             // others are still complete.
             map.partitions_of(self.database).all(|(&id, _)| {
                 routes.leader_of(GroupId::Partition(id)).is_some()
-                    || readiness::is_leaderless(&self.core, id)
+                    || readiness::is_leaderless(&self.core.admin, id)
             })
         };
         let is_settled = are_known()
             && self
                 .core
+                .partitions
                 .routing
                 .leadership_lost_at()
                 .is_none_or(|lost| lost.elapsed() >= LEADER_SETTLE_TIME);
@@ -179,7 +180,7 @@ impl KeyspaceClient {
             return Ok(());
         }
         let deadline = Instant::now() + TIMEOUT;
-        let mut routes = self.core.routing.subscribe();
+        let mut routes = self.core.partitions.routing.subscribe();
         while !are_known() && Instant::now() < deadline {
             let retry_at = (Instant::now() + RETRY_INTERVAL).min(deadline);
             let _changed_or_timeout = tokio::time::timeout_at(retry_at, routes.changed()).await;

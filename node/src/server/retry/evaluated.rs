@@ -27,7 +27,7 @@ const ATTEMPTS_COUNT_MAX: usize = 4;
 impl RetryingExecutor {
     /// Evaluates a request without declared keys: first in any partition, then in that of the first key it uses.
     pub(super) async fn serve_anywhere(&self, op: &Op<'_>) -> OpOutcome {
-        let led = self.core.routing.load().led_shards();
+        let led = self.core.partitions.routing.load().led_shards();
         let mut slot = led.first().map_or(Slot::FIRST, |partition| partition.slots.first());
         for _ in 0..ATTEMPTS_COUNT_MAX {
             let served = self.serve_one(slot, op, None).await;
@@ -130,7 +130,7 @@ impl RetryingExecutor {
             [Value::Error(text), _] => return format!("-{text}\r\n").into_bytes(),
             _ => return b":0\r\n".to_vec(),
         };
-        if payload.len() > self.core.value_bytes_max() {
+        if payload.len() > self.core.shared.value_bytes_max() {
             return format!("-{}\r\n", OpError::TooLong).into_bytes();
         }
         let words = [&[b"RESTORE", to, deadline.as_bytes(), payload], options].concat();
@@ -144,7 +144,7 @@ impl RetryingExecutor {
 
     async fn call(&self, words: &[&[u8]]) -> Vec<u8> {
         let (args, mut reply) = (Args::from(words), Vec::new());
-        match parse(args, self.core.wall.now()) {
+        match parse(args, self.core.shared.wall.now()) {
             Ok(command) => {
                 self.serve_command(args, command, &mut reply).await;
             }

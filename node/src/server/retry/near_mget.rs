@@ -39,13 +39,13 @@ impl RetryingExecutor {
 
     /// The values that are cached here or can be loaded.
     async fn near_values(&self, keys: &[&[u8]]) -> Vec<Option<Arc<CachedValue>>> {
-        let (now, routes) = (Instant::now(), self.core.routing.load());
+        let (now, routes) = (Instant::now(), self.core.partitions.routing.load());
         let (mut indexes, mut to_load) = (Vec::new(), Vec::new());
         let mut values = Vec::with_capacity(keys.len());
         for (index, key) in keys.iter().enumerate() {
             let slot = Slot::for_key(key);
             let is_local = routes.led_partition_of(self.locate(slot)).is_some();
-            values.push(if is_local { None } else { self.core.near.get(key, now) });
+            values.push(if is_local { None } else { self.core.invalidation.near.get(key, now) });
             if is_local || values[index].is_some() {
                 continue;
             }
@@ -55,7 +55,8 @@ impl RetryingExecutor {
             }
         }
         if !to_load.is_empty() {
-            for (index, pending) in indexes.into_iter().zip(near_cache::load(&self.core, &to_load))
+            for (index, pending) in
+                indexes.into_iter().zip(near_cache::load(&self.core.invalidation, &to_load))
             {
                 if let Some(pending) = pending {
                     values[index] = pending.result().await;

@@ -41,13 +41,13 @@ impl RetryingExecutor {
         let time = partition.time(now);
         if let Some(reader) = self.requester.reader {
             let reader_ids = (partition.replica(), reader);
-            self.core.tracking.register(reader_ids, store, (slot, read), time);
+            self.core.invalidation.tracking.register(reader_ids, store, (slot, read), time);
         }
         let Some((reply, bytes)) = partition.try_read(store, (slot, read), time) else {
             return LocalRead::Long(Box::new(store.detach(read, time)));
         };
         if !matches!(read, Read::Pending { .. }) {
-            self.core.stats.count_hits(&reply);
+            self.core.shared.stats.count_hits(&reply);
         }
         // Measured before the value is copied, so that one request cannot use all memory.
         LocalRead::Served(match self.has_room(bytes) {

@@ -92,7 +92,7 @@ impl Session {
     /// Returns true if this node is full and would execute the command. Other leaders check their memory at `EXEC`.
     fn lacks_memory(&self, database: Database, command: &Command<'_>) -> bool {
         let core = self.control.core();
-        core.memory.is_full() && {
+        core.partitions.memory.is_full() && {
             let slot = slot_of_keys(keys_in_transaction(command).into_iter());
             let route = core.route(DatabaseSlot { database, slot: slot.unwrap_or(Slot::FIRST) });
             matches!(route, Route::Local(_) | Route::Absent)

@@ -398,7 +398,7 @@ impl Cached {
 }
 
 fn any_key(core: &ServerContext) -> String {
-    format!("k{}", core.rng.next_u64() % 5)
+    format!("k{}", core.shared.rng.next_u64() % 5)
 }
 
 #[tokio::test]
@@ -413,7 +413,7 @@ async fn no_tracking_client_keeps_a_stale_value() {
                 client.check(&[("CLIENT TRACKING ON", "+OK")]).await;
                 let mut cached = cached(client);
                 for _ in 0..50 {
-                    let count = 1 + core.rng.next_u64() % 3;
+                    let count = 1 + core.shared.rng.next_u64() % 3;
                     let keys: Vec<_> = (0..count).map(|_| any_key(&core)).collect();
                     cached.get(&keys).await;
                 }
