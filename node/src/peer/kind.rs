@@ -1,99 +1,80 @@
 //! Kinds of requests between nodes, except those of Raft groups. Their numbers are part of the wire format.
 
-/// Kind of a request between nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequestKind {
-    /// Requests the cluster id and the bootstrap state of a node. The first request of a node without state.
-    Discover,
-    /// Requests membership.
-    Join,
-    /// Requests that a member leaves the cluster.
-    Leave,
-    /// Pushes a cluster map.
-    PushMap,
-    /// Requests the cluster map.
-    FetchMap,
-    /// Sends a leader's reports about its Raft groups.
-    Report,
-    /// Commands for keys that the target leads.
-    Forward,
-    /// Requests the wall time and the health of a node.
-    Clock,
-    /// A keyspace command, for the partitions that the target leads.
-    Keyspace,
-    /// Requests a node's replica information, and when it last saw each member.
-    ReplicaInfo,
-    /// Requests a promise, before the controller is recovered.
-    Promise,
-    /// Requests recovery of the controller, if the target reaches the same decision.
-    RecoverController,
-    /// Reports that a node has ended.
-    NodeEnded,
-    /// Requests the replacement of a replica whose Raft core failed.
-    ReplaceReplica,
-    /// Requests values for the near cache.
-    Load,
-    /// Requests invalidations of loaded values.
-    PollInvalidations,
-    /// Requests information that a node has about itself, for the HTTP interface.
-    Inspect,
-    /// Sends changes of subscriptions, and published messages.
-    PubSub,
-    /// Reads the cluster map, creates a database, or changes the function libraries.
-    Metadata,
-    /// Changes the script cache, or kills running scripts.
-    Scripts,
-    /// Queues a blocked client at a leader, removes it, or wakes it.
-    Blocking,
-    /// Requests the receipts of forwarded writes whose response was lost.
-    Receipts,
-    /// Cancels the forwarded commands of a client that has gone, if they are still queued.
-    CancelForward,
-    /// Requests the next piece of a late or large response to forwarded commands.
-    ContinueForward,
-    /// Requests evictions from the partitions that the target leads, and samples of their keys.
-    Evict = 33,
+/// Declares each kind once, for both directions. The compiler rejects a number that is used twice.
+macro_rules! request_kinds {
+    ($($(#[$doc:meta])* $name:ident = $number:literal,)*) => {
+        /// Kind of a request between nodes.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum RequestKind {
+            $($(#[$doc])* $name = $number,)*
+        }
+
+        impl RequestKind {
+            pub(crate) const fn number(self) -> u8 {
+                self as u8
+            }
+
+            pub(crate) const fn from_number(number: u8) -> Option<Self> {
+                match number {
+                    $($number => Some(Self::$name),)*
+                    _ => None,
+                }
+            }
+        }
+    };
 }
 
-impl RequestKind {
-    /// Kinds of this crate are in `[FIRST, FIRST + 48)`.
-    const FIRST: u8 = 0x20;
-
-    const ALL: [Self; 25] = [
-        Self::Discover,
-        Self::Join,
-        Self::Leave,
-        Self::PushMap,
-        Self::FetchMap,
-        Self::Report,
-        Self::Forward,
-        Self::Clock,
-        Self::Keyspace,
-        Self::ReplicaInfo,
-        Self::Promise,
-        Self::RecoverController,
-        Self::NodeEnded,
-        Self::ReplaceReplica,
-        Self::Load,
-        Self::PollInvalidations,
-        Self::Inspect,
-        Self::PubSub,
-        Self::Metadata,
-        Self::Scripts,
-        Self::Blocking,
-        Self::Receipts,
-        Self::CancelForward,
-        Self::ContinueForward,
-        Self::Evict,
-    ];
-
-    pub(crate) const fn number(self) -> u8 {
-        Self::FIRST + self as u8
-    }
-
-    pub(crate) fn from_number(number: u8) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.number() == number)
-    }
+request_kinds! {
+    /// Requests the cluster id and the bootstrap state of a node. The first request of a node without state.
+    Discover = 0x20,
+    /// Requests membership.
+    Join = 0x21,
+    /// Requests that a member leaves the cluster.
+    Leave = 0x22,
+    /// Pushes a cluster map.
+    PushMap = 0x23,
+    /// Requests the cluster map.
+    FetchMap = 0x24,
+    /// Sends a leader's reports about its Raft groups.
+    Report = 0x25,
+    /// Commands for keys that the target leads.
+    Forward = 0x26,
+    /// Requests the wall time and the health of a node.
+    Clock = 0x27,
+    /// A keyspace command, for the partitions that the target leads.
+    Keyspace = 0x28,
+    /// Requests a node's replica information, and when it last saw each member.
+    ReplicaInfo = 0x29,
+    /// Requests a promise, before the controller is recovered.
+    Promise = 0x2a,
+    /// Requests recovery of the controller, if the target reaches the same decision.
+    RecoverController = 0x2b,
+    /// Reports that a node has ended.
+    NodeEnded = 0x2c,
+    /// Requests the replacement of a replica whose Raft core failed.
+    ReplaceReplica = 0x2d,
+    /// Requests values for the near cache.
+    Load = 0x2e,
+    /// Requests invalidations of loaded values.
+    PollInvalidations = 0x2f,
+    /// Requests information that a node has about itself, for the HTTP interface.
+    Inspect = 0x30,
+    /// Sends changes of subscriptions, and published messages.
+    PubSub = 0x31,
+    /// Reads the cluster map, creates a database, or changes the function libraries.
+    Metadata = 0x32,
+    /// Changes the script cache, or kills running scripts.
+    Scripts = 0x33,
+    /// Queues a blocked client at a leader, removes it, or wakes it.
+    Blocking = 0x34,
+    /// Requests the receipts of forwarded writes whose response was lost.
+    Receipts = 0x35,
+    /// Cancels the forwarded commands of a client that has gone, if they are still queued.
+    CancelForward = 0x36,
+    /// Requests the next piece of a late or large response to forwarded commands.
+    ContinueForward = 0x37,
+    /// Requests evictions from the partitions that the target leads, and samples of their keys.
+    Evict = 0x41,
 }
 
 #[cfg(test)]
@@ -101,13 +82,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_and_kinds_agree() {
-        let known = (0..=u8::MAX).filter_map(RequestKind::from_number).collect::<Vec<_>>();
-        assert_eq!(known, RequestKind::ALL);
-        assert!(
-            RequestKind::ALL
-                .into_iter()
-                .all(|kind| RequestKind::from_number(kind.number()) == Some(kind))
-        );
+    fn all_numbers_are_in_the_range_of_this_crate() {
+        for kind in (0..=u8::MAX).filter_map(RequestKind::from_number) {
+            assert!((0x20..0x50).contains(&kind.number()), "{kind:?}");
+        }
     }
 }
