@@ -76,6 +76,7 @@ impl AtomicLease {
     }
 
     fn store(&self, term: u64, micros: u64) {
+        assert!(term > 0, "only an elected leader gets a lease");
         self.word.store(term << DEADLINE_BITS | micros.min(DEADLINE_MASK), Ordering::SeqCst);
     }
 

@@ -103,6 +103,38 @@ impl GroupView {
             && self.voters.iter().chain(&self.learners).eq([&self.local_replica])
     }
 
+    /// Checks the conditions that keep the committed entries with a majority, independently of [`next_step`].
+    fn assert_safe(&self, step: &MembershipStep, placement: &Placement) {
+        match step {
+            MembershipStep::Settled | MembershipStep::Wait => return,
+            MembershipStep::TransferLeadership(to) => {
+                assert!(
+                    *to != self.local_replica && self.voters.contains(to),
+                    "a successor is another voter"
+                );
+                return;
+            }
+            MembershipStep::AddLearners(new) => {
+                assert!(
+                    new.is_disjoint(&self.voters) && new.is_disjoint(&self.learners),
+                    "a learner is new"
+                );
+            }
+            MembershipStep::FinishChange(voters) => assert_eq!(self.joint.as_ref(), Some(voters)),
+            MembershipStep::ReplaceVoters { voters, leaving } => {
+                let is_ready =
+                    |id: &ReplicaId| self.learners.contains(id) && self.is_caught_up(*id);
+                let mut new =
+                    voters.difference(&self.voters).filter(|&&id| id != self.local_replica);
+                assert!(new.all(is_ready), "a new voter has caught up as a learner");
+                assert!(self.joint.is_none(), "a joint configuration is finished first");
+                assert!(leaving.is_disjoint(voters), "no voter is removed as a learner");
+            }
+        }
+        assert!(self.committed, "the membership changes one committed step at a time");
+        assert!(placement.epoch >= self.epoch, "no change follows an outdated placement");
+    }
+
     fn can_lead(&self, replica: ReplicaId) -> bool {
         replica != self.local_replica
             && self.voters.contains(&replica)
@@ -223,6 +255,7 @@ pub(crate) async fn run_reconfiguration(
             && let Some((view, guard)) = observe_group(&group, &map)
         {
             let step = next_step(&view, &placement);
+            view.assert_safe(&step, &placement);
             if step != MembershipStep::Settled {
                 pause = CHECK_INTERVAL;
             } else if view.is_sole_as_planned(&placement) {

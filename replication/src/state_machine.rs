@@ -223,6 +223,7 @@ impl RaftStateMachine<Types> for Applier {
                 // Update both under one lock: otherwise a snapshot could combine the new membership with an
                 // older index.
                 let mut state = self.state.lock();
+                assert!(state.applied < Some(entry.log_id), "entries are applied in order, once");
                 state.applied = Some(entry.log_id);
                 if let EntryPayload::Membership(changed) = entry.payload {
                     state.membership = StoredMembership::new(Some(entry.log_id), changed);

@@ -149,6 +149,7 @@ async fn propose(
     (batches, jobs): (&mut Vec<WriteBatch>, &mut Jobs),
     pending: &mut FuturesOrdered<BoxFuture<'static, ()>>,
 ) -> bool {
+    assert!(pending.is_empty(), "jobs and evictions read the state after all earlier entries");
     let added_bytes =
         jobs.added_bytes + batches.iter().map(|batch| batch.steps_bytes as u64).sum::<u64>();
     jobs.queue.extend(batches.extract_if(.., |batch| batch.is_job));
@@ -287,6 +288,7 @@ fn add_batches(
                 reject_all(std::iter::once(batch));
                 continue;
             }
+            assert_eq!(forwarded.positions.len(), batch.steps_count, "each step gets a receipt");
             entry.term = term;
             let receipt = Receipt::for_next_steps(forwarded.request, &forwarded.positions);
             encode_receipt(&mut entry.bytes, &receipt);

@@ -148,6 +148,7 @@ impl Receipts {
         let Some(replies) = replies else {
             return self.expected.extend(positions.iter().map(|&position| (*request, position)));
         };
+        assert_eq!(positions.len(), replies.len(), "each position has one reply");
         for (&position, &reply) in positions.iter().zip(replies) {
             let reply = match reply {
                 [] => RecordedReply::Unknown,
@@ -169,6 +170,7 @@ impl Receipts {
     }
 
     fn push(&mut self, request: RequestId, position: u32, reply: RecordedReply) {
+        assert!(request.time <= self.latest, "the search by time finds every record");
         self.bytes += reply.bytes();
         while self.bytes > RECEIPTS_BYTES_MAX
             && let Some(oldest) = self.records.pop_front()

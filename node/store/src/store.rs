@@ -198,6 +198,7 @@ impl Store {
     }
 
     pub(crate) fn begin_entry(&mut self, scope: EntryScope) -> EntryScope {
+        assert!(scope.stamp >= self.stamp, "the time of a partition never goes back");
         self.stamp = scope.stamp;
         self.close_abandoned_cursors();
         scope
@@ -216,6 +217,7 @@ impl Store {
         };
         let rest = entry.part(progress.executed_bytes..entry.steps_bytes());
         self.continue_steps(scope, &rest, &mut progress, each)?;
+        assert!(progress.rehearsed.is_empty(), "each rehearsed effect belongs to a step");
         // Only after all steps, so that a second step on the same slot is not skipped as already applied.
         self.mark_touched(scope);
         Ok(progress.steps_count)
@@ -226,6 +228,7 @@ impl Store {
         scope: EntryScope,
         entry: &LogEntry<'_>,
     ) -> Result<EntryProgress, CorruptEntry> {
+        assert!(self.sliced.is_none(), "an entry begins after the slices of the previous one");
         self.check_derivations(scope, entry)?;
         Ok(EntryProgress {
             executed_bytes: 0,

@@ -209,8 +209,12 @@ impl RaftReplica {
             return self.lease.revoke();
         }
         match observed.lease {
-            ObservedLease::Unlimited => self.lease.grant_unlimited(term),
+            ObservedLease::Unlimited => {
+                assert_eq!(observed.voters_count, 1, "only a sole voter needs no quorum");
+                self.lease.grant_unlimited(term);
+            }
             ObservedLease::Acknowledged(at) => {
+                assert!(at <= Instant::now(), "a lease starts when its heartbeat was sent");
                 let length = lease_duration(self.spec.timers.election_ms_max);
                 self.lease.grant(term, at + length);
             }
