@@ -489,11 +489,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn random_bytes_are_rejected_without_a_panic(
+        fn random_bytes_are_accepted_only_if_they_are_complete_and_valid(
             bytes in prop::collection::vec(any::<u8>(), 0..300),
         ) {
-            let _ = decode_target(&mut &bytes[..]);
-            let _ = decode_hello(&mut &bytes[..]);
+            prop_assert_eq!(decode_target(&mut &bytes[..]).is_some(), matches!(bytes.get(8), Some(0 | 1)));
+            let mut rest = &bytes[..];
+            if let Some(hello) = decode_hello(&mut rest) {
+                prop_assert!(!(hello.build + &hello.timers).contains(char::is_control));
+                prop_assert!(decode_hello(&mut &bytes[..bytes.len() - rest.len() - 1]).is_none());
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Real processes as pods of a StatefulSet, configured as in `examples/kubernetes`: names resolve with a
 //! delay, and addresses change with each restart. The cluster needs no manual help.
 
+use std::io::Write as _;
 use std::time::Duration;
 
 use scatterhoard_tests::process::resp::Value;
@@ -12,9 +13,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 #[test]
 fn pods_form_one_cluster_and_keep_it_when_their_addresses_change() {
     let Some(mut pods) = Cluster::new_pods(3) else {
-        return eprintln!(
-            "not run: this system lets us mount nothing, so processes have no names of their own"
-        );
+        // The test harness would capture `eprintln!`.
+        let text = "SKIPPED: pods need mounts for their names, which this system does not permit";
+        return writeln!(std::io::stderr(), "{text}").unwrap();
     };
     pods.start(0);
     wait_until("it says what it waits for", TIMEOUT, || {

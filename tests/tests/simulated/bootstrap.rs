@@ -107,9 +107,7 @@ fn concurrent_bootstrap_requests_create_exactly_one_cluster() {
 /// Runs a single seed, for `scripts/mutants`.
 #[test]
 fn the_run_of_one_seed_passes() {
-    if let Ok(seed) = std::env::var("SEED") {
-        run_seed(seed.parse().expect("a number"));
-    }
+    run_seed(super::random::single_seed());
 }
 
 /// One node is not restarted after an outage. The others wait for it, until an operator requests several of

@@ -9,7 +9,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use scatterhoard_tests::sim::{Cluster, Connection, Port, Task, getrandom};
 
 use super::databases::{connect, leader_of, send};
-use super::random::{RUN_SEED, number, run_seeds, seeds};
+use super::random::{run_seeds, seeds, single_seed};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -194,7 +194,7 @@ fn random_runs_lose_no_element_and_leave_equal_replicas() {
 /// The test above and `scripts/mutants` run this in separate processes.
 #[test]
 fn the_run_of_one_seed_passes() {
-    let Some(seed) = number(RUN_SEED).or_else(|| number("SEED")) else { return };
+    let seed = single_seed();
     getrandom::run_seeded(seed, move || {
         let (mut cluster, leader) = cluster(seed);
         let mut rng = StdRng::seed_from_u64(seed);

@@ -28,15 +28,19 @@ fn the_seed_determines_the_random_numbers_of_the_system() {
 
 #[test]
 fn equal_seeds_give_equal_traces_of_a_scripted_run() {
-    assert_same("determinism::a_scripted_run_prints_its_trace");
+    assert_same("determinism::equal_seeds_give_equal_traces_of_a_scripted_run", scripted_trace);
 }
 
 #[test]
 fn equal_seeds_give_equal_traces_of_a_random_run() {
-    assert_same("determinism::a_random_run_prints_its_trace");
+    assert_same("determinism::equal_seeds_give_equal_traces_of_a_random_run", random_trace);
 }
 
-fn assert_same(run: &str) {
+/// Runs the calling test, which has this name, in separate processes. There, it only prints the trace.
+fn assert_same(run: &str, trace: fn(u64) -> String) {
+    if let Some(seed) = super::random::number(SEED) {
+        return println!("{MARK}\n{}{MARK}", trace(seed));
+    }
     let (one, other) = (trace_of(run, 21), trace_of(run, 21));
     let differing = one.lines().zip(other.lines()).position(|(one, other)| one != other);
     if let Some(line) = differing {
@@ -51,11 +55,8 @@ fn assert_same(run: &str) {
     assert_ne!(one, trace_of(run, 22), "another seed is another run");
 }
 
-/// The first test above runs this in a separate process.
-#[test]
-fn a_scripted_run_prints_its_trace() {
-    let seed = std::env::var(SEED).map_or(1, |seed| seed.parse().expect("a seed"));
-    let trace = getrandom::run_seeded(seed, move || {
+fn scripted_trace(seed: u64) -> String {
+    getrandom::run_seeded(seed, move || {
         let trace = Trace::start(FILTER);
         let mut cluster = Cluster::builder(3).partitions(2).build(seed);
         for count in 0..10 {
@@ -68,16 +69,12 @@ fn a_scripted_run_prints_its_trace() {
         cluster.wait_stable();
         drop(cluster);
         trace.text()
-    });
-    println!("{MARK}\n{trace}{MARK}");
+    })
 }
 
-/// The second test above runs this in a separate process: all faults that the seed selects, and the resulting
-/// history.
-#[test]
-fn a_random_run_prints_its_trace() {
-    let seed = std::env::var(SEED).map_or(1, |seed| seed.parse().expect("a seed"));
-    let trace = getrandom::run_seeded(seed, move || {
+/// All faults that the seed selects, and the resulting history.
+fn random_trace(seed: u64) -> String {
+    getrandom::run_seeded(seed, move || {
         let trace = Trace::start(FILTER);
         let result = random_run::run_random(seed);
         format!(
@@ -87,8 +84,7 @@ fn a_random_run_prints_its_trace() {
             result.counts,
             result.history
         )
-    });
-    println!("{MARK}\n{trace}{MARK}");
+    })
 }
 
 /// Returns the trace without the traffic of the admin interface: hyper puts the real date into every

@@ -108,8 +108,8 @@ fn waiting_clients_are_notified_of_the_value_or_of_a_failed_load() {
             assert_eq!(cluster.wait_task(&wait), expected);
         }
     }
-    let reply = cluster.send_command(&leader_connection, "HOARD.WAIT nobody-loads 60000");
-    assert!(reply == "[miss]" || reply.starts_with("-MOVED"), "{reply}");
+    let reply = cluster.send_command(&leader_connection, "HOARD.WAIT {k}nobody-loads 60000");
+    assert_eq!(reply, "[miss]");
 }
 
 #[test]

@@ -337,9 +337,7 @@ fn random_faults_cause_no_read_beyond_the_staleness_bound() {
 /// Runs a single seed, for `scripts/mutants` and for debugging.
 #[test]
 fn the_run_of_one_seed_passes() {
-    if let Ok(seed) = std::env::var("SEED") {
-        run_seed(seed.parse().expect("a number"));
-    }
+    run_seed(super::random::single_seed());
 }
 
 fn run_seed(seed: u64) {

@@ -16,7 +16,7 @@ use scatterhoard_tests::sim::{Coverage, getrandom, random_run};
 const SEEDS_COUNT: u64 = 60;
 
 /// Environment variable with the seed for the process of a run.
-pub(super) const RUN_SEED: &str = "RANDOM_RUN_SEED";
+const RUN_SEED: &str = "RANDOM_RUN_SEED";
 
 /// Number of parallel runs.
 const WORKERS_COUNT: usize = 2;
@@ -121,7 +121,7 @@ fn coverage_counts_are_parsed_as_written() {
 /// The first test above runs this in separate processes.
 #[test]
 fn the_run_of_one_seed_passes() {
-    let seed = number(RUN_SEED).or_else(|| number("SEED")).unwrap_or(1_000_000);
+    let seed = single_seed();
     getrandom::run_seeded(seed, move || {
         let result = random_run::run_random(seed);
         let done = |outcome: &Outcome| matches!(outcome, Outcome::Done { .. });
@@ -135,6 +135,11 @@ fn the_run_of_one_seed_passes() {
         assert!(verdict.is_linearizable(), "seed {seed}: {verdict}");
         assert!(result.was_served(), "less than a third was done");
     });
+}
+
+/// The seed that a campaign, `scripts/mutants` or a developer has selected; otherwise one that no campaign has.
+pub(super) fn single_seed() -> u64 {
+    number(RUN_SEED).or_else(|| number("SEED")).unwrap_or(1_000_000)
 }
 
 /// Returns the first seed and the number of runs, which this environment variable may set.

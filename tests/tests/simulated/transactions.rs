@@ -5,7 +5,7 @@
 
 use scatterhoard_tests::sim::{getrandom, random_run};
 
-use super::random::{RUN_SEED, number, run_seeds, seeds};
+use super::random::{run_seeds, seeds, single_seed};
 
 /// Default number of runs. `scripts/test --long` executes more.
 const SEEDS_COUNT: u64 = 6;
@@ -29,7 +29,7 @@ fn random_runs_are_strictly_serializable() {
 /// The test above and `scripts/mutants` run this in separate processes.
 #[test]
 fn the_run_of_one_seed_passes() {
-    let Some(seed) = number(RUN_SEED).or_else(|| number("SEED")) else { return };
+    let seed = single_seed();
     getrandom::run_seeded(seed, move || {
         let (mut result, report) = random_run::run_transactions(seed);
         println!("seed {seed}: {} transactions in {:?}", report.history.len(), result.elapsed);

@@ -431,29 +431,38 @@ impl Run {
     }
 }
 
+type PlannedEvent = (&'static str, fn(&OperationCounts, &DatabaseCounts) -> bool);
+
+/// The effects of the faults. Further seeds are run until all have occurred.
+const PLANNED: [PlannedEvent; 6] = [
+    ("an operation in doubt is not written", |it, _| it.in_doubt > it.in_doubt_written),
+    ("an operation in doubt is written", |it, _| it.in_doubt_written > 0),
+    ("a worker repeats a batch", |_, it| it.unknown_commits > 0),
+    ("a worker loses its lease", |_, it| it.fenced > 0),
+    ("a row becomes a dead letter", |_, it| it.rejected_rows > 0),
+    ("the queue is full", |_, it| it.direct_writes > 0),
+];
+
 #[test]
 fn random_faults_cause_no_lost_and_no_repeated_write() {
     let from = number("FROM").unwrap_or(0);
     let count = number("WRITE_SEEDS").unwrap_or(SEEDS_COUNT);
-    let (operations, database): (Vec<_>, Vec<_>) = (from..from + count).map(run_seed).unzip();
-    if count < SEEDS_COUNT_FOR_COVERAGE {
-        return;
+    let mut untested = PLANNED.to_vec();
+    for seed in from..from + count.max(SEEDS_COUNT_FOR_COVERAGE) {
+        if seed >= from + count && untested.is_empty() {
+            break;
+        }
+        let (operations, database) = run_seed(seed);
+        untested.retain(|(_, has_occurred)| !has_occurred(&operations, &database));
     }
-    let in_doubt = |counts: &OperationCounts| counts.in_doubt > counts.in_doubt_written;
-    assert!(operations.iter().any(in_doubt), "some operations in doubt were not written");
-    assert!(operations.iter().any(|counts| counts.in_doubt_written > 0), "and some were");
-    assert!(database.iter().any(|counts| counts.unknown_commits > 0), "workers repeat batches");
-    assert!(database.iter().any(|counts| counts.fenced > 0), "workers lose their leases");
-    assert!(database.iter().any(|counts| counts.rejected_rows > 0), "there are dead letters");
-    assert!(database.iter().any(|counts| counts.direct_writes > 0), "the queue is full");
+    let untested: Vec<_> = untested.iter().map(|(event, _)| event).collect();
+    assert!(untested.is_empty(), "not tested: {untested:?}");
 }
 
 /// Runs a single seed, for `scripts/mutants` and for debugging.
 #[test]
 fn the_run_of_one_seed_passes() {
-    if let Some(seed) = number("SEED") {
-        run_seed(seed);
-    }
+    run_seed(super::random::single_seed());
 }
 
 fn run_seed(seed: u64) -> (OperationCounts, DatabaseCounts) {

@@ -97,11 +97,20 @@ async fn acknowledged_writes_are_counted_once_on_a_bad_network() {
 
 #[tokio::test(start_paused = true)]
 async fn a_producer_that_was_removed_registers_again() {
-    let writes = Writes::builder(Cluster::new()).build();
+    let (cluster, (registered, registrations)) = (Cluster::new(), std::sync::mpsc::channel());
+    cluster.set_fault(move |request| {
+        if matches!(request, Request::Register) {
+            registered.send(()).expect("the test is running");
+        }
+        Delivery::Done
+    });
+    let [writes, other] = [(); 2].map(|()| Writes::builder(cluster.clone()).build());
     let likes = Counter::new("posts", "likes");
     writes.add(likes.row("id", 17), 1).await.expect("the first one registers");
     advance(Duration::from_millis(2 * PRODUCER_IDLE_MS)).await;
+    other.add(likes.row("id", 17), 1).await.expect("its registration removes the idle one");
     writes.add(likes.row("id", 17), 1).await.expect("registers again");
+    assert_eq!(registrations.try_iter().count(), 3);
 }
 
 /// Fills the bucket of a row with operations on it.

@@ -343,17 +343,26 @@ mod tests {
         assert!(decode_response(encode_response(&response), &page) == Some(response));
     }
 
+    #[test]
+    fn truncated_requests_are_rejected() {
+        for request in requests() {
+            let body = encode_request(PartitionId::new(513), 1750, &request);
+            assert!((0..body.len()).all(|end| decode_request(body.slice(..end)).is_none()));
+        }
+    }
+
     proptest! {
         #[test]
-        fn malformed_messages_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..64), version in any::<bool>()) {
+        fn no_message_is_accepted_with_a_byte_more(bytes in prop::collection::vec(any::<u8>(), 0..64), version in any::<bool>()) {
             let mut body = bytes;
             if version && let Some(first) = body.first_mut() {
                 *first = 1 + *first % 2;
             }
-            let body = Bytes::from(body);
-            let _any = decode_request(body.clone());
+            let (longer, body) = (Bytes::from([&body[..], &[0]].concat()), Bytes::from(body));
+            prop_assert!(decode_request(body.clone()).and(decode_request(longer.clone())).is_none());
             for request in requests() {
-                let _any = decode_response(body.clone(), &request);
+                let [one, other] = [&body, &longer].map(|it| decode_response(it.clone(), &request));
+                prop_assert!(one.and(other).is_none());
             }
         }
     }
