@@ -16,6 +16,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use scatterhoard_check::failure::Failure::Inconclusive;
 use scatterhoard_check::serializable::{self, Completion, Key, Token, Transaction};
 
 use crate::resp::Value;
@@ -117,7 +118,7 @@ impl TransactionWorkload {
         }
         counters.push(("transactions aborted by an expired key".to_owned(), expired_watches_count));
         let untested = counters.iter().filter(|(_, count)| *count == 0);
-        problems.extend(untested.map(|(name, _)| format!("not tested: no {name}")));
+        problems.extend(untested.map(|(name, _)| format!("{Inconclusive} not tested: no {name}")));
         let violation = serializable::check(&history).err().map(|it| it.to_string());
         let others = [
             ("transactions refused", count(&|it| matches!(it.outcome, Completion::Refused(_)))),

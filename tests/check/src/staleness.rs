@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::failure::Failure::Staleness;
 use crate::history::{Action, Answer, Operation, Outcome, When};
 
 /// A read that returned a value older than allowed.
@@ -65,7 +66,10 @@ pub fn assert_fresh(history: &[Operation], bound: Duration) -> usize {
     let writes = history.iter().filter(before).filter(|it| it.action.keys() == keys);
     let writes: Vec<_> = writes.collect();
     let last = &writes[writes.len().saturating_sub(8)..];
-    panic!("{} reads were too old; the first: {first:#?}\nafter {last:#?}", flaws.len());
+    panic!(
+        "{Staleness} {} reads were too old; the first: {first:#?}\nafter {last:#?}",
+        flaws.len()
+    );
 }
 
 /// Returns the keys that an operation has read, with the returned values.

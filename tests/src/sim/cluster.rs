@@ -19,6 +19,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
+use scatterhoard_check::failure::Failure::{Divergence, Liveness};
 use scatterhoard_node::Config;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::Slot;
@@ -415,7 +416,7 @@ impl Cluster {
             }
             self.wait(Duration::from_millis(200));
         }
-        panic!("not settled after {TIMEOUT:?}: {missing}");
+        panic!("{Liveness} not settled after {TIMEOUT:?}: {missing}");
     }
 
     /// Returns true if [`Self::wait_stable`] would return at once.
@@ -432,7 +433,10 @@ impl Cluster {
         let by = self.elapsed() + TIMEOUT;
         while !condition(self) {
             if self.elapsed() >= by {
-                panic!("not within {TIMEOUT:?}: {what}; unsettled: {:?}", self.unstable_reason());
+                panic!(
+                    "{Liveness} not within {TIMEOUT:?}: {what}; unsettled: {:?}",
+                    self.unstable_reason()
+                );
             }
             self.wait(Duration::from_millis(100));
         }
@@ -601,7 +605,7 @@ impl Cluster {
             if let Some(result) = running.result.lock().take() {
                 return result;
             }
-            assert!(self.elapsed() < by, "clients give up long before this");
+            assert!(self.elapsed() < by, "{Liveness} clients give up long before this");
             self.step();
         }
     }
@@ -653,7 +657,7 @@ impl Cluster {
             }
             self.wait(Duration::from_millis(200));
         }
-        panic!("replicas differ after {TIMEOUT:?}: {differs}");
+        panic!("{Divergence} replicas differ after {TIMEOUT:?}: {differs}");
     }
 
     /// Waits until all replicas have freed their expired keys.

@@ -24,6 +24,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
 
+use scatterhoard_check::failure::Failure;
 use scatterhoard_replication::failpoints::{
     self, Failpoint, GroupIncarnation, Observer, TraceEvent,
 };
@@ -139,7 +140,12 @@ impl Invariants {
     #[track_caller]
     pub(super) fn assert_no_violation(&self) {
         let broken = std::mem::take(&mut self.0.borrow_mut().violations);
-        assert!(broken.is_empty(), "an invariant is broken: {}", broken.join("; "));
+        assert!(
+            broken.is_empty(),
+            "{} an invariant is broken: {}",
+            Failure::Invariant,
+            broken.join("; ")
+        );
     }
 
     /// Checks that all replicas of each partition have the same data, and account its size correctly. Only

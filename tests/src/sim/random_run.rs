@@ -15,6 +15,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
+use scatterhoard_check::failure::Failure::{History, Invariant, Liveness};
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_store::Policy;
 
@@ -234,7 +235,7 @@ impl RandomRun {
         self.raise_memory_limit();
         let cluster = &mut self.cluster;
         let died_count = cluster.counts().get("Raft cores that died");
-        assert!(died_count <= cluster.killed_cores_count(), "no core dies by itself");
+        assert!(died_count <= cluster.killed_cores_count(), "{Invariant} no core dies by itself");
     }
 
     /// Checks that every partition of a healthy cluster accepts writes, and that none has an unknown outcome.
@@ -249,7 +250,7 @@ impl RandomRun {
                 if let CommandResult::InDoubt(reason) = &result {
                     let certain = cluster.elapsed() >= certain_from;
                     let doubted = reason.starts_with("INDOUBT") && certain;
-                    assert!(!doubted, "the cluster is whole, and yet {reason}");
+                    assert!(!doubted, "{Liveness} the cluster is whole, and yet {reason}");
                 }
                 result.is_acked()
             });
@@ -285,7 +286,7 @@ impl RandomRun {
                 && let Some(Answer::Value(Some(log))) = result.map(CommandResult::acked)
                 && let Err(reason) = workload::check_order(&String::from_utf8_lossy(&log))
             {
-                panic!("the order of a pipeline was not kept: {reason}");
+                panic!("{History} the order of a pipeline was not kept: {reason}");
             }
         }
         for node in 1..=cluster.nodes_count() {

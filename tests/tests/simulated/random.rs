@@ -8,6 +8,7 @@ use std::process::{Command, Output};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use scatterhoard_check::failure::Failure::{History, Inconclusive, Liveness};
 use scatterhoard_check::history::Outcome;
 use scatterhoard_check::linear;
 use scatterhoard_tests::sim::{Coverage, getrandom, random_run};
@@ -132,8 +133,10 @@ fn the_run_of_one_seed_passes() {
         println!("{events}");
         println!("counts: {}", result.counts);
         let verdict = linear::check_with_rules(&result.rules, &result.history);
-        assert!(verdict.is_linearizable(), "seed {seed}: {verdict}");
-        assert!(result.was_served(), "less than a third was done");
+        let failure =
+            if matches!(verdict, linear::Verdict::TooHard { .. }) { Inconclusive } else { History };
+        assert!(verdict.is_linearizable(), "{failure} seed {seed}: {verdict}");
+        assert!(result.was_served(), "{Liveness} less than a third was done");
     });
 }
 

@@ -3,6 +3,7 @@
 //!
 //! `TRANSACTION_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
 
+use scatterhoard_check::failure::Failure::History;
 use scatterhoard_tests::sim::{getrandom, random_run};
 
 use super::random::{run_seeds, seeds, single_seed};
@@ -38,7 +39,8 @@ fn the_run_of_one_seed_passes() {
             result.counts.add_many(name, *count);
         }
         println!("counts: {}", result.counts);
-        let problems: Vec<_> = report.violation.into_iter().chain(report.complaints).collect();
+        let violation = report.violation.map(|it| format!("{History} {it}"));
+        let problems: Vec<_> = violation.into_iter().chain(report.complaints).collect();
         assert!(problems.is_empty(), "seed {seed}: {}", problems.join("\n"));
     });
 }

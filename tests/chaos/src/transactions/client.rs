@@ -6,6 +6,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
+use scatterhoard_check::failure::Failure::{Liveness, WrongReply};
 use scatterhoard_check::serializable::{Completion, Step, Transaction};
 
 use super::request::{Form, Request, SCRIPT, aborted, command, keys_command, parse_error};
@@ -95,7 +96,8 @@ impl<'a, T: Transport> TransactionClient<'a, T> {
             let reads: Vec<_> = numbers.map(|it| Step::Read(list_key(database, it))).collect();
             for reads in reads.chunks(FINAL_LISTS_COUNT) {
                 if !self.read_with_retries(database, reads).await {
-                    let problem = format!("the lists of database {database} cannot be read");
+                    let problem =
+                        format!("{Liveness} the lists of database {database} cannot be read");
                     self.workload.record_problem(problem);
                     break;
                 }
@@ -169,7 +171,7 @@ impl<'a, T: Transport> TransactionClient<'a, T> {
         let request = Request::multi_after_watch(self.draw_steps());
         match self.execute_one(request).await {
             Completion::Done { at, .. } => self.workload.record_problem(format!(
-                "EXEC succeeded after a watched key had expired: {key}, at {at}"
+                "{WrongReply} EXEC succeeded after a watched key had expired: {key}, at {at}"
             )),
             outcome => {
                 self.workload.state.lock().expired_watches_count += u64::from(outcome == aborted());
@@ -261,7 +263,7 @@ impl<'a, T: Transport> TransactionClient<'a, T> {
     fn record_unexpected(&self, commands: &[Command], replies: &[Value]) {
         let (database, at) = (self.database, self.now_us());
         self.workload.record_problem(format!(
-            "unexpected reply in database {database} at {at}: {replies:?} to {commands:?}"
+            "{WrongReply} unexpected reply in database {database} at {at}: {replies:?} to {commands:?}"
         ));
     }
 

@@ -4,6 +4,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use scatterhoard_check::failure::Failure::WriteBehind;
 use scatterhoard_writes::{Counter, List, Row, RowContent, SinkError, Value, WriteError, Writes};
 use tokio::time::sleep;
 
@@ -111,7 +112,7 @@ impl Operations {
         // An error is one of the cluster.
         let Ok(content) = writes.load(&row, load).await else { return };
         let count = items(content).into_iter().filter(|&item| item == number).count();
-        assert_eq!(count, 1, "operations not loaded exactly once: {number}");
+        assert_eq!(count, 1, "{WriteBehind} operations not loaded exactly once: {number}");
     }
 
     /// Number of operations that these processes wait for.
@@ -158,7 +159,7 @@ impl Operations {
                 wrong.push(format!("{number} ({outcome:?}): {written_count} times"));
             }
         }
-        assert!(wrong.is_empty(), "operations not written exactly once: {wrong:#?}");
+        assert!(wrong.is_empty(), "{WriteBehind} operations not written exactly once: {wrong:#?}");
         feeds.iter().for_each(|items| check_order(&operations, items));
         counts
     }
@@ -171,7 +172,10 @@ fn check_order(operations: &[Operation], items: &[usize]) {
     for &item in items {
         let Operation { begun, outcome, .. } = operations[item];
         if let Outcome::Acknowledged { at } = outcome {
-            assert!(at >= begun_max, "operations not written in order: {item} in {items:?}");
+            assert!(
+                at >= begun_max,
+                "{WriteBehind} operations not written in order: {item} in {items:?}"
+            );
         }
         begun_max = begun_max.max(begun);
     }
