@@ -167,7 +167,15 @@ impl Store {
     }
 
     /// Stops recording, and returns the events in their order.
+    #[inline]
     pub fn take_events(&mut self) -> Vec<KeyEvent> {
+        let recorded = &self.removals.events;
+        if !recorded.is_enabled()
+            && recorded.expired_keys.is_none()
+            && recorded.renamed_key.is_none()
+        {
+            return Vec::new();
+        }
         let RecordedEvents { events, renamed_key, .. } = std::mem::take(&mut self.removals.events);
         // The next slice may have the second step of a `RENAME`.
         self.removals.events.renamed_key = renamed_key.filter(|_| self.is_between_slices());

@@ -120,6 +120,7 @@ impl Item {
         unsafe { self.0.as_ptr().add(VALUE_LEN_AT).cast::<u32>().read() as usize }
     }
 
+    #[inline]
     pub(crate) fn deadline(&self) -> Option<UnixMillis> {
         if self.flags() & FLAG_DEADLINE == 0 {
             return None;
@@ -142,6 +143,7 @@ impl Item {
     }
 
     /// The earliest deadline of the item and its fields.
+    #[inline]
     pub(crate) fn first_deadline(&self) -> Option<UnixMillis> {
         self.deadline().into_iter().chain(self.first_field_deadline()).min()
     }
@@ -180,6 +182,7 @@ impl Item {
         self.tree().cloned()
     }
 
+    #[inline]
     pub(crate) fn meta(&self) -> EntryMeta<'_> {
         if self.flags() & FLAG_META == 0 {
             return EntryMeta::NONE;
@@ -193,6 +196,7 @@ impl Item {
     }
 
     /// Records a use. Writes only if the value changes, to avoid contention of readers on the cache line.
+    #[inline]
     pub(crate) fn set_access(&self, access: Access) {
         if self.access() != access {
             self.access_word().store(access.0, Ordering::Relaxed);
@@ -333,6 +337,7 @@ impl Item {
         unsafe { self.0.as_ptr().add(FLAGS_AT).read() }
     }
 
+    #[inline]
     fn tree_pointer(&self) -> Option<*mut Tree> {
         let flags = self.flags();
         // SAFETY: with this flag, the initialised header has a pointer at this offset.
@@ -369,6 +374,7 @@ impl Item {
         self.key_at() + self.key_len()
     }
 
+    #[inline]
     fn bytes_used(&self) -> usize {
         self.value_at() + self.value_len()
     }

@@ -18,6 +18,7 @@ enum Source<'r, 'a> {
 impl<'a> Iterator for Keys<'_, 'a> {
     type Item = &'a [u8];
 
+    #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
         match &mut self.0 {
             Source::Few(first, second) => std::mem::replace(first, second.take()),
@@ -30,6 +31,7 @@ impl<'a> Iterator for Keys<'_, 'a> {
 
 /// The keys of a read.
 #[must_use]
+#[inline]
 pub fn keys_of_read<'r, 'a>(read: &'r Read<'a>) -> Keys<'r, 'a> {
     Keys(match read {
         Read::Get { key }
@@ -64,6 +66,7 @@ pub fn keys_of_read<'r, 'a>(read: &'r Read<'a>) -> Keys<'r, 'a> {
 
 /// The keys of a write.
 #[must_use]
+#[inline]
 pub fn keys_of_write<'r, 'a>(write: &'r Write<'a>) -> Keys<'r, 'a> {
     Keys(match write {
         Write::Set { key, .. }

@@ -183,6 +183,7 @@ impl SlotTable {
     }
 
     /// The earliest time at which active expiry has work, in milliseconds; 0 if it has work now.
+    #[inline]
     pub(crate) fn deadline_min(&self) -> u64 {
         if self.scanned_buckets > 0 || self.garbage.is_some() || self.has_surplus_buckets() {
             return 0;
@@ -193,6 +194,7 @@ impl SlotTable {
     }
 
     /// Bytes of removed items that are not freed yet. They are not part of the [`Usage`].
+    #[inline]
     pub(crate) fn garbage_bytes(&self) -> usize {
         self.garbage.as_ref().map_or(0, |garbage| garbage.bytes())
     }
@@ -203,6 +205,7 @@ impl SlotTable {
     }
 
     /// Returns true if an item of this slot is neither expired nor stale by its tags.
+    #[inline]
     pub(crate) fn is_live(&self, item: &Item, now: UnixMillis) -> bool {
         item.never_expires() || (!item.is_expired(now) && !self.is_stale(item))
     }
@@ -294,6 +297,7 @@ impl SlotTable {
         result
     }
 
+    #[inline]
     pub(crate) fn locate(&self, hash: KeyHash, key: &[u8]) -> Option<EntryRef> {
         if self.buckets.is_empty() {
             return None;
@@ -317,6 +321,7 @@ impl SlotTable {
     }
 
     /// Changes an item, but not its key, and updates the accounting.
+    #[inline]
     pub(crate) fn modify<T>(&mut self, at: EntryRef, change: impl FnOnce(&mut Item) -> T) -> T {
         if self.changes.is_some() {
             let hash = KeyHash::new(self.item(at).key(), self.seed);

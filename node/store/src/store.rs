@@ -378,6 +378,7 @@ impl Store {
         self.slots.iter().map(SlotTable::recount).fold(Usage::default(), Usage::plus)
     }
 
+    #[inline]
     pub(crate) fn slot_table(&self, slot: Slot) -> &SlotTable {
         let at = self.slot_index(slot).expect("callers only pass slots of this store");
         &self.slots[at]

@@ -93,10 +93,12 @@ impl Write<'_> {
 
     /// Returns true if the write takes long because of the number of its elements.
     #[must_use]
+    #[inline]
     pub fn has_many_arguments(&self) -> bool {
         self.arguments_count() >= LONG_ARGUMENTS_COUNT_MIN
     }
 
+    #[inline]
     fn arguments_count(&self) -> usize {
         match self {
             Self::Collection { op, .. } => op.arguments_count(),

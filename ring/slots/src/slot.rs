@@ -201,10 +201,22 @@ impl<'de> serde::Deserialize<'de> for SlotRange {
 }
 
 fn hash_tag(key: &[u8]) -> Option<&[u8]> {
+    // Most keys have no tag.
+    let words_count = key.as_chunks().0.iter().take_while(|&&word| !has_open_brace(word)).count();
+    let key = &key[8 * words_count..];
     let open = key.iter().position(|&byte| byte == b'{')?;
     let rest = &key[open + 1..];
     let close = rest.iter().position(|&byte| byte == b'}')?;
     (close > 0).then(|| &rest[..close])
+}
+
+/// Compares eight bytes at once. Only a byte that is zero gains its high bit when one is subtracted.
+const fn has_open_brace(word: [u8; 8]) -> bool {
+    let differences = u64::from_ne_bytes(word) ^ u64::from_ne_bytes([b'{'; 8]);
+    differences.wrapping_sub(u64::from_ne_bytes([1; 8]))
+        & !differences
+        & u64::from_ne_bytes([0x80; 8])
+        != 0
 }
 
 /// CRC-16/XMODEM: polynomial 0x1021, initial value 0. Redis Cluster specification, appendix A.
@@ -261,6 +273,16 @@ mod tests {
         // Replies of redis-server 7.0.15 to CLUSTER KEYSLOT.
         for (key, slot) in [("foo", 12182), ("somekey", 11058), ("foo{hash_tag}", 2515), ("", 0)] {
             assert_eq!(Slot::for_key(key.as_bytes()).number(), slot, "{key}");
+        }
+    }
+
+    #[test]
+    fn a_hash_tag_is_found_at_any_position_among_any_bytes() {
+        for byte in (0..=u8::MAX).filter(|&byte| byte != b'{') {
+            for position in 0..24 {
+                let key = [&vec![byte; position][..], b"{tag}", &[byte; 2]].concat();
+                assert_eq!(hash_tag(&key), Some(&b"tag"[..]), "{key:?}");
+            }
         }
     }
 
