@@ -1,5 +1,5 @@
-//! Encoding of cluster metadata and of rare messages between nodes: a version byte, then bincode. The only
-//! crate that defines the format.
+//! Encoding of messages between nodes. Frequent ones use [`field`]. Rare ones and cluster metadata use the
+//! functions of this module: a version byte, then bincode.
 //!
 //! For any input, decoding returns a valid value or an error, and does not allocate much more than the input
 //! or [`ENCODED_BYTES_MAX`]. Not for the request path.
@@ -12,6 +12,8 @@
 //!
 //! Add a variant at the end of an enum, or a new type. Send it only if the active cluster version allows it
 //! (`ring/src/version.rs`), and decode all forms at any time.
+
+pub mod field;
 
 use serde::{Deserialize, Serialize};
 
