@@ -16,9 +16,10 @@ use scatterhoard_near::{
     BatchOutcome, ChangeCounters, MonotonicNanos, PartitionFreshness, PollRequest, Subscription,
 };
 use scatterhoard_ring::{ClusterMap, GroupId, NodeId, PartitionId, Slot};
+use scatterhoard_wire::field::Field;
 use tokio::time::Instant;
 
-use super::message::{self, PollMessage, PollPosition};
+use super::message::{PollMessage, PollPosition, PollResponse};
 use super::{NearCache, NearCacheState};
 use crate::invalidation::context::InvalidationContext;
 use crate::peer::kind::RequestKind;
@@ -286,13 +287,12 @@ impl Poller {
             };
         let hold_ms = u16::try_from(hold.as_millis()).expect("the hold time is at most 50 ms");
         let request = PollMessage { hold_ms, partitions: requests.iter().map(position).collect() };
-        let body = message::encode_poll_request(&request);
         let target = Target { node: self.node, addr };
         let call = self.core.shared.peers.call(
             target,
             ConnectionClass::Control,
             RequestKind::PollInvalidations.number(),
-            body,
+            request.encode(),
             deadline,
         );
         // All errors are treated alike: the leader may have sent a response.
@@ -304,8 +304,9 @@ impl Poller {
         requests: &[(PartitionId, PollRequest)],
         response: Bytes,
     ) -> bool {
+        let polled = PollResponse::decode(&response).unwrap_or_default().partitions;
         let batches: BTreeMap<_, _> =
-            message::decode_poll_response(response).unwrap_or_default().into_iter().collect();
+            polled.into_iter().map(|it| (it.partition, it.batch)).collect();
         let mut succeeded = true;
         for &(id, request) in requests {
             let Some(Some(batch)) = batches.get(&id) else {

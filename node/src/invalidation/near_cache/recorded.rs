@@ -3,6 +3,7 @@
 
 use scatterhoard_near::{Invalidated, KeyHash};
 use scatterhoard_recorded::Transcript;
+use scatterhoard_wire::field::Field;
 
 use super::message::*;
 
@@ -10,14 +11,16 @@ use super::message::*;
 fn responses_are_those_of_5078941() {
     let mut transcript = Transcript::open("5078941/near-cache.txt");
     let block = transcript.block("loaded value without expiry");
-    let loaded = [LoadedValue::Value { ttl: None, value: "v".into() }];
-    block.check_bytes("response", &encode_load_response(&loaded));
-    assert_eq!(decode_load_response(block.bytes("response").into(), 1), Some(loaded.into()));
+    let loaded = LoadResponse { values: vec![LoadedValue::Value { ttl: None, value: "v".into() }] };
+    block.check_bytes("response", &loaded.encode());
+    assert_eq!(LoadResponse::decode(&block.bytes("response")[..]), Some(loaded));
 
     let block = transcript.block("invalidation of everything");
-    let responses = decode_poll_response(block.bytes("response").into()).unwrap();
-    block.check_bytes("response", &encode_poll_response(&responses));
-    let [(_, Some(batch))] = &responses[..] else { panic!("{responses:?}") };
+    let response = PollResponse::decode(&block.bytes("response")[..]).unwrap();
+    block.check_bytes("response", &response.encode());
+    let [PolledPartition { batch: Some(batch), .. }] = &response.partitions[..] else {
+        panic!("{response:?}")
+    };
     assert_eq!((batch.number, &batch.invalidations), (3, &Invalidated::<KeyHash>::Everything));
 
     let block = transcript.block("hash of the key user:1 with the seed 9, in invalidations");

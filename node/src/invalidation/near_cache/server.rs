@@ -11,9 +11,13 @@ use scatterhoard_cluster::Responder;
 use scatterhoard_near::SubscriberId;
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
 use scatterhoard_store::{Read, Reply, Store};
+use scatterhoard_wire::field::Field;
 use tokio::time::Instant;
 
-use super::message::{self, LoadRequest, LoadedValue, PollMessage, PollPosition, PollResponse};
+use super::message::{
+    LoadRequest, LoadResponse, LoadedValue, PollMessage, PollPosition, PollResponse,
+    PolledPartition,
+};
 use crate::invalidation::context::InvalidationContext;
 use crate::invalidation::listener::subscribers_of;
 use crate::partition::Partition;
@@ -38,7 +42,7 @@ pub(crate) async fn serve_load(
     body: Bytes,
     responder: Responder,
 ) {
-    let Some(load) = message::decode_load_request(body) else {
+    let Some(load) = LoadRequest::decode(&body) else {
         return responder.refuse("unsupported version of a load request");
     };
     if !is_member(&core, reader) {
@@ -64,7 +68,7 @@ pub(crate) async fn serve_load(
             loaded[index] = value;
         }
     }
-    responder.send(message::encode_load_response(&loaded));
+    responder.send(LoadResponse { values: loaded }.encode());
 }
 
 /// Serves a poll: responds when there are invalidations, or after a timeout.
@@ -74,7 +78,7 @@ pub(crate) async fn serve_poll(
     body: Bytes,
     responder: Responder,
 ) {
-    let Some(request) = message::decode_poll_request(body) else {
+    let Some(request) = PollMessage::decode(&body) else {
         return responder.refuse("unsupported version of an invalidation request");
     };
     if !is_member(&core, reader) {
@@ -90,7 +94,7 @@ pub(crate) async fn serve_poll(
     // a write before the request was sent.
     let now = Instant::now();
     let routes = core.partitions.routing.load();
-    let responses: Vec<PollResponse> = request
+    let partitions = request
         .partitions
         .iter()
         .map(|&PollPosition { partition: id, stream, received }| {
@@ -99,10 +103,10 @@ pub(crate) async fn serve_poll(
                 let term = partition.term(now)?;
                 subscribers_of(partition).answer_poll(reader, (stream, received), (term, now)).ok()
             });
-            (id, batch)
+            PolledPartition { partition: id, batch }
         })
         .collect();
-    responder.send(message::encode_poll_response(&responses));
+    responder.send(PollResponse { partitions }.encode());
 }
 
 /// Reason to respond to a poll.

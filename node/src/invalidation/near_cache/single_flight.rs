@@ -15,10 +15,11 @@ use parking_lot::Mutex;
 use scatterhoard_cluster::{ConnectionClass, Target};
 use scatterhoard_near::{KeyHash, LoadTicket, MonotonicNanos};
 use scatterhoard_ring::{ClusterMap, NodeId, Slot};
+use scatterhoard_wire::field::Field;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::message::{self, LoadedValue};
+use super::message::{self, LoadRequest, LoadResponse, LoadedValue};
 use super::poller::{self, CachedPartition};
 use super::store::{CacheEntry, CachedValue};
 use super::{NearCache, NearCacheState};
@@ -66,7 +67,7 @@ struct InflightKey {
 /// A load that is about to be sent.
 struct LoadBatch {
     node: NodeId,
-    keys: Vec<Bytes>,
+    request: LoadRequest,
     inflight_keys: Vec<InflightKey>,
     result_sender: watch::Sender<Option<LoadedValues>>,
 }
@@ -106,7 +107,7 @@ pub(crate) fn load(
         }
         let partition =
             poller::ensure_polled(core, cache, &map, (to_load.slot, to_load.node), now)?;
-        let inflight_key = add_to_batch(&mut batches, to_load, partition, cache.hash_seed, now)?;
+        let inflight_key = add_to_batch(&mut batches, to_load, partition, cache, now)?;
         inflight.insert(to_load.key.clone(), inflight_key.clone());
         Some(inflight_key.pending_value())
     });
@@ -124,29 +125,32 @@ fn add_to_batch(
     batches: &mut Vec<LoadBatch>,
     to_load: &KeyToLoad,
     partition: Arc<CachedPartition>,
-    hash_seed: u64,
+    cache: &NearCacheState,
     now: MonotonicNanos,
 ) -> Option<InflightKey> {
     let KeyToLoad { key, slot, node } = to_load;
-    let ticket = partition.freshness.begin_load(*slot, KeyHash::from_key(key, hash_seed), now)?;
-    let has_room =
-        |batch: &LoadBatch| batch.node == *node && batch.keys.len() < message::KEYS_COUNT_MAX;
+    let ticket =
+        partition.freshness.begin_load(*slot, KeyHash::from_key(key, cache.hash_seed), now)?;
+    let has_room = |batch: &LoadBatch| {
+        batch.node == *node && batch.request.keys.len() < message::KEYS_COUNT_MAX
+    };
     let batch = match batches.iter().position(has_room) {
         Some(batch) => &mut batches[batch],
         None => {
             let (result_sender, _) = watch::channel(None);
+            let value_bytes_max = cache.values.value_bytes_max();
             batches.push(LoadBatch {
                 node: *node,
-                keys: Vec::new(),
+                request: LoadRequest { value_bytes_max, keys: Vec::new() },
                 inflight_keys: Vec::new(),
                 result_sender,
             });
             batches.last_mut().expect("an element was pushed above")
         }
     };
-    let (result, at) = (batch.result_sender.subscribe(), batch.keys.len());
+    let (result, at) = (batch.result_sender.subscribe(), batch.request.keys.len());
     let inflight_key = InflightKey { sent: now, ticket, partition, result, at };
-    batch.keys.push(key.clone());
+    batch.request.keys.push(key.clone());
     batch.inflight_keys.push(inflight_key.clone());
     Some(inflight_key)
 }
@@ -162,13 +166,12 @@ fn send_batch(
     let member = map.members.get(&batch.node);
     let call = member.map(|member| {
         let target = Target { node: batch.node, addr: member.endpoints.peer };
-        let body = message::encode_load_request(cache.values.value_bytes_max(), &batch.keys);
         let deadline = Instant::now() + LOAD_TIMEOUT;
         core.shared.peers.call(
             target,
             ConnectionClass::Bulk,
             RequestKind::Load.number(),
-            body,
+            batch.request.encode(),
             deadline,
         )
     });
@@ -184,15 +187,16 @@ fn send_batch(
 
 impl NearCacheState {
     fn complete_batch(&self, batch: LoadBatch, response: Option<Bytes>) {
-        let count = batch.keys.len();
-        let loaded = response.and_then(|response| message::decode_load_response(response, count));
+        let count = batch.request.keys.len();
+        let loaded =
+            response.and_then(|body| LoadResponse::decode(&body)?.values_for(&batch.request));
         let loaded = loaded.unwrap_or_else(|| vec![LoadedValue::Unavailable; count]);
-        let results = batch.keys.iter().zip(&batch.inflight_keys).zip(loaded);
+        let results = batch.request.keys.iter().zip(&batch.inflight_keys).zip(loaded);
         let values = results
             .map(|((key, inflight_key), loaded)| self.cache_value(key, inflight_key, loaded))
             .collect();
         let mut inflight = self.inflight.0.lock();
-        for key in &batch.keys {
+        for key in &batch.request.keys {
             let is_same_batch = |inflight_key: &InflightKey| {
                 inflight_key.result.same_channel(&batch.inflight_keys[0].result)
             };
