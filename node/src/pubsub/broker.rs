@@ -10,13 +10,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use scatterhoard_command::TopicKind;
 use scatterhoard_ring::NodeId;
+use scatterhoard_wire::field::Field;
 use tokio::sync::Notify;
 
 use super::Scope;
 use super::link::{Link, QUEUE_BYTES_MAX, Request, queued_bytes};
 use super::local::{LocalSubscriptions, Version};
 use super::topics::{Name, SLICE_WORK_MAX};
-use super::wire::{self, EventsSetting, Message, MessageKind};
+use super::wire::{EventsSetting, Message, MessageKind, PubSubRequest, PubSubResponse};
 
 /// Size at which the queues for all peers together are full: those of several failed peers.
 const QUEUES_BYTES_MAX: usize = 256 << 20;
@@ -143,17 +144,17 @@ impl Broker {
         &mut self,
         from: NodeId,
         body: &[u8],
-    ) -> Result<&'static [u8], &'static str> {
+    ) -> Result<PubSubResponse, &'static str> {
         let link = self.links.get_mut(&from).ok_or("not a member")?;
-        let (header, messages) = wire::decode_request(body).ok_or("malformed pub/sub request")?;
-        if link.receive(&header) {
-            self.adopt(header.setting);
-            for message in messages {
+        let request = PubSubRequest::decode(body).ok_or("malformed pub/sub request")?;
+        if link.receive(&request) {
+            self.adopt(request.setting);
+            for message in request.messages {
                 self.submit(Source::Peer, message);
             }
         }
         let is_unused = self.local.version == Version::default();
-        Ok(if is_unused { wire::RESPONSE_UNUSED } else { wire::RESPONSE_USED })
+        Ok(if is_unused { PubSubResponse::Unused } else { PubSubResponse::Used })
     }
 
     /// Adopts a newer setting. Every node passes it on, so that it outlives the node on which it was set.
@@ -194,7 +195,7 @@ impl Broker {
                 return self.backlog.shrink_to_fit();
             };
             self.backlog_bytes -= queued_bytes(&encoded);
-            self.route(source, Message::decode(&mut &encoded[..]).expect("encoded by this node"));
+            self.route(source, Message::decode(&encoded).expect("encoded by this node"));
         }
     }
 

@@ -8,12 +8,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use scatterhoard_wire::field::Field;
 use tokio::sync::Notify;
 
 use super::local::{LocalSubscriptions, SUBSCRIPTIONS_BYTES_MAX, Version};
 use super::topics::{Matcher, Topics, topic_bytes};
 use super::wire::{
-    Counts, EventsSetting, Header, MessageKind, RECORDS_COUNT_MAX, RESPONSE_UNUSED, Update,
+    Counts, EventsSetting, MessageKind, PubSubRequest, PubSubResponse, RECORDS_COUNT_MAX, Update,
 };
 
 /// Size at which the queue for a peer is full. The same as the default limit of a subscriber.
@@ -140,8 +141,9 @@ impl Link {
         }
         self.sent_sequence += 1;
         let (is_first, is_complete) = (self.cursor == Version::default(), cursor == local.version);
-        let sequence = self.sent_sequence;
-        let mut body = Header { sequence, is_first, is_complete, setting, updates }.encode();
+        let (sequence, messages) = (self.sent_sequence, Vec::new());
+        let request = PubSubRequest { sequence, is_first, is_complete, setting, updates, messages };
+        let mut body = Vec::from(request.encode());
         let mut messages_count = 0;
         for message in self.queue.iter().take(RECORDS_COUNT_MAX) {
             body.extend_from_slice(message);
@@ -167,7 +169,7 @@ impl Link {
         if self.queue.is_empty() {
             self.queue.shrink_to(RECORDS_COUNT_MAX);
         }
-        self.is_known |= response == RESPONSE_UNUSED;
+        self.is_known |= PubSubResponse::decode_exact(response) == Some(PubSubResponse::Unused);
         if request.started == self.started {
             self.cursor = request.cursor;
             if request.is_complete {
@@ -177,15 +179,15 @@ impl Link {
     }
 
     /// Applies the updates of the peer. Returns false if the request is a duplicate, or was overtaken.
-    pub(super) fn receive(&mut self, header: &Header<'_>) -> bool {
-        if header.sequence <= self.received_sequence {
+    pub(super) fn receive(&mut self, request: &PubSubRequest<'_>) -> bool {
+        if request.sequence <= self.received_sequence {
             return false;
         }
-        self.received_sequence = header.sequence;
-        if header.is_first {
+        self.received_sequence = request.sequence;
+        if request.is_first {
             (self.topics, self.topics_bytes, self.is_known) = (Topics::default(), 0, false);
         }
-        for &Update { kind, name, counts } in &header.updates {
+        for &Update { kind, name, counts } in &request.updates {
             if self.topics[kind].remove(name).is_some() {
                 self.topics_bytes -= topic_bytes(name);
             }
@@ -195,7 +197,7 @@ impl Link {
                 self.topics_bytes += topic_bytes(name);
             }
         }
-        self.is_known |= header.is_complete;
+        self.is_known |= request.is_complete;
         true
     }
 }

@@ -3,6 +3,7 @@
 use scatterhoard_command::TopicKind;
 use scatterhoard_recorded::Transcript;
 use scatterhoard_store::EventFilter;
+use scatterhoard_wire::field::Field;
 
 use super::wire::*;
 
@@ -10,22 +11,22 @@ use super::wire::*;
 fn requests_and_responses_are_those_of_5078941() {
     let mut transcript = Transcript::open("5078941/pubsub.txt");
     let update = |kind| Update { kind, name: b"news", counts: Counts { all: 3, any_key: 2 } };
-    let header = Header {
+    let message = |kind| Message { kind, channel: b"news", payload: b"hi" };
+    let request = PubSubRequest {
         sequence: 300,
         is_first: true,
         is_complete: false,
         setting: EventsSetting { stamp: 77, filter_bits: 0x0102 },
         updates: [TopicKind::Channel, TopicKind::Pattern, TopicKind::Shard].map(update).into(),
+        messages: [MessageKind::Global, MessageKind::Shard, MessageKind::Notification]
+            .map(message)
+            .into(),
     };
-    let messages = [MessageKind::Global, MessageKind::Shard, MessageKind::Notification]
-        .map(|kind| Message { kind, channel: b"news", payload: b"hi" });
-    let mut request = header.encode();
-    request.extend(messages.iter().flat_map(Message::encode));
     let block = transcript.block("all kinds of updates and messages");
-    block.check_bytes("request", &request);
-    assert_eq!(decode_request(&block.bytes("request")), Some((header, messages.into())));
-    block.check_bytes("used", RESPONSE_USED);
-    block.check_bytes("unused", RESPONSE_UNUSED);
+    block.check_bytes("request", &request.encode());
+    assert_eq!(PubSubRequest::decode(&block.bytes("request")[..]).unwrap(), request);
+    block.check_bytes("used", &PubSubResponse::Used.encode());
+    block.check_bytes("unused", &PubSubResponse::Unused.encode());
 
     let block = transcript.block("bits of notify-keyspace-events");
     for letter in "K E g $ l s h z x e t m d n".split(' ') {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use scatterhoard_cluster::{ConnectionClass, Responder, RpcError, Target};
 use scatterhoard_ring::{ClusterMap, NodeId};
+use scatterhoard_wire::field::Field;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
@@ -123,7 +124,7 @@ async fn send(pubsub: &PubSub, to: Target, request: &Request) -> Option<Bytes> {
 pub(crate) fn handle_request(pubsub: &Arc<PubSub>, from: NodeId, body: &[u8], reply: Responder) {
     let mut broker = pubsub.broker.lock();
     let setting = broker.setting;
-    let response = broker.receive(from, body).map(Bytes::from_static);
+    let response = broker.receive(from, body).map(|response| response.encode());
     if broker.setting != setting {
         pubsub.event_filter.store(broker.setting.filter_bits, Ordering::Relaxed);
     }

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use scatterhoard_command::{Glob, TopicKind};
 use scatterhoard_resp::Protocol;
 use scatterhoard_ring::NodeId;
+use scatterhoard_wire::field::Field;
 use tokio_util::sync::CancellationToken;
 
 use super::broker::{Broker, Source, TOMBSTONES_BYTES_MAX};
@@ -49,7 +50,7 @@ fn publish(broker: &mut Broker, channel: &str, payload: &str) {
 fn transfer(from: &mut Broker, to: &mut Broker) -> Option<Vec<u8>> {
     let request = from.next_request(PEER)?;
     let response = to.receive(PEER, &request.body).unwrap();
-    from.links.get_mut(&PEER).unwrap().acknowledge(&request, response);
+    from.links.get_mut(&PEER).unwrap().acknowledge(&request, &response.encode());
     from.drop_tombstones();
     Some(request.body.to_vec())
 }
