@@ -1,23 +1,19 @@
 //! The ticket of a blocked client at the leader, and the messages for it between nodes.
 //!
-//! ```text
-//! message   version u8, client u64, content
-//! enter     0, database u8, stage u8, waited µs u64, RESP request        response: 0 ready, 1 wait
-//! leave     1, database u8, slot u16                                     one-way
-//! wake      2                                                            one-way, from the leader
-//! ```
 //! The leader does not wait for an element before it responds. A request that it kept for each client would use up the
 //! limits of the connection.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use scatterhoard_cluster::{ConnectionClass, Responder, Target};
 use scatterhoard_command::{Command, parse};
 use scatterhoard_resp::{Args, Decoded, Encoder, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, Slot};
 use scatterhoard_store::{MultiKeyWrite, Write};
+use scatterhoard_wire::field::{Field, Rest};
+use scatterhoard_wire::layout;
 use tokio::time::Instant;
 
 use super::awaited_keys;
@@ -30,12 +26,32 @@ use crate::server::context::{Route, ServerContext};
 use crate::server::plan::{Plan, plan};
 use crate::server::retry::decoder;
 
-const VERSION: u8 = 1;
-const ENTER: u8 = 0;
-const LEAVE: u8 = 1;
-const WAKE: u8 = 2;
-const STAGES: [Stage; 3] = [Stage::First, Stage::Renewal, Stage::Last];
-const TURNS: [Turn; 2] = [Turn::Ready, Turn::Wait];
+layout! {
+    struct TicketRequest<'a> (version 1) {
+        /// The id of the client at its node.
+        client: u64,
+        action: Action<'a>,
+    }
+
+    enum Action<'a> {
+        /// Asks for the client's turn, which is the response.
+        Enter {
+            database: Database,
+            stage: Stage,
+            waited_micros: u64,
+            /// The command, in RESP.
+            command: &'a [u8] as Rest,
+        } = 0,
+        /// One-way.
+        Leave { database: Database, slot: Slot } = 1,
+        /// One-way, from the leader.
+        Wake = 2,
+    }
+
+    impl enum Stage { First = 0, Renewal = 1, Last = 2 }
+
+    impl enum Turn { Ready = 0, Wait = 1 }
+}
 
 /// The same connection as for forwarded commands.
 const CLASS: ConnectionClass = ConnectionClass::Bulk;
@@ -112,18 +128,19 @@ impl<'a> Ticket<'a> {
                 partition.enter_wait_queue(waiter, stage)?
             }
             Leader::Remote(target) => {
-                let mut body = message(self.client, ENTER);
-                body.extend([location.database.number(), stage as u8]);
-                body.put_u64(u64::try_from(self.since.elapsed().as_micros()).unwrap_or(u64::MAX));
-                Encoder::new(&mut body, Protocol::Resp2).request(self.args);
-                let call = self.core.shared.peers.call(
-                    target,
-                    CLASS,
-                    KIND,
-                    body.into(),
-                    Instant::now() + RENEWAL_INTERVAL,
-                );
-                *TURNS.get(usize::from(*call.await.ok()?.first()?))?
+                let mut command = Vec::new();
+                Encoder::new(&mut command, Protocol::Resp2).request(self.args);
+                let action = Action::Enter {
+                    database: location.database,
+                    stage,
+                    waited_micros: self.since.elapsed().as_micros().try_into().unwrap_or(u64::MAX),
+                    command: &command,
+                };
+                let body = TicketRequest { client: self.client, action }.encode();
+                drop(command);
+                let deadline = Instant::now() + RENEWAL_INTERVAL;
+                let call = self.core.shared.peers.call(target, CLASS, KIND, body, deadline);
+                Turn::decode(&call.await.ok()?)?
             }
         };
         if let (Stage::First, Turn::Ready) | (Stage::Last, _) = (stage, turn) {
@@ -142,10 +159,9 @@ impl<'a> Ticket<'a> {
                 });
             }
             Some((Leader::Remote(target), DatabaseSlot { database, slot })) => {
-                let mut body = message(self.client, LEAVE);
-                body.put_u8(database.number());
-                body.put_u16(slot.number());
-                self.core.shared.peers.send(target, CLASS, KIND, body.into());
+                let request =
+                    TicketRequest { client: self.client, action: Action::Leave { database, slot } };
+                self.core.shared.peers.send(target, CLASS, KIND, request.encode());
             }
         }
     }
@@ -155,10 +171,6 @@ impl Drop for Ticket<'_> {
     fn drop(&mut self) {
         self.leave();
     }
-}
-
-fn message(client: u64, kind: u8) -> Vec<u8> {
-    [&[VERSION][..], &client.to_be_bytes(), &[kind]].concat()
 }
 
 /// The entry for the queue of a local leader.
@@ -178,12 +190,8 @@ fn waiter(core: &ServerContext, id: WaiterId, since: Instant, command: &Command<
             let addr =
                 addr.filter(|_| peers.is_connected(id.node) && !peers.is_unresponsive(id.node));
             let send = |&addr: &_| {
-                peers.send(
-                    Target { node: id.node, addr },
-                    CLASS,
-                    KIND,
-                    message(id.client, WAKE).into(),
-                )
+                let request = TicketRequest { client: id.client, action: Action::Wake };
+                peers.send(Target { node: id.node, addr }, CLASS, KIND, request.encode())
             };
             addr.inspect(send).is_some()
         })
@@ -225,7 +233,7 @@ pub(crate) fn handle_message(
     let hold = hold_of(&partition, &waiter, stage);
     let enter = move |partition: &Partition| {
         let turn = partition.enter_wait_queue(waiter, stage);
-        respond(responder, turn.map(|turn| Bytes::from(vec![turn as u8])));
+        respond(responder, turn.map(|turn| turn.encode()));
     };
     let Some(hold) = hold else { return enter(&partition) };
     core.shared.tasks.spawn(async move {
@@ -241,32 +249,31 @@ fn respond(responder: Responder, response: Option<Bytes>) {
     }
 }
 
-fn receive(core: &ServerContext, node: NodeId, mut body: &[u8]) -> Option<Received> {
-    let (VERSION, client, kind) =
-        (body.try_get_u8().ok()?, body.try_get_u64().ok()?, body.try_get_u8().ok()?)
-    else {
-        return None;
-    };
-    if kind == WAKE {
-        core.clients.with_id(client)?.signal(Signal::Ready);
-        return Some(Received::Done);
-    }
-    let (id, database) = (WaiterId { node, client }, Database::new(body.try_get_u8().ok()?)?);
-    let led_partition = |slot| {
+fn receive(core: &ServerContext, node: NodeId, body: &[u8]) -> Option<Received> {
+    let TicketRequest { client, action } = TicketRequest::decode(body)?;
+    let id = WaiterId { node, client };
+    let led_partition = |database, slot| {
         core.partitions.routing.load().led_partition_of(DatabaseSlot { database, slot }).cloned()
     };
-    if kind == LEAVE {
-        led_partition(Slot::new(body.try_get_u16().ok()?)?)?.leave_wait_queue(id);
-        return Some(Received::Done);
+    match action {
+        Action::Wake => {
+            core.clients.with_id(client)?.signal(Signal::Ready);
+            Some(Received::Done)
+        }
+        Action::Leave { database, slot } => {
+            led_partition(database, slot)?.leave_wait_queue(id);
+            Some(Received::Done)
+        }
+        Action::Enter { database, stage, waited_micros, command } => {
+            let (waited, now) = (Duration::from_micros(waited_micros), Instant::now());
+            let mut decoder = decoder();
+            let Ok(Decoded::Request(request)) = decoder.decode(command) else { return None };
+            let command = parse(request.args(), core.shared.wall.now()).ok()?;
+            let (Plan::Direct(slot) | Plan::Evaluated(slot)) = plan(&command, database)? else {
+                return None;
+            };
+            let waiter = waiter(core, id, now.checked_sub(waited).unwrap_or(now), &command);
+            Some(Received::Enter(led_partition(database, slot)?, waiter, stage))
+        }
     }
-    let stage = *STAGES.get(usize::from(body.try_get_u8().ok()?)).filter(|_| kind == ENTER)?;
-    let (waited, now) = (Duration::from_micros(body.try_get_u64().ok()?), Instant::now());
-    let mut decoder = decoder();
-    let Ok(Decoded::Request(request)) = decoder.decode(body) else { return None };
-    let command = parse(request.args(), core.shared.wall.now()).ok()?;
-    let (Plan::Direct(slot) | Plan::Evaluated(slot)) = plan(&command, database)? else {
-        return None;
-    };
-    let waiter = waiter(core, id, now.checked_sub(waited).unwrap_or(now), &command);
-    Some(Received::Enter(led_partition(slot)?, waiter, stage))
 }

@@ -2,20 +2,17 @@
 //!
 //! The leader responds with [`CONTINUED`] instead, and the sender polls for the actual response, piece by piece. It waits
 //! as long as the leader answers, so a long command runs only once.
-//!
-//! ```text
-//! poll:   version u8, nonce u64
-//! answer: nothing yet | length of the response u64, its next piece
-//! ```
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use scatterhoard_cluster::{ConnectionClass, Responder};
 use scatterhoard_ring::NodeId;
+use scatterhoard_wire::field::{Field, Rest, Trailing};
+use scatterhoard_wire::layout;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
@@ -34,14 +31,33 @@ const POLL_TIME_MAX: Duration = Duration::from_millis(500);
 /// Without a poll for this long, the leader drops the request.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
 
+layout! {
+    /// A poll for the response to the forwarded request with this nonce.
+    struct ContinueRequest (version VERSION) {
+        nonce: u64,
+    }
+
+    struct ContinueResponse {
+        /// `None`: the commands are still running.
+        piece: Option<Piece> as Trailing,
+    }
+
+    struct Piece {
+        /// Length of the whole response.
+        response_bytes: u64,
+        /// Its next bytes. The receiver gets them as one part.
+        parts: Vec<Bytes> as Rest<Rest>,
+    }
+}
+
 /// The polls for the continued requests of other nodes, by their sender and nonce.
 #[derive(Default)]
 pub(crate) struct ContinuedRequests(Mutex<BTreeMap<(NodeId, u64), mpsc::Sender<Responder>>>);
 
 impl ContinuedRequests {
     /// Handles a poll. One for an unknown request gets no answer.
-    pub(crate) fn poll(&self, sender: NodeId, mut body: Bytes, responder: Responder) {
-        if let (Ok(VERSION), Ok(nonce)) = (body.try_get_u8(), body.try_get_u64())
+    pub(crate) fn poll(&self, sender: NodeId, body: Bytes, responder: Responder) {
+        if let Some(ContinueRequest { nonce }) = ContinueRequest::decode(&body)
             && let Some(polls) = self.0.lock().get(&(sender, nonce))
         {
             let _unanswered = polls.try_send(responder);
@@ -74,7 +90,9 @@ pub(in crate::server) async fn serve(
         while let Ok(Some(poll)) = timeout(IDLE_TIME_MAX, polls.recv()).await {
             waiting = Some(poll);
             tokio::time::sleep(POLL_TIME_MAX).await;
-            waiting.take().into_iter().for_each(|poll| poll.send(Bytes::new()));
+            if let Some(poll) = waiting.take() {
+                poll.send(ContinueResponse { piece: None }.encode());
+            }
         }
     };
     let mut parts: VecDeque<_> = tokio::select! {
@@ -92,29 +110,29 @@ pub(in crate::server) async fn serve(
             waiting = timeout(IDLE_TIME_MAX, polls.recv()).await.ok().flatten();
         }
         let Some(poll) = waiting.take() else { return };
-        poll.send(next_answer(length, &mut parts));
+        let piece = Piece { response_bytes: length as u64, parts: next_parts(&mut parts) };
+        poll.send(ContinueResponse { piece: Some(piece) }.encode());
         if parts.is_empty() {
             return;
         }
     }
 }
 
-fn next_answer(length: usize, parts: &mut VecDeque<Bytes>) -> Bytes {
-    let mut answer = BytesMut::with_capacity(size_of::<u64>() + length.min(PIECE_BYTES));
-    answer.put_u64(length as u64);
-    let mut room = PIECE_BYTES;
+/// Removes the parts of the next piece.
+fn next_parts(parts: &mut VecDeque<Bytes>) -> Vec<Bytes> {
+    let (mut next, mut room) = (Vec::new(), PIECE_BYTES);
     while let Some(part) = parts.front_mut().filter(|_| room > 0) {
         let piece = part.split_to(part.len().min(room));
         room -= piece.len();
-        answer.put_slice(&piece);
+        next.push(piece);
         parts.pop_front_if(|part| part.is_empty());
     }
-    answer.freeze()
+    next
 }
 
 /// Fetches the response to a continued request. `None`: it is lost, or there is no memory for it.
 pub(super) async fn fetch(core: &ServerContext, node: NodeId, nonce: u64) -> Option<Bytes> {
-    let poll = Bytes::from([&[VERSION][..], &nonce.to_be_bytes()].concat());
+    let poll = ContinueRequest { nonce }.encode();
     let (mut response, mut share) = (Vec::new(), BudgetShare::new(&core.clients.buffers));
     loop {
         let (target, kind) =
@@ -122,16 +140,28 @@ pub(super) async fn fetch(core: &ServerContext, node: NodeId, nonce: u64) -> Opt
         let deadline = Instant::now() + POLL_TIME_MAX + core.shared.config.write_timeout;
         let call =
             core.shared.peers.call(target, ConnectionClass::Bulk, kind, poll.clone(), deadline);
-        let mut answer = call.await.ok()?;
-        if answer.is_empty() {
-            continue;
-        }
-        let length = usize::try_from(answer.try_get_u64().ok()?).ok()?;
+        let Some(piece) = ContinueResponse::decode(&call.await.ok()?)?.piece else { continue };
+        let length = usize::try_from(piece.response_bytes).ok()?;
         share.resize(length).ok().filter(|()| length <= SHARED_BYTES_MAX)?;
         response.reserve_exact(length.checked_sub(response.len())? + SPARE_BYTES);
-        response.extend_from_slice(&answer);
+        piece.parts.iter().for_each(|part| response.extend_from_slice(part));
         if response.len() >= length {
             return Some(response.into());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_encoding_is_stable() {
+        assert_eq!(ContinueRequest { nonce: 0x0102 }.encode(), b"\x04\0\0\0\0\0\0\x01\x02"[..]);
+        assert!(ContinueResponse { piece: None }.encode().is_empty());
+        let piece = Some(Piece { response_bytes: 9, parts: vec!["ab".into(), "c".into()] });
+        let answer = ContinueResponse { piece }.encode();
+        assert_eq!(answer, b"\0\0\0\0\0\0\0\x09abc"[..]);
+        assert_eq!(ContinueResponse::decode(&answer).unwrap().piece.unwrap().parts, ["abc"]);
     }
 }

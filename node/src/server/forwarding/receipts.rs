@@ -1,40 +1,54 @@
 //! Requests for the receipts of a forwarded pipeline in one partition, and the answers of its leader.
-//!
-//! ```text
-//! request:  version u8, protocol u8, fence with one partition
-//! response: certainty u8, (position u32, length u32, RESP reply)*
-//! ```
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use scatterhoard_cluster::ConnectionClass;
 use scatterhoard_command::encode_reply;
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_store::RecordedReply;
+use scatterhoard_wire::field::{Field, Rest};
+use scatterhoard_wire::layout;
 use tokio::time::Instant;
 
-use crate::peer::forward::{Fence, VERSION, decode_protocol, encode_protocol, target_of};
+use crate::peer::fence::Fence;
+use crate::peer::foreign::Foreign;
+use crate::peer::forward::{VERSION, target_of};
 use crate::peer::kind::RequestKind;
 use crate::server::context::ServerContext;
 
 /// Time for an answer. It is shorter than a failover, because the known leader may be the failed one.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The meaning of a missing receipt.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Certainty {
-    /// The write may still be logged.
-    TermNotEnded,
-    /// The write has no effect, now or later.
-    Complete,
-    /// The receipt may have been discarded, or lost with the quorum.
-    Incomplete,
-}
+layout! {
+    struct ReceiptsRequest<'a> (version VERSION) {
+        protocol: Protocol as Foreign,
+        /// Has one partition.
+        fence: Cow<'a, Fence>,
+    }
 
-impl Certainty {
-    const ALL: [Self; 3] = [Self::TermNotEnded, Self::Complete, Self::Incomplete];
+    struct ReceiptsResponse {
+        certainty: Certainty,
+        receipts: Vec<Receipt> as Rest,
+    }
+
+    struct Receipt {
+        position: u32,
+        reply: Bytes,
+    }
+
+    /// The meaning of a missing receipt.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(super) enum Certainty {
+        /// The write may still be logged.
+        TermNotEnded = 0,
+        /// The write has no effect, now or later.
+        Complete = 1,
+        /// The receipt may have been discarded, or lost with the quorum.
+        Incomplete = 2,
+    }
 }
 
 /// The receipts that a leader has.
@@ -44,34 +58,41 @@ pub(super) struct Answer {
     pub(super) replies: BTreeMap<u32, Bytes>,
 }
 
+impl From<ReceiptsResponse> for Answer {
+    fn from(ReceiptsResponse { certainty, receipts }: ReceiptsResponse) -> Self {
+        Self {
+            certainty,
+            replies: receipts.into_iter().map(|it| (it.position, it.reply)).collect(),
+        }
+    }
+}
+
 /// Asks the known leader of the fence's only partition. `None`: there is no answer.
 pub(super) async fn ask(core: &ServerContext, fence: &Fence, protocol: Protocol) -> Option<Answer> {
     let (node, _) = core.partitions.routing.load().leadership_of(fence.terms.first()?.0)?;
     if node == core.shared.node {
-        return decode_answer(encode_answer(core, fence, protocol)?.into());
+        return read_receipts(core, fence, protocol).map(Answer::from);
     }
-    let mut body = vec![VERSION, encode_protocol(protocol)];
-    fence.encode(&mut body);
+    let body = ReceiptsRequest { protocol, fence: Cow::Borrowed(fence) }.encode();
     let target = target_of(&core.shared, node)?;
     let (kind, deadline) = (RequestKind::Receipts.number(), Instant::now() + ANSWER_TIMEOUT);
-    let response =
-        core.shared.peers.call(target, ConnectionClass::Bulk, kind, body.into(), deadline);
-    decode_answer(response.await.ok()?)
+    let response = core.shared.peers.call(target, ConnectionClass::Bulk, kind, body, deadline);
+    ReceiptsResponse::decode(&response.await.ok()?).map(Answer::from)
 }
 
 /// Answers the request of another node.
-pub(crate) fn serve_receipts(core: &ServerContext, mut body: Bytes) -> Result<Vec<u8>, String> {
-    let (Ok(VERSION), Ok(protocol), Some(fence)) =
-        (body.try_get_u8(), body.try_get_u8(), Fence::decode(&mut body))
-    else {
-        return Err("malformed request for receipts".to_owned());
-    };
-    encode_answer(core, &fence, decode_protocol(protocol))
-        .ok_or_else(|| "not the leader".to_owned())
+pub(crate) fn serve_receipts(core: &ServerContext, body: Bytes) -> Result<Vec<u8>, String> {
+    let request = ReceiptsRequest::decode(&body).ok_or("malformed request for receipts")?;
+    let response = read_receipts(core, &request.fence, request.protocol).ok_or("not the leader")?;
+    Ok(response.encode().into())
 }
 
 /// `None`: this node does not lead the partition. It needs no lease, because it reports only committed entries.
-fn encode_answer(core: &ServerContext, fence: &Fence, protocol: Protocol) -> Option<Vec<u8>> {
+fn read_receipts(
+    core: &ServerContext,
+    fence: &Fence,
+    protocol: Protocol,
+) -> Option<ReceiptsResponse> {
     let (&(partition, fenced), routes) = (fence.terms.first()?, core.partitions.routing.load());
     let partition = routes.led(partition)?;
     // Read before the store: a leader that is ready has applied all entries of earlier terms.
@@ -88,7 +109,7 @@ fn encode_answer(core: &ServerContext, fence: &Fence, protocol: Protocol) -> Opt
     } else {
         Certainty::Incomplete
     };
-    let mut out = vec![certainty as u8];
+    let mut receipts = Vec::new();
     for (position, reply) in recorded.replies {
         let mut encoded = Vec::new();
         match reply {
@@ -98,20 +119,7 @@ fn encode_answer(core: &ServerContext, fence: &Fence, protocol: Protocol) -> Opt
             RecordedReply::Encoded(reply) => encoded.extend_from_slice(reply),
             RecordedReply::Unknown => {}
         }
-        out.put_u32(position);
-        out.put_u32(u32::try_from(encoded.len()).expect("receipts are limited far below 4 GiB"));
-        out.extend(encoded);
+        receipts.push(Receipt { position, reply: encoded.into() });
     }
-    Some(out)
-}
-
-fn decode_answer(mut response: Bytes) -> Option<Answer> {
-    let certainty = *Certainty::ALL.get(usize::from(response.try_get_u8().ok()?))?;
-    let mut replies = BTreeMap::new();
-    while response.has_remaining() {
-        let (position, length) =
-            (response.try_get_u32().ok()?, response.try_get_u32().ok()? as usize);
-        replies.insert(position, (length <= response.len()).then(|| response.split_to(length))?);
-    }
-    Some(Answer { certainty, replies })
+    Some(ReceiptsResponse { certainty, receipts })
 }
