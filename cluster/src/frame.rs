@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::IoSlice;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use scatterhoard_wire::field::Field;
+use scatterhoard_wire::layout;
 
 /// Largest body of one frame. A message up to this size is not overtaken by later ones on its connection. At
 /// 1 Gbit/s a message waits 2 ms for one fragment of another.
@@ -27,37 +29,24 @@ const FRAGMENT_HEADER_BYTES: usize = 8;
 const TYPE_MASK: u8 = 0x0f;
 const FRAGMENT_FLAG: u8 = 0x10;
 
-/// Type of a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum FrameType {
-    /// A request that expects a reply.
-    Call = 0,
-    /// A one-way message.
-    OneWay = 1,
-    /// Reply to a call.
-    Reply = 2,
-    /// Rejection of a call that was not handled; the body contains the reason.
-    Refusal = 3,
-    /// Reply to a call whose outcome is unknown.
-    NoReply = 4,
-    /// Keep-alive request.
-    Ping = 5,
-    /// Keep-alive reply.
-    Pong = 6,
-}
-
-impl FrameType {
-    fn from_flags(flags: u8) -> Option<Self> {
-        const ALL: [FrameType; 7] = [
-            FrameType::Call,
-            FrameType::OneWay,
-            FrameType::Reply,
-            FrameType::Refusal,
-            FrameType::NoReply,
-            FrameType::Ping,
-            FrameType::Pong,
-        ];
-        ALL.get(usize::from(flags & TYPE_MASK)).copied()
+layout! {
+    /// Type of a message.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+    pub(crate) enum FrameType {
+        /// A request that expects a reply.
+        Call = 0,
+        /// A one-way message.
+        OneWay = 1,
+        /// Reply to a call.
+        Reply = 2,
+        /// Rejection of a call that was not handled; the body contains the reason.
+        Refusal = 3,
+        /// Reply to a call whose outcome is unknown.
+        NoReply = 4,
+        /// Keep-alive request.
+        Ping = 5,
+        /// Keep-alive reply.
+        Pong = 6,
     }
 }
 
@@ -345,8 +334,8 @@ fn next_frame(input: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     let mut body = input.split_to(LEN_BYTES + len);
     body.advance(LEN_BYTES);
     let (kind, flags, request) = (body.get_u8(), body.get_u8(), body.get_u64());
-    let frame_type =
-        FrameType::from_flags(flags).filter(|_| flags & !(TYPE_MASK | FRAGMENT_FLAG) == 0);
+    let frame_type = FrameType::decode(&[flags & TYPE_MASK][..])
+        .filter(|_| flags & !(TYPE_MASK | FRAGMENT_FLAG) == 0);
     let frame_type = frame_type.ok_or(FrameError::Flags(flags))?;
     Ok(Some(Frame { frame_type, fragment: flags & FRAGMENT_FLAG != 0, kind, request, body }))
 }

@@ -8,6 +8,8 @@ use std::io;
 
 use bytes::{Buf, BufMut};
 use scatterhoard_ring::{ClusterId, NodeId};
+use scatterhoard_wire::field::{Field, Reader, Writer};
+use scatterhoard_wire::layout;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::auth::{Nonce, PROOF_BYTES, Proof, Role, constant_time_eq, proof};
@@ -30,26 +32,30 @@ const OTHER_CLUSTER: &str = "cluster ";
 const WELCOME: u8 = 0;
 const REFUSED: u8 = 1;
 
-/// Data that one end sends about itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Hello {
-    /// Zero: not yet known.
-    pub(crate) cluster: ClusterId,
-    pub(crate) node: NodeId,
-    pub(crate) has_secret: bool,
-    pub(crate) message_bytes_max: u64,
-    pub(crate) nonce: Nonce,
-    pub(crate) build: String,
-    /// Empty: not yet known.
-    pub(crate) timers: String,
-}
+layout! {
+    /// Data that one end sends about itself.
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub(crate) struct Hello {
+        /// Zero: not yet known.
+        pub(crate) cluster: ClusterId,
+        pub(crate) node: NodeId,
+        pub(crate) has_secret: bool,
+        pub(crate) message_bytes_max: u64,
+        pub(crate) nonce: Nonce,
+        pub(crate) build: String as ShortText,
+        /// Empty: not yet known.
+        pub(crate) timers: String as ShortText,
+    }
 
-/// The caller's request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DialTarget {
-    /// Zero: any node.
-    pub(crate) node: NodeId,
-    pub(crate) class: ConnectionClass,
+    /// The caller's request, before its hello.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(crate) struct DialTarget {
+        /// Zero: any node.
+        pub(crate) node: NodeId,
+        pub(crate) class: ConnectionClass,
+    }
+
+    impl enum ConnectionClass { Control = 0, Bulk = 1 }
 }
 
 /// Reason why there is no connection.
@@ -75,16 +81,14 @@ pub(crate) async fn connect(
     target: DialTarget,
     secret: Option<&Secret>,
 ) -> Result<Hello, HandshakeError> {
-    let mut hello = Vec::with_capacity(256);
-    encode_target(&mut hello, target);
-    encode_hello(&mut hello, own);
+    let hello = [target.encode(), own.encode()].concat();
     write_packet(stream, &hello).await?;
 
     let welcome = read_response(stream).await?;
     let too_short = || HandshakeError::RefusedLocally("welcome too short".to_owned());
     let (welcome, callee_proof) =
         welcome.split_last_chunk::<PROOF_BYTES>().ok_or_else(too_short)?;
-    let peer = decode_hello(&mut &welcome[..])
+    let peer = Hello::decode(welcome)
         .ok_or_else(|| HandshakeError::RefusedLocally("malformed welcome".to_owned()))?;
     if let Some(reason) = rejection_reason(own, &peer) {
         return Err(HandshakeError::RefusedLocally(reason));
@@ -147,10 +151,8 @@ async fn check_caller(
             own.build
         )));
     }
-    let mut input = &hello.payload[..];
-    let malformed = || rejected("malformed hello");
-    let target = decode_target(&mut input).ok_or_else(malformed)?;
-    let peer = decode_hello(&mut input).ok_or_else(malformed)?;
+    let (target, peer) = <(DialTarget, Hello)>::decode(&hello.payload[..])
+        .ok_or_else(|| rejected("malformed hello"))?;
     if let Some(reason) = rejection_reason(&peer, own) {
         return Err(incompatible(&reason));
     }
@@ -159,8 +161,7 @@ async fn check_caller(
         return Err(HandshakeError::RefusedLocally(reason));
     }
 
-    let mut welcome = Vec::with_capacity(256);
-    encode_hello(&mut welcome, own);
+    let welcome = own.encode();
     let callee_proof = proof(secret, Role::Callee, &hello.payload, &welcome);
     let packet = [&[WELCOME][..], &welcome, &callee_proof].concat();
     write_packet(stream, &packet).await?;
@@ -176,8 +177,8 @@ async fn check_caller(
 }
 
 /// Returns true if a hello has a cluster id. All wire versions have it at the same place.
-fn is_from_member(mut hello: &[u8]) -> bool {
-    decode_target(&mut hello).is_some() && hello.try_get_u128().is_ok_and(|cluster| cluster != 0)
+fn is_from_member(hello: &[u8]) -> bool {
+    <(DialTarget, ClusterId)>::decode(hello).is_some_and(|(_, cluster)| cluster.number() != 0)
 }
 
 /// Returns true if the text of an [`RpcError::Refused`](crate::RpcError::Refused) says that the node is a member of
@@ -216,53 +217,20 @@ fn rejection_reason(caller: &Hello, callee: &Hello) -> Option<String> {
     unnamed.then(|| "node id missing".to_owned())
 }
 
-fn encode_target(out: &mut Vec<u8>, target: DialTarget) {
-    out.put_u64(target.node.number());
-    out.put_u8(match target.class {
-        ConnectionClass::Control => 0,
-        ConnectionClass::Bulk => 1,
-    });
-}
+/// The format of a text of up to [`TEXT_BYTES_MAX`], after its length in one byte.
+enum ShortText {}
 
-fn decode_target(input: &mut &[u8]) -> Option<DialTarget> {
-    let node = NodeId::new(input.try_get_u64().ok()?);
-    let class = match input.try_get_u8().ok()? {
-        0 => ConnectionClass::Control,
-        1 => ConnectionClass::Bulk,
-        _ => return None,
-    };
-    Some(DialTarget { node, class })
-}
-
-fn encode_hello(out: &mut Vec<u8>, hello: &Hello) {
-    out.put_u128(hello.cluster.number());
-    out.put_u64(hello.node.number());
-    out.put_u8(u8::from(hello.has_secret));
-    out.put_u64(hello.message_bytes_max);
-    out.put_slice(&hello.nonce);
-    for text in [&hello.build, &hello.timers] {
-        let end = text.floor_char_boundary(TEXT_BYTES_MAX);
-        out.put_u8(u8::try_from(end).expect("texts are truncated to 64 bytes"));
-        out.put_slice(&text.as_bytes()[..end]);
+impl<'a> Field<'a, ShortText> for String {
+    fn write_to(&self, out: &mut impl Writer) {
+        let end = self.floor_char_boundary(TEXT_BYTES_MAX);
+        u8::try_from(end).expect("texts are truncated to 64 bytes").write_to(out);
+        out.write(&self.as_bytes()[..end]);
     }
-}
 
-fn decode_hello(input: &mut &[u8]) -> Option<Hello> {
-    let cluster = ClusterId::new(input.try_get_u128().ok()?);
-    let node = NodeId::new(input.try_get_u64().ok()?);
-    let has_secret = input.try_get_u8().ok()? != 0;
-    let message_bytes_max = input.try_get_u64().ok()?;
-    let (nonce, rest) = input.split_first_chunk::<PROOF_BYTES>()?;
-    *input = rest;
-    let (build, timers) = (decode_text(input)?, decode_text(input)?);
-    Some(Hello { cluster, node, has_secret, message_bytes_max, nonce: *nonce, build, timers })
-}
-
-fn decode_text(input: &mut &[u8]) -> Option<String> {
-    let len = usize::from(input.try_get_u8().ok()?);
-    let (text, rest) = input.split_at_checked(len)?;
-    *input = rest;
-    Some(printable(text))
+    fn read_from(input: &mut Reader<'a>) -> Option<Self> {
+        let length = u8::read_from(input)?;
+        input.read(length.into()).map(printable)
+    }
 }
 
 /// Text from an unauthenticated peer, safe for a log.
@@ -421,12 +389,8 @@ mod tests {
         let (left, right) = tokio::io::duplex(4096);
         let (mut left, mut right): (BoxStream, BoxStream) = (Box::new(left), Box::new(right));
         let attacker = async move {
-            let mut hello = Vec::new();
-            encode_target(
-                &mut hello,
-                DialTarget { node: NodeId::new(2), class: ConnectionClass::Control },
-            );
-            encode_hello(&mut hello, &with_secret(1));
+            let target = DialTarget { node: NodeId::new(2), class: ConnectionClass::Control };
+            let hello = (target, with_secret(1)).encode();
             write_packet(&mut left, &hello).await.unwrap();
             read_response(&mut left).await.unwrap();
             write_packet(&mut left, &[0; PROOF_BYTES]).await.unwrap();
@@ -492,11 +456,11 @@ mod tests {
         fn random_bytes_are_accepted_only_if_they_are_complete_and_valid(
             bytes in prop::collection::vec(any::<u8>(), 0..300),
         ) {
-            prop_assert_eq!(decode_target(&mut &bytes[..]).is_some(), matches!(bytes.get(8), Some(0 | 1)));
-            let mut rest = &bytes[..];
-            if let Some(hello) = decode_hello(&mut rest) {
+            prop_assert_eq!(DialTarget::decode(&bytes[..]).is_some(), matches!(bytes.get(8), Some(0 | 1)));
+            if let Some(hello) = Hello::decode(&bytes[..]) {
                 prop_assert!(!(hello.build + &hello.timers).contains(char::is_control));
-                prop_assert!(decode_hello(&mut &bytes[..bytes.len() - rest.len() - 1]).is_none());
+                let end = (0..=bytes.len()).find(|&end| Hello::decode_exact(&bytes[..end]).is_some());
+                prop_assert!(Hello::decode(&bytes[..end.unwrap() - 1]).is_none());
             }
         }
     }
