@@ -14,6 +14,7 @@ mod deprecated;
 mod invalidation;
 mod node;
 mod origin;
+mod outcome;
 mod partition;
 mod peer;
 mod pubsub;

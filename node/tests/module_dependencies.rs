@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 /// From the highest layer to the lowest. A module may use those after it.
-const LAYERS: [&str; 18] = [
+const LAYERS: [&str; 19] = [
     "node",
     "server",
     "admin",
@@ -27,6 +27,7 @@ const LAYERS: [&str; 18] = [
     "clock",
     "rng",
     "origin",
+    "outcome",
 ];
 
 #[test]

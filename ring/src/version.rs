@@ -57,6 +57,8 @@ pub enum Feature {
     CheckedLexBounds,
     /// Function libraries that only the patched Lua compiles.
     PatchedLua,
+    /// Responses to forwarded commands that state the kind of each reply.
+    TypedOutcomes,
 }
 
 impl Feature {
@@ -68,7 +70,8 @@ impl Feature {
             | Self::LongCommands
             | Self::NodeEviction
             | Self::CheckedLexBounds
-            | Self::PatchedLua => ClusterVersion(2),
+            | Self::PatchedLua
+            | Self::TypedOutcomes => ClusterVersion(2),
         }
     }
 
@@ -81,6 +84,7 @@ impl Feature {
             Self::NodeEviction => "eviction among all keys of a node",
             Self::CheckedLexBounds => "a checked range of names",
             Self::PatchedLua => "a library with nested [[ or over 5000 branches",
+            Self::TypedOutcomes => "a typed outcome of a forwarded command",
         }
     }
 }

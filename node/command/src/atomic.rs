@@ -2,9 +2,8 @@
 
 use scatterhoard_resp::Args;
 use scatterhoard_ring::Slot;
-use scatterhoard_store::UnixMillis;
 
-use crate::{Command, Glob, keys_of_read, keys_of_write, parse};
+use crate::{Command, Glob, keys_of_read, keys_of_write};
 
 /// A command that is evaluated by the leader, as one atomic operation.
 #[derive(Clone, Debug, PartialEq)]
@@ -69,6 +68,18 @@ impl<'a> ScriptCall<'a> {
     pub fn args(&self) -> &[&'a [u8]] {
         &self.words[self.keys_count..]
     }
+
+    /// The same call for a copy of its request.
+    pub(crate) fn with_args<'b>(&self, args: Args<'b>) -> ScriptCall<'b> {
+        let name = args.get(1).expect("a call names its program");
+        let program = match self.program {
+            ProgramName::Source(_) => ProgramName::Source(name),
+            ProgramName::Sha(_) => ProgramName::Sha(name),
+            ProgramName::Function(_) => ProgramName::Function(name),
+        };
+        let words = args.iter().skip(args.len() - self.words.len()).collect();
+        ScriptCall { program, is_read_only: self.is_read_only, words, keys_count: self.keys_count }
+    }
 }
 
 impl AtomicCommand<'_> {
@@ -76,37 +87,6 @@ impl AtomicCommand<'_> {
     #[must_use]
     pub const fn is_read_only(&self) -> bool {
         matches!(self, Self::Watch { .. } | Self::Script(ScriptCall { is_read_only: true, .. }))
-    }
-
-    /// The declared keys. A script may use others.
-    #[must_use]
-    pub fn keys(&self) -> Vec<&[u8]> {
-        match self {
-            Self::Script(call) => call.keys().to_vec(),
-            Self::Watch { keys } => keys.clone(),
-            Self::Exec { watched, commands } => {
-                let mut keys: Vec<_> = watched.iter().map(|&(key, _)| key).collect();
-                keys.extend(valid_commands(commands).flat_map(|it| keys_in_transaction(&it)));
-                keys
-            }
-            Self::Routed { .. } => Vec::new(),
-        }
-    }
-
-    /// The scripts and functions that the command calls.
-    #[must_use]
-    pub fn programs(&self) -> Vec<ProgramName<'_>> {
-        match self {
-            Self::Script(call) => vec![call.program],
-            Self::Exec { commands, .. } => {
-                let programs = valid_commands(commands).filter_map(|command| match command {
-                    Command::Atomic(AtomicCommand::Script(call)) => Some(call.program),
-                    _ => None,
-                });
-                programs.collect()
-            }
-            Self::Watch { .. } | Self::Routed { .. } => Vec::new(),
-        }
     }
 }
 
@@ -119,10 +99,6 @@ pub fn keys_in_transaction<'a>(command: &Command<'a>) -> Vec<&'a [u8]> {
         Command::Atomic(AtomicCommand::Script(call)) => call.keys().to_vec(),
         _ => Vec::new(),
     }
-}
-
-fn valid_commands<'a>(commands: &'a [Vec<&'a [u8]>]) -> impl Iterator<Item = Command<'a>> {
-    commands.iter().filter_map(|words| parse(Args::from(words), UnixMillis::default()).ok())
 }
 
 /// A command that controls the transaction of a connection.

@@ -4,12 +4,12 @@
 //! rolled back and starts again on another thread. Heartbeats, reads and other partitions are served meanwhile;
 //! writes to this partition wait.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_store::Reply;
 use tokio::time::Instant;
 
 use super::draft::Draft;
@@ -23,8 +23,8 @@ pub(crate) trait Job: Send {
     /// Evaluates requests and adds their effects to the draft, which is only appended in `term`.
     fn evaluate(&mut self, draft: &mut Draft, term: u64, place: Place) -> Progress;
 
-    /// The encoded replies to the requests that were evaluated.
-    fn replies(&self) -> &[Vec<u8>];
+    /// The encoded replies to the requests that were evaluated, for a receipt.
+    fn recorded_replies(&self) -> Vec<Cow<'_, [u8]>>;
 
     /// Returns true if it publishes messages when it completes.
     fn has_messages(&self) -> bool;
@@ -33,9 +33,8 @@ pub(crate) trait Job: Send {
     /// that tracking when it is applied, so the client needs the invalidations for its own writes.
     fn has_tracked_keys(&self) -> bool;
 
-    /// The effects are committed. Returns the encoded replies as bulk strings. Requests after the last reply were
-    /// not executed.
-    fn complete(self: Box<Self>) -> Vec<Reply<'static>>;
+    /// The effects are committed: publishes the messages, and passes the results to the session.
+    fn complete(self: Box<Self>);
 }
 
 /// The thread on which a job runs.

@@ -384,7 +384,8 @@ fn send_replies(
                 let receipts_count = usize::from(begins_with_receipt);
                 let own: Vec<_> = replies.take(steps_count).skip(receipts_count).collect();
                 assert!(own.len() + receipts_count == steps_count, "each step must have one reply");
-                Ok(job.map_or(own, Job::complete))
+                // A job has its own results.
+                Ok(job.map(Job::complete).map_or(own, |()| Vec::new()))
             }
             Err(error) => Err(*error),
         };

@@ -1,7 +1,8 @@
-//! Linearizable reads of a partition that this node leads. A batch checks each lease once for all its reads instead.
+//! Linearizable reads of a partition that this node leads. A batch confirms each lease once for all its reads.
 
 use std::time::Duration;
 
+use scatterhoard_replication::LeaderLease;
 use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
 use scatterhoard_store::Store;
 use tokio::time::Instant;
@@ -28,18 +29,30 @@ impl Partition {
         if let Some(lease) = self.lease(Instant::now()) {
             let result = run()?;
             failpoints::failpoint(Failpoint::AfterRead).await;
-            if self.group.is_lease_valid(lease, Instant::now()) {
-                failpoints::emit(|| TraceEvent::ServedRead { group, by_lease: true });
+            if self.confirm_lease(lease, Instant::now()) {
                 return Some(result);
             }
-            failpoints::emit(|| TraceEvent::LeaseLost { group });
-            stats.count_lost_lease();
         }
         self.read_index(deadline).await.ok()?;
         stats.count_confirmed_read();
         failpoints::failpoint(Failpoint::AfterReadIndex).await;
         failpoints::emit(|| TraceEvent::ServedRead { group, by_lease: false });
         run()
+    }
+
+    /// Returns true if reads under this lease may be answered. `now` must be read after them, because the process may
+    /// have been suspended meanwhile.
+    #[inline]
+    pub(crate) fn confirm_lease(&self, lease: LeaderLease, now: Instant) -> bool {
+        let is_valid = self.group.is_lease_valid(lease, now);
+        let group = self.group.spec().incarnation();
+        if is_valid {
+            failpoints::emit(|| TraceEvent::ServedRead { group, by_lease: true });
+        } else {
+            failpoints::emit(|| TraceEvent::LeaseLost { group });
+            self.state_machine.stats.count_lost_lease();
+        }
+        is_valid
     }
 
     /// Waits until no entry is applied in part. Returns the duration of the wait.

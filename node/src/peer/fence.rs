@@ -1,9 +1,8 @@
 //! The fence of a forwarded request: the terms in which its writes may be logged.
 
-use bytes::{Buf, BufMut, Bytes};
 use scatterhoard_ring::{Generation, PartitionId};
 use scatterhoard_store::RequestId;
-use scatterhoard_wire::field::{Counted, Field};
+use scatterhoard_wire::field::Counted;
 use scatterhoard_wire::layout;
 
 use crate::peer::foreign::Foreign;
@@ -28,15 +27,5 @@ layout! {
 impl Fence {
     pub(crate) fn term_of(&self, partition: PartitionId) -> Option<LeaderTerm> {
         self.terms.iter().find(|&&(id, _)| id == partition).map(|&(_, term)| term)
-    }
-
-    pub(crate) fn encode(&self, out: &mut impl BufMut) {
-        out.put(Field::encode(self));
-    }
-
-    pub(crate) fn decode(body: &mut Bytes) -> Option<Self> {
-        let fence = <Self as Field<'_>>::decode(&*body)?;
-        body.advance(Field::encode(&fence).len());
-        Some(fence)
     }
 }

@@ -1,32 +1,27 @@
 //! Command forwarding: sends commands to the node that leads their keys, as a small pipeline. The response
 //! contains an outcome for each command.
-//!
-//! ```text
-//! request:  version u8, database u8, protocol u8 (2 or 3), remaining ms u32, fence, RESP requests
-//! fence:    time u64, nonce u64, count u16, (partition u16, generation u32, term u64)*
-//! response: (outcome u8, length u32, RESP reply)* | 4, if it continues
-//! cancel:   version u8, nonce u64
-//! ```
 
+pub(crate) mod message;
+pub(crate) mod version_1;
+
+use std::borrow::Cow;
 use std::future::Future;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use scatterhoard_cluster::{ConnectionClass, Peers, RpcError, Target};
 use scatterhoard_resp::{Protocol, ReplyLimits, Value};
 use scatterhoard_ring::{Database, NodeId};
 use scatterhoard_store::{Reply, RequestId};
+use scatterhoard_wire::field::Field;
 use tokio::time::Instant;
 
+pub(crate) use self::message::{CONTINUED, VERSION};
+use self::message::{CancelRequest, ForwardRequest, ForwardResponse};
+use crate::outcome::Outcome;
 pub(crate) use crate::peer::fence::{Fence, LeaderTerm};
 use crate::peer::kind::RequestKind;
 use crate::shared::Shared;
-
-/// Version of the forwarding messages.
-pub(crate) const VERSION: u8 = 4;
-
-/// The whole response to a request whose actual response has to be fetched.
-pub(crate) const CONTINUED: &[u8] = &[4];
 
 /// At this size, a peer gets the replies so far. Its remaining commands were not executed.
 pub(crate) const REPLIES_BYTES_MAX: usize = 4 << 20;
@@ -44,39 +39,12 @@ pub(crate) fn deadline_after(remaining_ms: u32) -> Instant {
     Instant::now() + Duration::from_millis(remaining_ms.into())
 }
 
-/// Outcome of a command, see "Outcome of a write" in `docs/guarantees.md`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    /// Served or rejected, with an encoded reply.
-    Done,
-    /// No effect. The command may be retried.
-    NotDone,
-    /// Cancelled at its deadline, before it was started. No effect, and it is not retried.
-    Cancelled,
-    /// A write that a later leader does not have. It may be retried. If the retry has no effect, the outcome is unknown: a
-    /// recovery after quorum loss may use the log of the previous leader.
-    NotCommitted,
-    /// Unknown outcome.
-    InDoubt,
-}
-
 /// The outcome and the reply of each command of a pipeline.
 pub(crate) type Replies = Vec<(Outcome, Bytes)>;
 
 /// The same outcome for all commands, without replies.
 pub(crate) fn all_with(outcome: Outcome, count: usize) -> Replies {
     vec![(outcome, Bytes::new()); count]
-}
-
-pub(crate) fn encode_protocol(protocol: Protocol) -> u8 {
-    match protocol {
-        Protocol::Resp2 => 2,
-        Protocol::Resp3 => 3,
-    }
-}
-
-pub(crate) fn decode_protocol(number: u8) -> Protocol {
-    if number == 3 { Protocol::Resp3 } else { Protocol::Resp2 }
 }
 
 /// The time until which the sender waits for a response.
@@ -106,18 +74,14 @@ pub(crate) fn send(
         ),
     };
     let call = target_of(core, node).map(|target| {
-        let mut body = BytesMut::with_capacity(requests.len() + 32 + 16 * fence.terms.len());
-        body.put_u8(VERSION);
-        body.put_u8(database.number());
-        body.put_u8(encode_protocol(protocol));
-        body.put_u32(remaining_ms(deadline));
-        fence.encode(&mut body);
-        body.put_slice(requests);
+        let (remaining_ms, fence) = (remaining_ms(deadline), Cow::Borrowed(fence));
+        let request =
+            ForwardRequest { database, protocol, remaining_ms, fence, commands: requests };
         core.peers.call(
             target,
             ConnectionClass::Bulk,
             RequestKind::Forward.number(),
-            body.freeze(),
+            request.encode(),
             respond_by,
         )
     });
@@ -145,20 +109,15 @@ pub(crate) fn send(
 
 /// The replies in a response. If it is lost or malformed, all outcomes are unknown.
 pub(crate) fn replies_of(response: Option<Bytes>, count: usize) -> Replies {
-    let replies = response.and_then(|mut response| decode_replies(&mut response, count));
+    let replies = response.and_then(|response| ForwardResponse::decode(&response, count));
     replies.unwrap_or_else(|| all_with(Outcome::InDoubt, count))
 }
 
 /// Asks a node to cancel the commands of a request that are still queued.
 pub(crate) fn cancel(core: &Shared, node: NodeId, request: RequestId) {
     if let Some(target) = target_of(core, node) {
-        let body = [&[VERSION][..], &request.nonce.to_be_bytes()].concat();
-        core.peers.send(
-            target,
-            ConnectionClass::Bulk,
-            RequestKind::CancelForward.number(),
-            body.into(),
-        );
+        let body = CancelRequest { nonce: request.nonce }.encode();
+        core.peers.send(target, ConnectionClass::Bulk, RequestKind::CancelForward.number(), body);
     }
 }
 
@@ -177,28 +136,7 @@ async fn wait_until_unresponsive(peers: Option<Peers>, node: NodeId, earliest: I
     }
 }
 
-/// One outcome per command; commands without an outcome in the response were not executed.
-fn decode_replies(response: &mut Bytes, count: usize) -> Option<Replies> {
-    let mut replies = Vec::with_capacity(count);
-    while response.has_remaining() {
-        let outcome = match response.try_get_u8().ok()? {
-            0 => Outcome::Done,
-            1 => Outcome::NotDone,
-            2 => Outcome::InDoubt,
-            3 => Outcome::Cancelled,
-            _ => return None,
-        };
-        let length = response.try_get_u32().ok()? as usize;
-        if length > response.len() {
-            return None;
-        }
-        replies.push((outcome, response.split_to(length)));
-    }
-    replies.resize(count, (Outcome::NotDone, Bytes::new()));
-    Some(replies)
-}
-
-/// Decodes a reply to that of the store. `None` for an error, which is passed on unchanged.
+/// Decodes a reply to that of the store. `None` for an error, or if it is malformed.
 pub(crate) fn reply_of(encoded: &[u8]) -> Option<Reply<'static>> {
     fn of(value: Value) -> Option<Reply<'static>> {
         Some(match value {

@@ -11,9 +11,9 @@ mod holds;
 mod near_reads;
 mod prefetch;
 mod remote;
+mod results;
 mod writes;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -25,24 +25,28 @@ use scatterhoard_command::{
 use scatterhoard_replication::LeaderLease;
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
-use scatterhoard_store::{LeaseToken, Overlay, Read, UnixMillis};
+use scatterhoard_store::{LeaseToken, Overlay, Read, Reply, UnixMillis};
 use tokio::time::{Instant, Sleep};
 
 pub(super) use self::admission::{needs_memory, rejection_reason, rewritten, unavailability};
 use self::holds::BatchHolds;
 pub(super) use self::near_reads::value_of;
 use self::near_reads::{NEAR_KEYS_COUNT_MAX, NearRead};
-pub(super) use self::remote::begin_near_write;
+pub(super) use self::remote::{begin_near_job, begin_near_write};
+use self::writes::{Content, PartitionWrites};
 use super::errors::{ErrorReply, put_error_reply};
 use super::forwarding::Pipeline;
-use super::plan::{Plan, plan};
+use super::job_request::JobRequest;
+use super::local_read::{LocalRead, NotServed, Room, View};
+use super::plan::{Plan, plan, plan_atomic};
 use super::reply_size::reply_bytes_max;
 use crate::clock::WallClock as _;
 use crate::invalidation::near_cache::WriteBarrier;
 use crate::invalidation::tracking::{Requester, TrackingId};
 use crate::origin::Origin;
+use crate::outcome::ReplyKind;
+use crate::partition::Partition;
 use crate::partition::routing_table::RoutingTable;
-use crate::partition::{ForwardedWrites, Partition};
 use crate::peer::forward::Fence;
 use crate::server::context::ServerContext;
 
@@ -64,6 +68,14 @@ const PARTS_COUNT_MAX: usize = 4096;
 /// Number of commands for which an empty batch keeps its memory.
 const PARTS_KEPT_COUNT_MAX: usize = 256;
 
+/// A request for a batch.
+#[derive(Clone, Copy)]
+pub(super) enum BatchRequest<'r> {
+    Command(Args<'r>, &'r Command<'r>),
+    /// A script or a transaction.
+    Atomic(&'r Arc<JobRequest>),
+}
+
 /// Result of adding a command to a batch.
 pub(crate) enum Queued {
     /// The command is part of the batch.
@@ -77,6 +89,8 @@ struct BatchPart {
     request: Range<usize>,
     /// End of its reply in `ready`, if `ready` contains the reply.
     ready_end: usize,
+    /// The kind of that reply.
+    ready_kind: ReplyKind,
     /// The command that was counted as called, if any. An error reply is counted for it, too.
     spec: Option<&'static CommandSpec>,
     kind: PartKind,
@@ -122,27 +136,6 @@ impl Effect {
     }
 }
 
-struct PartitionWrites {
-    partition: Arc<Partition>,
-    /// True if `steps` has requests for evaluation instead of steps of the log.
-    is_job: bool,
-    steps: Vec<u8>,
-    steps_count: usize,
-    weight: usize,
-    writer: Option<TrackingId>,
-    forwarded: Option<ForwardedWrites>,
-    /// True if a step may create a collection that is much larger than the step.
-    creates_collection: bool,
-}
-
-impl PartitionWrites {
-    /// Returns true if the cost of a command cannot be estimated before these steps are applied.
-    fn hides_cost_of(&self, command: &Command<'_>) -> bool {
-        self.creates_collection
-            && matches!(command, Command::Write(write) if write.depends_on_size())
-    }
-}
-
 /// A batch of pipelined commands.
 pub(crate) struct Batch {
     core: Arc<ServerContext>,
@@ -162,8 +155,8 @@ pub(crate) struct Batch {
     reader: Option<TrackingId>,
     ready: Vec<u8>,
     parts: Vec<BatchPart>,
-    /// Requests that are not in the session's buffer, by the index of their part.
-    own_requests: BTreeMap<usize, Vec<u8>>,
+    /// The scripts and transactions, for a retry. Sorted by the index of their part.
+    atomic_requests: Vec<(usize, Arc<JobRequest>)>,
     leases: Vec<(Arc<Partition>, LeaderLease)>,
     writes: Vec<PartitionWrites>,
     remotes: Vec<Pipeline>,
@@ -214,7 +207,7 @@ impl Batch {
             reader: None,
             ready: Vec::new(),
             parts: Vec::new(),
-            own_requests: BTreeMap::new(),
+            atomic_requests: Vec::new(),
             leases: Vec::new(),
             writes: Vec::new(),
             remotes: Vec::new(),
@@ -307,40 +300,49 @@ impl Batch {
             || self.near_keys_count >= NEAR_KEYS_COUNT_MAX
     }
 
-    /// Adds a command with keys.
-    pub(crate) fn add(
-        &mut self,
-        args: Args<'_>,
-        command: &Command<'_>,
-        request: Range<usize>,
-    ) -> Queued {
-        let (slot, is_evaluated) = match plan(command, self.database) {
-            Some(Plan::Direct(slot)) => (slot, false),
-            Some(Plan::Evaluated(slot)) => (slot, true),
+    /// Adds a command with keys. `position` is its place in the session's buffer.
+    #[inline]
+    pub(super) fn add(&mut self, request: BatchRequest<'_>, position: Range<usize>) -> Queued {
+        let queued = self.route(request, position);
+        if let (BatchRequest::Atomic(atomic), Queued::Added) = (request, &queued) {
+            self.writes_bytes += atomic.held_bytes();
+            self.atomic_requests.push((self.parts.len() - 1, Arc::clone(atomic)));
+        }
+        queued
+    }
+
+    fn route(&mut self, request: BatchRequest<'_>, position: Range<usize>) -> Queued {
+        let (plan, command) = match request {
+            BatchRequest::Command(_, command) => (plan(command, self.database), Some(command)),
+            BatchRequest::Atomic(atomic) => (Some(plan_atomic(atomic, self.database)), None),
+        };
+        let (slot, direct) = match plan {
+            Some(Plan::Direct(slot)) => (slot, command),
+            Some(Plan::Evaluated(slot)) => (slot, None),
             Some(Plan::CrossSlot) if self.origin != Origin::AnyKey => {
-                self.put_ready(request, |out| put_error_reply(out, &ErrorReply::CrossSlot));
+                self.put_rejection(position, &ErrorReply::CrossSlot);
                 return Queued::Added;
             }
             Some(Plan::CrossSlot | Plan::EvaluatedAnywhere) | None => return Queued::FinishFirst,
         };
         self.attempts_count += 1;
-        if self.request_prefault(request.len()) {
+        if self.request_prefault(position.len()) {
             return Queued::FinishFirst;
         }
         self.reader = self.reader.or(self.requester.reader);
         let routes = Arc::clone(&self.routes);
         let location = DatabaseSlot { database: self.database, slot };
         let Some(partition) = routes.led_partition_of(location) else {
-            if let Command::Write(write) = command
+            if let Some(Command::Write(write)) = command
                 && let Some(error) = admission::upgrade_error(&self.core, write)
             {
-                self.put_ready(request, |out| put_error_reply(out, &error));
+                self.put_rejection(position, &error);
                 return Queued::Added;
             }
-            return self.add_nonlocal(args, location, command, request);
+            return self.add_nonlocal(request, location, position);
         };
         if self.postponed.contains(&partition.id) {
-            self.push(request, PartKind::Slow);
+            self.push(position, PartKind::Slow);
             return Queued::Added;
         }
         if self.forwarded.iter().any(|&(id, _)| id == partition.id) {
@@ -348,27 +350,26 @@ impl Batch {
             // leader.
             return Queued::FinishFirst;
         }
-        if partition.may_have_waiters() && self.request_hold(partition, args, command) {
+        if partition.may_have_waiters() && self.request_hold(partition, request) {
             return Queued::FinishFirst;
         }
         // A session has either steps or a job in the queue of a partition, because a job may overtake steps.
         let earlier = self.writes.iter().find(|writes| writes.partition.id == partition.id);
-        let can_join_job = || matches!(command, Command::Write(write) if Overlay::supports(write));
-        match (earlier.map(|writes| writes.is_job), is_evaluated) {
-            (Some(false), false) if earlier.is_some_and(|it| it.hides_cost_of(command)) => {
+        match (earlier.map(|writes| &writes.content), direct) {
+            (Some(Content::Steps(steps)), Some(command)) if steps.hides_cost_of(command) => {
                 Queued::FinishFirst
             }
-            (None | Some(false), false) => self.add_local(partition, slot, command, request),
-            (Some(false), true) => Queued::FinishFirst,
-            (Some(true), false) if !can_join_job() => Queued::FinishFirst,
-            (None | Some(true), _) => self.add_to_job(partition, args, request),
+            (None | Some(Content::Steps(_)), Some(command)) => {
+                self.add_local(partition, slot, command, position)
+            }
+            (Some(Content::Job(_)), Some(Command::Write(write))) if Overlay::supports(write) => {
+                self.add_to_job(partition, request, position)
+            }
+            (None | Some(Content::Job(_)), None) => self.add_to_job(partition, request, position),
+            (Some(Content::Steps(_)), None) | (Some(Content::Job(_)), Some(_)) => {
+                Queued::FinishFirst
+            }
         }
-    }
-
-    /// Sets the request that is retried for the last command, if that is not in the session's buffer.
-    pub(crate) fn replace_last_request(&mut self, request: Vec<u8>) {
-        self.writes_bytes += request.len();
-        self.own_requests.insert(self.parts.len() - 1, request);
     }
 
     /// Adds a reply that is already known.
@@ -377,8 +378,22 @@ impl Batch {
         request: Range<usize>,
         encode: impl FnOnce(&mut Encoder<'_>),
     ) {
+        let start = self.ready.len();
         encode(&mut Encoder::new(&mut self.ready, self.protocol));
-        self.push(request, PartKind::Ready);
+        self.push_ready(request, PartKind::Ready, ReplyKind::of_encoded(&self.ready[start..]));
+    }
+
+    /// Adds a reply of the store.
+    #[inline]
+    fn put_reply(&mut self, request: Range<usize>, kind: PartKind, reply: &Reply<'_>) {
+        encode_reply(&mut Encoder::new(&mut self.ready, self.protocol), reply);
+        self.push_ready(request, kind, ReplyKind::of(reply));
+    }
+
+    /// Adds the error reply to a command that is not executed.
+    pub(crate) fn put_rejection(&mut self, request: Range<usize>, error: &ErrorReply) {
+        put_error_reply(&mut Encoder::new(&mut self.ready, self.protocol), error);
+        self.push_ready(request, PartKind::Ready, error.kind());
     }
 
     /// Adds the error reply to an invalid command.
@@ -396,10 +411,15 @@ impl Batch {
         is_needed
     }
 
+    /// Adds a part whose reply comes later.
     fn push(&mut self, request: Range<usize>, kind: PartKind) {
+        self.push_ready(request, kind, ReplyKind::Value);
+    }
+
+    fn push_ready(&mut self, request: Range<usize>, kind: PartKind, ready_kind: ReplyKind) {
         self.attempts_count = 0;
         let ready_end = self.ready.len();
-        self.parts.push(BatchPart { request, ready_end, spec: self.spec, kind });
+        self.parts.push(BatchPart { request, ready_end, ready_kind, spec: self.spec, kind });
     }
 
     fn add_local(
@@ -416,9 +436,9 @@ impl Batch {
                 let rewritten = rewritten(&self.core, write, &mut buffer);
                 let write = rewritten.as_ref().unwrap_or(write);
                 if let Some(error) = rejection_reason(&self.core, partition, write, self.now) {
-                    self.put_ready(request, |out| put_error_reply(out, &error));
+                    self.put_rejection(request, &error);
                 } else if let Some(reply) = self.write_unlogged(partition, slot, write) {
-                    self.put_ready(request, |out| encode_reply(out, &reply));
+                    self.put_reply(request, PartKind::Ready, &reply);
                 } else {
                     self.add_write(partition, slot, write, request);
                 }
@@ -481,34 +501,33 @@ impl Batch {
             return Queued::Added;
         };
         let time = partition.time(self.now);
-        if let Some(reader) = self.requester.reader {
-            let ids = (partition.replica(), reader);
-            self.core.invalidation.tracking.register(ids, &store, (slot, read), time);
-        }
-        let Some((reply, bytes)) = partition.try_read(&store, (slot, read), time) else {
-            // It is served alone, and ends the batch.
-            self.read_work_bytes = READ_WORK_BYTES_MAX;
-            self.ends_with_long_command = true;
-            self.postpone(partition.id, request);
-            return Queued::Added;
+        let local =
+            LocalRead { core: &self.core, partition, slot, read, reader: self.requester.reader };
+        let room_for = |bytes| match bytes {
+            _ if bytes > reply_bytes_max(&self.core, self.origin) => Room::Exceeded,
+            PREFAULT_BYTES_MIN.. if self.attempts_count == 1 => {
+                self.prefault_bytes = bytes;
+                Room::Later
+            }
+            _ => Room::Enough,
         };
-        let is_too_big = bytes > reply_bytes_max(&self.core, self.origin);
-        if !is_too_big && self.request_prefault(bytes) {
-            return Queued::FinishFirst;
+        match local.execute(View::Store(&store, time), room_for) {
+            Ok(reply) => self.put_reply(request, kind, &reply),
+            Err(NotServed::TooBig) => {
+                let error = ErrorReply::ReplyTooBig;
+                put_error_reply(&mut Encoder::new(&mut self.ready, self.protocol), &error);
+                self.push_ready(request, kind, error.kind());
+            }
+            Err(NotServed::Later) => return Queued::FinishFirst,
+            Err(NotServed::TooLong) => {
+                // It is served alone, and ends the batch.
+                self.read_work_bytes = READ_WORK_BYTES_MAX;
+                self.ends_with_long_command = true;
+                self.postpone(partition.id, request);
+                return Queued::Added;
+            }
         }
-        if !matches!(read, Read::Pending { .. }) {
-            self.core.shared.stats.count_hits(&reply);
-        }
-        let mut encoder = Encoder::new(&mut self.ready, self.protocol);
-        if is_too_big {
-            put_error_reply(&mut encoder, &ErrorReply::ReplyTooBig);
-        } else {
-            encode_reply(&mut encoder, &reply);
-        }
-        drop(reply);
         self.read_work_bytes += store.read_work_bytes(read);
-        drop(store);
-        self.push(request, kind);
         Queued::Added
     }
 
@@ -533,11 +552,11 @@ pub(crate) fn register_lease(
     core: &ServerContext,
     partition: &Partition,
     reader: TrackingId,
-    read: (Slot, &Read<'_>),
+    (slot, read): (Slot, &Read<'_>),
 ) {
     let store = partition.store.lock();
-    let time = partition.time(Instant::now());
-    core.invalidation.tracking.register((partition.replica(), reader), &store, read, time);
+    let local = LocalRead { core, partition, slot, read, reader: Some(reader) };
+    local.track(&store, partition.time(Instant::now()));
 }
 
 #[cfg(test)]

@@ -37,6 +37,7 @@ use super::plan::{Plan, plan};
 use super::retry::RetryingExecutor;
 use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
+use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::partition::wait_queue::{RENEWAL_INTERVAL, Stage, Turn};
 
 /// A client keeps waiting for this time while it finds no leader. Then it gets `CLUSTERDOWN`, and can try another node.
@@ -50,6 +51,12 @@ const BLOCKED_AFTER: Duration = Duration::from_millis(50);
 
 /// A longer timeout is no limit: the clock could overflow.
 const TIMEOUT_MS_MAX: u64 = 1 << 40;
+
+/// The outcome of an attempt that has found no element.
+const NOTHING: Outcome = Outcome::Done(ReplyKind::Null);
+
+/// The outcome of an attempt that has found no leader.
+const UNAVAILABLE: Outcome = Outcome::Done(ReplyKind::Error(ErrorKind::Unavailable));
 
 /// The keys for which a command waits. Empty if it never does.
 fn awaited_keys(command: &Command<'_>) -> Vec<(Arc<[u8]>, Awaited)> {
@@ -134,7 +141,7 @@ impl Blocking<'_> {
         let mut ticket = Ticket::new(&self.core, self.client.id, self.args, since);
         let (mut stage, mut leader_seen) = (Stage::First, since);
         loop {
-            let Some(location) = self.location() else { return self.attempt().await };
+            let Some(location) = self.location() else { return self.attempt().await.1 };
             let route = self.route(location);
             let turn = match Leader::of(&route).filter(|_| !self.is_redirected(&route)) {
                 Some(leader) => ticket.enter(leader, location, stage).await,
@@ -167,10 +174,10 @@ impl Blocking<'_> {
                     return self.end_reply(mode);
                 }
                 Next::Attempt => match self.attempt().await {
-                    reply if is_null(&reply) && stage == Stage::Last => {
+                    (NOTHING, _) if stage == Stage::Last => {
                         return self.end_reply(UnblockMode::Timeout);
                     }
-                    reply if is_null(&reply) || reply.starts_with(b"-CLUSTERDOWN") && !must_end => {
+                    (outcome, _) if outcome == NOTHING || outcome == UNAVAILABLE && !must_end => {
                         if Leader::of(&route).is_none()
                             && let Next::End(mode) =
                                 self.wait(&mut blocked, &route, RENEWAL_INTERVAL, deadline).await
@@ -178,7 +185,7 @@ impl Blocking<'_> {
                             return self.end_reply(mode);
                         }
                     }
-                    reply => return reply,
+                    (_, reply) => return reply,
                 },
             }
             if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
@@ -244,18 +251,17 @@ impl Blocking<'_> {
     }
 
     /// Executes the command without blocking.
-    async fn attempt(&self) -> Vec<u8> {
+    async fn attempt(&self) -> (Outcome, Vec<u8>) {
         self.execute(self.args).await
     }
 
     /// Executes the command with these arguments, which differ at most in the timeout.
-    async fn execute(&self, args: Args<'_>) -> Vec<u8> {
+    async fn execute(&self, args: Args<'_>) -> (Outcome, Vec<u8>) {
         self.core.clients.wait_until_unpaused(&self.command).await;
         let executor = RetryingExecutor::new(&self.core, self.origin, self.protocol);
         let executor = executor.with_database(self.database).with_requester(self.requester);
         let mut reply = Vec::new();
-        executor.serve_command(args, self.command.clone(), &mut reply).await;
-        reply
+        (executor.serve_command(args, self.command.clone(), &mut reply).await, reply)
     }
 
     fn end_reply(&self, mode: UnblockMode) -> Vec<u8> {
@@ -267,8 +273,4 @@ impl Blocking<'_> {
         }
         reply
     }
-}
-
-fn is_null(reply: &[u8]) -> bool {
-    matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
 }

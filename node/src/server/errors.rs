@@ -6,6 +6,8 @@
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Feature, Slot};
 
+use crate::outcome::{ErrorKind, ReplyKind};
+
 /// Reason why a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorReply {
@@ -35,6 +37,22 @@ pub(crate) enum ErrorReply {
     /// Unknown outcome: the write may be applied, now or later. The only error that no client retries
     /// automatically.
     InDoubt,
+}
+
+impl ErrorReply {
+    pub(crate) fn kind(&self) -> ReplyKind {
+        ReplyKind::Error(match self {
+            Self::Moved { .. } => ErrorKind::Moved,
+            Self::ClusterDown => ErrorKind::Unavailable,
+            Self::Busy => ErrorKind::Busy,
+            Self::TooFewReplicas => ErrorKind::TooFewReplicas,
+            Self::OutOfMemory => ErrorKind::OutOfMemory,
+            Self::InDoubt => ErrorKind::InDoubt,
+            Self::CrossSlot | Self::NeedsUpgrade(_) | Self::ScanOutdated | Self::ReplyTooBig => {
+                ErrorKind::Other
+            }
+        })
+    }
 }
 
 /// Writes the error reply.

@@ -12,13 +12,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use scatterhoard_command::{
-    AtomicCommand, ChannelKind, Command, CommandError, ProgramName, encode_error, parse,
+    AtomicCommand, ChannelKind, Command, CommandError, ProgramName, encode_error,
 };
-use scatterhoard_resp::{Args, Decoded, Encoder, Protocol};
+use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_ring::Slot;
-use scatterhoard_store::Reply;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 pub(super) use self::commands::check_keyspace_command;
@@ -26,13 +25,16 @@ use super::batch::needs_memory;
 use super::buffer::BudgetShare;
 use super::context::ServerContext;
 use super::errors::{ErrorReply, put_error_reply};
+use super::job_request::{Body, JobRequest};
+use super::local_read::Room;
 use super::reply_size::evaluated_bytes_max;
-use super::retry::decoder;
 use crate::invalidation::tracking::{Requester, TrackingId};
 use crate::origin::Origin;
+use crate::outcome::{ErrorKind, ReplyKind};
 use crate::partition::draft::{Draft, DraftSize};
 use crate::partition::job::{Job, Place, Progress};
-use crate::partition::{ForwardedWrites, Partition, PendingWrite, Source};
+use crate::partition::{ForwardedWrites, Partition, PendingWrite, Source, WriteError};
+use crate::peer::forward::version_1;
 
 /// A job starts no further request when its entry or its replies have this size. With one more request, each
 /// still fits into a message to a peer.
@@ -53,17 +55,8 @@ const EFFECTS_WEIGHT_MAX: usize = 64 << 20;
 /// Maximum size of all values that one request changes, in addition to two of the largest. They are copied.
 const COPIES_EXTRA_BYTES: usize = 128 << 20;
 
-/// A request with more words starts in the background: it cannot be interrupted while it is parsed.
+/// A request with more words starts in the background: it cannot be interrupted while its keys are checked and passed to Lua.
 const INLINE_WORDS_MAX: usize = 16_384;
-
-/// Error code of a script without declared keys that needs a slot of another partition.
-const REDIRECT_CODE: &str = "HOARD.REDIRECT";
-
-/// The slot in which a request has to be evaluated again, if this is such a reply.
-pub(super) fn redirected_slot(reply: &[u8]) -> Option<Slot> {
-    let number = reply.strip_prefix(b"-")?.strip_prefix(REDIRECT_CODE.as_bytes())?;
-    Slot::new(str::from_utf8(number).ok()?.trim().parse().ok()?)
-}
 
 /// The connection whose requests are evaluated.
 #[derive(Clone, Copy)]
@@ -73,54 +66,74 @@ pub(super) struct Caller {
     pub(super) requester: Requester,
 }
 
-/// Queues RESP requests for evaluation. The result has the replies to the first of them: see [`encoded_reply`].
+/// The result of one request.
+pub(super) enum JobResult {
+    /// Its encoded reply.
+    Reply(ReplyKind, Vec<u8>),
+    /// No effect: its first key is in this slot of another partition.
+    Redirect(Slot),
+}
+
+impl JobResult {
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::Reply(_, reply) => reply.len(),
+            Self::Redirect(_) => 0,
+        }
+    }
+}
+
+/// The results of a job that was submitted.
+pub(super) struct PendingResults(oneshot::Receiver<Vec<JobResult>>);
+
+impl PendingResults {
+    /// The results of the first requests, given the outcome of the job's [`PendingWrite`]. The other requests were not
+    /// executed.
+    pub(super) fn after<T>(
+        mut self,
+        outcome: &Result<T, WriteError>,
+    ) -> Result<Vec<JobResult>, WriteError> {
+        match outcome {
+            Ok(_) => self.0.try_recv().map_err(|_| WriteError::InDoubt),
+            Err(error) => Err(*error),
+        }
+    }
+}
+
+/// Queues requests for evaluation.
 pub(super) fn submit(
     core: &Arc<ServerContext>,
     partition: &Arc<Partition>,
     caller: Caller,
-    requests: Vec<u8>,
+    requests: Vec<Arc<JobRequest>>,
     forwarded: Option<ForwardedWrites>,
-) -> PendingWrite {
+) -> (PendingWrite, PendingResults) {
+    let bytes = requests.iter().map(|request| request.words_bytes()).sum();
+    let (sender, receiver) = oneshot::channel();
     let job = Evaluation {
         core: Arc::clone(core),
         partition: Arc::clone(partition),
         caller,
-        evaluated_bytes: 0,
-        replies: Vec::new(),
+        results: Vec::with_capacity(requests.len()),
+        requests,
+        sender,
         messages: Vec::new(),
         held_bytes: 0,
         has_tracked_keys: false,
         share: BudgetShare::new(&core.clients.buffers),
-        requests,
     };
-    let writer = caller.requester.writer;
-    partition.submit_job(job.requests.len(), Box::new(job), Source { writer, forwarded })
-}
-
-/// The reply to the request with this index; `None` if it was not executed.
-pub(super) fn encoded_reply<'r>(replies: &'r [Reply<'static>], index: usize) -> Option<&'r [u8]> {
-    match replies.get(index)? {
-        Reply::Bulk(encoded) => Some(encoded),
-        _ => unreachable!("a job returns bulk strings"),
-    }
-}
-
-/// As [`encoded_reply`], without a copy.
-pub(super) fn take_encoded_reply(replies: &mut [Reply<'static>], index: usize) -> Option<Bytes> {
-    match replies.get_mut(index)? {
-        Reply::Bulk(encoded) => Some(std::mem::take(encoded).into_owned().into()),
-        _ => unreachable!("a job returns bulk strings"),
-    }
+    let source = Source { writer: caller.requester.writer, forwarded };
+    (partition.submit_job(bytes, Box::new(job), source), PendingResults(receiver))
 }
 
 struct Evaluation {
     core: Arc<ServerContext>,
     partition: Arc<Partition>,
     caller: Caller,
-    requests: Vec<u8>,
-    /// Length of the requests that have a reply.
-    evaluated_bytes: usize,
-    replies: Vec<Vec<u8>>,
+    requests: Vec<Arc<JobRequest>>,
+    /// The results of the first requests.
+    results: Vec<JobResult>,
+    sender: oneshot::Sender<Vec<JobResult>>,
     messages: Vec<Message>,
     /// Size of the replies and the messages.
     held_bytes: usize,
@@ -157,41 +170,35 @@ enum Abort {
 impl Job for Evaluation {
     fn evaluate(&mut self, draft: &mut Draft, term: u64, place: Place) -> Progress {
         let background_start = (place == Place::Background).then(Instant::now);
-        let mut decoder = decoder();
-        while let Ok(Decoded::Request(request)) =
-            decoder.decode(&self.requests[self.evaluated_bytes..])
-        {
+        while let Some(request) = self.requests.get(self.results.len()) {
             let (start, mut reply) = (draft.size(), Vec::new());
             let mut evaluator = Evaluator::new(self, draft, term, place);
-            let result = evaluator.evaluate(request.args(), self.caller.protocol, &mut reply);
+            let result = evaluator.evaluate(request, self.caller.protocol, &mut reply);
             let (messages, bytes) = (evaluator.messages, reply.len() + evaluator.messages_bytes);
             self.has_tracked_keys |= evaluator.has_tracked_keys;
             let has_room = self.share.resize(self.held_bytes + bytes);
-            match result.and(has_room.map_err(|_| Abort::ReplyTooBig)) {
-                Ok(()) => {
-                    if redirected_slot(&reply).is_some() {
-                        // The error of a script, which may have effects. It must not run again.
-                        reply.splice(1..1, *b"ERR ");
+            let own =
+                match result.and_then(|kind| has_room.map(|()| kind).or(Err(Abort::ReplyTooBig))) {
+                    Ok(kind) => {
+                        self.messages.extend(messages);
+                        self.held_bytes += bytes;
+                        JobResult::Reply(kind, reply)
                     }
-                    self.messages.extend(messages);
-                    self.held_bytes += bytes;
-                }
-                Err(abort) => {
-                    draft.roll_back(start);
-                    match (abort, place) {
-                        (Abort::Timeout | Abort::OutOfMemory, Place::Inline { .. }) => {
-                            return Progress::Interrupted;
+                    Err(abort) => {
+                        draft.roll_back(start);
+                        match (abort, place) {
+                            (Abort::Timeout | Abort::OutOfMemory, Place::Inline { .. }) => {
+                                return Progress::Interrupted;
+                            }
+                            (Abort::DuringSnapshot, _) if self.results.is_empty() => {
+                                return Progress::Deferred;
+                            }
+                            (Abort::NotDone | Abort::DuringSnapshot, _) => break,
+                            _ => abort.result(),
                         }
-                        (Abort::DuringSnapshot, _) if self.replies.is_empty() => {
-                            return Progress::Deferred;
-                        }
-                        (Abort::NotDone | Abort::DuringSnapshot, _) => break,
-                        _ => reply = abort.reply(),
                     }
-                }
-            }
-            self.evaluated_bytes += request.bytes_consumed();
-            self.replies.push(reply);
+                };
+            self.results.push(own);
             let DraftSize { bytes, weight, copied_bytes, long_bytes, .. } = draft.size();
             if result.is_err()
                 || self.held_bytes.max(bytes) >= JOB_BYTES_MAX
@@ -205,8 +212,12 @@ impl Job for Evaluation {
         Progress::Done
     }
 
-    fn replies(&self) -> &[Vec<u8>] {
-        &self.replies
+    fn recorded_replies(&self) -> Vec<Cow<'_, [u8]>> {
+        let replies = self.results.iter().map(|result| match result {
+            JobResult::Reply(_, reply) => version_1::escaped(reply),
+            JobResult::Redirect(slot) => version_1::redirection(*slot).into(),
+        });
+        replies.collect()
     }
 
     fn has_messages(&self) -> bool {
@@ -217,16 +228,17 @@ impl Job for Evaluation {
         self.has_tracked_keys
     }
 
-    fn complete(self: Box<Self>) -> Vec<Reply<'static>> {
+    fn complete(self: Box<Self>) {
         for Message { kind, channel, payload } in &self.messages {
             self.core.partitions.pubsub.publish(*kind, channel, payload);
         }
-        self.replies.into_iter().map(|reply| Reply::Bulk(Cow::Owned(reply))).collect()
+        // A session that has ended does not need its results.
+        let _ignored = self.sender.send(self.results);
     }
 }
 
 impl Abort {
-    fn reply(self) -> Vec<u8> {
+    fn result(self) -> JobResult {
         let mut reply = Vec::new();
         let mut out = Encoder::new(&mut reply, Protocol::Resp2);
         match self {
@@ -249,12 +261,10 @@ impl Abort {
                 );
             }
             Self::ReplyTooBig => put_error_reply(&mut out, &ErrorReply::ReplyTooBig),
-            Self::Redirect(slot) => out.error(REDIRECT_CODE, slot),
-            Self::NotDone | Self::DuringSnapshot => {
-                put_error_reply(&mut out, &ErrorReply::ClusterDown)
-            }
+            Self::Redirect(slot) => return JobResult::Redirect(slot),
+            Self::NotDone | Self::DuringSnapshot => unreachable!("such requests get no result"),
         }
-        reply
+        JobResult::Reply(ReplyKind::Error(ErrorKind::Other), reply)
     }
 }
 
@@ -278,6 +288,8 @@ struct Evaluator<'e> {
     reply_bytes_max: usize,
     /// In the sharded database: the slot of the first key, which all others must share.
     slot: Option<Slot>,
+    /// The kind of the reply to the last write.
+    write_kind: Option<ReplyKind>,
     messages: Vec<Message>,
     messages_bytes: usize,
     /// The calls of scripts. Monitors get them only if the request is not aborted, because it may run again.
@@ -305,91 +317,93 @@ impl<'e> Evaluator<'e> {
             value_bytes_max: job.core.shared.value_bytes_max(),
             reply_bytes_max: evaluated_bytes_max(&job.core, job.caller.origin),
             slot: None,
+            write_kind: None,
             messages: Vec::new(),
             messages_bytes: 0,
             monitor_lines: Vec::new(),
         }
     }
 
+    /// Executes a request, and returns the kind of its reply.
     fn evaluate(
         &mut self,
-        args: Args<'_>,
+        request: &JobRequest,
         protocol: Protocol,
         out: &mut Vec<u8>,
-    ) -> Result<(), Abort> {
-        if self.place != Place::Background && args.len() > INLINE_WORDS_MAX {
+    ) -> Result<ReplyKind, Abort> {
+        if self.place != Place::Background && request.words_count() > INLINE_WORDS_MAX {
             return Err(Abort::Timeout);
         }
         self.check_time()?;
-        match parse(args, self.draft.time()) {
-            Ok(Command::Atomic(AtomicCommand::Routed { scripts, command, .. })) => {
-                for source in scripts {
-                    self.check_time()?;
-                    self.core.scripts.load_unchecked(source);
-                }
-                self.execute_request(parse(Args::from(&command), self.draft.time()), protocol, out)
+        if let Some(routing) = &request.routing {
+            for source in &routing.scripts {
+                self.check_time()?;
+                self.core.scripts.load_unchecked(source);
             }
-            Ok(Command::Atomic(command))
-                if self.origin == Origin::Peer && self.lacks_script(&command) =>
-            {
-                Err(Abort::NotDone)
+        } else if self.origin == Origin::Peer && self.lacks_script(request) {
+            return Err(Abort::NotDone);
+        }
+        let kind = match &request.body {
+            Body::Command(command) => self.execute_single(command.command(), protocol, out)?,
+            Body::Transaction { watched, commands } => {
+                self.exec(watched, commands, protocol, out).map(|()| None)?
             }
-            parsed => self.execute_request(parsed, protocol, out),
-        }?;
+        };
         self.check_size(out.len())?;
         self.core.clients.monitors.send(std::mem::take(&mut self.monitor_lines));
-        Ok(())
+        Ok(kind.unwrap_or_else(|| ReplyKind::of_encoded(out)))
     }
 
-    fn lacks_script(&self, command: &AtomicCommand<'_>) -> bool {
+    fn lacks_script(&self, request: &JobRequest) -> bool {
         let is_missing =
             |it| matches!(it, ProgramName::Sha(sha) if self.core.scripts.get(sha).is_none());
-        command.programs().into_iter().any(is_missing)
+        request.programs().any(is_missing)
     }
 
-    fn execute_request(
+    /// Executes a request that is no transaction. Returns the kind of the reply to a write.
+    fn execute_single(
         &mut self,
-        parsed: Result<Command<'_>, CommandError>,
+        parsed: Result<&Command<'_>, &CommandError>,
         protocol: Protocol,
         out: &mut Vec<u8>,
-    ) -> Result<(), Abort> {
+    ) -> Result<Option<ReplyKind>, Abort> {
         match parsed {
             Ok(Command::Atomic(AtomicCommand::Watch { keys })) => {
-                self.watch(&keys, &mut Encoder::new(out, protocol))
-            }
-            Ok(Command::Atomic(AtomicCommand::Exec { watched, commands })) => {
-                self.exec(&watched, &commands, protocol, out)
+                self.watch(keys, &mut Encoder::new(out, protocol)).map(|()| None)
             }
             Ok(Command::Write(write))
-                if let Some(error) = self.write_rejection(needs_memory(&write)) =>
+                if let Some(error) = self.write_rejection(needs_memory(write)) =>
             {
                 put_error_reply(&mut Encoder::new(out, protocol), &error);
-                Ok(())
+                Ok(Some(error.kind()))
             }
-            parsed => self.execute_parsed(parsed, protocol, out),
+            Ok(Command::Write(_)) => {
+                self.execute_parsed(parsed, protocol, out).map(|()| self.write_kind)
+            }
+            _ => self.execute_parsed(parsed, protocol, out).map(|()| None),
         }
     }
 
     /// Executes a script or a single command.
     fn execute_parsed(
         &mut self,
-        parsed: Result<Command<'_>, CommandError>,
+        parsed: Result<&Command<'_>, &CommandError>,
         protocol: Protocol,
         out: &mut Vec<u8>,
     ) -> Result<(), Abort> {
         match parsed {
             Ok(Command::Atomic(AtomicCommand::Script(call))) => {
-                self.run_script(&call, protocol, out)
+                self.run_script(call, protocol, out)
             }
             Ok(command) => {
                 // Outside of scripts, long commands do not count towards the timeout.
                 let long_time = self.long_time.min(LONG_TIME_MAX);
-                let result = self.execute(&command, &mut Encoder::new(out, protocol));
+                let result = self.execute(command, &mut Encoder::new(out, protocol));
                 self.deadline += self.long_time.min(LONG_TIME_MAX) - long_time;
                 result
             }
             Err(error) => {
-                encode_error(&mut Encoder::new(out, protocol), &error);
+                encode_error(&mut Encoder::new(out, protocol), error);
                 Ok(())
             }
         }
@@ -422,6 +436,11 @@ impl<'e> Evaluator<'e> {
             return Err(Abort::TooManyWrites);
         }
         if reply_bytes > self.reply_bytes_max { Err(Abort::ReplyTooBig) } else { Ok(()) }
+    }
+
+    /// The decision about the reply to a read.
+    fn room_for(&self, reply_bytes: usize) -> Room {
+        Room::enough_if(reply_bytes <= self.reply_bytes_max)
     }
 
     /// Returns true if the request may use these keys. Otherwise writes the error.

@@ -6,24 +6,24 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use scatterhoard_cluster::Responder;
+use scatterhoard_command::Command;
 use scatterhoard_resp::{Decoded, Decoder, Limits, Protocol};
-use scatterhoard_ring::{Database, Feature, NodeId};
+use scatterhoard_ring::{Feature, NodeId};
+use scatterhoard_wire::field::Field;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
-use super::batch::{Batch, Queued};
+use super::batch::{Batch, BatchRequest, Queued};
 use super::forwarding::continued;
+use super::job_request::JobRequest;
 use crate::origin::Origin;
-use crate::peer::forward::{
-    Fence, Outcome, REPLIES_BYTES_MAX, VERSION, deadline_after, decode_protocol,
-};
+use crate::outcome::Outcome;
+use crate::peer::forward::message::{CancelRequest, ForwardRequest, ForwardResponse, OutcomeForm};
+use crate::peer::forward::{REPLIES_BYTES_MAX, deadline_after};
 use crate::server::context::ServerContext;
-
-/// A response with a larger reply is sent in pieces.
-const LARGE_REPLY_BYTES: usize = 8 << 20;
 
 /// The requests in progress, by their sender and nonce. Removing one cancels it.
 #[derive(Default)]
@@ -31,33 +31,21 @@ pub(crate) struct ForwardedRequests(Mutex<BTreeMap<(NodeId, u64), oneshot::Sende
 
 impl ForwardedRequests {
     /// Handles a message that cancels a request. Writes that the proposer has claimed still take effect.
-    pub(crate) fn cancel(&self, sender: NodeId, mut body: Bytes) {
-        if let (Ok(VERSION), Ok(nonce)) = (body.try_get_u8(), body.try_get_u64()) {
+    pub(crate) fn cancel(&self, sender: NodeId, body: Bytes) {
+        if let Some(CancelRequest { nonce }) = CancelRequest::decode(&body) {
             self.0.lock().remove(&(sender, nonce));
         }
     }
 }
 
 /// Starts to execute commands that another node has forwarded to this leader.
-pub(crate) fn start(
-    core: &Arc<ServerContext>,
-    sender: NodeId,
-    mut body: Bytes,
-    responder: Responder,
-) {
-    let (Ok(VERSION), Ok(database), Ok(protocol), Ok(remaining_ms), Some(fence)) = (
-        body.try_get_u8(),
-        body.try_get_u8(),
-        body.try_get_u8(),
-        body.try_get_u32(),
-        Fence::decode(&mut body),
-    ) else {
-        return responder.refuse("unsupported version of a forwarded request");
+pub(crate) fn start(core: &Arc<ServerContext>, sender: NodeId, body: Bytes, responder: Responder) {
+    let Some(ForwardRequest { database, protocol, remaining_ms, fence, commands }) =
+        ForwardRequest::decode(&body)
+    else {
+        return responder.refuse("malformed forwarded request, or an unsupported version");
     };
-    let Some(database) = Database::new(database) else {
-        return responder.refuse("unknown database in a forwarded request");
-    };
-    let protocol = decode_protocol(protocol);
+    let (fence, body) = (fence.into_owned(), body.slice_ref(commands));
     let (key, (registration, cancelled)) = ((sender, fence.request.nonce), oneshot::channel());
     core.forwarded.0.lock().insert(key, registration);
     let (core, deadline) = (Arc::clone(core), deadline_after(remaining_ms));
@@ -120,7 +108,7 @@ async fn execute(
         request_bytes_max: usize::MAX,
         ..Limits::DEFAULT
     });
-    let mut replies = ForwardedReplies::default();
+    let mut replies = ForwardedReplies::new(core);
     let mut at = 0;
     batch.begin(protocol);
     while let Ok(Decoded::Request(request)) = decoder.decode(&body[at..]) {
@@ -128,13 +116,19 @@ async fn execute(
         at = range.end;
         let args = request.args();
         let Ok(command) = scatterhoard_command::parse(args, batch.wall()) else { break };
-        if let Queued::FinishFirst = batch.add(args, &command, range.clone()) {
+        let atomic = match &command {
+            Command::Atomic(atomic) => Some(JobRequest::of_atomic(core, args, atomic).await),
+            _ => None,
+        };
+        let request =
+            atomic.as_ref().map_or(BatchRequest::Command(args, &command), BatchRequest::Atomic);
+        if let Queued::FinishFirst = batch.add(request, range.clone()) {
             replies.finish(&mut batch, body, protocol).await;
             if replies.must_stop(deadline) {
                 break;
             }
             // An empty batch accepts every command that this node can execute.
-            if let Queued::FinishFirst = batch.add(args, &command, range) {
+            if let Queued::FinishFirst = batch.add(request, range) {
                 break;
             }
         }
@@ -146,16 +140,11 @@ async fn execute(
         }
     }
     replies.finish(&mut batch, body, protocol).await;
-    replies.parts.push(replies.bytes.freeze());
-    replies.parts
+    replies.response.into_parts()
 }
 
-#[derive(Default)]
 struct ForwardedReplies {
-    /// The response up to the end of the last large reply, which is not copied.
-    parts: Vec<Bytes>,
-    /// The rest of the response.
-    bytes: BytesMut,
+    response: ForwardResponse,
     /// True if a command was not executed. Then no later command may be executed, to keep the order.
     refused: bool,
     /// True if a command has no reply.
@@ -163,12 +152,17 @@ struct ForwardedReplies {
 }
 
 impl ForwardedReplies {
+    fn new(core: &ServerContext) -> Self {
+        let is_typed = core.shared.allows(Feature::TypedOutcomes);
+        let form = if is_typed { OutcomeForm::Typed } else { OutcomeForm::Untyped };
+        Self { response: ForwardResponse::new(form), refused: false, has_failed: false }
+    }
+
     /// Returns true if no more commands may be executed, because of the order or of the size of the response. After a
     /// long command, the sender retries the others with a new deadline.
     fn must_stop(&self, deadline: Instant) -> bool {
         self.refused
-            || self.bytes.len() >= REPLIES_BYTES_MAX
-            || !self.parts.is_empty()
+            || self.response.is_full(REPLIES_BYTES_MAX)
             || !self.has_failed && Instant::now() >= deadline
     }
 
@@ -180,20 +174,8 @@ impl ForwardedReplies {
         let mut replies = Bytes::from(replies);
         for (outcome, length) in outcomes {
             self.refused |= matches!(outcome, Outcome::NotDone);
-            self.has_failed |= outcome != Outcome::Done;
-            self.bytes.put_u8(match outcome {
-                Outcome::Done => 0,
-                Outcome::NotDone => 1,
-                Outcome::InDoubt | Outcome::NotCommitted => 2,
-                Outcome::Cancelled => 3,
-            });
-            self.bytes.put_u32(u32::try_from(length).expect("replies are limited below 4 GiB"));
-            if length > LARGE_REPLY_BYTES {
-                self.parts.extend([self.bytes.split().freeze(), replies.split_to(length)]);
-            } else {
-                self.bytes.put_slice(&replies[..length]);
-                replies.advance(length);
-            }
+            self.has_failed |= !matches!(outcome, Outcome::Done(_) | Outcome::Redirect(_));
+            self.response.push(outcome, &mut replies, length);
         }
         batch.begin(protocol);
     }

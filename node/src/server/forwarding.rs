@@ -24,7 +24,10 @@ use self::receipts::{Answer, Certainty};
 use super::batch::Effect;
 use super::context::ServerContext;
 use crate::clock::WallClock as _;
-use crate::peer::forward::{self, Fence, LeaderTerm, Outcome, Replies, ResponseDeadline, all_with};
+use crate::outcome::Outcome;
+use crate::peer::forward::{
+    self, Fence, LeaderTerm, Replies, ResponseDeadline, all_with, version_1,
+};
 
 /// A request that takes longer starts to watch for a new leader. Also the maximum pause between two requests for
 /// receipts.
@@ -193,7 +196,9 @@ impl Request {
             }
             match answer.replies.get(&position) {
                 Some(recorded) if recorded.is_empty() => {}
-                Some(recorded) => (*outcome, *reply) = (Outcome::Done, recorded.clone()),
+                Some(recorded) => {
+                    (*outcome, *reply) = (version_1::outcome_of(recorded), recorded.clone())
+                }
                 None if answer.certainty == Certainty::Complete && command.1 == Effect::Writes => {
                     *outcome = Outcome::NotCommitted
                 }
@@ -218,7 +223,7 @@ fn keep_order(commands: &[(PartitionId, Effect)], replies: &mut Replies) {
             (_, Outcome::NotCommitted) if is_overtaken => Outcome::InDoubt,
             (_, other) => other,
         };
-        if matches!(outcome, Outcome::Done | Outcome::InDoubt) {
+        if matches!(outcome, Outcome::Done(_) | Outcome::InDoubt) {
             match effect {
                 Effect::Writes => written.insert(partition),
                 Effect::Reads => answered.insert(partition),
@@ -232,8 +237,11 @@ mod tests {
     use bytes::Bytes;
 
     use super::Effect::{Reads, Writes};
-    use super::Outcome::{Cancelled, Done, InDoubt, NotCommitted, NotDone};
+    use super::Outcome::{Cancelled, InDoubt, NotCommitted, NotDone};
     use super::*;
+    use crate::outcome::ReplyKind;
+
+    const DONE: Outcome = Outcome::Done(ReplyKind::Value);
 
     #[track_caller]
     fn check(pipeline: &[(u16, Effect, Outcome)], expected: &[Outcome]) {
@@ -247,18 +255,18 @@ mod tests {
     fn a_lost_read_is_retried_unless_a_later_write_may_have_changed_its_partition() {
         check(&[(0, Writes, InDoubt), (0, Reads, InDoubt)], &[InDoubt, NotDone]);
         check(&[(0, Reads, InDoubt), (0, Writes, NotDone)], &[NotDone, NotDone]);
-        check(&[(0, Reads, InDoubt), (1, Writes, Done)], &[NotDone, Done]);
-        check(&[(0, Reads, InDoubt), (0, Writes, Done)], &[Cancelled, Done]);
+        check(&[(0, Reads, InDoubt), (1, Writes, DONE)], &[NotDone, DONE]);
+        check(&[(0, Reads, InDoubt), (0, Writes, DONE)], &[Cancelled, DONE]);
         check(&[(0, Reads, InDoubt), (0, Writes, InDoubt)], &[Cancelled, InDoubt]);
     }
 
     #[test]
     fn a_write_is_not_retried_after_a_later_command_of_its_partition() {
-        check(&[(0, Writes, NotDone), (0, Writes, Done)], &[Cancelled, Done]);
-        check(&[(0, Writes, NotCommitted), (0, Writes, Done)], &[InDoubt, Done]);
+        check(&[(0, Writes, NotDone), (0, Writes, DONE)], &[Cancelled, DONE]);
+        check(&[(0, Writes, NotCommitted), (0, Writes, DONE)], &[InDoubt, DONE]);
         check(&[(0, Writes, NotCommitted), (0, Reads, InDoubt)], &[NotCommitted, NotDone]);
-        check(&[(0, Writes, NotDone), (0, Reads, Done)], &[Cancelled, Done]);
+        check(&[(0, Writes, NotDone), (0, Reads, DONE)], &[Cancelled, DONE]);
         check(&[(0, Writes, NotDone), (0, Writes, Cancelled)], &[NotDone, Cancelled]);
-        check(&[(0, Writes, NotDone), (1, Writes, Done)], &[NotDone, Done]);
+        check(&[(0, Writes, NotDone), (1, Writes, DONE)], &[NotDone, DONE]);
     }
 }

@@ -6,16 +6,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use scatterhoard_command::{Command, parse};
-use scatterhoard_resp::{Args, Decoded, Encoder, Protocol};
+use scatterhoard_command::{Command, OwnedCommand};
+use scatterhoard_resp::{Args, Protocol};
 use scatterhoard_store::DetachedKeys;
 use tokio::sync::Semaphore;
 
 use super::context::ServerContext;
 use super::errors::ErrorReply;
+use super::local_read::{Room, admit};
 use super::long_replies::encode_now;
-use super::retry::decoder;
 use crate::clock::WallClock as _;
+use crate::outcome::ReplyKind;
 use crate::partition::long_work::off_loop;
 
 /// A read of medium length takes up to about 100 ms, and 100 MB.
@@ -40,8 +41,7 @@ impl Default for LongReads {
 pub(super) struct LongRead {
     core: Arc<ServerContext>,
     keys: DetachedKeys,
-    /// A parsed command borrows the buffer of its session, so the thread parses it again.
-    request: Vec<u8>,
+    request: OwnedCommand,
     protocol: Protocol,
     reply_bytes_max: usize,
 }
@@ -54,13 +54,12 @@ impl LongRead {
         protocol: Protocol,
         reply_bytes_max: usize,
     ) -> Self {
-        let mut request = Vec::new();
-        Encoder::new(&mut request, Protocol::Resp2).request(args);
+        let request = OwnedCommand::parse(args, core.shared.wall.now());
         Self { core: Arc::clone(core), keys, request, protocol, reply_bytes_max }
     }
 
     /// Returns the encoded reply. The copies are dropped on the other thread.
-    pub(super) async fn run(self) -> Result<Bytes, ErrorReply> {
+    pub(super) async fn run(self) -> Result<(ReplyKind, Bytes), ErrorReply> {
         let LongReads { medium, long } = &self.core.long_reads;
         let (medium, long) = (Arc::clone(medium), Arc::clone(long));
         let read = Box::new(self);
@@ -75,24 +74,24 @@ impl LongRead {
     }
 
     /// `None`: the read has more elements.
-    fn execute(&self, elements_max: Option<usize>) -> Option<Result<Bytes, ErrorReply>> {
-        let mut decoder = decoder();
-        let Ok(Decoded::Request(request)) = decoder.decode(&self.request) else {
-            unreachable!("it was encoded from a request");
-        };
-        let Ok(Command::Read(read)) = parse(request.args(), self.core.shared.wall.now()) else {
+    fn execute(
+        &self,
+        elements_max: Option<usize>,
+    ) -> Option<Result<(ReplyKind, Bytes), ErrorReply>> {
+        let Ok(Command::Read(read)) = self.request.command() else {
             unreachable!("it was parsed as a read");
         };
-        let (reply, bytes) = match elements_max {
-            Some(elements_max) => self.keys.try_read(&read, elements_max)?,
-            None => self.keys.read(&read),
+        let measured = match elements_max {
+            Some(elements_max) => self.keys.try_read(read, elements_max)?,
+            None => self.keys.read(read),
         };
-        self.core.shared.stats.count_hits(&reply);
-        if bytes > self.reply_bytes_max {
+        let bytes = measured.1;
+        let room_for = |bytes| Room::enough_if(bytes <= self.reply_bytes_max);
+        let Ok(reply) = admit(&self.core, read, measured, room_for) else {
             return Some(Err(ErrorReply::ReplyTooBig));
-        }
+        };
         let mut encoded = Vec::new();
         encode_now(&mut encoded, self.protocol, (&reply, bytes));
-        Some(Ok(encoded.into()))
+        Some(Ok((ReplyKind::of(&reply), encoded.into())))
     }
 }

@@ -1,9 +1,11 @@
 //! Decides how a command with keys is executed in a database.
 
 use scatterhoard_command::{
-    AtomicCommand, Command, CrossSlot, LeaseCommand, slot_of_keys, slot_of_read, slot_of_write,
+    Command, CrossSlot, LeaseCommand, slot_of_keys, slot_of_read, slot_of_write,
 };
 use scatterhoard_ring::{Database, Slot};
+
+use super::job_request::JobRequest;
 
 /// The execution of a command. In an unsharded database, any slot stands for the only partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +20,7 @@ pub(super) enum Plan {
     CrossSlot,
 }
 
-/// `None`: the command is not executed by one partition.
+/// `None`: the command is not executed by one partition, or it is a script or a transaction: see [`plan_atomic`].
 pub(super) fn plan(command: &Command<'_>, database: Database) -> Option<Plan> {
     let is_sharded = database.is_sharded();
     Some(match command {
@@ -37,17 +39,24 @@ pub(super) fn plan(command: &Command<'_>, database: Database) -> Option<Plan> {
             Err(CrossSlot) => Plan::Evaluated(Slot::FIRST),
         },
         Command::Lease(load @ LeaseCommand::Get { .. }) => Plan::Direct(Slot::for_key(load.key())),
-        Command::Atomic(_) if !is_sharded => Plan::Evaluated(Slot::FIRST),
-        Command::Atomic(AtomicCommand::Routed { slot, .. }) => Plan::Evaluated(*slot),
-        Command::Atomic(atomic) => match atomic.keys() {
-            keys if keys.is_empty() => Plan::EvaluatedAnywhere,
-            keys => slot_of_keys(keys.into_iter()).map_or(Plan::CrossSlot, Plan::Evaluated),
-        },
         Command::Lease(LeaseCommand::Wait { .. })
+        | Command::Atomic(_)
         | Command::Transaction(_)
         | Command::Database(_)
         | Command::Keyspace(_)
         | Command::Session(_)
         | Command::Server(_) => return None,
     })
+}
+
+/// The plan of a script or a transaction.
+pub(super) fn plan_atomic(request: &JobRequest, database: Database) -> Plan {
+    match &request.routing {
+        _ if !database.is_sharded() => Plan::Evaluated(Slot::FIRST),
+        Some(routing) => Plan::Evaluated(routing.slot),
+        None => match request.keys() {
+            keys if keys.is_empty() => Plan::EvaluatedAnywhere,
+            keys => slot_of_keys(keys.into_iter()).map_or(Plan::CrossSlot, Plan::Evaluated),
+        },
+    }
 }

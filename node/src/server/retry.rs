@@ -2,8 +2,10 @@
 //! deadline. Pipelines use the fast path in [`super::batch`]; commands that could not be served there are
 //! served here. Retries only idempotent requests (reads), and writes that certainly had no effect.
 
+mod copy;
 mod evaluated;
 mod near_mget;
+mod op;
 mod reads;
 mod split;
 mod uncommitted;
@@ -12,36 +14,38 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use scatterhoard_command::Command;
 use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
-use scatterhoard_store::{LeaseToken, LookupMode, Read, Reply, Write, encode_step};
+use scatterhoard_store::{LeaseToken, Lookup, LookupMode, Read, Write, encode_step};
 use tokio::time::Instant;
 
-use self::reads::LocalRead;
+use self::op::{Op, OpOutcome};
+use self::reads::ReadState;
 use self::split::command_words;
-use super::batch::{Effect, begin_near_write, register_lease, rejection_reason, rewritten};
+use super::batch::{begin_near_job, begin_near_write, register_lease, rejection_reason, rewritten};
 use super::blocking::Order;
 use super::buffer::BudgetShare;
 use super::errors::{ErrorReply, put_error_reply};
 use super::forwarding::{self, Pipeline};
+use super::job_request::JobRequest;
 use super::long_replies;
-use super::plan::{Plan, plan};
+use super::plan::{Plan, plan, plan_atomic};
 use super::reply_size::{reply_bytes, reply_bytes_max};
 use crate::clock::WallClock as _;
 use crate::control::metadata;
 use crate::invalidation::near_cache::WriteBarrier;
 use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
+use crate::outcome::{Outcome, ReplyKind};
 use crate::partition::{ForwardedWrites, Partition, Source, WriteError};
-use crate::peer::forward::{Fence, Outcome, REPLIES_BYTES_MAX};
+use crate::peer::forward::{self, Fence, REPLIES_BYTES_MAX};
 use crate::server::context::Route;
 use crate::server::context::ServerContext;
 
-/// Start of the reply to `HOARD.WAIT` while another client loads the key. Milliseconds follow.
-const WAIT_REPLY: &[u8] = b"*2\r\n$4\r\nwait\r\n:";
+/// A longer reply to `HOARD.WAIT` contains a value, and is not decoded.
+const WAIT_REPLY_BYTES_MAX: usize = 64;
 
 /// Time that a command waits for a leader of its slot. Clients time out after about the same time.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -102,63 +106,6 @@ pub(super) fn decoder() -> Decoder {
         request_bytes_max: usize::MAX,
         ..Limits::DEFAULT
     })
-}
-
-/// An operation of one partition.
-enum Op<'a> {
-    Read(Read<'a>),
-    Write(Write<'a>),
-    /// A request that the leader evaluates.
-    Evaluated(Args<'a>, Command<'a>),
-}
-
-impl<'a> Op<'a> {
-    fn command(&self) -> Command<'a> {
-        match self {
-            Self::Read(read) => Command::Read(read.clone()),
-            Self::Write(write) => Command::Write(write.clone()),
-            Self::Evaluated(_, command) => command.clone(),
-        }
-    }
-
-    fn effect(&self) -> Effect {
-        match self {
-            Self::Read(_) => Effect::Reads,
-            Self::Write(_) => Effect::Writes,
-            Self::Evaluated(_, command) => Effect::of(command),
-        }
-    }
-
-    fn has_many_keys(&self) -> bool {
-        match self {
-            Self::Read(read) => read.has_many_keys(),
-            Self::Write(write) => write.has_many_keys(),
-            Self::Evaluated(..) => false,
-        }
-    }
-
-    /// The outcome after an error. `None`: the operation is retried, because it is a read or had no effect.
-    fn failure(&self, error: WriteError) -> Option<OpOutcome> {
-        match (error, self.effect()) {
-            (WriteError::NotDone, _) | (WriteError::InDoubt, Effect::Reads) => None,
-            (WriteError::InDoubt, Effect::Writes) => Some(OpOutcome::Refused(ErrorReply::InDoubt)),
-            (WriteError::Cancelled, _) => Some(OpOutcome::Cancelled),
-            (WriteError::Busy, _) => Some(OpOutcome::Refused(ErrorReply::Busy)),
-        }
-    }
-}
-
-/// Result of one operation.
-#[derive(Debug, PartialEq)]
-enum OpOutcome {
-    /// The reply of the store.
-    Reply(Reply<'static>),
-    /// The encoded reply of another node.
-    Encoded(Bytes),
-    /// Rejected, without effect unless the error says otherwise.
-    Refused(ErrorReply),
-    /// Cancelled at its deadline, before it was started. No effect.
-    Cancelled,
 }
 
 impl RetryingExecutor {
@@ -293,7 +240,11 @@ impl RetryingExecutor {
         command: Command<'_>,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        if self.origin == Origin::AnyKey && !self.wait_for_map().await {
+        if let Command::Atomic(atomic) = &command {
+            let request = JobRequest::of_atomic(&self.core, args, atomic).await;
+            return self.serve_atomic(request, out).await;
+        }
+        if !self.wait_for_map().await {
             return self.put_outcome(OpOutcome::Refused(ErrorReply::ClusterDown), out).await;
         }
         let Some(plan) = plan(&command, self.database()) else { return Outcome::NotDone };
@@ -306,14 +257,37 @@ impl RetryingExecutor {
                     None => return Outcome::NotDone,
                 }
             }
-            (command, _) => Op::Evaluated(args, command),
+            _ => Op::Evaluated(JobRequest::of_command(args, self.core.shared.wall.now())),
         };
+        self.serve_planned(plan, op, Some(args), out).await
+    }
+
+    /// Serves a script or a transaction, and appends its reply.
+    pub(super) async fn serve_atomic(
+        &self,
+        request: Arc<JobRequest>,
+        out: &mut Vec<u8>,
+    ) -> Outcome {
+        if !self.wait_for_map().await {
+            return self.put_outcome(OpOutcome::Refused(ErrorReply::ClusterDown), out).await;
+        }
+        let plan = plan_atomic(&request, self.database());
+        self.serve_planned(plan, Op::Evaluated(request), None, out).await
+    }
+
+    async fn serve_planned(
+        &self,
+        plan: Plan,
+        op: Op<'_>,
+        args: Option<Args<'_>>,
+        out: &mut Vec<u8>,
+    ) -> Outcome {
         let served = match (plan, self.origin) {
             (Plan::Direct(slot) | Plan::Evaluated(slot), Origin::Peer) => {
                 return self.serve_peer(slot, (&op, args), out).await;
             }
             (Plan::Direct(slot) | Plan::Evaluated(slot), _) => {
-                self.serve_one(slot, &op, Some(args)).await
+                self.serve_one(slot, &op, args).await
             }
             (Plan::CrossSlot | Plan::EvaluatedAnywhere, Origin::Peer) => {
                 return self.reject_remaining();
@@ -325,8 +299,12 @@ impl RetryingExecutor {
         self.put_outcome(served, out).await
     }
 
-    /// Waits for the first cluster map, which determines database 0. Returns false after the timeout.
+    /// On the any-key port, waits for the first cluster map, which determines database 0. Returns false after the
+    /// timeout.
     async fn wait_for_map(&self) -> bool {
+        if self.origin != Origin::AnyKey {
+            return true;
+        }
         let mut routes = self.core.partitions.routing.subscribe();
         let has_map =
             routes.wait_for(|_| self.core.partitions.routing.load().cluster_map().is_some());
@@ -338,7 +316,7 @@ impl RetryingExecutor {
     async fn serve_peer(
         &self,
         slot: Slot,
-        (op, args): (&Op<'_>, Args<'_>),
+        (op, args): (&Op<'_>, Option<Args<'_>>),
         out: &mut Vec<u8>,
     ) -> Outcome {
         let now = Instant::now();
@@ -351,7 +329,7 @@ impl RetryingExecutor {
         let is_full = self.held_bytes.load(Ordering::Relaxed) >= REPLIES_BYTES_MAX;
         let served = match self.core.route(self.locate(slot)) {
             Route::Local(partition) if !is_late && !is_full => {
-                self.serve_local(&partition, slot, op, Some(args)).await
+                self.serve_local(&partition, slot, op, args).await
             }
             Route::Local(_)
             | Route::Remote { .. }
@@ -362,6 +340,7 @@ impl RetryingExecutor {
         match served {
             Some(OpOutcome::Refused(ErrorReply::InDoubt)) => Outcome::InDoubt,
             Some(OpOutcome::Cancelled) => Outcome::Cancelled,
+            Some(OpOutcome::Redirect(slot)) => Outcome::Redirect(slot),
             Some(served) => self.put_outcome(served, out).await,
             None => self.reject_remaining(),
         }
@@ -376,22 +355,30 @@ impl RetryingExecutor {
         out: &mut Vec<u8>,
     ) -> Option<Duration> {
         let lookup = Op::Read(Read::Lookup { key, mode: LookupMode::Wait });
-        let start = out.len();
         let served = self.serve_one(slot, &lookup, None).await;
-        let _done = self.put_outcome(served, out).await;
-        let left = out[start..].strip_prefix(WAIT_REPLY)?.strip_suffix(b"\r\n")?;
-        str::from_utf8(left).ok()?.parse().ok().map(Duration::from_millis)
+        let left_ms = match &served {
+            OpOutcome::Reply(reply) => Lookup::wait_ms(reply),
+            OpOutcome::Encoded(ReplyKind::Value, reply) if reply.len() <= WAIT_REPLY_BYTES_MAX => {
+                forward::reply_of(reply).as_ref().and_then(Lookup::wait_ms)
+            }
+            _ => None,
+        };
+        self.put_outcome(served, out).await;
+        left_ms.map(Duration::from_millis)
     }
 
     async fn put_outcome(&self, served: OpOutcome, out: &mut Vec<u8>) -> Outcome {
+        let kind = served.kind();
         let mut put_error = |error| put_error_reply(&mut Encoder::new(out, self.protocol), &error);
         match served {
             OpOutcome::Refused(error) => put_error(error),
+            // Its declared keys are in another slot than the first one that it has used.
+            OpOutcome::Redirect(_) => put_error(ErrorReply::CrossSlot),
             OpOutcome::Cancelled => put_error(ErrorReply::ClusterDown),
             OpOutcome::Reply(reply) => long_replies::encode(out, self.protocol, reply).await,
-            OpOutcome::Encoded(bytes) => long_replies::append(out, bytes).await,
+            OpOutcome::Encoded(_, bytes) => long_replies::append(out, bytes).await,
         }
-        Outcome::Done
+        Outcome::Done(kind)
     }
 
     /// Serves an operation on one slot. `args` is the whole request, if it contains only this operation.
@@ -476,22 +463,23 @@ impl RetryingExecutor {
         args: Option<Args<'_>>,
     ) -> Option<OpOutcome> {
         if partition.may_have_waiters() {
-            let Order { hold, .. } = Order::of(partition, args, &op.command());
+            let Order { hold, .. } = op.order(partition, args);
             Box::pin(partition.hold_if_needed(&hold, self.deadline)).await;
         }
+        let copy = |args: Args<'_>| JobRequest::of_command(args, self.core.shared.wall.now());
         match op {
             // Only a job can unlock the store between its keys.
             _ if op.has_many_keys() => {
-                self.evaluate_locally(partition, op, Args::from(&command_words(op))).await
+                self.evaluate_locally(partition, op, copy(Args::from(&command_words(op)))).await
             }
             Op::Read(read) => match (self.read_locally(partition, (slot, read)).await?, args) {
-                (LocalRead::Served(served), _) => Some(self.count_held(served)),
+                (ReadState::Served(served), _) => Some(self.count_held(served)),
                 // Only a job sees the keys of the patterns at one time.
-                (LocalRead::Long(_), Some(args)) if read.sort_with_patterns().is_some() => {
-                    self.evaluate_locally(partition, op, args).await
+                (ReadState::Long(_), Some(args)) if read.sort_with_patterns().is_some() => {
+                    self.evaluate_locally(partition, op, copy(args)).await
                 }
-                (LocalRead::Long(keys), Some(args)) => Some(self.read_long(*keys, args).await),
-                (LocalRead::Long(_), None) => unreachable!("only strings are read in parts"),
+                (ReadState::Long(keys), Some(args)) => Some(self.read_long(*keys, args).await),
+                (ReadState::Long(_), None) => unreachable!("only strings are read in parts"),
             },
             Op::Write(write) => {
                 if let (Some(reader), Write::AcquireLease { key, mode, .. }) =
@@ -523,7 +511,9 @@ impl RetryingExecutor {
                     Err(error) => op.failure(error),
                 }
             }
-            Op::Evaluated(args, _) => self.evaluate_locally(partition, op, *args).await,
+            Op::Evaluated(request) => {
+                self.evaluate_locally(partition, op, Arc::clone(request)).await
+            }
         }
     }
 
@@ -548,14 +538,12 @@ impl RetryingExecutor {
         let mut requests = Vec::new();
         let mut encoder = Encoder::new(&mut requests, Protocol::Resp2);
         match (op, args) {
-            (Op::Evaluated(args, command), _) => {
-                self.encode_routed(slot, (*args, command), &mut encoder)
-            }
+            (Op::Evaluated(request), _) => self.encode_routed(slot, request, &mut encoder),
             (_, Some(args)) => encoder.request(args),
             (_, None) => encoder.request(Args::from(&command_words(op))),
         }
         let (commands, has_atomic) =
-            (vec![(partition, op.effect())], matches!(op, Op::Evaluated(..)));
+            (vec![(partition, op.effect())], matches!(op, Op::Evaluated(_)));
         let pipeline = Pipeline { node, requests, commands, has_atomic };
         let (barrier, settings) =
             (self.begin_near_write(partition, op), (self.database(), self.protocol));
@@ -565,15 +553,18 @@ impl RetryingExecutor {
             self.core.invalidation.near.end_write(&barrier);
         }
         match replies.pop() {
-            Some((Outcome::Done, reply)) => {
+            Some((Outcome::Done(kind), reply)) => {
                 // The leader has limited the size of a whole reply.
                 let too_big = !self.has_room(if args.is_some() { 0 } else { reply.len() });
                 self.add_held_bytes(reply.len());
                 Some(match op {
                     Op::Read(_) if too_big => OpOutcome::Refused(ErrorReply::ReplyTooBig),
-                    Op::Read(_) | Op::Write(_) | Op::Evaluated(..) => OpOutcome::Encoded(reply),
+                    Op::Read(_) | Op::Write(_) | Op::Evaluated(_) => {
+                        OpOutcome::Encoded(kind, reply)
+                    }
                 })
             }
+            Some((Outcome::Redirect(slot), _)) => Some(OpOutcome::Redirect(slot)),
             Some((Outcome::NotDone, _)) => None,
             Some((Outcome::NotCommitted, _)) => {
                 *may_be_logged = true;
@@ -590,7 +581,7 @@ impl RetryingExecutor {
             Op::Write(write) => {
                 begin_near_write(&self.core, partition, &Command::Write(write.clone()))
             }
-            Op::Evaluated(_, command) => begin_near_write(&self.core, partition, command),
+            Op::Evaluated(request) => begin_near_job(&self.core, partition, request),
         }
     }
 }

@@ -9,13 +9,14 @@ use std::sync::Arc;
 use lru::LruCache;
 use parking_lot::Mutex;
 use scatterhoard_cluster::LogLimiter;
-use scatterhoard_command::{AtomicCommand, CommandError, ProgramName, ScriptCommand};
+use scatterhoard_command::{CommandError, ProgramName, ScriptCommand};
 use scatterhoard_resp::Encoder;
 use scatterhoard_script::{Engine, LoadError, SOURCE_BYTES_MAX, Script, ScriptId};
 use scatterhoard_wire::{Versioned, decode, encode};
 use serde::{Deserialize, Serialize};
 
 use super::context::ServerContext;
+use super::job_request::JobRequest;
 use crate::control::metadata;
 use crate::origin::Origin;
 use crate::peer::kind::RequestKind;
@@ -110,8 +111,8 @@ impl ScriptCache {
     }
 
     /// Adds the scripts of a command that another node evaluates. The next leader may ask for them.
-    pub(super) fn load_sources(&self, command: &AtomicCommand<'_>) {
-        for program in command.programs() {
+    pub(super) fn load_sources(&self, request: &JobRequest) {
+        for program in request.programs() {
             if let ProgramName::Source(source) = program {
                 self.load_unchecked(source);
             }

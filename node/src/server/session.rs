@@ -1,5 +1,6 @@
 //! Session of one client connection: reads commands, executes them, and writes the replies in order.
 
+mod atomic;
 mod blocking;
 mod transactions;
 
@@ -20,7 +21,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::batch::{Batch, Queued};
+use super::batch::{Batch, BatchRequest, Queued};
 use super::buffer::{self, BudgetShare};
 use super::commands::ConnectionState;
 use super::wait;
@@ -257,11 +258,11 @@ impl Session {
                 return NextAction::Continue;
             }
         };
+        if self.control.transaction.is_open && spec.is_queued_in_transaction() {
+            self.queue(spec, args, range);
+            return NextAction::Continue;
+        }
         let command = match spec.parse(args, self.batch.wall()) {
-            parsed if self.control.transaction.is_open && spec.is_queued_in_transaction() => {
-                self.queue(spec, args, parsed.as_ref().ok(), range);
-                return NextAction::Continue;
-            }
             Ok(command) => command,
             Err(error) => {
                 self.control.skip_caching(args);
@@ -286,8 +287,13 @@ impl Session {
             return Box::pin(self.serve_blocking((args, command), timeout, buffer)).await;
         }
         self.batch.set_requester(self.control.requester(&command));
-        if matches!(self.batch.add(args, &command, range.clone()), Queued::Added)
-            || self.add_to_next_batch(args, &command, range, buffer).await
+        if let Command::Atomic(atomic) = &command {
+            Box::pin(self.serve_atomic((args, atomic), range, buffer)).await;
+            return NextAction::Continue;
+        }
+        let request = BatchRequest::Command(args, &command);
+        if matches!(self.batch.add(request, range.clone()), Queued::Added)
+            || self.add_to_next_batch(request, range, buffer).await
         {
             return NextAction::Continue;
         }
@@ -309,8 +315,7 @@ impl Session {
     /// Finishes the batch, and adds a command to the next one. Returns false if it has to be served alone.
     async fn add_to_next_batch(
         &mut self,
-        args: Args<'_>,
-        command: &Command<'_>,
+        request: BatchRequest<'_>,
         range: Range<usize>,
         buffer: &[u8],
     ) -> bool {
@@ -319,7 +324,7 @@ impl Session {
         }
         self.finish_batch(buffer).await;
         self.begin_batch();
-        matches!(self.batch.add(args, command, range), Queued::Added)
+        matches!(self.batch.add(request, range), Queued::Added)
     }
 
     fn begin_batch(&mut self) {

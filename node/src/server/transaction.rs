@@ -1,18 +1,20 @@
 //! The transaction of a connection: watched keys, and the commands after `MULTI`.
 //!
-//! `EXEC` becomes one request, `HOARD.EXEC`, with the tokens of the watched keys and all commands on data. So no
+//! `EXEC` becomes one [`JobRequest`], with the tokens of the watched keys and all commands on data. So no
 //! retry and no other node can execute a part of it. Commands about the connection or the node, such as `SELECT` or
 //! `CONFIG GET`, are executed by the session after that request has succeeded.
 
+use std::sync::Arc;
+
 use scatterhoard_command::{
-    AtomicCommand, Command, CommandError, ServerCommand, SessionCommand, parse,
+    AtomicCommand, Command, CommandError, OwnedCommand, ServerCommand, SessionCommand,
 };
-use scatterhoard_resp::{Args, Decoded, Encoder, Limits, Protocol};
+use scatterhoard_resp::{Args, Limits};
 use scatterhoard_ring::Database;
-use scatterhoard_store::{Overlay, Read, UnixMillis};
+use scatterhoard_store::{Overlay, Read};
 
 use super::evaluation::check_keyspace_command;
-use super::retry::decoder;
+use super::job_request::{Body, JobRequest, WatchedKey};
 
 /// Maximum number of words in a transaction, with room for those that are added when it is forwarded.
 const WORDS_COUNT_MAX: usize = Limits::DEFAULT.args_count_max - 4096;
@@ -44,27 +46,17 @@ pub(super) struct Transaction {
     pub(super) database: Option<Database>,
     /// The error for commands with keys, after a command that the session would have to execute before them.
     conflict: Option<CommandError>,
-    watched: Words,
-    /// The commands for the leader, each after its number of words.
-    commands: Words,
+    watched: Vec<WatchedKey>,
+    /// The commands for the leader.
+    commands: Vec<OwnedCommand>,
     /// The commands for the session, each with its position among all commands.
-    pub(super) local_commands: Vec<(usize, Vec<Vec<u8>>)>,
-    local_bytes: usize,
+    pub(super) local_commands: Vec<(usize, OwnedCommand)>,
     pub(super) commands_count: usize,
-}
-
-/// Encoded words of a request.
-#[derive(Default)]
-struct Words {
-    bytes: Vec<u8>,
-    count: usize,
-}
-
-impl Words {
-    fn push(&mut self, word: &[u8]) {
-        Encoder::new(&mut self.bytes, Protocol::Resp2).bulk(word);
-        self.count += 1;
-    }
+    /// Its size in a message to the leader. Commands for the session count with their memory.
+    request_bytes: usize,
+    /// The number of words in that message.
+    words_count: usize,
+    held_bytes: usize,
 }
 
 /// The component that executes a queued command.
@@ -76,11 +68,11 @@ enum Executor {
 
 impl Transaction {
     pub(super) fn watched_count(&self) -> usize {
-        self.watched.count / 2
+        self.watched.len()
     }
 
     pub(super) fn held_bytes(&self) -> usize {
-        self.watched.bytes.len() + self.commands.bytes.len() + self.local_bytes
+        self.held_bytes
     }
 
     /// Adds a key with its token from the leader. `bytes_max` limits the whole transaction.
@@ -92,30 +84,35 @@ impl Transaction {
     ) -> Result<(), CommandError> {
         self.check_size(bytes_max)?;
         self.use_database(database)?;
-        self.watched.push(key);
-        self.watched.push(token);
+        let watched = WatchedKey::new(key, token);
+        self.count_words([key.len(), token.len()].into_iter());
+        self.held_bytes += watched.held_bytes();
+        self.watched.push(watched);
         self.check_size(bytes_max)
     }
 
-    /// Adds a command. `command` is `None` if its arguments are invalid, which is reported by `EXEC`.
+    /// Adds a command. Invalid arguments are reported by `EXEC`.
     pub(super) fn queue(
         &mut self,
         database: Database,
-        (args, command): (Args<'_>, Option<&Command<'_>>),
+        owned: OwnedCommand,
         bytes_max: usize,
     ) -> Result<(), CommandError> {
         if self.is_aborted {
             return Ok(());
         }
-        match command.map_or(Ok(Executor::Leader), |command| self.admit(database, command))? {
+        let executor =
+            owned.command().map_or(Ok(Executor::Leader), |it| self.admit(database, it))?;
+        let lengths = owned.args().iter().map(<[u8]>::len);
+        self.held_bytes += owned.held_bytes();
+        match executor {
             Executor::Leader => {
-                self.commands.push(args.len().to_string().as_bytes());
-                args.iter().for_each(|word| self.commands.push(word));
+                self.count_words(std::iter::once(digits_count(owned.args().len())).chain(lengths));
+                self.commands.push(owned);
             }
             Executor::Session => {
-                self.local_bytes += args.iter().map(|word| word.len() + 64).sum::<usize>();
-                self.local_commands
-                    .push((self.commands_count, args.iter().map(<[u8]>::to_vec).collect()));
+                self.request_bytes += lengths.map(|length| length + 64).sum::<usize>();
+                self.local_commands.push((self.commands_count, owned));
             }
         }
         self.commands_count += 1;
@@ -185,46 +182,37 @@ impl Transaction {
         }
     }
 
+    /// Adds words of these lengths to the size of the message.
+    fn count_words(&mut self, lengths: impl Iterator<Item = usize>) {
+        for length in lengths {
+            self.request_bytes += "$\r\n\r\n".len() + digits_count(length) + length;
+            self.words_count += 1;
+        }
+    }
+
     fn check_size(&self, bytes_max: usize) -> Result<(), CommandError> {
-        let fits = self.held_bytes() <= bytes_max
-            && self.watched.count + self.commands.count <= WORDS_COUNT_MAX;
+        let fits = self.request_bytes <= bytes_max && self.words_count <= WORDS_COUNT_MAX;
         if fits { Ok(()) } else { Err(TOO_LARGE) }
     }
 
     /// Visits the queued commands in their order.
     pub(super) fn for_each_command(&self, mut visit: impl FnMut(Args<'_>)) {
-        let (request, mut decoder) = (self.request().unwrap_or_default(), decoder());
-        let decoded = decoder.decode(&request);
-        let mut of_leader = if let Ok(Decoded::Request(request)) = &decoded
-            && let Ok(Command::Atomic(AtomicCommand::Exec { commands, .. })) =
-                parse(request.args(), UnixMillis::default())
-        {
-            commands.into_iter()
-        } else {
-            Vec::new().into_iter()
-        };
-        let mut local = self.local_commands.iter().peekable();
+        let (mut of_leader, mut local) =
+            (self.commands.iter(), self.local_commands.iter().peekable());
         for position in 0..self.commands_count {
-            if let Some((_, words)) = local.next_if(|(at, _)| *at == position) {
-                visit(Args::from(words));
-            } else if let Some(words) = of_leader.next() {
-                visit(Args::from(&words));
-            }
+            let local = local.next_if(|(at, _)| *at == position).map(|(_, owned)| owned);
+            local.or_else(|| of_leader.next()).into_iter().for_each(|owned| visit(owned.args()));
         }
     }
 
-    /// The encoded request for the leader; `None` if it has nothing to do.
-    pub(super) fn request(&self) -> Option<Vec<u8>> {
-        let words_count = self.watched.count + self.commands.count;
-        (words_count > 0).then(|| {
-            let mut request = Vec::with_capacity(self.held_bytes() + 64);
-            let mut head = Encoder::new(&mut request, Protocol::Resp2);
-            head.array(2 + words_count);
-            head.bulk(b"HOARD.EXEC");
-            head.bulk(self.watched.count.to_string().as_bytes());
-            request.extend_from_slice(&self.watched.bytes);
-            request.extend_from_slice(&self.commands.bytes);
-            request
-        })
+    /// Takes the request for the leader; `None` if it has nothing to do.
+    pub(super) fn take_request(&mut self) -> Option<Arc<JobRequest>> {
+        let (watched, commands) =
+            (std::mem::take(&mut self.watched), std::mem::take(&mut self.commands));
+        (self.words_count > 0).then(|| JobRequest::new(Body::Transaction { watched, commands }))
     }
+}
+
+fn digits_count(number: usize) -> usize {
+    number.checked_ilog10().unwrap_or(0) as usize + 1
 }

@@ -97,6 +97,16 @@ impl<'a> Lookup<'a> {
         }
     }
 
+    /// The remaining time of another client's load in milliseconds, if this reply to a lookup tells the caller to wait.
+    #[must_use]
+    pub fn wait_ms(reply: &Reply<'_>) -> Option<u64> {
+        let (Reply::Tuple(parts) | Reply::Array(parts)) = reply else { return None };
+        match &parts[..] {
+            [state, Reply::Int(left_ms)] if *state == text(WAIT) => u64::try_from(*left_ms).ok(),
+            _ => None,
+        }
+    }
+
     /// The reply to a caller that gets a lease.
     pub(crate) fn lease_reply(
         self,
@@ -124,8 +134,11 @@ impl<'a> Lookup<'a> {
     }
 }
 
+/// The first part of the reply while another client loads the key.
+const WAIT: &str = "wait";
+
 fn wait_reply(left_ms: u64) -> Reply<'static> {
-    tuple([text("wait"), ttl_reply(Some(left_ms))])
+    tuple([text(WAIT), ttl_reply(Some(left_ms))])
 }
 
 fn tuple<const N: usize>(parts: [Reply<'_>; N]) -> Reply<'_> {

@@ -145,6 +145,42 @@ impl fmt::Debug for Args<'_> {
     }
 }
 
+/// A copy of the arguments of one command.
+#[derive(Clone, Debug)]
+pub struct OwnedArgs {
+    bytes: Box<[u8]>,
+    ranges: Box<[ArgRange]>,
+}
+
+impl OwnedArgs {
+    /// Copies arguments.
+    ///
+    /// # Panics
+    /// If they have 4 GiB or more, which no decoded request has.
+    #[must_use]
+    pub fn new(args: Args<'_>) -> Self {
+        let mut bytes = Vec::with_capacity(args.iter().map(<[u8]>::len).sum());
+        let mut ranges = Vec::with_capacity(args.len());
+        for arg in args {
+            ranges.push(ArgRange::new(bytes.len()..bytes.len() + arg.len()));
+            bytes.extend_from_slice(arg);
+        }
+        Self { bytes: bytes.into(), ranges: ranges.into() }
+    }
+
+    /// The arguments.
+    #[must_use]
+    pub fn args(&self) -> Args<'_> {
+        Args::new(&self.bytes, &self.ranges)
+    }
+
+    /// The size of its allocations.
+    #[must_use]
+    pub fn held_bytes(&self) -> usize {
+        self.bytes.len() + size_of_val(&*self.ranges)
+    }
+}
+
 /// Iterator over the arguments of one command. See [`Args::iter`].
 #[derive(Clone, Debug)]
 pub struct ArgsIter<'a> {

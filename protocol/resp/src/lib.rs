@@ -51,7 +51,7 @@ mod number;
 mod reply;
 mod value;
 
-pub use args::{Args, ArgsIter};
+pub use args::{Args, ArgsIter, OwnedArgs};
 pub use decoder::{Decoded, Decoder, ProtocolError, Request, peek_words};
 pub use encoder::{Double, Encoder, Protocol};
 pub use length::reply_length;

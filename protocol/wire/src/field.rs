@@ -130,6 +130,13 @@ impl<'a> From<&'a [u8]> for Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
+    /// Returns true at the end of the message.
+    #[inline]
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.rest.is_empty()
+    }
+
     /// Reads the next bytes. `None`: there are fewer.
     #[inline]
     pub fn read(&mut self, length: usize) -> Option<&'a [u8]> {

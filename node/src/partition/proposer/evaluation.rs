@@ -80,7 +80,8 @@ pub(super) async fn add_jobs(
         if let Some(ForwardedWrites { request, positions, .. }) = &batch.source.forwarded
             && (draft.size().steps_count > before.steps_count || job.has_messages())
         {
-            let replies = job.replies().iter().map(Vec::as_slice);
+            let replies = job.recorded_replies();
+            let replies = replies.iter().map(|reply| &reply[..]);
             draft.add_receipt(&Receipt::with_replies(*request, positions, replies));
         }
         let size = draft.size();

@@ -1,29 +1,28 @@
 //! Second half of a batch: sends its requests, waits for the results, and writes the replies in order.
 
 use std::future::Future;
-use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
-use scatterhoard_command::{CommandSpec, encode_reply};
-use scatterhoard_replication::LeaderLease;
-use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
-use scatterhoard_resp::{Encoder, Protocol};
+use scatterhoard_command::CommandSpec;
+use scatterhoard_replication::failpoints::{self, Failpoint};
+use scatterhoard_resp::Encoder;
 use scatterhoard_store::Reply;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::{Batch, PARTS_KEPT_COUNT_MAX, PartKind, PartitionWrites};
+use super::results::Results;
+use super::writes::{Content, PartitionWrites};
+use super::{Batch, BatchPart, PARTS_KEPT_COUNT_MAX, PartKind};
 use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
-use crate::partition::{Partition, PendingWrite, Source, WriteError};
-use crate::peer::forward::{Outcome, Replies};
+use crate::outcome::{ErrorKind, Outcome, ReplyKind};
+use crate::partition::{PendingWrite, Source, WriteError};
+use crate::peer::forward::Replies;
 use crate::server::errors::{ErrorReply, put_error_reply};
-use crate::server::evaluation::{self, Caller};
+use crate::server::evaluation::{self, Caller, PendingResults};
 use crate::server::forwarding;
 use crate::server::long_replies;
-use crate::server::reply_size::reply_bytes;
 use crate::server::retry;
 use crate::server::session::IDLE_BYTES_MAX;
 
@@ -47,8 +46,9 @@ impl Batch {
             // The common case, a pipeline of reads: no waiting and no reordering.
             let mut start = 0;
             for part in &self.parts {
-                self.count_reply(&self.ready[start..part.ready_end], part.spec);
-                each(Outcome::Done, part.ready_end - start);
+                let outcome = Outcome::Done(part.ready_kind);
+                self.count_reply(outcome, &self.ready[start..part.ready_end], part.spec);
+                each(outcome, part.ready_end - start);
                 start = part.ready_end;
             }
             if out.is_empty() {
@@ -86,11 +86,11 @@ impl Batch {
         let write_by = self.now + self.core.shared.config.write_timeout;
         let write_by = self.deadline.map_or(write_by, |deadline| deadline.min(write_by));
         // Submitted before the first await: the order of the sessions' calls is the order in the log.
-        let pending = self.submit_writes(valid_leases);
+        let (pending, jobs) = self.submit_writes(valid_leases);
         let sent = self.send_remotes(write_by);
         let mut timer = self.timer.take().unwrap_or_else(|| Box::pin(sleep_until(write_by)));
         let mut near_reads = std::mem::take(&mut self.near_reads);
-        let (mut written, mut forwarded, loaded_bytes) = tokio::join!(
+        let (written, forwarded, loaded_bytes) = tokio::join!(
             wait_for_writes(pending, write_by, timer.as_mut()),
             join_all(sent),
             Self::load_near_reads(&self.core, &mut near_reads),
@@ -98,70 +98,78 @@ impl Batch {
         self.timer = Some(timer);
 
         let mut executor = self.retrying_executor();
-        let written_bytes = written.iter().flatten().flatten().map(reply_bytes).sum::<usize>();
-        let forwarded_bytes =
-            forwarded.iter().flatten().map(|(_, reply)| reply.len()).sum::<usize>();
-        executor.add_held_bytes(self.ready.len() + written_bytes + forwarded_bytes + loaded_bytes);
-        let may_have_large = written_bytes + forwarded_bytes > long_replies::INLINE_BYTES_MAX;
+        let mut results = Results::new(written, jobs, forwarded);
+        let results_bytes = results.bytes();
+        executor.add_held_bytes(self.ready.len() + results_bytes + loaded_bytes);
+        let may_have_large = results_bytes > long_replies::INLINE_BYTES_MAX;
         let mut ready_start = 0;
         for (number, part) in std::mem::take(&mut self.parts).into_iter().enumerate() {
             let before = out.len();
             let ready = ready_start..part.ready_end;
             ready_start = part.ready_end;
             let outcome = match part.kind {
-                PartKind::Ready => self.take_ready(ready, out),
-                PartKind::Read { lease } if valid_leases[lease] => self.take_ready(ready, out),
+                PartKind::Read { lease } if !valid_leases[lease] => Outcome::NotDone,
+                PartKind::Ready | PartKind::Read { .. } => {
+                    out.extend_from_slice(&self.ready[ready]);
+                    Outcome::Done(part.ready_kind)
+                }
                 PartKind::Near { read } => {
                     self.put_near_reply(near_reads[read].as_ref(), self.protocol, out)
                 }
-                PartKind::Read { .. } | PartKind::Slow => Outcome::NotDone,
-                _ if may_have_large
-                    && let Some(reply) = take_reply(&part.kind, &mut written, &mut forwarded) =>
-                {
-                    Box::pin(reply.put(out, self.protocol)).await
-                }
-                PartKind::Write { batch, index } => {
-                    put_written(&written[batch], index, self.protocol, out)
-                }
-                PartKind::Evaluated { batch, index } => put_evaluated(&written[batch], index, out),
-                PartKind::Remote { batch, index } => put_forwarded(&forwarded[batch], index, out),
-            };
-            let outcome = match outcome {
-                Outcome::NotDone | Outcome::NotCommitted => {
-                    if let Some(fence) = &self.fence {
-                        executor.set_forwarded(fence, self.position_of(number));
+                PartKind::Slow => Outcome::NotDone,
+                PartKind::Write { .. } | PartKind::Evaluated { .. } | PartKind::Remote { .. } => {
+                    let result = results.take(&part.kind);
+                    let outcome = result.outcome();
+                    if may_have_large {
+                        Box::pin(result.put_large(out, self.protocol)).await;
+                    } else {
+                        result.put(out, self.protocol);
                     }
-                    let own = self.own_requests.get(&number).map(Vec::as_slice);
-                    let request = own.unwrap_or(&buffer[part.request]);
-                    Box::pin(self.retry(&mut executor, (&part.kind, request, outcome), out)).await
-                }
-                Outcome::Done | Outcome::Cancelled | Outcome::InDoubt => {
-                    self.put_failure(&outcome, out);
                     outcome
                 }
             };
-            self.count_reply(&out[before..], part.spec);
+            let outcome = match outcome {
+                Outcome::Done(_) => outcome,
+                Outcome::NotDone | Outcome::NotCommitted => {
+                    executor.may_be_logged = outcome == Outcome::NotCommitted;
+                    Box::pin(self.retry(&mut executor, (number, &part), buffer, out)).await
+                }
+                // Peers get the outcome itself, and reply to their clients.
+                _ if self.origin == Origin::Peer => outcome,
+                Outcome::Redirect(_) => self.put_failure(&ErrorReply::CrossSlot, out),
+                Outcome::Cancelled => self.put_failure(&ErrorReply::ClusterDown, out),
+                Outcome::InDoubt => self.put_failure(&ErrorReply::InDoubt, out),
+            };
+            self.count_reply(outcome, &out[before..], part.spec);
             each(outcome, out.len() - before);
         }
     }
 
-    /// Serves a request that the batch has not executed.
+    /// Serves the part with this index, which the batch has not executed.
     async fn retry(
         &self,
         executor: &mut retry::RetryingExecutor,
-        (kind, request, first): (&PartKind, &[u8], Outcome),
+        (number, part): (usize, &BatchPart),
+        buffer: &[u8],
         out: &mut Vec<u8>,
     ) -> Outcome {
-        if self.origin == Origin::Peer && matches!(kind, PartKind::Evaluated { .. }) {
+        if self.origin == Origin::Peer && matches!(part.kind, PartKind::Evaluated { .. }) {
             // The job has ended early. The sender retries the rest, with its scripts and with new deadlines.
             return executor.reject_remaining();
         }
-        let before = out.len();
-        executor.may_be_logged = first == Outcome::NotCommitted;
-        let outcome = executor.serve(request, out).await;
-        let is_late = ["-CLUSTERDOWN", "-INDOUBT", "-BUSY "]
-            .iter()
-            .any(|code| out[before..].starts_with(code.as_bytes()));
+        if let Some(fence) = &self.fence {
+            executor.set_forwarded(fence, self.position_of(number));
+        }
+        let outcome = match self.atomic_requests.binary_search_by_key(&number, |it| it.0) {
+            Ok(at) => executor.serve_atomic(Arc::clone(&self.atomic_requests[at].1), out).await,
+            Err(_) => executor.serve(&buffer[part.request.clone()], out).await,
+        };
+        let is_late = matches!(
+            outcome,
+            Outcome::Done(ReplyKind::Error(
+                ErrorKind::Unavailable | ErrorKind::InDoubt | ErrorKind::Busy
+            ))
+        );
         if self.origin != Origin::Peer && !is_late {
             executor.renew_deadlines();
         }
@@ -180,23 +188,15 @@ impl Batch {
         executor.with_deadline(self.deadline).with_database(self.database)
     }
 
-    /// Appends the error reply for a write that was cancelled or has an unknown outcome. Peers get the
-    /// outcome itself, and reply to their clients.
-    fn put_failure(&self, outcome: &Outcome, out: &mut Vec<u8>) {
-        let error = match outcome {
-            Outcome::Cancelled => ErrorReply::ClusterDown,
-            Outcome::InDoubt => ErrorReply::InDoubt,
-            Outcome::Done | Outcome::NotDone | Outcome::NotCommitted => return,
-        };
-        if self.origin != Origin::Peer {
-            put_error_reply(&mut Encoder::new(out, self.protocol), &error);
-        }
+    fn put_failure(&self, error: &ErrorReply, out: &mut Vec<u8>) -> Outcome {
+        put_error_reply(&mut Encoder::new(out, self.protocol), error);
+        Outcome::Done(error.kind())
     }
 
     /// Counts an error reply. Errors are counted on the node of the client: a peer counts them when it passes
     /// the reply on.
-    fn count_reply(&self, reply: &[u8], spec: Option<&'static CommandSpec>) {
-        if self.origin == Origin::Peer || !reply.starts_with(b"-") {
+    fn count_reply(&self, outcome: Outcome, reply: &[u8], spec: Option<&'static CommandSpec>) {
+        if !matches!(outcome, Outcome::Done(ReplyKind::Error(_))) || self.origin == Origin::Peer {
             return;
         }
         self.core.shared.stats.count_error_reply(reply);
@@ -206,21 +206,32 @@ impl Batch {
     }
 
     /// Submits the writes, except those to partitions with an earlier command that is not yet served: they
-    /// are served one by one after it.
-    fn submit_writes(&mut self, valid_leases: &[bool]) -> Vec<Option<PendingWrite>> {
+    /// are served one by one after it. Also returns the results of the jobs, by their index among the writes.
+    fn submit_writes(
+        &mut self,
+        valid_leases: &[bool],
+    ) -> (Vec<Option<PendingWrite>>, Vec<(usize, PendingResults)>) {
         let mut delayed = self.postponed.clone();
         let lost = self.leases.iter().zip(valid_leases).filter(|&(_, &is_valid)| !is_valid);
         delayed.extend(lost.map(|((partition, _), _)| partition.id));
         let (core, caller) = (&self.core, self.caller());
-        let submit = |writes: PartitionWrites| {
-            let PartitionWrites { partition, steps, writer, forwarded, .. } = writes;
-            let size = (writes.steps_count, writes.weight);
-            (!delayed.contains(&partition.id)).then(|| match writes.is_job {
-                true => evaluation::submit(core, &partition, caller, steps, forwarded),
-                false => partition.submit(steps, size, Source { writer, forwarded }),
+        let mut jobs = Vec::new();
+        let submit = |(batch, writes)| {
+            let PartitionWrites { partition, content, writer, forwarded } = writes;
+            (!delayed.contains(&partition.id)).then(|| match content {
+                Content::Steps(steps) => {
+                    let size = (steps.count, steps.weight);
+                    partition.submit(steps.bytes, size, Source { writer, forwarded })
+                }
+                Content::Job(requests) => {
+                    let (pending, results) =
+                        evaluation::submit(core, &partition, caller, requests, forwarded);
+                    jobs.push((batch, results));
+                    pending
+                }
             })
         };
-        self.writes.drain(..).map(submit).collect()
+        (self.writes.drain(..).enumerate().map(submit).collect(), jobs)
     }
 
     /// Sends the commands for keys of other nodes.
@@ -233,30 +244,13 @@ impl Batch {
         self.remotes.drain(..).map(send).collect()
     }
 
-    fn take_ready(&self, range: Range<usize>, out: &mut Vec<u8>) -> Outcome {
-        out.extend_from_slice(&self.ready[range]);
-        Outcome::Done
-    }
-
     /// Checks the leases against the clock, after the reads.
     fn check_leases(&self) -> Vec<bool> {
         if self.leases.is_empty() {
             return Vec::new();
         }
         let now = Instant::now();
-        let is_valid = |(partition, lease): &(Arc<Partition>, LeaderLease)| {
-            let is_valid = partition.group.is_lease_valid(*lease, now);
-            let incarnation = partition.group.spec().incarnation();
-            failpoints::emit(|| match is_valid {
-                true => TraceEvent::ServedRead { group: incarnation, by_lease: true },
-                false => TraceEvent::LeaseLost { group: incarnation },
-            });
-            if !is_valid {
-                self.core.shared.stats.count_lost_lease();
-            }
-            is_valid
-        };
-        self.leases.iter().map(is_valid).collect()
+        self.leases.iter().map(|(partition, lease)| partition.confirm_lease(*lease, now)).collect()
     }
 
     fn clear(&mut self) {
@@ -266,7 +260,8 @@ impl Batch {
         }
         self.parts.clear();
         self.parts.shrink_to(PARTS_KEPT_COUNT_MAX);
-        self.own_requests.clear();
+        self.atomic_requests.clear();
+        self.atomic_requests.shrink_to(PARTS_KEPT_COUNT_MAX);
         self.reader = None;
         self.leases.clear();
         self.writes.clear();
@@ -283,96 +278,6 @@ impl Batch {
         }
         self.writes_bytes = 0;
     }
-}
-
-/// The reply to a write or a forwarded command.
-enum TakenReply {
-    Plain(Reply<'static>),
-    Encoded(Bytes),
-}
-
-impl TakenReply {
-    /// Appends it, without blocking the event loop if it is large.
-    async fn put(self, out: &mut Vec<u8>, protocol: Protocol) -> Outcome {
-        match self {
-            Self::Plain(reply) => long_replies::encode(out, protocol, reply).await,
-            Self::Encoded(reply) => long_replies::append(out, reply).await,
-        }
-        Outcome::Done
-    }
-}
-
-/// Takes the reply to a part of a batch, if it has succeeded.
-fn take_reply(
-    kind: &PartKind,
-    written: &mut [Result<Vec<Reply<'static>>, WriteError>],
-    forwarded: &mut [Replies],
-) -> Option<TakenReply> {
-    match *kind {
-        PartKind::Write { batch, index } => {
-            let reply = &mut written[batch].as_mut().ok()?[index];
-            Some(TakenReply::Plain(std::mem::replace(reply, Reply::Nil)))
-        }
-        PartKind::Evaluated { batch, index } => {
-            evaluation::take_encoded_reply(written[batch].as_mut().ok()?, index)
-                .map(TakenReply::Encoded)
-        }
-        PartKind::Remote { batch, index } => {
-            let (outcome, reply) = &mut forwarded[batch][index];
-            (*outcome == Outcome::Done).then(|| TakenReply::Encoded(std::mem::take(reply)))
-        }
-        PartKind::Ready | PartKind::Read { .. } | PartKind::Near { .. } | PartKind::Slow => None,
-    }
-}
-
-fn put_written(
-    written: &Result<Vec<Reply<'static>>, WriteError>,
-    index: usize,
-    protocol: Protocol,
-    out: &mut Vec<u8>,
-) -> Outcome {
-    match written {
-        Ok(replies) => {
-            encode_reply(&mut Encoder::new(out, protocol), &replies[index]);
-            Outcome::Done
-        }
-        Err(error) => failed_outcome(*error, out),
-    }
-}
-
-fn put_evaluated(
-    evaluated: &Result<Vec<Reply<'static>>, WriteError>,
-    index: usize,
-    out: &mut Vec<u8>,
-) -> Outcome {
-    match evaluated.as_ref().map(|replies| evaluation::encoded_reply(replies, index)) {
-        Ok(Some(reply)) => {
-            out.extend_from_slice(reply);
-            Outcome::Done
-        }
-        Ok(None) => Outcome::NotDone,
-        Err(error) => failed_outcome(*error, out),
-    }
-}
-
-fn failed_outcome(error: WriteError, out: &mut Vec<u8>) -> Outcome {
-    match error {
-        WriteError::NotDone => Outcome::NotDone,
-        WriteError::Cancelled => Outcome::Cancelled,
-        WriteError::InDoubt => Outcome::InDoubt,
-        WriteError::Busy => {
-            put_error_reply(&mut Encoder::new(out, Protocol::Resp2), &ErrorReply::Busy);
-            Outcome::Done
-        }
-    }
-}
-
-fn put_forwarded(replies: &Replies, index: usize, out: &mut Vec<u8>) -> Outcome {
-    let (outcome, reply) = &replies[index];
-    if *outcome == Outcome::Done {
-        out.extend_from_slice(reply);
-    }
-    *outcome
 }
 
 /// Waits for all write batches until the deadline. Those that are still queued are cancelled; the others are

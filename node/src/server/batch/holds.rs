@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use scatterhoard_command::Command;
-use scatterhoard_resp::Args;
 use tokio::time::Instant;
 
-use super::Batch;
+use super::{Batch, BatchRequest};
 use crate::partition::Partition;
 use crate::partition::wait_queue::Hold;
 use crate::server::blocking::Order;
@@ -41,10 +39,12 @@ impl Batch {
     pub(super) fn request_hold(
         &mut self,
         partition: &Arc<Partition>,
-        args: Args<'_>,
-        command: &Command<'_>,
+        request: BatchRequest<'_>,
     ) -> bool {
-        let Order { hold, may_wake } = Order::of(partition, Some(args), command);
+        let Order { hold, may_wake } = match request {
+            BatchRequest::Command(args, command) => Order::of(partition, Some(args), command),
+            BatchRequest::Atomic(atomic) => Order::of_job(partition, atomic),
+        };
         let began = self.holds.began.unwrap_or(self.now);
         let follows_waking_write = self.holds.may_wake
             && self.writes.iter().any(|writes| writes.partition.id == partition.id);

@@ -13,7 +13,7 @@ use scatterhoard_store::{Read, Reply};
 use super::remote::keeps_order;
 use super::{Batch, Effect, PartKind, Queued};
 use crate::invalidation::near_cache::{self, CachedValue, KeyToLoad};
-use crate::peer::forward::Outcome;
+use crate::outcome::{Outcome, ReplyKind};
 use crate::server::context::Route;
 use crate::server::reply_size::{reply_bytes, reply_bytes_max};
 
@@ -76,7 +76,7 @@ impl Batch {
             if reply_bytes(&reply) > reply_bytes_max(&self.core, self.origin) {
                 return None;
             }
-            self.put_ready(request, |out| encode_reply(out, &reply));
+            self.put_reply(request, PartKind::Ready, &reply);
             return Some(Queued::Added);
         }
         let Route::Remote { node, .. } = self.core.route_to_forward(slot) else { return None };
@@ -112,8 +112,9 @@ impl Batch {
             };
             let keys = near_read.keys.iter().map(|key| &key[..]);
             let args: Vec<_> = std::iter::once(name).chain(keys).collect();
-            let (batch, index) =
-                self.push_remote((partition, node), Args::from(&args), Effect::Reads);
+            let (batch, index) = self.push_remote((partition, node), Effect::Reads, |out| {
+                out.request(Args::from(&args))
+            });
             self.parts[part].kind = PartKind::Remote { batch, index };
         }
     }
@@ -160,7 +161,7 @@ impl Batch {
         match reply {
             Some(reply) if reply_bytes(&reply) <= reply_bytes_max(&self.core, self.origin) => {
                 encode_reply(&mut Encoder::new(out, protocol), &reply);
-                Outcome::Done
+                Outcome::Done(ReplyKind::of(&reply))
             }
             Some(_) | None => Outcome::NotDone,
         }

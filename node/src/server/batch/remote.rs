@@ -4,22 +4,21 @@
 use std::ops::Range;
 
 use scatterhoard_command::{Command, keys_of_write};
-use scatterhoard_resp::{Args, Encoder, Protocol};
+use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_ring::{DatabaseSlot, NodeId, PartitionId, Slot};
 
-use super::{Batch, Effect, PartKind, Queued};
+use super::{Batch, BatchRequest, Effect, PartKind, Queued};
 use crate::invalidation::near_cache::WriteBarrier;
 use crate::origin::Origin;
 use crate::server::context::{Route, ServerContext};
-use crate::server::errors::put_error_reply;
 use crate::server::forwarding::Pipeline;
+use crate::server::job_request::JobRequest;
 
 impl Batch {
     pub(super) fn add_nonlocal(
         &mut self,
-        args: Args<'_>,
+        command: BatchRequest<'_>,
         slot: DatabaseSlot,
-        command: &Command<'_>,
         request: Range<usize>,
     ) -> Queued {
         let Some(partition) = self.routes.partition_of(slot).map(|partition| partition.id) else {
@@ -41,7 +40,7 @@ impl Batch {
             // next command.
             return Queued::FinishFirst;
         }
-        if let Command::Read(read) = command
+        if let BatchRequest::Command(_, Command::Read(read)) = command
             && self.requester.near
             && slot.database.is_sharded()
             && !self.forwarded_writes.contains(&partition)
@@ -56,13 +55,13 @@ impl Batch {
         match (route, self.origin) {
             (Route::Remote { node, .. }, Origin::Cluster) => {
                 let error = self.core.moved(slot.slot, node);
-                self.put_ready(request, |out| put_error_reply(out, &error));
+                self.put_rejection(request, &error);
             }
             (Route::Remote { node, .. }, Origin::AnyKey) => {
                 if !keeps_order(&mut self.forwarded, partition, node) {
                     return Queued::FinishFirst;
                 }
-                self.add_remote((partition, node), args, command, request);
+                self.add_remote((partition, node), command, request);
             }
             // This node has just become the leader, or no leader is known.
             (
@@ -82,11 +81,13 @@ impl Batch {
     fn add_remote(
         &mut self,
         (partition, node): (PartitionId, NodeId),
-        args: Args<'_>,
-        command: &Command<'_>,
+        command: BatchRequest<'_>,
         request: Range<usize>,
     ) {
-        let effect = Effect::of(command);
+        let effect = match command {
+            BatchRequest::Command(_, command) => Effect::of(command),
+            BatchRequest::Atomic(atomic) => atomic.effect(),
+        };
         if effect == Effect::Writes
             && self.requester.near
             && !self.forwarded_writes.contains(&partition)
@@ -94,12 +95,19 @@ impl Batch {
             self.forward_near_reads(partition, node);
             self.forwarded_writes.push(partition);
         }
-        self.write_barriers.extend(begin_near_write(&self.core, partition, command));
-        let (batch, index) = self.push_remote((partition, node), args, effect);
-        if let Command::Atomic(atomic) = command {
-            self.core.scripts.load_sources(atomic);
-            self.remotes[batch].has_atomic = true;
-        }
+        let (batch, index) = match command {
+            BatchRequest::Command(args, command) => {
+                self.write_barriers.extend(begin_near_write(&self.core, partition, command));
+                self.push_remote((partition, node), effect, |out| out.request(args))
+            }
+            BatchRequest::Atomic(atomic) => {
+                self.write_barriers.extend(begin_near_job(&self.core, partition, atomic));
+                self.core.scripts.load_sources(atomic);
+                let pushed = self.push_remote((partition, node), effect, |out| atomic.encode(out));
+                self.remotes[pushed.0].has_atomic = true;
+                pushed
+            }
+        };
         self.push(request, PartKind::Remote { batch, index });
     }
 
@@ -107,8 +115,8 @@ impl Batch {
     pub(super) fn push_remote(
         &mut self,
         (partition, node): (PartitionId, NodeId),
-        args: Args<'_>,
         effect: Effect,
+        encode: impl FnOnce(&mut Encoder<'_>),
     ) -> (usize, usize) {
         let batch = match self.remotes.iter().position(|remote| remote.node == node) {
             Some(batch) => batch,
@@ -120,7 +128,7 @@ impl Batch {
         };
         let remote = &mut self.remotes[batch];
         let before = remote.requests.len();
-        Encoder::new(&mut remote.requests, Protocol::Resp2).request(args);
+        encode(&mut Encoder::new(&mut remote.requests, Protocol::Resp2));
         remote.commands.push((partition, effect));
         self.writes_bytes += remote.requests.len() - before;
         (batch, remote.commands.len() - 1)
@@ -133,18 +141,28 @@ pub(in crate::server) fn begin_near_write(
     partition: PartitionId,
     command: &Command<'_>,
 ) -> Option<WriteBarrier> {
-    match command {
-        _ if !core.invalidation.near.is_enabled() || !partition.database().is_sharded() => None,
-        Command::Write(write) => {
-            Some(core.invalidation.near.begin_write(partition, keys_of_write(write)))
-        }
-        Command::Atomic(atomic) if !atomic.is_read_only() => Some(
-            core.invalidation
-                .near
-                .begin_slot_write(partition, atomic.keys().first().map(|key| Slot::for_key(key))),
-        ),
-        _ => None,
+    let Command::Write(write) = command else { return None };
+    may_cache(core, partition)
+        .then(|| core.invalidation.near.begin_write(partition, keys_of_write(write)))
+}
+
+/// The same for a request that another node evaluates. A script may write any key of its slot.
+pub(in crate::server) fn begin_near_job(
+    core: &ServerContext,
+    partition: PartitionId,
+    request: &JobRequest,
+) -> Option<WriteBarrier> {
+    if let Some((_, command @ Command::Write(_))) = request.single() {
+        return begin_near_write(core, partition, command);
     }
+    (may_cache(core, partition) && request.effect() == Effect::Writes).then(|| {
+        let slot = request.keys().first().map(|key| Slot::for_key(key));
+        core.invalidation.near.begin_slot_write(partition, slot)
+    })
+}
+
+fn may_cache(core: &ServerContext, partition: PartitionId) -> bool {
+    core.invalidation.near.is_enabled() && partition.database().is_sharded()
 }
 
 /// Records that a command for a partition is forwarded to a node. Returns false if an earlier one was

@@ -1,5 +1,6 @@
 //! Tests of batches on a single node, with leases that expire when a test needs it.
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +10,16 @@ use scatterhoard_cluster::{Responder, SystemNet};
 use scatterhoard_resp::{Decoded, Decoder, Limits};
 use scatterhoard_ring::Generation;
 use scatterhoard_store::RequestId;
+use scatterhoard_wire::field::Field;
 
 use super::remote::keeps_order;
 use super::*;
 use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::node::{Environment, Node};
-use crate::peer::forward::{LeaderTerm, Outcome, VERSION};
+use crate::outcome::Outcome;
+use crate::peer::forward::LeaderTerm;
+use crate::peer::forward::message::ForwardRequest;
 use crate::server::forwarded;
 
 pub(in crate::server) async fn node() -> Node {
@@ -54,8 +58,8 @@ fn new_batch(core: &Arc<ServerContext>, origin: Origin, buffer: &[u8]) -> Batch 
         at = range.end;
         let command = scatterhoard_command::parse(request.args(), batch.wall()).unwrap();
         // The first attempt for a large value only requests memory.
-        let mut add =
-            || matches!(batch.add(request.args(), &command, range.clone()), Queued::Added);
+        let request = BatchRequest::Command(request.args(), &command);
+        let mut add = || matches!(batch.add(request, range.clone()), Queued::Added);
         assert!(add() || add());
     }
     batch
@@ -81,7 +85,7 @@ async fn a_read_with_an_expired_lease_does_not_see_later_writes() {
         let mut batch = new_batch(&node.core, origin, &buffer);
         let (mut out, mut lengths) = (Vec::new(), Vec::new());
         let mut each = |outcome, length| {
-            assert!(matches!(outcome, Outcome::Done));
+            assert!(matches!(outcome, Outcome::Done(ReplyKind::Value)));
             lengths.push(length);
         };
         batch.finish_and_wait(&buffer, &[false], &mut out, &mut each).await;
@@ -124,11 +128,16 @@ async fn writes_with_large_replies_fill_a_batch() {
 
 /// Executes requests as if a peer had sent them for these terms, and returns the response.
 async fn forward(node: &Node, terms: Vec<(PartitionId, LeaderTerm)>, requests: &[u8]) -> Bytes {
-    let mut body = vec![VERSION, 0, 2, 0, 0, 0x27, 0x10];
-    Fence { request: RequestId { time: UnixMillis::new(1), nonce: 0 }, terms }.encode(&mut body);
-    body.extend(requests);
+    let fence = Fence { request: RequestId { time: UnixMillis::new(1), nonce: 0 }, terms };
+    let request = ForwardRequest {
+        database: Database::ZERO,
+        protocol: Protocol::Resp2,
+        remaining_ms: 10_000,
+        fence: Cow::Owned(fence),
+        commands: requests,
+    };
     let (responder, response) = Responder::local();
-    forwarded::start(&node.core, NodeId::new(1), body.into(), responder);
+    forwarded::start(&node.core, NodeId::new(1), request.encode(), responder);
     response.await.unwrap().unwrap()
 }
 

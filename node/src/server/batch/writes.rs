@@ -3,13 +3,46 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use scatterhoard_resp::{Args, Encoder, Protocol};
+use scatterhoard_command::Command;
 use scatterhoard_ring::Slot;
 use scatterhoard_store::{MultiKeyWrite, Read, Reply, SetReply, Write, encode_step};
 
-use super::{Batch, PartKind, PartitionWrites, Queued, unavailability};
-use crate::partition::{Partition, weight};
-use crate::server::errors::put_error_reply;
+use super::{Batch, BatchRequest, PartKind, Queued, unavailability};
+use crate::invalidation::tracking::TrackingId;
+use crate::partition::{ForwardedWrites, Partition, weight};
+use crate::server::job_request::JobRequest;
+
+/// The writes of a batch to one partition.
+pub(super) struct PartitionWrites {
+    pub(super) partition: Arc<Partition>,
+    pub(super) content: Content,
+    pub(super) writer: Option<TrackingId>,
+    pub(super) forwarded: Option<ForwardedWrites>,
+}
+
+pub(super) enum Content {
+    Steps(Steps),
+    /// Requests for evaluation.
+    Job(Vec<Arc<JobRequest>>),
+}
+
+/// Encoded steps of the log.
+#[derive(Default)]
+pub(super) struct Steps {
+    pub(super) bytes: Vec<u8>,
+    pub(super) count: usize,
+    pub(super) weight: usize,
+    /// True if a step may create a collection that is much larger than the step.
+    creates_collection: bool,
+}
+
+impl Steps {
+    /// Returns true if the cost of a command cannot be estimated before these steps are applied.
+    pub(super) fn hides_cost_of(&self, command: &Command<'_>) -> bool {
+        self.creates_collection
+            && matches!(command, Command::Write(write) if write.depends_on_size())
+    }
+}
 
 impl Batch {
     /// Executes a short write at once, if that is possible.
@@ -32,36 +65,44 @@ impl Batch {
     pub(super) fn add_to_job(
         &mut self,
         partition: &Arc<Partition>,
-        args: Args<'_>,
-        request: Range<usize>,
+        request: BatchRequest<'_>,
+        position: Range<usize>,
     ) -> Queued {
         if let Some(error) = unavailability(&self.core, partition, self.now) {
-            self.put_ready(request, |out| put_error_reply(out, &error));
+            self.put_rejection(position, &error);
             return Queued::Added;
         }
-        let batch = self.join_writes(partition);
-        let writes = &mut self.writes[batch];
-        let (index, before) = (writes.steps_count, writes.steps.len());
-        Encoder::new(&mut writes.steps, Protocol::Resp2).request(args);
-        (writes.is_job, writes.steps_count) = (true, index + 1);
-        self.writes_bytes += writes.steps.len() - before;
-        self.push(request, PartKind::Evaluated { batch, index });
+        let request = match request {
+            BatchRequest::Atomic(atomic) => Arc::clone(atomic),
+            BatchRequest::Command(args, _) => {
+                let copy = JobRequest::of_command(args, self.wall);
+                self.writes_bytes += copy.held_bytes();
+                copy
+            }
+        };
+        let batch = self.join_writes(partition, || Content::Job(Vec::new()));
+        let Content::Job(requests) = &mut self.writes[batch].content else {
+            unreachable!("a job does not follow steps")
+        };
+        let index = requests.len();
+        requests.push(request);
+        self.push(position, PartKind::Evaluated { batch, index });
         Queued::Added
     }
 
     /// Assigns the next command to the writes to a partition, and returns their index.
-    fn join_writes(&mut self, partition: &Arc<Partition>) -> usize {
+    fn join_writes(
+        &mut self,
+        partition: &Arc<Partition>,
+        empty: impl FnOnce() -> Content,
+    ) -> usize {
         let known = self.writes.iter().position(|batch| batch.partition.id == partition.id);
         let batch = known.unwrap_or_else(|| {
             self.writes.push(PartitionWrites {
                 partition: Arc::clone(partition),
-                is_job: false,
-                steps: Vec::with_capacity(256),
-                steps_count: 0,
-                weight: 0,
+                content: empty(),
                 writer: self.requester.writer,
                 forwarded: self.fence.as_ref().map(|it| partition.forwarded_writes(it, Vec::new())),
-                creates_collection: false,
             });
             self.writes.len() - 1
         });
@@ -79,13 +120,15 @@ impl Batch {
         write: &Write<'_>,
         request: Range<usize>,
     ) {
-        let batch = self.join_writes(partition);
-        let writes = &mut self.writes[batch];
-        let before = writes.steps.len();
-        writes.steps.reserve(request.len());
-        encode_step(&mut writes.steps, &partition.step(slot, write));
-        let index = writes.steps_count;
-        writes.steps_count += 1;
+        let empty = || Content::Steps(Steps { bytes: Vec::with_capacity(256), ..Steps::default() });
+        let batch = self.join_writes(partition, empty);
+        let Content::Steps(writes) = &mut self.writes[batch].content else {
+            unreachable!("steps do not follow a job")
+        };
+        let (index, before) = (writes.count, writes.bytes.len());
+        writes.bytes.reserve(request.len());
+        encode_step(&mut writes.bytes, &partition.step(slot, write));
+        writes.count += 1;
         let (weight, reply_bytes) = partition.cost(write);
         // The estimate does not know the elements that earlier steps add.
         let weight = weight + if write.depends_on_size() { before / 8 } else { 0 };
@@ -98,7 +141,7 @@ impl Batch {
                 | Write::Restore { .. }
                 | Write::MultiKey(MultiKeyWrite::Store { .. })
         );
-        self.writes_bytes += writes.steps.len() - before + weight + reply_bytes;
+        self.writes_bytes += writes.bytes.len() - before + weight + reply_bytes;
         if let Some(key) = replied_key(write) {
             let length = Read::Length { key };
             let reply =

@@ -1,15 +1,16 @@
 //! The order of commands and blocked clients: decides which clients a command must not overtake, and whether it may
 //! wake some.
 
-use scatterhoard_command::{AtomicCommand, Command, keys_of_read, keys_of_write, parse, resolve};
+use scatterhoard_command::{AtomicCommand, Command, keys_of_read, keys_of_write, resolve};
 use scatterhoard_resp::Args;
 use scatterhoard_store::{
     CollectionRead, CollectionWrite, Expiry, GroupWrite, ListWrite, Read, SortedSetWrite,
-    StreamRead, StreamWrite, UnixMillis, Write,
+    StreamRead, StreamWrite, Write,
 };
 
 use crate::partition::Partition;
 use crate::partition::wait_queue::Hold;
+use crate::server::job_request::JobRequest;
 
 /// The relation of a command to the blocked clients of a partition.
 #[derive(Default)]
@@ -37,6 +38,16 @@ impl Order {
         }
     }
 
+    pub(in crate::server) fn of_job(partition: &Partition, request: &JobRequest) -> Self {
+        if let Some((args, command)) = request.single() {
+            return Self::of(partition, Some(args), command);
+        }
+        let mut order = Self::default();
+        order.add_keys(partition, request.watched_keys());
+        request.commands().for_each(|command| order.add(partition, command));
+        order
+    }
+
     fn add(&mut self, partition: &Partition, command: &Command<'_>) {
         match command {
             // No blocked client changes its reply. `XREAD` resolves `$` with it, and must miss no entry meanwhile.
@@ -62,25 +73,8 @@ impl Order {
             Command::Atomic(AtomicCommand::Watch { keys }) => {
                 self.add_keys(partition, keys.iter().copied());
             }
-            Command::Atomic(AtomicCommand::Exec { watched, commands }) => {
-                self.add_keys(partition, watched.iter().map(|&(key, _)| key));
-                for words in commands {
-                    match parse(Args::from(words), UnixMillis::default()) {
-                        // These are rejected here, and a client could nest them without limit.
-                        Ok(Command::Atomic(
-                            AtomicCommand::Exec { .. } | AtomicCommand::Routed { .. },
-                        ))
-                        | Err(_) => {}
-                        Ok(command) => self.add(partition, &command),
-                    }
-                }
-            }
-            Command::Atomic(AtomicCommand::Routed { command, .. }) => {
-                match parse(Args::from(command), UnixMillis::default()) {
-                    Ok(Command::Atomic(AtomicCommand::Routed { .. })) | Err(_) => {}
-                    Ok(command) => self.add(partition, &command),
-                }
-            }
+            // These are rejected inside a job.
+            Command::Atomic(AtomicCommand::Exec { .. } | AtomicCommand::Routed { .. }) => {}
             Command::Database(command) => {
                 if let Ok(Some(write)) = command.within(partition.id.database()) {
                     self.add(partition, &Command::Write(write));

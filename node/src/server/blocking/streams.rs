@@ -6,8 +6,9 @@ use scatterhoard_command::{Command, first_stream_id_index, parse};
 use scatterhoard_resp::{Args, Protocol, Value};
 use scatterhoard_store::{MultiKeyRead, MultiKeyWrite, Read, StreamCursor, Write};
 
-use super::{BLOCKED_AFTER, Blocking, is_null};
+use super::{BLOCKED_AFTER, Blocking, NOTHING};
 use crate::clock::WallClock as _;
+use crate::outcome::Outcome;
 use crate::peer::forward::decode_reply;
 use crate::server::retry::RetryingExecutor;
 
@@ -24,8 +25,8 @@ impl Blocking<'_> {
             // The first attempt creates the consumer, and returns its pending entries.
             Command::Write(Write::MultiKey(MultiKeyWrite::ReadGroups { .. })) => {
                 match self.read_groups_once().await {
-                    reply if is_null(&reply) => self.wait_and_attempt().await,
-                    reply => reply,
+                    (NOTHING, _) => self.wait_and_attempt().await,
+                    (_, reply) => reply,
                 }
             }
             _ => self.wait_and_attempt().await,
@@ -33,7 +34,7 @@ impl Blocking<'_> {
     }
 
     /// Executes `XREADGROUP` without blocking. If it is held for other clients, the session checks its connection.
-    async fn read_groups_once(&self) -> Vec<u8> {
+    async fn read_groups_once(&self) -> (Outcome, Vec<u8>) {
         let words = without_timeout(self.args);
         let mut attempt = pin!(self.execute(Args::from(&words)));
         if let Ok(reply) = tokio::time::timeout(BLOCKED_AFTER, &mut attempt).await {

@@ -6,17 +6,19 @@ use scatterhoard_command::{
     write_query,
 };
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::Database;
+use scatterhoard_ring::{Database, Slot};
 use scatterhoard_store::{Cursor, Overlay, Read, Reply, Sort, Trim, ValueType, Write};
 use tokio::time::Instant;
 
 use super::{Abort, Evaluator, Message};
 use crate::admin::info;
 use crate::origin::Origin;
+use crate::outcome::ReplyKind;
 use crate::pubsub::{Name, Scope};
 use crate::server::batch::rewritten;
 use crate::server::commands::{put_file_counts, put_time, serve_memory, serve_slow_log};
 use crate::server::keyspace::put_page;
+use crate::server::local_read::{LocalRead, NotServed, View};
 
 /// Number of keys that are examined while the store is locked.
 const PAGE_KEYS_COUNT: usize = 2048;
@@ -99,18 +101,23 @@ impl Evaluator<'_> {
             return Ok(());
         }
         self.has_tracked_keys |= self.reader.is_some();
-        let is_done = self.draft.view(|overlay, store| {
-            if let Some((reader, slot)) = self.reader.zip(self.slot) {
-                let ids = (self.partition.replica(), reader);
-                self.core.invalidation.tracking.register(ids, store, (slot, read), overlay.stamp());
-            }
-            let Some((reply, bytes)) = overlay.try_read(store, read) else { return Ok(false) };
-            self.core.shared.stats.count_hits(&reply);
-            self.check_size(bytes)?;
+        let local = LocalRead {
+            core: self.core,
+            partition: self.partition,
+            slot: self.slot.unwrap_or(Slot::FIRST),
+            read,
+            reader: self.reader.filter(|_| self.slot.is_some()),
+        };
+        let served = self.draft.view(|overlay, store| {
+            let reply = local.execute(View::Draft(store, overlay), |bytes| self.room_for(bytes))?;
             encode_reply(out, &reply);
-            Ok(true)
-        })?;
-        if is_done { Ok(()) } else { self.read_long(read, out) }
+            Ok(())
+        });
+        match served {
+            Ok(()) => Ok(()),
+            Err(NotServed::TooLong) => self.read_long(read, out),
+            Err(NotServed::TooBig | NotServed::Later) => Err(Abort::ReplyTooBig),
+        }
     }
 
     fn write(&mut self, write: &Write<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
@@ -128,6 +135,7 @@ impl Evaluator<'_> {
                 Trim::BLOCK_ENTRIES_COUNT_MAX => self.write_to_draft(write)?,
                 count => self.write_to_draft(&write.clone().with_trim_block(count))?,
             };
+            self.write_kind = Some(ReplyKind::of(&reply));
             encode_reply(out, &reply);
         }
         Ok(())

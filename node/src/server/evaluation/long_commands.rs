@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::{Abort, Evaluator};
 use crate::partition::draft::{Draft, NotLogged};
 use crate::partition::job::Place;
+use crate::server::local_read::admit;
 
 impl Evaluator<'_> {
     /// Executes a read whose attempt was too long.
@@ -23,13 +24,12 @@ impl Evaluator<'_> {
         let sort = read.sort_with_patterns();
         self.run_long(|evaluator| {
             let keys = evaluator.draft.detach(keys_of_read(read), sort);
-            let (reply, bytes) = match &keys {
+            let measured = match &keys {
                 Ok(keys) => keys.read(read),
                 Err(error) => (Reply::Error(*error), 0),
             };
-            evaluator.core.shared.stats.count_hits(&reply);
-            evaluator.check_size(bytes)?;
-            encode_reply(out, &reply);
+            let reply = admit(evaluator.core, read, measured, |bytes| evaluator.room_for(bytes));
+            encode_reply(out, &reply.or(Err(Abort::ReplyTooBig))?);
             Ok(())
         })
     }
@@ -49,10 +49,9 @@ impl Evaluator<'_> {
             };
             self.draft.view_slice(|overlay, store| {
                 let reply = overlay.read(store, &slice);
-                self.core.shared.stats.count_hits(&reply);
                 bytes += reply_bytes(&reply);
-                self.check_size(bytes)?;
-                match reply {
+                let reply = admit(self.core, &slice, (reply, bytes), |bytes| self.room_for(bytes));
+                match reply.or(Err(Abort::ReplyTooBig))? {
                     Reply::Array(values) => values.iter().for_each(|it| encode_reply(out, it)),
                     Reply::Int(count) => *found_count.get_or_insert(0) += count,
                     _ => unreachable!("these reads cannot fail"),

@@ -1,11 +1,12 @@
 //! The leader's part of `WATCH` and `EXEC`. The connection's part is in [`crate::server::transaction`].
 
-use scatterhoard_command::{parse, resolve_name};
-use scatterhoard_resp::{Args, Encoder, Protocol};
+use scatterhoard_command::{OwnedCommand, resolve_name};
+use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_store::Watch;
 
 use super::{Abort, Evaluator};
 use crate::server::errors::put_error_reply;
+use crate::server::job_request::WatchedKey;
 
 impl Evaluator<'_> {
     /// Returns a token for each key: the replica, its term, and the state of the key. Only this replica has a record
@@ -23,7 +24,7 @@ impl Evaluator<'_> {
         Ok(())
     }
 
-    fn is_unchanged(&self, key: &[u8], token: &[u8]) -> bool {
+    fn is_unchanged(&self, WatchedKey { key, token }: &WatchedKey) -> bool {
         let Ok(fields) = <[[u8; 8]; 4]>::try_from(token.as_chunks().0) else { return false };
         let [replica, term, number, existed] = fields.map(u64::from_le_bytes);
         let watch = Watch { number, existed: existed != 0 };
@@ -33,16 +34,16 @@ impl Evaluator<'_> {
 
     pub(super) fn exec(
         &mut self,
-        watched: &[(&[u8], &[u8])],
-        commands: &[Vec<&[u8]>],
+        watched: &[WatchedKey],
+        commands: &[OwnedCommand],
         protocol: Protocol,
         out: &mut Vec<u8>,
     ) -> Result<(), Abort> {
         let mut reply = Encoder::new(out, protocol);
-        if !self.admit_keys(watched.iter().map(|&(key, _)| key), &mut reply)? {
+        if !self.admit_keys(watched.iter().map(|it| &it.key[..]), &mut reply)? {
             return Ok(());
         }
-        let specs = commands.iter().filter_map(|words| resolve_name(Args::from(words)));
+        let specs = commands.iter().filter_map(|it| resolve_name(it.args()));
         let needs_memory =
             specs.filter(|spec| spec.is_write()).map(|spec| spec.needs_memory()).max();
         if let Some(error) =
@@ -54,14 +55,14 @@ impl Evaluator<'_> {
             reply.error("EXECABORT", format_args!("Transaction discarded because of: {reason}"));
             return Ok(());
         }
-        if !watched.iter().all(|&(key, token)| self.is_unchanged(key, token)) {
+        if !watched.iter().all(|it| self.is_unchanged(it)) {
             reply.null_array();
             return Ok(());
         }
         reply.array(commands.len());
-        for words in commands {
+        for command in commands {
             self.check_time()?;
-            self.execute_parsed(parse(Args::from(words), self.draft.time()), protocol, out)?;
+            self.execute_parsed(command.command(), protocol, out)?;
             self.check_size(out.len())?;
         }
         Ok(())

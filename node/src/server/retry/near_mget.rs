@@ -81,13 +81,14 @@ impl RetryingExecutor {
         };
         match served {
             OpOutcome::Reply(Reply::Array(items)) => Ok(items),
-            OpOutcome::Encoded(bytes) => match forward::reply_of(&bytes) {
+            OpOutcome::Encoded(kind, bytes) => match forward::reply_of(&bytes) {
                 Some(Reply::Array(items)) => Ok(items),
-                _ => Err(OpOutcome::Encoded(bytes)),
+                _ => Err(OpOutcome::Encoded(kind, bytes)),
             },
-            served @ (OpOutcome::Reply(_) | OpOutcome::Refused(_) | OpOutcome::Cancelled) => {
-                Err(served)
-            }
+            served @ (OpOutcome::Reply(_)
+            | OpOutcome::Redirect(_)
+            | OpOutcome::Refused(_)
+            | OpOutcome::Cancelled) => Err(served),
         }
     }
 }

@@ -8,11 +8,12 @@ use tokio::time::Instant;
 use super::{LEADER_TIMEOUT, OpOutcome, RetryingExecutor};
 use crate::partition::Partition;
 use crate::server::errors::ErrorReply;
+use crate::server::local_read::{LocalRead, NotServed, Room, View};
 use crate::server::long_reads::LongRead;
 use crate::server::reply_size::long_reply_bytes_max;
 
 /// The state that a read has seen.
-pub(super) enum LocalRead {
+pub(super) enum ReadState {
     Served(OpOutcome),
     /// Its reply is still to be computed from these keys.
     Long(Box<DetachedKeys>),
@@ -24,7 +25,7 @@ impl RetryingExecutor {
         &self,
         partition: &Partition,
         (slot, read): (Slot, &Read<'_>),
-    ) -> Option<LocalRead> {
+    ) -> Option<ReadState> {
         let deadline = (Instant::now() + LEADER_TIMEOUT).min(self.deadlines().start);
         partition
             .read(deadline, |store, now| self.read_now(partition, store, (slot, read), now))
@@ -37,23 +38,18 @@ impl RetryingExecutor {
         store: &Store,
         (slot, read): (Slot, &Read<'_>),
         now: Instant,
-    ) -> LocalRead {
+    ) -> ReadState {
         let time = partition.time(now);
-        if let Some(reader) = self.requester.reader {
-            let reader_ids = (partition.replica(), reader);
-            self.core.invalidation.tracking.register(reader_ids, store, (slot, read), time);
+        let local =
+            LocalRead { core: &self.core, partition, slot, read, reader: self.requester.reader };
+        match local.execute(View::Store(store, time), |bytes| Room::enough_if(self.has_room(bytes)))
+        {
+            Ok(reply) => ReadState::Served(OpOutcome::Reply(reply.into_owned())),
+            Err(NotServed::TooLong) => ReadState::Long(Box::new(store.detach(read, time))),
+            Err(NotServed::TooBig | NotServed::Later) => {
+                ReadState::Served(OpOutcome::Refused(ErrorReply::ReplyTooBig))
+            }
         }
-        let Some((reply, bytes)) = partition.try_read(store, (slot, read), time) else {
-            return LocalRead::Long(Box::new(store.detach(read, time)));
-        };
-        if !matches!(read, Read::Pending { .. }) {
-            self.core.shared.stats.count_hits(&reply);
-        }
-        // Measured before the value is copied, so that one request cannot use all memory.
-        LocalRead::Served(match self.has_room(bytes) {
-            true => OpOutcome::Reply(reply.into_owned()),
-            false => OpOutcome::Refused(ErrorReply::ReplyTooBig),
-        })
     }
 
     /// Computes the reply to a long read.
@@ -64,9 +60,9 @@ impl RetryingExecutor {
         let bytes_max = long_reply_bytes_max(&self.core, self.origin);
         let read = LongRead::new(&self.core, (keys, args), self.protocol, bytes_max);
         match Box::pin(read.run()).await {
-            Ok(reply) if self.share.lock().resize(reply.len()).is_ok() => {
+            Ok((kind, reply)) if self.share.lock().resize(reply.len()).is_ok() => {
                 self.add_held_bytes(reply.len());
-                OpOutcome::Encoded(reply)
+                OpOutcome::Encoded(kind, reply)
             }
             Ok(_) => OpOutcome::Refused(ErrorReply::ReplyTooBig),
             Err(error) => OpOutcome::Refused(error),

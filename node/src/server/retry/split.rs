@@ -6,9 +6,10 @@ use scatterhoard_command::{
     CrossSlot, Merge, Split, keys_of_read, keys_of_write, split_read, split_write,
 };
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{LookupMode, MANY_KEYS_COUNT, OpError, Read, Reply, Write};
+use scatterhoard_store::{LookupMode, MANY_KEYS_COUNT, Read, Write};
 
 use super::{Op, OpOutcome, RetryingExecutor};
+use crate::outcome::{ErrorKind, ReplyKind};
 use crate::partition::long_work::{off_loop, pause_between_slices};
 use crate::peer::forward;
 use crate::server::batch::Effect;
@@ -31,7 +32,7 @@ impl RetryingExecutor {
             }
             Op::Read(read) => split_read(read).map(|split| split.map(Op::Read)),
             Op::Write(write) => split_write(write).map(|split| split.map(Op::Write)),
-            Op::Evaluated(..) => Err(CrossSlot),
+            Op::Evaluated(_) => Err(CrossSlot),
         };
         let Ok(Split::Parts { parts, merge }) = split else {
             return OpOutcome::Refused(ErrorReply::CrossSlot);
@@ -80,7 +81,7 @@ fn keys_count(op: &Op<'_>) -> usize {
     match op {
         Op::Read(read) => keys_of_read(read).count(),
         Op::Write(write) => keys_of_write(write).count(),
-        Op::Evaluated(..) => 0,
+        Op::Evaluated(_) => 0,
     }
 }
 
@@ -91,27 +92,17 @@ pub(super) fn merge_outcomes(parts: Vec<OpOutcome>, effect: Effect, merge: Merge
     let mut in_doubt = false;
     let mut rejected = None;
     for part in parts {
-        match part {
-            OpOutcome::Refused(ErrorReply::InDoubt)
-            | OpOutcome::Reply(Reply::Error(OpError::InDoubt)) => {
-                in_doubt = true;
-            }
-            OpOutcome::Reply(Reply::Error(_) | Reply::ErrorText(_))
-            | OpOutcome::Refused(_)
-            | OpOutcome::Cancelled => {
+        match (part.kind(), part) {
+            (ReplyKind::Error(ErrorKind::InDoubt), _) => in_doubt = true,
+            (ReplyKind::Error(_), part) => {
                 rejected.get_or_insert(part);
             }
-            OpOutcome::Reply(reply) => replies.push(reply),
-            OpOutcome::Encoded(bytes) => match forward::reply_of(&bytes) {
-                Some(reply) => replies.push(reply),
-                // Without a valid reply or another error, the outcome is unknown.
-                None if !bytes.starts_with(b"-") || bytes.starts_with(b"-INDOUBT") => {
-                    in_doubt = true;
-                }
-                None => {
-                    rejected.get_or_insert(OpOutcome::Encoded(bytes));
-                }
-            },
+            (_, OpOutcome::Reply(reply)) => replies.push(reply),
+            (_, OpOutcome::Encoded(_, bytes)) if let Some(reply) = forward::reply_of(&bytes) => {
+                replies.push(reply);
+            }
+            // Without a valid reply or an error, the outcome is unknown.
+            _ => in_doubt = true,
         }
     }
     match (effect, rejected) {
@@ -138,7 +129,7 @@ pub(super) fn command_words<'a>(op: &Op<'a>) -> Vec<&'a [u8]> {
             let words = pairs.iter().flat_map(|&(key, value)| [key, value]);
             std::iter::once(&b"MSET"[..]).chain(words).collect()
         }
-        Op::Read(_) | Op::Write(_) | Op::Evaluated(..) => {
+        Op::Read(_) | Op::Write(_) | Op::Evaluated(_) => {
             unreachable!("no other commands are created here")
         }
     }

@@ -1,16 +1,20 @@
 //! Tests of the results of single commands.
 
+use bytes::Bytes;
 use scatterhoard_command::Merge;
-use scatterhoard_store::OpError;
+use scatterhoard_store::{OpError, Reply};
 
 use super::split::merge_outcomes;
 use super::*;
+use crate::peer::forward::version_1;
+use crate::server::batch::Effect;
 use crate::server::batch::tests::{node, request};
 
 const OOM: &[u8] = b"-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 
 fn encoded(bytes: &'static [u8]) -> OpOutcome {
-    OpOutcome::Encoded(Bytes::from_static(bytes))
+    let Outcome::Done(kind) = version_1::outcome_of(bytes) else { panic!("no redirection") };
+    OpOutcome::Encoded(kind, Bytes::from_static(bytes))
 }
 
 fn rejected(error: ErrorReply) -> OpOutcome {
@@ -53,7 +57,8 @@ fn a_split_read_returns_the_error_of_its_part() {
 async fn serve(executor: &RetryingExecutor, args: &[&[u8]]) -> (&'static str, Vec<u8>) {
     let mut out = Vec::new();
     let outcome = match executor.serve(&request(args), &mut out).await {
-        Outcome::Done => "done",
+        Outcome::Done(_) => "done",
+        Outcome::Redirect(_) => "redirected",
         Outcome::NotDone => "not done",
         Outcome::Cancelled => "cancelled",
         Outcome::InDoubt | Outcome::NotCommitted => "in doubt",

@@ -7,28 +7,18 @@
 //! tell it from a write that a later leader has acknowledged.
 
 use scatterhoard_command::{AtomicCommand, Command};
-use scatterhoard_store::{CollectionWrite, HashWrite, Reply, SetCondition, SetReply, Write};
+use scatterhoard_store::{CollectionWrite, HashWrite, SetCondition, SetReply, Write};
 
 use super::{Op, OpOutcome};
+use crate::outcome::ReplyKind;
 
 /// Returns true if a client concludes from this outcome that its write has no effect, now or later.
 pub(super) fn denies_effect(op: &Op<'_>, outcome: &OpOutcome) -> bool {
-    let is_null = match outcome {
-        OpOutcome::Refused(_)
-        | OpOutcome::Cancelled
-        | OpOutcome::Reply(Reply::Error(_) | Reply::ErrorText(_)) => return true,
-        OpOutcome::Encoded(reply) if reply.starts_with(b"-") => return true,
-        OpOutcome::Encoded(reply) => matches!(&reply[..], b"$-1\r\n" | b"*-1\r\n" | b"_\r\n"),
-        OpOutcome::Reply(reply) => matches!(reply, Reply::Nil | Reply::NilArray),
-    };
-    let is_zero = match outcome {
-        OpOutcome::Encoded(reply) => &reply[..] == b":0\r\n",
-        other => *other == OpOutcome::Reply(Reply::Int(0)),
-    };
+    let kind = outcome.kind();
+    let is_null = kind == ReplyKind::Null;
     match op {
-        Op::Write(write) | Op::Evaluated(_, Command::Write(write)) if is_zero => {
-            is_conditional(write)
-        }
+        _ if kind.is_error() => true,
+        Op::Write(write) if kind == ReplyKind::Zero => is_conditional(write),
         // The reply is the previous value.
         Op::Write(
             Write::Set { when, reply: SetReply::OldValue, .. }
@@ -38,8 +28,12 @@ pub(super) fn denies_effect(op: &Op<'_>, outcome: &OpOutcome) -> bool {
             SetCondition::Absent => !is_null,
             _ => is_null,
         },
-        // Null is the result of every script that returns nothing.
-        Op::Evaluated(_, Command::Atomic(AtomicCommand::Script(_))) => false,
+        Op::Evaluated(request) => match request.single() {
+            Some((_, Command::Write(write))) if kind == ReplyKind::Zero => is_conditional(write),
+            // Null is the result of every script that returns nothing.
+            Some((_, Command::Atomic(AtomicCommand::Script(_)))) => false,
+            Some(_) | None => is_null,
+        },
         _ => is_null,
     }
 }

@@ -3,18 +3,18 @@
 use std::ops::Range;
 
 use scatterhoard_command::{
-    AtomicCommand, Command, CommandError, CommandSpec, CrossSlot, ScriptCommand, ServerCommand,
-    SessionCommand, TransactionCommand, encode_error, keys_in_transaction, parse, slot_of_keys,
+    AtomicCommand, Command, CommandError, CommandSpec, CrossSlot, OwnedCommand, ScriptCommand,
+    ServerCommand, SessionCommand, TransactionCommand, encode_error, keys_in_transaction,
+    slot_of_keys,
 };
-use scatterhoard_resp::{Args, Decoded, Encoder, Value, reply_length};
+use scatterhoard_resp::{Args, Encoder, Value, reply_length};
 use scatterhoard_ring::{Database, DatabaseSlot, Slot};
 
 use super::{NextAction, Session};
 use crate::origin::Origin;
-use crate::server::batch::Queued;
+use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::server::context::Route;
-use crate::server::errors::{ErrorReply, put_error_reply};
-use crate::server::retry::decoder;
+use crate::server::errors::ErrorReply;
 use crate::server::transaction::Transaction;
 
 impl Session {
@@ -35,14 +35,10 @@ impl Session {
             .put_error(range, if is_forbidden { &CommandError::NotInTransaction } else { error });
     }
 
-    /// Queues a command after `MULTI`. `command` is `None` if its arguments are invalid.
-    pub(super) fn queue(
-        &mut self,
-        spec: &CommandSpec,
-        args: Args<'_>,
-        command: Option<&Command<'_>>,
-        range: Range<usize>,
-    ) {
+    /// Queues a command after `MULTI`.
+    pub(super) fn queue(&mut self, spec: &CommandSpec, args: Args<'_>, range: Range<usize>) {
+        let owned = OwnedCommand::parse(args, self.batch.wall());
+        let command = owned.command().ok();
         let selected = self.control.transaction.selected.unwrap_or(self.control.database());
         let database = self.batch.resolve(selected);
         let error = command.and_then(|command| {
@@ -52,7 +48,7 @@ impl Session {
         });
         if let Some(error) = error {
             self.control.transaction.is_aborted = true;
-            return self.batch.put_ready(range, |out| put_error_reply(out, &error));
+            return self.batch.put_rejection(range, &error);
         }
         match command {
             Some(Command::Session(SessionCommand::Select { database })) => {
@@ -66,7 +62,7 @@ impl Session {
             Some(_) | None => {}
         }
         let bytes_max = self.control.limits().request_bytes_max;
-        match self.control.transaction.queue(database, (args, command), bytes_max) {
+        match self.control.transaction.queue(database, owned, bytes_max) {
             Ok(()) => self.batch.put_ready(range, |out| out.simple("QUEUED")),
             Err(error) => self.reject(args, range, &error),
         }
@@ -140,11 +136,15 @@ impl Session {
         let words: Vec<_> =
             std::iter::once(&b"HOARD.WATCH"[..]).chain(keys.iter().copied()).collect();
         let (command, before) = (Command::Atomic(AtomicCommand::Watch { keys }), self.out.len());
-        self.control
+        let outcome = self
+            .control
             .retrying_executor()
             .serve_command(Args::from(&words), command, &mut self.out)
             .await;
         self.begin_batch();
+        // After `MOVED`, a client continues on another connection, and uses this one for other transactions.
+        let mut has_failed =
+            matches!(outcome, Outcome::Done(ReplyKind::Error(kind)) if kind != ErrorKind::Moved);
         if let Some(Value::Array(tokens)) = crate::peer::forward::decode_reply(&self.out[before..])
         {
             let database = self.batch.resolve(self.control.database());
@@ -155,22 +155,20 @@ impl Session {
             });
             self.out.truncate(before);
             let mut reply = Encoder::new(&mut self.out, self.control.protocol());
+            has_failed = added.is_err();
             match added {
                 Ok(()) => reply.ok(),
                 Err(error) => encode_error(&mut reply, &error),
             }
         }
-        // After `MOVED`, a client continues on another connection, and uses this one for other transactions.
-        let reply = &self.out[before..];
-        self.control.transaction.has_failed_watch |=
-            reply.starts_with(b"-") && !reply.starts_with(b"-MOVED");
-        self.control.count_error_reply(reply);
+        self.control.transaction.has_failed_watch |= has_failed;
+        self.control.count_error_reply(&self.out[before..]);
         self.drop_suppressed(before);
     }
 
     async fn exec(
         &mut self,
-        transaction: Transaction,
+        mut transaction: Transaction,
         range: Range<usize>,
         buffer: &[u8],
     ) -> NextAction {
@@ -184,66 +182,60 @@ impl Session {
             return NextAction::Continue;
         }
         let selected = self.batch.resolve(self.control.database());
-        let (mut request, database) =
-            (transaction.request(), transaction.database.unwrap_or(selected));
+        let (request, database) =
+            (transaction.take_request(), transaction.database.unwrap_or(selected));
         if transaction.local_commands.is_empty()
             && database == selected
-            && let Some(encoded) = &request
-            && self.add_encoded(encoded, buffer).await
+            && let Some(request) = &request
+            && self.add_atomic(request, 0..0, buffer).await
         {
-            self.batch.replace_last_request(request.take().unwrap_or_default());
             return NextAction::Continue;
         }
         self.finish_batch(buffer).await;
         self.control.publish_command();
         let (mut replies, before) = (Vec::new(), self.out.len());
-        match request {
+        let is_executed = match request {
             Some(request) => {
                 let executor =
                     self.control.retrying_executor().with_requester(self.batch.requester());
-                executor.with_database(database).serve(&request, &mut replies).await;
+                let executor = executor.with_database(database);
+                executor.serve_atomic(request, &mut replies).await
+                    == Outcome::Done(ReplyKind::Value)
             }
-            None => Encoder::new(&mut replies, self.control.protocol()).array(0),
-        }
-        self.control.count_error_reply(&replies);
-        let next = self.serve_local_commands(&transaction, &replies).await;
+            None => true,
+        };
+        let next = if is_executed {
+            self.serve_local_commands(&transaction, &replies).await
+        } else {
+            self.control.count_error_reply(&replies);
+            self.out.extend_from_slice(&replies);
+            NextAction::Continue
+        };
         self.drop_suppressed(before);
         self.begin_batch();
         next
     }
 
-    /// Adds a request to the batch, or to the next one. Returns false if it has to be served alone.
-    async fn add_encoded(&mut self, request: &[u8], buffer: &[u8]) -> bool {
-        let mut decoder = decoder();
-        let Ok(Decoded::Request(request)) = decoder.decode(request) else { return false };
-        let Ok(command) = parse(request.args(), self.batch.wall()) else { return false };
-        matches!(self.batch.add(request.args(), &command, 0..0), Queued::Added)
-            || self.add_to_next_batch(request.args(), &command, 0..0, buffer).await
-    }
-
-    /// Executes the commands for the session, if the leader has executed its part, and merges their replies.
+    /// Executes the commands for the session, and merges their replies with the array from the leader, if it had a part.
     async fn serve_local_commands(
         &mut self,
         transaction: &Transaction,
         of_leader: &[u8],
     ) -> NextAction {
-        let header =
-            format!("*{}\r\n", transaction.commands_count - transaction.local_commands.len());
-        let Some(mut remaining) = of_leader.strip_prefix(header.as_bytes()) else {
-            self.out.extend_from_slice(of_leader);
-            return NextAction::Continue;
-        };
+        let header_bytes =
+            of_leader.iter().position(|&byte| byte == b'\n').map_or(0, |end| end + 1);
+        let mut remaining = &of_leader[header_bytes..];
         Encoder::new(&mut self.out, self.control.protocol()).array(transaction.commands_count);
         let (mut replied_count, mut next) = (0, NextAction::Continue);
-        for (position, words) in &transaction.local_commands {
+        for (position, owned) in &transaction.local_commands {
             for _ in replied_count..*position {
                 let Some(length) = reply_length(remaining) else { return NextAction::Close };
                 self.out.extend_from_slice(&remaining[..length]);
                 remaining = &remaining[length..];
             }
             replied_count = position + 1;
-            let (args, before) = (Args::from(words), self.out.len());
-            let Ok(command) = parse(args, self.batch.wall()) else { return NextAction::Close };
+            let (args, before) = (owned.args(), self.out.len());
+            let command = owned.command().expect("the leader gets invalid commands").clone();
             if self.serve_alone(args, command).await == NextAction::Close {
                 next = NextAction::Close;
             }

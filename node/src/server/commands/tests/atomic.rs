@@ -275,11 +275,25 @@ async fn a_pipeline_of_scripts_may_take_longer_than_a_write() {
 async fn the_error_of_a_script_is_no_redirection() {
     let node = node(None).await;
     let script = "EVAL \"redis.call('incr', 'n') return redis.error_reply('HOARD.REDIRECT 1')\" 0";
-    check(
-        node.addresses().endpoints().any_key,
-        &[(script, "-ERR HOARD.REDIRECT 1"), ("INCR n", ":2")],
-    )
-    .await;
+    check(node.addresses().endpoints().any_key, &[(script, "-HOARD.REDIRECT 1"), ("INCR n", ":2")])
+        .await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_transaction_fails_if_its_script_uses_an_undeclared_key_of_another_partition() {
+    let node = node(None).await;
+    let addresses = node.addresses().endpoints();
+    let exchanges = [
+        ("MULTI", "+OK"),
+        ("EVAL \"return redis.call('incr', 'a')\" 0", QUEUED),
+        ("INCR b", QUEUED),
+        ("EXEC", CROSS_SLOT),
+        ("EXISTS a", ":0"),
+        ("EXISTS b", ":0"),
+    ];
+    check(addresses.listen, &exchanges).await;
+    check(addresses.any_key, &exchanges).await;
     node.shutdown().await;
 }
 

@@ -1,0 +1,216 @@
+//! The messages of command forwarding: a pipeline, its response, and its cancellation.
+
+use std::borrow::Cow;
+
+use bytes::{Buf, Bytes, BytesMut};
+use scatterhoard_resp::Protocol;
+use scatterhoard_ring::{Database, Slot};
+use scatterhoard_wire::field::{Field, Reader, Rest};
+use scatterhoard_wire::layout;
+
+use super::{Replies, version_1};
+use crate::outcome::{ErrorKind, Outcome, ReplyKind};
+use crate::peer::fence::Fence;
+use crate::peer::foreign::Foreign;
+
+/// Version of the forwarding messages.
+pub(crate) const VERSION: u8 = 4;
+
+/// The whole response to a request whose actual response has to be fetched.
+pub(crate) const CONTINUED: &[u8] = &[4];
+
+/// A response with a larger reply is sent in pieces.
+const LARGE_REPLY_BYTES: usize = 8 << 20;
+
+layout! {
+    /// Commands for keys that the receiver leads.
+    pub(crate) struct ForwardRequest<'a> (version VERSION) {
+        pub(crate) database: Database,
+        pub(crate) protocol: Protocol as Foreign,
+        pub(crate) remaining_ms: u32,
+        pub(crate) fence: Cow<'a, Fence>,
+        /// In RESP.
+        pub(crate) commands: &'a [u8] as Rest,
+    }
+
+    /// Cancels the commands of the request with this nonce.
+    pub(crate) struct CancelRequest (version VERSION) {
+        pub(crate) nonce: u64,
+    }
+
+    /// Precedes each reply in a response.
+    struct ReplyHead {
+        status: Status,
+        reply_bytes: u32,
+    }
+
+    /// An [`Outcome`]. The number 4 is [`CONTINUED`], and higher ones need cluster version 2.
+    enum Status {
+        /// A reply in the form of [`version_1`].
+        Untyped = 0,
+        NotDone = 1,
+        InDoubt = 2,
+        Cancelled = 3,
+        Value = 5,
+        Null = 6,
+        Zero = 7,
+        Error { kind: ErrorKind } = 8,
+        Redirect { slot: Slot } = 9,
+    }
+
+    impl enum ErrorKind {
+        Other = 0,
+        WrongType = 1,
+        KeyExists = 2,
+        Moved = 3,
+        Unavailable = 4,
+        Busy = 5,
+        TooFewReplicas = 6,
+        OutOfMemory = 7,
+        InDoubt = 8,
+    }
+}
+
+/// The form of the outcomes in a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OutcomeForm {
+    /// That of [`version_1`], which every node reads.
+    Untyped,
+    Typed,
+}
+
+/// The outcomes and replies of the first commands of a request. The others were not executed.
+pub(crate) struct ForwardResponse {
+    form: OutcomeForm,
+    /// The response up to the end of the last large reply, which is not copied.
+    parts: Vec<Bytes>,
+    /// The rest of the response.
+    bytes: BytesMut,
+}
+
+impl ForwardResponse {
+    pub(crate) fn new(form: OutcomeForm) -> Self {
+        Self { form, parts: Vec::new(), bytes: BytesMut::new() }
+    }
+
+    /// Returns true if it has a large reply, or this many bytes.
+    pub(crate) fn is_full(&self, bytes_max: usize) -> bool {
+        self.bytes.len() >= bytes_max || !self.parts.is_empty()
+    }
+
+    /// Adds the outcome of the next command. Its reply is taken from the start of `replies`.
+    pub(crate) fn push(&mut self, outcome: Outcome, replies: &mut Bytes, reply_bytes: usize) {
+        let reply = &replies[..reply_bytes];
+        let (status, translated) = match (outcome, self.form) {
+            (Outcome::Done(_), OutcomeForm::Untyped) => {
+                (Status::Untyped, version_1::escaped(reply))
+            }
+            (Outcome::Redirect(slot), OutcomeForm::Untyped) => {
+                (Status::Untyped, version_1::redirection(slot).into())
+            }
+            _ => (Status::of(outcome), reply.into()),
+        };
+        let length = u32::try_from(translated.len()).expect("replies are limited below 4 GiB");
+        ReplyHead { status, reply_bytes: length }.write_to(&mut self.bytes);
+        if matches!(translated, Cow::Borrowed(_)) && reply_bytes > LARGE_REPLY_BYTES {
+            self.parts.extend([self.bytes.split().freeze(), replies.split_to(reply_bytes)]);
+        } else {
+            self.bytes.extend_from_slice(&translated);
+            replies.advance(reply_bytes);
+        }
+    }
+
+    /// The encoded response: one part, unless it has a large reply.
+    pub(crate) fn into_parts(mut self) -> Vec<Bytes> {
+        self.parts.push(self.bytes.freeze());
+        self.parts
+    }
+
+    /// Decodes the response to this many commands, in either form.
+    pub(super) fn decode(response: &Bytes, count: usize) -> Option<Replies> {
+        let (mut input, mut replies) = (Reader::from(response), Vec::with_capacity(count));
+        while !input.is_empty() {
+            let ReplyHead { status, reply_bytes } = ReplyHead::read_from(&mut input)?;
+            let reply = input.read(reply_bytes as usize)?;
+            replies.push((status.outcome(reply), response.slice_ref(reply)));
+        }
+        replies.resize(count, (Outcome::NotDone, Bytes::new()));
+        Some(replies)
+    }
+}
+
+impl Status {
+    fn of(outcome: Outcome) -> Self {
+        match outcome {
+            Outcome::Done(ReplyKind::Value) => Self::Value,
+            Outcome::Done(ReplyKind::Null) => Self::Null,
+            Outcome::Done(ReplyKind::Zero) => Self::Zero,
+            Outcome::Done(ReplyKind::Error(kind)) => Self::Error { kind },
+            Outcome::Redirect(slot) => Self::Redirect { slot },
+            Outcome::NotDone => Self::NotDone,
+            Outcome::Cancelled => Self::Cancelled,
+            Outcome::InDoubt | Outcome::NotCommitted => Self::InDoubt,
+        }
+    }
+
+    fn outcome(self, reply: &[u8]) -> Outcome {
+        match self {
+            Self::Untyped => version_1::outcome_of(reply),
+            Self::Value => Outcome::Done(ReplyKind::Value),
+            Self::Null => Outcome::Done(ReplyKind::Null),
+            Self::Zero => Outcome::Done(ReplyKind::Zero),
+            Self::Error { kind } => Outcome::Done(ReplyKind::Error(kind)),
+            Self::Redirect { slot } => Outcome::Redirect(slot),
+            Self::NotDone => Outcome::NotDone,
+            Self::Cancelled => Outcome::Cancelled,
+            Self::InDoubt => Outcome::InDoubt,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ERROR: Outcome = Outcome::Done(ReplyKind::Error(ErrorKind::Other));
+
+    fn encode(form: OutcomeForm, outcome: Outcome, reply: &'static [u8]) -> Bytes {
+        let mut response = ForwardResponse::new(form);
+        response.push(outcome, &mut Bytes::from_static(reply), reply.len());
+        response.into_parts().concat().into()
+    }
+
+    #[test]
+    fn the_text_of_a_reply_does_not_change_a_typed_outcome() {
+        for text in [&b"-HOARD.REDIRECT 1\r\n"[..], b"-CLUSTERDOWN x\r\n", b"-INDOUBT x\r\n"] {
+            let decoded = ForwardResponse::decode(&encode(OutcomeForm::Typed, ERROR, text), 2);
+            assert_eq!(decoded.unwrap(), [(ERROR, text.into()), (Outcome::NotDone, Bytes::new())]);
+        }
+    }
+
+    #[test]
+    fn all_outcomes_arrive_in_both_forms() {
+        let busy = Outcome::Done(ReplyKind::Error(ErrorKind::Busy));
+        for form in [OutcomeForm::Untyped, OutcomeForm::Typed] {
+            for (outcome, reply) in [
+                (Outcome::Done(ReplyKind::Value), &b"+OK\r\n"[..]),
+                (Outcome::Done(ReplyKind::Null), b"_\r\n"),
+                (Outcome::Done(ReplyKind::Zero), b":0\r\n"),
+                (busy, b"-BUSY x\r\n"),
+                (ERROR, b"-HOARD.REDIRECT 1\r\n"),
+                (Outcome::Redirect(Slot::FIRST), b""),
+                (Outcome::NotDone, b""),
+                (Outcome::Cancelled, b""),
+                (Outcome::InDoubt, b""),
+            ] {
+                let encoded = encode(form, outcome, reply);
+                assert_eq!(ForwardResponse::decode(&encoded, 1).unwrap()[0].0, outcome, "{form:?}");
+                assert!(
+                    form == OutcomeForm::Typed || encoded[0] < 4,
+                    "version 1 reads {outcome:?}"
+                );
+                assert_eq!(ForwardResponse::decode(&encoded.slice(..encoded.len() - 1), 1), None);
+            }
+        }
+    }
+}

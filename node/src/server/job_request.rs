@@ -1,0 +1,250 @@
+//! Requests that a leader evaluates: scripts, transactions, and commands that are more than one read or step.
+//!
+//! A node parses such a request once, when it arrives. Routing, retries and the evaluation share the result. It is
+//! encoded again only for another node.
+
+use std::sync::Arc;
+
+use scatterhoard_cluster::PREFAULT_BYTES_MIN;
+use scatterhoard_command::{
+    AtomicCommand, Command, OwnedCommand, ProgramName, keys_in_transaction, parse,
+};
+use scatterhoard_resp::{Args, Encoder};
+use scatterhoard_ring::Slot;
+use scatterhoard_store::UnixMillis;
+
+use super::batch::Effect;
+use super::context::ServerContext;
+use crate::clock::WallClock as _;
+
+/// A request that a leader evaluates as one atomic operation.
+pub(crate) struct JobRequest {
+    /// Set if the request came as `HOARD.ROUTE`.
+    pub(super) routing: Option<Routing>,
+    pub(super) body: Body,
+}
+
+/// Information of the sender that a leader may lack.
+pub(super) struct Routing {
+    /// A slot of the partition that evaluates the request, which may have no keys.
+    pub(super) slot: Slot,
+    /// Source code of the scripts that the request names by their SHA-1.
+    pub(super) scripts: Vec<Vec<u8>>,
+}
+
+pub(super) enum Body {
+    /// A script, `HOARD.WATCH`, or a command with keys.
+    Command(OwnedCommand),
+    Transaction {
+        watched: Vec<WatchedKey>,
+        commands: Vec<OwnedCommand>,
+    },
+}
+
+/// A key, and the token that its leader has issued for `WATCH`.
+pub(super) struct WatchedKey {
+    pub(super) key: Vec<u8>,
+    pub(super) token: Vec<u8>,
+}
+
+impl Body {
+    fn new(args: Args<'_>, command: &AtomicCommand<'_>, now: UnixMillis) -> Self {
+        match command {
+            AtomicCommand::Script(call) => Self::Command(OwnedCommand::of_script(args, call)),
+            AtomicCommand::Exec { watched, commands } => {
+                let watched = watched.iter().map(|&(key, token)| WatchedKey::new(key, token));
+                let commands = commands.iter().map(|it| OwnedCommand::parse(Args::from(it), now));
+                Self::Transaction { watched: watched.collect(), commands: commands.collect() }
+            }
+            AtomicCommand::Watch { .. } | AtomicCommand::Routed { .. } => {
+                Self::Command(OwnedCommand::parse(args, now))
+            }
+        }
+    }
+}
+
+impl WatchedKey {
+    pub(super) fn new(key: &[u8], token: &[u8]) -> Self {
+        Self { key: key.to_vec(), token: token.to_vec() }
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        size_of::<Self>() + self.key.len() + self.token.len()
+    }
+}
+
+impl JobRequest {
+    pub(super) fn new(body: Body) -> Arc<Self> {
+        Arc::new(Self { routing: None, body })
+    }
+
+    /// Copies a request that was parsed as this command. Other tasks run while memory for a large one is prepared.
+    pub(super) async fn of_atomic(
+        core: &ServerContext,
+        args: Args<'_>,
+        command: &AtomicCommand<'_>,
+    ) -> Arc<Self> {
+        let bytes = args.iter().map(<[u8]>::len).sum();
+        if bytes >= PREFAULT_BYTES_MIN {
+            Box::pin(core.clients.buffers.prefault(bytes)).await;
+        }
+        let now = core.shared.wall.now();
+        let AtomicCommand::Routed { slot, scripts, command: words } = command else {
+            return Self::new(Body::new(args, command, now));
+        };
+        let args = Args::from(words);
+        let body = match parse(args, now) {
+            Ok(Command::Atomic(command)) => Body::new(args, &command, now),
+            Ok(_) | Err(_) => Body::Command(OwnedCommand::parse(args, now)),
+        };
+        let scripts = scripts.iter().map(|source| source.to_vec()).collect();
+        Arc::new(Self { routing: Some(Routing { slot: *slot, scripts }), body })
+    }
+
+    /// Copies a command with keys.
+    pub(super) fn of_command(args: Args<'_>, now: UnixMillis) -> Arc<Self> {
+        Self::new(Body::Command(OwnedCommand::parse(args, now)))
+    }
+
+    /// The words and the command, if the request is nothing else.
+    pub(super) fn single(&self) -> Option<(Args<'_>, &Command<'_>)> {
+        match (&self.routing, &self.body) {
+            (None, Body::Command(owned)) => Some((owned.args(), owned.command().ok()?)),
+            (Some(_), _) | (None, Body::Transaction { .. }) => None,
+        }
+    }
+
+    fn parts(&self) -> (&[WatchedKey], &[OwnedCommand]) {
+        match &self.body {
+            Body::Command(command) => (&[], std::slice::from_ref(command)),
+            Body::Transaction { watched, commands } => (watched, commands),
+        }
+    }
+
+    pub(super) fn watched_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.parts().0.iter().map(|watched| &watched.key[..])
+    }
+
+    /// The valid commands.
+    pub(super) fn commands(&self) -> impl Iterator<Item = &Command<'_>> {
+        self.parts().1.iter().filter_map(|owned| owned.command().ok())
+    }
+
+    /// The declared keys. A script may use others.
+    pub(super) fn keys(&self) -> Vec<&[u8]> {
+        match self.single() {
+            Some((_, Command::Atomic(AtomicCommand::Watch { keys }))) => keys.clone(),
+            _ => self.watched_keys().chain(self.commands().flat_map(keys_in_transaction)).collect(),
+        }
+    }
+
+    /// The scripts and functions that it calls.
+    pub(super) fn programs(&self) -> impl Iterator<Item = ProgramName<'_>> {
+        self.commands().filter_map(|command| match command {
+            Command::Atomic(AtomicCommand::Script(call)) => Some(call.program),
+            _ => None,
+        })
+    }
+
+    pub(super) fn effect(&self) -> Effect {
+        self.single().map_or(Effect::Writes, |(_, command)| Effect::of(command))
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        let (watched, commands) = self.parts();
+        let scripts = self.routing.iter().flat_map(|routing| &routing.scripts);
+        scripts.map(Vec::len).sum::<usize>()
+            + watched.iter().map(WatchedKey::held_bytes).sum::<usize>()
+            + commands.iter().map(OwnedCommand::held_bytes).sum::<usize>()
+    }
+
+    /// The length of the words of its commands.
+    pub(super) fn words_bytes(&self) -> usize {
+        self.parts().1.iter().flat_map(OwnedCommand::args).map(<[u8]>::len).sum()
+    }
+
+    /// The number of words in the encoded body.
+    pub(super) fn words_count(&self) -> usize {
+        match &self.body {
+            Body::Command(command) => command.args().len(),
+            Body::Transaction { watched, commands } => {
+                2 + 2 * watched.len() + commands.iter().map(|it| 1 + it.args().len()).sum::<usize>()
+            }
+        }
+    }
+
+    /// Encodes it for another node, as it has arrived.
+    pub(super) fn encode(&self, out: &mut Encoder<'_>) {
+        if let Some(Routing { slot, scripts }) = &self.routing {
+            return self.encode_routed(*slot, scripts.iter().map(Vec::as_slice), out);
+        }
+        out.array(self.words_count());
+        self.encode_body(out);
+    }
+
+    /// Encodes it as `HOARD.ROUTE`, with the source code of scripts.
+    pub(super) fn encode_routed<'s>(
+        &self,
+        slot: Slot,
+        scripts: impl ExactSizeIterator<Item = &'s [u8]>,
+        out: &mut Encoder<'_>,
+    ) {
+        out.array(3 + scripts.len() + self.words_count());
+        out.bulk(b"HOARD.ROUTE");
+        out.bulk(slot.to_string().as_bytes());
+        encode_counted(scripts.len(), scripts, out);
+        self.encode_body(out);
+    }
+
+    fn encode_body(&self, out: &mut Encoder<'_>) {
+        match &self.body {
+            Body::Command(command) => command.args().iter().for_each(|word| out.bulk(word)),
+            Body::Transaction { watched, commands } => {
+                out.bulk(b"HOARD.EXEC");
+                let words = watched.iter().flat_map(|it| [&it.key[..], &it.token[..]]);
+                encode_counted(2 * watched.len(), words, out);
+                for args in commands.iter().map(OwnedCommand::args) {
+                    encode_counted(args.len(), args.iter(), out);
+                }
+            }
+        }
+    }
+}
+
+/// A number, and that many words.
+fn encode_counted<'w>(count: usize, words: impl Iterator<Item = &'w [u8]>, out: &mut Encoder<'_>) {
+    out.bulk(count.to_string().as_bytes());
+    words.for_each(|word| out.bulk(word));
+}
+
+#[cfg(test)]
+mod tests {
+    use scatterhoard_resp::Protocol;
+
+    use super::*;
+    use crate::server::batch::tests::{node, request};
+
+    #[tokio::test]
+    async fn a_request_is_forwarded_as_it_has_arrived() {
+        let node = node().await;
+        for (line, keys) in [
+            ("EVAL code 1 k a", "k"),
+            ("HOARD.WATCH k l", "k l"),
+            ("HOARD.EXEC 2 w token 2 GET k 1 UNKNOWN 0 4 EVAL code 1 l", "w k l"),
+            ("HOARD.ROUTE 7 1 code HOARD.EXEC 0 2 INCR k", "k"),
+            ("HOARD.ROUTE 7 0 HOARD.ROUTE 8 0 GET k", ""),
+        ] {
+            let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
+            let args = Args::from(&words);
+            let Ok(Command::Atomic(command)) = parse(args, UnixMillis::default()) else {
+                panic!("{line} is atomic");
+            };
+            let parsed = JobRequest::of_atomic(&node.core, args, &command).await;
+            let mut encoded = Vec::new();
+            parsed.encode(&mut Encoder::new(&mut encoded, Protocol::Resp2));
+            assert_eq!(encoded, request(&words), "{line}");
+            assert_eq!(parsed.keys().join(&b' '), keys.as_bytes(), "{line}");
+        }
+        node.shutdown().await;
+    }
+}
