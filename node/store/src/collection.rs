@@ -1,4 +1,5 @@
-//! Collections: hashes, lists, sets, sorted sets and streams.
+//! The container of hashes, lists, sets, sorted sets and streams, and the operations on several of them. Each
+//! type has its own operations in [`crate::types`].
 //!
 //! Every collection is a sequence of records, and every change replaces a range of them. So accounting, snapshots
 //! and deferred freeing do not depend on the type. A small collection is packed into its item; a large one is a
@@ -9,26 +10,19 @@ mod combine;
 pub(crate) mod cost;
 mod cursor;
 pub(crate) mod editor;
-mod element;
-pub(crate) mod geo;
-mod hash;
-mod integer_set;
+pub(crate) mod element;
+pub(crate) mod integer_set;
 mod keys;
-mod lex;
-mod list;
-mod map;
+pub(crate) mod map;
 mod multi_key;
 pub(crate) mod op;
 pub(crate) mod plain;
 pub(crate) mod rdb;
 pub(crate) mod records;
 pub(crate) mod replies;
-mod select;
+pub(crate) mod select;
 pub(crate) mod sequence;
-mod set;
 pub(crate) mod sort;
-mod sorted_set;
-pub(crate) mod stream;
 pub(crate) mod tree;
 
 use self::op::{CollectionRead, CollectionWrite};
@@ -36,16 +30,17 @@ use self::sequence::Sequence;
 use self::tree::PathPrefetch;
 use crate::item::{Item, ValueKind, prefetch_all};
 use crate::read::Reader;
+use crate::types::{hash, list, set, sorted_set, stream};
 use crate::write::{Outcome, Writer};
 use crate::{OpError, Reply, ValueType};
 
 /// Read access to a collection. It is empty if the key does not exist.
 #[derive(Clone, Copy)]
 pub(crate) struct Collection<'s> {
-    records: Sequence<'s>,
-    kind: ValueKind,
+    pub(crate) records: Sequence<'s>,
+    pub(crate) kind: ValueKind,
     /// Seed of the hashes of names.
-    seed: u64,
+    pub(crate) seed: u64,
 }
 
 impl<'s> Collection<'s> {
@@ -92,11 +87,11 @@ impl<'s> Collection<'s> {
         }
     }
 
-    fn is_empty(self) -> bool {
+    pub(crate) fn is_empty(self) -> bool {
         self.records.count() == 0
     }
 
-    fn is_packed(self) -> bool {
+    pub(crate) fn is_packed(self) -> bool {
         matches!(self.records, Sequence::Packed(_))
     }
 
@@ -116,7 +111,11 @@ impl<'s> Collection<'s> {
 
 impl<'s> Reader<'s> {
     /// Finds a collection, and records a use.
-    fn collection(&self, key: &[u8], value_type: ValueType) -> Result<Collection<'s>, OpError> {
+    pub(crate) fn collection(
+        &self,
+        key: &[u8],
+        value_type: ValueType,
+    ) -> Result<Collection<'s>, OpError> {
         Collection::of_type(self.find_and_touch(key), value_type, self.seed)
     }
 

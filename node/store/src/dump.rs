@@ -17,10 +17,10 @@ use crate::access::Access;
 use crate::codec::FieldReader;
 use crate::collection::rdb::Elements;
 use crate::collection::replies::stored_bytes_max;
-use crate::collection::stream::rdb::{StreamRecords, is_stream, restored_bytes_max};
 use crate::limits::Limits;
 use crate::number::parse_integer;
 use crate::read::Reader;
+use crate::types::stream::rdb::{StreamRecords, is_stream, restored_bytes_max};
 use crate::write::{NewEntry, Outcome, Writer};
 use crate::{Expiry, InitialAccess, LONG_REPLY_BYTES_MAX, OpError, Reply};
 

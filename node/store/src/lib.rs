@@ -7,14 +7,10 @@
 
 mod access;
 mod awaited;
-mod bitfield;
-mod bitmap;
-mod bloom;
 mod bucket;
 mod changes;
 mod codec;
 mod collection;
-mod conditional;
 mod derived;
 mod detached;
 pub mod dump;
@@ -28,12 +24,10 @@ pub mod float;
 pub mod fuzz;
 mod garbage;
 mod glob;
-mod hyperloglog;
 mod inspect;
 mod item;
 mod key_hash;
 mod keys;
-mod lcs;
 mod lease;
 mod limits;
 mod log_switch;
@@ -57,6 +51,7 @@ mod slot_table;
 mod snapshot;
 mod store;
 mod time;
+mod types;
 mod unlogged;
 mod value_type;
 mod version;
@@ -68,11 +63,6 @@ mod write_codec;
 
 pub use access::InitialAccess;
 pub use awaited::{Awaited, Supply};
-pub use bitfield::{BitField, FieldOp, FieldOverflow, FieldType};
-pub use bitmap::{BitOperator, BitRange, BitUnit};
-pub use collection::geo::op::{
-    DistanceUnit, GeoCenter, GeoDetails, GeoPosition, GeoRead, GeoSearch, GeoShape, GeoStorage,
-};
 pub use collection::op::{
     Aggregate, Bounds, CollectionRead, CollectionWrite, Combination, Comparison, Derivation,
     ElementScan, End, HashRead, HashWrite, LexBound, ListRead, ListWrite, MultiKeyRead,
@@ -80,11 +70,6 @@ pub use collection::op::{
     SetWrite, SortedSetRead, SortedSetWrite, StoreCommand,
 };
 pub use collection::sort::{KeyPattern, Sort, SortBy, SortOutput, SortPhase, SortedList};
-pub use collection::stream::id::StreamId;
-pub use collection::stream::op::{
-    Claim, ClaimOptions, Delivery, DeliveryTime, GroupCursor, GroupWrite, NewStreamId,
-    PendingRange, StreamCursor, StreamRead, StreamWrite, Trim, TrimThreshold,
-};
 pub use detached::{DetachedKeys, MeasuredReply, SHORT_READ_ELEMENTS_MAX};
 pub use entry::{
     CorruptEntry, EntryVersion, LogEntry, LoggedStep, SlotPart, Steps, encode_flush, encode_header,
@@ -96,10 +81,8 @@ pub use events::{EventFilter, KeyEvent, UnknownEventClass};
 pub use evict::{EvictionSlice, Policy, UnknownPolicy, Victim};
 pub use expire::ExpireStats;
 pub use glob::Glob;
-pub use hyperloglog::hyperloglog_add_work_bytes;
 pub use inspect::KeyInfo;
 pub use keys::{Keys, keys_of_read, keys_of_write};
-pub use lcs::LcsForm;
 pub use limits::LONG_REPLY_BYTES_MAX;
 pub use log_switch::LogSwitch;
 pub use long_double::LongDouble;
@@ -123,6 +106,18 @@ pub use slot_table::Usage;
 pub use snapshot::{CorruptSnapshot, SnapshotInstall};
 pub use store::Store;
 pub use time::UnixMillis;
+pub use types::bitmap::bitfield::{BitField, FieldOp, FieldOverflow, FieldType};
+pub use types::bitmap::{BitOperator, BitRange, BitUnit};
+pub use types::geo::op::{
+    DistanceUnit, GeoCenter, GeoDetails, GeoPosition, GeoRead, GeoSearch, GeoShape, GeoStorage,
+};
+pub use types::hyperloglog::hyperloglog_add_work_bytes;
+pub use types::stream::id::StreamId;
+pub use types::stream::op::{
+    Claim, ClaimOptions, Delivery, DeliveryTime, GroupCursor, GroupWrite, NewStreamId,
+    PendingRange, StreamCursor, StreamRead, StreamWrite, Trim, TrimThreshold,
+};
+pub use types::string::lcs::LcsForm;
 pub use value_type::ValueType;
 pub use visits::visits_count;
 pub use watch::Watch;

@@ -7,10 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use scatterhoard_ring::{Slot, SlotRange};
 
 use crate::access::pseudo_random;
-use crate::bitmap;
-use crate::bloom::filter_of;
 use crate::collection::Collection;
-use crate::conditional::digest_reply;
 use crate::item::{Item, ValueKind};
 use crate::key_hash::KeyHash;
 use crate::limits::Limits;
@@ -18,6 +15,9 @@ use crate::lookup::Lookup;
 use crate::number::parse_integer;
 use crate::pending;
 use crate::slot_table::SlotTable;
+use crate::types::bitmap;
+use crate::types::bloom::filter_of;
+use crate::types::string::conditional::digest_reply;
 use crate::{
     FilterArity, FilterField, LookupMode, OpError, Overlay, Read, Reply, Store, Tag, TtlForm,
     UnixMillis, ValueType,

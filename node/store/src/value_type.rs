@@ -79,7 +79,7 @@ pub(crate) enum ValueKind {
     Modified = 1,
     /// Negative entry: the source has no value for this key. The value is empty.
     Negative = 2,
-    /// A Bloom filter; [`crate::bloom`] defines the layout of the value.
+    /// A Bloom filter; [`crate::types::bloom`] defines the layout of the value.
     Filter = 3,
     /// A hash in which no field has a deadline.
     Hash = 4,

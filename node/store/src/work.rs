@@ -5,15 +5,15 @@ use std::borrow::Cow;
 
 use scatterhoard_ring::Slot;
 
-use crate::bitfield::written_length;
-use crate::bitmap::SOURCES_BYTES_MAX;
 use crate::collection::cost::Extent;
 use crate::collection::tree::Tree;
 use crate::dump::restored_length;
-use crate::hyperloglog::REGISTERS_WORK_BYTES;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::read::{Reader, Tables};
+use crate::types::bitmap::SOURCES_BYTES_MAX;
+use crate::types::bitmap::bitfield::written_length;
+use crate::types::hyperloglog::REGISTERS_WORK_BYTES;
 use crate::{
     CollectionWrite, Derivation, GroupWrite, ListWrite, MultiKeyRead, MultiKeyWrite, Overlay, Read,
     SetCondition, SetWrite, SortedSetWrite, Store, StreamWrite, Write, keys_of_write,

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 
 use crate::access::{Access, pseudo_random};
 use crate::codec::FieldReader;
-use crate::conditional::has_digest;
 use crate::entry_meta::EntryMeta;
 use crate::events::RecordedEvents;
 use crate::item::{Item, ItemParts, ValueKind};
@@ -16,6 +15,7 @@ use crate::rehearsal::Effect;
 use crate::slot_table::{EntryRef, SlotTable};
 use crate::snapshot::decode_item;
 use crate::store::EntryScope;
+use crate::types::string::conditional::has_digest;
 use crate::{
     CorruptEntry, ExpireCondition, Expiry, LongDouble, OpError, Reply, SetCondition, SetReply,
     UnixMillis, Write,

@@ -5,15 +5,16 @@
 use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
 
+use super::Collection;
 use super::element::Text;
 use super::map::Entry;
 use super::op::{Aggregate, Combination, Derivation, MultiKeyRead, SetOperator};
 use super::replies::{bulk, integer};
-use super::sorted_set::members_reply;
-use super::{Collection, geo};
 use crate::item::ValueKind;
 use crate::limits::Limits;
 use crate::read::Reader;
+use crate::types::geo;
+use crate::types::sorted_set::members_reply;
 use crate::{ListShape, OpError, Reply, ValueType};
 
 /// The texts of the members of a set of integers, from the time when they are needed.

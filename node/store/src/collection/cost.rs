@@ -6,8 +6,8 @@ use super::op::{
     MultiKeyWrite, SetRead, SetWrite, SortedSetRead, SortedSetWrite,
 };
 use super::replies::ELEMENT_BYTES;
-use super::stream::op::{GroupCursor, GroupWrite, StreamRead, StreamWrite};
 use crate::item::{Item, ValueKind};
+use crate::types::stream::op::{GroupCursor, GroupWrite, StreamRead, StreamWrite};
 use crate::{End, GeoRead, Reply};
 
 /// To compare an element of a list is about this many times faster than to remove it.

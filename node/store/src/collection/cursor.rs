@@ -9,23 +9,23 @@ const LEVEL_BITS: u32 = 6;
 
 /// A place in a sequence of records. Valid until the next change.
 #[derive(Clone, Copy)]
-pub(super) struct Cursor {
+pub(crate) struct Cursor {
     /// The subtree that `position` is relative to.
     pub(super) path: Path,
-    pub(super) position: usize,
+    pub(crate) position: usize,
     /// Offset of the record in its leaf or packed value, if it is known.
-    pub(super) offset: Option<usize>,
+    pub(crate) offset: Option<usize>,
 }
 
 impl Cursor {
     /// A position in the whole sequence.
-    pub(super) const fn at(position: usize) -> Self {
+    pub(crate) const fn at(position: usize) -> Self {
         Self { path: Path::ROOT, position, offset: None }
     }
 
     /// The place of `rest`, which are the last records of the leaf at this path, or of a packed value.
     #[inline]
-    pub(super) fn before(rest: Records<'_>, all: Records<'_>, path: Path) -> Self {
+    pub(crate) fn before(rest: Records<'_>, all: Records<'_>, path: Path) -> Self {
         let offset = Some(all.as_bytes().len() - rest.as_bytes().len());
         Self { path, position: all.len() - rest.len(), offset }
     }
@@ -41,7 +41,7 @@ impl Cursor {
 
 /// The indexes of the children from the root of a tree to a subtree. Each is stored plus 1, the first one lowest.
 #[derive(Clone, Copy)]
-pub(super) struct Path(u64);
+pub(crate) struct Path(u64);
 
 impl Path {
     pub(super) const ROOT: Self = Self(0);
@@ -50,14 +50,14 @@ impl Path {
 
     /// The path to a child. Returns `None` if it would have more than ten levels.
     #[inline]
-    pub(super) fn join(self, index: usize) -> Option<Self> {
+    pub(crate) fn join(self, index: usize) -> Option<Self> {
         let shift = (u64::BITS - self.0.leading_zeros()).next_multiple_of(LEVEL_BITS);
         (shift + LEVEL_BITS <= u64::BITS).then(|| Self(self.0 | (index as u64 + 1) << shift))
     }
 
     /// The first index and the path from that child on. Returns `None` for the root.
     #[inline]
-    pub(super) fn split_first(self) -> Option<(usize, Self)> {
+    pub(crate) fn split_first(self) -> Option<(usize, Self)> {
         let index = (self.0 as usize & Self::CHILDREN_COUNT_MAX).checked_sub(1)?;
         Some((index, Self(self.0 >> LEVEL_BITS)))
     }

@@ -23,9 +23,9 @@ pub(crate) struct Editor<'e> {
     item: &'e mut Item,
     seed: u64,
     /// Time of the write.
-    pub(super) stamp: UnixMillis,
-    pub(super) value_bytes_max: usize,
-    pub(super) limits: Limits,
+    pub(crate) stamp: UnixMillis,
+    pub(crate) value_bytes_max: usize,
+    pub(crate) limits: Limits,
     events: &'e mut RecordedEvents,
     outcome: &'e mut EditOutcome,
 }
@@ -49,17 +49,17 @@ impl EditOutcome {
 
 impl Editor<'_> {
     #[inline]
-    pub(super) fn collection(&self) -> Collection<'_> {
+    pub(crate) fn collection(&self) -> Collection<'_> {
         Collection::new(self.item, self.seed)
     }
 
     #[inline]
-    pub(super) fn records(&self) -> Sequence<'_> {
+    pub(crate) fn records(&self) -> Sequence<'_> {
         self.collection().records
     }
 
     /// A number that is equal on all replicas, and differs between keys and times.
-    pub(super) fn random_seed(&self, nonce: u64) -> u64 {
+    pub(crate) fn random_seed(&self, nonce: u64) -> u64 {
         xxhash_rust::xxh3::xxh3_64_with_seed(
             self.item.key(),
             pseudo_random(nonce, self.stamp) ^ self.seed,
@@ -67,12 +67,12 @@ impl Editor<'_> {
     }
 
     /// Replaces a range of records. A packed collection must stay below 65,536 records.
-    pub(super) fn splice(&mut self, range: Range<usize>, new: Records<'_>) {
+    pub(crate) fn splice(&mut self, range: Range<usize>, new: Records<'_>) {
         self.splice_at(Cursor::at(range.start), range.len(), new);
     }
 
     /// As [`Self::splice`], for `count` records from a cursor on.
-    pub(super) fn splice_at(&mut self, cursor: Cursor, count: usize, new: Records<'_>) {
+    pub(crate) fn splice_at(&mut self, cursor: Cursor, count: usize, new: Records<'_>) {
         if count == 0 && new.len() == 0 {
             return;
         }
@@ -105,12 +105,12 @@ impl Editor<'_> {
         value[end - new.len()..end].copy_from_slice(new);
     }
 
-    pub(super) fn remove(&mut self, range: Range<usize>) {
+    pub(crate) fn remove(&mut self, range: Range<usize>) {
         self.splice(range, Records::default());
     }
 
     /// Replaces a packed collection by a tree with these records.
-    pub(super) fn convert_to_tree(&mut self, records: Records<'_>) {
+    pub(crate) fn convert_to_tree(&mut self, records: Records<'_>) {
         debug_assert!(self.item.tree().is_none(), "a tree is freed in slices");
         self.count_examined(records.len());
         *self.item = Item::new(ItemParts {
@@ -121,7 +121,7 @@ impl Editor<'_> {
     }
 
     /// The tree of a large collection, for changes that leave its records as they are.
-    pub(super) fn tree_mut(&mut self) -> Option<&mut Tree> {
+    pub(crate) fn tree_mut(&mut self) -> Option<&mut Tree> {
         self.item.tree_mut()
     }
 
@@ -145,12 +145,12 @@ impl Editor<'_> {
     }
 
     /// Adds the cost of a search in this many records.
-    pub(super) fn count_examined(&mut self, records_count: usize) {
+    pub(crate) fn count_examined(&mut self, records_count: usize) {
         self.outcome.work_bytes += records_count * RECORD_WORK_BYTES;
     }
 
     /// Records a keyspace event with this name, if the write has changed the collection so far.
-    pub(super) fn notify(&mut self, name: &'static str) {
+    pub(crate) fn notify(&mut self, name: &'static str) {
         if self.outcome.is_changed && self.events.is_enabled() {
             if std::mem::take(&mut self.outcome.is_new) {
                 self.events.add(NEW, self.item.key());
@@ -176,7 +176,7 @@ const fn event_class(value_type: ValueType) -> char {
 impl Writer<'_> {
     /// Edits the collection of this type under a key. The key is created if the edit adds records, and removed if it
     /// leaves none. An edit that returns an error *must not* have changed anything.
-    pub(super) fn edit<T>(
+    pub(crate) fn edit<T>(
         &mut self,
         key: &[u8],
         value_type: ValueType,
@@ -232,7 +232,7 @@ impl Writer<'_> {
     }
 
     /// Edits a new collection that is not in the table. Returns its item, unless it is empty.
-    pub(super) fn edit_new<T>(
+    pub(crate) fn edit_new<T>(
         &mut self,
         key: &[u8],
         value_type: ValueType,
@@ -261,7 +261,7 @@ impl Writer<'_> {
 }
 
 /// Edits an item outside of a write.
-pub(super) fn edit_item(
+pub(crate) fn edit_item(
     item: &mut Item,
     (seed, stamp): (u64, UnixMillis),
     events: &mut RecordedEvents,

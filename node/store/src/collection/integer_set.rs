@@ -25,7 +25,7 @@ const NUMBERS_AT: usize = COUNT_BYTES + 1;
 
 /// Read access to a set of integers.
 #[derive(Clone, Copy)]
-pub(super) struct Integers<'s> {
+pub(crate) struct Integers<'s> {
     count: usize,
     width: usize,
     bytes: &'s [u8],
@@ -33,19 +33,19 @@ pub(super) struct Integers<'s> {
 
 impl<'s> Integers<'s> {
     /// `packed` are the count and the rest of the value.
-    pub(super) fn of(packed: Records<'s>) -> Self {
+    pub(crate) fn of(packed: Records<'s>) -> Self {
         let (&width, bytes) = packed.as_bytes().split_first().unwrap_or((&0, &[]));
         Self { count: packed.len(), width: width.into(), bytes }
     }
 
     /// The value with these members. Returns `None` unless they are ascending integers.
-    pub(super) fn encode<'n>(names: impl Iterator<Item = &'n [u8]>) -> Option<Vec<u8>> {
+    pub(crate) fn encode<'n>(names: impl Iterator<Item = &'n [u8]>) -> Option<Vec<u8>> {
         let numbers: Vec<_> = names.map(parse_integer).collect::<Option<_>>()?;
         numbers.is_sorted_by(|one, next| one < next).then(|| value_of(&numbers))
     }
 
     /// The packed value with an entry for each member.
-    pub(super) fn to_entries(self) -> Vec<u8> {
+    pub(crate) fn to_entries(self) -> Vec<u8> {
         let mut records = RecordBuffer::default();
         for number in self.numbers() {
             Entry::named(&Text::of_number(number)).encode(&[], &mut records);
@@ -57,7 +57,7 @@ impl<'s> Integers<'s> {
         number_from(&self.bytes[position * self.width..][..self.width])
     }
 
-    pub(super) fn numbers(self) -> impl ExactSizeIterator<Item = i64> {
+    pub(crate) fn numbers(self) -> impl ExactSizeIterator<Item = i64> {
         (0..self.count).map(move |position| self.get(position))
     }
 
@@ -75,7 +75,7 @@ impl<'s> Integers<'s> {
         Err(low)
     }
 
-    pub(super) fn position_of(self, name: &[u8]) -> Option<usize> {
+    pub(crate) fn position_of(self, name: &[u8]) -> Option<usize> {
         self.search(parse_integer(name)?).ok()
     }
 }
@@ -89,7 +89,7 @@ fn value_of(numbers: &[i64]) -> Vec<u8> {
 
 impl<'s> Collection<'s> {
     /// The members of a small set of integers. It has no records and no entries.
-    pub(super) fn integers(self) -> Option<Integers<'s>> {
+    pub(crate) fn integers(self) -> Option<Integers<'s>> {
         match (self.kind, self.records) {
             (ValueKind::IntegerSet, Sequence::Packed(packed)) => Some(Integers::of(packed)),
             _ => None,
@@ -97,7 +97,7 @@ impl<'s> Collection<'s> {
     }
 
     /// Returns true if a set or a sorted set has this member.
-    pub(super) fn contains(self, name: &[u8]) -> bool {
+    pub(crate) fn contains(self, name: &[u8]) -> bool {
         match self.integers() {
             Some(integers) => integers.position_of(name).is_some(),
             None => self.get(name).is_some(),
@@ -105,7 +105,7 @@ impl<'s> Collection<'s> {
     }
 
     /// The elements of a list or the members of any set at these positions, which must exist.
-    pub(super) fn names(self, range: Range<usize>) -> impl ExactSizeIterator<Item = Text<'s>> {
+    pub(crate) fn names(self, range: Range<usize>) -> impl ExactSizeIterator<Item = Text<'s>> {
         let integers = self.integers();
         let stored = if integers.is_some() { 0..0 } else { range.clone() };
         let mut elements = self.records.elements(stored, End::Front);
@@ -124,7 +124,7 @@ impl<'s> Collection<'s> {
 impl Editor<'_> {
     /// Adds a member to a set of integers, and returns true if it is new. Returns `None` if the set has entries, also
     /// because it was converted for this member.
-    pub(super) fn add_integer(&mut self, name: &[u8]) -> Option<bool> {
+    pub(crate) fn add_integer(&mut self, name: &[u8]) -> Option<bool> {
         let integers = self.collection().integers()?;
         let Integers { count, width, bytes } = integers;
         match parse_integer(name).map(|number| (number, integers.search(number))) {
@@ -149,7 +149,7 @@ impl Editor<'_> {
     }
 
     /// Removes the member of any set at this position.
-    pub(super) fn remove_member(&mut self, position: usize) {
+    pub(crate) fn remove_member(&mut self, position: usize) {
         let Some(Integers { count, width, .. }) = self.collection().integers() else {
             return self.remove(position..position + 1);
         };

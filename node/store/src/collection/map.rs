@@ -35,10 +35,10 @@ const INDEXED_BYTES_MAX: usize = 16;
 
 /// A field of a hash, or a member of a set or a sorted set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Entry<'a> {
-    pub(super) name: &'a [u8],
-    pub(super) rank: Option<u64>,
-    pub(super) value: &'a [u8],
+pub(crate) struct Entry<'a> {
+    pub(crate) name: &'a [u8],
+    pub(crate) rank: Option<u64>,
+    pub(crate) value: &'a [u8],
 }
 
 /// A number in LEB128.
@@ -82,7 +82,7 @@ impl Varint {
 }
 
 impl<'a> Entry<'a> {
-    pub(super) const fn named(name: &'a [u8]) -> Self {
+    pub(crate) const fn named(name: &'a [u8]) -> Self {
         Self { name, rank: None, value: &[] }
     }
 
@@ -113,7 +113,7 @@ impl<'a> Entry<'a> {
 
     /// Appends the entry as a record. `prefix` is the hash of the name in a tree.
     #[inline]
-    pub(super) fn encode(self, prefix: &[u8], out: &mut RecordBuffer) {
+    pub(crate) fn encode(self, prefix: &[u8], out: &mut RecordBuffer) {
         let header = Varint::new((self.name.len() as u64) << 1 | u64::from(self.rank.is_some()));
         let rank = self.rank.map(|rank| Varint::new(rank.reverse_bits()));
         let rank = rank.as_ref().map_or(&[][..], Varint::as_bytes);
@@ -127,15 +127,15 @@ fn push_indexed(out: &mut RecordBuffer, rank: u64, name: &[u8]) {
 
 /// The result of a search for a name.
 #[derive(Clone, Copy)]
-pub(super) struct Found<'s> {
+pub(crate) struct Found<'s> {
     /// Place of the entry, or where to insert it if the order does not depend on its rank.
     cursor: Cursor,
-    pub(super) entry: Option<Entry<'s>>,
+    pub(crate) entry: Option<Entry<'s>>,
 }
 
 /// The part of a [`Found`] that a change needs. Valid until the next change.
 #[derive(Clone, Copy)]
-pub(super) struct EntryPlace {
+pub(crate) struct EntryPlace {
     cursor: Cursor,
     exists: bool,
     rank: Option<u64>,
@@ -143,7 +143,7 @@ pub(super) struct EntryPlace {
 }
 
 impl Found<'_> {
-    pub(super) fn place(self) -> EntryPlace {
+    pub(crate) fn place(self) -> EntryPlace {
         let (cursor, exists) = (self.cursor, self.entry.is_some());
         let Entry { rank, value, .. } = self.entry.unwrap_or_default();
         EntryPlace { cursor, exists, rank, value_bytes: value.len() }
@@ -175,7 +175,7 @@ impl<'s> Collection<'s> {
         Entry::parse(record.get(skipped..).unwrap_or_default())
     }
 
-    pub(super) fn entries(self) -> impl ExactSizeIterator<Item = Entry<'s>> {
+    pub(crate) fn entries(self) -> impl ExactSizeIterator<Item = Entry<'s>> {
         self.entries_in(0..self.entries_count())
     }
 
@@ -184,11 +184,11 @@ impl<'s> Collection<'s> {
         (KeyHash::new(name, self.seed).0 >> 33) as u32
     }
 
-    pub(super) fn get(self, name: &[u8]) -> Option<Entry<'s>> {
+    pub(crate) fn get(self, name: &[u8]) -> Option<Entry<'s>> {
         self.find(name).entry
     }
 
-    pub(super) fn find(self, name: &[u8]) -> Found<'s> {
+    pub(crate) fn find(self, name: &[u8]) -> Found<'s> {
         debug_assert!(self.integers().is_none(), "integers are not entries");
         match self.records {
             Sequence::Packed(records) => find_packed(records, name),
@@ -212,7 +212,7 @@ impl<'s> Collection<'s> {
     }
 
     /// The entries that have a rank. The collection must be a sorted set, or a hash with deadlines.
-    pub(super) fn ranking(self) -> Ranking<'s> {
+    pub(crate) fn ranking(self) -> Ranking<'s> {
         Ranking {
             records: self.records,
             start: if self.is_packed() { 0 } else { self.entries_count() },
@@ -263,22 +263,22 @@ pub(super) fn prefix_after(hash: u32) -> u64 {
 
 /// Entries in the order of their ranks, then of their names. Their values are not available.
 #[derive(Clone, Copy)]
-pub(super) struct Ranking<'s> {
+pub(crate) struct Ranking<'s> {
     records: Sequence<'s>,
     /// Position of the first of these entries in `records`.
     start: usize,
 }
 
 impl<'s> Ranking<'s> {
-    pub(super) fn count(self) -> usize {
+    pub(crate) fn count(self) -> usize {
         self.records.count() - self.start
     }
 
-    pub(super) const fn is_packed(self) -> bool {
+    pub(crate) const fn is_packed(self) -> bool {
         matches!(self.records, Sequence::Packed(_))
     }
 
-    pub(super) fn iter(
+    pub(crate) fn iter(
         self,
         range: Range<usize>,
         from: End,
@@ -292,12 +292,12 @@ impl<'s> Ranking<'s> {
         )
     }
 
-    pub(super) fn get(self, index: usize) -> Option<Entry<'s>> {
+    pub(crate) fn get(self, index: usize) -> Option<Entry<'s>> {
         self.iter(index..index + 1, End::Front).next()
     }
 
     /// Number of entries before the one with this rank and name, whether it exists or not.
-    pub(super) fn count_before(self, rank: u64, name: &[u8]) -> usize {
+    pub(crate) fn count_before(self, rank: u64, name: &[u8]) -> usize {
         if let Sequence::Packed(records) = self.records {
             return records
                 .map(Entry::parse)
@@ -340,7 +340,7 @@ impl Collection<'_> {
 
 impl Editor<'_> {
     /// Adds or replaces an entry.
-    pub(super) fn put(&mut self, mut place: EntryPlace, entry: Entry<'_>) {
+    pub(crate) fn put(&mut self, mut place: EntryPlace, entry: Entry<'_>) {
         if place.exists && place.rank == entry.rank && place.value_bytes == entry.value.len() {
             return self.overwrite_end(place.cursor, entry.value);
         }
@@ -374,7 +374,7 @@ impl Editor<'_> {
     }
 
     /// Removes an entry, if it exists.
-    pub(super) fn remove_entry(&mut self, place: EntryPlace, name: &[u8]) {
+    pub(crate) fn remove_entry(&mut self, place: EntryPlace, name: &[u8]) {
         if place.exists {
             self.splice_at(place.cursor, 1, Records::default());
             if !self.collection().is_packed() {
@@ -384,7 +384,7 @@ impl Editor<'_> {
     }
 
     /// Removes the entries with these names. Returns how many existed.
-    pub(super) fn remove_named(&mut self, names: &[impl AsRef<[u8]>]) -> usize {
+    pub(crate) fn remove_named(&mut self, names: &[impl AsRef<[u8]>]) -> usize {
         let remove = |name: &&[u8]| {
             let place = self.collection().find(name).place();
             self.remove_entry(place, name);
@@ -394,7 +394,7 @@ impl Editor<'_> {
     }
 
     /// Removes a range of the [`Ranking`].
-    pub(super) fn remove_ranked(&mut self, range: Range<usize>) {
+    pub(crate) fn remove_ranked(&mut self, range: Range<usize>) {
         let collection = self.collection();
         let ranking = collection.ranking();
         if collection.is_packed() {
@@ -414,7 +414,7 @@ impl Editor<'_> {
     }
 
     /// Adds entries with different names to an empty collection.
-    pub(super) fn fill(&mut self, entries: Vec<Entry<'_>>) {
+    pub(crate) fn fill(&mut self, entries: Vec<Entry<'_>>) {
         if entries.len() > PACKED_FIELDS_MAX.max(INTEGERS_MAX) {
             if self.collection().kind == ValueKind::Hash
                 && entries.iter().any(|it| it.rank.is_some())

@@ -1,5 +1,6 @@
 //! Writes to several collections.
 
+use super::Collection;
 use super::combine::DerivedTexts;
 use super::map::Entry;
 use super::op::{
@@ -8,9 +9,9 @@ use super::op::{
 };
 use super::records::RecordBuffer;
 use super::replies::{check_stored, flag, integer, owned, stored_bytes_max};
-use super::{Collection, list, set, sorted_set, stream};
 use crate::events::NEW;
 use crate::limits::Limits;
+use crate::types::{list, set, sorted_set, stream};
 use crate::write::{Outcome, Writer};
 use crate::{ListShape, OpError, Reply, ValueType, Write};
 

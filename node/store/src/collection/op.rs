@@ -2,7 +2,7 @@
 //!
 //! A negative index counts from the end: -1 is the last element. Ranges of indexes include both ends.
 
-use super::stream::op::{Delivery, GroupCursor, StreamCursor, StreamRead, StreamWrite};
+use crate::types::stream::op::{Delivery, GroupCursor, StreamCursor, StreamRead, StreamWrite};
 use crate::write_codec::logged;
 use crate::{
     ExpireCondition, Expiry, GeoRead, GeoSearch, GeoStorage, Glob, LongDouble, Sort, TtlForm,
@@ -309,7 +309,7 @@ logged! {
 }
 
 impl End {
-    pub(super) const fn opposite(self) -> Self {
+    pub(crate) const fn opposite(self) -> Self {
         match self {
             Self::Front => Self::Back,
             Self::Back => Self::Front,
@@ -330,7 +330,7 @@ logged! {
 }
 
 impl Presence {
-    pub(super) const fn allows(self, exists: bool) -> bool {
+    pub(crate) const fn allows(self, exists: bool) -> bool {
         match self {
             Self::Any => true,
             Self::Absent => !exists,

@@ -1,7 +1,7 @@
 //! The *plain* form of collections, which snapshots and images have: each record is a text after its length in LEB128.
 //!
 //! All releases read and write this form, so it never changes. In memory, a collection has the same number of records
-//! in the same order, but [integers](super::records) are binary, and [streams](super::stream::fields) share names.
+//! in the same order, but [integers](super::records) are binary, and [streams](crate::types::stream::fields) share names.
 
 use std::ops::Range;
 
@@ -10,17 +10,17 @@ use super::integer_set::Integers;
 use super::map::Entry;
 use super::records::{RecordBuffer, Records};
 use super::sequence::{COUNT_BYTES, Sequence, packed_records};
-use super::stream::fields::{SharedNames, put_plain_record};
 use super::tree::{Subtree, Tree};
 use crate::End;
 use crate::codec::{FieldReader, put_bytes};
 use crate::item::ValueKind;
+use crate::types::stream::fields::{SharedNames, put_plain_record};
 
 /// Upper bound of the limits of all types for packed values.
 const PACKED_RECORDS_MAX: usize = 512;
 
 /// The records in these bytes, up to the first incomplete one.
-pub(super) fn plain_records(bytes: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
+pub(crate) fn plain_records(bytes: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
     let mut rest = bytes;
     std::iter::from_fn(move || {
         let mut fields = FieldReader(rest);
@@ -40,7 +40,7 @@ fn count_records(bytes: &[u8]) -> Option<usize> {
 }
 
 /// The size of the plain record of an element.
-pub(super) fn plain_bytes(element: Element<'_>) -> usize {
+pub(crate) fn plain_bytes(element: Element<'_>) -> usize {
     let length = element.text_bytes();
     length + length.checked_ilog2().unwrap_or(0) as usize / 7 + 1
 }

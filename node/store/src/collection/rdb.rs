@@ -7,19 +7,20 @@
 //! with deadlines   earliest deadline u64, count, (deadline - earliest + 1, or 0; name, value)*      Redis 7.4
 //! ```
 //! Only these forms are written. The compact ones of Redis and Valkey are also read. Streams have their own
-//! module, [`super::stream::rdb`].
+//! module, [`crate::types::stream::rdb`].
 
-pub(super) mod compact;
-pub(super) mod decode;
+pub(crate) mod compact;
+pub(crate) mod decode;
 
 pub(crate) use self::decode::Elements;
+use super::Collection;
 use super::map::Entry;
 use super::op::End;
 use super::replies::ELEMENT_BYTES;
-use super::{Collection, hash, list};
 use crate::dump::{RDB_VERSION, check_dumped, put_length, put_string, seal};
 use crate::item::Item;
 use crate::read::Reader;
+use crate::types::{hash, list};
 use crate::write::Writer;
 use crate::{OpError, ValueType};
 

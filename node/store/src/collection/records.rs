@@ -20,7 +20,7 @@ const LENGTH_12_MAX: u8 = 0xfe;
 const LENGTH_32: u8 = 0xff;
 
 /// The text of a number with its length has at most this many bytes more than its record.
-pub(super) const NUMBER_GROWTH_BYTES_MAX: usize = 12;
+pub(crate) const NUMBER_GROWTH_BYTES_MAX: usize = 12;
 
 /// An iterator over packed records. Invariant: `bytes` are exactly `count` records.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,7 +31,7 @@ pub(crate) struct Records<'a> {
 
 impl<'a> Records<'a> {
     /// The caller guarantees the invariant. If it does not hold, only the length of the iterator is wrong.
-    pub(super) const fn new(bytes: &'a [u8], count: usize) -> Self {
+    pub(crate) const fn new(bytes: &'a [u8], count: usize) -> Self {
         Self { bytes, count }
     }
 
@@ -47,7 +47,7 @@ impl<'a> Records<'a> {
 
     /// Removes the first record, which may be a number.
     #[inline]
-    pub(super) fn next_element(&mut self) -> Option<Element<'a>> {
+    pub(crate) fn next_element(&mut self) -> Option<Element<'a>> {
         let header = *self.bytes.first()?;
         if !(NUMBER_6..LENGTH_12).contains(&header) {
             return self.next().map(Element::Text);
@@ -63,7 +63,7 @@ impl<'a> Records<'a> {
         }))
     }
 
-    pub(super) fn elements(mut self) -> impl Iterator<Item = Element<'a>> + Clone {
+    pub(crate) fn elements(mut self) -> impl Iterator<Item = Element<'a>> + Clone {
         std::iter::from_fn(move || self.next_element())
     }
 
@@ -84,13 +84,13 @@ impl<'a> Records<'a> {
 
     /// The first record and the others.
     #[inline]
-    pub(super) fn split_first(mut self) -> Option<(&'a [u8], Self)> {
+    pub(crate) fn split_first(mut self) -> Option<(&'a [u8], Self)> {
         Some((self.next()?, self))
     }
 
     /// The records without the first `count`.
     #[inline]
-    pub(super) fn after(self, count: usize) -> Self {
+    pub(crate) fn after(self, count: usize) -> Self {
         if count >= self.count {
             return Self::default();
         }
@@ -172,7 +172,7 @@ pub(crate) struct RecordBuffer {
 }
 
 impl RecordBuffer {
-    pub(super) fn with_capacity(bytes: usize) -> Self {
+    pub(crate) fn with_capacity(bytes: usize) -> Self {
         Self { bytes: Vec::with_capacity(bytes), count: 0 }
     }
 
@@ -213,7 +213,7 @@ impl RecordBuffer {
     }
 
     #[inline]
-    pub(super) fn push_element(&mut self, element: Element<'_>) {
+    pub(crate) fn push_element(&mut self, element: Element<'_>) {
         let number = match element {
             Element::Text(text) => return self.push(&[text]),
             Element::Number(number) => number,
@@ -232,7 +232,7 @@ impl RecordBuffer {
     }
 
     /// A record for each text. Integers become numbers.
-    pub(super) fn of_elements<'t>(texts: impl IntoIterator<Item = &'t [u8]>) -> Self {
+    pub(crate) fn of_elements<'t>(texts: impl IntoIterator<Item = &'t [u8]>) -> Self {
         let mut buffer = Self::default();
         texts.into_iter().for_each(|text| buffer.push_element(Element::of(text)));
         buffer

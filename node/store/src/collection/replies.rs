@@ -10,31 +10,31 @@ use crate::{LONG_REPLY_BYTES_MAX, OpError, Reply};
 
 /// With the first limits, a write returns at most this many bytes more than the longest value, so that its reply fits
 /// into one message to a peer.
-pub(super) const WRITE_REPLY_EXTRA_BYTES: usize = 8 << 20;
+pub(crate) const WRITE_REPLY_EXTRA_BYTES: usize = 8 << 20;
 
 /// Upper bound of the header of an element in RESP, or of a score.
-pub(super) const ELEMENT_BYTES: usize = 32;
+pub(crate) const ELEMENT_BYTES: usize = 32;
 
-pub(super) fn bulk(bytes: &[u8]) -> Reply<'_> {
+pub(crate) fn bulk(bytes: &[u8]) -> Reply<'_> {
     Reply::Bulk(Cow::Borrowed(bytes))
 }
 
-pub(super) fn owned(bytes: &[u8]) -> Reply<'static> {
+pub(crate) fn owned(bytes: &[u8]) -> Reply<'static> {
     Reply::Bulk(Cow::Owned(bytes.to_vec()))
 }
 
-pub(super) fn integer(number: usize) -> Reply<'static> {
+pub(crate) fn integer(number: usize) -> Reply<'static> {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
 /// 1 or 0.
-pub(super) fn flag(is_true: bool) -> Reply<'static> {
+pub(crate) fn flag(is_true: bool) -> Reply<'static> {
     Reply::Int(is_true.into())
 }
 
 impl Editor<'_> {
     /// Checks the elements that a write would remove and return. Call it before the write changes anything.
-    pub(super) fn check_returned(
+    pub(crate) fn check_returned(
         &self,
         values: impl Iterator<Item: Deref<Target = [u8]>>,
     ) -> Result<(), OpError> {
@@ -45,7 +45,7 @@ impl Editor<'_> {
     }
 
     /// As [`Self::check_returned`], for values that a request can name many times.
-    pub(super) fn check_repeated(
+    pub(crate) fn check_repeated(
         &self,
         values: impl Iterator<Item: Deref<Target = [u8]>>,
     ) -> Result<(), OpError> {
@@ -77,14 +77,14 @@ pub(crate) fn stored_bytes_max(value_bytes_max: usize) -> usize {
 }
 
 /// The positions from `first` to `last` among `count` elements. Negative indexes count from the end.
-pub(super) fn index_range(count: usize, first: i64, last: i64) -> Range<usize> {
+pub(crate) fn index_range(count: usize, first: i64, last: i64) -> Range<usize> {
     let absolute = |index: i64| i128::from(index) + if index < 0 { count as i128 } else { 0 };
     let (start, end) = (absolute(first).max(0), (absolute(last) + 1).min(count as i128));
     if start < end { start as usize..end as usize } else { 0..0 }
 }
 
 /// At most `count` positions at one end of a range.
-pub(super) fn at_end(range: Range<usize>, end: End, count: u64) -> Range<usize> {
+pub(crate) fn at_end(range: Range<usize>, end: End, count: u64) -> Range<usize> {
     let count = usize::try_from(count).unwrap_or(usize::MAX).min(range.len());
     match end {
         End::Front => range.start..range.start + count,

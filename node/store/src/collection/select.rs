@@ -19,13 +19,13 @@ const SCANNED_ENTRIES_MAX: u64 = 100_000;
 const REPEATED_BYTES_MAX: usize = 256 << 20;
 
 /// Pseudo-random numbers: the hashes of a counter.
-pub(super) struct Random {
+pub(crate) struct Random {
     seed: u64,
     drawn_count: u64,
 }
 
 impl Random {
-    pub(super) const fn new(seed: u64) -> Self {
+    pub(crate) const fn new(seed: u64) -> Self {
         Self { seed, drawn_count: 0 }
     }
 
@@ -36,7 +36,7 @@ impl Random {
     }
 
     /// The numbers in `[0, end)` in random order. A Fisher-Yates shuffle that stores only the moved numbers.
-    pub(super) fn shuffled(mut self, end: usize) -> impl Iterator<Item = usize> {
+    pub(crate) fn shuffled(mut self, end: usize) -> impl Iterator<Item = usize> {
         let mut moved = BTreeMap::new();
         (0..end).rev().map(move |last| {
             let (at, replacement) = (self.below(last + 1), moved.remove(&last).unwrap_or(last));
@@ -46,17 +46,17 @@ impl Random {
 }
 
 /// The entries of a collection as a client sees them.
-pub(super) struct Visible<'s, 'f> {
-    pub(super) collection: Collection<'s>,
+pub(crate) struct Visible<'s, 'f> {
+    pub(crate) collection: Collection<'s>,
     /// Number of the entries for which `is_live` is true.
-    pub(super) count: usize,
-    pub(super) is_live: &'f dyn Fn(&Entry<'s>) -> bool,
+    pub(crate) count: usize,
+    pub(crate) is_live: &'f dyn Fn(&Entry<'s>) -> bool,
     /// The value or the score of an entry.
-    pub(super) value_of: fn(Entry<'s>) -> Reply<'s>,
+    pub(crate) value_of: fn(Entry<'s>) -> Reply<'s>,
 }
 
 impl<'s> Visible<'s, '_> {
-    pub(super) fn sample(
+    pub(crate) fn sample(
         &self,
         sample: Sample,
         random: Random,
@@ -120,7 +120,7 @@ impl<'s> Visible<'s, '_> {
 
     /// One step of a scan. The cursor is the hash of the next name, so an entry that exists during the whole scan is
     /// returned exactly once. As in Redis, a packed collection is returned at once.
-    pub(super) fn scan(&self, scan: ElementScan<'_>, limits: Limits) -> Result<Reply<'s>, OpError> {
+    pub(crate) fn scan(&self, scan: ElementScan<'_>, limits: Limits) -> Result<Reply<'s>, OpError> {
         let collection = self.collection;
         let (mut range, mut next) = (0..collection.entries_count(), 0);
         if !collection.is_packed() {
@@ -148,7 +148,7 @@ impl<'s> Visible<'s, '_> {
     }
 
     /// Each name, followed by its value.
-    pub(super) fn with_values<E: Iterator<Item = Entry<'s>>>(
+    pub(crate) fn with_values<E: Iterator<Item = Entry<'s>>>(
         &self,
         entries: E,
     ) -> impl Iterator<Item = Reply<'s>> + use<'s, E> {

@@ -17,7 +17,7 @@ pub(crate) enum Sequence<'s> {
 }
 
 /// Length of the number of records at the start of a packed value.
-pub(super) const COUNT_BYTES: usize = size_of::<u16>();
+pub(crate) const COUNT_BYTES: usize = size_of::<u16>();
 
 /// A packed value: the number of records as a little-endian `u16`, then the records. An empty value has none.
 #[inline]
@@ -44,7 +44,7 @@ impl<'s> Sequence<'s> {
         self.iter(position..position + 1, End::Front).next()
     }
 
-    pub(super) fn element_with_cursor(self, position: usize) -> Option<(Element<'s>, Cursor)> {
+    pub(crate) fn element_with_cursor(self, position: usize) -> Option<(Element<'s>, Cursor)> {
         let (start, chunk) = (position < self.count()).then(|| self.chunk_at(position))?;
         let mut rest = chunk.after(position - start);
         let offset = Some(chunk.as_bytes().len() - rest.as_bytes().len());

@@ -281,7 +281,7 @@ impl<'s> Reader<'s> {
     }
 
     /// The outputs of each selected element.
-    pub(super) fn sort(&self, sort: &Sort<'_>) -> Result<Vec<Option<Text<'s>>>, OpError> {
+    pub(crate) fn sort(&self, sort: &Sort<'_>) -> Result<Vec<Option<Text<'s>>>, OpError> {
         let (mut sorter, collection) = self.sorter(sort)?;
         let mut results = Vec::new();
         for element in sorter.select(collection)? {

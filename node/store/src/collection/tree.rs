@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) use self::prefetch::PathPrefetch;
 use super::cursor::{Cursor, Path};
 use super::records::Records;
-use super::stream::fields::SharedNames;
 use crate::item::{prefetch_all, size_class};
+use crate::types::stream::fields::SharedNames;
 
 /// A splice splits a leaf with several records above this size. A leaf is searched linearly.
 const LEAF_BYTES_MAX: usize = if cfg!(test) { 48 } else { 640 };
@@ -37,7 +37,7 @@ pub(crate) struct Tree {
     /// Upper bound of the bytes by which the [plain](super::plain) form of a record is longer.
     growth_bytes_max: usize,
     /// Only a stream has them.
-    pub(super) names: Option<Arc<SharedNames>>,
+    pub(crate) names: Option<Arc<SharedNames>>,
     lineage: Lineage,
 }
 
@@ -112,7 +112,7 @@ impl Tree {
     }
 
     /// Records that the plain form of a new record is longer by this many bytes.
-    pub(super) fn count_growth(&mut self, bytes: usize) {
+    pub(crate) fn count_growth(&mut self, bytes: usize) {
         self.growth_bytes_max = self.growth_bytes_max.max(bytes);
     }
 
@@ -150,7 +150,7 @@ impl Tree {
     }
 
     /// As [`Self::splice`], for `count` records from a cursor on. They must be in the subtree of its path.
-    pub(super) fn splice_at(
+    pub(crate) fn splice_at(
         &mut self,
         cursor: Cursor,
         count: usize,
@@ -221,7 +221,7 @@ impl Tree {
     }
 
     /// In sorted records: the number of those below the target, and the following ones in the same leaf.
-    pub(super) fn seek(&self, target: &[u8]) -> (usize, Records<'_>) {
+    pub(crate) fn seek(&self, target: &[u8]) -> (usize, Records<'_>) {
         crate::visits::add(1);
         let target_prefix = prefix_of(target);
         let (mut subtree, mut position) = (&self.root, 0);

@@ -19,8 +19,8 @@ use crate::codec::FieldReader;
 use crate::collection::rdb::{
     TYPE_EXPIRING_HASH, TYPE_EXPIRING_LISTPACK, TYPE_HASH, TYPE_SORTED_SET, VALKEY_VERSION_MIN,
 };
-use crate::collection::stream::rdb::TYPE_REDIS_7_2;
 use crate::float;
+use crate::types::stream::rdb::TYPE_REDIS_7_2;
 
 const TYPE_TEXT_SCORES: u8 = 3;
 const TYPE_MODULE: u8 = 7;

@@ -18,7 +18,7 @@ const UNKNOWN_COUNT: u16 = u16::MAX;
 const INVALID: CorruptEntry = CorruptEntry("invalid compact encoding");
 
 #[derive(Clone, Copy)]
-pub(in crate::collection) enum Format {
+pub(crate) enum Format {
     Intset,
     /// Until Redis 6.2.
     Ziplist,
@@ -26,7 +26,7 @@ pub(in crate::collection) enum Format {
 }
 
 /// The remaining elements of an encoded string.
-pub(in crate::collection) struct CompactReader<'a> {
+pub(crate) struct CompactReader<'a> {
     format: Format,
     fields: FieldReader<'a>,
     /// Size of a number of an intset.
@@ -35,10 +35,7 @@ pub(in crate::collection) struct CompactReader<'a> {
 }
 
 impl<'a> CompactReader<'a> {
-    pub(in crate::collection) fn new(
-        format: Format,
-        bytes: &'a [u8],
-    ) -> Result<Self, CorruptEntry> {
+    pub(crate) fn new(format: Format, bytes: &'a [u8]) -> Result<Self, CorruptEntry> {
         let mut fields = FieldReader(bytes);
         let size = u32::from_le_bytes(fields.fixed()?) as usize;
         if let Format::Intset = format {
@@ -61,7 +58,7 @@ impl<'a> CompactReader<'a> {
     }
 
     /// The next element, unless all were read. A number is returned as text.
-    pub(in crate::collection) fn read(&mut self) -> Result<Option<Cow<'a, [u8]>>, CorruptEntry> {
+    pub(crate) fn read(&mut self) -> Result<Option<Cow<'a, [u8]>>, CorruptEntry> {
         if self.fields.0.is_empty() {
             return if self.count.unwrap_or(0) == 0 { Ok(None) } else { Err(INVALID) };
         }
@@ -74,7 +71,7 @@ impl<'a> CompactReader<'a> {
     }
 
     /// The next element, which must exist.
-    pub(in crate::collection) fn require(&mut self) -> Result<Cow<'a, [u8]>, CorruptEntry> {
+    pub(crate) fn require(&mut self) -> Result<Cow<'a, [u8]>, CorruptEntry> {
         self.read()?.ok_or(INVALID)
     }
 
@@ -146,7 +143,7 @@ fn text_of(number: i64) -> Cow<'static, [u8]> {
 }
 
 /// A listpack under construction.
-pub(in crate::collection) struct ListpackWriter {
+pub(crate) struct ListpackWriter {
     bytes: Vec<u8>,
     count: usize,
     needs_redis_8_8: bool,
@@ -155,23 +152,23 @@ pub(in crate::collection) struct ListpackWriter {
 impl ListpackWriter {
     const HEADER_BYTES: usize = size_of::<u32>() + size_of::<u16>();
 
-    pub(in crate::collection) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { bytes: vec![0; Self::HEADER_BYTES], count: 0, needs_redis_8_8: false }
     }
 
     /// The number of elements so far.
-    pub(in crate::collection) const fn count(&self) -> usize {
+    pub(crate) const fn count(&self) -> usize {
         self.count
     }
 
     /// Returns true if an element has the largest length that two or more bytes can express. Earlier servers expect one
     /// more byte for it. No form is valid for both, and a server aborts when it reads the other one.
-    pub(in crate::collection) const fn needs_redis_8_8(&self) -> bool {
+    pub(crate) const fn needs_redis_8_8(&self) -> bool {
         self.needs_redis_8_8
     }
 
     /// Numbers above `i64::MAX` become negative.
-    pub(in crate::collection) fn push_number(&mut self, number: u64) {
+    pub(crate) fn push_number(&mut self, number: u64) {
         let (number, bytes) = (number.cast_signed(), number.to_le_bytes());
         match number {
             0..0x80 => self.push(&[], &bytes[..1]),
@@ -181,7 +178,7 @@ impl ListpackWriter {
         }
     }
 
-    pub(in crate::collection) fn push_string(&mut self, string: &[u8]) {
+    pub(crate) fn push_string(&mut self, string: &[u8]) {
         let [a, b, c, d] = (string.len() as u32).to_le_bytes();
         match string.len() {
             ..0x40 => self.push(&[0x80 | a], string),
@@ -191,7 +188,7 @@ impl ListpackWriter {
     }
 
     /// Returns `None` if the listpack has 4 GiB or more.
-    pub(in crate::collection) fn finish(mut self) -> Option<Vec<u8>> {
+    pub(crate) fn finish(mut self) -> Option<Vec<u8>> {
         self.bytes.push(END);
         let size = u32::try_from(self.bytes.len()).ok()?.to_le_bytes();
         let count = u16::try_from(self.count).unwrap_or(UNKNOWN_COUNT).to_le_bytes();

@@ -110,9 +110,9 @@ impl Elements {
 }
 
 /// The reason to reject a payload.
-pub(in crate::collection) struct Rejected(pub(in crate::collection) OpError);
+pub(crate) struct Rejected(pub(crate) OpError);
 
-pub(in crate::collection) const MALFORMED: Rejected = Rejected(OpError::DumpFormat);
+pub(crate) const MALFORMED: Rejected = Rejected(OpError::DumpFormat);
 
 impl From<CorruptEntry> for Rejected {
     fn from(_: CorruptEntry) -> Self {

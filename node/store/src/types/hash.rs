@@ -3,12 +3,12 @@
 //! Reads and writes ignore expired fields, so it does not matter when active expiry removes them. A hash whose
 //! fields have all expired is an expired key. Replies of the commands for deadlines are those of Redis 8.
 
-use super::Collection;
-use super::editor::{Editor, edit_item};
-use super::map::{Entry, EntryPlace};
-use super::op::{HashRead, HashWrite, Presence};
-use super::replies::{bulk, flag, integer, owned};
-use super::select::{Random, Visible};
+use crate::collection::Collection;
+use crate::collection::editor::{Editor, edit_item};
+use crate::collection::map::{Entry, EntryPlace};
+use crate::collection::op::{HashRead, HashWrite, Presence};
+use crate::collection::replies::{bulk, flag, integer, owned};
+use crate::collection::select::{Random, Visible};
 use crate::events::RecordedEvents;
 use crate::item::{Item, ValueKind};
 use crate::number::parse_integer;
@@ -23,12 +23,12 @@ const NOT_MET: Reply<'static> = Reply::Int(0);
 const UPDATED: Reply<'static> = Reply::Int(1);
 const DELETED: Reply<'static> = Reply::Int(2);
 
-pub(super) fn is_live(field: &Entry<'_>, now: UnixMillis) -> bool {
+pub(crate) fn is_live(field: &Entry<'_>, now: UnixMillis) -> bool {
     field.rank.is_none_or(|deadline| deadline > now.millis())
 }
 
 impl<'s> Collection<'s> {
-    pub(super) fn field(self, name: &[u8], now: UnixMillis) -> Option<Entry<'s>> {
+    pub(crate) fn field(self, name: &[u8], now: UnixMillis) -> Option<Entry<'s>> {
         self.get(name).filter(|field| is_live(field, now))
     }
 
@@ -88,7 +88,7 @@ impl Item {
 }
 
 impl<'s> Reader<'s> {
-    pub(super) fn read_hash(
+    pub(crate) fn read_hash(
         &self,
         hash: Collection<'s>,
         op: &HashRead<'_>,
@@ -144,7 +144,7 @@ fn deadline_reply(field: Option<Entry<'_>>, form: TtlForm, now: UnixMillis) -> R
     } as i64)
 }
 
-pub(super) fn write(editor: &mut Editor<'_>, op: &HashWrite<'_>) -> Outcome {
+pub(crate) fn write(editor: &mut Editor<'_>, op: &HashWrite<'_>) -> Outcome {
     match *op {
         HashWrite::Set { ref pairs } => editor.set_fields(pairs, Expiry::Clear).map(integer),
         HashWrite::SetMany { ref pairs } => {

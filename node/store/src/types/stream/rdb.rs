@@ -102,7 +102,7 @@ impl StreamId {
 
 impl Collection<'_> {
     /// The payload for a stream.
-    pub(in crate::collection) fn dump_stream(
+    pub(crate) fn dump_stream(
         self,
         limits: Limits,
         value_bytes_max: usize,

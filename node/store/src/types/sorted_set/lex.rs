@@ -6,12 +6,12 @@
 
 use std::ops::Range;
 
-use super::map::{Entry, Ranking};
-use super::op::{
+use crate::Write;
+use crate::collection::map::{Entry, Ranking};
+use crate::collection::op::{
     Bounds, CollectionWrite, Derivation, End, LexBound, MultiKeyWrite, SortedSetWrite,
 };
-use super::replies::at_end;
-use crate::Write;
+use crate::collection::replies::at_end;
 
 impl Bounds<'_> {
     /// The same bounds, with [`Self::CheckedLex`] for [`Self::Lex`].
@@ -132,7 +132,7 @@ impl Ranking<'_> {
     }
 
     /// The positions from one end of a range up to the first member outside of [`Bounds::CheckedLex`].
-    pub(super) fn within(self, bounds: Bounds<'_>, range: Range<usize>, from: End) -> Range<usize> {
+    pub(crate) fn within(self, bounds: Bounds<'_>, range: Range<usize>, from: End) -> Range<usize> {
         let Bounds::CheckedLex { min, max } = bounds else { return range };
         if !self.needs_scan(bounds, &range) {
             return range;

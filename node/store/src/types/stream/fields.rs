@@ -193,11 +193,7 @@ impl SharedNames {
 }
 
 /// Appends any record of a stream in its plain form.
-pub(in crate::collection) fn put_plain_record(
-    out: &mut Vec<u8>,
-    names: &SharedNames,
-    record: &[u8],
-) {
+pub(crate) fn put_plain_record(out: &mut Vec<u8>, names: &SharedNames, record: &[u8]) {
     let Some((key, _, value)) = split_entry(record) else { return put_bytes(out, record) };
     let fields = Fields::decode(value, Some(names));
     put_count(out, key.len() + COUNT_BYTES + fields.plain_bytes());

@@ -8,9 +8,9 @@ mod format;
 
 use self::estimate::{estimate, register_of};
 use self::format::{DENSE_BYTES, Encoding, HyperLogLog, Registers, raise_dense};
-use crate::bitmap::SOURCES_BYTES_MAX;
 use crate::item::ValueKind;
 use crate::read::Reader;
+use crate::types::bitmap::SOURCES_BYTES_MAX;
 use crate::write::{KeySlot, NewEntry, Outcome, Writer};
 use crate::{OpError, Reply};
 

@@ -8,10 +8,10 @@ pub(crate) mod op;
 
 use self::area::Area;
 use self::op::{GeoCenter, GeoDetails, GeoPosition, GeoRead, GeoSearch, GeoStorage};
-use super::Collection;
-use super::map::Entry;
-use super::op::{Bounds, End, ScoreBound, Selection};
-use super::replies::bulk;
+use crate::collection::Collection;
+use crate::collection::map::Entry;
+use crate::collection::op::{Bounds, End, ScoreBound, Selection};
+use crate::collection::replies::bulk;
 use crate::limits::Limits;
 use crate::{ListShape, OpError, Reply};
 
@@ -22,7 +22,7 @@ struct Hit<'s> {
     distance: f64,
 }
 
-pub(super) fn read<'s>(
+pub(crate) fn read<'s>(
     set: Collection<'s>,
     op: &GeoRead<'_>,
     limits: Limits,
@@ -48,7 +48,7 @@ pub(super) fn read<'s>(
 }
 
 /// The members of the sorted set that a search stores.
-pub(super) fn derive<'s>(
+pub(crate) fn derive<'s>(
     set: Collection<'s>,
     search: &GeoSearch<'_>,
     storage: GeoStorage,

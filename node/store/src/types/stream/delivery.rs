@@ -12,7 +12,7 @@ use crate::write::{Outcome, Writer};
 use crate::{CollectionWrite, ListShape, Reply, ValueType, Write};
 
 impl Writer<'_> {
-    pub(in crate::collection) fn read_groups(
+    pub(crate) fn read_groups(
         &mut self,
         (keys, cursors): (&[&[u8]], &[GroupCursor]),
         name: &[u8],
@@ -43,7 +43,7 @@ impl Writer<'_> {
 }
 
 /// One write for each stream of a [`Writer::read_groups`] that has returned `reply`.
-pub(in crate::collection) fn read_effects<'a>(
+pub(crate) fn read_effects<'a>(
     (keys, cursors): (&[&'a [u8]], &[GroupCursor]),
     group: &'a [u8],
     delivery: Delivery<'a>,

@@ -1,20 +1,20 @@
-//! Sets: entries with only a name, or [integers](super::integer_set).
+//! Sets: entries with only a name, or [integers](crate::collection::integer_set).
 
-use super::Collection;
-use super::editor::Editor;
-use super::element::Text;
-use super::map::Entry;
-use super::op::{Sample, SetRead, SetWrite};
-use super::replies::{flag, integer, owned};
-use super::select::{Random, Visible};
-use super::sequence::Sequence;
+use crate::collection::Collection;
+use crate::collection::editor::Editor;
+use crate::collection::element::Text;
+use crate::collection::map::Entry;
+use crate::collection::op::{Sample, SetRead, SetWrite};
+use crate::collection::replies::{flag, integer, owned};
+use crate::collection::select::{Random, Visible};
+use crate::collection::sequence::Sequence;
 use crate::item::ValueKind;
 use crate::read::Reader;
 use crate::write::Outcome;
 use crate::{ListShape, OpError, Reply};
 
 impl<'s> Reader<'s> {
-    pub(super) fn read_set(
+    pub(crate) fn read_set(
         &self,
         set: Collection<'s>,
         op: &SetRead<'_>,
@@ -58,7 +58,7 @@ fn select<'s>(
     read(&visible(set)).map(Reply::into_owned)
 }
 
-pub(super) fn write(editor: &mut Editor<'_>, op: &SetWrite<'_>) -> Outcome {
+pub(crate) fn write(editor: &mut Editor<'_>, op: &SetWrite<'_>) -> Outcome {
     match op {
         SetWrite::Add { members } => Ok(integer(add(editor, members))),
         SetWrite::Remove { members } => Ok(integer(remove(editor, members))),
@@ -67,7 +67,7 @@ pub(super) fn write(editor: &mut Editor<'_>, op: &SetWrite<'_>) -> Outcome {
 }
 
 /// Returns the number of new members.
-pub(super) fn add(editor: &mut Editor<'_>, members: &[&[u8]]) -> usize {
+pub(crate) fn add(editor: &mut Editor<'_>, members: &[&[u8]]) -> usize {
     let mut added_count = 0;
     for member in members {
         if let Some(is_new) = editor.add_integer(member) {
@@ -85,7 +85,7 @@ pub(super) fn add(editor: &mut Editor<'_>, members: &[&[u8]]) -> usize {
 }
 
 /// Returns the number of removed members.
-pub(super) fn remove(editor: &mut Editor<'_>, members: &[&[u8]]) -> usize {
+pub(crate) fn remove(editor: &mut Editor<'_>, members: &[&[u8]]) -> usize {
     let mut removed_count = 0;
     for member in members {
         let Some(integers) = editor.collection().integers() else {

@@ -1,16 +1,19 @@
 //! Sorted sets: entries whose rank is their score.
 
+mod lex;
+
 use std::ops::Range;
 
-use super::editor::Editor;
-use super::map::{Entry, Ranking};
-use super::op::{
+use crate::collection::Collection;
+use crate::collection::editor::Editor;
+use crate::collection::map::{Entry, Ranking};
+use crate::collection::op::{
     Bounds, Comparison, End, ScoreBound, ScoreCondition, Selection, SortedSetRead, SortedSetWrite,
 };
-use super::replies::{at_end, bulk, index_range, integer, owned};
-use super::select::{Random, Visible};
-use super::{Collection, geo};
+use crate::collection::replies::{at_end, bulk, index_range, integer, owned};
+use crate::collection::select::{Random, Visible};
 use crate::read::Reader;
+use crate::types::geo;
 use crate::write::Outcome;
 use crate::{ListShape, OpError, Reply};
 
@@ -23,12 +26,12 @@ fn rank_of(score: f64) -> u64 {
 }
 
 impl<'a> Entry<'a> {
-    pub(super) fn scored(name: &'a [u8], score: f64) -> Self {
+    pub(crate) fn scored(name: &'a [u8], score: f64) -> Self {
         Self { rank: Some(rank_of(score)), ..Self::named(name) }
     }
 
     /// The score of a member. It is 1 in a set.
-    pub(super) fn score(&self) -> f64 {
+    pub(crate) fn score(&self) -> f64 {
         self.rank.map_or(1.0, |rank| {
             f64::from_bits(if rank & SIGN_BIT == 0 { rank.wrapping_neg() } else { rank ^ SIGN_BIT })
         })
@@ -37,7 +40,7 @@ impl<'a> Entry<'a> {
 
 impl<'s> Ranking<'s> {
     /// The members of a selection, in its order.
-    pub(super) fn select(
+    pub(crate) fn select(
         self,
         selection: Selection<'_>,
     ) -> impl ExactSizeIterator<Item = Entry<'s>> {
@@ -61,7 +64,7 @@ impl<'s> Ranking<'s> {
     }
 
     /// As [`Self::range_of`], without [`Self::within`].
-    pub(super) fn search(self, bounds: Bounds<'_>, from: End) -> Range<usize> {
+    pub(crate) fn search(self, bounds: Bounds<'_>, from: End) -> Range<usize> {
         let (start, end) = match bounds {
             Bounds::Rank { first, last } => {
                 let range = index_range(self.count(), first, last);
@@ -96,7 +99,7 @@ fn score_reply(member: Entry<'_>) -> Reply<'_> {
 }
 
 /// The names of members, each with its score if that is requested.
-pub(super) fn members_reply<'s>(
+pub(crate) fn members_reply<'s>(
     members: impl Iterator<Item = Entry<'s>>,
     with_scores: bool,
 ) -> Result<Reply<'s>, OpError> {
@@ -107,7 +110,7 @@ pub(super) fn members_reply<'s>(
 }
 
 impl<'s> Reader<'s> {
-    pub(super) fn read_sorted_set(
+    pub(crate) fn read_sorted_set(
         &self,
         set: Collection<'s>,
         op: &SortedSetRead<'_>,
@@ -165,7 +168,7 @@ enum Update {
     Added,
 }
 
-pub(super) fn write(editor: &mut Editor<'_>, op: &SortedSetWrite<'_>) -> Outcome {
+pub(crate) fn write(editor: &mut Editor<'_>, op: &SortedSetWrite<'_>) -> Outcome {
     match *op {
         SortedSetWrite::Add { ref members, when, counts_changed } => {
             let updates =
@@ -228,7 +231,7 @@ fn update(editor: &mut Editor<'_>, member: &[u8], score: f64, when: ScoreConditi
 }
 
 /// `to_reply` gets each member with its score.
-pub(super) fn pop(
+pub(crate) fn pop(
     editor: &mut Editor<'_>,
     end: End,
     count: u64,

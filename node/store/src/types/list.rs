@@ -1,12 +1,12 @@
 //! Lists: each record is an element. Every integer is stored as a number.
 
-use super::editor::Editor;
-use super::element::Element;
-use super::op::{End, ListRead, ListWrite};
-use super::plain::plain_bytes;
-use super::records::{NUMBER_GROWTH_BYTES_MAX, RecordBuffer, Records};
-use super::replies::{at_end, index_range, integer};
-use super::sequence::Sequence;
+use crate::collection::editor::Editor;
+use crate::collection::element::Element;
+use crate::collection::op::{End, ListRead, ListWrite};
+use crate::collection::plain::plain_bytes;
+use crate::collection::records::{NUMBER_GROWTH_BYTES_MAX, RecordBuffer, Records};
+use crate::collection::replies::{at_end, index_range, integer};
+use crate::collection::sequence::Sequence;
 use crate::limits::Limits;
 use crate::write::Outcome;
 use crate::{ListShape, OpError, Reply};
@@ -17,7 +17,7 @@ const PACKED_BYTES_MAX: usize = 8 << 10;
 const PACKED_ELEMENTS_MAX: usize = 128;
 
 /// Returns true if Redis would keep this list in one listpack.
-pub(super) fn fits_listpack(list: Sequence<'_>) -> bool {
+pub(crate) fn fits_listpack(list: Sequence<'_>) -> bool {
     const HEADER_BYTES: usize = 2;
     list.all_elements()
         .try_fold(PACKED_BYTES_MAX, |left, element| {
@@ -26,7 +26,7 @@ pub(super) fn fits_listpack(list: Sequence<'_>) -> bool {
         .is_some()
 }
 
-pub(super) fn read<'s>(
+pub(crate) fn read<'s>(
     list: Sequence<'s>,
     op: &ListRead<'_>,
     limits: Limits,
@@ -60,7 +60,7 @@ pub(super) fn read<'s>(
     })
 }
 
-pub(super) fn write(editor: &mut Editor<'_>, op: &ListWrite<'_>) -> Outcome {
+pub(crate) fn write(editor: &mut Editor<'_>, op: &ListWrite<'_>) -> Outcome {
     let length = editor.records().count();
     match *op {
         ListWrite::Push { only_if_exists: true, .. } | ListWrite::Insert { .. } if length == 0 => {
@@ -99,7 +99,7 @@ pub(super) fn write(editor: &mut Editor<'_>, op: &ListWrite<'_>) -> Outcome {
     }
 }
 
-pub(super) fn push(editor: &mut Editor<'_>, end: End, values: &[&[u8]]) {
+pub(crate) fn push(editor: &mut Editor<'_>, end: End, values: &[&[u8]]) {
     let (length, values) = (editor.records().count(), values.iter().copied());
     match end {
         End::Front => replace(editor, 0..0, values.rev()),
@@ -109,7 +109,7 @@ pub(super) fn push(editor: &mut Editor<'_>, end: End, values: &[&[u8]]) {
 }
 
 /// Without a count, returns one element instead of an array.
-pub(super) fn pop(editor: &mut Editor<'_>, end: End, count: Option<u64>) -> Outcome {
+pub(crate) fn pop(editor: &mut Editor<'_>, end: End, count: Option<u64>) -> Outcome {
     let list = editor.records();
     let range = at_end(0..list.count(), end, count.unwrap_or(1));
     let reply = match count {
@@ -156,7 +156,7 @@ fn remove(editor: &mut Editor<'_>, count: i64, value: &[u8]) -> Outcome {
 }
 
 /// Replaces elements, and converts the list to a tree if it becomes too large.
-pub(super) fn replace<'v>(
+pub(crate) fn replace<'v>(
     editor: &mut Editor<'_>,
     range: std::ops::Range<usize>,
     values: impl IntoIterator<Item = &'v [u8]>,

@@ -1,8 +1,8 @@
 //! Single bits, and integers of any width, at bit offsets of a string.
 
-use crate::bitmap::is_set;
 use crate::item::Item;
 use crate::read::Reader;
+use crate::types::bitmap::is_set;
 use crate::write::{NewEntry, Outcome, Writer};
 use crate::{OpError, Reply};
 

@@ -147,7 +147,7 @@ impl StreamCursor {
 
 impl<'s> Reader<'s> {
     /// `XREAD`.
-    pub(in crate::collection) fn read_streams(
+    pub(crate) fn read_streams(
         &self,
         keys: &[&[u8]],
         cursors: &[StreamCursor],

@@ -6,7 +6,7 @@
 mod claim;
 mod delivery;
 mod entries;
-pub(super) mod fields;
+pub(crate) mod fields;
 mod groups;
 pub(crate) mod id;
 mod info;
@@ -19,19 +19,19 @@ use self::id::StreamId;
 use self::layout::{Key, Stream};
 use self::op::{StreamRead, StreamWrite};
 use self::replies::ReadBudget;
-use super::Collection;
-use super::editor::Editor;
-use super::replies::integer;
+use crate::collection::Collection;
+use crate::collection::editor::Editor;
+use crate::collection::replies::integer;
 use crate::read::Reader;
 use crate::write::Outcome;
 use crate::{OpError, Reply, ValueType};
 
-pub(super) use self::delivery::read_effects;
+pub(crate) use self::delivery::read_effects;
 
 /// Number of entries in a node of Redis, by its default `stream-node-max-entries`.
 const NODE_ENTRIES_COUNT: usize = 100;
 
-pub(super) fn write(editor: &mut Editor<'_>, key: &[u8], op: &StreamWrite<'_>) -> Outcome {
+pub(crate) fn write(editor: &mut Editor<'_>, key: &[u8], op: &StreamWrite<'_>) -> Outcome {
     match *op {
         StreamWrite::Add { only_if_exists: true, .. } if !editor.stream().exists() => {
             Ok(Reply::Nil)
@@ -47,7 +47,7 @@ pub(super) fn write(editor: &mut Editor<'_>, key: &[u8], op: &StreamWrite<'_>) -
 }
 
 impl<'s> Reader<'s> {
-    pub(super) fn read_stream(
+    pub(crate) fn read_stream(
         &self,
         key: &[u8],
         op: &StreamRead<'_>,

@@ -1,5 +1,7 @@
 //! Strings as bitmaps: counting, searching and combining bits. Bit 0 is the highest bit of the first byte.
 
+pub(crate) mod bitfield;
+
 use std::ops::Range;
 
 use crate::item::ValueKind;

@@ -1,0 +1,4 @@
+//! Strings.
+
+pub(crate) mod conditional;
+pub(crate) mod lcs;
