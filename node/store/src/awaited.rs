@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::collection::Collection;
 use crate::key_hash::KeyHash;
-use crate::read::Tables;
+use crate::reader::Tables;
 use crate::{Store, StreamId, UnixMillis, ValueType};
 
 /// The elements that a blocked client waits for.

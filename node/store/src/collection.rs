@@ -29,9 +29,9 @@ use self::op::{CollectionRead, CollectionWrite};
 use self::sequence::Sequence;
 use self::tree::PathPrefetch;
 use crate::item::{Item, ValueKind, prefetch_all};
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::types::{hash, list, set, sorted_set, stream};
-use crate::write::{Outcome, Writer};
+use crate::writer::{Outcome, Writer};
 use crate::{OpError, Reply, ValueType};
 
 /// Read access to a collection. It is empty if the key does not exist.

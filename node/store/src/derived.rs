@@ -13,8 +13,8 @@ use scatterhoard_ring::Slot;
 
 use crate::codec::FieldReader;
 use crate::store::EntryScope;
-use crate::write::Writer;
 use crate::write_codec::{KIND_REPLACE, decode_write, encode_write, kind_of};
+use crate::writer::Writer;
 use crate::{
     CorruptEntry, EntryVersion, LogEntry, LoggedStep, MultiKeyWrite, Reply, Step, Store, Write,
     keys_of_write,

@@ -10,7 +10,7 @@ use scatterhoard_ring::Slot;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::limits::Limits;
-use crate::read::{Reader, Tables};
+use crate::reader::{Reader, Tables};
 use crate::slot_table::SlotTable;
 use crate::{
     LONG_REPLY_BYTES_MAX, OpError, Overlay, Read, Reply, SLICE_KEYS_COUNT, Sort, SortPhase,

@@ -19,9 +19,9 @@ use crate::collection::rdb::Elements;
 use crate::collection::replies::stored_bytes_max;
 use crate::limits::Limits;
 use crate::number::parse_integer;
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::types::stream::rdb::{StreamRecords, is_stream, restored_bytes_max};
-use crate::write::{NewEntry, Outcome, Writer};
+use crate::writer::{NewEntry, Outcome, Writer};
 use crate::{Expiry, InitialAccess, LONG_REPLY_BYTES_MAX, OpError, Reply};
 
 /// The version of Redis 7.0. All versions are read, because a new encoding gets a new type.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::rehearsal::Effect;
-use crate::write::Writer;
+use crate::writer::Writer;
 use crate::{
     CollectionWrite, CorruptEntry, Expiry, ListWrite, ReplaceCause, Reply, SetCondition, Store,
     UnixMillis, Write,

@@ -3,7 +3,7 @@
 use crate::entry_meta::EntryMetaBuf;
 use crate::item::{Item, ItemParts, ValueKind};
 use crate::slot_meta::LoadLease;
-use crate::write::{KeySlot, NewEntry, Outcome, Writer};
+use crate::writer::{KeySlot, NewEntry, Outcome, Writer};
 use crate::{
     Content, EntryOptions, LeaseToken, LookupMode, OpError, Reply, SetCondition, SetReply,
     UnixMillis,

@@ -39,7 +39,7 @@ mod overlay;
 mod packed;
 mod pending;
 mod prefetch;
-mod read;
+mod reader;
 mod receipts;
 mod rehearsal;
 mod removals;
@@ -58,8 +58,8 @@ mod version;
 mod visits;
 mod watch;
 mod work;
-mod write;
 mod write_codec;
+mod writer;
 
 pub use access::InitialAccess;
 pub use awaited::{Awaited, Supply};

@@ -15,11 +15,11 @@ use crate::collection::tree::Tree;
 use crate::events::RecordedEvents;
 use crate::item::{Item, ItemParts, size_class};
 use crate::key_hash::KeyHash;
-use crate::read::{Reader, Tables};
+use crate::reader::{Reader, Tables};
 use crate::slot_table::SlotTable;
 use crate::snapshot::encode_item;
 use crate::store::EntryScope;
-use crate::write::Writer;
+use crate::writer::Writer;
 use crate::{
     Cursor, EntryVersion, LogEntry, Page, Read, Reply, Store, UnixMillis, ValueType, Watch, Write,
 };

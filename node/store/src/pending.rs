@@ -12,7 +12,7 @@ use crate::bucket::NEVER;
 use crate::codec::{FieldReader, put_bytes, put_count};
 use crate::entry::CorruptEntry;
 use crate::item::size_class;
-use crate::write::Writer;
+use crate::writer::Writer;
 use crate::{Reply, UnixMillis};
 
 /// Memory limit of a bucket. All buckets of a slot are sent with each piece of it, so this limits how far a

@@ -21,7 +21,7 @@ use crate::slot_table::{SlotTable, Usage};
 use crate::snapshot::{SnapshotCursors, SnapshotInstall};
 use crate::version::Versions;
 use crate::watch::Watches;
-use crate::write::Writer;
+use crate::writer::Writer;
 use crate::{EventFilter, OpError, ReplaceCause, Reply, UnixMillis, Write, keys_of_write};
 
 /// State machine of a partition, built from its log.

@@ -10,7 +10,7 @@ use crate::collection::tree::Tree;
 use crate::dump::restored_length;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
-use crate::read::{Reader, Tables};
+use crate::reader::{Reader, Tables};
 use crate::types::bitmap::SOURCES_BYTES_MAX;
 use crate::types::bitmap::bitfield::written_length;
 use crate::types::hyperloglog::REGISTERS_WORK_BYTES;

@@ -12,7 +12,7 @@ use super::op::{Aggregate, Combination, Derivation, MultiKeyRead, SetOperator};
 use super::replies::{bulk, integer};
 use crate::item::ValueKind;
 use crate::limits::Limits;
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::types::geo;
 use crate::types::sorted_set::members_reply;
 use crate::{ListShape, OpError, Reply, ValueType};

@@ -11,7 +11,7 @@ use crate::access::pseudo_random;
 use crate::events::{DEL, NEW, RecordedEvents};
 use crate::item::{Item, ItemParts, ValueKind};
 use crate::limits::Limits;
-use crate::write::{KeySlot, NewEntry, Writer};
+use crate::writer::{KeySlot, NewEntry, Writer};
 use crate::{OpError, UnixMillis, ValueType};
 
 /// Cost of a splice, and of the comparison of a record, in the unit of [`crate::work`].

@@ -12,7 +12,7 @@ use super::replies::{check_stored, flag, integer, owned, stored_bytes_max};
 use crate::events::NEW;
 use crate::limits::Limits;
 use crate::types::{list, set, sorted_set, stream};
-use crate::write::{Outcome, Writer};
+use crate::writer::{Outcome, Writer};
 use crate::{ListShape, OpError, Reply, ValueType, Write};
 
 impl Writer<'_> {

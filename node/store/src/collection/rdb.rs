@@ -19,9 +19,9 @@ use super::op::End;
 use super::replies::ELEMENT_BYTES;
 use crate::dump::{RDB_VERSION, check_dumped, put_length, put_string, seal};
 use crate::item::Item;
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::types::{hash, list};
-use crate::write::Writer;
+use crate::writer::Writer;
 use crate::{OpError, ValueType};
 
 const TYPE_LIST: u8 = 1;

@@ -14,7 +14,7 @@ use super::op::{Derivation, End, MultiKeyRead, MultiKeyWrite};
 use super::records::RecordBuffer;
 use super::replies::{check_stored, stored_bytes_max};
 use crate::limits::Limits;
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::write_codec::logged;
 use crate::{
     ListShape, OpError, Overlay, Read, Reply, SHORT_READ_ELEMENTS_MAX, Store, ValueType, Write,

@@ -11,7 +11,7 @@ use crate::key_hash::KeyHash;
 use crate::slot_meta::LoadLease;
 use crate::slot_table::SlotTable;
 use crate::store::EntryScope;
-use crate::write::Writer;
+use crate::writer::Writer;
 use crate::{CorruptEntry, LeaseToken, Reply, Store, UnixMillis, Write, keys_of_write};
 
 /// Copies of keys of any slots, in one table.

@@ -5,7 +5,7 @@ pub(crate) mod bitfield;
 use std::ops::Range;
 
 use crate::item::ValueKind;
-use crate::write::{NewEntry, Outcome, Writer};
+use crate::writer::{NewEntry, Outcome, Writer};
 use crate::{OpError, Reply};
 
 /// Maximum total length of the sources of a `BITOP`, unless one value may be longer. A short request can name

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::item::{Item, ValueKind};
 use crate::slot_table::EntryRef;
-use crate::write::{NewEntry, Outcome, Writer};
+use crate::writer::{NewEntry, Outcome, Writer};
 use crate::{FilterArity, FilterField, FilterLayout, OpError, Reply};
 
 /// Maximum number of layers of a filter: a lookup checks each of them. RedisBloom has the same limit.

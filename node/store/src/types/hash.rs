@@ -12,8 +12,8 @@ use crate::collection::select::{Random, Visible};
 use crate::events::RecordedEvents;
 use crate::item::{Item, ValueKind};
 use crate::number::parse_integer;
-use crate::read::Reader;
-use crate::write::Outcome;
+use crate::reader::Reader;
+use crate::writer::Outcome;
 use crate::{ExpireCondition, Expiry, ListShape, LongDouble, OpError, Reply, TtlForm, UnixMillis};
 
 /// Results for one field.

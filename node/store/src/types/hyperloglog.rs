@@ -9,9 +9,9 @@ mod format;
 use self::estimate::{estimate, register_of};
 use self::format::{DENSE_BYTES, Encoding, HyperLogLog, Registers, raise_dense};
 use crate::item::ValueKind;
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::types::bitmap::SOURCES_BYTES_MAX;
-use crate::write::{KeySlot, NewEntry, Outcome, Writer};
+use crate::writer::{KeySlot, NewEntry, Outcome, Writer};
 use crate::{OpError, Reply};
 
 /// Cost of processing all registers of one value, in the unit of [`crate::Write::work_bytes`].

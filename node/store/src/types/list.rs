@@ -8,7 +8,7 @@ use crate::collection::records::{NUMBER_GROWTH_BYTES_MAX, RecordBuffer, Records}
 use crate::collection::replies::{at_end, index_range, integer};
 use crate::collection::sequence::Sequence;
 use crate::limits::Limits;
-use crate::write::Outcome;
+use crate::writer::Outcome;
 use crate::{ListShape, OpError, Reply};
 
 /// Maximum size of a packed list in its plain form. Redis, `list-max-listpack-size -2`.

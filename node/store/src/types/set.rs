@@ -9,8 +9,8 @@ use crate::collection::replies::{flag, integer, owned};
 use crate::collection::select::{Random, Visible};
 use crate::collection::sequence::Sequence;
 use crate::item::ValueKind;
-use crate::read::Reader;
-use crate::write::Outcome;
+use crate::reader::Reader;
+use crate::writer::Outcome;
 use crate::{ListShape, OpError, Reply};
 
 impl<'s> Reader<'s> {

@@ -12,9 +12,9 @@ use crate::collection::op::{
 };
 use crate::collection::replies::{at_end, bulk, index_range, integer, owned};
 use crate::collection::select::{Random, Visible};
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::types::geo;
-use crate::write::Outcome;
+use crate::writer::Outcome;
 use crate::{ListShape, OpError, Reply};
 
 const SIGN_BIT: u64 = 1 << 63;

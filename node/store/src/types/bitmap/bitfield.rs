@@ -1,9 +1,9 @@
 //! Single bits, and integers of any width, at bit offsets of a string.
 
 use crate::item::Item;
-use crate::read::Reader;
+use crate::reader::Reader;
 use crate::types::bitmap::is_set;
-use crate::write::{NewEntry, Outcome, Writer};
+use crate::writer::{NewEntry, Outcome, Writer};
 use crate::{OpError, Reply};
 
 /// Type of a [`BitField`]. All its values fit into an `i64`.

@@ -9,7 +9,7 @@ use super::op::{Claim, ClaimOptions, DeliveryTime};
 use super::replies::{WriteBudget, limit};
 use crate::collection::editor::Editor;
 use crate::limits::FIRST_ELEMENTS_MAX;
-use crate::write::Outcome;
+use crate::writer::Outcome;
 use crate::{ListShape, OpError, Reply};
 
 /// `XAUTOCLAIM` examines at most this many pending entries for each one that it may claim. Redis, `XAUTOCLAIM`.

@@ -69,7 +69,7 @@ impl Replica {
     }
 
     fn records(&self) -> Vec<Vec<u8>> {
-        let reader = self.0.reader(crate::read::Tables::Store(&self.0), NOW);
+        let reader = self.0.reader(crate::reader::Tables::Store(&self.0), NOW);
         let mut plain = Vec::new();
         if let Some(tree) = reader.find(KEY).and_then(Item::tree) {
             tree.put_plain(&mut plain, 0..tree.count(), usize::MAX);
@@ -279,7 +279,8 @@ fn writes_have_the_events_of_redis() {
 fn a_list_of_names_is_replaced_only_after_its_entries_are_gone() {
     let (mut replica, mut model) = (Replica::new(), Vec::new());
     let bytes_per_record = |replica: &Replica| {
-        let item = replica.0.reader(crate::read::Tables::Store(&replica.0), NOW).find(KEY).unwrap();
+        let item =
+            replica.0.reader(crate::reader::Tables::Store(&replica.0), NOW).find(KEY).unwrap();
         let records = crate::collection::sequence::Sequence::Tree(item.tree().unwrap()).all();
         records.last().unwrap().len()
     };
@@ -303,7 +304,7 @@ fn a_list_of_names_is_replaced_only_after_its_entries_are_gone() {
 fn install(replica: &mut Replica, records: &[Vec<u8>]) {
     let records: RecordBuffer = records.iter().map(Vec::as_slice).collect();
     let (tree, mut image) = (Tree::new(records.records()), Vec::new());
-    let item = replica.0.reader(crate::read::Tables::Store(&replica.0), NOW).find(KEY).unwrap();
+    let item = replica.0.reader(crate::reader::Tables::Store(&replica.0), NOW).find(KEY).unwrap();
     encode_item(&mut image, ItemParts { tree: Some(&tree), ..item.parts() });
     replica.write(Write::Replace { key: KEY, image: &image, cause: ReplaceCause::Copy });
 }

@@ -18,7 +18,7 @@ use crate::types::stream::groups::Progress;
 use crate::types::stream::id::StreamId;
 use crate::types::stream::layout::{Consumer, Entry, Group, Header, Key, Pending};
 use crate::types::stream::replies::WriteBudget;
-use crate::write::Writer;
+use crate::writer::Writer;
 use crate::{OpError, ValueType};
 
 /// The records of a valid stream.

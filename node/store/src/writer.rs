@@ -10,7 +10,7 @@ use crate::item::{Item, ItemParts, ValueKind};
 use crate::key_hash::KeyHash;
 use crate::limits::Limits;
 use crate::number::parse_integer;
-use crate::read::{Reader, Tables};
+use crate::reader::{Reader, Tables};
 use crate::rehearsal::Effect;
 use crate::slot_table::{EntryRef, SlotTable};
 use crate::snapshot::decode_item;
