@@ -6,15 +6,14 @@
 //! [`Tree`](tree::Tree). The limits between the two are the defaults of Redis, and *must* be equal on all replicas.
 //! Snapshots have the [`plain`] form of both.
 
-mod combine;
+pub(crate) mod combine;
 pub(crate) mod cost;
 mod cursor;
 pub(crate) mod editor;
 pub(crate) mod element;
 pub(crate) mod integer_set;
-mod keys;
 pub(crate) mod map;
-mod multi_key;
+pub(crate) mod multi_key;
 pub(crate) mod op;
 pub(crate) mod plain;
 pub(crate) mod rdb;

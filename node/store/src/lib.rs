@@ -23,6 +23,7 @@ pub mod float;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod garbage;
+mod generic;
 mod glob;
 mod inspect;
 mod item;
@@ -39,6 +40,7 @@ mod overlay;
 mod packed;
 mod pending;
 mod prefetch;
+mod read;
 mod reader;
 mod receipts;
 mod rehearsal;
@@ -58,17 +60,17 @@ mod version;
 mod visits;
 mod watch;
 mod work;
+mod write;
 mod write_codec;
 mod writer;
 
 pub use access::InitialAccess;
 pub use awaited::{Awaited, Supply};
-pub use collection::op::{
-    Aggregate, Bounds, CollectionRead, CollectionWrite, Combination, Comparison, Derivation,
-    ElementScan, End, HashRead, HashWrite, LexBound, ListRead, ListWrite, MultiKeyRead,
-    MultiKeyWrite, Presence, Sample, ScoreBound, ScoreCondition, Selection, SetOperator, SetRead,
-    SetWrite, SortedSetRead, SortedSetWrite, StoreCommand,
+pub use collection::combine::{
+    Aggregate, Combination, Derivation, MultiKeyRead, SetOperator, StoreCommand,
 };
+pub use collection::multi_key::MultiKeyWrite;
+pub use collection::op::{CollectionRead, CollectionWrite, ElementScan, End, Presence, Sample};
 pub use collection::sort::{KeyPattern, Sort, SortBy, SortOutput, SortPhase, SortedList};
 pub use detached::{DetachedKeys, MeasuredReply, SHORT_READ_ELEMENTS_MAX};
 pub use entry::{
@@ -87,15 +89,15 @@ pub use limits::LONG_REPLY_BYTES_MAX;
 pub use log_switch::LogSwitch;
 pub use long_double::LongDouble;
 pub use lookup::Lookup;
-pub use op::ReplaceCause;
 pub use op::{
-    Content, EntryOptions, ExpireCondition, Expiry, FilterArity, FilterField, FilterLayout,
-    LeaseToken, LookupMode, Read, SetCondition, SetReply, Step, TAGS_COUNT_MAX, TtlForm, Write,
+    Content, EntryOptions, ExpireCondition, Expiry, LeaseToken, LookupMode, ReplaceCause,
+    SetCondition, SetReply, Step, TAGS_COUNT_MAX, TtlForm,
 };
 pub use overlay::{ImageTooLarge, Overlay};
 pub use packed::{ListShape, PackedList};
 pub use pending::PENDING_BUCKET_BYTES_MAX;
 pub use prefetch::{PREFETCH_KEYS_MAX, PrefetchedAccess, prefetch_keys};
+pub use read::Read;
 pub use receipts::{Receipt, RecordedReplies, RecordedReply, RequestId};
 pub use rehearsal::{Rehearsal, Rehearsed};
 pub use removals::{Removal, RemovalCause};
@@ -108,10 +110,18 @@ pub use store::Store;
 pub use time::UnixMillis;
 pub use types::bitmap::bitfield::{BitField, FieldOp, FieldOverflow, FieldType};
 pub use types::bitmap::{BitOperator, BitRange, BitUnit};
+pub use types::bloom::{FilterArity, FilterField, FilterLayout};
 pub use types::geo::op::{
     DistanceUnit, GeoCenter, GeoDetails, GeoPosition, GeoRead, GeoSearch, GeoShape, GeoStorage,
 };
+pub use types::hash::{HashRead, HashWrite};
 pub use types::hyperloglog::hyperloglog_add_work_bytes;
+pub use types::list::{ListRead, ListWrite};
+pub use types::set::{SetRead, SetWrite};
+pub use types::sorted_set::op::{
+    Bounds, Comparison, LexBound, ScoreBound, ScoreCondition, Selection, SortedSetRead,
+    SortedSetWrite,
+};
 pub use types::stream::id::StreamId;
 pub use types::stream::op::{
     Claim, ClaimOptions, Delivery, DeliveryTime, GroupCursor, GroupWrite, NewStreamId,
@@ -122,3 +132,4 @@ pub use value_type::ValueType;
 pub use visits::visits_count;
 pub use watch::Watch;
 pub use work::WriteCost;
+pub use write::Write;

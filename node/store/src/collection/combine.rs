@@ -1,21 +1,172 @@
-//! Intersections, unions and differences of sets and sorted sets.
+//! Results that are computed from collections, and returned or stored: intersections, unions, differences and others.
 //!
 //! Results are deterministic: scores are only multiplied and added, in a fixed order.
 
 use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
+use std::slice;
 
 use super::Collection;
 use super::element::Text;
 use super::map::Entry;
-use super::op::{Aggregate, Combination, Derivation, MultiKeyRead, SetOperator};
 use super::replies::{bulk, integer};
 use crate::item::ValueKind;
 use crate::limits::Limits;
 use crate::reader::Reader;
 use crate::types::geo;
 use crate::types::sorted_set::members_reply;
-use crate::{ListShape, OpError, Reply, ValueType};
+use crate::write_codec::logged;
+use crate::{
+    GeoSearch, GeoStorage, ListShape, OpError, Reply, Selection, Sort, StreamCursor, ValueType,
+};
+
+/// A read that may have several keys.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "each field is named after its command argument")]
+pub enum MultiKeyRead<'a> {
+    /// `SINTER`, `SUNION`, `SDIFF`.
+    CombineSets { operator: SetOperator, keys: Vec<&'a [u8]> },
+    /// `ZINTER`, `ZUNION`, `ZDIFF`.
+    CombineSortedSets { combination: Combination<'a>, with_scores: bool },
+    /// `SINTERCARD`. A `limit` of 0 is no limit.
+    CountCommonInSets { keys: Vec<&'a [u8]>, limit: u64 },
+    /// `ZINTERCARD`.
+    CountCommonInSortedSets { keys: Vec<&'a [u8]>, limit: u64 },
+    /// One attempt of `XREAD`, with a cursor for each key, and at most `count` entries per stream. Returns `NilArray`
+    /// if there are no entries.
+    ReadStreams { keys: Vec<&'a [u8]>, cursors: Vec<StreamCursor>, count: u64 },
+    /// `SORT`, `SORT_RO`. The keys of its patterns are not among [`Self::keys`].
+    Sort(Box<Sort<'a>>),
+}
+
+impl<'a> MultiKeyRead<'a> {
+    /// The keys in the order of the request.
+    #[must_use]
+    pub fn keys(&self) -> &[&'a [u8]] {
+        match self {
+            Self::CombineSets { keys, .. }
+            | Self::CountCommonInSets { keys, .. }
+            | Self::CountCommonInSortedSets { keys, .. }
+            | Self::ReadStreams { keys, .. } => keys,
+            Self::CombineSortedSets { combination, .. } => &combination.keys,
+            Self::Sort(sort) => slice::from_ref(&sort.key),
+        }
+    }
+}
+
+logged! {
+    /// The computation of a new collection from others.
+    #[derive(Clone, Debug, PartialEq)]
+    pub enum Derivation<'a> {
+        /// `SINTERSTORE`, `SUNIONSTORE`, `SDIFFSTORE`.
+        CombineSets { operator: SetOperator, keys: Vec<&'a [u8]> } = 0,
+        /// `ZINTERSTORE`, `ZUNIONSTORE`, `ZDIFFSTORE`.
+        CombineSortedSets { combination: Combination<'a> } = 1,
+        /// `ZRANGESTORE`.
+        Range { key: &'a [u8], selection: Selection<'a> } = 2,
+        /// `GEOSEARCHSTORE`, `GEORADIUS … STORE`.
+        GeoSearch { key: &'a [u8], search: GeoSearch<'a>, storage: GeoStorage } = 3,
+        /// `SORT … STORE`.
+        Sort { sort: Sort<'a> } = 4,
+        /// The result of a `SORT … STORE` that the leader has evaluated.
+        Sorted { elements: Vec<&'a [u8]> } = 5,
+    }
+}
+
+impl<'a> Derivation<'a> {
+    /// The keys that are read.
+    pub(crate) fn keys(&self) -> &[&'a [u8]] {
+        match self {
+            Self::CombineSets { keys, .. } => keys,
+            Self::CombineSortedSets { combination } => &combination.keys,
+            Self::Range { key, .. } | Self::GeoSearch { key, .. } => slice::from_ref(key),
+            Self::Sort { sort } => slice::from_ref(&sort.key),
+            Self::Sorted { .. } => &[],
+        }
+    }
+
+    /// The command without its arguments.
+    #[must_use]
+    pub const fn command(&self) -> StoreCommand {
+        match *self {
+            Self::CombineSets { operator, .. } => StoreCommand::CombineSets { operator },
+            Self::CombineSortedSets { combination: Combination { operator, .. } } => {
+                StoreCommand::CombineSortedSets { operator }
+            }
+            Self::Range { .. } => StoreCommand::Range,
+            Self::GeoSearch { storage, .. } if storage.is_radius_command => StoreCommand::GeoRadius,
+            Self::GeoSearch { .. } => StoreCommand::GeoSearch,
+            Self::Sort { .. } | Self::Sorted { .. } => StoreCommand::Sort,
+        }
+    }
+}
+
+logged! {
+    /// The command of a [`Derivation`], without its arguments.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum StoreCommand {
+        CombineSets { operator: SetOperator } = 0,
+        CombineSortedSets { operator: SetOperator } = 1,
+        Range = 2,
+        GeoSearch = 3,
+        GeoRadius = 4,
+        Sort = 5,
+    }
+}
+
+impl StoreCommand {
+    /// The class and the name of its keyspace event.
+    pub(crate) const fn event(self) -> (char, &'static str) {
+        match self {
+            Self::CombineSets { operator: SetOperator::Intersection } => ('s', "sinterstore"),
+            Self::CombineSets { operator: SetOperator::Union } => ('s', "sunionstore"),
+            Self::CombineSets { operator: SetOperator::Difference } => ('s', "sdiffstore"),
+            Self::CombineSortedSets { operator: SetOperator::Intersection } => ('z', "zinterstore"),
+            Self::CombineSortedSets { operator: SetOperator::Union } => ('z', "zunionstore"),
+            Self::CombineSortedSets { operator: SetOperator::Difference } => ('z', "zdiffstore"),
+            Self::Range => ('z', "zrangestore"),
+            Self::GeoSearch => ('z', "geosearchstore"),
+            Self::GeoRadius => ('z', "georadiusstore"),
+            Self::Sort => ('l', "sortstore"),
+        }
+    }
+}
+
+logged! {
+    /// An operation on sorted sets. A set counts as a sorted set with scores of 1.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct Combination<'a> {
+        /// Selects the members of the result.
+        pub operator: SetOperator,
+        /// The operands.
+        pub keys: Vec<&'a [u8]>,
+        /// A factor for the scores of each key. A missing one is 1.
+        pub weights: Vec<f64>,
+        /// Combines the scores of a member.
+        pub aggregate: Aggregate,
+    }
+}
+
+logged! {
+    /// An operator on sets.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum SetOperator {
+        Intersection = 0,
+        Union = 1,
+        /// The members of the first operand that no other one has.
+        Difference = 2,
+    }
+}
+
+logged! {
+    /// A function of several scores.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum Aggregate {
+        Sum = 0,
+        Min = 1,
+        Max = 2,
+    }
+}
 
 /// The texts of the members of a set of integers, from the time when they are needed.
 type Digits = OnceCell<Vec<Text<'static>>>;

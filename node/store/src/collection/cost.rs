@@ -1,14 +1,13 @@
 //! Properties of operations on collections for their callers: need for memory, changes, and estimated costs.
 
 use super::Collection;
-use super::op::{
-    Bounds, CollectionRead, CollectionWrite, HashRead, HashWrite, ListRead, ListWrite,
-    MultiKeyWrite, SetRead, SetWrite, SortedSetRead, SortedSetWrite,
-};
 use super::replies::ELEMENT_BYTES;
 use crate::item::{Item, ValueKind};
 use crate::types::stream::op::{GroupCursor, GroupWrite, StreamRead, StreamWrite};
-use crate::{End, GeoRead, Reply};
+use crate::{
+    Bounds, CollectionRead, CollectionWrite, End, GeoRead, HashRead, HashWrite, ListRead,
+    ListWrite, MultiKeyWrite, Reply, SetRead, SetWrite, SortedSetRead, SortedSetWrite,
+};
 
 /// To compare an element of a list is about this many times faster than to remove it.
 const SEARCH_SPEEDUP: usize = 8;

@@ -1,19 +1,61 @@
 //! Writes to several collections.
 
+use std::slice;
+
 use super::Collection;
 use super::combine::DerivedTexts;
 use super::map::Entry;
-use super::op::{
-    CollectionWrite, Combination, Derivation, End, ListWrite, MultiKeyWrite, SetOperator, SetWrite,
-    SortedSetWrite, StoreCommand,
-};
 use super::records::RecordBuffer;
 use super::replies::{check_stored, flag, integer, owned, stored_bytes_max};
 use crate::events::NEW;
 use crate::limits::Limits;
 use crate::types::{list, set, sorted_set, stream};
+use crate::write_codec::logged;
 use crate::writer::{Outcome, Writer};
-use crate::{ListShape, OpError, Reply, ValueType, Write};
+use crate::{
+    CollectionWrite, Delivery, Derivation, End, GroupCursor, ListShape, ListWrite, OpError, Reply,
+    SetWrite, SortedSetWrite, ValueType, Write,
+};
+
+logged! {
+    /// A write that may have several keys.
+    #[derive(Clone, Debug, PartialEq)]
+    pub enum MultiKeyWrite<'a> {
+        /// `LMOVE`, `RPOPLPUSH`, and one attempt of their blocking forms.
+        MoveElement { from: &'a [u8], to: &'a [u8], from_end: End, to_end: End } = 0,
+        /// `SMOVE`.
+        MoveMember { from: &'a [u8], to: &'a [u8], member: &'a [u8] } = 1,
+        /// Pops from the first list that exists. With a count: `LMPOP`, `BLMPOP`. Without: `BLPOP`, `BRPOP`.
+        PopFirstList { keys: Vec<&'a [u8]>, end: End, count: Option<u64> } = 2,
+        /// The same for sorted sets. With a count: `ZMPOP`, `BZMPOP`. Without: `BZPOPMIN`, `BZPOPMAX`.
+        PopFirstSortedSet { keys: Vec<&'a [u8]>, end: End, count: Option<u64> } = 3,
+        /// `SINTERSTORE`, `ZRANGESTORE` and so on: replaces a key. Returns the number of elements.
+        Store { to: &'a [u8], source: Box<Derivation<'a>> } = 4,
+        /// One attempt of `XREADGROUP`, with a cursor for each key. Returns `NilArray` if it has to wait.
+        ReadGroups { keys: Vec<&'a [u8]>, cursors: Vec<GroupCursor>, group: &'a [u8], delivery: Delivery<'a> } = 5,
+    }
+}
+
+impl<'a> MultiKeyWrite<'a> {
+    /// The keys in the order of the request: one, then the others.
+    #[must_use]
+    pub fn keys(&self) -> (Option<&'a [u8]>, &[&'a [u8]]) {
+        match self {
+            Self::MoveElement { from, to, .. } | Self::MoveMember { from, to, .. } => {
+                (Some(from), slice::from_ref(to))
+            }
+            Self::PopFirstList { keys, .. }
+            | Self::PopFirstSortedSet { keys, .. }
+            | Self::ReadGroups { keys, .. } => (None, keys),
+            Self::Store { to, source } => (Some(to), source.keys()),
+        }
+    }
+
+    pub(crate) fn all_keys(&self) -> impl Iterator<Item = &'a [u8]> {
+        let (first, others) = self.keys();
+        first.into_iter().chain(others.iter().copied())
+    }
+}
 
 impl Writer<'_> {
     pub(crate) fn write_multi_key(&mut self, op: &MultiKeyWrite<'_>) -> Outcome {
@@ -138,41 +180,6 @@ impl Writer<'_> {
             None => self.remove_emptied(key_slot),
         }
         Ok(integer(count))
-    }
-}
-
-impl Derivation<'_> {
-    /// The command without its arguments.
-    #[must_use]
-    pub const fn command(&self) -> StoreCommand {
-        match *self {
-            Self::CombineSets { operator, .. } => StoreCommand::CombineSets { operator },
-            Self::CombineSortedSets { combination: Combination { operator, .. } } => {
-                StoreCommand::CombineSortedSets { operator }
-            }
-            Self::Range { .. } => StoreCommand::Range,
-            Self::GeoSearch { storage, .. } if storage.is_radius_command => StoreCommand::GeoRadius,
-            Self::GeoSearch { .. } => StoreCommand::GeoSearch,
-            Self::Sort { .. } | Self::Sorted { .. } => StoreCommand::Sort,
-        }
-    }
-}
-
-impl StoreCommand {
-    /// The class and the name of its keyspace event.
-    pub(crate) const fn event(self) -> (char, &'static str) {
-        match self {
-            Self::CombineSets { operator: SetOperator::Intersection } => ('s', "sinterstore"),
-            Self::CombineSets { operator: SetOperator::Union } => ('s', "sunionstore"),
-            Self::CombineSets { operator: SetOperator::Difference } => ('s', "sdiffstore"),
-            Self::CombineSortedSets { operator: SetOperator::Intersection } => ('z', "zinterstore"),
-            Self::CombineSortedSets { operator: SetOperator::Union } => ('z', "zunionstore"),
-            Self::CombineSortedSets { operator: SetOperator::Difference } => ('z', "zdiffstore"),
-            Self::Range => ('z', "zrangestore"),
-            Self::GeoSearch => ('z', "geosearchstore"),
-            Self::GeoRadius => ('z', "georadiusstore"),
-            Self::Sort => ('l', "sortstore"),
-        }
     }
 }
 

@@ -10,15 +10,14 @@ use scatterhoard_ring::Slot;
 
 use super::Collection;
 use super::element::{Element, Text};
-use super::op::{Derivation, End, MultiKeyRead, MultiKeyWrite};
 use super::records::RecordBuffer;
 use super::replies::{check_stored, stored_bytes_max};
 use crate::limits::Limits;
 use crate::reader::Reader;
 use crate::write_codec::logged;
 use crate::{
-    ListShape, OpError, Overlay, Read, Reply, SHORT_READ_ELEMENTS_MAX, Store, ValueType, Write,
-    float,
+    Derivation, End, ListShape, MultiKeyRead, MultiKeyWrite, OpError, Overlay, Read, Reply,
+    SHORT_READ_ELEMENTS_MAX, Store, ValueType, Write, float,
 };
 
 /// Maximum length of all weights and of all keys from patterns. They can be much longer than the collection. The text

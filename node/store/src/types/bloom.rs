@@ -14,9 +14,45 @@
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::item::{Item, ValueKind};
+use crate::reader::Reader;
 use crate::slot_table::EntryRef;
 use crate::writer::{NewEntry, Outcome, Writer};
-use crate::{FilterArity, FilterField, FilterLayout, OpError, Reply};
+use crate::{OpError, Reply};
+
+/// Layout of a Bloom filter. RedisBloom, `BF.RESERVE`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FilterLayout {
+    /// Number of items in the first layer: `[1, 2^30]`.
+    pub capacity: u32,
+    /// The false positive rate over all layers is at most 1 in 2^`error_bits`: `[1, 40]`.
+    pub error_bits: u8,
+    /// Capacity of each further layer relative to the previous one; 0: no further layers.
+    pub expansion: u16,
+}
+
+/// Number of items in a filter command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FilterArity {
+    /// One item and one reply.
+    One,
+    /// Several items and one reply for each.
+    Many,
+}
+
+/// Fields of `BF.INFO`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FilterField {
+    /// Total capacity of all layers, in items.
+    Capacity,
+    /// Size in bytes.
+    Size,
+    /// Number of layers.
+    Filters,
+    /// Number of added items.
+    Items,
+    /// Growth factor of the next layer; `Nil` if there is none.
+    Expansion,
+}
 
 /// Maximum number of layers of a filter: a lookup checks each of them. RedisBloom has the same limit.
 const LAYERS_MAX: usize = 32;
@@ -289,6 +325,34 @@ impl Writer<'_> {
         let length = before.checked_add(LAYER_HEADER_BYTES).and_then(|sum| sum.checked_add(bytes));
         let fits = length.is_some_and(|length| length <= self.value_bytes_max);
         if fits { Ok(()) } else { Err(OpError::FilterTooLarge) }
+    }
+}
+
+impl<'s> Reader<'s> {
+    pub(crate) fn filter_contains(
+        &self,
+        key: &[u8],
+        items: &[&[u8]],
+        arity: FilterArity,
+    ) -> Reply<'s> {
+        let item = self.find_and_touch(key).filter(|item| item.kind() == ValueKind::Filter);
+        let filter = item.map(filter_of);
+        let mut results = items
+            .iter()
+            .map(|item| Reply::Bool(filter.is_some_and(|filter| filter.contains(item))));
+        match arity {
+            FilterArity::One => results.next().unwrap_or(Reply::Bool(false)),
+            FilterArity::Many => Reply::Tuple(results.collect()),
+        }
+    }
+
+    pub(crate) fn filter_info(&self, key: &[u8], field: Option<FilterField>) -> Reply<'s> {
+        match (self.find(key), field) {
+            (None, _) => Reply::Error(OpError::NoFilter),
+            (Some(item), _) if item.kind() != ValueKind::Filter => Reply::Error(OpError::WrongType),
+            (Some(item), None) => filter_of(item).info(),
+            (Some(item), Some(field)) => Reply::Tuple(vec![filter_of(item).info_field(field)]),
+        }
     }
 }
 

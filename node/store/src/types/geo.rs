@@ -10,10 +10,9 @@ use self::area::Area;
 use self::op::{GeoCenter, GeoDetails, GeoPosition, GeoRead, GeoSearch, GeoStorage};
 use crate::collection::Collection;
 use crate::collection::map::Entry;
-use crate::collection::op::{Bounds, End, ScoreBound, Selection};
 use crate::collection::replies::bulk;
 use crate::limits::Limits;
-use crate::{ListShape, OpError, Reply};
+use crate::{Bounds, End, ListShape, OpError, Reply, ScoreBound, Selection};
 
 /// A result of a search.
 struct Hit<'s> {

@@ -6,15 +6,71 @@
 use crate::collection::Collection;
 use crate::collection::editor::{Editor, edit_item};
 use crate::collection::map::{Entry, EntryPlace};
-use crate::collection::op::{HashRead, HashWrite, Presence};
+use crate::collection::op::{ElementScan, Presence, Sample};
 use crate::collection::replies::{bulk, flag, integer, owned};
 use crate::collection::select::{Random, Visible};
 use crate::events::RecordedEvents;
 use crate::item::{Item, ValueKind};
 use crate::number::parse_integer;
 use crate::reader::Reader;
+use crate::write_codec::logged;
 use crate::writer::Outcome;
 use crate::{ExpireCondition, Expiry, ListShape, LongDouble, OpError, Reply, TtlForm, UnixMillis};
+
+logged! {
+    /// A change to a hash. A new value of a field removes its deadline, unless it results from an addition.
+    #[derive(Clone, Debug, PartialEq)]
+    pub enum HashWrite<'a> {
+        /// `HSET`: returns the number of new fields.
+        Set { pairs: Vec<(&'a [u8], &'a [u8])> } = 0,
+        /// `HMSET`: returns `Ok`.
+        SetMany { pairs: Vec<(&'a [u8], &'a [u8])> } = 1,
+        /// `HSETNX`.
+        SetIfAbsent { field: &'a [u8], value: &'a [u8] } = 2,
+        /// `HSETEX`: sets all fields if each meets the condition.
+        SetWithExpiry { pairs: Vec<(&'a [u8], &'a [u8])>, expiry: Expiry, when: Presence } = 3,
+        /// `HDEL`.
+        Delete { fields: Vec<&'a [u8]> } = 4,
+        /// `HINCRBY`.
+        Add { field: &'a [u8], delta: i64 } = 5,
+        /// `HINCRBYFLOAT`.
+        AddFloat { field: &'a [u8], delta: LongDouble } = 6,
+        /// `HEXPIRE` and related commands; `HPERSIST` with [`Expiry::Clear`].
+        Expire { fields: Vec<&'a [u8]>, expiry: Expiry, when: ExpireCondition } = 7,
+        /// `HGETEX`.
+        GetExpire { fields: Vec<&'a [u8]>, expiry: Expiry } = 8,
+        /// `HGETDEL`.
+        GetDelete { fields: Vec<&'a [u8]> } = 9,
+    }
+}
+
+/// A read of a hash.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "each field is named after its command argument")]
+pub enum HashRead<'a> {
+    /// `HGET`.
+    Get { field: &'a [u8] },
+    /// `HMGET`.
+    GetMany { fields: Vec<&'a [u8]> },
+    /// `HGETALL`.
+    All,
+    /// `HKEYS`.
+    Fields,
+    /// `HVALS`.
+    Values,
+    /// `HLEN`.
+    Count,
+    /// `HEXISTS`.
+    Exists { field: &'a [u8] },
+    /// `HSTRLEN`.
+    Length { field: &'a [u8] },
+    /// `HTTL` and related commands.
+    Deadlines { fields: Vec<&'a [u8]>, form: TtlForm },
+    /// `HRANDFIELD`.
+    Random(Sample),
+    /// `HSCAN`.
+    Scan(ElementScan<'a>),
+}
 
 /// Results for one field.
 const NO_FIELD: Reply<'static> = Reply::Int(-2);

@@ -2,14 +2,48 @@
 
 use crate::collection::editor::Editor;
 use crate::collection::element::Element;
-use crate::collection::op::{End, ListRead, ListWrite};
+use crate::collection::op::End;
 use crate::collection::plain::plain_bytes;
 use crate::collection::records::{NUMBER_GROWTH_BYTES_MAX, RecordBuffer, Records};
 use crate::collection::replies::{at_end, index_range, integer};
 use crate::collection::sequence::Sequence;
 use crate::limits::Limits;
+use crate::write_codec::logged;
 use crate::writer::Outcome;
 use crate::{ListShape, OpError, Reply};
+
+logged! {
+    /// A change to a list.
+    #[derive(Clone, Debug, PartialEq)]
+    pub enum ListWrite<'a> {
+        /// `LPUSH`, `RPUSH`, and with `only_if_exists` `LPUSHX`, `RPUSHX`.
+        Push { end: End, values: Vec<&'a [u8]>, only_if_exists: bool } = 0,
+        /// `LPOP`, `RPOP`.
+        Pop { end: End, count: Option<u64> } = 1,
+        /// `LSET`.
+        Set { index: i64, value: &'a [u8] } = 2,
+        /// `LINSERT`. [`End::Front`] is before the pivot.
+        Insert { side: End, pivot: &'a [u8], value: &'a [u8] } = 3,
+        /// `LREM`.
+        Remove { count: i64, value: &'a [u8] } = 4,
+        /// `LTRIM`.
+        Trim { first: i64, last: i64 } = 5,
+    }
+}
+
+/// A read of a list.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "each field is named after its command argument")]
+pub enum ListRead<'a> {
+    /// `LLEN`.
+    Count,
+    /// `LINDEX`.
+    Get { index: i64 },
+    /// `LRANGE`.
+    Range { first: i64, last: i64 },
+    /// `LPOS`. `rank` is not 0. A `count` or `compared_max` of 0 is no limit.
+    Position { value: &'a [u8], rank: i64, count: Option<u64>, compared_max: u64 },
+}
 
 /// Maximum size of a packed list in its plain form. Redis, `list-max-listpack-size -2`.
 const PACKED_BYTES_MAX: usize = 8 << 10;

@@ -4,14 +4,46 @@ use crate::collection::Collection;
 use crate::collection::editor::Editor;
 use crate::collection::element::Text;
 use crate::collection::map::Entry;
-use crate::collection::op::{Sample, SetRead, SetWrite};
+use crate::collection::op::{ElementScan, Sample};
 use crate::collection::replies::{flag, integer, owned};
 use crate::collection::select::{Random, Visible};
 use crate::collection::sequence::Sequence;
 use crate::item::ValueKind;
 use crate::reader::Reader;
+use crate::write_codec::logged;
 use crate::writer::Outcome;
-use crate::{ListShape, OpError, Reply};
+use crate::{CollectionWrite, ListShape, OpError, Reply, Write};
+
+logged! {
+    /// A change to a set.
+    #[derive(Clone, Debug, PartialEq)]
+    pub enum SetWrite<'a> {
+        /// `SADD`.
+        Add { members: Vec<&'a [u8]> } = 0,
+        /// `SREM`.
+        Remove { members: Vec<&'a [u8]> } = 1,
+        /// `SPOP`. `nonce` selects the members; the leader sets it, see [`crate::Write::with_nonce`].
+        Pop { count: Option<u64>, nonce: u64 } = 2,
+    }
+}
+
+/// A read of a set.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "each field is named after its command argument")]
+pub enum SetRead<'a> {
+    /// `SCARD`.
+    Count,
+    /// `SMEMBERS`.
+    Members,
+    /// `SISMEMBER`.
+    Contains { member: &'a [u8] },
+    /// `SMISMEMBER`.
+    ContainsMany { members: Vec<&'a [u8]> },
+    /// `SRANDMEMBER`.
+    Random(Sample),
+    /// `SSCAN`.
+    Scan(ElementScan<'a>),
+}
 
 impl<'s> Reader<'s> {
     pub(crate) fn read_set(
@@ -124,4 +156,29 @@ fn pop(editor: &mut Editor<'_>, count: Option<u64>, nonce: u64) -> Outcome {
     positions.into_iter().rev().for_each(|at| editor.remove_member(at));
     editor.notify("spop");
     Ok(reply)
+}
+
+impl Write<'_> {
+    /// Returns true if [`Self::with_nonce`] changes the write.
+    #[must_use]
+    pub const fn needs_nonce(&self) -> bool {
+        matches!(
+            self,
+            Self::Collection { op: CollectionWrite::Set { op: SetWrite::Pop { .. } }, .. }
+        )
+    }
+
+    /// The same write with the number from which it derives random choices, if it makes any. Writes to one key in the
+    /// same millisecond should get different numbers.
+    #[must_use]
+    pub fn with_nonce(mut self, next_nonce: impl FnOnce() -> u64) -> Self {
+        if let Self::Collection {
+            op: CollectionWrite::Set { op: SetWrite::Pop { nonce, .. } },
+            ..
+        } = &mut self
+        {
+            *nonce = next_nonce();
+        }
+        self
+    }
 }

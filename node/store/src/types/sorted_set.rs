@@ -1,15 +1,17 @@
 //! Sorted sets: entries whose rank is their score.
 
 mod lex;
+pub(crate) mod op;
 
 use std::ops::Range;
 
+use self::op::{
+    Bounds, Comparison, ScoreBound, ScoreCondition, Selection, SortedSetRead, SortedSetWrite,
+};
 use crate::collection::Collection;
 use crate::collection::editor::Editor;
 use crate::collection::map::{Entry, Ranking};
-use crate::collection::op::{
-    Bounds, Comparison, End, ScoreBound, ScoreCondition, Selection, SortedSetRead, SortedSetWrite,
-};
+use crate::collection::op::End;
 use crate::collection::replies::{at_end, bulk, index_range, integer, owned};
 use crate::collection::select::{Random, Visible};
 use crate::reader::Reader;

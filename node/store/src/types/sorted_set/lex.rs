@@ -6,12 +6,10 @@
 
 use std::ops::Range;
 
-use crate::Write;
+use super::op::{Bounds, LexBound, SortedSetWrite};
 use crate::collection::map::{Entry, Ranking};
-use crate::collection::op::{
-    Bounds, CollectionWrite, Derivation, End, LexBound, MultiKeyWrite, SortedSetWrite,
-};
 use crate::collection::replies::at_end;
+use crate::{CollectionWrite, Derivation, End, MultiKeyWrite, Write};
 
 impl Bounds<'_> {
     /// The same bounds, with [`Self::CheckedLex`] for [`Self::Lex`].
