@@ -2,6 +2,7 @@
 //! replicated.
 
 use crate::UnixMillis;
+use crate::write_codec::logged;
 
 /// The second of the last use, modulo 2^24, in the upper bits; a logarithmic counter of uses in the lower 8
 /// bits. This serves LRU and LFU policies at once, so a policy change loses no data. Same as Redis
@@ -9,13 +10,15 @@ use crate::UnixMillis;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Access(pub(crate) u32);
 
-/// Access statistics of a key that `RESTORE` creates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InitialAccess {
-    /// Seconds since the last use.
-    IdleSecs(u64),
-    /// The logarithmic counter of uses.
-    Frequency(u8),
+logged! {
+    /// Access statistics of a key that `RESTORE` creates.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum InitialAccess {
+        /// Seconds since the last use.
+        IdleSecs(secs: u64) = 0,
+        /// The logarithmic counter of uses.
+        Frequency(counter: u8) = 1,
+    }
 }
 
 /// Initial counter of a new key, so that it is not evicted first. Redis, `LFU_INIT_VAL`.

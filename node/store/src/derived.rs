@@ -12,8 +12,9 @@
 use scatterhoard_ring::Slot;
 
 use crate::codec::FieldReader;
+use crate::step_class::StepClass;
 use crate::store::EntryScope;
-use crate::write_codec::{KIND_REPLACE, decode_write, encode_write, kind_of};
+use crate::write_codec::Field;
 use crate::writer::Writer;
 use crate::{
     CorruptEntry, EntryVersion, LogEntry, LoggedStep, MultiKeyWrite, Reply, Step, Store, Write,
@@ -35,8 +36,8 @@ impl<'a> Write<'a> {
             Self::MultiKey(MultiKeyWrite::Store { to, .. }) => (to, self),
             _ => return None,
         };
-        let mut image = vec![MARK, kind_of(write)];
-        encode_write(&mut image, write);
+        let mut image = vec![MARK];
+        write.encode(&mut image);
         Some((to, image))
     }
 
@@ -55,7 +56,7 @@ impl<'a> Write<'a> {
 
 fn decode<'a>(key: &[u8], encoded: &'a [u8]) -> Result<Write<'a>, CorruptEntry> {
     let mut fields = FieldReader(encoded);
-    let write = decode_write(fields.byte()?, &mut fields)?;
+    let write = Write::decode(&mut fields)?;
     match write {
         Write::Copy { to, .. } | Write::MultiKey(MultiKeyWrite::Store { to, .. })
             if to == key && fields.0.is_empty() && write.sort_with_patterns().is_none() =>
@@ -74,7 +75,7 @@ impl Store {
         scope: EntryScope,
         entry: &LogEntry<'_>,
     ) -> Result<(), CorruptEntry> {
-        for frame in entry.frames().filter(|frame| frame.kind() == KIND_REPLACE) {
+        for frame in entry.frames().filter(|frame| frame.class() == StepClass::Image) {
             let LoggedStep::Write(Step { slot, write }) = frame.decode()? else { continue };
             let Some(derivation) = write.derivation()? else { continue };
             if scope.entry_version == EntryVersion::V1 {

@@ -15,8 +15,9 @@ use scatterhoard_ring::{Slot, SlotRange};
 use crate::codec::{FieldReader, put_bytes};
 use crate::key_hash::HashRange;
 use crate::limits::Limits;
-use crate::write_codec::{decode_write, encode_write, kind_of};
-use crate::{Receipt, Step, UnixMillis};
+use crate::step_class::StepClass;
+use crate::write_codec::Variants;
+use crate::{Receipt, Step, UnixMillis, Write};
 
 const LENGTH_BYTES: usize = 4;
 
@@ -56,7 +57,7 @@ pub fn encode_header_of(version: EntryVersion, out: &mut Vec<u8>, stamp: UnixMil
 
 /// Appends one step to `out`. Other steps may precede or follow it.
 pub fn encode_step(out: &mut Vec<u8>, step: &Step<'_>) {
-    encode_framed(out, kind_of(&step.write), step.slot, |out| encode_write(out, &step.write));
+    encode_framed(out, step.write.code(), step.slot, |out| step.write.encode_fields(out));
 }
 
 /// Appends a receipt to `out`. It counts as a step, and returns `Ok`.
@@ -224,8 +225,14 @@ impl<'a> Frame<'a> {
         self.0.len()
     }
 
-    pub(crate) fn kind(self) -> u8 {
+    fn kind(self) -> u8 {
         self.0[LENGTH_BYTES]
+    }
+
+    /// Steps that are not writes count as short.
+    #[inline]
+    pub(crate) fn class(self) -> StepClass {
+        Write::class_of(self.kind()).unwrap_or(StepClass::Short)
     }
 
     pub(crate) fn slot(self) -> Option<Slot> {
@@ -293,6 +300,15 @@ const KIND_INVALIDATE_PREFIX: u8 = 18;
 const KIND_INVALIDATE_PREFIX_IN: u8 = 25;
 const KIND_RECEIPT: u8 = 36;
 
+const _: () = assert!(
+    Write::class_of(KIND_FLUSH).is_none()
+        && Write::class_of(KIND_INVALIDATE_TAG).is_none()
+        && Write::class_of(KIND_INVALIDATE_PREFIX).is_none()
+        && Write::class_of(KIND_INVALIDATE_PREFIX_IN).is_none()
+        && Write::class_of(KIND_RECEIPT).is_none(),
+    "a write has the number of another kind of step"
+);
+
 fn encode_framed(out: &mut Vec<u8>, kind: u8, slot: Slot, fields: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.extend_from_slice(&[0; LENGTH_BYTES]);
@@ -327,7 +343,7 @@ fn decode_framed<'a>(fields: &mut FieldReader<'a>) -> Result<LoggedStep<'a>, Cor
             LoggedStep::InvalidatePrefix { slots, part, prefix: body.bytes()? }
         }
         KIND_RECEIPT => LoggedStep::Receipt(Receipt::decode(&mut body)?),
-        _ => LoggedStep::Write(Step { slot, write: decode_write(kind, &mut body)? }),
+        _ => LoggedStep::Write(Step { slot, write: Write::decode_fields(kind, &mut body)? }),
     };
     if body.0.is_empty() { Ok(logged) } else { Err(CorruptEntry("trailing bytes")) }
 }

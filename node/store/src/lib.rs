@@ -51,6 +51,7 @@ mod slices;
 mod slot_meta;
 mod slot_table;
 mod snapshot;
+mod step_class;
 mod store;
 mod time;
 mod types;

@@ -13,9 +13,9 @@ use scatterhoard_ring::{Slot, SlotRange};
 
 pub(crate) use self::scratch::{Effect, Scratch};
 use crate::events::EventFilter;
+use crate::step_class::StepClass;
 use crate::store::EntryScope;
 use crate::work::LONG_WORK_BYTES;
-use crate::write_codec::{may_move_collection, may_take_long};
 use crate::{LogEntry, LoggedStep, Overlay, SnapshotInstall, Step, Store, keys_of_write};
 
 /// The result of a cheaper step is not kept, because each one copies nodes of its trees.
@@ -107,10 +107,12 @@ impl Store {
         for (number, frame) in (0..).zip(entry.frames()) {
             let new_bytes = moved_bytes + if position > GROWTH_BYTES_MIN { position } else { 0 };
             position += frame.bytes();
-            let Some(slot) = frame.slot().filter(|_| may_take_long(frame.kind())) else { continue };
+            let Some(slot) = frame.slot().filter(|_| frame.class().may_take_long()) else {
+                continue;
+            };
             let Ok((at, true)) = self.target(scope, slot) else { continue };
             let bytes = frame.bytes() + self.slots[at].usage().bytes + new_bytes;
-            if bytes < DECODED_BYTES_MIN && !may_move_collection(frame.kind()) {
+            if bytes < DECODED_BYTES_MIN && frame.class() == StepClass::Long {
                 continue;
             }
             let LoggedStep::Write(Step { write, .. }) = frame.decode().ok()? else { continue };

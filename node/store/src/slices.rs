@@ -5,8 +5,8 @@
 //! alone. Rejected: a [rehearsal](crate::rehearsal), whose results take as long to store as these writes.
 
 use crate::entry::Frame;
+use crate::step_class::StepClass;
 use crate::store::{EntryProgress, EntryScope};
-use crate::write_codec::may_have_many_keys;
 use crate::{
     CorruptEntry, LogEntry, LoggedStep, Read, Reply, SnapshotInstall, Store, Write, keys_of_write,
 };
@@ -55,7 +55,7 @@ impl Write<'_> {
 
 impl Frame<'_> {
     fn keys_count(self) -> usize {
-        match may_have_many_keys(self.kind()).then(|| self.decode()) {
+        match (self.class() == StepClass::ManyKeys).then(|| self.decode()) {
             Some(Ok(LoggedStep::Write(step))) => keys_of_write(&step.write).count(),
             _ => 1,
         }

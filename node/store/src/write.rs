@@ -1,5 +1,7 @@
 //! The writes of a store.
 
+use crate::op::check_tags;
+use crate::step_class::logged_steps;
 use crate::writer::Writer;
 use crate::{
     BitField, BitOperator, CollectionWrite, Content, CorruptEntry, EntryOptions, ExpireCondition,
@@ -7,106 +9,100 @@ use crate::{
     MultiKeyWrite, OpError, ReplaceCause, Reply, SetCondition, SetReply,
 };
 
-/// A change to one slot. It is logged, replicated, and applied by every replica.
-///
-/// All keys of one write are in one slot; the caller has checked that.
-#[derive(Clone, Debug, PartialEq)]
-#[expect(missing_docs, reason = "each field is named after its command argument")]
-pub enum Write<'a> {
-    /// `SET` and related commands.
-    Set { key: &'a [u8], value: &'a [u8], expiry: Expiry, when: SetCondition<'a>, reply: SetReply },
-    /// `MSET`: sets all, clears their deadlines, returns `Ok`.
-    SetMany { pairs: Vec<(&'a [u8], &'a [u8])> },
-    /// `MSETNX`: sets all if none exists. Returns `Int(1)` if set, else `Int(0)`.
-    SetManyIfAbsent { pairs: Vec<(&'a [u8], &'a [u8])> },
-    /// `GETEX` with an option: returns the value or `Nil`.
-    GetExpire { key: &'a [u8], expiry: Expiry },
-    /// `GETDEL`: returns the value or `Nil`.
-    GetDelete { key: &'a [u8] },
-    /// `INCR`, `DECRBY` …: returns the new value. Keeps the deadline.
-    Add { key: &'a [u8], delta: i64 },
-    /// `INCRBYFLOAT`: returns the new value as a bulk string. Keeps the deadline.
-    AddFloat { key: &'a [u8], delta: LongDouble },
-    /// `APPEND`: returns the new length. Keeps the deadline.
-    Append { key: &'a [u8], value: &'a [u8] },
-    /// `SETRANGE`: returns the new length. Keeps the deadline.
-    SetRange { key: &'a [u8], offset: u32, value: &'a [u8] },
-    /// `DELIFEQ`: returns `Int(1)` if deleted, else `Int(0)`.
-    DeleteIfEqual { key: &'a [u8], value: &'a [u8] },
-    /// `DELEX` with a condition: returns `Int(1)` if deleted, else `Int(0)`.
-    DeleteIf { key: &'a [u8], when: SetCondition<'a> },
-    /// `MSETEX`: sets all if each key meets the condition. Returns `Int(1)` if set, else `Int(0)`.
-    SetManyWithExpiry { pairs: Vec<(&'a [u8], &'a [u8])>, expiry: Expiry, when: SetCondition<'a> },
-    /// `RESTORE`: validates a payload of [`crate::Read::Dump`] and sets its value. Returns `Ok`.
-    Restore {
-        key: &'a [u8],
-        payload: &'a [u8],
-        expiry: Expiry,
-        replace: bool,
-        access: InitialAccess,
-    },
-    /// `SETBIT`: returns the previous bit. Keeps the deadline.
-    SetBit { key: &'a [u8], offset: u64, bit: bool },
-    /// `BITFIELD`: returns a tuple with one reply per operation. Keeps the deadline.
-    UpdateFields { key: &'a [u8], ops: Vec<(BitField, FieldOp)> },
-    /// `BITOP`: returns the length of the result. An empty result deletes the destination.
-    CombineBits { operator: BitOperator, to: &'a [u8], sources: Vec<&'a [u8]> },
-    /// `PFADD`: returns `Int(1)` if the value has changed, else `Int(0)`. Keeps the deadline.
-    AddToHyperLogLog { key: &'a [u8], elements: Vec<&'a [u8]> },
-    /// `PFMERGE`: adds the sources to the destination. Returns `Ok`. Keeps the deadline.
-    MergeHyperLogLogs { to: &'a [u8], sources: Vec<&'a [u8]> },
-    /// `DEL`, `UNLINK`: returns the number of keys that existed.
-    Delete { keys: Vec<&'a [u8]> },
-    /// `EXPIRE` and related commands: returns `Int(1)` if the deadline was set, else `Int(0)`. A deadline in
-    /// the past deletes the key.
-    Expire { key: &'a [u8], expiry: Expiry, when: ExpireCondition },
-    /// `PERSIST`: returns `Int(1)` if a deadline was removed, else `Int(0)`.
-    Persist { key: &'a [u8] },
-    /// `RENAME` (returns `Ok`) and `RENAMENX` (returns `Int`).
-    Rename { from: &'a [u8], to: &'a [u8], only_if_absent: bool },
-    /// `COPY`: returns `Int(1)` if copied, else `Int(0)`.
-    Copy { from: &'a [u8], to: &'a [u8], replace: bool },
-    /// Eviction, decided by the leader: returns the number of keys that existed.
-    Evict { keys: Vec<&'a [u8]> },
-    /// The effect of a write with keys in several slots on one of them. `image` is the new content from
-    /// [`crate::Overlay::image_after`]; if it is empty, the key is removed. Returns `Ok`.
-    Replace { key: &'a [u8], image: &'a [u8], cause: ReplaceCause },
-    /// A write to one collection.
-    Collection { key: &'a [u8], op: CollectionWrite<'a> },
-    /// A write to one or more collections.
-    MultiKey(MultiKeyWrite<'a>),
-    /// `HOARD.SET`.
-    SetWithOptions {
-        key: &'a [u8],
-        content: Content<'a>,
-        options: EntryOptions<'a>,
-        when: SetCondition<'a>,
-        reply: SetReply,
-    },
-    /// `HOARD.TAG`: replaces the tags of a value of any type. Returns `Int(1)` if the key exists, else `Int(0)`.
-    SetTags { key: &'a [u8], tags: Vec<&'a [u8]> },
-    /// Second step of `HOARD.GET … LEASE`, after a read without a reply. Returns [`crate::Lookup::reply`] if
-    /// there is one now. Otherwise it grants the caller a load lease for `lease_ms` milliseconds and returns
-    /// `["load", token, millis]`, or with a stale value `["stale", value, token, lives-for-ms]`. The proposer
-    /// chooses `token` at random.
-    AcquireLease { key: &'a [u8], token: LeaseToken, lease_ms: u64, mode: LookupMode },
-    /// `HOARD.FILL`: sets the value if the token is live, then voids the token. Returns `Int(1)` if set, else
-    /// `Int(0)`.
-    Fill { key: &'a [u8], token: LeaseToken, content: Content<'a>, options: EntryOptions<'a> },
-    /// `HOARD.RELEASE`: voids the token. Returns `Int(1)` if it was live, else `Int(0)`.
-    ReleaseLease { key: &'a [u8], token: LeaseToken },
-    /// `BF.RESERVE`: creates an empty filter. Returns `Ok`.
-    ReserveFilter { key: &'a [u8], layout: FilterLayout },
-    /// `BF.ADD` and `BF.MADD`: returns for each item whether it was new, as one value or as a tuple. Creates
-    /// a filter of [`FilterLayout::DEFAULT`] if the key does not exist.
-    AddToFilter { key: &'a [u8], items: Vec<&'a [u8]>, arity: FilterArity },
-    /// `HOARD.PENDING`: applies an encoded [`scatterhoard_pending::Request`] to a bucket of a queue, and returns
-    /// the encoded reply. Changes no key. The caller has checked the request; it remains encoded, so that it can be
-    /// copied to the log.
+logged_steps! {
+    /// A change to one slot. It is logged, replicated, and applied by every replica.
     ///
-    /// `bytes_max` is the memory limit of the bucket; 0 if the leader's node has no memory for pending writes. It is
-    /// logged, so that all replicas accept the same operations.
-    UpdatePending { bucket: &'a [u8], request: &'a [u8], bytes_max: u32 },
+    /// All keys of one write are in one slot; the caller has checked that. The number of a variant is the kind of its
+    /// step, and its fields are in the order of the log.
+    #[derive(Clone, Debug, PartialEq)]
+    pub enum Write<'a> {
+        /// `SET` and related commands.
+        Set { [when: SetCondition<'a>, reply: SetReply], expiry: Expiry, key: &'a [u8], value: &'a [u8] } = 1 in Short,
+        /// `MSET`: sets all, clears their deadlines, returns `Ok`.
+        SetMany { pairs: Vec<(&'a [u8], &'a [u8])> } = 2 in ManyKeys,
+        /// `MSETNX`: sets all if none exists. Returns `Int(1)` if set, else `Int(0)`.
+        SetManyIfAbsent { pairs: Vec<(&'a [u8], &'a [u8])> } = 3 in ManyKeys,
+        /// `GETEX` with an option: returns the value or `Nil`.
+        GetExpire { expiry: Expiry, key: &'a [u8] } = 4 in Short,
+        /// `GETDEL`: returns the value or `Nil`.
+        GetDelete { key: &'a [u8] } = 5 in Short,
+        /// `INCR`, `DECRBY` …: returns the new value. Keeps the deadline.
+        Add { delta: i64, key: &'a [u8] } = 6 in Short,
+        /// `INCRBYFLOAT`: returns the new value as a bulk string. Keeps the deadline.
+        AddFloat { delta: LongDouble, key: &'a [u8] } = 7 in Short,
+        /// `APPEND`: returns the new length. Keeps the deadline.
+        Append { key: &'a [u8], value: &'a [u8] } = 8 in Short,
+        /// `SETRANGE`: returns the new length. Keeps the deadline.
+        SetRange { offset: u32, key: &'a [u8], value: &'a [u8] } = 9 in Short,
+        /// `DELIFEQ`: returns `Int(1)` if deleted, else `Int(0)`.
+        DeleteIfEqual { key: &'a [u8], value: &'a [u8] } = 27 in Short,
+        /// `DELEX` with a condition: returns `Int(1)` if deleted, else `Int(0)`.
+        DeleteIf { when: SetCondition<'a>, key: &'a [u8] } = 28 in Short,
+        /// `MSETEX`: sets all if each key meets the condition. Returns `Int(1)` if set, else `Int(0)`.
+        SetManyWithExpiry { when: SetCondition<'a>, expiry: Expiry, pairs: Vec<(&'a [u8], &'a [u8])> } = 29 in ManyKeys,
+        /// `RESTORE`: validates a payload of [`crate::Read::Dump`] and sets its value. Returns `Ok`.
+        Restore {
+            replace: bool, access: InitialAccess, expiry: Expiry, key: &'a [u8], payload: &'a [u8],
+        } = 30 in Moving,
+        /// `SETBIT`: returns the previous bit. Keeps the deadline.
+        SetBit { bit: bool, offset: u64, key: &'a [u8] } = 31 in Short,
+        /// `BITFIELD`: returns a tuple with one reply per operation. Keeps the deadline.
+        UpdateFields { key: &'a [u8], ops: Vec<(BitField, FieldOp)> } = 32 in Short,
+        /// `BITOP`: returns the length of the result. An empty result deletes the destination.
+        CombineBits { operator: BitOperator, to: &'a [u8], sources: Vec<&'a [u8]> } = 33 in Short,
+        /// `PFADD`: returns `Int(1)` if the value has changed, else `Int(0)`. Keeps the deadline.
+        AddToHyperLogLog { key: &'a [u8], elements: Vec<&'a [u8]> } = 34 in Long,
+        /// `PFMERGE`: adds the sources to the destination. Returns `Ok`. Keeps the deadline.
+        MergeHyperLogLogs { to: &'a [u8], sources: Vec<&'a [u8]> } = 35 in Short,
+        /// `DEL`, `UNLINK`: returns the number of keys that existed.
+        Delete { keys: Vec<&'a [u8]> } = 10 in ManyKeys,
+        /// `EXPIRE` and related commands: returns `Int(1)` if the deadline was set, else `Int(0)`. A deadline in
+        /// the past deletes the key.
+        Expire { when: ExpireCondition, expiry: Expiry, key: &'a [u8] } = 11 in Short,
+        /// `PERSIST`: returns `Int(1)` if a deadline was removed, else `Int(0)`.
+        Persist { key: &'a [u8] } = 12 in Short,
+        /// `RENAME` (returns `Ok`) and `RENAMENX` (returns `Int`).
+        Rename { only_if_absent: bool, from: &'a [u8], to: &'a [u8] } = 13 in Moving,
+        /// `COPY`: returns `Int(1)` if copied, else `Int(0)`.
+        Copy { replace: bool, from: &'a [u8], to: &'a [u8] } = 14 in Moving,
+        /// Eviction, decided by the leader: returns the number of keys that existed.
+        Evict { keys: Vec<&'a [u8]> } = 15 in Short,
+        /// The effect of a write with keys in several slots on one of them. `image` is the new content from
+        /// [`crate::Overlay::image_after`]; if it is empty, the key is removed. Returns `Ok`.
+        Replace { cause: ReplaceCause, key: &'a [u8], image: &'a [u8] } = 40 in Image,
+        /// A write to one collection.
+        Collection { key: &'a [u8], op: CollectionWrite<'a> } = 41 in Long,
+        /// A write to one or more collections.
+        MultiKey(op: MultiKeyWrite<'a>) = 42 in Moving,
+        /// `HOARD.SET`.
+        SetWithOptions {
+            [when: SetCondition<'a>, reply: SetReply], key: &'a [u8], content: Content<'a>, options: EntryOptions<'a>,
+        } = 19 in Short,
+        /// `HOARD.TAG`: replaces the tags of a value of any type. Returns `Int(1)` if the key exists, else `Int(0)`.
+        SetTags { key: &'a [u8], tags: Vec<&'a [u8]> where check_tags } = 43 in Short,
+        /// Second step of `HOARD.GET … LEASE`, after a read without a reply. Returns [`crate::Lookup::reply`] if
+        /// there is one now. Otherwise it grants the caller a load lease for `lease_ms` milliseconds and returns
+        /// `["load", token, millis]`, or with a stale value `["stale", value, token, lives-for-ms]`. The proposer
+        /// chooses `token` at random.
+        AcquireLease { mode: LookupMode, token: LeaseToken, lease_ms: u64, key: &'a [u8] } = 20 in Short,
+        /// `HOARD.FILL`: sets the value if the token is live, then voids the token. Returns `Int(1)` if set, else
+        /// `Int(0)`.
+        Fill { token: LeaseToken, key: &'a [u8], content: Content<'a>, options: EntryOptions<'a> } = 21 in Short,
+        /// `HOARD.RELEASE`: voids the token. Returns `Int(1)` if it was live, else `Int(0)`.
+        ReleaseLease { token: LeaseToken, key: &'a [u8] } = 22 in Short,
+        /// `BF.RESERVE`: creates an empty filter. Returns `Ok`.
+        ReserveFilter { layout: FilterLayout, key: &'a [u8] } = 23 in Short,
+        /// `BF.ADD` and `BF.MADD`: returns for each item whether it was new, as one value or as a tuple. Creates
+        /// a filter of [`FilterLayout::DEFAULT`] if the key does not exist.
+        AddToFilter { arity: FilterArity, key: &'a [u8], items: Vec<&'a [u8]> } = 24 in Long,
+        /// `HOARD.PENDING`: applies an encoded [`scatterhoard_pending::Request`] to a bucket of a queue, and returns
+        /// the encoded reply. Changes no key. The caller has checked the request; it remains encoded, so that it can be
+        /// copied to the log.
+        ///
+        /// `bytes_max` is the memory limit of the bucket; 0 if the leader's node has no memory for pending writes. It is
+        /// logged, so that all replicas accept the same operations.
+        UpdatePending { bytes_max: u32, bucket: &'a [u8], request: &'a [u8] } = 26 in Short,
+    }
 }
 
 impl Writer<'_> {

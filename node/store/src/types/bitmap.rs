@@ -5,6 +5,7 @@ pub(crate) mod bitfield;
 use std::ops::Range;
 
 use crate::item::ValueKind;
+use crate::write_codec::logged;
 use crate::writer::{NewEntry, Outcome, Writer};
 use crate::{OpError, Reply};
 
@@ -32,25 +33,27 @@ pub enum BitUnit {
     Bit,
 }
 
-/// Operator of `BITOP`: the condition for a bit of the result. The numbers are logged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BitOperator {
-    /// Set in all sources.
-    And = 0,
-    /// Set in any source.
-    Or = 1,
-    /// Set in an odd number of sources.
-    Xor = 2,
-    /// Not set in the only source.
-    Not = 3,
-    /// Set in the first source and in no other.
-    Diff = 4,
-    /// Not set in the first source, but in another.
-    Diff1 = 5,
-    /// Set in the first source and in another.
-    AndOr = 6,
-    /// Set in exactly one source.
-    One = 7,
+logged! {
+    /// Operator of `BITOP`: the condition for a bit of the result.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum BitOperator {
+        /// Set in all sources.
+        And = 0,
+        /// Set in any source.
+        Or = 1,
+        /// Set in an odd number of sources.
+        Xor = 2,
+        /// Not set in the only source.
+        Not = 3,
+        /// Set in the first source and in no other.
+        Diff = 4,
+        /// Not set in the first source, but in another.
+        Diff1 = 5,
+        /// Set in the first source and in another.
+        AndOr = 6,
+        /// Set in exactly one source.
+        One = 7,
+    }
 }
 
 impl BitRange {

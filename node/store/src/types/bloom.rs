@@ -16,27 +16,32 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::item::{Item, ValueKind};
 use crate::reader::Reader;
 use crate::slot_table::EntryRef;
+use crate::write_codec::logged;
 use crate::writer::{NewEntry, Outcome, Writer};
-use crate::{OpError, Reply};
+use crate::{CorruptEntry, OpError, Reply};
 
-/// Layout of a Bloom filter. RedisBloom, `BF.RESERVE`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FilterLayout {
-    /// Number of items in the first layer: `[1, 2^30]`.
-    pub capacity: u32,
-    /// The false positive rate over all layers is at most 1 in 2^`error_bits`: `[1, 40]`.
-    pub error_bits: u8,
-    /// Capacity of each further layer relative to the previous one; 0: no further layers.
-    pub expansion: u16,
+logged! {
+    /// Layout of a Bloom filter. RedisBloom, `BF.RESERVE`.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct FilterLayout {
+        /// Number of items in the first layer: `[1, 2^30]`.
+        pub capacity: u32,
+        /// The false positive rate over all layers is at most 1 in 2^`error_bits`: `[1, 40]`.
+        pub error_bits: u8,
+        /// Capacity of each further layer relative to the previous one; 0: no further layers.
+        pub expansion: u16,
+    } where FilterLayout::check
 }
 
-/// Number of items in a filter command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FilterArity {
-    /// One item and one reply.
-    One,
-    /// Several items and one reply for each.
-    Many,
+logged! {
+    /// Number of items in a filter command.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum FilterArity {
+        /// One item and one reply.
+        One = 0,
+        /// Several items and one reply for each.
+        Many = 1,
+    }
 }
 
 /// Fields of `BF.INFO`.
@@ -71,6 +76,12 @@ impl FilterLayout {
     /// Layout of a filter that `BF.ADD` creates: 100 items, an error rate of 1 %, each layer twice as large
     /// as the one before. Same as RedisBloom.
     pub const DEFAULT: Self = Self { capacity: 100, error_bits: 7, expansion: 2 };
+
+    fn check(&self) -> Result<(), CorruptEntry> {
+        let is_valid = (1..=Self::CAPACITY_MAX).contains(&self.capacity)
+            && (1..=Self::ERROR_BITS_MAX).contains(&self.error_bits);
+        if is_valid { Ok(()) } else { Err(CorruptEntry("invalid filter layout")) }
+    }
 }
 
 /// Read access to a filter.

@@ -1,25 +1,31 @@
 //! Single bits, and integers of any width, at bit offsets of a string.
 
+use crate::codec::FieldReader;
 use crate::item::Item;
 use crate::reader::Reader;
 use crate::types::bitmap::is_set;
+use crate::write_codec::{Field, logged};
 use crate::writer::{NewEntry, Outcome, Writer};
-use crate::{OpError, Reply};
+use crate::{CorruptEntry, OpError, Reply};
 
-/// Type of a [`BitField`]. All its values fit into an `i64`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FieldType {
-    pub(crate) is_signed: bool,
-    bits: u8,
+logged! {
+    /// Type of a [`BitField`]. All its values fit into an `i64`.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct FieldType {
+        pub(crate) is_signed: bool,
+        bits: u8,
+    } where FieldType::check
 }
 
-/// An integer in a string, with the most significant bit first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BitField {
-    /// Position of the first bit.
-    pub offset: u64,
-    /// Sign and width.
-    pub kind: FieldType,
+logged! {
+    /// An integer in a string, with the most significant bit first.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct BitField {
+        /// Sign and width.
+        pub kind: FieldType,
+        /// Position of the first bit.
+        pub offset: u64,
+    }
 }
 
 /// A subcommand of `BITFIELD`.
@@ -33,15 +39,37 @@ pub enum FieldOp {
     Add(i64, FieldOverflow),
 }
 
-/// Handling of a number that does not fit into its field. The numbers are logged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FieldOverflow {
-    /// Stores the lowest bits.
-    Wrap = 0,
-    /// Stores the minimum or the maximum.
-    Saturate = 1,
-    /// Keeps the field and returns `Nil`.
-    Fail = 2,
+/// Not derived, because the log has the fields of a variant in reverse order.
+impl Field<'_> for FieldOp {
+    fn encode(&self, out: &mut Vec<u8>) {
+        match *self {
+            Self::Get => out.push(0),
+            Self::Set(number, overflow) => (1_u8, (overflow, number)).encode(out),
+            Self::Add(number, overflow) => (2_u8, (overflow, number)).encode(out),
+        }
+    }
+
+    fn decode(fields: &mut FieldReader<'_>) -> Result<Self, CorruptEntry> {
+        match fields.byte()? {
+            0 => Ok(Self::Get),
+            1 => Field::decode(fields).map(|(overflow, number)| Self::Set(number, overflow)),
+            2 => Field::decode(fields).map(|(overflow, number)| Self::Add(number, overflow)),
+            _ => Err(CorruptEntry("unknown FieldOp")),
+        }
+    }
+}
+
+logged! {
+    /// Handling of a number that does not fit into its field.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum FieldOverflow {
+        /// Stores the lowest bits.
+        Wrap = 0,
+        /// Stores the minimum or the maximum.
+        Saturate = 1,
+        /// Keeps the field and returns `Nil`.
+        Fail = 2,
+    }
 }
 
 impl FieldType {
@@ -61,6 +89,11 @@ impl FieldType {
     #[must_use]
     pub fn bits(self) -> u8 {
         self.bits
+    }
+
+    fn check(&self) -> Result<(), CorruptEntry> {
+        let new = if self.is_signed { Self::signed } else { Self::unsigned };
+        new(self.bits).map(drop).ok_or(CorruptEntry("invalid width of a bit field"))
     }
 
     /// The value of the lowest bits of a number.

@@ -46,7 +46,7 @@ fn every_code_of_every_enum_in_a_step_is_recorded() {
             }
         }
     }
-    assert!(accepted["unknown write command"].len() >= 40 && accepted.len() >= 30, "{accepted:?}");
+    assert!(accepted["unknown Write"].len() >= 40 && accepted.len() >= 30, "{accepted:?}");
     let all = accepted.iter().flat_map(|(&name, codes)| codes.iter().map(move |&it| (name, it)));
     let missing: Vec<_> = all.filter(|code| !recorded.contains(code)).collect();
     assert_eq!(missing, [], "no recorded entry has these codes");
