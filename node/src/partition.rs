@@ -28,8 +28,7 @@ use parking_lot::Mutex;
 use scatterhoard_replication::{LeaderLease, RaftReplica, ReadError};
 use scatterhoard_ring::{PartitionId, ReplicaId, Slot, SlotRange};
 use scatterhoard_store::{
-    CollectionWrite, HashWrite, MeasuredReply, Read, Reply, RequestId, Step, Store, Trim,
-    UnixMillis, Write,
+    MeasuredReply, Read, Reply, RequestId, Step, Store, Trim, UnixMillis, Write,
 };
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
@@ -128,18 +127,7 @@ pub(crate) enum WriteError {
 /// length.
 pub(crate) fn weight(write: &Write<'_>) -> usize {
     const LONG_NUMBER: usize = 16 * 1024;
-    if matches!(
-        write,
-        Write::AddFloat { .. }
-            | Write::Collection {
-                op: CollectionWrite::Hash { op: HashWrite::AddFloat { .. } },
-                ..
-            }
-    ) {
-        LONG_NUMBER
-    } else {
-        write.work_bytes() / WORK_PER_BYTE
-    }
+    if write.adds_long_numbers() { LONG_NUMBER } else { write.work_bytes() / WORK_PER_BYTE }
 }
 
 impl WriteBatch {

@@ -14,9 +14,9 @@ pub struct CrossSlot;
 /// # Errors
 /// The keys are in more than one slot.
 pub fn slot_of_read(read: &Read<'_>) -> Result<Slot, CrossSlot> {
-    match read {
-        Read::Pending { bucket, .. } => Ok(Slot::for_key(bucket)),
-        _ => slot_of_keys(keys_of_read(read)),
+    match read.bucket() {
+        Some(bucket) => Ok(Slot::for_key(bucket)),
+        None => slot_of_keys(keys_of_read(read)),
     }
 }
 
@@ -26,9 +26,9 @@ pub fn slot_of_read(read: &Read<'_>) -> Result<Slot, CrossSlot> {
 /// # Errors
 /// The keys are in more than one slot.
 pub fn slot_of_write(write: &Write<'_>) -> Result<Slot, CrossSlot> {
-    match write {
-        Write::UpdatePending { bucket, .. } => Ok(Slot::for_key(bucket)),
-        _ => slot_of_keys(keys_of_write(write)),
+    match write.bucket() {
+        Some(bucket) => Ok(Slot::for_key(bucket)),
+        None => slot_of_keys(keys_of_write(write)),
     }
 }
 

@@ -3,7 +3,7 @@
 //! A split command is not atomic: its parts are executed at different times, and some may fail.
 
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{OpError, Read, Reply, Write};
+use scatterhoard_store::{Division, OpError, Read, Reply, Write};
 
 use crate::{CrossSlot, slot_of_read, slot_of_write};
 
@@ -95,37 +95,10 @@ fn items(reply: Reply<'_>) -> Vec<Reply<'_>> {
 /// # Errors
 /// The keys of a read that combines them, such as `LCS` or `SINTER`, are in different slots.
 pub fn split_read(read: Read<'_>) -> Result<Split<Read<'_>>, CrossSlot> {
-    Ok(match read {
-        Read::GetMany { keys } => {
-            split(keys, key_itself, |keys| Read::GetMany { keys }, Merge::InOrder)
-        }
-        Read::Exists { keys } => split(keys, key_itself, |keys| Read::Exists { keys }, sum),
-        Read::Touch { keys } => split(keys, key_itself, |keys| Read::Touch { keys }, sum),
-        Read::Get { .. }
-        | Read::Length { .. }
-        | Read::GetRange { .. }
-        | Read::Digest { .. }
-        | Read::Dump { .. }
-        | Read::GetBit { .. }
-        | Read::GetFields { .. }
-        | Read::CountBits { .. }
-        | Read::FindBit { .. }
-        | Read::Lcs { .. }
-        | Read::CountDistinct { .. }
-        | Read::Type { .. }
-        | Read::Deadline { .. }
-        | Read::Encoding { .. }
-        | Read::IdleTime { .. }
-        | Read::Frequency { .. }
-        | Read::RefCount { .. }
-        | Read::MemoryUsage { .. }
-        | Read::Lookup { .. }
-        | Read::Collection { .. }
-        | Read::MultiKey(_)
-        | Read::FilterContains { .. }
-        | Read::FilterInfo { .. }
-        | Read::Pending { .. } => Split::Single { slot: slot_of_read(&read)?, op: read },
-    })
+    match slot_of_read(&read) {
+        Ok(slot) => Ok(Split::Single { slot, op: read }),
+        Err(CrossSlot) => read.division().map(divide).ok_or(CrossSlot),
+    }
 }
 
 /// Splits a write by slot. A write that depends on several keys at once cannot be split.
@@ -133,73 +106,31 @@ pub fn split_read(read: Read<'_>) -> Result<Split<Read<'_>>, CrossSlot> {
 /// # Errors
 /// The keys of such a write, for example `MSETNX`, `RENAME` or `LMOVE`, are in different slots.
 pub fn split_write(write: Write<'_>) -> Result<Split<Write<'_>>, CrossSlot> {
-    match write {
-        Write::SetMany { pairs } => {
-            Ok(split(pairs, |pair| pair.0, |pairs| Write::SetMany { pairs }, |_| Merge::AllOk))
-        }
-        Write::Delete { keys } => Ok(split(keys, key_itself, |keys| Write::Delete { keys }, sum)),
-        Write::Evict { keys } => Ok(split(keys, key_itself, |keys| Write::Evict { keys }, sum)),
-        Write::Set { .. }
-        | Write::SetManyIfAbsent { .. }
-        | Write::GetExpire { .. }
-        | Write::GetDelete { .. }
-        | Write::Add { .. }
-        | Write::AddFloat { .. }
-        | Write::Append { .. }
-        | Write::SetRange { .. }
-        | Write::DeleteIfEqual { .. }
-        | Write::DeleteIf { .. }
-        | Write::Restore { .. }
-        | Write::SetBit { .. }
-        | Write::UpdateFields { .. }
-        | Write::SetManyWithExpiry { .. }
-        | Write::CombineBits { .. }
-        | Write::AddToHyperLogLog { .. }
-        | Write::MergeHyperLogLogs { .. }
-        | Write::Expire { .. }
-        | Write::Persist { .. }
-        | Write::Collection { .. }
-        | Write::MultiKey(_)
-        | Write::Rename { .. }
-        | Write::Copy { .. }
-        | Write::SetWithOptions { .. }
-        | Write::AcquireLease { .. }
-        | Write::Fill { .. }
-        | Write::Replace { .. }
-        | Write::ReleaseLease { .. }
-        | Write::SetTags { .. }
-        | Write::ReserveFilter { .. }
-        | Write::AddToFilter { .. }
-        | Write::UpdatePending { .. } => {
-            Ok(Split::Single { slot: slot_of_write(&write)?, op: write })
-        }
+    match slot_of_write(&write) {
+        Ok(slot) => Ok(Split::Single { slot, op: write }),
+        Err(CrossSlot) => write.division().map(divide).ok_or(CrossSlot),
     }
 }
 
-fn key_itself<'a>(key: &&'a [u8]) -> &'a [u8] {
-    key
+fn divide<Op>(division: Division<'_, '_, Op>) -> Split<Op> {
+    match division {
+        Division::Counted(_, keys, part) => split(keys, |key| *key, part, |_| Merge::Sum),
+        Division::Listed(_, keys, part) => split(keys, |key| *key, part, Merge::InOrder),
+        Division::Paired(_, pairs, part) => split(pairs, |pair| pair.0, part, |_| Merge::AllOk),
+    }
 }
 
-fn sum(_: Vec<usize>) -> Merge {
-    Merge::Sum
-}
-
-/// Splits items by slot: keys, or pairs of a key and a value.
+/// Splits items of several slots: keys, or pairs of a key and a value.
 fn split<'a, Item: Copy, Op>(
-    items: Vec<Item>,
+    items: &[Item],
     key_of: impl Fn(&Item) -> &'a [u8],
     op_of: impl Fn(Vec<Item>) -> Op,
     merge_of: impl Fn(Vec<usize>) -> Merge,
 ) -> Split<Op> {
-    let slot = Slot::for_key(items.first().map(&key_of).unwrap_or_default());
-    // Fast path without copies for the common case of one slot.
-    if items.iter().skip(1).all(|item| Slot::for_key(key_of(item)) == slot) {
-        return Split::Single { slot, op: op_of(items) };
-    }
     // One number for the slot and the position, because a million of these are sorted much faster than pairs.
     let slot_of = |item| Slot::for_key(key_of(item));
     let mut order: Vec<u64> = (0..)
-        .zip(&items)
+        .zip(items)
         .map(|(place, item)| u64::from(slot_of(item).number()) << 32 | place)
         .collect();
     order.sort_unstable();

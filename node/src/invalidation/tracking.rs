@@ -9,7 +9,6 @@
 //!
 //! Without tracking clients, all of this costs one relaxed load for each entry, and nothing for a read.
 
-mod changed_keys;
 mod key_waiters;
 mod outbox;
 mod table;
@@ -29,7 +28,6 @@ use tokio::time::Instant;
 use crate::invalidation::context::InvalidationContext;
 pub(crate) use crate::partition::listener::TrackingId;
 use crate::partition::listener::{AppliedEntry, ProposedEntry};
-pub(crate) use changed_keys::changed_keys;
 use key_waiters::{KeyWaiter, KeyWaiters};
 use outbox::Invalidation;
 pub(crate) use outbox::Outbox;
@@ -251,7 +249,7 @@ impl Tracking {
                 }
                 LoggedStep::Write(step) => {
                     let writer = proposed.as_ref().and_then(|it| it.writer_of(index));
-                    for key in changed_keys(&step.write, reply) {
+                    for key in step.write.changed_keys(reply) {
                         table.invalidate(replica, key, writer);
                     }
                 }
@@ -280,7 +278,7 @@ impl Tracking {
         for (step, reply) in entry.results() {
             match step {
                 LoggedStep::Write(step) => {
-                    changed_keys(&step.write, reply).for_each(|key| self.waiters.notify(key));
+                    step.write.changed_keys(reply).for_each(|key| self.waiters.notify(key));
                 }
                 LoggedStep::Flush { .. }
                 | LoggedStep::InvalidateTag { .. }

@@ -14,9 +14,9 @@ use scatterhoard_cluster::PREFAULT_BYTES_MIN;
 use scatterhoard_command::{CrossSlot, Split, keys_of_write, slot_of_write, split_write};
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
-    DetachedKeys, EntryVersion, LogEntry, LoggedStep, MANY_KEYS_COUNT, MultiKeyWrite, OpError,
-    Overlay, Read, Receipt, ReplaceCause, Reply, SLICE_KEYS_COUNT, Sort, SortPhase, Step, Store,
-    UnixMillis, Write, encode_flush, encode_receipt, encode_step, hyperloglog_add_work_bytes,
+    DetachedKeys, EntryVersion, LogEntry, LoggedStep, MANY_KEYS_COUNT, OpError, Overlay, Read,
+    Receipt, Reply, SLICE_KEYS_COUNT, Sort, SortPhase, Step, Store, UnixMillis, Write,
+    encode_flush, encode_receipt, encode_step,
 };
 
 use super::weight;
@@ -29,9 +29,6 @@ const FLUSH_WEIGHT: usize = 1 << 20;
 
 /// Bytes of values that a write reads or creates in one unit of weight.
 const BYTES_PER_WEIGHT: usize = 4;
-
-/// Values below this size are covered by [`KEY_WEIGHT`].
-const SMALL_BYTES: usize = 4096;
 
 /// A larger collection is logged as its derivation.
 const IMAGE_BYTES_MAX: usize = 256 << 10;
@@ -180,7 +177,7 @@ impl Draft {
             Reply::Int(length) => length as usize,
             _ => 0,
         };
-        matches!(write, Write::Rename { .. } | Write::Copy { .. } | Write::CombineBits { .. })
+        write.copies_strings()
             && keys_of_write(write).map(length).sum::<usize>() >= PREFAULT_BYTES_MIN
     }
 
@@ -217,21 +214,15 @@ impl Draft {
         index: usize,
         reply: &Reply<'_>,
     ) -> Result<(), NotLogged> {
-        let cause = match write {
-            Write::MultiKey(op) if let Some(effects) = op.effects(reply) => {
-                for effect in effects {
-                    self.log(slot_of_write(&effect).expect("an effect has one key"), effect);
-                }
-                return Ok(());
+        if let Write::MultiKey(op) = write
+            && let Some(effects) = op.effects(reply)
+        {
+            for effect in effects {
+                self.log(slot_of_write(&effect).expect("an effect has one key"), effect);
             }
-            Write::MultiKey(MultiKeyWrite::Store { source, .. }) => {
-                ReplaceCause::Store { command: source.command() }
-            }
-            Write::Rename { .. } => ReplaceCause::Rename,
-            Write::Copy { .. } => ReplaceCause::Copy,
-            Write::MergeHyperLogLogs { .. } => ReplaceCause::MergeHyperLogLogs,
-            _ => ReplaceCause::Set,
-        };
+            return Ok(());
+        }
+        let cause = write.replace_cause();
         let mut logged = BTreeSet::new();
         let has_derivations = self.overlay.entry_version() == EntryVersion::V2;
         if has_derivations
@@ -288,20 +279,7 @@ impl Draft {
             self.long_bytes += self.overlay.bytes().saturating_sub(before).max(1);
             return Some(reply);
         }
-        let read_bytes = match write {
-            Write::AddToHyperLogLog { key, .. } => {
-                hyperloglog_add_work_bytes(self.overlay.copied_bytes_of(key))
-            }
-            Write::MergeHyperLogLogs { .. } => write.work_bytes(),
-            _ if before < SMALL_BYTES => 0,
-            Write::SetBit { .. }
-            | Write::UpdateFields { .. }
-            | Write::Append { .. }
-            | Write::SetRange { .. }
-            | Write::AddToFilter { .. }
-            | Write::Collection { .. } => 0,
-            _ => keys_of_write(write).map(|key| self.overlay.copied_bytes_of(key)).sum(),
-        };
+        let read_bytes = self.overlay.read_work_bytes(write);
         let work_before = self.overlay.work_bytes();
         let reply = self.overlay.write(write, self.steps_count);
         let work_bytes = self.overlay.work_bytes() - work_before;
@@ -322,21 +300,16 @@ impl Draft {
 
     /// Returns true for a write to many keys that cannot be divided, because its condition depends on all of them.
     fn is_too_large_for_a_step(&self, write: &Write<'_>) -> bool {
-        self.has_slices()
-            && write.has_many_keys()
-            && !matches!(write, Write::Delete { .. } | Write::SetMany { .. })
+        self.has_slices() && write.has_many_keys() && write.division().is_none()
     }
 
     fn log_in_slices(&mut self, slot: Slot, write: Write<'_>) {
         let is_divided = self.has_slices() && write.has_many_keys();
-        match write {
-            Write::Delete { keys } if is_divided => keys
-                .chunks(SLICE_KEYS_COUNT)
-                .for_each(|keys| self.log(slot, Write::Delete { keys: keys.to_vec() })),
-            Write::SetMany { pairs } if is_divided => pairs
-                .chunks(SLICE_KEYS_COUNT)
-                .for_each(|pairs| self.log(slot, Write::SetMany { pairs: pairs.to_vec() })),
-            write => self.log(slot, write),
+        match write.division().filter(|_| is_divided) {
+            Some(division) => {
+                division.slices(SLICE_KEYS_COUNT).into_iter().for_each(|part| self.log(slot, part));
+            }
+            None => self.log(slot, write),
         }
     }
 

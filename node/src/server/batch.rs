@@ -28,7 +28,7 @@ use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
 use scatterhoard_store::{LeaseToken, Overlay, Read, Reply, UnixMillis};
 use tokio::time::{Instant, Sleep};
 
-pub(super) use self::admission::{needs_memory, rejection_reason, rewritten, unavailability};
+pub(super) use self::admission::{rejection_reason, rewritten, unavailability};
 use self::holds::BatchHolds;
 pub(super) use self::near_reads::value_of;
 use self::near_reads::{NEAR_KEYS_COUNT_MAX, NearRead};

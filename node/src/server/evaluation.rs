@@ -21,7 +21,6 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 pub(super) use self::commands::check_keyspace_command;
-use super::batch::needs_memory;
 use super::buffer::BudgetShare;
 use super::context::ServerContext;
 use super::errors::{ErrorReply, put_error_reply};
@@ -372,7 +371,7 @@ impl<'e> Evaluator<'e> {
                 self.watch(keys, &mut Encoder::new(out, protocol)).map(|()| None)
             }
             Ok(Command::Write(write))
-                if let Some(error) = self.write_rejection(needs_memory(write)) =>
+                if let Some(error) = self.write_rejection(write.needs_memory()) =>
             {
                 put_error_reply(&mut Encoder::new(out, protocol), &error);
                 Ok(Some(error.kind()))

@@ -11,7 +11,7 @@ use scatterhoard_command::{
 };
 use scatterhoard_resp::{Args, Limits};
 use scatterhoard_ring::Database;
-use scatterhoard_store::{Overlay, Read};
+use scatterhoard_store::Overlay;
 
 use super::evaluation::check_keyspace_command;
 use super::job_request::{Body, JobRequest, WatchedKey};
@@ -125,7 +125,7 @@ impl Transaction {
         command: &Command<'_>,
     ) -> Result<Executor, CommandError> {
         match command {
-            Command::Read(Read::Lookup { .. } | Read::Pending { .. }) => {
+            Command::Read(read) if !Overlay::supports_read(read) => {
                 Err(CommandError::NotInTransaction)
             }
             Command::Write(write) if !Overlay::supports(write) => {

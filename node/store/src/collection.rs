@@ -30,6 +30,7 @@ use self::tree::PathPrefetch;
 use crate::item::{Item, ValueKind, prefetch_all};
 use crate::reader::Reader;
 use crate::types::{hash, list, set, sorted_set, stream};
+use crate::work::ReadCost;
 use crate::writer::{Outcome, Writer};
 use crate::{OpError, Reply, ValueType};
 
@@ -123,7 +124,9 @@ impl<'s> Reader<'s> {
         key: &[u8],
         op: &CollectionRead<'_>,
     ) -> Result<Reply<'s>, OpError> {
-        self.limits.check_read(op.lookups_count())?;
+        if let ReadCost::Named(count) = op.cost() {
+            self.limits.check_read(count)?;
+        }
         match op {
             CollectionRead::Hash(op) => self.read_hash(self.collection(key, ValueType::Hash)?, op),
             CollectionRead::List(op) => {

@@ -7,14 +7,16 @@ use std::sync::atomic::AtomicU64;
 
 use scatterhoard_ring::Slot;
 
+use crate::description::ReadDescription;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::limits::Limits;
 use crate::reader::{Reader, Tables};
 use crate::slot_table::SlotTable;
+use crate::work::ReadCost;
 use crate::{
-    LONG_REPLY_BYTES_MAX, OpError, Overlay, Read, Reply, SLICE_KEYS_COUNT, Sort, SortPhase,
-    SortedList, Store, UnixMillis, keys_of_read, reply_bytes,
+    LONG_REPLY_BYTES_MAX, MANY_KEYS_COUNT, OpError, Overlay, Read, Reply, SLICE_KEYS_COUNT, Sort,
+    SortPhase, SortedList, Store, UnixMillis, keys_of_read, reply_bytes,
 };
 
 /// Elements that a read may process while the store is locked: a few milliseconds if they are combined.
@@ -166,15 +168,21 @@ impl<'s> Reader<'s> {
     #[inline]
     fn attempt(mut self, read: &Read<'_>, elements_max: usize) -> Option<MeasuredReply<'s>> {
         self.limits = Limits::Attempt { elements_max };
-        let bytes_max = match read {
-            Read::Collection { .. } | Read::MultiKey(_) => elements_max * BYTES_PER_ELEMENT,
-            Read::Dump { key } => {
-                let tree_bytes = self.find(key).and_then(Item::tree).map_or(0, |it| it.bytes());
+        let ReadDescription { keys, cost } = read.describe();
+        let bytes_max = match cost {
+            ReadCost::Elements | ReadCost::Named(_) | ReadCost::Searched => {
+                elements_max * BYTES_PER_ELEMENT
+            }
+            ReadCost::Dumped => {
+                let item = keys_of_read(read).next().and_then(|key| self.find(key));
+                let tree_bytes = item.and_then(Item::tree).map_or(0, |it| it.bytes());
                 (tree_bytes <= elements_max * DUMPED_BYTES_PER_ELEMENT).then_some(usize::MAX)?
             }
-            _ if read.has_many_keys() => return None,
+            _ if keys.sliced_count() >= MANY_KEYS_COUNT => return None,
             // A string would be copied for its detachment, too.
-            _ => usize::MAX,
+            ReadCost::Short | ReadCost::Scanned | ReadCost::Compared | ReadCost::Registers => {
+                usize::MAX
+            }
         };
         let reply = self.read(read);
         let bytes = reply_bytes(&reply);

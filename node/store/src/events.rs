@@ -1,4 +1,4 @@
-//! Events for keyspace notifications: their classes, and the events of each write.
+//! Events for keyspace notifications: their classes, and their derivation from the description of a write.
 //!
 //! Events are not part of the replicated state. They are derived from the state of the keys before and after
 //! a write, so writes have no additional work while nothing is recorded. Writes to collections add their own.
@@ -13,8 +13,8 @@ use crate::key_hash::KeyHash;
 use crate::rehearsal::Effect;
 use crate::writer::Writer;
 use crate::{
-    CollectionWrite, CorruptEntry, Expiry, ListWrite, ReplaceCause, Reply, SetCondition, Store,
-    UnixMillis, Write,
+    CorruptEntry, Expiry, Keys, RemovalCause, ReplaceCause, Reply, SetCondition, Store, UnixMillis,
+    Write, keys_of_write,
 };
 
 /// The letters of `notify-keyspace-events`, in the order of their bits, which are sent to peers.
@@ -84,15 +84,15 @@ pub struct KeyEvent {
 }
 
 /// The letter of an event's class, and its name.
-type Event = (char, &'static str);
+pub(crate) type Event = (char, &'static str);
 
 pub(crate) const NEW: Event = ('n', "new");
 pub(crate) const DEL: Event = ('g', "del");
 const EXPIRE: Event = ('g', "expire");
 const PERSIST: Event = ('g', "persist");
 const RENAME_FROM: Event = ('g', "rename_from");
-const SET: Event = ('$', "set");
-const PFADD: Event = ('$', "pfadd");
+pub(crate) const SET: Event = ('$', "set");
+pub(crate) const PFADD: Event = ('$', "pfadd");
 const EXPIRED: Event = ('x', "expired");
 
 /// The events since [`Store::record_events`].
@@ -183,6 +183,68 @@ impl Store {
     }
 }
 
+/// The events of a write for each of its keys. They also determine which [removals](crate::Removal) are recorded.
+#[derive(Clone, Copy)]
+pub(crate) enum Events<'r, 'a> {
+    /// None, because the write does not look up its key.
+    Nothing,
+    /// Only those that the write adds itself, if any.
+    Own,
+    /// As `Own`, and this one if it adds none and the key exists.
+    OwnOr(Event),
+    /// This one, if the key exists after the write.
+    Written(Event),
+    /// As `Written`, unless the reply is 0.
+    Confirmed(Event),
+    /// For the first key this one, or `del` if it is removed. The other keys are only read.
+    Computed(Event),
+    /// Those of `SET`, if the key meets the condition.
+    SetIf(&'r SetCondition<'a>, &'r Expiry),
+    /// Those of `SET`, unless the reply is 0.
+    SetConfirmed(&'r Expiry),
+    /// Those of `EXPIRE`.
+    Deadline(&'r Expiry),
+    /// Those of `PERSIST`.
+    Persisted,
+    /// `del`, if the key existed.
+    Deleted,
+    /// `evicted`, if the key existed.
+    Evicted,
+    /// Those of `RENAME`.
+    Renamed { from: &'a [u8], to: &'a [u8] },
+    /// Those of `COPY`.
+    Copied { from: &'a [u8], to: &'a [u8] },
+    /// Those that the cause has for this key.
+    Replaced { key: &'a [u8], cause: ReplaceCause, is_removal: bool },
+}
+
+impl<'a> Write<'a> {
+    /// The keys that the write removes if it takes effect, and the cause to record for them.
+    #[inline]
+    pub(crate) fn removed_keys(&self) -> Option<(Keys<'_, 'a>, RemovalCause)> {
+        match self.describe().events {
+            Events::Deleted => Some((keys_of_write(self), RemovalCause::Deleted)),
+            Events::Evicted => Some((keys_of_write(self), RemovalCause::Evicted)),
+            Events::Renamed { from: key, .. }
+            | Events::Replaced { key, cause: ReplaceCause::Rename, is_removal: true } => {
+                Some((Keys::one(key), RemovalCause::Renamed))
+            }
+            Events::Nothing
+            | Events::Own
+            | Events::OwnOr(_)
+            | Events::Written(_)
+            | Events::Confirmed(_)
+            | Events::Computed(_)
+            | Events::SetIf(..)
+            | Events::SetConfirmed(_)
+            | Events::Deadline(_)
+            | Events::Persisted
+            | Events::Copied { .. }
+            | Events::Replaced { .. } => None,
+        }
+    }
+}
+
 /// Condition of an event. A write that returns an error has no events, except `expired`.
 #[derive(Clone, Copy)]
 enum When {
@@ -245,64 +307,40 @@ impl Writer<'_> {
     /// The possible events of a write in the order of Redis, without `expired`, and without `new` for absent
     /// keys. Called before the write. Every key that the write looks up must be included.
     fn candidates<'a>(&mut self, write: &Write<'a>) -> Vec<Candidate<'a>> {
-        use When::{Confirmed, Exists, Never, Removed};
-        match *write {
-            Write::Set { key, expiry, when, .. } => {
-                set(key, expiry, Exists.only_if(self.is_met(key, when)))
+        use When::{Confirmed, Exists, Never, Removed, Unreported};
+        let keys = || keys_of_write(write);
+        let each = |event, when| keys().map(|key| (key, event, when)).collect();
+        match write.describe().events {
+            Events::Nothing => Vec::new(),
+            Events::Own => each(DEL, Never),
+            Events::OwnOr(event) => each(event, Unreported),
+            Events::Written(event) => each(event, Exists),
+            Events::Confirmed(event) => each(event, Confirmed),
+            Events::Computed(event) => {
+                let target =
+                    keys().take(1).flat_map(|to| [(to, event, Exists), (to, DEL, Removed)]);
+                keys().skip(1).map(|source| (source, DEL, Never)).chain(target).collect()
             }
-            Write::SetWithOptions { key, ref options, when, .. } => {
-                set(key, options.expiry, Exists.only_if(self.is_met(key, when)))
+            Events::SetIf(&when, &expiry) => keys()
+                .flat_map(|key| set(key, expiry, Exists.only_if(self.is_met(key, when))))
+                .collect(),
+            Events::SetConfirmed(&expiry) => {
+                keys().flat_map(|key| set(key, expiry, Confirmed)).collect()
             }
-            Write::Fill { key, ref options, .. } => set(key, options.expiry, Confirmed),
-            Write::SetMany { ref pairs } | Write::SetManyIfAbsent { ref pairs } => {
-                pairs.iter().map(|&(key, _)| (key, SET, Confirmed)).collect()
+            Events::Deadline(&expiry) => {
+                let when = Confirmed.only_if(sets_deadline(expiry));
+                keys().flat_map(|key| [(key, EXPIRE, when), (key, DEL, Removed)]).collect()
             }
-            Write::GetExpire { key, expiry: Expiry::Clear } | Write::Persist { key } => {
-                vec![(key, PERSIST, Exists.only_if(self.has_deadline(key)))]
+            Events::Persisted => {
+                keys().map(|key| (key, PERSIST, Exists.only_if(self.has_deadline(key)))).collect()
             }
-            Write::GetExpire { key, expiry } | Write::Expire { key, expiry, .. } => {
-                vec![(key, EXPIRE, Confirmed.only_if(sets_deadline(expiry))), (key, DEL, Removed)]
-            }
-            Write::GetDelete { key }
-            | Write::DeleteIfEqual { key, .. }
-            | Write::DeleteIf { key, .. } => vec![(key, DEL, Removed)],
-            Write::Delete { ref keys } => keys.iter().map(|&key| (key, DEL, Removed)).collect(),
-            Write::Evict { ref keys } => {
-                keys.iter().map(|&key| (key, ('e', "evicted"), Removed)).collect()
-            }
-            Write::Add { key, .. } => vec![(key, ('$', "incrby"), Exists)],
-            Write::AddFloat { key, .. } => vec![(key, ('$', "incrbyfloat"), Exists)],
-            Write::Append { key, .. } => vec![(key, ('$', "append"), Exists)],
-            Write::SetRange { key, value, .. } => {
-                vec![(key, ('$', "setrange"), Exists.only_if(!value.is_empty()))]
-            }
-            Write::Rename { from, to, .. } => renamed(from, to),
-            Write::Copy { from, to, .. } => {
+            Events::Deleted => each(DEL, Removed),
+            Events::Evicted => each(('e', "evicted"), Removed),
+            Events::Renamed { from, to } => renamed(from, to),
+            Events::Copied { from, to } => {
                 vec![(from, DEL, Never), (to, NEW, Confirmed), (to, ('g', "copy_to"), Confirmed)]
             }
-            Write::SetManyWithExpiry { ref pairs, expiry, .. } => {
-                pairs.iter().flat_map(|&(key, _)| set(key, expiry, Confirmed)).collect()
-            }
-            Write::Restore { key, .. } => {
-                vec![(key, ('g', "restore"), Exists), (key, DEL, Removed)]
-            }
-            Write::SetBit { key, .. } | Write::UpdateFields { key, .. } => {
-                vec![(key, ('$', "setbit"), Exists)]
-            }
-            Write::CombineBits { to, ref sources, .. } => combined(to, sources, SET),
-            Write::AddToHyperLogLog { key, .. } => vec![(key, PFADD, Confirmed)],
-            Write::MergeHyperLogLogs { to, ref sources } => combined(to, sources, PFADD),
-            Write::Replace { key, cause, .. } => self.replaced(write, key, cause),
-            Write::ReserveFilter { key, .. } => vec![(key, ('d', "bf.reserve"), Exists)],
-            Write::AddToFilter { key, .. } => vec![(key, ('d', "bf.add"), Exists)],
-            Write::AcquireLease { key, .. } | Write::SetTags { key, .. } => vec![(key, SET, Never)],
-            // As in Redis, even if it removes nothing.
-            Write::Collection { key, op: CollectionWrite::List { op: ListWrite::Trim { .. } } } => {
-                vec![(key, ('l', "ltrim"), When::Unreported)]
-            }
-            Write::Collection { key, .. } => vec![(key, DEL, Never)],
-            Write::MultiKey(ref op) => op.all_keys().map(|key| (key, DEL, Never)).collect(),
-            Write::ReleaseLease { .. } | Write::UpdatePending { .. } => Vec::new(),
+            Events::Replaced { key, cause, .. } => self.replaced(write, key, cause),
         }
     }
 
@@ -345,15 +383,9 @@ impl Writer<'_> {
 }
 
 /// A deadline in the past deletes the key.
-fn set(key: &[u8], expiry: Expiry, when: When) -> Vec<Candidate<'_>> {
+fn set(key: &[u8], expiry: Expiry, when: When) -> [Candidate<'_>; 3] {
     let expires = when.only_if(sets_deadline(expiry));
-    vec![(key, SET, when), (key, EXPIRE, expires), (key, DEL, When::Removed)]
-}
-
-/// The sources are only looked up.
-fn combined<'a>(to: &'a [u8], sources: &[&'a [u8]], event: Event) -> Vec<Candidate<'a>> {
-    let sources = sources.iter().map(|&key| (key, DEL, When::Never));
-    sources.chain([(to, event, When::Exists), (to, DEL, When::Removed)]).collect()
+    [(key, SET, when), (key, EXPIRE, expires), (key, DEL, When::Removed)]
 }
 
 /// As in Redis, the target is `new` even if it existed.

@@ -12,6 +12,7 @@ use std::collections::HashMap;
 use scatterhoard_ring::Slot;
 
 use crate::collection::tree::Tree;
+use crate::description::ValueUse;
 use crate::events::RecordedEvents;
 use crate::item::{Item, ItemParts, size_class};
 use crate::key_hash::KeyHash;
@@ -86,14 +87,14 @@ impl Overlay {
 
     /// Returns true if [`Self::write`] accepts this write.
     #[must_use]
-    pub const fn supports(write: &Write<'_>) -> bool {
-        !matches!(
-            write,
-            Write::AcquireLease { .. }
-                | Write::Fill { .. }
-                | Write::ReleaseLease { .. }
-                | Write::UpdatePending { .. }
-        )
+    pub fn supports(write: &Write<'_>) -> bool {
+        write.describe().keys.are_in_overlays()
+    }
+
+    /// Returns true if an overlay has everything that this read needs.
+    #[must_use]
+    pub fn supports_read(read: &Read<'_>) -> bool {
+        read.describe().keys.are_in_overlays()
     }
 
     /// The time of all reads and writes.
@@ -135,13 +136,7 @@ impl Overlay {
         if self.keys.contains_key(key) {
             return;
         }
-        let needs_value = !matches!(
-            write,
-            Write::Delete { .. }
-                | Write::Evict { .. }
-                | Write::SetMany { .. }
-                | Write::Replace { .. }
-        );
+        let needs_value = write.describe().value != ValueUse::Ignored;
         let copy = self.reader(store).find(key).map(|item| {
             let value = if needs_value { item.value() } else { b"" };
             Item::new(ItemParts { value, ..item.parts() })

@@ -11,9 +11,10 @@ use scatterhoard_ring::Slot;
 
 use crate::collection::Collection;
 use crate::collection::tree::PathPrefetch;
+use crate::description::{ValueUse, WriteDescription};
 use crate::item::prefetch;
 use crate::key_hash::KeyHash;
-use crate::{CollectionWrite, HashWrite, LoggedStep, SetWrite, SortedSetWrite, Step, Store, Write};
+use crate::{LoggedStep, Step, Store};
 
 /// Number of keys that are prefetched together. About the number of reads that a processor has in flight.
 pub const PREFETCH_KEYS_MAX: usize = 16;
@@ -72,69 +73,12 @@ impl Store {
         let mut keys = [None; PREFETCH_KEYS_MAX];
         for (found, step) in keys.iter_mut().zip(steps) {
             let LoggedStep::Write(Step { slot, write }) = step else { continue };
-            let name = first_name(write).unwrap_or_default();
-            *found = first_key(write).map(|key| PrefetchedAccess { key: Some((*slot, key)), name });
+            let WriteDescription { keys, value, .. } = write.describe();
+            let name = if let ValueUse::Element(Some(name)) = value { name } else { &[] };
+            *found =
+                keys.keys().next().map(|key| PrefetchedAccess { key: Some((*slot, key)), name });
         }
         prefetch_keys(keys.iter().flatten().map(|key| (self, key)));
-    }
-}
-
-/// The first field or member of the most frequent writes to collections.
-fn first_name<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
-    let Write::Collection { op, .. } = write else { return None };
-    match op {
-        CollectionWrite::Hash { op: HashWrite::Set { pairs } } => Some(pairs.first()?.0),
-        CollectionWrite::SortedSet { op: SortedSetWrite::Add { members, .. } } => {
-            Some(members.first()?.1)
-        }
-        CollectionWrite::Hash { op: HashWrite::Add { field: name, .. } }
-        | CollectionWrite::SortedSet { op: SortedSetWrite::Increment { member: name, .. } } => {
-            Some(name)
-        }
-        CollectionWrite::Hash { op: HashWrite::Delete { fields: names } }
-        | CollectionWrite::Set { op: SetWrite::Add { members: names } }
-        | CollectionWrite::Set { op: SetWrite::Remove { members: names } }
-        | CollectionWrite::SortedSet { op: SortedSetWrite::Remove { members: names } } => {
-            names.first().copied()
-        }
-        _ => None,
-    }
-}
-
-fn first_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
-    match write {
-        Write::Set { key, .. }
-        | Write::GetExpire { key, .. }
-        | Write::GetDelete { key }
-        | Write::Add { key, .. }
-        | Write::AddFloat { key, .. }
-        | Write::Append { key, .. }
-        | Write::SetRange { key, .. }
-        | Write::DeleteIfEqual { key, .. }
-        | Write::DeleteIf { key, .. }
-        | Write::Restore { key, .. }
-        | Write::SetBit { key, .. }
-        | Write::UpdateFields { key, .. }
-        | Write::CombineBits { to: key, .. }
-        | Write::AddToHyperLogLog { key, .. }
-        | Write::MergeHyperLogLogs { to: key, .. }
-        | Write::Expire { key, .. }
-        | Write::Persist { key }
-        | Write::Collection { key, .. }
-        | Write::SetWithOptions { key, .. }
-        | Write::AcquireLease { key, .. }
-        | Write::Fill { key, .. }
-        | Write::Replace { key, .. }
-        | Write::ReleaseLease { key, .. }
-        | Write::SetTags { key, .. }
-        | Write::ReserveFilter { key, .. }
-        | Write::AddToFilter { key, .. } => Some(key),
-        Write::SetMany { pairs }
-        | Write::SetManyIfAbsent { pairs }
-        | Write::SetManyWithExpiry { pairs, .. } => pairs.first().map(|&(key, _)| key),
-        Write::UpdatePending { .. } | Write::MultiKey(_) => None,
-        Write::Delete { keys } | Write::Evict { keys } => keys.first().copied(),
-        Write::Rename { from, .. } | Write::Copy { from, .. } => Some(from),
     }
 }
 
@@ -144,7 +88,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        Expiry, SetCondition, SetReply, UnixMillis, encode_flush, encode_header, encode_step,
+        Expiry, SetCondition, SetReply, UnixMillis, Write, encode_flush, encode_header, encode_step,
     };
 
     const STEPS_COUNT: u16 = 3 * PREFETCH_KEYS_MAX as u16 + 1;

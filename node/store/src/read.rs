@@ -1,13 +1,17 @@
-//! The reads of a store.
+//! The reads of a store: for each one its declaration, its [description](crate::description), and the function that
+//! executes it. Reads of collections have these in the modules of their types.
 
 use std::borrow::Cow;
 
 use scatterhoard_pending::Query;
 
 use crate::collection::replies::integer;
+use crate::description::ReadDescription;
+use crate::keys::{Division, Operands};
 use crate::reader::Reader;
 use crate::types::bitmap;
 use crate::types::string::conditional::digest_reply;
+use crate::work::ReadCost;
 use crate::{
     BitField, BitRange, CollectionRead, FilterArity, FilterField, LcsForm, LookupMode,
     MultiKeyRead, Reply, TtlForm, ValueType, pending,
@@ -74,6 +78,51 @@ pub enum Read<'a> {
     FilterInfo { key: &'a [u8], field: Option<FilterField> },
     /// `HOARD.PENDING.READ`: the encoded answer of a bucket of a queue.
     Pending { bucket: &'a [u8], query: Query<'a> },
+}
+
+impl<'a> Read<'a> {
+    #[inline(always)]
+    pub(crate) fn describe(&self) -> ReadDescription<'_, 'a> {
+        use Division::{Counted, Listed};
+        use Operands::{All, Bucket, Divisible, Leased, One};
+        use ReadCost::{Compared, Dumped, Registers, Scanned, Short};
+        let (keys, cost) = match self {
+            Self::Get { key }
+            | Self::Length { key }
+            | Self::GetRange { key, .. }
+            | Self::GetBit { key, .. }
+            | Self::GetFields { key, .. }
+            | Self::Type { key }
+            | Self::Deadline { key, .. }
+            | Self::Encoding { key }
+            | Self::IdleTime { key }
+            | Self::Frequency { key }
+            | Self::RefCount { key }
+            | Self::MemoryUsage { key }
+            | Self::FilterContains { key, .. }
+            | Self::FilterInfo { key, .. } => (One(key), Short),
+            Self::GetMany { keys } => {
+                (Divisible(Listed("MGET", keys, |keys| Self::GetMany { keys })), Short)
+            }
+            Self::Exists { keys } => {
+                (Divisible(Counted("EXISTS", keys, |keys| Self::Exists { keys })), Short)
+            }
+            Self::Touch { keys } => {
+                (Divisible(Counted("TOUCH", keys, |keys| Self::Touch { keys })), Short)
+            }
+            Self::Digest { key } | Self::CountBits { key, .. } | Self::FindBit { key, .. } => {
+                (One(key), Scanned)
+            }
+            Self::Dump { key } => (One(key), Dumped),
+            Self::Lcs { keys, .. } => (All(keys), Compared),
+            Self::CountDistinct { keys } => (All(keys), Registers),
+            Self::Collection { key, op } => (One(key), op.cost()),
+            Self::MultiKey(op) => return op.describe(),
+            Self::Lookup { key, .. } => (Leased(key), Short),
+            Self::Pending { bucket, .. } => (Bucket(bucket), Short),
+        };
+        ReadDescription { keys, cost }
+    }
 }
 
 impl<'s> Reader<'s> {

@@ -33,8 +33,7 @@ impl Read<'_> {
     #[must_use]
     #[inline]
     pub fn has_many_keys(&self) -> bool {
-        matches!(self, Self::GetMany { keys } | Self::Exists { keys } | Self::Touch { keys }
-            if keys.len() >= MANY_KEYS_COUNT)
+        self.describe().keys.sliced_count() >= MANY_KEYS_COUNT
     }
 }
 
@@ -43,13 +42,7 @@ impl Write<'_> {
     #[must_use]
     #[inline]
     pub fn has_many_keys(&self) -> bool {
-        match self {
-            Self::Delete { keys } => keys.len() >= MANY_KEYS_COUNT,
-            Self::SetMany { pairs }
-            | Self::SetManyIfAbsent { pairs }
-            | Self::SetManyWithExpiry { pairs, .. } => pairs.len() >= MANY_KEYS_COUNT,
-            _ => false,
-        }
+        self.describe().keys.sliced_count() >= MANY_KEYS_COUNT
     }
 }
 

@@ -1,7 +1,6 @@
 //! State of one partition: its slots and its current time.
 
 use std::collections::VecDeque;
-use std::slice;
 use std::sync::atomic::AtomicU64;
 
 use scatterhoard_pending::Bucket;
@@ -22,7 +21,7 @@ use crate::snapshot::{SnapshotCursors, SnapshotInstall};
 use crate::version::Versions;
 use crate::watch::Watches;
 use crate::writer::Writer;
-use crate::{EventFilter, OpError, ReplaceCause, Reply, UnixMillis, Write, keys_of_write};
+use crate::{EventFilter, OpError, Reply, UnixMillis, Write, keys_of_write};
 
 /// State machine of a partition, built from its log.
 ///
@@ -490,18 +489,7 @@ impl Store {
         write: &Write<'_>,
         reply: &Reply<'_>,
     ) {
-        let (keys, cause) = match write {
-            Write::Delete { keys } => (&keys[..], RemovalCause::Deleted),
-            Write::GetDelete { key }
-            | Write::DeleteIf { key, .. }
-            | Write::DeleteIfEqual { key, .. } => (slice::from_ref(key), RemovalCause::Deleted),
-            Write::Evict { keys } => (&keys[..], RemovalCause::Evicted),
-            Write::Rename { from, .. } => (slice::from_ref(from), RemovalCause::Renamed),
-            Write::Replace { key, image: [], cause: ReplaceCause::Rename } => {
-                (slice::from_ref(key), RemovalCause::Renamed)
-            }
-            _ => return,
-        };
+        let Some((keys, cause)) = write.removed_keys() else { return };
         if !matches!(reply, Reply::Int(0) | Reply::Nil | Reply::Error(_)) {
             for key in keys {
                 self.removals.add(KeyHash::new(key, self.seed), Removal { time, cause });

@@ -7,16 +7,17 @@ use scatterhoard_ring::Slot;
 
 use crate::collection::cost::Extent;
 use crate::collection::tree::Tree;
+use crate::description::{ValueUse, WriteDescription};
 use crate::dump::restored_length;
 use crate::item::Item;
 use crate::key_hash::KeyHash;
 use crate::reader::{Reader, Tables};
 use crate::types::bitmap::SOURCES_BYTES_MAX;
 use crate::types::bitmap::bitfield::written_length;
-use crate::types::hyperloglog::REGISTERS_WORK_BYTES;
+use crate::types::hyperloglog::{REGISTERS_WORK_BYTES, hyperloglog_add_work_bytes};
 use crate::{
-    CollectionWrite, Derivation, GroupWrite, ListWrite, MultiKeyRead, MultiKeyWrite, Overlay, Read,
-    SetCondition, SetWrite, SortedSetWrite, Store, StreamWrite, Write, keys_of_write,
+    BitField, Bounds, FieldOp, Overlay, Read, SetCondition, Store, Write, keys_of_read,
+    keys_of_write,
 };
 
 /// Cost of a decompressed byte, and of a cell in the table of `LCS`.
@@ -31,25 +32,138 @@ pub(crate) const LONG_WORK_BYTES: usize = 4 << 20;
 const LONG_ARGUMENTS_COUNT_MIN: usize = 16_384;
 /// Cost of an element in the arguments.
 const ARGUMENT_WORK_BYTES: usize = 1024;
+/// To read the values of a smaller overlay costs no more than to find their keys.
+const SMALL_OVERLAY_BYTES: usize = 4096;
+
+/// The work of a write, in addition to the length of its request.
+#[derive(Clone, Copy)]
+pub(crate) enum Cost<'r, 'a> {
+    Short,
+    /// It may create or examine this many bytes of a string.
+    Bytes(usize),
+    /// It adds floating-point numbers, which may have thousands of digits.
+    LongNumber,
+    /// It may extend a string to the end of these fields.
+    Fields(&'r [(BitField, FieldOp)]),
+    /// It adds elements to a HyperLogLog.
+    AddedRegisters {
+        elements_count: usize,
+    },
+    /// It merges HyperLogLogs.
+    MergedRegisters {
+        sources_count: usize,
+    },
+    /// It decodes this payload of `DUMP`.
+    Restored(&'a [u8]),
+    /// It decodes an item of this length.
+    Image(usize),
+    /// It puts the value of its first key under another key.
+    WholeValue,
+    /// It adds or removes this many elements, which are in its arguments.
+    Arguments(usize),
+    /// It returns this many elements, whose names are in its arguments.
+    Named(usize),
+    /// It removes and returns one element.
+    PoppedElement,
+    /// It processes this part of each of its collections.
+    Part(Extent),
+    /// It removes this range of a sorted set.
+    RemovedRange(&'r Bounds<'a>),
+    /// It returns at most `count` entries of a stream that are new for a group.
+    Undelivered {
+        group: &'a [u8],
+        count: u64,
+    },
+    /// All entries of its stream may become new for a group.
+    OpenedStream,
+    /// It computes a collection from others, or from this many elements in its arguments.
+    Stored {
+        elements_count: usize,
+    },
+}
+
+impl Cost<'_, '_> {
+    #[inline(always)]
+    pub(crate) const fn of_condition(when: &SetCondition<'_>) -> Self {
+        match when {
+            SetCondition::DigestEqual(_) | SetCondition::DigestNotEqual(_) => {
+                Self::Bytes(DIGEST_BYTES)
+            }
+            SetCondition::Always
+            | SetCondition::Absent
+            | SetCondition::Present
+            | SetCondition::Equal(_)
+            | SetCondition::NotEqual(_) => Self::Short,
+        }
+    }
+
+    #[inline(always)]
+    pub(crate) const fn of_pop(count: Option<u64>) -> Self {
+        match count {
+            None => Self::PoppedElement,
+            Some(count) => Self::Part(Extent::Returned(count)),
+        }
+    }
+}
+
+/// The work of a read, in addition to the length of its request and of its reply.
+#[derive(Clone, Copy)]
+pub(crate) enum ReadCost {
+    Short,
+    /// It examines every byte of its strings.
+    Scanned,
+    /// It compares every byte of a string with every byte of another.
+    Compared,
+    /// It merges HyperLogLogs.
+    Registers,
+    /// It encodes a whole value of any type.
+    Dumped,
+    /// It examines about as many elements of collections as it returns.
+    Elements,
+    /// It looks up this many elements by their names.
+    Named(usize),
+    /// It may examine many more elements than it returns.
+    Searched,
+}
 
 impl Write<'_> {
     /// Estimated cost, at most 64 MiB. It assumes the worst case: values may change until the write is applied.
     #[must_use]
     pub fn work_bytes(&self) -> usize {
-        use SetCondition::{DigestEqual, DigestNotEqual};
-        let bytes = match self {
-            Self::SetBit { offset, .. } => (offset / 8) as usize,
-            Self::SetRange { offset, .. } => *offset as usize,
-            Self::UpdateFields { ops, .. } => written_length(ops),
-            Self::CombineBits { .. } => SOURCES_BYTES_MAX,
-            Self::AddToHyperLogLog { .. } => REGISTERS_WORK_BYTES,
-            Self::MergeHyperLogLogs { sources, .. } => (sources.len() + 2) * REGISTERS_WORK_BYTES,
-            Self::Restore { payload, .. } => restored_length(payload).saturating_mul(LOOP_FACTOR),
-            Self::Set { when: DigestEqual(_) | DigestNotEqual(_), .. }
-            | Self::DeleteIf { when: DigestEqual(_) | DigestNotEqual(_), .. } => DIGEST_BYTES,
-            _ => 0,
+        let bytes = match self.describe().cost {
+            Cost::Bytes(bytes) => bytes,
+            Cost::Fields(ops) => written_length(ops),
+            Cost::AddedRegisters { .. } => REGISTERS_WORK_BYTES,
+            Cost::MergedRegisters { sources_count } => (sources_count + 2) * REGISTERS_WORK_BYTES,
+            Cost::Restored(payload) => restored_length(payload).saturating_mul(LOOP_FACTOR),
+            Cost::Short
+            | Cost::LongNumber
+            | Cost::Image(_)
+            | Cost::WholeValue
+            | Cost::Arguments(_)
+            | Cost::Named(_)
+            | Cost::PoppedElement
+            | Cost::Part(_)
+            | Cost::RemovedRange(_)
+            | Cost::Undelivered { .. }
+            | Cost::OpenedStream
+            | Cost::Stored { .. } => 0,
         };
         bytes.min(SOURCES_BYTES_MAX)
+    }
+
+    /// Returns true if the write adds floating-point numbers of any length. [`Self::work_bytes`] does not count that.
+    #[must_use]
+    #[inline]
+    pub fn adds_long_numbers(&self) -> bool {
+        matches!(self.describe().cost, Cost::LongNumber)
+    }
+
+    /// Returns true if the write may create a collection that is much larger than its request.
+    #[must_use]
+    #[inline]
+    pub fn creates_collection(&self) -> bool {
+        matches!(self.describe().cost, Cost::WholeValue | Cost::Restored(_) | Cost::Stored { .. })
     }
 }
 
@@ -73,22 +187,16 @@ impl Write<'_> {
     /// `GETDEL`, it removes what it copies.
     #[must_use]
     pub fn needs_estimate(&self) -> bool {
-        let pops_one = matches!(
-            self,
-            Self::Collection {
-                op: CollectionWrite::List { op: ListWrite::Pop { count: None, .. } }
-                    | CollectionWrite::Set { op: SetWrite::Pop { count: None, .. } }
-                    | CollectionWrite::SortedSet { op: SortedSetWrite::Pop { count: None, .. } },
-                ..
-            }
-        );
-        !pops_one && self.depends_on_size()
+        let cost = self.describe().cost;
+        !matches!(cost, Cost::PoppedElement) && !matches!(cost.extent(), Extent::Nothing)
     }
 
     /// Returns false if [`Overlay::is_long`] does so for any state.
     #[must_use]
     pub fn may_be_long(&self) -> bool {
-        self.depends_on_size() || self.has_many_arguments() || matches!(self, Self::Restore { .. })
+        self.depends_on_size()
+            || self.has_many_arguments()
+            || matches!(self.describe().cost, Cost::Restored(_))
     }
 
     /// Returns true if the write takes long because of the number of its elements.
@@ -100,25 +208,30 @@ impl Write<'_> {
 
     #[inline]
     fn arguments_count(&self) -> usize {
-        match self {
-            Self::Collection { op, .. } => op.arguments_count(),
-            Self::MultiKey(MultiKeyWrite::Store { source, .. })
-                if let Derivation::Sorted { elements } = &**source =>
-            {
-                elements.len()
-            }
-            Self::AddToFilter { items, .. } => items.len(),
-            Self::AddToHyperLogLog { elements, .. } => elements.len(),
-            _ => 0,
+        match self.describe().cost {
+            Cost::Arguments(count)
+            | Cost::Named(count)
+            | Cost::AddedRegisters { elements_count: count }
+            | Cost::Stored { elements_count: count } => count,
+            Cost::Short
+            | Cost::Bytes(_)
+            | Cost::LongNumber
+            | Cost::Fields(_)
+            | Cost::MergedRegisters { .. }
+            | Cost::Restored(_)
+            | Cost::Image(_)
+            | Cost::WholeValue
+            | Cost::PoppedElement
+            | Cost::Part(_)
+            | Cost::RemovedRange(_)
+            | Cost::Undelivered { .. }
+            | Cost::OpenedStream => 0,
         }
     }
 
+    #[inline(always)]
     fn extent(&self) -> Extent {
-        match self {
-            Self::Collection { op, .. } => op.extent(),
-            Self::MultiKey(op) => op.extent(),
-            _ => Extent::Nothing,
-        }
+        self.describe().cost.extent()
     }
 }
 
@@ -133,44 +246,38 @@ pub(crate) struct LoggedCost {
 impl Reader<'_> {
     /// Size of the parts of the collections that a write may process.
     fn processed_bytes(&self, write: &Write<'_>) -> usize {
-        match write {
-            _ if !write.depends_on_size() => 0,
-            Write::Collection { key, op } => {
-                self.find(key).map_or(0, |item| op.extent_in(item, self.seed).bytes_in(item))
-            }
-            Write::MultiKey(op) => {
-                let items = op.all_keys().filter_map(|key| self.find(key));
-                items
-                    .map(|item| op.extent_in(item, self.seed).bytes_in(item))
-                    .fold(0, usize::saturating_add)
-            }
-            _ => 0,
+        let cost = write.describe().cost;
+        if matches!(cost.extent(), Extent::Nothing) {
+            return 0;
         }
+        let items = keys_of_write(write).filter_map(|key| self.find(key));
+        items
+            .map(|item| cost.extent_in(item, self.seed).bytes_in(item))
+            .fold(0, usize::saturating_add)
     }
 
     /// The cost of a write if any of its collections may also have `new_bytes` more.
     fn logged_cost(&self, write: &Write<'_>, new_bytes: usize) -> LoggedCost {
         let bytes = self.processed_bytes(write).saturating_add(write.extent().bytes_of(new_bytes));
-        let (created_bytes, other_work_bytes) = match write {
-            Write::Rename { from, .. } | Write::Copy { from, .. } => {
-                (self.find(from).and_then(Item::tree).map_or(0, Tree::bytes), 0)
-            }
-            // All entries may become new for the group.
-            Write::Collection {
-                key,
-                op:
-                    CollectionWrite::Stream {
-                        op:
-                            StreamWrite::Group {
-                                op: GroupWrite::Create { .. } | GroupWrite::SetId { .. },
-                                ..
-                            },
-                    },
-            } => (self.find(key).map_or(0, Item::bytes), 0),
-            Write::Restore { payload, .. } => (restored_length(payload), write.work_bytes()),
-            Write::Replace { image, .. } => (image.len(), image.len() * COLLECTION_FACTOR),
-            Write::MultiKey(MultiKeyWrite::Store { .. }) => (bytes, 0),
-            _ => (0, 0),
+        let first_item = || self.find(keys_of_write(write).next()?);
+        let (created_bytes, other_work_bytes) = match write.describe().cost {
+            Cost::WholeValue => (first_item().and_then(Item::tree).map_or(0, Tree::bytes), 0),
+            Cost::OpenedStream => (first_item().map_or(0, Item::bytes), 0),
+            Cost::Restored(payload) => (restored_length(payload), write.work_bytes()),
+            Cost::Image(length) => (length, length * COLLECTION_FACTOR),
+            Cost::Stored { .. } => (bytes, 0),
+            Cost::Short
+            | Cost::Bytes(_)
+            | Cost::LongNumber
+            | Cost::Fields(_)
+            | Cost::AddedRegisters { .. }
+            | Cost::MergedRegisters { .. }
+            | Cost::Arguments(_)
+            | Cost::Named(_)
+            | Cost::PoppedElement
+            | Cost::Part(_)
+            | Cost::RemovedRange(_)
+            | Cost::Undelivered { .. } => (0, 0),
         };
         let arguments_count = if write.has_many_arguments() { write.arguments_count() } else { 0 };
         let work_bytes = (bytes.min(SOURCES_BYTES_MAX) * COLLECTION_FACTOR)
@@ -185,6 +292,22 @@ impl Overlay {
     #[must_use]
     pub fn is_long(&self, store: &Store, write: &Write<'_>) -> bool {
         self.reader(store).logged_cost(write, 0).work_bytes >= LONG_WORK_BYTES
+    }
+
+    /// Estimated cost of reading the strings of a write whose keys are [prepared](Self::prepare).
+    #[must_use]
+    pub fn read_work_bytes(&self, write: &Write<'_>) -> usize {
+        let WriteDescription { value, cost, .. } = write.describe();
+        let lengths = keys_of_write(write).map(|key| self.copied_bytes_of(key));
+        match (cost, value) {
+            (Cost::AddedRegisters { .. }, _) => lengths.map(hyperloglog_add_work_bytes).sum(),
+            (Cost::MergedRegisters { .. }, _) => write.work_bytes(),
+            _ if self.bytes() < SMALL_OVERLAY_BYTES => 0,
+            (_, ValueUse::Edited | ValueUse::Element(_)) => 0,
+            (_, ValueUse::Ignored | ValueUse::Examined | ValueUse::Returned | ValueUse::Copied) => {
+                lengths.sum()
+            }
+        }
     }
 }
 
@@ -225,24 +348,17 @@ impl Store {
     #[must_use]
     pub fn read_work_bytes(&self, read: &Read<'_>) -> usize {
         let length = |key: &[u8]| self.item_of(key).map_or(0, Item::value_len);
-        let searched = |key: &&[u8]| {
-            self.item_of(key).map_or(0, Item::bytes).saturating_mul(COLLECTION_FACTOR)
-        };
-        let bytes = match read {
-            Read::CountBits { key, .. } | Read::FindBit { key, .. } | Read::Digest { key } => {
-                length(key)
-            }
-            Read::Dump { key } if self.item_of(key).is_some_and(|it| it.kind().is_collection()) => {
-                searched(key)
-            }
-            Read::Collection { key, op } if op.may_search() => searched(key),
-            Read::MultiKey(MultiKeyRead::ReadStreams { .. }) => 0,
-            Read::MultiKey(op) => op.keys().iter().map(searched).fold(0, usize::saturating_add),
-            Read::CountDistinct { keys } => (keys.len() + 1) * REGISTERS_WORK_BYTES,
-            Read::Lcs { keys, .. } => {
-                keys.iter().map(|key| length(key) + 1).fold(LOOP_FACTOR, usize::saturating_mul)
-            }
-            _ => 0,
+        let items = || keys_of_read(read).filter_map(|key| self.item_of(key));
+        let searched = |item: &Item| item.bytes().saturating_mul(COLLECTION_FACTOR);
+        let bytes = match read.describe().cost {
+            ReadCost::Short | ReadCost::Elements | ReadCost::Named(_) => 0,
+            ReadCost::Scanned => items().map(Item::value_len).sum(),
+            ReadCost::Compared => keys_of_read(read)
+                .map(|key| length(key) + 1)
+                .fold(LOOP_FACTOR, usize::saturating_mul),
+            ReadCost::Registers => (keys_of_read(read).count() + 1) * REGISTERS_WORK_BYTES,
+            ReadCost::Dumped => items().filter(|it| it.kind().is_collection()).map(searched).sum(),
+            ReadCost::Searched => items().map(searched).fold(0, usize::saturating_add),
         };
         bytes.min(SOURCES_BYTES_MAX)
     }

@@ -1,7 +1,12 @@
-//! The writes of a store.
+//! The writes of a store: for each one its declaration with its encoding, its [description](crate::description), and
+//! the function that executes it. Writes to collections have these in the modules of their types.
 
+use crate::description::{Changed, ValueUse, WriteDescription, write_description};
+use crate::events::{PFADD, SET};
 use crate::op::check_tags;
 use crate::step_class::logged_steps;
+use crate::types::bitmap::SOURCES_BYTES_MAX;
+use crate::work::Cost;
 use crate::writer::Writer;
 use crate::{
     BitField, BitOperator, CollectionWrite, Content, CorruptEntry, EntryOptions, ExpireCondition,
@@ -102,6 +107,162 @@ logged_steps! {
         /// `bytes_max` is the memory limit of the bucket; 0 if the leader's node has no memory for pending writes. It is
         /// logged, so that all replicas accept the same operations.
         UpdatePending { bytes_max: u32, bucket: &'a [u8], request: &'a [u8] } = 26 in Short,
+    }
+}
+
+impl<'a> Write<'a> {
+    #[inline(always)]
+    #[expect(clippy::too_many_lines, reason = "one short arm per command")]
+    pub(crate) fn describe(&self) -> WriteDescription<'_, 'a> {
+        match self {
+            Self::Set { key, expiry, when, reply, .. } => write_description! {
+                keys: One(key), value: ValueUse::of_set(*reply), memory: Needed,
+                changed: Changed::of_set(when, *reply), events: SetIf(when, expiry), cost: Cost::of_condition(when),
+                version: First,
+            },
+            Self::SetMany { pairs } => write_description! {
+                keys: Divisible(Paired("MSET", pairs, |pairs| Self::SetMany { pairs })), value: Ignored, memory: Needed,
+                changed: Always, events: Confirmed(SET), cost: Short, version: First,
+            },
+            Self::SetManyIfAbsent { pairs } => write_description! {
+                keys: Pairs(pairs), value: Examined, memory: Needed,
+                changed: IfMet, events: Confirmed(SET), cost: Short, version: First,
+            },
+            Self::GetExpire { key, expiry } => write_description! {
+                keys: One(key), value: Returned, memory: NotNeeded,
+                changed: UnlessEmpty,
+                events: if matches!(expiry, Expiry::Clear) { Persisted } else { Deadline(expiry) }, cost: Short,
+                version: First,
+            },
+            Self::GetDelete { key } => write_description! {
+                keys: One(key), value: Returned, memory: NotNeeded,
+                changed: Always, events: Deleted, cost: Short, version: First,
+            },
+            Self::Add { key, .. } => write_description! {
+                keys: One(key), value: Examined, memory: Needed,
+                changed: Always, events: Written(('$', "incrby")), cost: Short, version: First,
+            },
+            Self::AddFloat { key, .. } => write_description! {
+                keys: One(key), value: Returned, memory: Needed,
+                changed: Always, events: Written(('$', "incrbyfloat")), cost: LongNumber, version: First,
+            },
+            Self::Append { key, .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: Always, events: Written(('$', "append")), cost: Short, version: First,
+            },
+            Self::SetRange { key, offset, value: [] } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: Never, events: Own, cost: Bytes(*offset as usize), version: First,
+            },
+            Self::SetRange { key, offset, .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: Always, events: Written(('$', "setrange")), cost: Bytes(*offset as usize), version: First,
+            },
+            Self::DeleteIfEqual { key, .. } => write_description! {
+                keys: One(key), value: Examined, memory: NotNeeded,
+                changed: IfMet, events: Deleted, cost: Short, version: First,
+            },
+            Self::DeleteIf { key, when } => write_description! {
+                keys: One(key), value: Examined, memory: NotNeeded,
+                changed: IfMet, events: Deleted, cost: Cost::of_condition(when), version: First,
+            },
+            Self::SetManyWithExpiry { pairs, expiry, .. } => write_description! {
+                keys: Pairs(pairs), value: Examined, memory: Needed,
+                changed: IfMet, events: SetConfirmed(expiry), cost: Short, version: First,
+            },
+            Self::Restore { key, payload, .. } => write_description! {
+                keys: One(key), value: Examined, memory: Needed,
+                changed: Always, events: Computed(('g', "restore")), cost: Restored(payload), version: First,
+            },
+            Self::SetBit { key, offset, .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: Always, events: Written(('$', "setbit")), cost: Bytes((offset / 8) as usize), version: First,
+            },
+            Self::UpdateFields { key, ops } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: Always, events: Written(('$', "setbit")), cost: Fields(ops), version: First,
+            },
+            Self::CombineBits { to, sources, .. } => write_description! {
+                keys: Derived { to, sources, cause: ReplaceCause::Set }, value: Copied, memory: Needed,
+                changed: Always, events: Computed(SET), cost: Bytes(SOURCES_BYTES_MAX), version: First,
+            },
+            Self::AddToHyperLogLog { key, elements } => write_description! {
+                keys: One(key), value: Examined, memory: Needed,
+                changed: UnlessEmpty, events: Confirmed(PFADD), cost: AddedRegisters { elements_count: elements.len() },
+                version: First,
+            },
+            Self::MergeHyperLogLogs { to, sources } => write_description! {
+                keys: Derived { to, sources, cause: ReplaceCause::MergeHyperLogLogs }, value: Examined, memory: Needed,
+                changed: Always, events: Computed(PFADD), cost: MergedRegisters { sources_count: sources.len() },
+                version: First,
+            },
+            Self::Delete { keys } => write_description! {
+                keys: Divisible(Counted("DEL", keys, |keys| Self::Delete { keys })), value: Ignored, memory: NotNeeded,
+                changed: Always, events: Deleted, cost: Short, version: First,
+            },
+            Self::Expire { key, expiry, .. } => write_description! {
+                keys: One(key), value: Examined, memory: NotNeeded,
+                changed: UnlessEmpty, events: Deadline(expiry), cost: Short, version: First,
+            },
+            Self::Persist { key } => write_description! {
+                keys: One(key), value: Examined, memory: NotNeeded,
+                changed: UnlessEmpty, events: Persisted, cost: Short, version: First,
+            },
+            Self::Rename { from, to, .. } => write_description! {
+                keys: Moved { from, to }, value: Copied, memory: NotNeeded,
+                changed: IfMet, events: Renamed { from, to }, cost: WholeValue, version: First,
+            },
+            Self::Copy { from, to, .. } => write_description! {
+                keys: Copied { from, to }, value: Copied, memory: Needed,
+                changed: IfMet, events: Copied { from, to }, cost: WholeValue, version: First,
+            },
+            Self::Evict { keys } => write_description! {
+                keys: Divisible(Counted("DEL", keys, |keys| Self::Evict { keys })), value: Ignored, memory: NotNeeded,
+                changed: Always, events: Evicted, cost: Short, version: First,
+            },
+            Self::Replace { key, image, cause } => write_description! {
+                keys: One(key), value: Ignored, memory: Needed,
+                changed: Always, events: Replaced { key, cause: *cause, is_removal: image.is_empty() },
+                cost: Image(image.len()), version: First,
+            },
+            Self::Collection { key, op } => op.describe(key),
+            Self::MultiKey(op) => op.describe(),
+            Self::SetWithOptions { key, options, when, reply, .. } => write_description! {
+                keys: One(key), value: ValueUse::of_set(*reply), memory: Needed,
+                changed: Changed::of_set(when, *reply), events: SetIf(when, &options.expiry), cost: Short,
+                version: First,
+            },
+            Self::SetTags { key, .. } => write_description! {
+                keys: One(key), value: Examined, memory: Needed,
+                changed: UnlessEmpty, events: Own, cost: Short, version: First,
+            },
+            Self::AcquireLease { key, .. } => write_description! {
+                keys: Leased(key), value: Returned, memory: Needed,
+                changed: Never, events: Own, cost: Short, version: First,
+            },
+            // A fill that is rejected because of its tags still ends the load.
+            Self::Fill { key, options, .. } => write_description! {
+                keys: Leased(key), value: Examined, memory: Needed,
+                changed: Always, events: SetConfirmed(&options.expiry), cost: Short, version: First,
+            },
+            // It changes no value, but the sessions that wait for the load must be notified.
+            Self::ReleaseLease { key, .. } => write_description! {
+                keys: Leased(key), value: Examined, memory: NotNeeded,
+                changed: UnlessEmpty, events: Nothing, cost: Short, version: First,
+            },
+            Self::ReserveFilter { key, .. } => write_description! {
+                keys: One(key), value: Examined, memory: Needed,
+                changed: Always, events: Written(('d', "bf.reserve")), cost: Short, version: First,
+            },
+            Self::AddToFilter { key, items, .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: UnlessEmpty, events: Written(('d', "bf.add")), cost: Arguments(items.len()), version: First,
+            },
+            Self::UpdatePending { bucket, request, .. } => write_description! {
+                keys: Bucket(bucket), value: Ignored, memory: NotNeeded,
+                changed: Never, events: Nothing, cost: Short, version: OfRequest(request),
+            },
+        }
     }
 }
 

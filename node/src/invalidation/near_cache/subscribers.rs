@@ -18,7 +18,6 @@ use scatterhoard_store::LoggedStep;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::invalidation::tracking::changed_keys;
 use crate::partition::listener::{AppliedEntry, NewReplica};
 
 /// Limits for one partition. A key takes about 50 bytes: less than 1 MB for one subscriber, 52 MB for 64.
@@ -136,7 +135,7 @@ impl PartitionSubscribers {
                     }
                     LoggedStep::Receipt(_) => {}
                     LoggedStep::Write(step) => {
-                        for key in changed_keys(&step.write, reply) {
+                        for key in step.write.changed_keys(reply) {
                             let key = KeyHash::from_key(key, self.hash_seed);
                             woken.extend(state.subscribers.key_changed(step.slot, &key));
                         }

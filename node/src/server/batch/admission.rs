@@ -1,6 +1,5 @@
 //! Admission of writes: errors about resources come before the proposal.
 
-use scatterhoard_pending::RequestV2;
 use scatterhoard_ring::Feature;
 use scatterhoard_store::{Write, dump};
 use tokio::time::Instant;
@@ -39,7 +38,7 @@ pub(crate) fn rejection_reason(
     if partition.has_too_few_replicas() {
         return Some(ErrorReply::TooFewReplicas);
     }
-    if needs_memory(write) && partition.is_full() {
+    if write.needs_memory() && partition.is_full() {
         return Some(ErrorReply::OutOfMemory);
     }
     upgrade_error(core, write)
@@ -47,8 +46,7 @@ pub(crate) fn rejection_reason(
 
 /// The error for a write that not all members could apply. It is not forwarded either: its leader may not know it.
 pub(super) fn upgrade_error(core: &ServerContext, write: &Write<'_>) -> Option<ErrorReply> {
-    let Write::UpdatePending { request, .. } = write else { return None };
-    let feature = RequestV2::needs_version_2(request).then_some(Feature::PendingRequestV2)?;
+    let feature = write.feature()?;
     (!core.shared.allows(feature)).then_some(ErrorReply::NeedsUpgrade(feature))
 }
 
@@ -65,46 +63,5 @@ pub(crate) fn rewritten<'a>(
             Some(Write::Restore { key, payload: buffer, expiry, replace, access })
         }
         _ => write.with_checked_bounds().filter(|_| core.shared.allows(Feature::CheckedLexBounds)),
-    }
-}
-
-/// Returns true if a write may need more memory: the commands that Redis marks as `denyoom`.
-pub(crate) fn needs_memory(write: &Write<'_>) -> bool {
-    match write {
-        Write::Set { .. }
-        | Write::SetMany { .. }
-        | Write::SetManyIfAbsent { .. }
-        | Write::Add { .. }
-        | Write::AddFloat { .. }
-        | Write::Append { .. }
-        | Write::SetRange { .. }
-        | Write::SetManyWithExpiry { .. }
-        | Write::Restore { .. }
-        | Write::SetBit { .. }
-        | Write::UpdateFields { .. }
-        | Write::CombineBits { .. }
-        | Write::AddToHyperLogLog { .. }
-        | Write::MergeHyperLogLogs { .. }
-        | Write::Copy { .. }
-        | Write::SetWithOptions { .. }
-        | Write::AcquireLease { .. }
-        | Write::Replace { .. }
-        | Write::Fill { .. }
-        | Write::SetTags { .. }
-        | Write::ReserveFilter { .. }
-        | Write::AddToFilter { .. } => true,
-        Write::Collection { op, .. } => op.may_grow(),
-        Write::MultiKey(op) => op.may_grow(),
-        Write::GetExpire { .. }
-        | Write::GetDelete { .. }
-        | Write::DeleteIfEqual { .. }
-        | Write::DeleteIf { .. }
-        | Write::Delete { .. }
-        | Write::Expire { .. }
-        | Write::Persist { .. }
-        | Write::Rename { .. }
-        | Write::ReleaseLease { .. }
-        | Write::UpdatePending { .. }
-        | Write::Evict { .. } => false,
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use scatterhoard_command::Command;
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{MultiKeyWrite, Read, Reply, SetReply, Write, encode_step};
+use scatterhoard_store::{Read, Reply, Write, encode_step};
 
 use super::{Batch, BatchRequest, PartKind, Queued, unavailability};
 use crate::invalidation::tracking::TrackingId;
@@ -134,15 +134,9 @@ impl Batch {
         let weight = weight + if write.depends_on_size() { before / 8 } else { 0 };
         writes.weight += weight;
         self.ends_with_long_command = weight >= super::WRITES_BYTES_MAX;
-        writes.creates_collection |= matches!(
-            write,
-            Write::Copy { .. }
-                | Write::Rename { .. }
-                | Write::Restore { .. }
-                | Write::MultiKey(MultiKeyWrite::Store { .. })
-        );
+        writes.creates_collection |= write.creates_collection();
         self.writes_bytes += writes.bytes.len() - before + weight + reply_bytes;
-        if let Some(key) = replied_key(write) {
+        if let Some(key) = write.replied_key() {
             let length = Read::Length { key };
             let reply =
                 partition.store.lock().read(slot, &length, partition.time(self.now)).into_owned();
@@ -156,51 +150,5 @@ impl Batch {
             self.writes_bytes += partition.store.lock().slot_usage(slot).pending_bytes;
         }
         self.push(request, PartKind::Write { batch, index });
-    }
-}
-
-/// The key whose value is in the reply to a write. As with reads, a short request may have a large reply.
-fn replied_key<'a>(write: &Write<'a>) -> Option<&'a [u8]> {
-    match write {
-        Write::Set { key, reply: SetReply::OldValue, .. }
-        | Write::SetWithOptions { key, reply: SetReply::OldValue, .. }
-        | Write::GetExpire { key, .. }
-        | Write::GetDelete { key }
-        | Write::AddFloat { key, .. }
-        | Write::AcquireLease { key, .. } => Some(key),
-        Write::Set { reply: SetReply::Done | SetReply::Count | SetReply::Version, .. }
-        | Write::SetWithOptions {
-            reply: SetReply::Done | SetReply::Count | SetReply::Version,
-            ..
-        }
-        | Write::SetMany { .. }
-        | Write::SetManyIfAbsent { .. }
-        | Write::Add { .. }
-        | Write::Append { .. }
-        | Write::SetRange { .. }
-        | Write::DeleteIfEqual { .. }
-        | Write::DeleteIf { .. }
-        | Write::Restore { .. }
-        | Write::SetBit { .. }
-        | Write::UpdateFields { .. }
-        | Write::SetManyWithExpiry { .. }
-        | Write::CombineBits { .. }
-        | Write::AddToHyperLogLog { .. }
-        | Write::MergeHyperLogLogs { .. }
-        | Write::Delete { .. }
-        | Write::Expire { .. }
-        | Write::Persist { .. }
-        | Write::Collection { .. }
-        | Write::MultiKey(_)
-        | Write::Rename { .. }
-        | Write::Copy { .. }
-        | Write::Replace { .. }
-        | Write::Fill { .. }
-        | Write::ReleaseLease { .. }
-        | Write::SetTags { .. }
-        | Write::ReserveFilter { .. }
-        | Write::AddToFilter { .. }
-        | Write::UpdatePending { .. }
-        | Write::Evict { .. } => None,
     }
 }

@@ -52,9 +52,7 @@ impl Evaluator<'_> {
     ) -> Result<(), Abort> {
         let database = self.partition.id.database();
         match command {
-            Command::Read(Read::Lookup { .. } | Read::Pending { .. }) => {
-                encode_error(out, &NOT_ALLOWED)
-            }
+            Command::Read(read) if !Overlay::supports_read(read) => encode_error(out, &NOT_ALLOWED),
             Command::Read(read) => self.read(read, out)?,
             Command::Write(write) if Overlay::supports(write) => self.write(write, out)?,
             Command::Database(command) => match command.within(database) {

@@ -3,7 +3,7 @@
 
 use scatterhoard_command::{encode_reply, keys_of_read, keys_of_write};
 use scatterhoard_resp::Encoder;
-use scatterhoard_store::{Read, Reply, SLICE_KEYS_COUNT, Sort, Write, reply_bytes};
+use scatterhoard_store::{Division, Read, Reply, SLICE_KEYS_COUNT, Sort, Write, reply_bytes};
 use tokio::time::Instant;
 
 use super::{Abort, Evaluator};
@@ -36,17 +36,12 @@ impl Evaluator<'_> {
 
     /// Executes a read of many keys. No entry is applied during a job, so all slices see the same state.
     fn read_in_slices(&self, read: &Read<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
-        let keys: Vec<_> = keys_of_read(read).collect();
+        let division = read.division().expect("a read of many keys can be divided");
         let (mut found_count, mut bytes) = (None, 0);
-        if let Read::GetMany { .. } = read {
+        if let Division::Listed(_, keys, _) = division {
             out.array(keys.len());
         }
-        for keys in keys.chunks(SLICE_KEYS_COUNT).map(<[_]>::to_vec) {
-            let slice = match read {
-                Read::GetMany { .. } => Read::GetMany { keys },
-                Read::Touch { .. } => Read::Touch { keys },
-                _ => Read::Exists { keys },
-            };
+        for slice in division.slices(SLICE_KEYS_COUNT) {
             self.draft.view_slice(|overlay, store| {
                 let reply = overlay.read(store, &slice);
                 bytes += reply_bytes(&reply);

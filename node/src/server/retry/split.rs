@@ -6,7 +6,7 @@ use scatterhoard_command::{
     CrossSlot, Merge, Split, keys_of_read, keys_of_write, split_read, split_write,
 };
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{LookupMode, MANY_KEYS_COUNT, Read, Write};
+use scatterhoard_store::{Division, LookupMode, MANY_KEYS_COUNT, Read};
 
 use super::{Op, OpOutcome, RetryingExecutor};
 use crate::outcome::{ErrorKind, ReplyKind};
@@ -116,21 +116,13 @@ pub(super) fn merge_outcomes(parts: Vec<OpOutcome>, effect: Effect, merge: Merge
 
 /// The command for one part of a split command, or for a lookup by `HOARD.WAIT`.
 pub(super) fn command_words<'a>(op: &Op<'a>) -> Vec<&'a [u8]> {
-    let listed = |name: &'a [u8], keys: &[&'a [u8]]| {
-        std::iter::once(name).chain(keys.iter().copied()).collect::<Vec<_>>()
+    let words = match op {
+        Op::Read(Read::Lookup { key, mode: LookupMode::Wait }) => {
+            return vec![b"HOARD.WAIT", key, b"0"];
+        }
+        Op::Read(read) => read.division().map(Division::words),
+        Op::Write(write) => write.division().map(Division::words),
+        Op::Evaluated(..) => None,
     };
-    match op {
-        Op::Read(Read::Lookup { key, mode: LookupMode::Wait }) => vec![b"HOARD.WAIT", key, b"0"],
-        Op::Read(Read::GetMany { keys }) => listed(b"MGET", keys),
-        Op::Read(Read::Exists { keys }) => listed(b"EXISTS", keys),
-        Op::Read(Read::Touch { keys }) => listed(b"TOUCH", keys),
-        Op::Write(Write::Delete { keys }) => listed(b"DEL", keys),
-        Op::Write(Write::SetMany { pairs }) => {
-            let words = pairs.iter().flat_map(|&(key, value)| [key, value]);
-            std::iter::once(&b"MSET"[..]).chain(words).collect()
-        }
-        Op::Read(_) | Op::Write(_) | Op::Evaluated(_) => {
-            unreachable!("no other commands are created here")
-        }
-    }
+    words.expect("no other commands are created here")
 }

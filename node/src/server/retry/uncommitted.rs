@@ -7,7 +7,7 @@
 //! tell it from a write that a later leader has acknowledged.
 
 use scatterhoard_command::{AtomicCommand, Command};
-use scatterhoard_store::{CollectionWrite, HashWrite, SetCondition, SetReply, Write};
+use scatterhoard_store::{SetCondition, SetReply, Write};
 
 use super::{Op, OpOutcome};
 use crate::outcome::ReplyKind;
@@ -18,7 +18,7 @@ pub(super) fn denies_effect(op: &Op<'_>, outcome: &OpOutcome) -> bool {
     let is_null = kind == ReplyKind::Null;
     match op {
         _ if kind.is_error() => true,
-        Op::Write(write) if kind == ReplyKind::Zero => is_conditional(write),
+        Op::Write(write) if kind == ReplyKind::Zero => write.is_conditional(),
         // The reply is the previous value.
         Op::Write(
             Write::Set { when, reply: SetReply::OldValue, .. }
@@ -29,32 +29,11 @@ pub(super) fn denies_effect(op: &Op<'_>, outcome: &OpOutcome) -> bool {
             _ => is_null,
         },
         Op::Evaluated(request) => match request.single() {
-            Some((_, Command::Write(write))) if kind == ReplyKind::Zero => is_conditional(write),
+            Some((_, Command::Write(write))) if kind == ReplyKind::Zero => write.is_conditional(),
             // Null is the result of every script that returns nothing.
             Some((_, Command::Atomic(AtomicCommand::Script(_)))) => false,
             Some(_) | None => is_null,
         },
         _ => is_null,
     }
-}
-
-/// Returns true if the reply 0 means that the condition of a write has failed. Otherwise it is a count or a value.
-fn is_conditional(write: &Write<'_>) -> bool {
-    matches!(
-        write,
-        Write::Set { .. }
-            | Write::SetWithOptions { .. }
-            | Write::SetManyIfAbsent { .. }
-            | Write::SetManyWithExpiry { .. }
-            | Write::DeleteIf { .. }
-            | Write::DeleteIfEqual { .. }
-            | Write::Rename { .. }
-            | Write::Copy { .. }
-            | Write::Collection {
-                op: CollectionWrite::Hash {
-                    op: HashWrite::SetIfAbsent { .. } | HashWrite::SetWithExpiry { .. }
-                },
-                ..
-            }
-    )
 }

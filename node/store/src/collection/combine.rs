@@ -10,14 +10,18 @@ use super::Collection;
 use super::element::Text;
 use super::map::Entry;
 use super::replies::{bulk, integer};
+use crate::description::{ReadDescription, Version, WriteDescription, write_description};
 use crate::item::ValueKind;
+use crate::keys::Operands;
 use crate::limits::Limits;
 use crate::reader::Reader;
 use crate::types::geo;
 use crate::types::sorted_set::members_reply;
+use crate::work::ReadCost;
 use crate::write_codec::logged;
 use crate::{
-    GeoSearch, GeoStorage, ListShape, OpError, Reply, Selection, Sort, StreamCursor, ValueType,
+    GeoSearch, GeoStorage, ListShape, OpError, ReplaceCause, Reply, Selection, Sort, StreamCursor,
+    ValueType,
 };
 
 /// A read that may have several keys.
@@ -40,17 +44,23 @@ pub enum MultiKeyRead<'a> {
 }
 
 impl<'a> MultiKeyRead<'a> {
+    #[inline(always)]
+    pub(crate) fn describe(&self) -> ReadDescription<'_, 'a> {
+        let (keys, cost): (&[_], _) = match self {
+            Self::CombineSets { keys, .. }
+            | Self::CountCommonInSets { keys, .. }
+            | Self::CountCommonInSortedSets { keys, .. } => (keys, ReadCost::Searched),
+            Self::CombineSortedSets { combination, .. } => (&combination.keys, ReadCost::Searched),
+            Self::ReadStreams { keys, .. } => (keys, ReadCost::Elements),
+            Self::Sort(sort) => (slice::from_ref(&sort.key), ReadCost::Searched),
+        };
+        ReadDescription { keys: Operands::All(keys), cost }
+    }
+
     /// The keys in the order of the request.
     #[must_use]
     pub fn keys(&self) -> &[&'a [u8]] {
-        match self {
-            Self::CombineSets { keys, .. }
-            | Self::CountCommonInSets { keys, .. }
-            | Self::CountCommonInSortedSets { keys, .. }
-            | Self::ReadStreams { keys, .. } => keys,
-            Self::CombineSortedSets { combination, .. } => &combination.keys,
-            Self::Sort(sort) => slice::from_ref(&sort.key),
-        }
+        self.describe().keys.keys().into_parts().1
     }
 }
 
@@ -74,7 +84,26 @@ logged! {
 }
 
 impl<'a> Derivation<'a> {
+    /// Describes the write that stores the result under the key `to`.
+    #[inline(always)]
+    pub(super) fn describe(&self, to: &'a [u8]) -> WriteDescription<'_, 'a> {
+        let (elements_count, version) = match self {
+            Self::CombineSets { .. }
+            | Self::CombineSortedSets { .. }
+            | Self::GeoSearch { .. }
+            | Self::Sort { .. } => (0, Version::First),
+            Self::Range { selection, .. } => (0, selection.bounds.version()),
+            Self::Sorted { elements } => (elements.len(), Version::First),
+        };
+        write_description! {
+            keys: Derived { to, sources: self.keys(), cause: ReplaceCause::Store { command: self.command() } },
+            value: Examined, memory: Needed,
+            changed: Always, events: Own, cost: Stored { elements_count }, version: version,
+        }
+    }
+
     /// The keys that are read.
+    #[inline(always)]
     pub(crate) fn keys(&self) -> &[&'a [u8]] {
         match self {
             Self::CombineSets { keys, .. } => keys,
@@ -87,6 +116,7 @@ impl<'a> Derivation<'a> {
 
     /// The command without its arguments.
     #[must_use]
+    #[inline(always)]
     pub const fn command(&self) -> StoreCommand {
         match *self {
             Self::CombineSets { operator, .. } => StoreCommand::CombineSets { operator },

@@ -1,12 +1,12 @@
 //! Writes to several collections.
 
-use std::slice;
-
 use super::Collection;
 use super::combine::DerivedTexts;
+use super::cost::Extent;
 use super::map::Entry;
 use super::records::RecordBuffer;
 use super::replies::{check_stored, flag, integer, owned, stored_bytes_max};
+use crate::description::{Memory, WriteDescription, write_description};
 use crate::events::NEW;
 use crate::limits::Limits;
 use crate::types::{list, set, sorted_set, stream};
@@ -37,23 +37,48 @@ logged! {
 }
 
 impl<'a> MultiKeyWrite<'a> {
-    /// The keys in the order of the request: one, then the others.
-    #[must_use]
-    pub fn keys(&self) -> (Option<&'a [u8]>, &[&'a [u8]]) {
+    #[inline(always)]
+    pub(crate) fn describe(&self) -> WriteDescription<'_, 'a> {
         match self {
-            Self::MoveElement { from, to, .. } | Self::MoveMember { from, to, .. } => {
-                (Some(from), slice::from_ref(to))
+            Self::MoveElement { from, to, .. } => write_description! {
+                keys: Moved { from, to }, value: Examined, memory: Needed,
+                changed: UnlessEmpty, events: Own, cost: Part(Extent::Returned(1)), version: First,
+            },
+            Self::MoveMember { from, to, .. } => write_description! {
+                keys: Moved { from, to }, value: Examined, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Short, version: First,
+            },
+            Self::PopFirstList { keys, count, .. }
+            | Self::PopFirstSortedSet { keys, count, .. } => write_description! {
+                keys: FirstOf(keys), value: Examined, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Part(Extent::Returned(count.unwrap_or(1))), version: First,
+            },
+            Self::Store { to, source } => source.describe(to),
+            Self::ReadGroups { keys, cursors, group, delivery }
+                if matches!(cursors[..], [GroupCursor::Undelivered]) =>
+            {
+                write_description! {
+                    keys: All(keys), value: Examined, memory: NotNeeded,
+                    changed: UnlessEmpty, events: Own, cost: Undelivered { group, count: delivery.count }, version: First,
+                }
             }
-            Self::PopFirstList { keys, .. }
-            | Self::PopFirstSortedSet { keys, .. }
-            | Self::ReadGroups { keys, .. } => (None, keys),
-            Self::Store { to, source } => (Some(to), source.keys()),
+            Self::ReadGroups { keys, delivery, .. } => write_description! {
+                keys: All(keys), value: Examined, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Part(Extent::Returned(delivery.count)), version: First,
+            },
         }
     }
 
-    pub(crate) fn all_keys(&self) -> impl Iterator<Item = &'a [u8]> {
-        let (first, others) = self.keys();
-        first.into_iter().chain(others.iter().copied())
+    /// The keys in the order of the request: one, then the others.
+    #[must_use]
+    pub fn keys(&self) -> (Option<&'a [u8]>, &[&'a [u8]]) {
+        self.describe().keys.keys().into_parts()
+    }
+
+    /// As [`Write::needs_memory`].
+    #[must_use]
+    pub fn may_grow(&self) -> bool {
+        self.describe().memory == Memory::Needed
     }
 }
 

@@ -3,9 +3,11 @@
 //!
 //! A negative index counts from the end: -1 is the last element. Ranges of indexes include both ends.
 
+use crate::description::{Memory, WriteDescription};
+use crate::work::ReadCost;
 use crate::write_codec::logged;
 use crate::{
-    Glob, HashRead, HashWrite, ListRead, ListWrite, SetRead, SetWrite, SortedSetRead,
+    Glob, HashRead, HashWrite, ListRead, ListWrite, Reply, SetRead, SetWrite, SortedSetRead,
     SortedSetWrite, StreamRead, StreamWrite,
 };
 
@@ -21,6 +23,31 @@ logged! {
     }
 }
 
+impl<'a> CollectionWrite<'a> {
+    #[inline(always)]
+    pub(crate) fn describe(&self, key: &'a [u8]) -> WriteDescription<'_, 'a> {
+        match self {
+            Self::Hash { op } => op.describe(key),
+            Self::List { op } => op.describe(key),
+            Self::Set { op } => op.describe(key),
+            Self::SortedSet { op } => op.describe(key),
+            Self::Stream { op } => op.describe(key),
+        }
+    }
+
+    /// As [`crate::Write::needs_memory`].
+    #[must_use]
+    pub fn may_grow(&self) -> bool {
+        self.describe(&[]).memory == Memory::Needed
+    }
+
+    /// Returns false if this reply shows that the write has changed nothing.
+    #[must_use]
+    pub fn may_have_changed(&self, reply: &Reply<'_>) -> bool {
+        self.describe(&[]).changed.by(reply)
+    }
+}
+
 /// A read of one collection. A missing key is an empty collection.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each variant is named after its type")]
@@ -30,6 +57,19 @@ pub enum CollectionRead<'a> {
     Set(SetRead<'a>),
     SortedSet(SortedSetRead<'a>),
     Stream(StreamRead<'a>),
+}
+
+impl CollectionRead<'_> {
+    #[inline(always)]
+    pub(crate) fn cost(&self) -> ReadCost {
+        match self {
+            Self::Hash(op) => op.cost(),
+            Self::List(op) => op.cost(),
+            Self::Set(op) => op.cost(),
+            Self::SortedSet(op) => op.cost(),
+            Self::Stream(op) => op.cost(),
+        }
+    }
 }
 
 logged! {
@@ -95,4 +135,11 @@ pub struct ElementScan<'a> {
     pub pattern: Option<Glob<'a>>,
     /// True if each element is followed by its value or score.
     pub with_values: bool,
+}
+
+impl ElementScan<'_> {
+    #[inline(always)]
+    pub(crate) const fn cost(&self) -> ReadCost {
+        if self.pattern.is_some() { ReadCost::Searched } else { ReadCost::Elements }
+    }
 }

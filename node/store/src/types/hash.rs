@@ -9,10 +9,12 @@ use crate::collection::map::{Entry, EntryPlace};
 use crate::collection::op::{ElementScan, Presence, Sample};
 use crate::collection::replies::{bulk, flag, integer, owned};
 use crate::collection::select::{Random, Visible};
+use crate::description::{WriteDescription, write_description};
 use crate::events::RecordedEvents;
 use crate::item::{Item, ValueKind};
 use crate::number::parse_integer;
 use crate::reader::Reader;
+use crate::work::ReadCost;
 use crate::write_codec::logged;
 use crate::writer::Outcome;
 use crate::{ExpireCondition, Expiry, ListShape, LongDouble, OpError, Reply, TtlForm, UnixMillis};
@@ -44,6 +46,48 @@ logged! {
     }
 }
 
+impl<'a> HashWrite<'a> {
+    #[inline(always)]
+    pub(crate) fn describe(&self, key: &'a [u8]) -> WriteDescription<'_, 'a> {
+        match self {
+            Self::Set { pairs } => write_description! {
+                keys: One(key), value: Element(pairs.first().map(|pair| pair.0)), memory: Needed,
+                changed: Always, events: Own, cost: Arguments(pairs.len()), version: First,
+            },
+            Self::SetMany { pairs } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: Always, events: Own, cost: Arguments(pairs.len()), version: First,
+            },
+            Self::SetIfAbsent { .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: IfMet, events: Own, cost: Short, version: First,
+            },
+            Self::SetWithExpiry { pairs, .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: IfMet, events: Own, cost: Arguments(pairs.len()), version: First,
+            },
+            Self::Delete { fields } => write_description! {
+                keys: One(key), value: Element(fields.first().copied()), memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Arguments(fields.len()), version: First,
+            },
+            Self::Add { field, .. } => write_description! {
+                keys: One(key), value: Element(Some(field)), memory: Needed,
+                changed: Always, events: Own, cost: Short, version: First,
+            },
+            Self::AddFloat { .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: Always, events: Own, cost: LongNumber, version: First,
+            },
+            Self::Expire { fields, .. }
+            | Self::GetExpire { fields, .. }
+            | Self::GetDelete { fields } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Named(fields.len()), version: First,
+            },
+        }
+    }
+}
+
 /// A read of a hash.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each field is named after its command argument")]
@@ -70,6 +114,26 @@ pub enum HashRead<'a> {
     Random(Sample),
     /// `HSCAN`.
     Scan(ElementScan<'a>),
+}
+
+impl HashRead<'_> {
+    #[inline(always)]
+    pub(crate) fn cost(&self) -> ReadCost {
+        match self {
+            Self::Get { .. }
+            | Self::All
+            | Self::Fields
+            | Self::Values
+            | Self::Count
+            | Self::Exists { .. }
+            | Self::Length { .. }
+            | Self::Random(_) => ReadCost::Elements,
+            Self::GetMany { fields } | Self::Deadlines { fields, .. } => {
+                ReadCost::Named(fields.len())
+            }
+            Self::Scan(scan) => scan.cost(),
+        }
+    }
 }
 
 /// Results for one field.

@@ -1,5 +1,6 @@
 //! Lists: each record is an element. Every integer is stored as a number.
 
+use crate::collection::cost::Extent;
 use crate::collection::editor::Editor;
 use crate::collection::element::Element;
 use crate::collection::op::End;
@@ -7,7 +8,9 @@ use crate::collection::plain::plain_bytes;
 use crate::collection::records::{NUMBER_GROWTH_BYTES_MAX, RecordBuffer, Records};
 use crate::collection::replies::{at_end, index_range, integer};
 use crate::collection::sequence::Sequence;
+use crate::description::{WriteDescription, write_description};
 use crate::limits::Limits;
+use crate::work::{Cost, ReadCost};
 use crate::write_codec::logged;
 use crate::writer::Outcome;
 use crate::{ListShape, OpError, Reply};
@@ -31,6 +34,49 @@ logged! {
     }
 }
 
+impl<'a> ListWrite<'a> {
+    #[inline(always)]
+    pub(crate) fn describe(&self, key: &'a [u8]) -> WriteDescription<'_, 'a> {
+        match self {
+            Self::Push { values, .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: UnlessEmpty, events: Own, cost: Arguments(values.len()), version: First,
+            },
+            Self::Pop { count, .. } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Cost::of_pop(*count), version: First,
+            },
+            Self::Set { .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: Always, events: Own, cost: Short, version: First,
+            },
+            Self::Insert { .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: UnlessEmpty, events: Own, cost: Part(Extent::Searched), version: First,
+            },
+            Self::Remove { count, .. } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Part(removal_extent(*count)), version: First,
+            },
+            // As in Redis, it has an event even if it removes nothing.
+            Self::Trim { .. } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: Always, events: OwnOr(('l', "ltrim")), cost: Short, version: First,
+            },
+        }
+    }
+}
+
+#[inline(always)]
+const fn removal_extent(count: i64) -> Extent {
+    /// `LREM` with a higher count may remove so many elements that the search does not matter.
+    const SEARCHED_REMOVALS_MAX: u64 = 1000;
+    match count.unsigned_abs() {
+        1..=SEARCHED_REMOVALS_MAX => Extent::Searched,
+        _ => Extent::Everything,
+    }
+}
+
 /// A read of a list.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each field is named after its command argument")]
@@ -43,6 +89,16 @@ pub enum ListRead<'a> {
     Range { first: i64, last: i64 },
     /// `LPOS`. `rank` is not 0. A `count` or `compared_max` of 0 is no limit.
     Position { value: &'a [u8], rank: i64, count: Option<u64>, compared_max: u64 },
+}
+
+impl ListRead<'_> {
+    #[inline(always)]
+    pub(crate) fn cost(&self) -> ReadCost {
+        match self {
+            Self::Count | Self::Get { .. } | Self::Range { .. } => ReadCost::Elements,
+            Self::Position { .. } => ReadCost::Searched,
+        }
+    }
 }
 
 /// Maximum size of a packed list in its plain form. Redis, `list-max-listpack-size -2`.

@@ -8,8 +8,10 @@ use crate::collection::op::{ElementScan, Sample};
 use crate::collection::replies::{flag, integer, owned};
 use crate::collection::select::{Random, Visible};
 use crate::collection::sequence::Sequence;
+use crate::description::{WriteDescription, write_description};
 use crate::item::ValueKind;
 use crate::reader::Reader;
+use crate::work::{Cost, ReadCost};
 use crate::write_codec::logged;
 use crate::writer::Outcome;
 use crate::{CollectionWrite, ListShape, OpError, Reply, Write};
@@ -24,6 +26,26 @@ logged! {
         Remove { members: Vec<&'a [u8]> } = 1,
         /// `SPOP`. `nonce` selects the members; the leader sets it, see [`crate::Write::with_nonce`].
         Pop { count: Option<u64>, nonce: u64 } = 2,
+    }
+}
+
+impl<'a> SetWrite<'a> {
+    #[inline(always)]
+    pub(crate) fn describe(&self, key: &'a [u8]) -> WriteDescription<'_, 'a> {
+        match self {
+            Self::Add { members } => write_description! {
+                keys: One(key), value: Element(members.first().copied()), memory: Needed,
+                changed: UnlessEmpty, events: Own, cost: Arguments(members.len()), version: First,
+            },
+            Self::Remove { members } => write_description! {
+                keys: One(key), value: Element(members.first().copied()), memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Arguments(members.len()), version: First,
+            },
+            Self::Pop { count, .. } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Cost::of_pop(*count), version: First,
+            },
+        }
     }
 }
 
@@ -43,6 +65,19 @@ pub enum SetRead<'a> {
     Random(Sample),
     /// `SSCAN`.
     Scan(ElementScan<'a>),
+}
+
+impl SetRead<'_> {
+    #[inline(always)]
+    pub(crate) fn cost(&self) -> ReadCost {
+        match self {
+            Self::Count | Self::Members | Self::Contains { .. } | Self::Random(_) => {
+                ReadCost::Elements
+            }
+            Self::ContainsMany { members } => ReadCost::Named(members.len()),
+            Self::Scan(scan) => scan.cost(),
+        }
+    }
 }
 
 impl<'s> Reader<'s> {

@@ -4,7 +4,7 @@ use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
     Cursor, Expiry, LogEntry, LongDouble, Read, Reply, SetCondition, SetReply, SlotPart, Step,
     Store, UnixMillis, Write, encode_flush, encode_header, encode_invalidate_prefix,
-    encode_invalidate_prefix_in, encode_invalidate_tag, encode_step,
+    encode_invalidate_prefix_in, encode_invalidate_tag, encode_step, keys_of_write,
 };
 
 pub(crate) const SEED: u64 = 42;
@@ -143,41 +143,9 @@ pub(crate) fn slots_around(key: &[u8]) -> SlotRange {
 }
 
 pub(crate) fn slot_of(write: &Write<'_>) -> Slot {
-    Slot::for_key(match write {
-        Write::Set { key, .. }
-        | Write::GetExpire { key, .. }
-        | Write::GetDelete { key }
-        | Write::Add { key, .. }
-        | Write::AddFloat { key, .. }
-        | Write::Append { key, .. }
-        | Write::SetRange { key, .. }
-        | Write::DeleteIfEqual { key, .. }
-        | Write::DeleteIf { key, .. }
-        | Write::Replace { key, .. }
-        | Write::Restore { key, .. }
-        | Write::SetBit { key, .. }
-        | Write::UpdateFields { key, .. }
-        | Write::CombineBits { to: key, .. }
-        | Write::AddToHyperLogLog { key, .. }
-        | Write::MergeHyperLogLogs { to: key, .. }
-        | Write::Expire { key, .. }
-        | Write::Persist { key }
-        | Write::Collection { key, .. }
-        | Write::SetWithOptions { key, .. }
-        | Write::AcquireLease { key, .. }
-        | Write::Fill { key, .. }
-        | Write::ReleaseLease { key, .. }
-        | Write::SetTags { key, .. }
-        | Write::ReserveFilter { key, .. }
-        | Write::AddToFilter { key, .. }
-        | Write::UpdatePending { bucket: key, .. } => key,
-        Write::MultiKey(op) => op.keys().0.unwrap_or_else(|| op.keys().1[0]),
-        Write::Rename { from, .. } | Write::Copy { from, .. } => from,
-        Write::SetMany { pairs }
-        | Write::SetManyIfAbsent { pairs }
-        | Write::SetManyWithExpiry { pairs, .. } => pairs[0].0,
-        Write::Delete { keys } | Write::Evict { keys } => keys[0],
-    })
+    Slot::for_key(
+        write.bucket().or_else(|| keys_of_write(write).next()).expect("a write has a key"),
+    )
 }
 
 /// Every key that has not expired.

@@ -1,6 +1,7 @@
 //! Operations on sorted sets whose scores are positions.
 
 use crate::End;
+use crate::work::ReadCost;
 use crate::write_codec::logged;
 
 /// A read of the positions in a sorted set.
@@ -15,6 +16,19 @@ pub enum GeoRead<'a> {
     Distance { members: [&'a [u8]; 2], unit: DistanceUnit },
     /// `GEOSEARCH` and its older forms.
     Search { search: Box<GeoSearch<'a>>, details: GeoDetails },
+}
+
+impl GeoRead<'_> {
+    #[inline(always)]
+    pub(crate) fn cost(&self) -> ReadCost {
+        match self {
+            Self::Positions { members } | Self::Hashes { members } => {
+                ReadCost::Named(members.len())
+            }
+            Self::Distance { .. } => ReadCost::Elements,
+            Self::Search { .. } => ReadCost::Searched,
+        }
+    }
 }
 
 /// The parts of a result that a search returns after the member.

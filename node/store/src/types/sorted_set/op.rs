@@ -1,5 +1,9 @@
 //! Operations on sorted sets. Their replies are those of the named commands in Redis 7.2.
 
+use scatterhoard_ring::Feature;
+
+use crate::description::{Version, WriteDescription, write_description};
+use crate::work::{Cost, ReadCost};
 use crate::write_codec::logged;
 use crate::{ElementScan, End, GeoRead, Presence, Sample};
 
@@ -17,6 +21,34 @@ logged! {
         RemoveRange { bounds: Bounds<'a> } = 3,
         /// `ZPOPMIN` ([`End::Front`]), `ZPOPMAX`.
         Pop { end: End, count: Option<u64> } = 4,
+    }
+}
+
+impl<'a> SortedSetWrite<'a> {
+    #[inline(always)]
+    pub(crate) fn describe(&self, key: &'a [u8]) -> WriteDescription<'_, 'a> {
+        match self {
+            Self::Add { members, .. } => write_description! {
+                keys: One(key), value: Element(members.first().map(|member| member.1)), memory: Needed,
+                changed: Always, events: Own, cost: Arguments(members.len()), version: First,
+            },
+            Self::Increment { member, .. } => write_description! {
+                keys: One(key), value: Element(Some(member)), memory: Needed,
+                changed: UnlessEmpty, events: Own, cost: Short, version: First,
+            },
+            Self::Remove { members } => write_description! {
+                keys: One(key), value: Element(members.first().copied()), memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Arguments(members.len()), version: First,
+            },
+            Self::RemoveRange { bounds } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: RemovedRange(bounds), version: bounds.version(),
+            },
+            Self::Pop { count, .. } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Cost::of_pop(*count), version: First,
+            },
+        }
     }
 }
 
@@ -42,6 +74,24 @@ pub enum SortedSetRead<'a> {
     Scan(ElementScan<'a>),
     /// A geo command.
     Geo(GeoRead<'a>),
+}
+
+impl SortedSetRead<'_> {
+    #[inline(always)]
+    pub(crate) fn cost(&self) -> ReadCost {
+        match self {
+            Self::CountRange { bounds: Bounds::Lex { .. } } => ReadCost::Searched,
+            Self::Count
+            | Self::Score { .. }
+            | Self::Rank { .. }
+            | Self::CountRange { .. }
+            | Self::Range { .. }
+            | Self::Random(_) => ReadCost::Elements,
+            Self::Scores { members } => ReadCost::Named(members.len()),
+            Self::Scan(scan) => scan.cost(),
+            Self::Geo(op) => op.cost(),
+        }
+    }
 }
 
 logged! {
@@ -85,6 +135,17 @@ logged! {
         Lex { min: LexBound<'a>, max: LexBound<'a> } = 2,
         /// As [`Self::Lex`], but never selects a member outside of the bounds. Needs cluster version 2.
         CheckedLex { min: LexBound<'a>, max: LexBound<'a> } = 3,
+    }
+}
+
+impl<'a> Bounds<'a> {
+    /// The version of a write with these bounds.
+    #[inline(always)]
+    pub(crate) const fn version(&self) -> Version<'a> {
+        match self {
+            Self::Rank { .. } | Self::Score { .. } | Self::Lex { .. } => Version::First,
+            Self::CheckedLex { .. } => Version::Needs(Feature::CheckedLexBounds),
+        }
     }
 }
 

@@ -4,6 +4,9 @@
 
 use super::id::StreamId;
 use crate::End;
+use crate::collection::cost::Extent;
+use crate::description::{WriteDescription, write_description};
+use crate::work::ReadCost;
 use crate::write_codec::logged;
 use crate::{CollectionWrite, Write};
 
@@ -21,6 +24,27 @@ logged! {
         SetId { id: StreamId, entries_added: Option<u64>, max_deleted: Option<StreamId> } = 3,
         /// A change to the consumer group with this name.
         Group { group: &'a [u8], op: GroupWrite<'a> } = 4,
+    }
+}
+
+impl<'a> StreamWrite<'a> {
+    #[inline(always)]
+    pub(crate) fn describe(&self, key: &'a [u8]) -> WriteDescription<'_, 'a> {
+        match self {
+            Self::Add { .. } | Self::SetId { .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: UnlessEmpty, events: Own, cost: Short, version: First,
+            },
+            Self::Delete { ids } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Arguments(ids.len()), version: First,
+            },
+            Self::Trim { .. } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Short, version: First,
+            },
+            Self::Group { op, .. } => op.describe(key),
+        }
     }
 }
 
@@ -49,6 +73,53 @@ logged! {
     }
 }
 
+impl<'a> GroupWrite<'a> {
+    #[inline(always)]
+    pub(crate) fn describe(&self, key: &'a [u8]) -> WriteDescription<'_, 'a> {
+        match self {
+            Self::Create { .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: Always, events: Own, cost: OpenedStream, version: First,
+            },
+            Self::SetId { .. } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: Always, events: Own, cost: OpenedStream, version: First,
+            },
+            Self::Destroy => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Short, version: First,
+            },
+            Self::CreateConsumer { .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: UnlessEmpty, events: Own, cost: Short, version: First,
+            },
+            // This write and the next two may remove or create a consumer without entries.
+            Self::DeleteConsumer { .. } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: Always, events: Own, cost: Part(Extent::Everything), version: First,
+            },
+            Self::Read { delivery, .. } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: Always, events: Own, cost: Part(Extent::Returned(delivery.count)), version: First,
+            },
+            Self::Claim { ids, .. } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: Always, events: Own, cost: Named(ids.len()), version: First,
+            },
+            Self::Acknowledge { ids } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Arguments(ids.len()), version: First,
+            },
+            // It may examine ten entries for each one that it returns.
+            Self::AutoClaim { count, .. } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: Part(Extent::Returned(count.saturating_mul(10))),
+                version: First,
+            },
+        }
+    }
+}
+
 /// A read of a stream.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "each field is named after its command argument")]
@@ -67,6 +138,24 @@ pub enum StreamRead<'a> {
     Groups,
     /// `XINFO CONSUMERS`.
     Consumers { group: &'a [u8] },
+}
+
+impl StreamRead<'_> {
+    #[inline(always)]
+    pub(crate) fn cost(&self) -> ReadCost {
+        match self {
+            Self::Pending { range: Some(PendingRange { idle_ms_min: 1.., .. }), .. } => {
+                ReadCost::Searched
+            }
+            Self::Count
+            | Self::Range { .. }
+            | Self::Pending { .. }
+            | Self::Info
+            | Self::FullInfo { .. }
+            | Self::Groups
+            | Self::Consumers { .. } => ReadCost::Elements,
+        }
+    }
 }
 
 logged! {
