@@ -30,9 +30,11 @@
 //! # Adding a command
 //!
 //! 1. Add a row to the table of its group, in a module in `src/parse`.
-//! 2. Add its parser in the same module: to `parsers!` if it is one expression, otherwise as a function. If it
-//!    returns a new variant, the compiler reports where to handle it, for example in `src/keys.rs`.
-//! 3. Add the entry that Redis returns to `tests/command/redis-VERSION-commands.txt`. The tests compare it with the
+//! 2. Add its parser in the same module: to `parsers!` if it is one expression, otherwise as a function.
+//! 3. If it needs a new read or write, declare that in the store: in `write.rs` or `read.rs`, or for a collection in the
+//!    module of its type. The compiler then asks for its description and its execution. Its slot, its split and its
+//!    admission follow from the description.
+//! 4. Add the entry that Redis returns to `tests/command/redis-VERSION-commands.txt`. The tests compare it with the
 //!    row, and check the words that the compiler does not check.
 //!
 //! A new group needs a module, a [`CommandGroup`], and an entry in `GROUPS`.
