@@ -1,5 +1,4 @@
-//! Failover from a leader that cannot renew its lease, because its node lacks CPU time or its link loses packets, or
-//! whose link is too slow for its log ([`crate::stall`]).
+//! Failover from a leader that cannot renew its lease, because its node lacks CPU time or its link loses packets.
 //!
 //! Its late messages still prevent an election. A leadership transfer takes it seconds, because each of the steps waits
 //! for a turn of its event loop or for a retransmission. So it only marks its appends, and healthy followers that reach
@@ -56,7 +55,7 @@ pub(crate) struct LeaderCondition {
 
 impl LeaderCondition {
     /// Records whether the other voters could elect a leader without this one, and whether it has recently been
-    /// stalled, or without a lease for most of the time.
+    /// without a lease for most of the time.
     pub(crate) fn update(&self, is_replaceable: bool, cannot_serve: bool) {
         self.is_replaceable.store(is_replaceable, Ordering::Relaxed);
         self.cannot_serve.store(cannot_serve, Ordering::Relaxed);

@@ -24,7 +24,6 @@ mod reconfiguration;
 mod replica;
 mod snapshot;
 mod snapshot_receiver;
-mod stall;
 mod state_machine;
 mod timers;
 

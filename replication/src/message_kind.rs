@@ -24,9 +24,10 @@ pub(crate) enum RaftMessageKind {
     SnapshotEntries,
     /// An append from a leader that asks to be replaced: see [`crate::impairment`].
     ImpairedAppend,
-    /// Asks a follower whether it can send its samples in this many milliseconds: see [`crate::stall`].
+    /// Sent only by release 5078941: a leader asks whether a follower has a faster link. The response is 0 for "no", so
+    /// that leader stays.
     Measure,
-    /// Padding, sent between followers for such a measurement.
+    /// Sent only by release 5078941: padding, with which a follower measures its link. The response is empty.
     Sample,
 }
 

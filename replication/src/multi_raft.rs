@@ -270,11 +270,8 @@ impl MultiRaft {
             | RaftMessageKind::SnapshotEntries
             | RaftMessageKind::SnapshotClose => self.receive_snapshot(kind, to, body, reply)?,
             RaftMessageKind::Measure => {
-                let time = Duration::from_millis(body.try_get_u32()?.into());
-                self.0.tasks.spawn(async move {
-                    let is_fast = group.measure_throughput(time).await;
-                    reply.send(vec![u8::from(is_fast)].into());
-                });
+                let _time_ms = body.try_get_u32()?;
+                reply.send(Bytes::from_static(&[0]));
             }
             RaftMessageKind::Sample => reply.send(Bytes::new()),
             RaftMessageKind::Membership => {

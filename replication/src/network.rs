@@ -33,7 +33,6 @@ use crate::message_kind::RaftMessageKind;
 use crate::pressure::{self, PressureReport};
 use crate::raft::{LogEntry, ReplicaNode, Snapshot, Types, Vote};
 use crate::snapshot;
-use crate::stall::BulkTraffic;
 use crate::state_machine::SnapshotHandle;
 
 /// Maximum delay of a new commit index that waits for the next entry. A message without entries costs as much
@@ -45,7 +44,7 @@ const COMMIT_DELAY_MAX: Duration = Duration::from_millis(10);
 const PROMPT_REQUESTS_COUNT: u64 = 2;
 
 /// Larger messages use the bulk connection, so that they do not delay heartbeats.
-pub(crate) const CONTROL_BYTES_MAX: usize = 64 * 1024;
+const CONTROL_BYTES_MAX: usize = 64 * 1024;
 
 /// Timeout of a snapshot message or a large append. At 2 Mbit/s, the snapshot messages in flight take 6 s.
 const BULK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -68,9 +67,6 @@ pub(crate) struct RaftTransport {
     pub(crate) peers: Peers,
     pub(crate) address_of: AddressResolver,
     pub(crate) health: Arc<Mutex<NodeHealth>>,
-    pub(crate) bulk_traffic: Arc<BulkTraffic>,
-    /// Locked while a replica measures the throughput of this node.
-    pub(crate) measurement: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Creates a [`RaftClient`] for each follower.
@@ -118,8 +114,7 @@ impl RaftNetworkFactory<Types> for RaftClients {
 
 impl RaftTransport {
     pub(crate) fn new(peers: Peers, address_of: AddressResolver) -> Self {
-        let (health, bulk_traffic, measurement) = Default::default();
-        Self { peers, address_of, health, bulk_traffic, measurement }
+        Self { peers, address_of, health: Arc::default() }
     }
 
     /// Requests the committed membership from the replica that the header addresses.
@@ -145,8 +140,6 @@ impl RaftTransport {
             ConnectionClass::Control => CONTROL_TIMEOUT,
             ConnectionClass::Bulk => BULK_TIMEOUT,
         };
-        let in_flight =
-            (class == ConnectionClass::Bulk).then(|| self.bulk_traffic.start(body.len()));
         let call = (self.address_of)(node).map(|addr| {
             self.peers.call(
                 Target { node, addr },
@@ -157,7 +150,6 @@ impl RaftTransport {
             )
         });
         async move {
-            let _in_flight = in_flight;
             match call {
                 Some(call) => call.await,
                 None => Err(RpcError::NotSent("unknown address".to_owned())),

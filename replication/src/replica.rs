@@ -41,7 +41,6 @@ mod leadership;
 mod sole;
 #[cfg(test)]
 mod tests;
-mod throughput;
 mod transfer;
 
 /// A leader without acknowledgements from a quorum for this long rejects requests at once. A lease is renewed
@@ -181,8 +180,6 @@ pub struct RaftReplica {
     slow_nodes: watch::Receiver<BTreeSet<NodeId>>,
     transport: RaftTransport,
     replacement: Replacement,
-    /// The last time at which this replica had more throughput than its stalled leader.
-    measured_faster_at: Mutex<Option<Instant>>,
     condition: Arc<LeaderCondition>,
     /// True while this replica leads, but another one would serve better.
     impaired: watch::Sender<bool>,
@@ -246,7 +243,6 @@ impl RaftReplica {
             slow_nodes,
             transport,
             replacement: Replacement::default(),
-            measured_faster_at: Mutex::default(),
             condition,
             impaired: watch::Sender::new(false),
             apply_lag: Mutex::default(),

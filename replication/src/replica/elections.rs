@@ -13,21 +13,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
-use scatterhoard_cluster::RpcError;
 use scatterhoard_ring::{NodeId, ReplicaId};
 use tokio::time::Instant;
 use tracing::info;
 
 use super::RaftReplica;
 use super::transfer::is_quorum;
-use crate::codec::Header;
 use crate::raft::{Types, Vote};
 
 /// Time without a leader after which a replica on a slow node starts elections, in maximum election timeouts.
@@ -62,8 +59,7 @@ impl RaftReplica {
         let health = *self.transport.health.lock();
         let on_hold =
             || info!(group = %self.spec.group, "the leader cannot serve, waiting for an election");
-        let request = |node, header| self.transport.request_membership(node, header);
-        let round_trip = || self.reach_electorate(&metrics, request);
+        let round_trip = || self.reach_electorate(&metrics);
         let term = vote.leader_id.term;
         let hold = self.replacement.hold(term, health, self.spec.timers, round_trip, on_hold);
         self.stop_token.run_until_cancelled(hold).await;
@@ -71,20 +67,13 @@ impl RaftReplica {
 
     /// Sends a request to the other followers that vote. Completes with true when those that have responded could elect
     /// a leader together with this replica.
-    pub(super) fn reach_electorate<F>(
-        &self,
-        metrics: &RaftServerMetrics<Types>,
-        send: impl Fn(NodeId, Header) -> F,
-    ) -> BoxFuture<'static, bool>
-    where
-        F: Future<Output = Result<Bytes, RpcError>> + Send + 'static,
-    {
+    fn reach_electorate(&self, metrics: &RaftServerMetrics<Types>) -> BoxFuture<'static, bool> {
         let membership = metrics.membership_config.membership();
         let others = membership.voter_ids();
         let others = others.filter(|&id| id != metrics.id && Some(id) != metrics.current_leader);
         let request = |id| {
             let node = membership.get_node(&id)?.node;
-            let response = send(node, self.spec.header(id));
+            let response = self.transport.request_membership(node, self.spec.header(id));
             Some(response.map(move |response| response.ok().map(|_| id)))
         };
         let mut responses: FuturesUnordered<_> = others.filter_map(request).collect();

@@ -6,8 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
 use openraft::alias::SerdeInstantOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
@@ -20,7 +18,6 @@ use crate::failpoints::{self, Failpoint, TraceEvent};
 use crate::lease::lease_duration;
 use crate::lease_monitor::LeaseMonitor;
 use crate::raft::{self, LogId};
-use crate::stall::StallMonitor;
 
 /// Interval between checks of a leader whose last heartbeat is not acknowledged yet.
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(40);
@@ -51,17 +48,11 @@ impl RaftReplica {
     /// Updates the lease and the leader state from openraft's metrics. Runs until the replica stops.
     pub(crate) async fn track_leadership(self: Arc<Self>) {
         let mut changes = self.raft.server_metrics();
-        let (mut monitor, mut stalls) = (LeaseMonitor::default(), StallMonitor::default());
-        let mut measurements = FuturesUnordered::new();
-        let mut stalled_at = None;
+        let mut monitor = LeaseMonitor::default();
         loop {
             failpoints::failpoint(Failpoint::BeforeLeaseRenewal).await;
             let next_update = self.update_leadership(Instant::now());
-            measurements.extend(self.observe_commits(&mut stalls));
-            if let Some(commit_index) = stalled_at.take() {
-                stalls.confirm(Instant::now(), commit_index, self.spec.timers);
-            }
-            self.update_impaired(&mut monitor, &stalls);
+            self.update_impaired(&mut monitor);
             let lags = self.are_metrics_behind(&changes.borrow_watched());
             tokio::select! {
                 biased;
@@ -71,7 +62,6 @@ impl RaftReplica {
                     break;
                 },
                 () = next_update => {}
-                Some(result) = measurements.next() => stalled_at = result,
                 () = tokio::time::sleep(METRICS_CHECK_INTERVAL), if lags => {}
             }
         }
@@ -82,9 +72,8 @@ impl RaftReplica {
         self.stop_token.cancel();
     }
 
-    /// Determines whether this leader should be replaced: its node is slow, responses arrive too late for a lease, or
-    /// its link is too slow for its log.
-    fn update_impaired(&self, monitor: &mut LeaseMonitor, stalls: &StallMonitor) {
+    /// Determines whether this leader should be replaced: its node is slow, or responses arrive too late for a lease.
+    fn update_impaired(&self, monitor: &mut LeaseMonitor) {
         let leader = *self.leadership.borrow();
         let leads = leader.leader.is_some_and(|it| it.replica == self.spec.replica);
         let is_revoked = self.lease_revoked_term.load(Ordering::SeqCst) >= leader.term;
@@ -103,7 +92,7 @@ impl RaftReplica {
         }
         // A new leader does not know yet which voters respond. The followers check that themselves.
         let is_replaceable = leads && (!leader.ready || self.can_others_elect());
-        self.condition.update(is_replaceable, monitor.lacks_lease(now) || stalls.is_confirmed(now));
+        self.condition.update(is_replaceable, monitor.lacks_lease(now));
         let is_impaired =
             has_late_responses && is_replaceable || leader.ready && self.is_on_slow_node();
         self.impaired

@@ -408,40 +408,13 @@ async fn a_leader_without_a_lease_stays_if_all_links_are_slow() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn followers_replace_a_leader_whose_link_is_too_slow_for_its_log() {
-    for voters_count in [3, 5] {
-        let group = TestGroup::start(voters_count).await;
-        let leaders = group.leaders_after_large_write(&[1000], 1800 * MS).await;
-        assert!(leaders.iter().any(|&id| id != 1), "{leaders:?} of {voters_count}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_large_write_causes_no_election_if_all_links_have_the_same_bandwidth() {
-    for rate in [500, 5000, 20_000] {
+async fn a_large_write_on_a_slow_link_succeeds_without_an_election() {
+    for rates in [&[1000][..], &[500; 3], &[5000; 3], &[20_000; 3]] {
         let group = TestGroup::start(3).await;
-        assert_eq!(group.leaders_after_large_write(&[rate; 3], 10_000 * MS).await, [1], "{rate}");
-        assert_eq!(group.replica(2).applied_index(), group.replica(1).applied_index());
+        assert_eq!(group.leaders_after_large_write(rates, 10_000 * MS).await, [1], "{rates:?}");
+        let last_index = group.replica(1).raft.metrics().borrow_watched().last_log_index;
+        assert_eq!(Some(group.replica(2).applied_index()), last_index, "{rates:?}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_large_write_succeeds_when_it_is_retried_after_wrong_measurements() {
-    let group = TestGroup::start(3).await;
-    let mut failures_count = 0;
-    loop {
-        // Whichever node leads is slow, as if all links allowed only short bursts.
-        let leader = group.wait_for_leader().await;
-        *group.links.bytes_per_ms.lock() = [(NodeId::new(leader), 1000)].into();
-        let outcome = group.replica(leader).propose(vec![0; 4 << 20].into()).await;
-        if outcome.expect("it leads").await.is_ok() {
-            break;
-        }
-        failures_count += 1;
-        assert!(failures_count <= 3, "each replica reports one measurement");
-        tokio::time::sleep(500 * MS).await;
-    }
-    assert!(failures_count > 0);
 }
 
 #[tokio::test(start_paused = true)]
