@@ -6,19 +6,16 @@ mod codec;
 mod compaction;
 mod controller_state;
 pub mod failpoints;
-mod followers;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
-mod impairment;
+mod leader_health;
 mod lease;
-mod lease_monitor;
 mod log;
 mod map_watch;
 mod message_kind;
 mod multi_raft;
 mod network;
 mod pressure;
-mod probation;
 mod raft;
 mod reconfiguration;
 mod replica;
@@ -28,13 +25,13 @@ mod state_machine;
 mod timers;
 
 pub use controller_state::{ChangeResult, ControllerStateMachine};
-pub use impairment::NodeHealth;
+pub use leader_health::hold::NodeHealth;
+pub use leader_health::slow_node::SlowNodeDetector;
 pub use lease::LeaderLease;
 pub use map_watch::ClusterMapWatch;
 pub use multi_raft::MultiRaft;
 pub use network::AddressResolver;
 pub use pressure::MemoryPressure;
-pub use probation::Probation;
 pub use raft::ApplyResult;
 pub use reconfiguration::CommittedMembership;
 pub use replica::{

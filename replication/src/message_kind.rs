@@ -22,7 +22,7 @@ pub(crate) enum RaftMessageKind {
     Membership,
     /// Entries that were applied while a snapshot was sent.
     SnapshotEntries,
-    /// An append from a leader that asks to be replaced: see [`crate::impairment`].
+    /// An append from a leader that asks to be replaced: see [`crate::leader_health::hold`].
     ImpairedAppend,
     /// Sent only by release 5078941: a leader asks whether a follower has a faster link. The response is 0 for "no", so
     /// that leader stays.

@@ -19,7 +19,7 @@ use tracing::{debug, info, warn};
 
 use crate::codec::{self, Header, Malformed};
 use crate::compaction;
-use crate::impairment::NodeHealth;
+use crate::leader_health::hold::NodeHealth;
 use crate::map_watch::ClusterMapWatch;
 use crate::message_kind::RaftMessageKind;
 use crate::network::{AddressResolver, RaftTransport};

@@ -26,7 +26,7 @@ use scatterhoard_ring::{NodeId, ReplicaId};
 use tokio::time::{Instant, Sleep};
 
 use crate::codec::{self, Header};
-use crate::impairment::{LeaderCondition, NodeHealth};
+use crate::leader_health::hold::{LeaderCondition, NodeHealth};
 use crate::lease::AtomicLease;
 use crate::log::Log;
 use crate::message_kind::RaftMessageKind;

@@ -120,7 +120,7 @@ pub(crate) fn config(timers: crate::RaftTimers) -> Arc<openraft::Config> {
         max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 1,
         install_snapshot_timeout: 60_000,
-        // Sent by `replica/elections.rs`, for all groups at the same time.
+        // Sent by `replica/heartbeats.rs`, for all groups at the same time.
         enable_heartbeat: false,
         enable_pre_vote: Some(true),
         // A leader that lost its quorum but still reaches some followers would renew their lease

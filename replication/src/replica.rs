@@ -26,8 +26,8 @@ use tracing::warn;
 use crate::apply_lag::ApplyLag;
 use crate::codec::Header;
 use crate::failpoints::{self, GroupIncarnation, TraceEvent};
-use crate::followers::FollowerStates;
-use crate::impairment::{LeaderCondition, Replacement};
+use crate::leader_health::followers::FollowerStates;
+use crate::leader_health::hold::{LeaderCondition, Replacement};
 use crate::lease::{AtomicLease, LeaderLease};
 use crate::log::Log;
 use crate::network::{RaftClients, RaftTransport};
@@ -36,12 +36,11 @@ use crate::raft::{self, ApplyResult, Payload, Raft, ReplicaNode, epoch_of};
 use crate::state_machine::{Applier, ApplyTurns, Corrupt, StateMachine};
 use crate::{RaftTimers, compaction};
 
-mod elections;
+mod heartbeats;
 mod leadership;
 mod sole;
 #[cfg(test)]
 mod tests;
-mod transfer;
 
 /// A leader without acknowledgements from a quorum for this long rejects requests at once. A lease is renewed
 /// or lost, and another leader is elected, in less time.
@@ -155,8 +154,8 @@ pub enum ReadError {
 /// Futures of openraft are boxed for the reason given at [`MultiRaft::open`](crate::MultiRaft::open), except for
 /// [`RaftReplica::propose`], which every log entry needs.
 pub struct RaftReplica {
-    spec: ReplicaSpec,
-    raft: Raft,
+    pub(crate) spec: ReplicaSpec,
+    pub(crate) raft: Raft,
     state_machine: Arc<dyn StateMachine>,
     log: Log,
     pub(crate) ticker: Ticker,
@@ -175,22 +174,22 @@ pub struct RaftReplica {
     /// A copy of `leadership.ready` that needs no lock: every command reads it.
     is_ready: AtomicBool,
     /// The followers' fitness to lead, tracked while this replica leads.
-    followers: Mutex<FollowerStates>,
+    pub(crate) followers: Mutex<FollowerStates>,
     /// The nodes that are too slow to lead.
-    slow_nodes: watch::Receiver<BTreeSet<NodeId>>,
-    transport: RaftTransport,
-    replacement: Replacement,
+    pub(crate) slow_nodes: watch::Receiver<BTreeSet<NodeId>>,
+    pub(crate) transport: RaftTransport,
+    pub(crate) replacement: Replacement,
     condition: Arc<LeaderCondition>,
     /// True while this replica leads, but another one would serve better.
-    impaired: watch::Sender<bool>,
+    pub(crate) impaired: watch::Sender<bool>,
     /// Time when this replica last had a leader, as far as it knows.
-    leader_contact: Mutex<Instant>,
+    pub(crate) leader_contact: Mutex<Instant>,
     pub(crate) apply_lag: Mutex<ApplyLag>,
     /// Notified when a candidate was rejected because its log is behind.
-    outdated_candidate: Notify,
+    pub(crate) outdated_candidate: Notify,
     /// True while the bootstrap entries are still in the log. No replica may be added that would replay them.
     bootstrapping: AtomicBool,
-    stop_token: CancellationToken,
+    pub(crate) stop_token: CancellationToken,
     /// Reason of the Raft core's failure, if it failed.
     failure: OnceLock<String>,
 }

@@ -8,8 +8,6 @@
 //! others, and the controller assigns its leaderships to other members. After each relapse, a node must be healthy for
 //! longer.
 
-mod detector;
-
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,8 +16,8 @@ use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use scatterhoard_cluster::{Target, Ticker};
-use scatterhoard_replication::RaftTimers;
 use scatterhoard_replication::failpoints::{self, TraceEvent};
+use scatterhoard_replication::{RaftTimers, SlowNodeDetector};
 use scatterhoard_ring::{ClusterMap, Member, NodeId};
 use scatterhoard_store::UnixMillis;
 use scatterhoard_wire::decode;
@@ -30,7 +28,6 @@ use crate::clock::WallClock as _;
 use crate::control::context::ControlContext;
 use crate::control::messages::ClockResponse;
 use crate::peer::kind::RequestKind;
-use detector::Detector;
 
 /// Length of the timer that measures the delay of the event loop.
 const TIMER: Duration = Duration::from_millis(20);
@@ -68,7 +65,7 @@ const RELEASE_MARGIN_MS: u64 = 2000;
 pub(crate) struct HealthMonitor(Mutex<HealthState>);
 
 struct HealthState {
-    detector: Detector,
+    detector: SlowNodeDetector,
     slow_since: Option<UnixMillis>,
     /// End of the time in which this node leads nothing, at the request of an operator.
     released_until: Option<UnixMillis>,
@@ -92,7 +89,7 @@ pub(crate) struct LoopDelay {
 impl HealthMonitor {
     pub(crate) fn new(now: Instant) -> Self {
         Self(Mutex::new(HealthState {
-            detector: Detector::new(now),
+            detector: SlowNodeDetector::new(now),
             slow_since: None,
             released_until: None,
             delays: VecDeque::new(),
@@ -302,7 +299,7 @@ async fn query_members(core: &ControlContext, map: &ClusterMap) -> Option<Durati
 fn observe(
     core: &ControlContext,
     (delay, limit): (Duration, Duration),
-    detect: impl FnOnce(&mut Detector) -> bool,
+    detect: impl FnOnce(&mut SlowNodeDetector) -> bool,
 ) {
     {
         let mut state = core.health.0.lock();

@@ -15,8 +15,8 @@ use tracing::info;
 
 use super::{Leader, LeaderState, RaftReplica};
 use crate::failpoints::{self, Failpoint, TraceEvent};
+use crate::leader_health::lease_monitor::LeaseMonitor;
 use crate::lease::lease_duration;
-use crate::lease_monitor::LeaseMonitor;
 use crate::raft::{self, LogId};
 
 /// Interval between checks of a leader whose last heartbeat is not acknowledged yet.

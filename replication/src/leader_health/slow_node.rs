@@ -7,8 +7,10 @@
 
 use std::time::Duration;
 
-use scatterhoard_replication::{NodeHealth, Probation};
 use tokio::time::Instant;
+
+use super::hold::NodeHealth;
+use super::probation::Probation;
 
 /// Maximum contribution of one delay beyond its limit.
 const DELAY_COUNTED_MAX: Duration = Duration::from_secs(1);
@@ -73,8 +75,9 @@ impl Bucket {
     }
 }
 
+/// The delays that a node has measured, and whether they make it too slow to lead.
 #[derive(Debug)]
-pub(super) struct Detector {
+pub struct SlowNodeDetector {
     late: Bucket,
     busy: Bucket,
     /// Number of delays of the event loop since the last harmless one.
@@ -85,8 +88,9 @@ pub(super) struct Detector {
     probation: Probation,
 }
 
-impl Detector {
-    pub(super) fn new(now: Instant) -> Self {
+impl SlowNodeDetector {
+    /// Creates the detector of a healthy node.
+    pub fn new(now: Instant) -> Self {
         Self {
             late: LATE,
             busy: BUSY,
@@ -100,7 +104,7 @@ impl Detector {
 
     /// Adds a delay of the event loop. Delays up to `limit` do not endanger a lease. Returns true if the node
     /// is slow.
-    pub(super) fn observe_loop(&mut self, now: Instant, delay: Duration, limit: Duration) -> bool {
+    pub fn observe_loop(&mut self, now: Instant, delay: Duration, limit: Duration) -> bool {
         self.loop_delays_count =
             if delay > LOOP_DELAY_HARMLESS { self.loop_delays_count.saturating_add(1) } else { 0 };
         self.busy.fill(delay.saturating_sub(LOOP_DELAY_HARMLESS).min(LOOP_DELAY_COUNTED_MAX));
@@ -108,7 +112,7 @@ impl Detector {
     }
 
     /// Adds another delay. Delays up to `limit` are harmless. Returns true if the node is slow.
-    pub(super) fn observe(&mut self, now: Instant, delay: Duration, limit: Duration) -> bool {
+    pub fn observe(&mut self, now: Instant, delay: Duration, limit: Duration) -> bool {
         let passed = now.saturating_duration_since(self.observed);
         self.observed = now;
         self.late.drain(passed);
@@ -131,14 +135,14 @@ impl Detector {
     }
 
     /// Returns true if the node is slow, or will be soon if the delays persist.
-    pub(super) fn is_degraded(&self) -> bool {
+    pub fn is_degraded(&self) -> bool {
         self.is_slow || self.late.is_degraded() || self.busy.is_degraded()
     }
 
     /// The current health of the event loop. Unlike slowness, starvation begins and ends within a few turns of it.
     ///
     /// Late responses and the probation do not count: they are remembered long after the network has recovered.
-    pub(super) fn health(&self) -> NodeHealth {
+    pub fn health(&self) -> NodeHealth {
         if !self.busy.is_degraded() {
             NodeHealth::Healthy
         } else if self.loop_delays_count >= STARVED_DELAYS_COUNT {
@@ -149,7 +153,7 @@ impl Detector {
     }
 
     /// The healthy time required after the last relapse.
-    pub(super) fn probation(&self) -> Duration {
+    pub fn probation(&self) -> Duration {
         self.probation.duration()
     }
 }
@@ -165,7 +169,7 @@ mod tests {
     const TIMER: Duration = Duration::from_millis(50);
 
     struct Observed {
-        detector: Detector,
+        detector: SlowNodeDetector,
         now: Instant,
     }
 
@@ -173,7 +177,7 @@ mod tests {
         fn new() -> Self {
             #[expect(clippy::disallowed_methods, reason = "any instant is a valid start")]
             let now = Instant::from_std(std::time::Instant::now());
-            Self { detector: Detector::new(now), now }
+            Self { detector: SlowNodeDetector::new(now), now }
         }
 
         /// Simulates a timer with this delay.

@@ -11,9 +11,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::RaftReplica;
 use crate::failpoints::{self, TraceEvent};
 use crate::raft::Types;
+use crate::replica::RaftReplica;
 
 /// A voter counts as failed if the last message that it has acknowledged is older.
 const RESPONSE_AGE_MAX: Duration = Duration::from_secs(3);
@@ -89,7 +89,7 @@ impl RaftReplica {
 
     /// Returns true if the other voters that respond are a majority. Otherwise a successor would need the slow link to
     /// this node, too, and its election might time out.
-    pub(super) fn can_others_elect(&self) -> bool {
+    pub(crate) fn can_others_elect(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let responds = |&id: &ReplicaId| {
@@ -101,7 +101,7 @@ impl RaftReplica {
     }
 
     /// Returns true if the local node is too slow to lead.
-    pub(super) fn is_on_slow_node(&self) -> bool {
+    pub(crate) fn is_on_slow_node(&self) -> bool {
         self.slow_nodes.borrow().contains(&self.spec.node)
     }
 

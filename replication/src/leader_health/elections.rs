@@ -1,4 +1,4 @@
-//! Heartbeat and election timers: a follower starts an election as soon as the lease of its leader has expired.
+//! Election timer: a follower starts an election as soon as the lease of its leader has expired.
 //!
 //! openraft's own timer waits for another election timeout after that, although the old leader already rejects
 //! writes. It wakes up 50 times per second, so it runs only without a leader, to repeat elections without a
@@ -23,9 +23,9 @@ use scatterhoard_ring::{NodeId, ReplicaId};
 use tokio::time::Instant;
 use tracing::info;
 
-use super::RaftReplica;
 use super::transfer::is_quorum;
 use crate::raft::{Types, Vote};
+use crate::replica::RaftReplica;
 
 /// Time without a leader after which a replica on a slow node starts elections, in maximum election timeouts.
 /// The other voters have had several attempts by then.
@@ -86,23 +86,6 @@ impl RaftReplica {
             }
             true
         })
-    }
-
-    /// Sends heartbeats while this replica leads others. Runs until the replica stops.
-    pub(crate) async fn send_heartbeats(self: Arc<Self>) {
-        let mut changes = self.raft.server_metrics();
-        let has_followers = |metrics: &RaftServerMetrics<Types>| {
-            metrics.state == ServerState::Leader && metrics.membership_config.nodes().count() > 1
-        };
-        let heartbeats = async {
-            while changes.wait_until(has_followers).await.is_ok() {
-                self.ticker.tick(self.spec.timers.heartbeat()).await;
-                if self.raft.trigger().heartbeat().await.is_err() {
-                    return;
-                }
-            }
-        };
-        self.stop_token.run_until_cancelled(heartbeats).await;
     }
 
     /// Starts and defers elections by this replica. Runs until the replica stops.

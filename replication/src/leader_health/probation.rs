@@ -8,7 +8,7 @@ use tokio::time::Instant;
 /// The required healthy time after a relapse. It doubles with each relapse, and is reset to the minimum after
 /// a long time without one.
 #[derive(Clone, Debug)]
-pub struct Probation {
+pub(super) struct Probation {
     duration_min: Duration,
     duration_max: Duration,
     last: Option<(Instant, Duration)>,
@@ -20,13 +20,12 @@ impl Probation {
 
     /// Creates a probation without relapses. `duration_min` and `duration_max` are the minimum and maximum of
     /// the required time.
-    #[must_use]
-    pub const fn new(duration_min: Duration, duration_max: Duration) -> Self {
+    pub(super) const fn new(duration_min: Duration, duration_max: Duration) -> Self {
         Self { duration_min, duration_max, last: None }
     }
 
     /// Records a relapse.
-    pub fn record_relapse(&mut self, now: Instant) {
+    pub(super) fn record_relapse(&mut self, now: Instant) {
         let forgiven_after = Self::RESET_AFTER_FACTOR * self.duration_max;
         let length = match self.last {
             Some((at, length)) if now.saturating_duration_since(at) < forgiven_after => {
@@ -38,8 +37,7 @@ impl Probation {
     }
 
     /// The healthy time required by the last relapse; zero if there was none.
-    #[must_use]
-    pub fn duration(&self) -> Duration {
+    pub(super) fn duration(&self) -> Duration {
         self.last.map_or(Duration::ZERO, |(_, length)| length)
     }
 }

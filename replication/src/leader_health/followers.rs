@@ -7,7 +7,7 @@ use std::time::Duration;
 use scatterhoard_ring::ReplicaId;
 use tokio::time::Instant;
 
-use crate::probation::Probation;
+use super::probation::Probation;
 
 /// A follower that lags for less than this is busy, not slow.
 const LAG_MAX: Duration = Duration::from_secs(1);

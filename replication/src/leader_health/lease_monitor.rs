@@ -7,7 +7,7 @@ use openraft::alias::SerdeInstantOf;
 use tokio::time::Instant;
 
 use crate::RaftTimers;
-use crate::impairment::hold_duration;
+use crate::leader_health::hold::hold_duration;
 use crate::lease::lease_duration;
 use crate::raft::Types;
 
