@@ -1,9 +1,96 @@
-//! Replacement of leaders.
+//! Replacement of leaders: estimators observe, one pure function decides, and the tasks of a replica act.
+//!
+//! Only availability depends on the decision. Leases and votes keep every action safe at any time.
+//!
+//! # Observations
+//!
+//! | estimator | observes |
+//! |---|---|
+//! | [`slow_node`] | delays of the event loop and of round trips. The node feeds it, and gossips the result. |
+//! | [`lease_monitor`] | the time that a leader has no lease, and whether responses still arrive |
+//! | [`followers`] | the followers that lag or have lost a leadership, and so are no successors |
+//!
+//! [`probation`] is the back-off of the first and the last. [`symptoms`] collects what a leader knows about itself. The
+//! controller's plan arrives as a successor that [`crate::reconfiguration`] proposes.
+//!
+//! # Decision
+//!
+//! [`decision::decide`] has all rules:
+//!
+//! | cause | action | executed by |
+//! |---|---|---|
+//! | The leader is silent. | `Elect`; on a slow node, `DeferElections` first | [`elections`] |
+//! | Its node is slow, or responses are too late for its lease. | `Transfer` to a fit voter | [`transfer`] |
+//! | The controller plans another leader. | `Transfer` to that one | [`transfer`] |
+//! | It has no lease, although its messages arrive. | `AskFollowers` | [`hold`] |
+//!
+//! Three tasks call it, each with what it can observe: the election timer, the reconfiguration, and the sender of
+//! appends. A single task that acts would be too late on a starved node, where each hop between tasks takes a turn of the
+//! event loop. Only a node that stops while it still leads transfers without a decision.
+//!
+//! # Not detected
+//!
+//! A leader with a lease stays, however long a large entry takes on its link. A time limit would make large values
+//! unwritable on slow networks, and a comparison with the followers' links needs a protocol of its own.
 
+mod decision;
 mod elections;
-pub(crate) mod followers;
-pub(crate) mod hold;
-pub(crate) mod lease_monitor;
+mod followers;
+mod hold;
+mod lease_monitor;
 mod probation;
-pub(crate) mod slow_node;
+mod slow_node;
+mod symptoms;
 mod transfer;
+
+use std::collections::BTreeSet;
+
+use parking_lot::{Mutex, MutexGuard};
+use scatterhoard_ring::NodeId;
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+pub(crate) use decision::{Action, Successors, Symptoms};
+use followers::FollowerStates;
+use hold::AppendHold;
+pub(crate) use hold::marks_appends;
+pub(crate) use lease_monitor::LeaseMonitor;
+pub use slow_node::{NodeHealth, SlowNodeDetector};
+pub(crate) use transfer::LeaderHistory;
+
+/// The observations that the tasks of one replica share.
+pub(crate) struct LeaderHealth {
+    symptoms: watch::Sender<Symptoms>,
+    /// The followers' fitness to lead, tracked while this replica leads.
+    followers: Mutex<FollowerStates>,
+    /// The nodes that are too slow to lead.
+    slow_nodes: watch::Receiver<BTreeSet<NodeId>>,
+    /// Time when this replica last had a leader, as far as it knows.
+    leader_contact: Mutex<Instant>,
+    /// Notified when a candidate was rejected because its log is behind.
+    outdated_candidate: Notify,
+    hold: AppendHold,
+}
+
+impl LeaderHealth {
+    pub(crate) fn new(slow_nodes: watch::Receiver<BTreeSet<NodeId>>, now: Instant) -> Self {
+        Self {
+            symptoms: watch::Sender::default(),
+            followers: Mutex::default(),
+            slow_nodes,
+            leader_contact: Mutex::new(now),
+            outdated_candidate: Notify::new(),
+            hold: AppendHold::default(),
+        }
+    }
+
+    /// The latest symptoms. A receiver is notified only when [`Symptoms::needs_successor`] changes.
+    pub(crate) fn symptoms(&self) -> watch::Receiver<Symptoms> {
+        self.symptoms.subscribe()
+    }
+
+    /// Lock order: openraft's metrics before the followers.
+    pub(crate) fn followers(&self) -> MutexGuard<'_, FollowerStates> {
+        self.followers.lock()
+    }
+}

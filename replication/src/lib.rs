@@ -25,8 +25,7 @@ mod state_machine;
 mod timers;
 
 pub use controller_state::{ChangeResult, ControllerStateMachine};
-pub use leader_health::hold::NodeHealth;
-pub use leader_health::slow_node::SlowNodeDetector;
+pub use leader_health::{NodeHealth, SlowNodeDetector};
 pub use lease::LeaderLease;
 pub use map_watch::ClusterMapWatch;
 pub use multi_raft::MultiRaft;

@@ -22,8 +22,8 @@ pub(crate) enum RaftMessageKind {
     Membership,
     /// Entries that were applied while a snapshot was sent.
     SnapshotEntries,
-    /// An append from a leader that asks to be replaced: see [`crate::leader_health::hold`].
-    ImpairedAppend,
+    /// An append from a leader that asks to be replaced: see [`crate::leader_health`].
+    MarkedAppend,
     /// Sent only by release 5078941: a leader asks whether a follower has a faster link. The response is 0 for "no", so
     /// that leader stays.
     Measure,
@@ -50,7 +50,7 @@ impl RaftMessageKind {
             RaftMessageKind::SnapshotClose,
             RaftMessageKind::Membership,
             RaftMessageKind::SnapshotEntries,
-            RaftMessageKind::ImpairedAppend,
+            RaftMessageKind::MarkedAppend,
             RaftMessageKind::Measure,
             RaftMessageKind::Sample,
         ];

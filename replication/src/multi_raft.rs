@@ -19,7 +19,7 @@ use tracing::{debug, info, warn};
 
 use crate::codec::{self, Header, Malformed};
 use crate::compaction;
-use crate::leader_health::hold::NodeHealth;
+use crate::leader_health::NodeHealth;
 use crate::map_watch::ClusterMapWatch;
 use crate::message_kind::RaftMessageKind;
 use crate::network::{AddressResolver, RaftTransport};
@@ -60,7 +60,7 @@ struct RunningReplica {
 
 struct Append {
     request: AppendEntriesRequest<Types>,
-    is_impaired: bool,
+    is_marked: bool,
     reply: Responder,
 }
 
@@ -233,10 +233,10 @@ impl MultiRaft {
     ) -> Result<(), Malformed> {
         let group = Arc::clone(&to.replica);
         match kind {
-            RaftMessageKind::Append | RaftMessageKind::ImpairedAppend => {
+            RaftMessageKind::Append | RaftMessageKind::MarkedAppend => {
                 let request = codec::decode_append(&mut body)?;
                 let append =
-                    Append { request, is_impaired: kind == RaftMessageKind::ImpairedAppend, reply };
+                    Append { request, is_marked: kind == RaftMessageKind::MarkedAppend, reply };
                 self.enqueue_append(caller.connection, &to.replica, append);
             }
             RaftMessageKind::Vote | RaftMessageKind::PreVote => {
@@ -424,10 +424,10 @@ async fn process_appends(group: Arc<RaftReplica>, mut appends: mpsc::Receiver<Ap
             Some(()) = pending.next() => {}
             append = appends.recv() => {
                 let Some(append) = append else { break };
-                if append.is_impaired {
+                if append.is_marked {
                     // Earlier appends get their responses first. Later ones of this connection wait, too.
                     while pending.next().await.is_some() {}
-                    group.hold_impaired_append(append.request.vote).await;
+                    group.hold_marked_append(append.request.vote).await;
                 }
                 let mut response = handle_append(Arc::clone(&group), append).boxed();
                 // The first poll puts the append into the core's queue; the order of later polls does not

@@ -23,10 +23,11 @@ use openraft::{AnyError, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
 use scatterhoard_cluster::{ConnectionClass, Peers, RpcError, Target, prefault};
 use scatterhoard_ring::{NodeId, ReplicaId};
+use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use crate::codec::{self, Header};
-use crate::leader_health::hold::{LeaderCondition, NodeHealth};
+use crate::leader_health::{NodeHealth, Symptoms, marks_appends};
 use crate::lease::AtomicLease;
 use crate::log::Log;
 use crate::message_kind::RaftMessageKind;
@@ -79,8 +80,8 @@ pub(crate) struct RaftClients {
     pub(crate) log: Log,
     /// The lease of the local replica.
     pub(crate) lease: Arc<AtomicLease>,
-    /// Tells whether the local replica should be replaced as the leader.
-    pub(crate) condition: Arc<LeaderCondition>,
+    /// The symptoms of the local replica as a leader.
+    pub(crate) symptoms: watch::Receiver<Symptoms>,
     /// Memory that followers' nodes lack.
     pub(crate) pressure: pressure::FollowerPressure,
 }
@@ -91,7 +92,7 @@ pub(crate) struct RaftClient {
     header: Header,
     log: Log,
     lease: Arc<AtomicLease>,
-    condition: Arc<LeaderCondition>,
+    symptoms: watch::Receiver<Symptoms>,
     pressure: pressure::FollowerPressure,
     node: NodeId,
 }
@@ -105,7 +106,7 @@ impl RaftNetworkFactory<Types> for RaftClients {
             header: Header { target, ..self.header },
             log: self.log.clone(),
             lease: Arc::clone(&self.lease),
-            condition: Arc::clone(&self.condition),
+            symptoms: self.symptoms.clone(),
             pressure: self.pressure.clone(),
             node: target_node.node,
         }
@@ -221,9 +222,9 @@ impl RaftClient {
         let mut body = BytesMut::with_capacity(size);
         self.header.encode(&mut body);
         codec::encode_append(&mut body, request);
-        let is_impaired = self.condition.is_impaired(*self.transport.health.lock(), &self.lease);
-        let kind =
-            if is_impaired { RaftMessageKind::ImpairedAppend } else { RaftMessageKind::Append };
+        let (symptoms, event_loop) = (*self.symptoms.borrow(), *self.transport.health.lock());
+        let is_marked = marks_appends(symptoms, event_loop, &self.lease);
+        let kind = if is_marked { RaftMessageKind::MarkedAppend } else { RaftMessageKind::Append };
         let call = self.transport.call(self.node, class, kind, body.freeze());
         let mut reply = call.await.map_err(|error| to_raft_error(&error))?;
         let result = codec::decode_append_result(&mut reply).map_err(|error| malformed(&error))?;
@@ -443,7 +444,7 @@ mod tests {
             header,
             log,
             lease,
-            condition: Arc::default(),
+            symptoms: watch::channel(Symptoms::default()).1,
             pressure,
             node,
         }

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::leader_health::{Action, LeaderHistory, Successors, Symptoms};
 use crate::raft::{LogId, ReplicaNode, Types, epoch_of};
 use crate::replica::RaftReplica;
 
@@ -28,13 +29,6 @@ const CHECK_INTERVAL_SETTLED: Duration = Duration::from_millis(500);
 /// Maximum lag, in entries, of a learner that counts as caught up. It receives them with the next message,
 /// and under load a learner is never completely up to date.
 const LAG_ENTRIES_MAX: u64 = 64;
-
-/// Pause after a leadership transfer before the next attempt.
-const TRANSFER_PAUSE: Duration = Duration::from_secs(2);
-
-/// Time after an election in which a healthy leader keeps the leadership, even if another voter is planned to lead.
-/// Clients have just waited for a leader, and after a fault the plan often changes again.
-const ELECTED_PAUSE: Duration = Duration::from_secs(1);
 
 /// A Raft group as seen by its leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,8 +49,6 @@ struct GroupView {
     unfit: BTreeSet<ReplicaId>,
     /// Replicas on nodes that are leaving, or are no members any more.
     draining: BTreeSet<ReplicaId>,
-    /// True if another voter would lead better than the local replica.
-    is_impaired: bool,
 }
 
 /// The next reconfiguration step.
@@ -142,20 +134,20 @@ impl GroupView {
             && !self.unfit.contains(&replica)
     }
 
-    /// The voter that should replace an impaired leader: the planned leader if it can lead, or else another one,
-    /// preferably of the placement.
-    fn find_replacement(&self, placement: &Placement) -> Option<ReplicaId> {
+    /// The voters that could get the leadership, if this is the next step. The fit one is the planned leader if it can
+    /// lead, or else another voter, preferably of the placement.
+    fn successors(&self, step: &MembershipStep, placement: &Placement) -> Successors {
         let is_planned = |id| placement.replicas.iter().any(|replica| replica.id == id);
-        self.voters.iter().copied().filter(|&id| self.can_lead(id)).max_by_key(|&id| {
+        let fit = self.voters.iter().copied().filter(|&id| self.can_lead(id)).max_by_key(|&id| {
             (Some(id) == placement.leader, is_planned(id), self.matched.get(&id).copied())
-        })
+        });
+        let planned =
+            if let MembershipStep::TransferLeadership(to) = *step { Some(to) } else { None };
+        Successors { fit, planned }
     }
 }
 
-/// Decides the next step towards the placement.
-///
-/// An impaired leader first transfers the leadership to any fit voter, even if it is the planned leader: the next
-/// one does not return the leadership before this replica has been fit for some time.
+/// Decides the next step towards the placement. A transfer is only proposed: [`crate::leader_health`] decides on it.
 ///
 /// If another replica should lead and can, it gets the leadership first, and then changes the membership: a
 /// new replica may need a long time to catch up.
@@ -163,11 +155,6 @@ impl GroupView {
 /// A voter is removed only in the change that adds its replacements as voters, which have caught up by then.
 /// A leader outside the placement first transfers the leadership; the new leader then removes it.
 fn next_step(view: &GroupView, placement: &Placement) -> MembershipStep {
-    if view.is_impaired
-        && let Some(successor) = view.find_replacement(placement)
-    {
-        return MembershipStep::TransferLeadership(successor);
-    }
     let target: BTreeSet<_> = placement.replicas.iter().map(|replica| replica.id).collect();
     if placement.epoch < view.epoch || target.is_empty() {
         return MembershipStep::Settled;
@@ -234,27 +221,32 @@ pub(crate) async fn run_reconfiguration(
     group: Arc<RaftReplica>,
     mut maps: watch::Receiver<Option<Arc<ClusterMap>>>,
 ) {
-    let (mut leadership, mut impaired) = (group.leadership(), group.impaired());
-    let mut rest_until = Instant::now();
-    // The last term in which this replica led, and when that began.
-    let mut led = (0, Instant::now());
-    let mut leader = None;
+    let (mut leadership, mut symptoms) = (group.leadership(), group.health.symptoms());
+    let mut history = LeaderHistory::default();
     loop {
         let mut pause =
             if group.is_bootstrapping() { CHECK_INTERVAL } else { CHECK_INTERVAL_SETTLED };
-        impaired.mark_unchanged();
+        symptoms.mark_unchanged();
         let map = maps.borrow_and_update().clone();
         let placement = map.as_ref().and_then(|map| {
             let current = map.generation(group.spec().group)? == group.spec().generation;
             map.placement(group.spec().group).filter(|_| current).cloned()
         });
-        track_leader(&group, placement.as_ref(), &mut leader);
+        history.observe(&group, placement.as_ref().and_then(|placement| placement.leader));
         if let Some((map, placement)) = map.zip(placement)
             && leadership.borrow_and_update().ready
             && !group.is_bootstrapping()
             && let Some((view, guard)) = observe_group(&group, &map)
         {
             let step = next_step(&view, &placement);
+            let step = match history.next_action(&group, view.successors(&step, &placement)) {
+                Action::Transfer(successor) => MembershipStep::TransferLeadership(successor),
+                Action::PostponeTransfer => MembershipStep::Wait,
+                Action::Keep
+                | Action::AskFollowers
+                | Action::Elect { .. }
+                | Action::DeferElections { .. } => step,
+            };
             view.assert_safe(&step, &placement);
             if step != MembershipStep::Settled {
                 pause = CHECK_INTERVAL;
@@ -262,25 +254,14 @@ pub(crate) async fn run_reconfiguration(
                 group.begin_sole();
             }
             let is_transfer = matches!(step, MembershipStep::TransferLeadership(_));
-            let term = leadership.borrow().term;
-            if led.0 != term {
-                led = (term, Instant::now());
-            }
-            // The creator of a cluster leads all partitions in their first term, and was not elected.
-            let is_new = term > 1 && !view.is_impaired && led.1.elapsed() < ELECTED_PAUSE;
-            if !is_transfer || (Instant::now() >= rest_until && !is_new) {
-                if is_transfer {
-                    rest_until = Instant::now() + TRANSFER_PAUSE;
-                }
-                let executed = tokio::select! {
-                    biased;
-                    executed = execute_step(&group, &placement, step, guard) => executed,
-                    // A membership change can take long then. The next leader completes it.
-                    () = wait_until_impaired(&mut impaired), if !is_transfer => continue,
-                };
-                if !executed {
-                    pause = CHECK_INTERVAL_SETTLED;
-                }
+            let executed = tokio::select! {
+                biased;
+                executed = execute_step(&group, &placement, step, guard) => executed,
+                // A membership change can take long then. The next leader completes it.
+                () = wait_until_successor_needed(&mut symptoms), if !is_transfer => continue,
+            };
+            if !executed {
+                pause = CHECK_INTERVAL_SETTLED;
             }
         }
         tokio::select! {
@@ -288,42 +269,20 @@ pub(crate) async fn run_reconfiguration(
             () = group.stop_token().cancelled() => return,
             changed = maps.changed() => if changed.is_err() { return },
             changed = leadership.changed() => if changed.is_err() { return },
-            changed = impaired.changed() => if changed.is_err() { return },
+            changed = symptoms.changed() => if changed.is_err() { return },
             () = group.ticker.tick(pause) => {}
         }
     }
 }
 
-/// Waits until this replica becomes an impaired leader. It may have been one before.
-async fn wait_until_impaired(impaired: &mut watch::Receiver<bool>) {
-    while impaired.changed().await.is_ok() {
-        if *impaired.borrow_and_update() {
+/// Waits until this leader begins to need a successor. It may have needed one before.
+async fn wait_until_successor_needed(symptoms: &mut watch::Receiver<Symptoms>) {
+    while symptoms.changed().await.is_ok() {
+        if symptoms.borrow_and_update().needs_successor() {
             return;
         }
     }
     std::future::pending().await
-}
-
-/// Tracks changes of the leader. A planned leader that has lost the leadership is put on probation.
-fn track_leader(
-    group: &RaftReplica,
-    placement: Option<&Placement>,
-    leader: &mut Option<ReplicaId>,
-) {
-    let Some(now_leads) = group.leadership().borrow().leader.map(|leader| leader.replica) else {
-        return;
-    };
-    let Some(before) = leader.replace(now_leads).filter(|&before| before != now_leads) else {
-        return;
-    };
-    let me = group.spec().replica;
-    let (mut followers, now) = (group.followers(), Instant::now());
-    if now_leads == me {
-        followers.reset_timers(now);
-    }
-    if before != me && placement.and_then(|placement| placement.leader) == Some(before) {
-        followers.record_lost_leadership(now, before);
-    }
 }
 
 fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Option<LogId>)> {
@@ -345,11 +304,10 @@ fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Op
         last_index: metrics.last_log_index.unwrap_or(0),
         unfit: BTreeSet::new(),
         draining: draining.map(|(&id, _)| id).collect(),
-        is_impaired: *group.impaired().borrow(),
     };
     let others = view.voters.iter().filter(|&&voter| voter != view.local_replica);
     let caught_up = others.map(|&voter| (voter, view.is_caught_up(voter))).collect();
-    group.followers().observe(Instant::now(), &caught_up);
+    group.health.followers().observe(Instant::now(), &caught_up);
     view.unfit = group.unfit_voters(&metrics);
     Some((view, *effective.log_id()))
 }
@@ -493,7 +451,6 @@ mod tests {
             last_index: 1000,
             unfit: BTreeSet::new(),
             draining: BTreeSet::new(),
-            is_impaired: false,
         }
     }
 
@@ -632,22 +589,23 @@ mod tests {
     }
 
     #[test]
-    fn an_impaired_leader_transfers_the_leadership_to_any_fit_voter() {
-        let transfer = |to| MembershipStep::TransferLeadership(ReplicaId::new(to));
+    fn any_fit_voter_can_succeed_a_leader() {
+        let fit = |view: &GroupView, placement: &Placement| {
+            view.successors(&next_step(view, placement), placement).fit.map(ReplicaId::number)
+        };
         let target = placement(&[1, 2, 4], Some(4));
-        let mut impaired = behind(view(&[1, 2, 3], &[4]), 4);
-        check(&impaired, &target, &MembershipStep::Wait);
-        impaired.is_impaired = true;
-        check(&impaired, &target, &transfer(2));
-        check(&impaired, &placement(&[1, 2, 3], Some(3)), &transfer(3));
-        check(&impaired, &placement(&[1, 2, 4], Some(1)), &transfer(2));
-        impaired.unfit = ids(&[2]);
-        check(&impaired, &target, &transfer(3));
-        impaired.unfit = ids(&[2, 3]);
-        check(&impaired, &target, &MembershipStep::Wait);
+        let mut view = behind(view(&[1, 2, 3], &[4]), 4);
+        check(&view, &target, &MembershipStep::Wait);
+        assert_eq!(fit(&view, &target), Some(2));
+        assert_eq!(fit(&view, &placement(&[1, 2, 3], Some(3))), Some(3));
+        assert_eq!(fit(&view, &placement(&[1, 2, 4], Some(1))), Some(2));
+        view.unfit = ids(&[2]);
+        assert_eq!(fit(&view, &target), Some(3));
+        view.unfit = ids(&[2, 3]);
+        assert_eq!(fit(&view, &target), None);
         // Not even an unfinished membership change delays it.
-        (impaired.unfit, impaired.committed, impaired.epoch) = (ids(&[3]), false, epoch(4));
-        check(&impaired, &target, &transfer(2));
+        (view.unfit, view.committed, view.epoch) = (ids(&[3]), false, epoch(4));
+        assert_eq!(fit(&view, &target), Some(2));
     }
 
     #[test]

@@ -12,13 +12,13 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::error::{ClientWriteError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::{EntryPayload, Instant as _, LinearizerOption, ReadPolicy, ServerState};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use scatterhoard_cluster::Ticker;
 use scatterhoard_ring::{
     ClusterId, Configuration, Epoch, Generation, GroupId, LeaderReport, LogPosition, NodeId,
     ReplicaId, ReplicaInfo,
 };
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -26,8 +26,7 @@ use tracing::warn;
 use crate::apply_lag::ApplyLag;
 use crate::codec::Header;
 use crate::failpoints::{self, GroupIncarnation, TraceEvent};
-use crate::leader_health::followers::FollowerStates;
-use crate::leader_health::hold::{LeaderCondition, Replacement};
+use crate::leader_health::LeaderHealth;
 use crate::lease::{AtomicLease, LeaderLease};
 use crate::log::Log;
 use crate::network::{RaftClients, RaftTransport};
@@ -154,8 +153,8 @@ pub enum ReadError {
 /// Futures of openraft are boxed for the reason given at [`MultiRaft::open`](crate::MultiRaft::open), except for
 /// [`RaftReplica::propose`], which every log entry needs.
 pub struct RaftReplica {
-    pub(crate) spec: ReplicaSpec,
-    pub(crate) raft: Raft,
+    spec: ReplicaSpec,
+    raft: Raft,
     state_machine: Arc<dyn StateMachine>,
     log: Log,
     pub(crate) ticker: Ticker,
@@ -173,23 +172,12 @@ pub struct RaftReplica {
     leadership: watch::Sender<LeaderState>,
     /// A copy of `leadership.ready` that needs no lock: every command reads it.
     is_ready: AtomicBool,
-    /// The followers' fitness to lead, tracked while this replica leads.
-    pub(crate) followers: Mutex<FollowerStates>,
-    /// The nodes that are too slow to lead.
-    pub(crate) slow_nodes: watch::Receiver<BTreeSet<NodeId>>,
+    pub(crate) health: LeaderHealth,
     pub(crate) transport: RaftTransport,
-    pub(crate) replacement: Replacement,
-    condition: Arc<LeaderCondition>,
-    /// True while this replica leads, but another one would serve better.
-    pub(crate) impaired: watch::Sender<bool>,
-    /// Time when this replica last had a leader, as far as it knows.
-    pub(crate) leader_contact: Mutex<Instant>,
     pub(crate) apply_lag: Mutex<ApplyLag>,
-    /// Notified when a candidate was rejected because its log is behind.
-    pub(crate) outdated_candidate: Notify,
     /// True while the bootstrap entries are still in the log. No replica may be added that would replay them.
     bootstrapping: AtomicBool,
-    pub(crate) stop_token: CancellationToken,
+    stop_token: CancellationToken,
     /// Reason of the Raft core's failure, if it failed.
     failure: OnceLock<String>,
 }
@@ -208,13 +196,14 @@ impl RaftReplica {
     ) -> Arc<Self> {
         let (log, pressure) = (Log::default(), pressure::FollowerPressure::default());
         let ticker = transport.peers.ticker();
-        let (lease, condition) = (Arc::new(AtomicLease::new(Instant::now())), Arc::default());
+        let lease = Arc::new(AtomicLease::new(Instant::now()));
+        let health = LeaderHealth::new(slow_nodes, Instant::now());
         let senders = RaftClients {
             transport: transport.clone(),
             header: spec.header(ReplicaId::default()),
             log: log.clone(),
             lease: Arc::clone(&lease),
-            condition: Arc::clone(&condition),
+            symptoms: health.symptoms(),
             pressure: pressure.clone(),
         };
         let (incarnation, replica) = (spec.incarnation(), spec.replica);
@@ -238,15 +227,9 @@ impl RaftReplica {
             sole_after: AtomicU64::new(u64::MAX),
             leadership: watch::Sender::new(LeaderState::default()),
             is_ready: AtomicBool::new(false),
-            followers: Mutex::default(),
-            slow_nodes,
+            health,
             transport,
-            replacement: Replacement::default(),
-            condition,
-            impaired: watch::Sender::new(false),
             apply_lag: Mutex::default(),
-            leader_contact: Mutex::new(Instant::now()),
-            outdated_candidate: Notify::new(),
             bootstrapping: AtomicBool::new(false),
             stop_token,
             failure: OnceLock::new(),
@@ -500,7 +483,7 @@ impl RaftReplica {
         let metrics = self.raft.metrics();
         // Lock order: metrics before followers, as everywhere.
         let metrics = metrics.borrow_watched();
-        let (now, followers) = (Instant::now(), self.followers.lock());
+        let (now, followers) = (Instant::now(), self.health.followers());
         let (last, membership) =
             (metrics.last_log_index.unwrap_or(0), metrics.membership_config.membership());
         let matched = metrics.replication.iter().flatten();
@@ -609,8 +592,8 @@ impl RaftReplica {
         &*self.state_machine
     }
 
-    pub(crate) fn followers(&self) -> MutexGuard<'_, FollowerStates> {
-        self.followers.lock()
+    pub(crate) fn leader_state(&self) -> LeaderState {
+        *self.leadership.borrow()
     }
 
     pub(crate) fn log(&self) -> &Log {

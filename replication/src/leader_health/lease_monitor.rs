@@ -6,10 +6,23 @@ use std::time::Duration;
 use openraft::alias::SerdeInstantOf;
 use tokio::time::Instant;
 
+use super::hold::hold_duration;
 use crate::RaftTimers;
-use crate::leader_health::hold::hold_duration;
 use crate::lease::lease_duration;
 use crate::raft::Types;
+
+/// The estimate of a [`LeaseMonitor`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum LeaseStatus {
+    /// The lease has at most short gaps, or is not monitored.
+    #[default]
+    Sufficient,
+    /// It was recently missing for most of the time. This lasts as long as a follower holds appends back, so that every
+    /// follower receives a marked one.
+    Missing,
+    /// It is missing for most of the time, although responses still arrive.
+    ResponsesLate,
+}
 
 /// Observations of one leader, since its election.
 #[derive(Debug, Default)]
@@ -20,7 +33,7 @@ pub(crate) struct LeaseMonitor {
     /// Time without a lease minus time with one. A lease that returns for a moment does not reset it.
     deficit: Duration,
     late_response_at: Option<Instant>,
-    /// End of the time in which the leader asks its followers to replace it.
+    /// End of [`LeaseStatus::Missing`].
     lacks_lease_until: Option<Instant>,
 }
 
@@ -35,12 +48,12 @@ struct ResponseWait {
 impl LeaseMonitor {
     /// Adds an observation of a leader that is not ready, with the send time of the newest message that a quorum has
     /// acknowledged. It needs several round trips for its first lease, so only a single slow one counts against it.
-    pub(crate) fn observe_new_leader(
+    pub(super) fn observe_new_leader(
         &mut self,
         now: Instant,
         acknowledged: Option<SerdeInstantOf<Types>>,
         timers: RaftTimers,
-    ) {
+    ) -> LeaseStatus {
         let continued = self.first_wait.filter(|wait| wait.acknowledged == acknowledged);
         // After a pause of this node, the response may be there, but not yet processed.
         let step = |wait: ResponseWait| (now - wait.observed_at).min(timers.heartbeat());
@@ -50,15 +63,19 @@ impl LeaseMonitor {
         if duration >= Duration::from_millis(timers.election_ms_min.into()) {
             self.lacks_lease_until = Some(now + hold_duration(timers));
         }
+        self.recent_status(now)
     }
 
-    /// Adds an observation of a ready leader; `age` is that of the newest message that a quorum has acknowledged. Returns
-    /// true if the leadership should be transferred.
-    ///
-    /// That needs responses, however late. Without any, the transfer would fail, and this replica could not continue to
-    /// lead when the network works again.
-    pub(crate) fn observe(&mut self, now: Instant, age: Duration, timers: RaftTimers) -> bool {
-        let Some((last_at, last_age)) = self.last.replace((now, age)) else { return false };
+    /// Adds an observation of a ready leader; `age` is that of the newest message that a quorum has acknowledged.
+    pub(super) fn observe(
+        &mut self,
+        now: Instant,
+        age: Duration,
+        timers: RaftTimers,
+    ) -> LeaseStatus {
+        let Some((last_at, last_age)) = self.last.replace((now, age)) else {
+            return self.recent_status(now);
+        };
         let elapsed = now.saturating_duration_since(last_at);
         let lease = lease_duration(timers.election_ms_max);
         let deficit_max = Duration::from_millis(timers.election_ms_min.into());
@@ -75,13 +92,15 @@ impl LeaseMonitor {
         if has_response {
             self.late_response_at = (age > timers.round_trip_max()).then_some(now);
         }
-        self.deficit == deficit_max && self.late_response_at.is_some_and(|at| now < at + lease)
+        if self.deficit == deficit_max && self.late_response_at.is_some_and(|at| now < at + lease) {
+            return LeaseStatus::ResponsesLate;
+        }
+        self.recent_status(now)
     }
 
-    /// Returns true if the lease was recently missing for most of the time, with or without responses. This lasts as long
-    /// as a follower holds appends back, so that every follower receives a marked one.
-    pub(crate) fn lacks_lease(&self, now: Instant) -> bool {
-        self.lacks_lease_until.is_some_and(|until| now < until)
+    fn recent_status(&self, now: Instant) -> LeaseStatus {
+        let is_missing = self.lacks_lease_until.is_some_and(|until| now < until);
+        if is_missing { LeaseStatus::Missing } else { LeaseStatus::Sufficient }
     }
 }
 
@@ -94,8 +113,8 @@ mod tests {
     const TIMERS: RaftTimers =
         RaftTimers { heartbeat_ms: 100, election_ms_min: 300, election_ms_max: 450 };
 
-    /// Returns true if a new leader with this round trip time, observed in these steps, asks to be replaced.
-    fn is_new_leader_impaired(round_trip_ms: u64, steps_ms: &[u64]) -> bool {
+    /// Returns true if a new leader with this round trip time, observed in these steps, counts as without a lease.
+    fn lacks_first_lease(round_trip_ms: u64, steps_ms: &[u64]) -> bool {
         let (mut monitor, start, mut now_ms) = (LeaseMonitor::default(), Instant::now(), 0);
         let first_sent = <Types as TypeConfigExt>::now();
         steps_ms.iter().any(|step_ms| {
@@ -104,16 +123,15 @@ mod tests {
                 (now_ms / round_trip_ms).checked_sub(1).map(|count| count * round_trip_ms);
             let acknowledged = sent_ms.map(|ms| (first_sent + Duration::from_millis(ms)).into());
             let now = start + Duration::from_millis(now_ms);
-            monitor.observe_new_leader(now, acknowledged, TIMERS);
-            monitor.lacks_lease(now)
+            monitor.observe_new_leader(now, acknowledged, TIMERS) == LeaseStatus::Missing
         })
     }
 
     #[test]
     fn a_new_leader_asks_to_be_replaced_only_after_a_slow_round_trip() {
-        assert!(is_new_leader_impaired(380, &[5; 70]));
-        assert!(!is_new_leader_impaired(260, &[5; 1000]));
-        assert!(!is_new_leader_impaired(450, &[5, 400]), "its own pause does not count");
+        assert!(lacks_first_lease(380, &[5; 70]));
+        assert!(!lacks_first_lease(260, &[5; 1000]));
+        assert!(!lacks_first_lease(450, &[5, 400]), "its own pause does not count");
     }
 
     /// Milliseconds until the transfer, if messages are sent one at a time and have these round trip times.
@@ -123,7 +141,7 @@ mod tests {
         for round_trip in round_trips_ms {
             for now in (sent..sent + round_trip).step_by(20) {
                 let [now_at, age] = [now, now - acknowledged].map(Duration::from_millis);
-                if monitor.observe(start + now_at, age, TIMERS) {
+                if monitor.observe(start + now_at, age, TIMERS) == LeaseStatus::ResponsesLate {
                     return Some(now);
                 }
             }

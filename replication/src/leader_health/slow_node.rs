@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::hold::NodeHealth;
 use super::probation::Probation;
 
 /// Maximum contribution of one delay beyond its limit.
@@ -48,6 +47,18 @@ const STARVED_DELAYS_COUNT: u32 = 2;
 /// Time without delays after which a node is healthy again: after the first relapse, and the maximum.
 const PROBATION_MIN: Duration = Duration::from_secs(5);
 const PROBATION_MAX: Duration = Duration::from_secs(5 * 60);
+
+/// The health of the local node's event loop, as measured by itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum NodeHealth {
+    /// No recent delays.
+    #[default]
+    Healthy,
+    /// It was late in the last seconds.
+    Degraded,
+    /// It is late again and again.
+    Starved,
+}
 
 #[derive(Debug)]
 struct Bucket {

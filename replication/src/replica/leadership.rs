@@ -15,7 +15,7 @@ use tracing::info;
 
 use super::{Leader, LeaderState, RaftReplica};
 use crate::failpoints::{self, Failpoint, TraceEvent};
-use crate::leader_health::lease_monitor::LeaseMonitor;
+use crate::leader_health::LeaseMonitor;
 use crate::lease::lease_duration;
 use crate::raft::{self, LogId};
 
@@ -35,6 +35,11 @@ impl RaftReplica {
         self.lease.revoke();
     }
 
+    /// Returns true if no more leases are granted in this term.
+    pub(crate) fn is_lease_revoked(&self, term: u64) -> bool {
+        self.lease_revoked_term.load(Ordering::SeqCst) >= term
+    }
+
     /// Prepares for a second voter. A sole voter's lease has no deadline, so it must end before another
     /// replica can receive votes. From here on, leases need acknowledgements until the change is known to be
     /// complete; if that stays unknown, for the rest of the term.
@@ -52,7 +57,7 @@ impl RaftReplica {
         loop {
             failpoints::failpoint(Failpoint::BeforeLeaseRenewal).await;
             let next_update = self.update_leadership(Instant::now());
-            self.update_impaired(&mut monitor);
+            self.observe_symptoms(&mut monitor);
             let lags = self.are_metrics_behind(&changes.borrow_watched());
             tokio::select! {
                 biased;
@@ -70,33 +75,6 @@ impl RaftReplica {
         self.state_machine.on_leadership_lost();
         self.leadership.send_replace(LeaderState::default());
         self.stop_token.cancel();
-    }
-
-    /// Determines whether this leader should be replaced: its node is slow, or responses arrive too late for a lease.
-    fn update_impaired(&self, monitor: &mut LeaseMonitor) {
-        let leader = *self.leadership.borrow();
-        let leads = leader.leader.is_some_and(|it| it.replica == self.spec.replica);
-        let is_revoked = self.lease_revoked_term.load(Ordering::SeqCst) >= leader.term;
-        let acked = self.raft.metrics().borrow_watched().last_quorum_acked;
-        // A sole voter needs no acknowledgements, so its last one may be old.
-        let is_monitored = leads && !is_revoked && self.voters_count.load(Ordering::Relaxed) > 1;
-        let (now, mut has_late_responses) = (Instant::now(), false);
-        match acked {
-            _ if is_monitored && !leader.ready => {
-                monitor.observe_new_leader(now, acked, self.spec.timers)
-            }
-            Some(at) if is_monitored => {
-                has_late_responses = monitor.observe(now, at.elapsed(), self.spec.timers)
-            }
-            _ => *monitor = LeaseMonitor::default(),
-        }
-        // A new leader does not know yet which voters respond. The followers check that themselves.
-        let is_replaceable = leads && (!leader.ready || self.can_others_elect());
-        self.condition.update(is_replaceable, monitor.lacks_lease(now));
-        let is_impaired =
-            has_late_responses && is_replaceable || leader.ready && self.is_on_slow_node();
-        self.impaired
-            .send_if_modified(|before| std::mem::replace(before, is_impaired) != is_impaired);
     }
 
     /// Returns true if the server metrics show a change that the full metrics do not show yet. openraft
@@ -191,7 +169,7 @@ impl RaftReplica {
         let term = observed.leadership.term;
         let allowed = || {
             let sole = matches!(observed.lease, ObservedLease::Unlimited);
-            self.lease_revoked_term.load(Ordering::SeqCst) < term
+            !self.is_lease_revoked(term)
                 && !(sole && self.sole_lease_revoked_term.load(Ordering::SeqCst) >= term)
         };
         if !observed.leadership.ready || !allowed() {

@@ -358,7 +358,7 @@ async fn a_failed_transfer_is_followed_by_one_to_another_voter() {
     let (leader, elapsed) = group.transfer(3).await;
     assert_eq!(leader, 2);
     assert!((300 * MS..400 * MS).contains(&elapsed), "{elapsed:?}");
-    assert!(group.replica(1).followers().is_on_probation(ReplicaId::new(3)));
+    assert!(group.replica(1).health.followers().is_on_probation(ReplicaId::new(3)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -367,7 +367,10 @@ async fn a_leader_without_responses_keeps_the_leadership_until_another_one_is_el
     group.isolate(&[1, 2, 3]);
     for _ in 0..30 {
         tokio::time::sleep(100 * MS).await;
-        assert!(!*group.replica(1).impaired().borrow(), "a transfer would fail");
+        assert!(
+            !group.replica(1).health.symptoms().borrow().needs_successor(),
+            "a transfer would fail"
+        );
     }
 }
 
