@@ -22,24 +22,32 @@ pub(crate) struct FollowerStates(BTreeMap<ReplicaId, Follower>);
 
 #[derive(Debug)]
 struct Follower {
-    caught_up: bool,
-    /// Start of the current state: caught up, or behind.
-    since: Instant,
-    on_probation: bool,
+    /// `None` while it is caught up.
+    behind_since: Option<Instant>,
     probation: Probation,
 }
 
+impl Default for Follower {
+    fn default() -> Self {
+        Self { behind_since: None, probation: Probation::new(PROBATION_MIN, PROBATION_MAX) }
+    }
+}
+
 impl Follower {
-    fn new(now: Instant, caught_up: bool) -> Self {
-        let probation = Probation::new(PROBATION_MIN, PROBATION_MAX);
-        Self { caught_up, since: now, on_probation: false, probation }
+    fn observe(&mut self, now: Instant, caught_up: bool) {
+        if caught_up {
+            if self.behind_since.take().is_some() {
+                self.probation.reset_timer(now);
+            }
+            self.probation.observe_healthy(now);
+        } else if now.saturating_duration_since(*self.behind_since.get_or_insert(now)) >= LAG_MAX {
+            self.probation.start(now);
+        }
     }
 
-    fn start_probation(&mut self, now: Instant) {
-        if !self.on_probation {
-            self.on_probation = true;
-            self.probation.record_relapse(now);
-        }
+    fn reset_timers(&mut self, now: Instant) {
+        self.behind_since = self.behind_since.and(Some(now));
+        self.probation.reset_timer(now);
     }
 }
 
@@ -48,43 +56,32 @@ impl FollowerStates {
     pub(crate) fn observe(&mut self, now: Instant, voters: &BTreeMap<ReplicaId, bool>) {
         self.0.retain(|replica, _| voters.contains_key(replica));
         for (&replica, &caught_up) in voters {
-            let follower = self.0.entry(replica).or_insert_with(|| Follower::new(now, caught_up));
-            if follower.caught_up != caught_up {
-                (follower.caught_up, follower.since) = (caught_up, now);
-            }
-            let lasted = now.saturating_duration_since(follower.since);
-            if !caught_up && lasted >= LAG_MAX {
-                follower.start_probation(now);
-            }
-            if caught_up && lasted >= follower.probation.duration() {
-                follower.on_probation = false;
-            }
+            self.0.entry(replica).or_default().observe(now, caught_up);
         }
     }
 
     /// Records that a replica that should lead has lost the leadership, or has not taken it.
     pub(crate) fn record_lost_leadership(&mut self, now: Instant, replica: ReplicaId) {
-        let follower = self.0.entry(replica).or_insert_with(|| Follower::new(now, true));
-        follower.since = now;
-        follower.start_probation(now);
+        let follower = self.0.entry(replica).or_default();
+        follower.reset_timers(now);
+        follower.probation.start(now);
     }
 
     /// Restarts all times: this replica was not the leader and did not observe the followers meanwhile.
     pub(crate) fn reset_timers(&mut self, now: Instant) {
         for follower in self.0.values_mut() {
-            follower.since = now;
+            follower.reset_timers(now);
         }
     }
 
     /// Returns true if the replica is on probation and must not lead.
     pub(crate) fn is_on_probation(&self, replica: ReplicaId) -> bool {
-        self.0.get(&replica).is_some_and(|follower| follower.on_probation)
+        self.0.get(&replica).is_some_and(|follower| follower.probation.is_active())
     }
 
     /// Time since the replica fell behind; `None` if it is caught up.
     pub(crate) fn lag_time(&self, now: Instant, replica: ReplicaId) -> Option<Duration> {
-        let follower = self.0.get(&replica).filter(|follower| !follower.caught_up)?;
-        Some(now.saturating_duration_since(follower.since))
+        Some(now.saturating_duration_since(self.0.get(&replica)?.behind_since?))
     }
 }
 

@@ -1,32 +1,37 @@
-//! Back-off for members and replicas that repeatedly become slow: the time that each must be healthy before
+//! Back-off for nodes and replicas that repeatedly become slow: the time that each must be healthy before
 //! it may lead. Pure.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The required healthy time after a relapse. It doubles with each relapse, and is reset to the minimum after
-/// a long time without one.
-#[derive(Clone, Debug)]
+/// The required time is reset if the last relapse was longer ago than this multiple of the maximum.
+const RESET_AFTER_FACTOR: u32 = 3;
+
+/// A probation ends after a healthy time. That doubles with each relapse, and is reset to the minimum after a long time
+/// without one.
+#[derive(Debug)]
 pub(super) struct Probation {
     duration_min: Duration,
     duration_max: Duration,
+    /// The last relapse, and the healthy time that it requires.
     last: Option<(Instant, Duration)>,
+    /// Start of the healthy time; `None` without a probation.
+    healthy_since: Option<Instant>,
 }
 
 impl Probation {
-    /// The required time is reset if the last relapse was longer ago than this multiple of the maximum.
-    const RESET_AFTER_FACTOR: u32 = 3;
-
-    /// Creates a probation without relapses. `duration_min` and `duration_max` are the minimum and maximum of
-    /// the required time.
+    /// Creates an inactive probation, with the minimum and maximum of the required time.
     pub(super) const fn new(duration_min: Duration, duration_max: Duration) -> Self {
-        Self { duration_min, duration_max, last: None }
+        Self { duration_min, duration_max, last: None, healthy_since: None }
     }
 
-    /// Records a relapse.
-    pub(super) fn record_relapse(&mut self, now: Instant) {
-        let forgiven_after = Self::RESET_AFTER_FACTOR * self.duration_max;
+    /// Starts a probation. An active one starts again, but does not become longer.
+    pub(super) fn start(&mut self, now: Instant) {
+        if self.healthy_since.replace(now).is_some() {
+            return;
+        }
+        let forgiven_after = RESET_AFTER_FACTOR * self.duration_max;
         let length = match self.last {
             Some((at, length)) if now.saturating_duration_since(at) < forgiven_after => {
                 (2 * length).min(self.duration_max)
@@ -34,6 +39,21 @@ impl Probation {
             _ => self.duration_min,
         };
         self.last = Some((now, length));
+    }
+
+    /// Discards the healthy time so far.
+    pub(super) fn reset_timer(&mut self, now: Instant) {
+        self.healthy_since = self.healthy_since.and(Some(now));
+    }
+
+    /// Ends the probation if the healthy time suffices.
+    pub(super) fn observe_healthy(&mut self, now: Instant) {
+        let required = self.duration();
+        self.healthy_since.take_if(|since| now.saturating_duration_since(*since) >= required);
+    }
+
+    pub(super) fn is_active(&self) -> bool {
+        self.healthy_since.is_some()
     }
 
     /// The healthy time required by the last relapse; zero if there was none.
@@ -52,10 +72,13 @@ mod tests {
         let (mut probation, start) = (Probation::new(5 * SECOND, 30 * SECOND), Instant::now());
         assert_eq!(probation.duration(), Duration::ZERO);
         for (at, required) in
-            [(0, 5), (40, 10), (80, 20), (120, 30), (209, 30), (299, 5), (300, 10)]
+            [(0, 5), (40, 10), (80, 20), (120, 30), (209, 30), (299, 5), (305, 10)]
         {
-            probation.record_relapse(start + at * SECOND);
-            assert_eq!(probation.duration(), required * SECOND, "after {at} s");
+            probation.start(start + at * SECOND);
+            probation.observe_healthy(start + (at + required - 1) * SECOND);
+            assert!(probation.is_active(), "after {at} s");
+            probation.observe_healthy(start + (at + required) * SECOND);
+            assert!(!probation.is_active(), "after {at} s");
         }
     }
 }

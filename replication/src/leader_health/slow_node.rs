@@ -94,8 +94,7 @@ pub struct SlowNodeDetector {
     /// Number of delays of the event loop since the last harmless one.
     loop_delays_count: u32,
     observed: Instant,
-    healthy_since: Instant,
-    is_slow: bool,
+    /// Active while the node is slow.
     probation: Probation,
 }
 
@@ -107,8 +106,6 @@ impl SlowNodeDetector {
             busy: BUSY,
             loop_delays_count: 0,
             observed: now,
-            healthy_since: now,
-            is_slow: false,
             probation: Probation::new(PROBATION_MIN, PROBATION_MAX),
         }
     }
@@ -132,22 +129,19 @@ impl SlowNodeDetector {
             self.late.fill(delay.min(DELAY_COUNTED_MAX));
         }
         let buckets = [&self.late, &self.busy];
-        if buckets.iter().any(|bucket| bucket.level >= bucket.healthy_level) {
-            self.healthy_since = now;
+        if buckets.iter().any(|bucket| bucket.level >= bucket.slow_level) {
+            self.probation.start(now);
+        } else if buckets.iter().any(|bucket| bucket.level >= bucket.healthy_level) {
+            self.probation.reset_timer(now);
+        } else {
+            self.probation.observe_healthy(now);
         }
-        let calm_for = now.saturating_duration_since(self.healthy_since);
-        if !self.is_slow && buckets.iter().any(|bucket| bucket.level >= bucket.slow_level) {
-            self.is_slow = true;
-            self.probation.record_relapse(now);
-        } else if self.is_slow && calm_for >= self.probation.duration() {
-            self.is_slow = false;
-        }
-        self.is_slow
+        self.probation.is_active()
     }
 
     /// Returns true if the node is slow, or will be soon if the delays persist.
     pub fn is_degraded(&self) -> bool {
-        self.is_slow || self.late.is_degraded() || self.busy.is_degraded()
+        self.probation.is_active() || self.late.is_degraded() || self.busy.is_degraded()
     }
 
     /// The current health of the event loop. Unlike slowness, starvation begins and ends within a few turns of it.
