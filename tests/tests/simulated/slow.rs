@@ -3,11 +3,14 @@
 
 use std::time::Duration;
 
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use scatterhoard_check::failure::Failure::{History, Liveness};
 use scatterhoard_check::history::Action;
 use scatterhoard_check::linear;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::ClusterSettings;
-use scatterhoard_tests::sim::{Cluster, Port};
+use scatterhoard_tests::sim::{Cluster, Port, getrandom};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MILLISECOND: Duration = Duration::from_millis(1);
@@ -175,4 +178,58 @@ fn a_slow_replica_leads_soon_if_the_other_one_lacks_entries() {
         Duration::from_millis((2 * settings.election_ms_max - settings.heartbeat_ms).into());
     let elapsed = cluster.elapsed() - start;
     assert!(elapsed < deferral, "{elapsed:?}");
+}
+
+/// A fault of a leader whose messages still prevent an election.
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    /// Its node finds itself slow.
+    Starved,
+    /// Responses are too late for its lease.
+    SlowLink,
+    /// It is starved, and can neither renew its lease nor notice that it should transfer the leadership.
+    OnlyHeartbeats,
+}
+
+#[test]
+fn the_run_of_one_seed_passes() {
+    let seed = super::random::single_seed();
+    println!("replay: SEED={seed} cargo test -p scatterhoard-tests --test simulated slow::the_run");
+    getrandom::run_seeded(seed, move || {
+        let mut rng = StdRng::seed_from_u64(seed);
+        for fault in [Fault::OnlyHeartbeats, Fault::Starved, Fault::SlowLink] {
+            replace_leader(fault, &mut rng);
+        }
+    });
+}
+
+/// Checks that another node leads sooner than the controller would assign the leadership to it.
+fn replace_leader(fault: Fault, rng: &mut StdRng) {
+    let count = if rng.random() { 3 } else { 5 };
+    let mut cluster =
+        Cluster::builder(count).replicas(count as u8).partitions(1).build(rng.random());
+    let old = cluster.leader_of("a");
+    cluster.set("a", "old").acked();
+    cluster.wait(rng.random_range(2000..3000) * MILLISECOND);
+    let (before, start) = (leaders_count(&cluster), cluster.elapsed());
+    match fault {
+        Fault::Starved => cluster.starve(old, rng.random_range(100..150) * MILLISECOND),
+        Fault::SlowLink => cluster.slow_down(old, rng.random_range(170..210) * MILLISECOND),
+        Fault::OnlyHeartbeats => {
+            cluster.hold_tasks_at(old, Failpoint::BeforeLeaseRenewal);
+            cluster.starve(old, rng.random_range(100..150) * MILLISECOND);
+        }
+    }
+    while leaders_count(&cluster) == before {
+        assert!(cluster.elapsed() < start + 2 * SECOND, "{Liveness} {fault:?}: the leader stays");
+        cluster.wait(10 * MILLISECOND);
+    }
+    println!("{fault:?}, {count} nodes: replaced after {:?}", cluster.elapsed() - start);
+    cluster.wait(100 * MILLISECOND);
+    let write = cluster.execute_on(1 + old % count, Port::AnyKey, Action::set("a", "new"));
+    assert!(write.is_acked(), "{Liveness} {fault:?}: {write:?}");
+    cluster.resume(old);
+    cluster.heal();
+    cluster.wait_stable();
+    assert_eq!(cluster.get("a").as_deref(), Some("new"), "{History} {fault:?}");
 }
