@@ -21,7 +21,6 @@ mod status;
 mod terminal;
 mod top;
 mod transfer;
-mod units;
 mod variables;
 
 use std::ffi::OsString;
@@ -29,6 +28,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
+use scatterhoard_node::settings::units;
 use scatterhoard_node::{ClusterVersion, StartError};
 
 use crate::args::{Command, one_line};

@@ -1,5 +1,8 @@
 //! Startup configuration of a node.
 
+pub(crate) mod memory_size;
+pub mod units;
+
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::time::Duration;

@@ -34,3 +34,9 @@ pub use node::{Addresses, Environment, Node};
 pub use scatterhoard_cluster::{Secret, SecretError};
 pub use scatterhoard_ring::{ClusterVersion, Sharding};
 pub use start_error::StartError;
+
+/// The settings as text, for programs that read a [`Config`] from flags or files.
+pub mod settings {
+    pub use crate::config::memory_size::MemorySize;
+    pub use crate::config::units;
+}

@@ -10,7 +10,6 @@ mod admin;
 mod bench;
 mod generated;
 mod import;
-mod memory_size;
 mod node;
 mod queues;
 #[cfg(test)]

@@ -6,9 +6,9 @@ use std::str::FromStr;
 
 use clap::Args;
 use scatterhoard_node::Sharding;
+use scatterhoard_node::settings::MemorySize;
 use serde::{Deserialize, Deserializer, de};
 
-use super::memory_size::MemorySize;
 use super::values::{BoundedInt, EndpointType, EvictionPolicy, LogFilter, ReadMode, YesNo};
 use crate::address::{Advertised, Host, ListenAddr, RemoteAddr};
 use crate::units::{ByteSize, HumanDuration, Seconds};

@@ -7,9 +7,9 @@ mod address;
 mod args;
 #[path = "../../../../cli/src/fuzz.rs"]
 mod fuzz;
-#[path = "../../../../cli/src/units.rs"]
-mod units;
 #[path = "../../../../cli/src/settings.rs"]
 mod settings;
+
+use scatterhoard_node::settings::units;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz::flags(input));

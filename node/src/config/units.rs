@@ -8,26 +8,30 @@ use std::time::Duration;
 /// `m`, `mb`, `g`, `gb`, `t`, `tb`, in upper or lower case; a plain number is bytes. `KiB` and `Ki` are `kb`. A fraction
 /// is rounded down to whole bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ByteSize(pub(crate) u64);
+pub struct ByteSize(pub u64);
 
 /// A duration: a number and `ms`, `s`, `m`, `h` or `d`. A plain number is rejected, because many
 /// readers would assume seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct HumanDuration(pub(crate) Duration);
+pub struct HumanDuration(pub Duration);
 
 /// A duration of a setting that Redis has, too: a plain number is seconds, as there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Seconds(pub(crate) Duration);
+pub struct Seconds(pub Duration);
 
 /// Reason why a text is not a valid size or duration.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-pub(crate) enum UnitError {
+pub enum UnitError {
+    /// Not a [`ByteSize`].
     #[error("a size is a number and a unit, such as 512kb, 64mb or 1.5gb")]
     Size,
+    /// Not a [`HumanDuration`].
     #[error("a time is a number and a unit, such as 200ms, 30s or 5m")]
     Time,
+    /// Not [`Seconds`].
     #[error("expected whole seconds, such as 300 or 5m")]
     Seconds,
+    /// More than 64 bits of bytes, or ten years.
     #[error("too large")]
     TooLarge,
 }

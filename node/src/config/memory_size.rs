@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::str::FromStr;
 
-use crate::units::ByteSize;
+use super::units::ByteSize;
 
 /// Bytes: a [`ByteSize`], or a percentage such as `75%` of the cgroup's limit or the machine's memory, whichever is less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MemorySize(pub(crate) u64);
+pub struct MemorySize(pub u64);
 
 impl FromStr for MemorySize {
     type Err = String;
