@@ -7,9 +7,10 @@ use std::str::FromStr;
 
 use clap::Parser;
 use scatterhoard_node::Config;
+use scatterhoard_node::settings::SETTINGS;
 
 use crate::address::{Host, ListenAddr, RemoteAddr};
-use crate::args::{BoundedInt, Cli, EvictionPolicy, HttpAddr, LogFilter, one_line};
+use crate::args::{BoundedInt, Cli, HttpAddr, LogFilter, one_line};
 use crate::settings::{self, FileError};
 use crate::units::{ByteSize, HumanDuration};
 
@@ -24,15 +25,16 @@ pub(crate) fn config(input: &[u8]) {
             assert!((1..=text.lines().count() + 1).contains(&line), "line {line}");
             assert!(!message.contains('\n'), "{message}");
         }
-        Ok(mut settings) => {
+        Ok(layer) => {
+            let mut settings = layer.over_defaults().expect("checked when parsed");
             // Avoids name resolution and file access.
             (settings.secret_file, settings.admin_token_file) = (None, None);
             let is_name = |host: &Host| host.to_string().parse::<IpAddr>().is_err();
-            settings.advertise.take_if(|host| is_name(host));
+            settings.ports.advertise.take_if(|host| is_name(host));
             for advertised in [
-                &mut settings.advertise_listen,
-                &mut settings.advertise_any_key,
-                &mut settings.advertise_http,
+                &mut settings.ports.advertise_listen,
+                &mut settings.ports.advertise_any_key,
+                &mut settings.ports.advertise_http,
             ] {
                 advertised.take_if(|advertised| advertised.host.as_ref().is_some_and(is_name));
             }
@@ -97,8 +99,14 @@ fn check_value(text: &str) {
     if let Ok(number) = text.parse::<BoundedInt<1, 256>>() {
         assert!((1..=256).contains(&number.into_number::<u16>()));
     }
-    if let Ok(EvictionPolicy(policy)) = text.parse() {
-        assert!(policy.name().eq_ignore_ascii_case(text));
+    for setting in SETTINGS {
+        let mut config = Config::default();
+        if setting.set(&mut config, text).is_ok() && setting.flag.name == "maxmemory-policy" {
+            assert!(config.maxmemory_policy.name().eq_ignore_ascii_case(text));
+        }
+        if let Err(error) = setting.check(&config) {
+            assert!(!error.contains('\n'), "{error}");
+        }
     }
     if let Ok(log) = text.parse::<LogFilter>() {
         assert!(!log.directives().is_empty());

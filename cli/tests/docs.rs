@@ -160,7 +160,9 @@ fn constants_and_variables_in_pages_exist_in_the_code() {
     let sources = sources();
     let lines = sources.iter().flat_map(|(_, text)| text.lines());
     let code = lines.filter(|line| !line.trim_start().starts_with("//"));
-    let known: BTreeSet<_> = code.flat_map(|line| words(line, "_")).collect();
+    // The variables of a node are derived from its flags.
+    let help = node_help();
+    let known: BTreeSet<_> = code.chain(help.lines()).flat_map(|line| words(line, "_")).collect();
     let mut problems = Vec::new();
     for (path, page) in pages() {
         let words = page.code_spans.iter().flat_map(|span| words(span, "_"));
@@ -205,14 +207,18 @@ fn pages_that_the_code_names_exist() {
     assert_no_problems(&problems);
 }
 
-/// Returns the flags in `hoard node --help`, each with its default or `none`.
-fn flags_in_help() -> BTreeMap<String, String> {
+fn node_help() -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hoard"));
     let output = command.env_clear().args(["node", "--help"]).output().unwrap();
     assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Returns the flags in `hoard node --help`, each with its default or `none`.
+fn flags_in_help() -> BTreeMap<String, String> {
     // The line of a flag is indented by up to six spaces, its description by ten.
     let mut entries: Vec<Vec<String>> = Vec::new();
-    for line in String::from_utf8(output.stdout).unwrap().lines() {
+    for line in node_help().lines() {
         if line.trim_start().starts_with('-') && !line.starts_with("          ") {
             entries.push(Vec::new());
         }

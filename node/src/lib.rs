@@ -37,6 +37,5 @@ pub use start_error::StartError;
 
 /// The settings as text, for programs that read a [`Config`] from flags or files.
 pub mod settings {
-    pub use crate::config::memory_size::MemorySize;
-    pub use crate::config::units;
+    pub use crate::config::{Flag, SETTINGS, Section, Setting, TextKind, units};
 }

@@ -19,9 +19,8 @@ use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::SyncedClock;
-use crate::config::Config;
+use crate::config::{Config, RuntimeConfig};
 use crate::rng::Rng;
-use crate::runtime_config::RuntimeConfig;
 use crate::stats::Stats;
 
 /// Program version, as reported to peers and clients.

@@ -1,6 +1,6 @@
 //! Command line arguments and their help. No logic.
 //!
-//! The settings of a node are one struct, read from flags, from `HOARD_…` variables (both by clap) and from
+//! The settings of a node are one list, read from flags, from `HOARD_…` variables (both by clap) and from
 //! the file (by serde), so that all three support the same settings.
 //!
 //! This file is not `args.rs`, because the fuzz targets include it by its path: Rust then looks for its modules next to
@@ -11,6 +11,7 @@ mod bench;
 mod generated;
 mod import;
 mod node;
+mod node_flags;
 mod queues;
 #[cfg(test)]
 mod tests;
@@ -24,11 +25,10 @@ pub(crate) use self::admin::{
 pub(crate) use self::bench::{BenchArgs, BenchCommand};
 pub(crate) use self::generated::{CompletionsArgs, ManArgs};
 pub(crate) use self::import::ImportArgs;
-pub(crate) use self::node::{NodeArgs, NodeSettings};
+pub(crate) use self::node::{Layer, NodeArgs};
+pub(crate) use self::node_flags::{NodeSettings, Ports, port_offset};
 pub(crate) use self::queues::{DeadLetterName, QueuesArgs, QueuesCommand, SelectionArgs};
-#[cfg(any(test, fuzzing))]
-pub(crate) use self::values::EvictionPolicy;
-pub(crate) use self::values::{BoundedInt, LogFilter, YesNo};
+pub(crate) use self::values::{BoundedInt, LogFilter};
 
 /// A peer-to-peer cache cluster with the Redis protocol and well-defined guarantees.
 ///

@@ -1,17 +1,16 @@
-//! Arguments of `hoard node`, and the keys of its file.
+//! Arguments of `hoard node`, and the keys of its file. Both are read into a [`Layer`].
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fmt;
-use std::path::PathBuf;
-use std::str::FromStr;
+use std::path::{Path, PathBuf};
 
-use clap::Args;
-use scatterhoard_node::Sharding;
-use scatterhoard_node::settings::MemorySize;
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
+use scatterhoard_node::settings::TextKind;
+use serde::de::DeserializeSeed;
 use serde::{Deserialize, Deserializer, de};
 
-use super::values::{BoundedInt, EndpointType, EvictionPolicy, LogFilter, ReadMode, YesNo};
-use crate::address::{Advertised, Host, ListenAddr, RemoteAddr};
-use crate::units::{ByteSize, HumanDuration, Seconds};
+use super::node_flags::{FLAGS, NodeFlag, NodeSettings, Target};
 
 #[derive(Args)]
 pub(crate) struct NodeArgs {
@@ -24,276 +23,144 @@ pub(crate) struct NodeArgs {
     pub(crate) config: Option<PathBuf>,
 
     #[command(flatten)]
-    pub(crate) settings: NodeSettings,
+    pub(crate) settings: Layer,
 }
 
-/// The settings of a node, all optional: one layer that is merged with others.
-#[derive(Args, Deserialize, Default)]
-#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
-pub(crate) struct NodeSettings {
-    /// Redis protocol for cluster clients: serves the keys that this node leads, and redirects for the
-    /// others. With only a port, it listens on 127.0.0.1 [default: 127.0.0.1:6379]
-    #[arg(long, env = "HOARD_LISTEN", value_name = "IP:PORT", help_heading = ADDRESSES)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) listen: Option<ListenAddr>,
+/// The values from one source, by the name of their flag. Their syntax has been checked. Only a list has several.
+#[derive(Default)]
+pub(crate) struct Layer(BTreeMap<&'static str, Vec<OsString>>);
 
-    /// Redis protocol for any client: behaves like one standalone server, and forwards every key to its
-    /// leader [default: port of --listen + 1000]
-    #[arg(long, env = "HOARD_ANY_KEY", value_name = "IP:PORT", help_heading = ADDRESSES)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) any_key: Option<ListenAddr>,
+impl Layer {
+    /// Merges two layers: a value in `self` has precedence over one in `under`.
+    pub(crate) fn with_fallback(self, mut under: Self) -> Self {
+        under.0.extend(self.0);
+        under
+    }
 
-    /// HTTP: /metrics, /health, /ready and /api. Requests that change something need the password of
-    /// --requirepass [default: port of --listen + 2000]
-    #[arg(long, env = "HOARD_HTTP", value_name = "IP:PORT", help_heading = ADDRESSES)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) http: Option<ListenAddr>,
+    /// Makes the paths relative to this directory.
+    pub(crate) fn resolve_paths(&mut self, directory: &Path) {
+        let paths = FLAGS.iter().filter(|it| matches!(it.target, Target::Path(_)));
+        // `--data-dir` is only quoted in its error.
+        for name in paths.map(|it| it.spec.name).filter(|name| *name != "data-dir") {
+            // A path that exists from the working directory keeps the meaning that it has in release 0.1.0.
+            for path in
+                self.0.get_mut(name).into_iter().flatten().filter(|it| !Path::new(it).exists())
+            {
+                *path = directory.join(&*path).into();
+            }
+        }
+    }
 
-    /// Connections between nodes: TCP for data, UDP for gossip. Use this address for --join [default: port of
-    /// --listen + 10000]
-    #[arg(long, env = "HOARD_PEER", value_name = "IP:PORT", help_heading = ADDRESSES)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) peer: Option<ListenAddr>,
-
-    /// Host under which clients and other nodes reach this one, if it differs from the listen address; needed
-    /// with 0.0.0.0. A name is resolved once, at start [default: the listen address]
-    #[arg(long, env = "HOARD_ADVERTISE", value_name = "HOST", help_heading = ADDRESSES)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) advertise: Option<Host>,
-
-    /// Address under which clients reach --listen, if its port is mapped, for example by a container. With
-    /// only a port, the host is that of --advertise [default: --advertise, and the port of --listen]
-    #[arg(long, env = "HOARD_ADVERTISE_LISTEN", value_name = "[HOST:]PORT", help_heading = ADDRESSES)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) advertise_listen: Option<Advertised>,
-
-    /// The same for --any-key
-    #[arg(long, env = "HOARD_ADVERTISE_ANY_KEY", value_name = "[HOST:]PORT", help_heading = ADDRESSES)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) advertise_any_key: Option<Advertised>,
-
-    /// The same for --http
-    #[arg(long, env = "HOARD_ADVERTISE_HTTP", value_name = "[HOST:]PORT", help_heading = ADDRESSES)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) advertise_http: Option<Advertised>,
-
-    /// Host name of this machine, sent to clients in addition to its address. It is not resolved here
-    /// [default: none]
-    #[arg(long, env = "HOARD_ADVERTISE_HOSTNAME", value_name = "NAME", help_heading = ADDRESSES)]
-    pub(crate) advertise_hostname: Option<String>,
-
-    /// Address type of nodes in replies to cluster clients: ip, hostname (their --advertise-hostname) or
-    /// unknown-endpoint (clients use the host that they are connected to) [default: ip]
-    #[arg(long, env = "HOARD_PREFERRED_ENDPOINT_TYPE", value_name = "TYPE", help_heading = ADDRESSES)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) preferred_endpoint_type: Option<EndpointType>,
-
-    /// Peer addresses of the cluster to join; one that answers is enough. May include this node. Names are
-    /// resolved again on each attempt, and may have several addresses
-    #[arg(
-        long, env = "HOARD_JOIN", value_name = "ADDR[,ADDR…]", value_delimiter = ',',
-        help_heading = CLUSTER
-    )]
-    #[serde(deserialize_with = "list")]
-    pub(crate) join: Option<Vec<RemoteAddr>>,
-
-    /// Name of this node. It stays the same after a restart, and must be unique [default: the peer address]
-    #[arg(long, env = "HOARD_NAME", value_name = "NAME", help_heading = CLUSTER)]
-    pub(crate) name: Option<String>,
-
-    /// yes or no: guarantees that at most one process has this --name at any time. An orchestrator can ensure
-    /// this: a Kubernetes StatefulSet does, unless a pod is deleted with --force. A new node then replaces
-    /// the previous one with its name, whatever its address, and proves that the previous one has terminated.
-    /// If the guarantee is wrong, acknowledged writes are lost. --join must lead to all nodes [default: no]
-    #[arg(long, env = "HOARD_EXCLUSIVE_NAME", value_name = "yes|no", help_heading = CLUSTER)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) exclusive_name: Option<YesNo>,
-
-    /// Failure domain of this node, such as its rack or data centre: replicas are spread over zones [default:
-    /// none]
-    #[arg(long, env = "HOARD_ZONE", value_name = "ZONE", help_heading = CLUSTER)]
-    pub(crate) zone: Option<String>,
-
-    /// File with a secret that all nodes share: peers without it are rejected, on TCP and in gossip [default:
-    /// none]
-    #[arg(long, env = "HOARD_SECRET_FILE", value_name = "FILE", help_heading = CLUSTER)]
-    pub(crate) secret_file: Option<PathBuf>,
-
-    /// File with a token. HTTP requests that change something, or that return data of clients, then need it instead
-    /// of --requirepass [default: none]
-    #[arg(long, env = "HOARD_ADMIN_TOKEN_FILE", value_name = "FILE", help_heading = CLUSTER)]
-    pub(crate) admin_token_file: Option<PathBuf>,
-
-    /// yes or no: refuse to start if other machines can reach the Redis or HTTP ports without --requirepass,
-    /// or the peer port without --secret-file [default: yes]
-    #[arg(long, env = "HOARD_PROTECTED_MODE", value_name = "yes|no", help_heading = CLUSTER)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) protected_mode: Option<YesNo>,
-
-    /// Directory for a small file with the addresses of the other members, so that a restarted node finds its
-    /// cluster [default: /var/lib/hoard for root, else $XDG_STATE_HOME/hoard or ~/.local/state/hoard]
-    #[arg(long, env = "HOARD_STATE_DIR", value_name = "DIR", help_heading = CLUSTER)]
-    pub(crate) state_dir: Option<PathBuf>,
-
-    /// Timeout for handing over leaderships and data after SIGTERM or `hoard leave`; `hoard drain` has none
-    /// [default: 20s]
-    #[arg(long, env = "HOARD_LEAVE_TIMEOUT", value_name = "TIME", help_heading = CLUSTER)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) leave_timeout: Option<HumanDuration>,
-
-    /// yes or no: change to a higher cluster version after all members have supported it for ten minutes, which
-    /// ends the possibility of a rollback. With no on any member, the cluster waits for `hoard upgrade` [default: yes]
-    #[arg(long, env = "HOARD_AUTO_UPGRADE", value_name = "yes|no", help_heading = CLUSTER)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) auto_upgrade: Option<YesNo>,
-
-    /// Number of replicas of every key, 1 to 7 [default: 3]
-    #[arg(long, env = "HOARD_REPLICAS", value_name = "N", help_heading = BOOTSTRAP)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) replicas: Option<BoundedInt<1, 7>>,
-
-    /// Minimum number of replicas with which a partition accepts writes, 1 to 7 and at most --replicas
-    /// [default: 1]
-    #[arg(long, env = "HOARD_MIN_REPLICAS", value_name = "N", help_heading = BOOTSTRAP)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) min_replicas: Option<BoundedInt<1, 7>>,
-
-    /// Number of partitions, 1 to 1024: a few per node allow balancing, but fewer are faster [default: 8]
-    #[arg(long, env = "HOARD_PARTITIONS", value_name = "N", help_heading = BOOTSTRAP)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) partitions: Option<BoundedInt<1, 1024>>,
-
-    /// Database 0 of --any-key: sharded (the keys of cluster clients) or unsharded (separate keys in one partition,
-    /// like databases 1 to 15: scripts and transactions can use any keys) [default: sharded]
-    #[arg(long, env = "HOARD_ANY_KEY_DATABASE_0", value_name = "MODE", help_heading = BOOTSTRAP)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) any_key_database_0: Option<Sharding>,
-
-    /// Time after which the replicas of an unresponsive node are re-created on other nodes, 450ms to 49d
-    /// [default: 30s]
-    #[arg(long, env = "HOARD_REPLACE_AFTER", value_name = "TIME", help_heading = BOOTSTRAP)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) replace_after: Option<HumanDuration>,
-
-    /// Memory for keys and values, including all replicas on this node; 0 is no limit [default: 0]
-    #[arg(long, env = "HOARD_MAXMEMORY", value_name = "SIZE", help_heading = MEMORY)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) maxmemory: Option<MemorySize>,
-
-    /// Eviction policy when --maxmemory is used up: noeviction (writes are rejected), allkeys-lru,
-    /// allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random or volatile-ttl [default:
-    /// noeviction]
-    #[arg(long, env = "HOARD_MAXMEMORY_POLICY", value_name = "POLICY", help_heading = MEMORY)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) maxmemory_policy: Option<EvictionPolicy>,
-
-    /// Maximum size of a value, and of an argument of a command, 1kb to 512mb [default: 64mb]
-    #[arg(long, env = "HOARD_MAX_VALUE", value_name = "SIZE", help_heading = MEMORY)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) max_value: Option<ByteSize>,
-
-    /// Memory for pending writes to databases, including all replicas on this node, in addition to
-    /// --maxmemory. Above it, new writes are rejected until others have been written [default: 64mb]
-    #[arg(long, env = "HOARD_PENDING_MAX", value_name = "SIZE", help_heading = MEMORY)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) pending_max: Option<MemorySize>,
-
-    /// Memory for cached values of keys that other nodes lead, in addition to --maxmemory; used only for
-    /// clients that allow near reads. 0 disables the cache [default: 64mb]
-    #[arg(long, env = "HOARD_NEAR_CACHE_BYTES", value_name = "SIZE", help_heading = MEMORY)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) near_cache_bytes: Option<MemorySize>,
-
-    /// Not supported in this release: keys are stored in memory, in several replicas. Setting a directory is
-    /// an error, so that nobody relies on it
-    #[arg(long, env = "HOARD_DATA_DIR", value_name = "DIR", help_heading = MEMORY)]
-    pub(crate) data_dir: Option<PathBuf>,
-
-    /// Password for AUTH, and for HTTP requests that change something. Use a variable or the file rather than
-    /// the flag, which other users of the machine can see [default: none]
-    #[arg(
-        long, env = "HOARD_REQUIREPASS", value_name = "PASSWORD", hide_env_values = true,
-        help_heading = CLIENTS
-    )]
-    pub(crate) requirepass: Option<String>,
-
-    /// Maximum number of clients on both Redis ports together. Reduced, with a warning, if the process may
-    /// not open this many files and 256 more (ulimit -Hn) [default: 10000]
-    #[arg(long, env = "HOARD_MAX_CLIENTS", value_name = "N", help_heading = CLIENTS)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) max_clients: Option<BoundedInt<1, 1_000_000>>,
-
-    /// Seconds without data after which the machine of a client is probed. If it has vanished, its connection is
-    /// closed after twice this time. 0: never [default: 300]
-    #[arg(long, env = "HOARD_TCP_KEEPALIVE", value_name = "SECONDS", help_heading = CLIENTS)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) tcp_keepalive: Option<Seconds>,
-
-    /// Seconds without a request after which a client is disconnected, unless it is blocked or has subscriptions.
-    /// 0: never [default: 0]
-    #[arg(long, env = "HOARD_TIMEOUT", value_name = "SECONDS", help_heading = CLIENTS)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) timeout: Option<Seconds>,
-
-    /// Keyspace notifications to publish, with the letters of Redis: for example Ex for expired keys, or KEA.
-    /// Use the same on all nodes [default: none]
-    #[arg(long, env = "HOARD_NOTIFY_KEYSPACE_EVENTS", value_name = "LETTERS", help_heading = CLIENTS)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) notify_keyspace_events: Option<scatterhoard_store::EventFilter>,
-
-    /// Time that a write may wait for a majority; then its client gets an INDOUBT error, and the outcome is
-    /// unknown [default: 2s]
-    #[arg(long, env = "HOARD_WRITE_TIMEOUT", value_name = "TIME", help_heading = CLIENTS)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) write_timeout: Option<HumanDuration>,
-
-    /// Time after which a script or a transaction is stopped, without effect; other writes to its partition wait
-    /// meanwhile [default: 10s]
-    #[arg(long, env = "HOARD_SCRIPT_TIMEOUT", value_name = "TIME", help_heading = CLIENTS)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) script_timeout: Option<HumanDuration>,
-
-    /// Read mode of --any-key for GET and MGET of keys that other nodes lead: leader (reads at the leader,
-    /// linearizable) or near (cached values, at most --near-max-staleness old). A client can override this
-    /// with CLIENT NEAR ON or OFF [default: leader]
-    #[arg(long, env = "HOARD_ANY_KEY_READS", value_name = "leader|near", help_heading = CLIENTS)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) any_key_reads: Option<ReadMode>,
-
-    /// Maximum staleness of a cached value, regardless of lost messages between nodes, 20ms to 60s [default:
-    /// 200ms]
-    #[arg(long, env = "HOARD_NEAR_MAX_STALENESS", value_name = "TIME", help_heading = CLIENTS)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) near_max_staleness: Option<HumanDuration>,
-
-    /// Number of worker threads, 1 to 256. One thread needs less CPU per command than two, because
-    /// there is no communication between threads and batches are larger; to use more cores, first run more
-    /// nodes [default: 1]
-    #[arg(long, env = "HOARD_THREADS", value_name = "N", help_heading = PROCESS)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) threads: Option<BoundedInt<1, 256>>,
-
-    /// Log level on stderr: error, warn, info, debug, trace or off, or a filter such as
-    /// scatterhoard_cluster=debug,openraft=info [default: info]
-    #[arg(long, env = "HOARD_LOG", value_name = "LEVEL|FILTER", help_heading = PROCESS)]
-    #[serde(deserialize_with = "written")]
-    pub(crate) log: Option<LogFilter>,
+    /// The defaults, with these values instead. Fails only if a value depends on the machine, as a percentage does.
+    pub(crate) fn over_defaults(&self) -> Result<NodeSettings, String> {
+        let mut settings = NodeSettings::default();
+        for flag in FLAGS.iter() {
+            let name = flag.spec.name;
+            for value in self.0.get(name).into_iter().flatten() {
+                flag.set(&mut settings, value).map_err(|error| format!("--{name}: {error}"))?;
+            }
+        }
+        Ok(settings)
+    }
 }
 
-const ADDRESSES: &str = "Addresses";
-const CLUSTER: &str = "Cluster";
-const BOOTSTRAP: &str = "Cluster creation (used only by the node that creates the cluster)";
-const MEMORY: &str = "Memory";
-const CLIENTS: &str = "Clients";
-const PROCESS: &str = "Process";
+/// The flags and the variables. clap prefers a flag to its variable.
+impl Args for Layer {
+    fn augment_args(command: Command) -> Command {
+        command.args(FLAGS.iter().map(arg))
+    }
 
-/// Parses a setting of the file like its flag: from a string, a plain number, or `true` and `false` for yes
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+fn arg(flag: &'static NodeFlag) -> Arg {
+    let arg = Arg::new(flag.spec.name)
+        .long(flag.spec.name)
+        .env(flag.variable.as_str())
+        .value_name(flag.spec.value)
+        .help(&flag.help)
+        .help_heading(flag.spec.section.heading())
+        .action(ArgAction::Set)
+        .value_parser(move |text: &str| flag.check_syntax(text));
+    match flag.target {
+        Target::Declared(setting) => arg.hide_env_values(setting.kind() == TextKind::Secret),
+        Target::Value(_) => arg,
+        Target::List(_) => arg.action(ArgAction::Append).value_delimiter(','),
+        Target::Path(_) => arg.value_parser(value_parser!(PathBuf)),
+    }
+}
+
+impl FromArgMatches for Layer {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let values = |name| Some((name, matches.get_raw(name)?.map(OsString::from).collect()));
+        Ok(Self(FLAGS.iter().filter_map(|it| values(it.spec.name)).collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0.extend(Self::from_arg_matches(matches)?.0);
+        Ok(())
+    }
+}
+
+/// The file. Errors are raised inside of the key or the value, so that they have its position.
+impl<'de> Deserialize<'de> for Layer {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self::default())
+    }
+}
+
+impl<'de> de::Visitor<'de> for Layer {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a table of settings")
+    }
+
+    fn visit_map<A: de::MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(key) = map.next_key::<Key>()? {
+            self.0.insert(key.0.spec.name, map.next_value_seed(key)?);
+        }
+        Ok(self)
+    }
+}
+
+/// A key of the file. As a seed, it reads its value.
+#[derive(Clone, Copy)]
+struct Key(&'static NodeFlag);
+
+impl<'de> Deserialize<'de> for Key {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        let flag = NodeFlag::named(&name);
+        flag.map(Self).ok_or_else(|| de::Error::custom(format!("unknown key `{name}`")))
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for Key {
+    type Value = Vec<OsString>;
+
+    fn deserialize<D: Deserializer<'de>>(self, value: D) -> Result<Vec<OsString>, D::Error> {
+        let texts = match self.0.target {
+            Target::Declared(setting) if setting.kind() != TextKind::Parsed => {
+                vec![String::deserialize(value)?]
+            }
+            Target::Declared(_) | Target::Value(_) => vec![written(value)?],
+            Target::List(_) => list(value)?,
+            Target::Path(_) => return Ok(vec![PathBuf::deserialize(value)?.into()]),
+        };
+        let checked = |text: String| match self.0.check_syntax(&text) {
+            Ok(()) => Ok(text.into()),
+            Err(error) => Err(de::Error::custom(format!("`{text}`: {error}"))),
+        };
+        texts.into_iter().map(checked).collect()
+    }
+}
+
+/// Reads a value of the file as the text of its flag: a string, a plain number, or `true` and `false` for yes
 /// and no.
-fn written<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
-where
-    D: Deserializer<'de>,
-    T: FromStr<Err: fmt::Display>,
-{
+fn written<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     struct Written;
 
     impl de::Visitor<'_> for Written {
@@ -316,15 +183,11 @@ where
         }
     }
 
-    let text = deserializer.deserialize_any(Written)?;
-    text.parse().map(Some).map_err(|error: T::Err| de::Error::custom(format!("`{text}`: {error}")))
+    deserializer.deserialize_any(Written)
 }
 
-/// Parses addresses in the file: a list, or one string with commas as in the flag.
-fn list<'de, D>(deserializer: D) -> Result<Option<Vec<RemoteAddr>>, D::Error>
-where
-    D: Deserializer<'de>,
-{
+/// Reads addresses in the file: a list, or one string with commas as in the flag.
+fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged, expecting = "expected \"HOST:PORT\", or a list of these")]
     enum Texts {
@@ -336,12 +199,5 @@ where
         Texts::One(text) => vec![text],
         Texts::Several(texts) => texts,
     };
-    let parse =
-        |text: &str| text.parse().map_err(|error| de::Error::custom(format!("`{text}`: {error}")));
-    texts
-        .iter()
-        .flat_map(|text| text.split_terminator(','))
-        .map(parse)
-        .collect::<Result<_, _>>()
-        .map(Some)
+    Ok(texts.iter().flat_map(|text| text.split_terminator(',')).map(str::to_owned).collect())
 }

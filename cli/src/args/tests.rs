@@ -5,7 +5,7 @@ use super::*;
 use crate::settings::tests::refused_line;
 use crate::units::ByteSize;
 
-/// All flags of `hoard node`.
+/// Flags of `hoard node` that must keep their names.
 const NODE_FLAGS: [&str; 44] = [
     "--listen",
     "--any-key",
@@ -67,7 +67,8 @@ fn the_command_line_is_consistent() {
 #[test]
 fn the_help_of_a_node_explains_every_flag_and_variable() {
     let help = help_of("node");
-    for flag in NODE_FLAGS {
+    let declared = Vec::from_iter(node_flags::FLAGS.iter().map(|it| format!("--{}", it.spec.name)));
+    for flag in NODE_FLAGS.into_iter().chain(declared.iter().map(String::as_str)) {
         assert!(help.contains(&format!("{flag} ")) || flag == "--help", "{flag}");
         if !matches!(flag, "--help") {
             let variable = format!("HOARD_{}", flag[2..].replace('-', "_").to_uppercase());
@@ -86,15 +87,6 @@ fn every_flag_is_documented() {
         for arg in command.get_arguments() {
             assert!(arg.get_help().is_some(), "{} {}", command.get_name(), arg.get_id());
         }
-    }
-    let known: Vec<String> = Cli::command()
-        .find_subcommand("node")
-        .unwrap()
-        .get_arguments()
-        .filter_map(|arg| arg.get_long().map(|long| format!("--{long}")))
-        .collect();
-    for flag in known {
-        assert!(NODE_FLAGS.contains(&flag.as_str()), "{flag} is missing in this test");
     }
 }
 
@@ -165,7 +157,7 @@ fn an_invalid_command_line_gives_a_one_line_error() {
 fn the_last_of_two_equal_flags_wins() {
     let cli = Cli::try_parse_from(["hoard", "node", "--replicas", "3", "--replicas", "5"]).unwrap();
     let Command::Node(args) = cli.command else { panic!("a node was asked for") };
-    assert_eq!(args.settings.replicas, Some("5".parse().unwrap()));
+    assert_eq!(args.settings.over_defaults().unwrap().config.replicas, 5);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Types of settings: each is parsed from the text of a flag.
 
+use std::fmt;
 use std::str::FromStr;
 
-use scatterhoard_node::{AnyKeyReads, PreferredEndpoint};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 
 /// Beginnings of the names of the crates that write to the log.
@@ -28,68 +28,6 @@ impl<const MIN: u32, const MAX: u32> FromStr for BoundedInt<MIN, MAX> {
             Ok(number) if (MIN..=MAX).contains(&number) => Ok(Self(number)),
             _ => Err(format!("expected a whole number from {MIN} to {MAX}")),
         }
-    }
-}
-
-/// A yes-or-no setting, as in Redis.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct YesNo(pub(crate) bool);
-
-impl FromStr for YesNo {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text.trim().to_ascii_lowercase().as_str() {
-            "yes" | "true" | "on" | "1" => Ok(Self(true)),
-            "no" | "false" | "off" | "0" => Ok(Self(false)),
-            _ => Err("expected yes or no".to_owned()),
-        }
-    }
-}
-
-/// An eviction policy, with its Redis name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct EvictionPolicy(pub(crate) scatterhoard_store::Policy);
-
-impl FromStr for EvictionPolicy {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        text.parse().map(Self).map_err(|_| {
-            let names = scatterhoard_store::Policy::ALL.map(scatterhoard_store::Policy::name);
-            format!("expected one of {}", names.join(", "))
-        })
-    }
-}
-
-/// Read mode of the any-key port.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ReadMode(pub(crate) AnyKeyReads);
-
-impl FromStr for ReadMode {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "leader" => Ok(Self(AnyKeyReads::Leader)),
-            "near" => Ok(Self(AnyKeyReads::Near)),
-            _ => Err("expected leader or near".to_owned()),
-        }
-    }
-}
-
-/// Address type in replies to cluster clients, with its Redis name.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct EndpointType(pub(crate) PreferredEndpoint);
-
-impl FromStr for EndpointType {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let endpoint_type = PreferredEndpoint::ALL.into_iter().find(|it| it.name() == text);
-        endpoint_type.map(Self).ok_or_else(|| {
-            format!("expected one of {}", PreferredEndpoint::ALL.map(|it| it.name()).join(", "))
-        })
     }
 }
 
@@ -119,6 +57,12 @@ impl LogFilter {
 impl Default for LogFilter {
     fn default() -> Self {
         Self("info".to_owned())
+    }
+}
+
+impl fmt::Display for LogFilter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
     }
 }
 

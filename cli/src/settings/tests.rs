@@ -1,7 +1,9 @@
+use std::time::Duration;
+
 use clap::Parser;
 
 use super::*;
-use scatterhoard_node::AnyKeyReads;
+use scatterhoard_node::{AnyKeyReads, PreferredEndpoint};
 
 use crate::args::{Cli, Command, one_line};
 
@@ -135,6 +137,18 @@ fn a_list_to_join_is_written_with_commas() {
 }
 
 #[test]
+fn a_list_of_flags_replaces_that_of_the_file() {
+    let config = settings("--join a:1 --join b:2,c:3", Some("join = ['d:4']")).unwrap().config;
+    assert_eq!(config.join, ["a:1", "b:2", "c:3"]);
+}
+
+#[test]
+fn bounds_apply_to_the_value_that_wins() {
+    assert!(settings("--max-value 1mb", Some("max-value = '1b'")).is_ok());
+    assert!(settings("--replicas 5", Some("min-replicas = 4")).is_ok());
+}
+
+#[test]
 fn a_file_as_people_write_it_gives_the_same_settings() {
     let token = TempFile::with("\u{feff}token\r\n");
     let file = format!(
@@ -177,6 +191,7 @@ fn an_error_in_the_file_is_reported_with_its_line() {
         ":1",
         "`2`: a time is a number and a unit, such as 200ms, 30s or 5m",
     );
+    check("requirepass = true", ":1", "invalid type: boolean `true`, expected a string");
     check("join = ['x']", ":1", "`x`: expected HOST:PORT of a peer port, such as 10.0.0.5:16379");
     let (line, _) = refused("", Some("zone = "));
     assert!(line.contains(".toml:1: ") && !line.contains('\n'), "{line}");

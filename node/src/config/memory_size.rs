@@ -8,7 +8,7 @@ use super::units::ByteSize;
 
 /// Bytes: a [`ByteSize`], or a percentage such as `75%` of the cgroup's limit or the machine's memory, whichever is less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemorySize(pub u64);
+pub(super) struct MemorySize(pub(super) u64);
 
 impl FromStr for MemorySize {
     type Err = String;

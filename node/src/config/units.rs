@@ -102,7 +102,7 @@ impl FromStr for Seconds {
 }
 
 /// Ten years, so that any configured duration can be added to any clock value.
-const MS_MAX: u64 = 3650 * 86_400_000;
+pub(super) const MS_MAX: u64 = 3650 * 86_400_000;
 
 /// Splits a text into its leading decimal number and the rest. `None` if it does not begin with one.
 fn split(text: &str) -> Option<(&str, &str)> {

@@ -15,7 +15,7 @@ use scatterhoard_ring::{ClusterMap, MemberState, NodeId};
 use scatterhoard_store::{PENDING_BUCKET_BYTES_MAX, Policy, Store};
 use tokio::sync::Notify;
 
-use crate::runtime_config::RuntimeConfig;
+use crate::config::RuntimeConfig;
 
 /// Lower bound of the memory that expired and invalidated keys may use; otherwise it is a tenth of
 /// `maxmemory` (see `sweeper.rs`).

@@ -1,7 +1,7 @@
 //! The settings of Redis that limit its compact encodings. Here they are fixed at its defaults, because all
 //! replicas must agree. Tools set them for tuning, so `CONFIG SET` accepts valid values and ignores them.
 
-use super::{Setting, SettingError, parse_bytes, parse_integer};
+use super::{SettingError, parse_bytes, parse_integer};
 
 /// The valid values of a setting.
 #[derive(Clone, Copy)]
@@ -39,11 +39,11 @@ pub(crate) fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
     LIMITS.iter().map(|&(name, value, _)| (name, value))
 }
 
-/// As [`Setting::parse`].
-pub(super) fn parse(name: &str, value: &[u8]) -> Option<Result<Setting, SettingError>> {
+/// Checks a new value for the setting with this lower-case name. `None`: it is none of these.
+pub(crate) fn check(name: &str, value: &[u8]) -> Option<Result<(), SettingError>> {
     let (_, _, domain) = LIMITS.iter().find(|(known, ..)| *known == name)?;
     Some(match *domain {
-        Domain::Bytes => parse_bytes(value).map(|_| Setting::Ignored),
-        Domain::Integer(min, max) => parse_integer(value, min, max).map(|_| Setting::Ignored),
+        Domain::Bytes => parse_bytes(value).map(drop),
+        Domain::Integer(min, max) => parse_integer(value, min, max).map(drop),
     })
 }

@@ -6,8 +6,7 @@ use scatterhoard_command::AclCommand;
 use scatterhoard_resp::Encoder;
 
 use super::ConnectionState;
-use super::config::HIDDEN;
-use crate::runtime_config::DEFAULT_USER;
+use crate::runtime_config::{DEFAULT_USER, HIDDEN};
 
 impl ConnectionState {
     pub(super) fn serve_acl(&self, command: AclCommand<'_>, reply: &mut Encoder<'_>) {

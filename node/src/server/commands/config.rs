@@ -1,6 +1,7 @@
 //! `CONFIG …`: reads the settings, and changes those that can be changed at run time.
-
-use std::borrow::Cow;
+//!
+//! Most come from their declarations in `config/table.rs`. This file has those whose value is elsewhere: in a part of the
+//! server, in the cluster map, or nowhere, because they only describe this server in the terms of Redis.
 
 use scatterhoard_command::{CommandError, ConfigCommand, Glob};
 use scatterhoard_resp::Encoder;
@@ -9,13 +10,80 @@ use scatterhoard_ring::Database;
 use super::ConnectionState;
 use crate::admin::events::EventKind;
 use crate::clock::WallClock as _;
-use crate::config::AnyKeyReads;
+use crate::config::{self, Setter};
 use crate::origin::Origin;
-use crate::runtime_config::{Setting, encoding_limits};
+use crate::runtime_config::{
+    HIDDEN, SettingError, encoding_limits, parse_integer, parse_output_limit,
+};
 use crate::server::context::ServerContext;
 
-/// Replaces a password in replies.
-pub(super) const HIDDEN: &str = "********";
+/// Stores a value that has been checked.
+type Change = Box<dyn FnOnce(&mut ConnectionState)>;
+
+/// A setting that `CONFIG SET` passes to the part of the server that holds it.
+struct Delegated {
+    name: &'static str,
+    get: fn(&ServerContext) -> String,
+    parse: fn(&ServerContext, &[u8]) -> Result<Change, SettingError>,
+}
+
+static DELEGATED: [Delegated; 5] = [
+    Delegated {
+        name: "client-output-buffer-limit",
+        get: |core| core.partitions.pubsub.output_limit().to_string(),
+        parse: |_, text| {
+            let limit = parse_output_limit(text)?;
+            Ok(Box::new(move |state| {
+                if let Some(limit) = limit {
+                    state.core.partitions.pubsub.set_output_limit(limit);
+                }
+            }))
+        },
+    },
+    Delegated {
+        name: "maxclients",
+        get: |core| core.clients.count_max().to_string(),
+        parse: |core, text| {
+            let count = parse_integer(text, 1, u32::MAX.into())?;
+            let count = usize::try_from(count).unwrap_or(usize::MAX);
+            if count > core.shared.config.clients_limit {
+                return Err(SettingError::ClientsLimit(core.shared.config.clients_limit));
+            }
+            Ok(Box::new(move |state| state.core.clients.set_count_max(count)))
+        },
+    },
+    Delegated {
+        name: "notify-keyspace-events",
+        get: |core| core.partitions.pubsub.event_filter().to_string(),
+        parse: |_, text| {
+            let filter = String::from_utf8_lossy(text).parse().map_err(SettingError::EventClass)?;
+            Ok(Box::new(move |state| {
+                let version = state.core.partitions.pubsub.set_event_filter(state.scope(), filter);
+                state.subscriptions.unconfirmed = Some(version);
+            }))
+        },
+    },
+    Delegated {
+        name: "requirepass",
+        get: |core| if core.shared.settings.has_password() { HIDDEN } else { "" }.to_owned(),
+        parse: |core, text| {
+            let (config, password) = (&core.shared.config, text.to_vec());
+            let is_reachable = config.client_address_beyond_loopback().is_some();
+            if password.is_empty() && config.protected_mode && is_reachable {
+                return Err(SettingError::Unprotected);
+            }
+            Ok(Box::new(move |state| state.core.shared.settings.password.set(&password)))
+        },
+    },
+    Delegated {
+        name: "tracking-table-max-keys",
+        get: |core| core.invalidation.tracking.keys_count_limit().to_string(),
+        parse: |_, text| {
+            let count = parse_integer(text, 0, i64::MAX)?.unsigned_abs();
+            Ok(Box::new(move |state| state.core.invalidation.tracking.set_keys_count_limit(count)))
+        },
+    },
+];
 
 impl ConnectionState {
     pub(super) fn serve_config(&mut self, command: ConfigCommand<'_>, reply: &mut Encoder<'_>) {
@@ -31,7 +99,7 @@ impl ConnectionState {
             }
             ConfigCommand::Set { settings } => match self.parse_settings(&settings) {
                 Ok(parsed) => {
-                    parsed.into_iter().for_each(|setting| self.apply_setting(setting));
+                    parsed.into_iter().for_each(|change| change(self));
                     self.record_change(&settings);
                     // Other nodes need the memory limit of this node.
                     self.core.control.publish_meta();
@@ -52,7 +120,7 @@ impl ConnectionState {
 
     /// Parses all settings, or returns the error of one of them. A setting that cannot be changed is accepted
     /// if it has the given value already.
-    fn parse_settings(&self, pairs: &[(&[u8], &[u8])]) -> Result<Vec<Setting>, String> {
+    fn parse_settings(&self, pairs: &[(&[u8], &[u8])]) -> Result<Vec<Change>, String> {
         let known = settings(&self.core, self.origin);
         let mut parsed = Vec::with_capacity(pairs.len());
         for &(name, value) in pairs {
@@ -67,24 +135,8 @@ impl ConnectionState {
             let failed = |reason: &str| {
                 format!("CONFIG SET failed (possibly related to argument '{name}') - {reason}")
             };
-            match Setting::parse(&name, value) {
-                Some(Ok(Setting::ClientsMax(count)))
-                    if count > self.core.shared.config.clients_limit =>
-                {
-                    let count_max = self.core.shared.config.clients_limit;
-                    return Err(failed(&format!(
-                        "The operating system is not able to handle the specified number of clients, \
-                         try with {count_max}"
-                    )));
-                }
-                Some(Ok(Setting::Password(password)))
-                    if password.is_empty() && self.requires_password() =>
-                {
-                    return Err(failed(
-                        "protected mode: other machines can reach this node (--protected-mode no allows it)",
-                    ));
-                }
-                Some(Ok(setting)) => parsed.push(setting),
+            match parse_change(&self.core, &name, value) {
+                Some(Ok(change)) => parsed.push(change),
                 Some(Err(error)) => return Err(failed(&error.to_string())),
                 None if current.as_bytes().eq_ignore_ascii_case(value) => {}
                 None => return Err(failed(immutable_reason(&name))),
@@ -111,43 +163,25 @@ impl ConnectionState {
             );
         }
     }
+}
 
-    /// Returns true if the node must have a password.
-    fn requires_password(&self) -> bool {
-        let config = &self.core.shared.config;
-        config.protected_mode && config.client_address_beyond_loopback().is_some()
+/// Parses a new value for the setting with this lower-case name. `None`: it cannot be changed.
+fn parse_change(
+    core: &ServerContext,
+    name: &str,
+    text: &[u8],
+) -> Option<Result<Change, SettingError>> {
+    if let Some((_, declared)) = config::parameters().find(|(known, _)| *known == name) {
+        let Setter { parse, cell } = declared.set?;
+        let store =
+            |bits| -> Change { Box::new(move |state| cell(&state.core.shared.settings).set(bits)) };
+        return Some(parse(text).map(store));
     }
-
-    fn apply_setting(&mut self, setting: Setting) {
-        let settings = &self.core.shared.settings;
-        match setting {
-            Setting::MaxMemory(bytes) => settings.set_maxmemory(bytes),
-            Setting::PendingMax(bytes) => settings.set_pending_max(bytes),
-            Setting::Policy(policy) => settings.set_policy(policy),
-            Setting::ClientsMax(count) => self.core.clients.set_count_max(count),
-            Setting::SlowUsec(usec) => settings.set_slow_usec(usec),
-            Setting::SlowCountMax(count) => settings.set_slow_count_max(count),
-            Setting::BusyThresholdMs(ms) => settings.set_busy_threshold_ms(ms),
-            Setting::StreamBlockEntriesCount(count) => {
-                settings.set_stream_block_entries_count(count)
-            }
-            Setting::LatencyThresholdMs(ms) => settings.set_latency_threshold_ms(ms),
-            Setting::TcpKeepaliveSecs(seconds) => settings.set_tcp_keepalive_secs(seconds),
-            Setting::IdleTimeoutSecs(seconds) => settings.set_idle_timeout_secs(seconds),
-            Setting::TrackedKeysMax(count) => {
-                self.core.invalidation.tracking.set_keys_count_limit(count)
-            }
-            Setting::Password(password) => settings.set_password(&password),
-            Setting::KeyspaceEvents(filter) => {
-                let version = self.core.partitions.pubsub.set_event_filter(self.scope(), filter);
-                self.subscriptions.unconfirmed = Some(version);
-            }
-            Setting::OutputLimit(Some(limit)) => {
-                self.core.partitions.pubsub.set_output_limit(limit)
-            }
-            Setting::OutputLimit(None) | Setting::Ignored => {}
-        }
+    if let Some(delegated) = DELEGATED.iter().find(|it| it.name == name) {
+        return Some((delegated.parse)(core, text));
     }
+    let ignore = |()| -> Change { Box::new(|_| {}) };
+    Some(encoding_limits::check(name, text)?.map(ignore))
 }
 
 fn matches_any(name: &str, patterns: &[Glob<'_>]) -> bool {
@@ -165,8 +199,31 @@ fn immutable_reason(name: &str) -> &'static str {
 }
 
 /// All settings under their names in Redis, with the values that apply to this node.
-fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, str>)> {
-    let (config, settings) = (&core.shared.config, &core.shared.settings);
+fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, String)> {
+    let (config, live) = (&core.shared.config, &core.shared.settings);
+    let mut all = descriptions(core, origin);
+    all.extend(config::parameters().map(|(name, it)| (name, (it.get)(config, live))));
+    all.extend(DELEGATED.iter().map(|it| (it.name, (it.get)(core))));
+    all.sort_by_key(|&(name, _)| sort_key(name));
+    all.extend(encoding_limits::all().map(|(name, value)| (name, value.to_owned())));
+    all
+}
+
+/// Replies are in alphabetical order, except that a few settings follow a related one.
+fn sort_key(name: &str) -> (&str, bool) {
+    let follows = match name {
+        "busy-reply-threshold" => "latency-monitor-threshold",
+        "cluster-allow-reads-when-down" => "cluster-require-full-coverage",
+        "cluster-port" => "cluster-preferred-endpoint-type",
+        "pending-max" => "maxmemory-policy",
+        "protected-mode" => "proto-max-bulk-len",
+        _ => return (name, false),
+    };
+    (follows, true)
+}
+
+/// The settings that cannot be changed, and that depend on the port or the cluster, or are constant.
+fn descriptions(core: &ServerContext, origin: Origin) -> Vec<(&'static str, String)> {
     let listen = match origin {
         Origin::Cluster | Origin::Peer => core.shared.bound.listen,
         Origin::AnyKey => core.shared.bound.any_key,
@@ -174,56 +231,22 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Cow<'_, 
     let (cluster, advertised) = (origin == Origin::Cluster, core.shared.endpoints.listen);
     let map = core.shared.cluster_map.newest();
     let timers = map.as_ref().map(|map| map.settings).unwrap_or_default();
-    let number = |number: u64| Cow::Owned(number.to_string());
-    let yes = |yes: bool| Cow::Borrowed(if yes { "yes" } else { "no" });
-    let empty = || Cow::Borrowed("");
-    let any_key_reads = match config.any_key_reads {
-        AnyKeyReads::Leader => "leader",
-        AnyKeyReads::Near => "near",
-    };
-    let mut all = vec![
-        ("any-key-database-0", Cow::Borrowed(timers.any_key_database_0.name())),
-        ("any-key-reads", Cow::Borrowed(any_key_reads)),
-        ("appendonly", yes(false)),
-        ("bind", Cow::Owned(listen.ip().to_string())),
-        (
-            "client-output-buffer-limit",
-            Cow::Owned(core.partitions.pubsub.output_limit().to_string()),
-        ),
-        ("cluster-announce-hostname", Cow::Borrowed(&config.hostname)),
-        ("cluster-announce-ip", Cow::Owned(advertised.ip().to_string())),
-        ("cluster-announce-port", number(advertised.port().into())),
-        ("cluster-enabled", yes(cluster)),
-        ("cluster-node-timeout", number(timers.election_ms_max.into())),
-        ("cluster-preferred-endpoint-type", Cow::Borrowed(config.preferred_endpoint.name())),
-        ("cluster-port", number(core.shared.endpoints.peer.port().into())),
-        ("cluster-require-full-coverage", yes(false)),
-        ("cluster-allow-reads-when-down", yes(false)),
-        ("databases", number(if cluster { 1 } else { Database::COUNT.into() })),
-        ("io-threads", number(1)),
-        ("latency-monitor-threshold", number(settings.latency_threshold_ms())),
-        ("busy-reply-threshold", number(settings.busy_threshold_ms())),
-        ("lua-time-limit", number(settings.busy_threshold_ms())),
-        ("maxclients", number(core.clients.count_max() as u64)),
-        ("maxmemory", number(settings.maxmemory())),
-        ("maxmemory-policy", Cow::Borrowed(settings.policy().name())),
-        ("pending-max", number(settings.pending_max())),
-        ("min-replicas-to-write", number(timers.replicas_min.saturating_sub(1).into())),
-        ("near-cache-bytes", number(config.near_cache_bytes)),
-        ("near-max-staleness", number(config.near_staleness_max.as_millis() as u64)),
-        ("notify-keyspace-events", Cow::Owned(core.partitions.pubsub.event_filter().to_string())),
-        ("port", number(listen.port().into())),
-        ("proto-max-bulk-len", number(core.shared.value_bytes_max() as u64)),
-        ("protected-mode", yes(config.protected_mode)),
-        ("requirepass", Cow::Borrowed(if settings.has_password() { HIDDEN } else { "" })),
-        ("save", empty()),
-        ("slowlog-log-slower-than", Cow::Owned(settings.slow_usec().to_string())),
-        ("slowlog-max-len", number(settings.slow_count_max())),
-        ("stream-node-max-entries", number(settings.stream_block_entries_count())),
-        ("tcp-keepalive", number(settings.tcp_keepalive().as_secs())),
-        ("timeout", number(settings.idle_timeout().as_secs())),
-        ("tracking-table-max-keys", number(core.invalidation.tracking.keys_count_limit())),
-    ];
-    all.extend(encoding_limits::all().map(|(name, value)| (name, Cow::Borrowed(value))));
-    all
+    vec![
+        ("any-key-database-0", timers.any_key_database_0.name().to_owned()),
+        ("appendonly", "no".to_owned()),
+        ("bind", listen.ip().to_string()),
+        ("cluster-allow-reads-when-down", "no".to_owned()),
+        ("cluster-announce-ip", advertised.ip().to_string()),
+        ("cluster-announce-port", advertised.port().to_string()),
+        ("cluster-enabled", if cluster { "yes" } else { "no" }.to_owned()),
+        ("cluster-node-timeout", timers.election_ms_max.to_string()),
+        ("cluster-port", core.shared.endpoints.peer.port().to_string()),
+        ("cluster-require-full-coverage", "no".to_owned()),
+        ("databases", if cluster { 1 } else { Database::COUNT }.to_string()),
+        ("io-threads", "1".to_owned()),
+        ("min-replicas-to-write", timers.replicas_min.saturating_sub(1).to_string()),
+        ("port", listen.port().to_string()),
+        ("proto-max-bulk-len", core.shared.value_bytes_max().to_string()),
+        ("save", String::new()),
+    ]
 }

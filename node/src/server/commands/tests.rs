@@ -247,6 +247,7 @@ async fn config_set_changes_all_settings_or_none() {
         &[
             ("CONFIG GET save appendonly", "*4\r\n$10\r\nappendonly\r\n$2\r\nno\r\n$4\r\nsave\r\n$0\r\n"),
             ("CONFIG GET nosuch*", "*0"),
+            ("CONFIG GET prot*", "*4\r\n$18\r\nproto-max-bulk-len\r\n$8\r\n67108864\r\n$14\r\nprotected-mode\r\n$3\r\nyes"),
             ("CONFIG SET maxmemory 2mb maxmemory-policy allkeys-lru", "+OK"),
             (
                 "CONFIG SET maxmemory 3mb port 1",
@@ -261,6 +262,11 @@ async fn config_set_changes_all_settings_or_none() {
                 "CONFIG SET maxmemory abc",
                 "-ERR CONFIG SET failed (possibly related to argument 'maxmemory') - argument must be \
                  a memory value",
+            ),
+            (
+                "CONFIG SET maxclients 0",
+                "-ERR CONFIG SET failed (possibly related to argument 'maxclients') - argument must be \
+                 between 1 and 4294967295 inclusive",
             ),
             ("CONFIG SET appendonly no", "+OK"),
             ("CONFIG REWRITE", "-ERR The server is running without a config file"),

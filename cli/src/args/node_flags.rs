@@ -1,0 +1,342 @@
+//! The flags of `hoard node`: the declared settings of the node, and those that only this program knows.
+//!
+//! A flag is declared here only if it is not one field of [`Config`]: addresses, which depend on each other, files with
+//! secrets, and the settings of the process. All others are in `node/src/config/table.rs`.
+
+use std::ffi::OsStr;
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::sync::LazyLock;
+
+use scatterhoard_node::Config;
+use scatterhoard_node::settings::{Flag, SETTINGS, Section, Setting};
+
+use super::values::{BoundedInt, LogFilter};
+use crate::address::{Advertised, Host, ListenAddr, RemoteAddr};
+
+const THREADS_MAX: u32 = 256;
+
+/// The values of all flags, before the dependent settings are derived.
+pub(crate) struct NodeSettings {
+    /// The declared settings, and `--join`.
+    pub(crate) config: Config,
+    pub(crate) ports: Ports,
+    pub(crate) secret_file: Option<PathBuf>,
+    pub(crate) admin_token_file: Option<PathBuf>,
+    pub(crate) state_dir: Option<PathBuf>,
+    pub(crate) data_dir: Option<PathBuf>,
+    pub(crate) threads: usize,
+    pub(crate) log: LogFilter,
+}
+
+impl Default for NodeSettings {
+    fn default() -> Self {
+        Self {
+            config: Config::default(),
+            ports: Ports::default(),
+            secret_file: None,
+            admin_token_file: None,
+            state_dir: None,
+            data_dir: None,
+            threads: 1,
+            log: LogFilter::default(),
+        }
+    }
+}
+
+/// The addresses that were given.
+#[derive(Default)]
+pub(crate) struct Ports {
+    pub(crate) listen: Option<ListenAddr>,
+    pub(crate) any_key: Option<ListenAddr>,
+    pub(crate) http: Option<ListenAddr>,
+    pub(crate) peer: Option<ListenAddr>,
+    pub(crate) advertise: Option<Host>,
+    pub(crate) advertise_listen: Option<Advertised>,
+    pub(crate) advertise_any_key: Option<Advertised>,
+    pub(crate) advertise_http: Option<Advertised>,
+}
+
+/// Distance of a port from that of `--listen`, if it is not given: the same as between their defaults.
+pub(crate) fn port_offset(address: fn(&Config) -> SocketAddr) -> u16 {
+    let default = Config::default();
+    address(&default).port() - default.listen.port()
+}
+
+/// A flag, which is also a variable and a key of the file.
+pub(super) struct NodeFlag {
+    pub(super) spec: Flag,
+    pub(super) variable: String,
+    /// With the bounds and the default.
+    pub(super) help: String,
+    pub(super) target: Target,
+}
+
+/// The place of a flag's value.
+#[derive(Clone, Copy)]
+pub(super) enum Target {
+    Declared(&'static Setting),
+    Value(fn(&mut NodeSettings, &str) -> Result<(), String>),
+    /// Values with commas between them. The function adds one.
+    List(fn(&mut NodeSettings, &str) -> Result<(), String>),
+    Path(fn(&mut NodeSettings) -> &mut Option<PathBuf>),
+}
+
+/// All flags, in the order of the help.
+pub(super) static FLAGS: LazyLock<Vec<NodeFlag>> = LazyLock::new(|| {
+    let mut all = Vec::from_iter(SETTINGS.iter().map(|setting| NodeFlag {
+        help: setting.help(),
+        ..NodeFlag::new(setting.flag, None, Target::Declared(setting))
+    }));
+    let mut insert_before = |name: &str, flags: Vec<NodeFlag>| {
+        let at = all.iter().position(|it| it.spec.name == name).expect("a declared flag");
+        all.splice(at..at, flags);
+    };
+    insert_before("advertise-hostname", listen_flags());
+    insert_before("advertise-hostname", advertise_flags());
+    insert_before("name", vec![join_flag()]);
+    insert_before("protected-mode", secret_flags());
+    insert_before("leave-timeout", vec![state_dir_flag()]);
+    insert_before("requirepass", vec![data_dir_flag()]);
+    all.extend(process_flags());
+    all
+});
+
+impl NodeFlag {
+    fn new(flag: Flag, default: Option<&str>, target: Target) -> Self {
+        let variable = format!("HOARD_{}", flag.name.replace('-', "_").to_ascii_uppercase());
+        let default = default.map(|it| format!(" [default: {it}]")).unwrap_or_default();
+        Self { spec: flag, variable, help: format!("{}{default}", flag.help), target }
+    }
+
+    pub(super) fn named(name: &str) -> Option<&'static Self> {
+        FLAGS.iter().find(|it| it.spec.name == name)
+    }
+
+    /// Parses a value and stores it. The error says what was expected.
+    pub(super) fn set(&self, settings: &mut NodeSettings, value: &OsStr) -> Result<(), String> {
+        let text = || value.to_str().ok_or("expected UTF-8");
+        match self.target {
+            Target::Declared(setting) => setting.set(&mut settings.config, text()?),
+            Target::Value(set) | Target::List(set) => set(settings, text()?),
+            Target::Path(field) => {
+                *field(settings) = Some(value.into());
+                Ok(())
+            }
+        }
+    }
+
+    pub(super) fn check_syntax(&self, text: &str) -> Result<(), String> {
+        self.set(&mut NodeSettings::default(), text.as_ref())
+    }
+}
+
+fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {
+    text.parse().map_err(|error: T::Err| error.to_string())
+}
+
+fn listen_flags() -> Vec<NodeFlag> {
+    let offset = |address| format!("port of --listen + {}", port_offset(address));
+    vec![
+        NodeFlag::new(
+            Flag {
+                name: "listen",
+                value: "IP:PORT",
+                section: Section::Addresses,
+                help: "Redis protocol for cluster clients: serves the keys that this node leads, and \
+                       redirects for the others. With only a port, it listens on 127.0.0.1",
+            },
+            Some(&Config::default().listen.to_string()),
+            Target::Value(|it, text| parse(text).map(|value| it.ports.listen = Some(value))),
+        ),
+        NodeFlag::new(
+            Flag {
+                name: "any-key",
+                value: "IP:PORT",
+                section: Section::Addresses,
+                help: "Redis protocol for any client: behaves like one standalone server, and forwards every \
+                       key to its leader",
+            },
+            Some(&offset(|it| it.any_key)),
+            Target::Value(|it, text| parse(text).map(|value| it.ports.any_key = Some(value))),
+        ),
+        NodeFlag::new(
+            Flag {
+                name: "http",
+                value: "IP:PORT",
+                section: Section::Addresses,
+                help: "HTTP: /metrics, /health, /ready and /api. Requests that change something need the \
+                       password of --requirepass",
+            },
+            Some(&offset(|it| it.http)),
+            Target::Value(|it, text| parse(text).map(|value| it.ports.http = Some(value))),
+        ),
+        NodeFlag::new(
+            Flag {
+                name: "peer",
+                value: "IP:PORT",
+                section: Section::Addresses,
+                help: "Connections between nodes: TCP for data, UDP for gossip. Use this address for --join",
+            },
+            Some(&offset(|it| it.peer)),
+            Target::Value(|it, text| parse(text).map(|value| it.ports.peer = Some(value))),
+        ),
+    ]
+}
+
+fn advertise_flags() -> Vec<NodeFlag> {
+    vec![
+        NodeFlag::new(
+            Flag {
+                name: "advertise",
+                value: "HOST",
+                section: Section::Addresses,
+                help: "Host under which clients and other nodes reach this one, if it differs from the listen \
+                       address; needed with 0.0.0.0. A name is resolved once, at start",
+            },
+            Some("the listen address"),
+            Target::Value(|it, text| parse(text).map(|value| it.ports.advertise = Some(value))),
+        ),
+        NodeFlag::new(
+            Flag {
+                name: "advertise-listen",
+                value: "[HOST:]PORT",
+                section: Section::Addresses,
+                help: "Address under which clients reach --listen, if its port is mapped, for example by a \
+                       container. With only a port, the host is that of --advertise",
+            },
+            Some("--advertise, and the port of --listen"),
+            Target::Value(|it, text| {
+                parse(text).map(|value| it.ports.advertise_listen = Some(value))
+            }),
+        ),
+        NodeFlag::new(
+            Flag {
+                name: "advertise-any-key",
+                value: "[HOST:]PORT",
+                section: Section::Addresses,
+                help: "The same for --any-key",
+            },
+            None,
+            Target::Value(|it, text| {
+                parse(text).map(|value| it.ports.advertise_any_key = Some(value))
+            }),
+        ),
+        NodeFlag::new(
+            Flag {
+                name: "advertise-http",
+                value: "[HOST:]PORT",
+                section: Section::Addresses,
+                help: "The same for --http",
+            },
+            None,
+            Target::Value(|it, text| {
+                parse(text).map(|value| it.ports.advertise_http = Some(value))
+            }),
+        ),
+    ]
+}
+
+fn join_flag() -> NodeFlag {
+    NodeFlag::new(
+        Flag {
+            name: "join",
+            value: "ADDR[,ADDR…]",
+            section: Section::Cluster,
+            help: "Peer addresses of the cluster to join; one that answers is enough. May include this \
+                   node. Names are resolved again on each attempt, and may have several addresses",
+        },
+        None,
+        Target::List(|it, text| {
+            parse(text).map(|addr| it.config.join.push(RemoteAddr::into_string(addr)))
+        }),
+    )
+}
+
+fn secret_flags() -> Vec<NodeFlag> {
+    vec![
+        NodeFlag::new(
+            Flag {
+                name: "secret-file",
+                value: "FILE",
+                section: Section::Cluster,
+                help: "File with a secret that all nodes share: peers without it are rejected, on TCP and in \
+                       gossip",
+            },
+            Some("none"),
+            Target::Path(|it| &mut it.secret_file),
+        ),
+        NodeFlag::new(
+            Flag {
+                name: "admin-token-file",
+                value: "FILE",
+                section: Section::Cluster,
+                help: "File with a token. HTTP requests that change something, or that return data of \
+                       clients, then need it instead of --requirepass",
+            },
+            Some("none"),
+            Target::Path(|it| &mut it.admin_token_file),
+        ),
+    ]
+}
+
+fn state_dir_flag() -> NodeFlag {
+    NodeFlag::new(
+        Flag {
+            name: "state-dir",
+            value: "DIR",
+            section: Section::Cluster,
+            help: "Directory for a small file with the addresses of the other members, so that a \
+                   restarted node finds its cluster",
+        },
+        Some("/var/lib/hoard for root, else $XDG_STATE_HOME/hoard or ~/.local/state/hoard"),
+        Target::Path(|it| &mut it.state_dir),
+    )
+}
+
+fn data_dir_flag() -> NodeFlag {
+    NodeFlag::new(
+        Flag {
+            name: "data-dir",
+            value: "DIR",
+            section: Section::Memory,
+            help: "Not supported in this release: keys are stored in memory, in several replicas. Setting \
+                   a directory is an error, so that nobody relies on it",
+        },
+        None,
+        Target::Path(|it| &mut it.data_dir),
+    )
+}
+
+fn process_flags() -> Vec<NodeFlag> {
+    let default = NodeSettings::default();
+    let mut threads = NodeFlag::new(
+        Flag {
+            name: "threads",
+            value: "N",
+            section: Section::Process,
+            help: "Number of worker threads, {bounds}. One thread needs less CPU per command than two, \
+                   because there is no communication between threads and batches are larger; to use more \
+                   cores, first run more nodes",
+        },
+        Some(&default.threads.to_string()),
+        Target::Value(|it, text| {
+            parse(text).map(|count: BoundedInt<1, THREADS_MAX>| it.threads = count.into_number())
+        }),
+    );
+    threads.help = threads.help.replace("{bounds}", &format!("1 to {THREADS_MAX}"));
+    let log = NodeFlag::new(
+        Flag {
+            name: "log",
+            value: "LEVEL|FILTER",
+            section: Section::Process,
+            help: "Log level on stderr: error, warn, info, debug, trace or off, or a filter such as \
+                   scatterhoard_cluster=debug,openraft=info",
+        },
+        Some(&default.log.to_string()),
+        Target::Value(|it, text| parse(text).map(|filter| it.log = filter)),
+    );
+    vec![threads, log]
+}

@@ -1,0 +1,422 @@
+//! Formats of settings: how a value is written in flags and in `CONFIG`, and its bounds.
+
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+use std::time::Duration;
+
+use scatterhoard_store::{EventFilter, Policy};
+
+use super::memory_size::MemorySize;
+use super::setting::TextKind;
+use super::units::{self, ByteSize, HumanDuration, Seconds};
+use crate::runtime_config::{HIDDEN, SettingError, parse_bytes, parse_integer};
+
+/// The text of a value in a flag, a variable or a file.
+pub(super) trait Format {
+    type Value;
+
+    /// The error says what was expected.
+    fn parse(&self, text: &str) -> Result<Self::Value, String>;
+
+    fn show(&self, value: &Self::Value) -> String;
+
+    /// The value for `CONFIG GET`.
+    fn show_in_redis(&self, value: &Self::Value) -> String {
+        self.show(value)
+    }
+
+    /// The valid range, for the help.
+    fn bounds(&self) -> Option<String> {
+        None
+    }
+
+    /// The reason why a value that `parse` accepts is invalid.
+    fn out_of_bounds(&self, _: &Self::Value) -> Option<String> {
+        None
+    }
+
+    fn kind(&self) -> TextKind {
+        TextKind::Parsed
+    }
+}
+
+/// A format for `CONFIG SET`. Its values are stored in 64 bits, so that they are read without a lock.
+pub(super) trait LiveFormat: Format {
+    /// Parses a value in the syntax of Redis, and checks its bounds.
+    fn parse_in_redis(&self, text: &[u8]) -> Result<Self::Value, SettingError>;
+
+    fn encode(&self, value: Self::Value) -> u64;
+
+    fn decode(&self, bits: u64) -> Self::Value;
+}
+
+/// Integers of Redis have 64 bits with a sign.
+fn saturate(number: impl TryInto<i64>) -> i64 {
+    number.try_into().unwrap_or(i64::MAX)
+}
+
+fn parse_text<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {
+    text.parse().map_err(|error: T::Err| error.to_string())
+}
+
+/// A whole number in a range.
+pub(super) struct Count<T>(pub(super) RangeInclusive<T>);
+
+impl<T: FromStr + Display + PartialOrd> Format for Count<T> {
+    type Value = T;
+
+    fn parse(&self, text: &str) -> Result<T, String> {
+        let number = text.parse().ok().filter(|number| self.0.contains(number));
+        let (min, max) = (self.0.start(), self.0.end());
+        number.ok_or_else(|| format!("expected a whole number from {min} to {max}"))
+    }
+
+    fn show(&self, number: &T) -> String {
+        number.to_string()
+    }
+
+    fn bounds(&self) -> Option<String> {
+        Some(format!("{} to {}", self.0.start(), self.0.end()))
+    }
+}
+
+impl<T> LiveFormat for Count<T>
+where
+    T: FromStr + Display + PartialOrd + Copy + TryFrom<i64> + TryInto<i64>,
+{
+    fn parse_in_redis(&self, text: &[u8]) -> Result<T, SettingError> {
+        let number = parse_integer(text, saturate(*self.0.start()), saturate(*self.0.end()))?;
+        Ok(self.decode(number.cast_unsigned()))
+    }
+
+    fn encode(&self, number: T) -> u64 {
+        saturate(number).cast_unsigned()
+    }
+
+    fn decode(&self, bits: u64) -> T {
+        T::try_from(bits.cast_signed()).unwrap_or(*self.0.end())
+    }
+}
+
+/// A duration in a range, such as `200ms`. `CONFIG` has milliseconds.
+pub(super) struct Time(pub(super) RangeInclusive<Duration>);
+
+impl Time {
+    pub(super) const ANY: Self = Self(Duration::ZERO..=Duration::from_millis(units::MS_MAX));
+
+    /// The bounds as text. A maximum of days is rounded down.
+    fn ends(&self) -> (String, String) {
+        let max = match self.0.end().as_secs() / 86_400 {
+            0 => self.show(self.0.end()),
+            days => format!("{days}d"),
+        };
+        (self.show(self.0.start()), max)
+    }
+}
+
+impl Format for Time {
+    type Value = Duration;
+
+    fn parse(&self, text: &str) -> Result<Duration, String> {
+        parse_text(text).map(|HumanDuration(time)| time)
+    }
+
+    fn show(&self, time: &Duration) -> String {
+        match time.subsec_nanos() {
+            0 => format!("{}s", time.as_secs()),
+            _ => format!("{}ms", time.as_millis()),
+        }
+    }
+
+    fn show_in_redis(&self, time: &Duration) -> String {
+        time.as_millis().to_string()
+    }
+
+    fn bounds(&self) -> Option<String> {
+        let (min, max) = self.ends();
+        Some(format!("{min} to {max}"))
+    }
+
+    fn out_of_bounds(&self, time: &Duration) -> Option<String> {
+        let (min, max) = self.ends();
+        (!self.0.contains(time)).then(|| format!("{time:?} is not between {min} and {max}"))
+    }
+}
+
+impl LiveFormat for Time {
+    fn parse_in_redis(&self, text: &[u8]) -> Result<Duration, SettingError> {
+        let (min, max) = (self.0.start().as_millis(), self.0.end().as_millis());
+        parse_integer(text, saturate(min), saturate(max)).map(|ms| self.decode(ms.unsigned_abs()))
+    }
+
+    fn encode(&self, time: Duration) -> u64 {
+        saturate(time.as_millis()).unsigned_abs()
+    }
+
+    fn decode(&self, ms: u64) -> Duration {
+        Duration::from_millis(ms)
+    }
+}
+
+/// A duration that Redis has in seconds: a flag needs no unit.
+pub(super) struct WholeSeconds;
+
+impl Format for WholeSeconds {
+    type Value = Duration;
+
+    fn parse(&self, text: &str) -> Result<Duration, String> {
+        parse_text(text).map(|Seconds(time)| time)
+    }
+
+    fn show(&self, time: &Duration) -> String {
+        time.as_secs().to_string()
+    }
+}
+
+impl LiveFormat for WholeSeconds {
+    fn parse_in_redis(&self, text: &[u8]) -> Result<Duration, SettingError> {
+        parse_integer(text, 0, i32::MAX.into()).map(|seconds| self.decode(seconds.unsigned_abs()))
+    }
+
+    fn encode(&self, time: Duration) -> u64 {
+        time.as_secs()
+    }
+
+    fn decode(&self, seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+}
+
+/// Bytes in a range, such as `64mb`.
+pub(super) struct Size(pub(super) RangeInclusive<usize>);
+
+impl Format for Size {
+    type Value = usize;
+
+    fn parse(&self, text: &str) -> Result<usize, String> {
+        parse_text(text).map(|ByteSize(bytes)| self.decode(bytes))
+    }
+
+    fn show(&self, bytes: &usize) -> String {
+        ByteSize(*bytes as u64).to_string()
+    }
+
+    fn show_in_redis(&self, bytes: &usize) -> String {
+        bytes.to_string()
+    }
+
+    fn bounds(&self) -> Option<String> {
+        Some(format!("{} to {}", self.show(self.0.start()), self.show(self.0.end())))
+    }
+
+    fn out_of_bounds(&self, bytes: &usize) -> Option<String> {
+        let [size, min, max] = [bytes, self.0.start(), self.0.end()].map(|it| self.show(it));
+        (!self.0.contains(bytes)).then(|| format!("{size} is not between {min} and {max}"))
+    }
+}
+
+impl LiveFormat for Size {
+    fn parse_in_redis(&self, text: &[u8]) -> Result<usize, SettingError> {
+        let bytes = self.decode(parse_bytes(text)?);
+        let (min, max) = (saturate(*self.0.start()), saturate(*self.0.end()));
+        self.0.contains(&bytes).then_some(bytes).ok_or(SettingError::OutOfRange { min, max })
+    }
+
+    fn encode(&self, bytes: usize) -> u64 {
+        bytes as u64
+    }
+
+    fn decode(&self, bytes: u64) -> usize {
+        usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+}
+
+/// Any number of bytes. A flag may also have a percentage of the available memory.
+pub(super) struct MemoryLimit;
+
+impl Format for MemoryLimit {
+    type Value = u64;
+
+    fn parse(&self, text: &str) -> Result<u64, String> {
+        text.parse().map(|MemorySize(bytes)| bytes)
+    }
+
+    fn show(&self, bytes: &u64) -> String {
+        ByteSize(*bytes).to_string()
+    }
+
+    fn show_in_redis(&self, bytes: &u64) -> String {
+        bytes.to_string()
+    }
+}
+
+impl LiveFormat for MemoryLimit {
+    fn parse_in_redis(&self, text: &[u8]) -> Result<u64, SettingError> {
+        parse_bytes(text)
+    }
+
+    fn encode(&self, bytes: u64) -> u64 {
+        bytes
+    }
+
+    fn decode(&self, bytes: u64) -> u64 {
+        bytes
+    }
+}
+
+/// `yes` or `no`, as in Redis.
+pub(super) struct YesNo;
+
+impl Format for YesNo {
+    type Value = bool;
+
+    fn parse(&self, text: &str) -> Result<bool, String> {
+        match text.trim().to_ascii_lowercase().as_str() {
+            "yes" | "true" | "on" | "1" => Ok(true),
+            "no" | "false" | "off" | "0" => Ok(false),
+            _ => Err("expected yes or no".to_owned()),
+        }
+    }
+
+    fn show(&self, is_yes: &bool) -> String {
+        if *is_yes { "yes" } else { "no" }.to_owned()
+    }
+}
+
+/// `yes` for this value, `no` for `None`.
+pub(super) struct YesMeans<T>(pub(super) T);
+
+impl<T: Copy> Format for YesMeans<T> {
+    type Value = Option<T>;
+
+    fn parse(&self, text: &str) -> Result<Option<T>, String> {
+        YesNo.parse(text).map(|is_yes| is_yes.then_some(self.0))
+    }
+
+    fn show(&self, value: &Option<T>) -> String {
+        YesNo.show(&value.is_some())
+    }
+}
+
+/// One of these values, by the name that the function returns.
+pub(super) struct OneOf<T: 'static>(pub(super) &'static [T], pub(super) fn(T) -> &'static str);
+
+impl<T: Copy> Format for OneOf<T> {
+    type Value = T;
+
+    fn parse(&self, text: &str) -> Result<T, String> {
+        let Self(values, name) = *self;
+        values.iter().copied().find(|&it| name(it) == text).ok_or_else(|| {
+            match Vec::from_iter(values.iter().copied().map(name)).as_slice() {
+                [first, second] => format!("expected {first} or {second}"),
+                names => format!("expected one of {}", names.join(", ")),
+            }
+        })
+    }
+
+    fn show(&self, value: &T) -> String {
+        self.1(*value).to_owned()
+    }
+}
+
+/// The name of an eviction policy, in upper or lower case.
+pub(super) struct EvictionPolicy;
+
+impl Format for EvictionPolicy {
+    type Value = Policy;
+
+    fn parse(&self, text: &str) -> Result<Policy, String> {
+        OneOf(&Policy::ALL, Policy::name).parse(&text.to_ascii_lowercase())
+    }
+
+    fn show(&self, policy: &Policy) -> String {
+        policy.name().to_owned()
+    }
+}
+
+impl LiveFormat for EvictionPolicy {
+    fn parse_in_redis(&self, text: &[u8]) -> Result<Policy, SettingError> {
+        str::from_utf8(text).ok().and_then(|name| name.parse().ok()).ok_or(SettingError::Policy)
+    }
+
+    fn encode(&self, policy: Policy) -> u64 {
+        Policy::ALL.iter().position(|&it| it == policy).expect("ALL contains every policy") as u64
+    }
+
+    fn decode(&self, index: u64) -> Policy {
+        Policy::ALL[index as usize]
+    }
+}
+
+/// The letters of classes of keyspace events.
+pub(super) struct EventClasses;
+
+impl Format for EventClasses {
+    type Value = EventFilter;
+
+    fn parse(&self, text: &str) -> Result<EventFilter, String> {
+        parse_text(text)
+    }
+
+    fn show(&self, filter: &EventFilter) -> String {
+        filter.to_string()
+    }
+}
+
+/// Any text.
+pub(super) struct Text;
+
+impl Format for Text {
+    type Value = String;
+
+    fn parse(&self, text: &str) -> Result<String, String> {
+        Ok(text.to_owned())
+    }
+
+    fn show(&self, text: &String) -> String {
+        text.clone()
+    }
+
+    fn kind(&self) -> TextKind {
+        TextKind::Verbatim
+    }
+}
+
+/// Any text, or `None`, which the help describes with these words.
+pub(super) struct TextOr(pub(super) &'static str);
+
+impl Format for TextOr {
+    type Value = Option<String>;
+
+    fn parse(&self, text: &str) -> Result<Option<String>, String> {
+        Ok(Some(text.to_owned()))
+    }
+
+    fn show(&self, text: &Option<String>) -> String {
+        text.as_deref().unwrap_or(self.0).to_owned()
+    }
+
+    fn kind(&self) -> TextKind {
+        TextKind::Verbatim
+    }
+}
+
+/// A text that is never printed. Empty: there is none.
+pub(super) struct SecretText;
+
+impl Format for SecretText {
+    type Value = Option<String>;
+
+    fn parse(&self, text: &str) -> Result<Option<String>, String> {
+        Ok((!text.is_empty()).then(|| text.to_owned()))
+    }
+
+    fn show(&self, text: &Option<String>) -> String {
+        if text.is_some() { HIDDEN } else { "" }.to_owned()
+    }
+
+    fn kind(&self) -> TextKind {
+        TextKind::Secret
+    }
+}

@@ -1,0 +1,410 @@
+//! The settings of a node, each declared once.
+//!
+//! An entry is a field of [`Config`] with its default. A block after it gives the field a flag, a variable and a key in
+//! the file. Its lines have this order:
+//!
+//! - `format`: the syntax and the bounds of the value; see [`super::format`].
+//! - `flag`: the name and the help. The help lists the flags in the order of this table.
+//! - `reject`, optional: a further rule. It returns the problem, as the rest of a sentence that begins with the flag.
+//! - `config_get`, optional: the names under which `CONFIG GET` shows the value.
+//! - `config_set`, instead: the names under which `CONFIG SET` also changes it. The field is then only the initial
+//!   value. [`RuntimeConfig`] has the current one, from a method with the name of the field.
+//!
+//! Fields without a block are only for programs, or `hoard` computes them from flags of its own (addresses, secrets from
+//! files). If a part of the server or the cluster map holds the current value, `server/commands/config.rs` has its name
+//! for `CONFIG`.
+
+use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use scatterhoard_cluster::Secret;
+use scatterhoard_ring::{ClusterVersion, Sharding};
+use scatterhoard_store::{EventFilter, Policy, Trim};
+
+use super::format::{
+    Count, EventClasses, EvictionPolicy, Format, LiveFormat, MemoryLimit, OneOf, SecretText, Size,
+    Text, TextOr, Time, WholeSeconds, YesMeans, YesNo,
+};
+use super::setting::{self, Flag, Parameter, Section, Setter, Setting, declare_settings};
+use super::{AnyKeyReads, PreferredEndpoint};
+use crate::runtime_config::{Live, Password};
+
+const REPLICAS: RangeInclusive<u8> = 1..=7;
+
+const AUTO_UPGRADE_AFTER: Duration = Duration::from_mins(10);
+
+declare_settings! {
+    /// Startup configuration of a node. Created from the command line, or by a test.
+    ///
+    /// Later releases add fields, so complete a literal with `..Config::default()`.
+    #[derive(Clone, Debug)]
+    pub struct Config {
+        /// Redis port, cluster mode.
+        listen: SocketAddr = local(6379),
+        /// Redis port for any key.
+        any_key: SocketAddr = local(7379),
+        /// HTTP port: metrics, health, administration.
+        http: SocketAddr = local(8379),
+        /// Peer port: RPC (TCP) and gossip (UDP).
+        peer: SocketAddr = local(16_379),
+        /// Advertised address, if it differs from the listen addresses.
+        advertise: Option<IpAddr> = None,
+        /// Host name of the advertised address, if it has one: HTTP requests may use it.
+        advertise_name: Option<String> = None,
+        /// Advertised address of the cluster-mode port for clients.
+        advertise_listen: Option<SocketAddr> = None,
+        /// Advertised address of the any-key port.
+        advertise_any_key: Option<SocketAddr> = None,
+        /// Advertised address of the HTTP port.
+        advertise_http: Option<SocketAddr> = None,
+        /// Advertised host name of this machine; empty if there is none. See
+        /// [`Member::hostname`](scatterhoard_ring::Member::hostname).
+        hostname: String = String::new() => {
+            format: Text,
+            flag: Flag {
+                name: "advertise-hostname", value: "NAME", section: Section::Addresses,
+                help: "Host name of this machine, sent to clients in addition to its address. It is not \
+                       resolved here",
+            },
+            reject: |it| (!Config::is_hostname(&it.hostname)).then(|| format!(
+                "{:?} is no host name: it may have letters, digits, `-`, `.` and `_`, and no port",
+                it.hostname
+            )),
+            config_get: ["cluster-announce-hostname"],
+        },
+        /// Endpoint type of other nodes in the replies to cluster clients.
+        preferred_endpoint: PreferredEndpoint = PreferredEndpoint::Ip => {
+            format: OneOf(&PreferredEndpoint::ALL, PreferredEndpoint::name),
+            flag: Flag {
+                name: "preferred-endpoint-type", value: "TYPE", section: Section::Addresses,
+                help: "Address type of nodes in replies to cluster clients: ip, hostname (their \
+                       --advertise-hostname) or unknown-endpoint (clients use the host that they are \
+                       connected to)",
+            },
+            reject: |it| (it.preferred_endpoint == PreferredEndpoint::Hostname && it.hostname.is_empty())
+                .then(|| "hostname needs --advertise-hostname".to_owned()),
+            config_get: ["cluster-preferred-endpoint-type"],
+        },
+        /// Peer addresses of the cluster to join, `host:port` each. Empty: create a cluster.
+        join: Vec<String> = Vec::new(),
+        /// Time that a node without other nodes in `join` waits before it creates a cluster, so that members of
+        /// an existing one can contact it. They try every 250 ms.
+        contact_timeout: Duration = Duration::from_secs(1),
+        /// Name of the node for users; it stays the same after a restart. Default: the peer address. `1..=64`
+        /// bytes.
+        name: Option<String> = None => {
+            format: TextOr("the peer address"),
+            flag: Flag {
+                name: "name", value: "NAME", section: Section::Cluster,
+                help: "Name of this node. It stays the same after a restart, and must be unique",
+            },
+            reject: |it| match it.name.as_deref()? {
+                name if name.trim().is_empty() => Some("is empty".to_owned()),
+                name => long_label(name),
+            },
+        },
+        /// True if at most one process has the name at any time, at any address. Whatever starts this node must
+        /// guarantee this. A process that answers with the name then proves that all earlier ones have ended.
+        /// Requires a name, and a `join` list that leads to all nodes.
+        exclusive_name: bool = false => {
+            format: YesNo,
+            flag: Flag {
+                name: "exclusive-name", value: "yes|no", section: Section::Cluster,
+                help: "yes or no: guarantees that at most one process has this --name at any time. An \
+                       orchestrator can ensure this: a Kubernetes StatefulSet does, unless a pod is deleted \
+                       with --force. A new node then replaces the previous one with its name, whatever its \
+                       address, and proves that the previous one has terminated. If the guarantee is wrong, \
+                       acknowledged writes are lost. --join must lead to all nodes",
+            },
+            reject: |it| (it.exclusive_name && (it.name.is_none() || it.join.is_empty()))
+                .then(|| "yes needs --name, and --join with the addresses of all nodes".to_owned()),
+        },
+        /// Failure domain of the node. At most 64 bytes.
+        zone: String = String::new() => {
+            format: Text,
+            flag: Flag {
+                name: "zone", value: "ZONE", section: Section::Cluster,
+                help: "Failure domain of this node, such as its rack or data centre: replicas are spread over \
+                       zones",
+            },
+            reject: |it| long_label(&it.zone),
+        },
+        /// Shared secret that authenticates peers and gossip.
+        secret: Option<Secret> = None,
+        /// Token for HTTP requests that change something or return data of clients. Without it they need `requirepass`.
+        admin_token: Option<String> = None,
+        /// Rejects a configuration that allows unauthenticated access from other machines: `requirepass` is
+        /// required unless `listen`, `any_key` and `http` are loopback addresses, and `secret` is required unless
+        /// `peer` is one.
+        protected_mode: bool = true => {
+            format: YesNo,
+            flag: Flag {
+                name: "protected-mode", value: "yes|no", section: Section::Cluster,
+                help: "yes or no: refuse to start if other machines can reach the Redis or HTTP ports without \
+                       --requirepass, or the peer port without --secret-file",
+            },
+            config_get: ["protected-mode"],
+        },
+        /// Timeout for leaving the cluster.
+        leave_timeout: Duration = Duration::from_secs(20) => {
+            format: Time::ANY,
+            flag: Flag {
+                name: "leave-timeout", value: "TIME", section: Section::Cluster,
+                help: "Timeout for handing over leaderships and data after SIGTERM or `hoard leave`; `hoard \
+                       drain` has none",
+            },
+        },
+        /// Time for which all members must support a higher cluster version before the cluster changes to it. `None`: it
+        /// waits for an operator, as long as this node is a member.
+        auto_upgrade_after: Option<Duration> = Some(AUTO_UPGRADE_AFTER) => {
+            format: YesMeans(AUTO_UPGRADE_AFTER),
+            flag: Flag {
+                name: "auto-upgrade", value: "yes|no", section: Section::Cluster,
+                help: "yes or no: change to a higher cluster version after all members have supported it for \
+                       ten minutes, which ends the possibility of a rollback. With no on any member, the \
+                       cluster waits for `hoard upgrade`",
+            },
+        },
+        /// The highest cluster version that this node offers. With a lower one, it acts like an earlier release.
+        cluster_version_max: ClusterVersion = ClusterVersion::LATEST,
+        /// For a new cluster: replicas of each partition, `1..=7`.
+        replicas: u8 = 3 => {
+            format: Count(REPLICAS),
+            flag: Flag {
+                name: "replicas", value: "N", section: Section::Bootstrap,
+                help: "Number of replicas of every key, {bounds}",
+            },
+        },
+        /// For a new cluster: minimum number of voters for writes to a partition.
+        replicas_min: u8 = 1 => {
+            format: Count(REPLICAS),
+            flag: Flag {
+                name: "min-replicas", value: "N", section: Section::Bootstrap,
+                help: "Minimum number of replicas with which a partition accepts writes, {bounds} and at most \
+                       --replicas",
+            },
+            reject: |it| (it.replicas_min > it.replicas)
+                .then(|| format!("{} is more than --replicas {}", it.replicas_min, it.replicas)),
+        },
+        /// For a new cluster: number of partitions, `1..=1024`.
+        partitions: u16 = 8 => {
+            format: Count(1..=1024),
+            flag: Flag {
+                name: "partitions", value: "N", section: Section::Bootstrap,
+                help: "Number of partitions, {bounds}: a few per node allow balancing, but fewer are faster",
+            },
+        },
+        /// The database 0 of clients on the any-key port, if this node creates the cluster.
+        any_key_database_0: Sharding = Sharding::Sharded => {
+            format: OneOf(&[Sharding::Sharded, Sharding::Unsharded], Sharding::name),
+            flag: Flag {
+                name: "any-key-database-0", value: "MODE", section: Section::Bootstrap,
+                help: "Database 0 of --any-key: sharded (the keys of cluster clients) or unsharded (separate \
+                       keys in one partition, like databases 1 to 15: scripts and transactions can use any \
+                       keys)",
+            },
+        },
+        /// For a new cluster: time after which an unresponsive member is removed, within
+        /// [`Config::replace_after_bounds`].
+        replace_after: Duration = Duration::from_secs(30) => {
+            format: Time(Config::replace_after_bounds()),
+            flag: Flag {
+                name: "replace-after", value: "TIME", section: Section::Bootstrap,
+                help: "Time after which the replicas of an unresponsive node are re-created on other nodes, \
+                       {bounds}",
+            },
+            reject: |it| match (it.replace_after, Config::replace_after_bounds().into_inner()) {
+                (time, (min, _)) if time < min => Some(format!(
+                    "{time:?} is less than {min:?}, which is how long followers may wait before they \
+                     elect another leader"
+                )),
+                (time, (_, max)) => (time > max)
+                    .then(|| format!("is more than {} days, the maximum", max.as_secs() / 86_400)),
+            },
+        },
+        /// Memory limit for keys and values, including replicas, in bytes. 0: no limit.
+        maxmemory: u64 = 0 => {
+            format: MemoryLimit,
+            flag: Flag {
+                name: "maxmemory", value: "SIZE", section: Section::Memory,
+                help: "Memory for keys and values, including all replicas on this node; 0 is no limit",
+            },
+            config_set: ["maxmemory"],
+        },
+        /// Eviction policy at the memory limit.
+        maxmemory_policy: Policy = Policy::NoEviction => {
+            format: EvictionPolicy,
+            flag: Flag {
+                name: "maxmemory-policy", value: "POLICY", section: Section::Memory,
+                help: "Eviction policy when --maxmemory is used up: noeviction (writes are rejected), \
+                       allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random \
+                       or volatile-ttl",
+            },
+            config_set: ["maxmemory-policy"],
+        },
+        /// Maximum size of a value and of a command argument, in bytes.
+        value_bytes_max: usize = 64 << 20 => {
+            // Clients need short arguments in any case. The maximum is the default of Redis.
+            format: Size(1 << 10..=512 << 20),
+            flag: Flag {
+                name: "max-value", value: "SIZE", section: Section::Memory,
+                help: "Maximum size of a value, and of an argument of a command, {bounds}",
+            },
+        },
+        /// Memory limit for pending writes to databases, including replicas, in bytes. Not part of `maxmemory`.
+        pending_max: u64 = 64 << 20 => {
+            format: MemoryLimit,
+            flag: Flag {
+                name: "pending-max", value: "SIZE", section: Section::Memory,
+                help: "Memory for pending writes to databases, including all replicas on this node, in \
+                       addition to --maxmemory. Above it, new writes are rejected until others have been \
+                       written",
+            },
+            config_set: ["pending-max"],
+        },
+        /// Memory for cached values of keys that other nodes lead, in bytes. 0: no cache.
+        near_cache_bytes: u64 = 64 << 20 => {
+            format: MemoryLimit,
+            flag: Flag {
+                name: "near-cache-bytes", value: "SIZE", section: Section::Memory,
+                help: "Memory for cached values of keys that other nodes lead, in addition to --maxmemory; \
+                       used only for clients that allow near reads. 0 disables the cache",
+            },
+            config_get: ["near-cache-bytes"],
+        },
+        /// Size of a replica's log at which it is compacted, in bytes. A larger log lets a follower be away
+        /// longer without a snapshot, but reduces the memory for keys.
+        log_bytes_max: usize = 2 << 20,
+        /// Password of the default user, if one is required. Also protects HTTP requests that change something.
+        requirepass: Option<String> = None => {
+            format: SecretText,
+            flag: Flag {
+                name: "requirepass", value: "PASSWORD", section: Section::Clients,
+                help: "Password for AUTH, and for HTTP requests that change something. Use a variable or the \
+                       file rather than the flag, which other users of the machine can see",
+            },
+        },
+        /// Maximum number of clients, for both Redis ports together.
+        clients_max: usize = 10_000 => {
+            format: Count(1..=1_000_000),
+            flag: Flag {
+                name: "max-clients", value: "N", section: Section::Clients,
+                help: "Maximum number of clients on both Redis ports together. Reduced, with a warning, if \
+                       the process may not open this many files and 256 more (ulimit -Hn)",
+            },
+        },
+        /// Upper limit for `CONFIG SET maxclients`, from the file descriptor limit of the process.
+        clients_limit: usize = usize::MAX,
+        /// Time without data after which the machine of a client is probed. Zero: never.
+        tcp_keepalive: Duration = Duration::from_secs(300) => {
+            format: WholeSeconds,
+            flag: Flag {
+                name: "tcp-keepalive", value: "SECONDS", section: Section::Clients,
+                help: "Seconds without data after which the machine of a client is probed. If it has \
+                       vanished, its connection is closed after twice this time. 0: never",
+            },
+            config_set: ["tcp-keepalive"],
+        },
+        /// Time without a request after which a client is disconnected. Zero: never.
+        idle_timeout: Duration = Duration::ZERO => {
+            format: WholeSeconds,
+            flag: Flag {
+                name: "timeout", value: "SECONDS", section: Section::Clients,
+                help: "Seconds without a request after which a client is disconnected, unless it is blocked \
+                       or has subscriptions. 0: never",
+            },
+            config_set: ["timeout"],
+        },
+        /// Initial value of `notify-keyspace-events`.
+        keyspace_events: EventFilter = EventFilter::default() => {
+            format: EventClasses,
+            flag: Flag {
+                name: "notify-keyspace-events", value: "LETTERS", section: Section::Clients,
+                help: "Keyspace notifications to publish, with the letters of Redis: for example Ex for \
+                       expired keys, or KEA. Use the same on all nodes",
+            },
+        },
+        /// Time after which the outcome of a write is unknown (`INDOUBT`).
+        write_timeout: Duration = Duration::from_secs(2) => {
+            format: Time::ANY,
+            flag: Flag {
+                name: "write-timeout", value: "TIME", section: Section::Clients,
+                help: "Time that a write may wait for a majority; then its client gets an INDOUBT error, and \
+                       the outcome is unknown",
+            },
+            reject: |it| it.write_timeout.is_zero()
+                .then(|| "is 0: every write would be in doubt".to_owned()),
+        },
+        /// Time after which a script or a transaction is stopped, without effect.
+        script_timeout: Duration = Duration::from_secs(10) => {
+            format: Time::ANY,
+            flag: Flag {
+                name: "script-timeout", value: "TIME", section: Section::Clients,
+                help: "Time after which a script or a transaction is stopped, without effect; other writes to \
+                       its partition wait meanwhile",
+            },
+        },
+        /// Default consistency of reads on the any-key port for keys that other nodes lead. Clients can override
+        /// it.
+        any_key_reads: AnyKeyReads = AnyKeyReads::Leader => {
+            format: OneOf(&[AnyKeyReads::Leader, AnyKeyReads::Near], AnyKeyReads::name),
+            flag: Flag {
+                name: "any-key-reads", value: "leader|near", section: Section::Clients,
+                help: "Read mode of --any-key for GET and MGET of keys that other nodes lead: leader (reads \
+                       at the leader, linearizable) or near (cached values, at most --near-max-staleness \
+                       old). A client can override this with CLIENT NEAR ON or OFF",
+            },
+            config_get: ["any-key-reads"],
+        },
+        /// Maximum staleness of reads from this cache, within [`Config::near_staleness_bounds`].
+        near_staleness_max: Duration = Duration::from_millis(200) => {
+            format: Time(Config::near_staleness_bounds()),
+            flag: Flag {
+                name: "near-max-staleness", value: "TIME", section: Section::Clients,
+                help: "Maximum staleness of a cached value, regardless of lost messages between nodes, \
+                       {bounds}",
+            },
+            config_get: ["near-max-staleness"],
+        },
+    }
+
+    // Settings of Redis that only `CONFIG SET` changes. The defaults are those of Redis.
+    without_flag {
+        /// Threshold for slow batches in microseconds; negative: none is slow.
+        slow_usec: i64 = 10_000 => {
+            format: Count(-1..=i64::MAX),
+            config_set: ["slowlog-log-slower-than"],
+        },
+        /// Maximum number of entries in the slow log. More than its bound would only use memory.
+        slow_count_max: u64 = 128 => {
+            format: Count(0..=100_000),
+            config_set: ["slowlog-max-len"],
+        },
+        /// Threshold for latency events in milliseconds; 0: not monitored.
+        latency_threshold_ms: u64 = 0 => {
+            format: Count(0..=u64::MAX),
+            config_set: ["latency-monitor-threshold"],
+        },
+        /// Time of a script in milliseconds after which writes to its partition get `BUSY` at once. 0: never.
+        busy_threshold_ms: u64 = 5000 => {
+            format: Count(0..=u64::MAX),
+            config_set: ["busy-reply-threshold", "lua-time-limit"],
+        },
+        /// Number of entries that approximate trimming removes together.
+        stream_block_entries_count: u64 = Trim::BLOCK_ENTRIES_COUNT_MAX => {
+            format: Count(0..=u64::MAX),
+            config_set: ["stream-node-max-entries"],
+        },
+    }
+}
+
+fn local(port: u16) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], port))
+}
+
+/// The problem of a name or a zone that is too long.
+fn long_label(label: &str) -> Option<String> {
+    let (bytes, max) = (label.len(), Config::LABEL_BYTES_MAX);
+    (bytes > max).then(|| format!("has {bytes} bytes, and may have {max}"))
+}

@@ -1,0 +1,129 @@
+use scatterhoard_cluster::Secret;
+
+use super::format::{Count, LiveFormat, Size, Time};
+use super::*;
+use crate::runtime_config::SettingError;
+
+#[test]
+fn ports_that_other_machines_reach_need_a_password_or_a_secret() {
+    let check = |config: Config, open: Option<&str>| {
+        assert_eq!(config.unprotected_address(), open.map(at));
+        let config = Config { protected_mode: false, ..config };
+        assert_eq!(config.unprotected_address(), None);
+    };
+    let config = Config::default;
+    check(config(), None);
+    check(Config { listen: at("[::1]:1"), ..config() }, None);
+    check(Config { listen: at("[::ffff:127.0.0.2]:1"), ..config() }, None);
+    check(Config { listen: at("0.0.0.0:1"), ..config() }, Some("0.0.0.0:1"));
+    check(Config { any_key: at("10.0.0.5:1"), ..config() }, Some("10.0.0.5:1"));
+    check(Config { http: at("[::]:1"), ..config() }, Some("[::]:1"));
+    check(Config { peer: at("10.0.0.5:1"), ..config() }, Some("10.0.0.5:1"));
+
+    let password = |text: &str| Config { requirepass: Some(text.to_owned()), ..config() };
+    check(Config { http: at("10.0.0.5:1"), ..password("") }, Some("10.0.0.5:1"));
+    check(Config { http: at("10.0.0.5:1"), ..password("a") }, None);
+    check(Config { peer: at("10.0.0.5:1"), ..password("a") }, Some("10.0.0.5:1"));
+    let secret = Secret::parse(b"a").ok();
+    check(Config { peer: at("10.0.0.5:1"), secret, ..config() }, None);
+}
+
+fn at(text: &str) -> SocketAddr {
+    text.parse().unwrap()
+}
+
+/// `CONFIG SET`, and then `CONFIG GET`.
+fn set(live: &RuntimeConfig, name: &str, value: &str) -> Result<String, SettingError> {
+    let (_, parameter) = parameters().find(|(known, _)| *known == name).unwrap();
+    let setter = parameter.set.unwrap();
+    (setter.cell)(live).set((setter.parse)(value.as_bytes())?);
+    Ok((parameter.get)(&Config::default(), live))
+}
+
+#[test]
+fn values_are_parsed_as_in_redis() {
+    let live = RuntimeConfig::new(&Config::default());
+    let check = |name, value, expected: Result<&str, _>| {
+        assert_eq!(set(&live, name, value), expected.map(str::to_owned), "{name} {value}");
+    };
+    check("maxmemory", "100", Ok("100"));
+    check("maxmemory", "2kb", Ok("2048"));
+    check("maxmemory", "3G", Ok("3000000000"));
+    for invalid in ["", "abc", "-1", "1tb", "99999999999999999999", "99999999999gb"] {
+        check("maxmemory", invalid, Err(SettingError::Memory));
+    }
+    check("maxmemory-policy", "AllKeys-LRU", Ok("allkeys-lru"));
+    check("maxmemory-policy", "x", Err(SettingError::Policy));
+    check("slowlog-log-slower-than", "-1", Ok("-1"));
+    check("slowlog-max-len", "x", Err(SettingError::NotAnInteger));
+    check("lua-time-limit", "-1", Err(SettingError::OutOfRange { min: 0, max: i64::MAX }));
+    check("timeout", "7", Ok("7"));
+    assert_eq!((live.maxmemory(), live.slow_usec()), (3_000_000_000, -1));
+    assert_eq!(live.idle_timeout(), Duration::from_secs(7));
+}
+
+#[test]
+fn the_bounds_of_a_flag_apply_to_config_set() {
+    fn check(format: &impl LiveFormat, min: i64, max: i64) {
+        let set = |number: i64| {
+            let value = format.parse_in_redis(number.to_string().as_bytes())?;
+            Ok(format.show_in_redis(&format.decode(format.encode(value))))
+        };
+        assert_eq!([min, max].map(set), [min, max].map(|it| Ok(it.to_string())));
+        for outside in [min - 1, max + 1] {
+            assert_eq!(set(outside), Err(SettingError::OutOfRange { min, max }));
+        }
+    }
+    check(&Count(1..=7_u8), 1, 7);
+    check(&Size(1024..=4096), 1024, 4096);
+    check(&Time(Duration::from_millis(20)..=Duration::from_secs(60)), 20, 60_000);
+}
+
+#[test]
+fn every_policy_can_be_set() {
+    let live = RuntimeConfig::new(&Config::default());
+    for policy in Policy::ALL {
+        set(&live, "maxmemory-policy", policy.name()).unwrap();
+        assert_eq!(live.policy(), policy);
+        assert_eq!(live.refuses_when_full(), policy == Policy::NoEviction);
+    }
+}
+
+#[test]
+fn a_script_blocks_the_whole_node_only_after_its_threshold_was_set() {
+    let live = RuntimeConfig::new(&Config::default());
+    assert_eq!(live.node_busy_threshold(), None);
+    set(&live, "busy-reply-threshold", "5000").unwrap();
+    assert_eq!(live.node_busy_threshold(), Some(Duration::from_secs(5)));
+}
+
+#[test]
+fn without_a_password_every_password_is_accepted() {
+    let live = RuntimeConfig::new(&Config::default());
+    assert!(!live.has_password() && live.is_password(b"x"));
+    live.password.set(b"secret");
+    assert!(live.has_password() && live.is_password(b"secret"));
+    for wrong in ["", "secre", "secret1", "Secret"] {
+        assert!(!live.is_password(wrong.as_bytes()), "{wrong}");
+    }
+    live.password.set(b"");
+    assert!(!live.has_password());
+}
+
+#[test]
+fn every_default_is_valid_and_every_help_is_complete() {
+    for setting in SETTINGS {
+        assert_eq!(setting.check(&Config::default()), Ok(()));
+        assert!(!setting.help().contains('{'), "{}", setting.help());
+    }
+}
+
+#[test]
+fn the_configuration_page_names_every_setting_that_can_change() {
+    let page = include_str!("../../../docs/configuration.md");
+    let (_, section) = page.split_once("## Settings at run time").unwrap();
+    let (section, _) = section.split_once("\n## ").unwrap();
+    for (name, _) in parameters().filter(|(_, parameter)| parameter.set.is_some()) {
+        assert!(section.contains(&format!("`{name}`")), "{name}");
+    }
+}
