@@ -9,6 +9,7 @@ use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
 use hyper::{Request, Response, StatusCode, Uri};
+use scatterhoard_api::Status;
 use serde_json::{Value, json};
 
 /// Old and new paths.
@@ -68,7 +69,8 @@ fn with_old_group(text: &str) -> String {
 }
 
 /// Adds the old fields to a response of `/api/status`.
-pub(crate) fn with_old_fields(mut status: Value) -> Value {
+pub(crate) fn with_old_fields(status: &Status) -> Value {
+    let mut status = json!(status);
     if let Some(lost) = status["lost_groups"].as_array() {
         let loss = |it: &Value| json!({ "group": it["group"].as_str().map(with_old_group), "why": it["reason"] });
         status["losses"] = lost.iter().map(loss).collect();

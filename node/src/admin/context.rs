@@ -1,13 +1,12 @@
 //! State of the administration layer.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use scatterhoard_api as api;
 use scatterhoard_cluster::LogLimiter;
 use scatterhoard_resp::Value;
 use scatterhoard_ring::Database;
-use serde::Serialize;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 
@@ -52,7 +51,7 @@ pub(crate) trait ClientRegistry: Send + Sync {
     fn stats(&self) -> ClientStats;
 
     /// The clients with the most recent commands, at most `count_max`.
-    fn summaries(&self, stats: &Stats, count_max: usize) -> Vec<ClientSummary>;
+    fn summaries(&self, stats: &Stats, count_max: usize) -> Vec<api::Client>;
 }
 
 /// The database of an HTTP request.
@@ -79,22 +78,6 @@ pub(crate) trait CommandExecutor: Send + Sync {
         database: DatabaseChoice,
         tag: &'a [u8],
     ) -> BoxFuture<'a, Option<u64>>;
-}
-
-/// A client in the HTTP interface.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct ClientSummary {
-    pub(crate) addr: SocketAddr,
-    /// As set by the client; may be empty.
-    pub(crate) name: String,
-    /// Name and version of its library; may be empty.
-    pub(crate) library: String,
-    pub(crate) connected_seconds: u64,
-    pub(crate) idle_seconds: u64,
-    pub(crate) last_command: Option<&'static str>,
-    pub(crate) commands_count: u64,
-    pub(crate) received_bytes: u64,
-    pub(crate) sent_bytes: u64,
 }
 
 /// Statistics of the Redis clients.

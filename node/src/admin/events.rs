@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use scatterhoard_api::{Event, EventKind, Level};
 use scatterhoard_ring::{NodeId, PartitionId};
 use scatterhoard_store::UnixMillis;
-use serde::Serialize;
 
-use crate::admin::summary::{Level, Summary};
+use crate::admin::summary::Summary;
 
 /// Maximum number of events. A failure of one of a hundred nodes causes about ten.
 const EVENTS_COUNT_MAX: usize = 1000;
@@ -31,32 +31,6 @@ struct Log {
     last: Option<Observation>,
     /// The current level, and its start.
     level: Option<(Level, UnixMillis)>,
-}
-
-/// A change in the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct Event {
-    /// Ascending; assigned by the log.
-    id: u64,
-    time_ms: u64,
-    kind: EventKind,
-    text: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum EventKind {
-    Joined,
-    Leaving,
-    Left,
-    Failed,
-    Recovered,
-    Slow,
-    Healthy,
-    LeaderChanged,
-    /// The whole cluster became better or worse.
-    LevelChanged,
-    SettingChanged,
 }
 
 /// The state of the cluster, as a node knows it at one time.

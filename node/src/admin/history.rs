@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use scatterhoard_api::Sample;
 use scatterhoard_store::UnixMillis;
-use serde::Serialize;
 use tokio::time::Instant;
 
 use crate::stats::{BUCKETS_COUNT, ErrorCode, Stats, percentile_usec_max};
@@ -24,24 +24,6 @@ struct Samples {
     /// Oldest first.
     taken: VecDeque<Sample>,
     last: Option<(Instant, Counters)>,
-}
-
-/// Statistics of one interval. Rates are per second.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
-pub(crate) struct Sample {
-    /// End of the interval.
-    time_ms: u64,
-    operations: f32,
-    /// 99 % of the commands took at most this time, with a precision of a factor of two. `None`: no commands.
-    p99_usec: Option<u64>,
-    hits: f32,
-    misses: f32,
-    memory_bytes: u64,
-    evictions: f32,
-    /// Error replies, without redirections and without `in_doubt`.
-    errors: f32,
-    /// Writes with an unknown outcome.
-    in_doubt: f32,
 }
 
 /// Counters since the start of the node.

@@ -23,7 +23,7 @@ use hyper::{Request, Response, StatusCode, header};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use scatterhoard_cluster::{BoxStream, ConnectionLimit, Listener};
 use scatterhoard_ring::{MemberState, NodeId};
-use serde_json::Value;
+use serde::Serialize;
 use tracing::{debug, warn};
 
 use access::Denied;
@@ -35,7 +35,7 @@ use crate::admin::metrics;
 use crate::admin::readiness;
 use crate::admin::scale;
 use crate::admin::status;
-use crate::admin::versions::VersionStatus;
+use crate::admin::versions;
 use crate::bind::ACCEPT_PAUSE;
 use crate::control::controller_client;
 use crate::control::controller_client::LeaveMode;
@@ -180,9 +180,9 @@ async fn handle_request(
             typed_response(StatusCode::OK, "text/plain; version=0.0.4", text)
         }
         Operation::Status if query_value(query, "cluster").is_some() => {
-            json_response(&deprecated::with_old_fields(inspect::complete_status(core).await))
+            json_response(&deprecated::with_old_fields(&inspect::complete_status(core).await))
         }
-        Operation::Status => json_response(&deprecated::with_old_fields(status::json(core))),
+        Operation::Status => json_response(&deprecated::with_old_fields(&status::local(core))),
         Operation::Statistics => inspect(InspectRequest::Statistics).await,
         Operation::History => match query_value(query, "after_ms").map(|text| text.parse()) {
             None => inspect(InspectRequest::History { after_ms: 0 }).await,
@@ -348,7 +348,7 @@ async fn upgrade_cluster(core: &Arc<AdminContext>) -> Response<Body> {
     let (status, text) = match core.shared.cluster_map.newest() {
         None => (StatusCode::SERVICE_UNAVAILABLE, core.control.bootstrap.not_member_text()),
         Some(_) => match upgrade::request(&core.control).await {
-            Ok(map) => (StatusCode::OK, VersionStatus::of(core, &map).text),
+            Ok(map) => (StatusCode::OK, versions::status(core, &map).text),
             Err(UpgradeError::OldMembers(reason)) => (StatusCode::CONFLICT, reason),
             Err(UpgradeError::Waiting(reason)) => (StatusCode::SERVICE_UNAVAILABLE, reason),
         },
@@ -398,8 +398,13 @@ fn text_response(status: StatusCode, text: String) -> Response<Body> {
     typed_response(status, "text/plain; charset=utf-8", text)
 }
 
-fn json_response(value: &Value) -> Response<Body> {
-    typed_response(StatusCode::OK, "application/json", value.to_string())
+fn json_response(value: &impl Serialize) -> Response<Body> {
+    typed_response(StatusCode::OK, "application/json", json_text(value))
+}
+
+/// Going through a `Value` sorts the fields by name, and gives each `f32` the digits of an `f64`.
+fn json_text(value: &impl Serialize) -> String {
+    serde_json::json!(value).to_string()
 }
 
 fn typed_response(

@@ -6,14 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use scatterhoard_api::{
+    Events, MemberReport, Outcome, ReplicaCopy, SlowCommand, Statistics, Status,
+};
 use scatterhoard_cluster::Target;
 use scatterhoard_ring::Member;
 use scatterhoard_wire::encode;
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::admin::context::AdminContext;
-use crate::admin::status;
+use crate::admin::status::{self, PartitionReport};
 use crate::clock::WallClock as _;
 use crate::control::memory_usage::MemoryUsage;
 use crate::control::messages::InspectRequest;
@@ -35,30 +39,34 @@ const CLIENTS_COUNT_MAX: usize = 200;
 /// The information of this node.
 pub(crate) fn report(core: &AdminContext, request: &InspectRequest) -> Value {
     match request {
-        InspectRequest::Partitions => status::led_partitions(core),
-        InspectRequest::Statistics => statistics(core),
+        InspectRequest::Partitions => json!(status::partition_reports(core)),
+        InspectRequest::Statistics => json!(statistics(core)),
         InspectRequest::History { after_ms } => json!(core.history.after(*after_ms)),
-        InspectRequest::Events => json!({
-            "observed_seconds": core.shared.started.elapsed().as_secs(),
-            "events": core.events.all(),
+        InspectRequest::Events => json!(Events {
+            observed_seconds: core.shared.started.elapsed().as_secs(),
+            events: core.events.all(),
         }),
-        InspectRequest::SlowCommands => slow_commands(core),
+        InspectRequest::SlowCommands => json!(slow_commands(core)),
         InspectRequest::Clients => {
             json!(core.client_registry.summaries(&core.shared.stats, CLIENTS_COUNT_MAX))
         }
     }
 }
 
-/// Collects the information of all members: an array of `{"member", "report"}`, or `{"member", "error"}` for those that
-/// do not respond. Empty if this node is not a member of a cluster yet.
-pub(crate) async fn collect(core: &Arc<AdminContext>, request: &InspectRequest) -> Value {
+/// Collects the information of all members. Empty if this node is not a member of a cluster yet.
+///
+/// The reports are not decoded, so they keep the fields and words of members that have a later release.
+pub(crate) async fn collect(
+    core: &Arc<AdminContext>,
+    request: &InspectRequest,
+) -> Vec<MemberReport<Value>> {
     {
         // Callers wait for the lock in the order of their arrival.
         let mut next = core.next_collection.lock().await;
         tokio::time::sleep_until(*next).await;
         *next = Instant::now() + COLLECTION_INTERVAL_MIN;
     }
-    let Some(map) = core.shared.cluster_map.newest() else { return json!([]) };
+    let Some(map) = core.shared.cluster_map.newest() else { return Vec::new() };
     let body = Bytes::from(encode(request));
     let reports = map.members.values().map(async |member| {
         let report = if member.node == core.shared.node {
@@ -66,36 +74,42 @@ pub(crate) async fn collect(core: &Arc<AdminContext>, request: &InspectRequest) 
         } else {
             request_report(core, member, body.clone()).await
         };
-        match report {
-            Ok(report) => json!({ "member": member.name, "report": report }),
-            Err(error) => json!({ "member": member.name, "error": error }),
-        }
+        let outcome = report.map_or_else(Outcome::Error, Outcome::Report);
+        MemberReport { member: member.name.clone(), outcome }
     });
-    Value::Array(join_all(reports).await)
+    join_all(reports).await
 }
 
 /// The status as this node sees it, but with the partitions as their leaders see them: only these know the followers.
 /// `copies` has the size of each copy in progress.
-pub(crate) async fn complete_status(core: &Arc<AdminContext>) -> Value {
-    let request = InspectRequest::Partitions;
-    let reports = collect(core, &request).await;
-    let mut status = status::json(core);
-    let reports = || reports.as_array().into_iter().flatten();
-    let partitions = |member: &Value| member["report"].as_array().cloned().unwrap_or_default();
-    let copies = reports().flat_map(|member| {
-        let copying = partitions(member).into_iter().filter(|it| !it["copied_bytes"].is_null());
-        copying.map(move |it| {
-            json!({ "partition": it["id"], "member": member["member"], "bytes": it["copied_bytes"] })
-        })
-    });
-    status["copies"] = copies.collect();
-    for partition in reports().flat_map(partitions).filter(|it| it["copied_bytes"].is_null()) {
-        let known = status["partitions"].as_array_mut().into_iter().flatten();
-        if let Some(known) = { known }.find(|known| known["id"] == partition["id"]) {
-            *known = partition;
+pub(crate) async fn complete_status(core: &Arc<AdminContext>) -> Status {
+    let reports = collect(core, &InspectRequest::Partitions).await;
+    let mut status = status::local(core);
+    add_partition_reports(&mut status, &reports);
+    status
+}
+
+fn add_partition_reports(status: &mut Status, reports: &[MemberReport<Value>]) {
+    let copies = status.copies.insert(Vec::new());
+    for report in reports {
+        let partitions = report.report().and_then(|it| Vec::deserialize(it).ok());
+        for partition in partitions.into_iter().flatten() {
+            match partition {
+                PartitionReport::Copying { id, copied_bytes } => copies.push(ReplicaCopy {
+                    partition: id,
+                    member: report.member.clone(),
+                    bytes: copied_bytes,
+                }),
+                PartitionReport::Led(Some(led)) => {
+                    let mut known = status.details.iter_mut().flat_map(|it| &mut it.partitions);
+                    if let Some(known) = known.find(|known| known.id == led.id) {
+                        *known = *led;
+                    }
+                }
+                PartitionReport::Led(None) => {}
+            }
         }
     }
-    status
 }
 
 async fn request_report(
@@ -110,48 +124,70 @@ async fn request_report(
     serde_json::from_slice(&response).map_err(|error| error.to_string())
 }
 
-fn statistics(core: &AdminContext) -> Value {
+fn statistics(core: &AdminContext) -> Statistics {
     let (stats, clients) = (&core.shared.stats, core.client_registry.stats());
     let memory = MemoryUsage::measure(&core.control);
     let routes = core.partitions.routing.load();
     let led_keys =
         routes.all_led().into_iter().map(|partition| partition.store.lock().keys_count());
-    let errors: serde_json::Map<_, _> = stats
+    let errors = stats
         .errors()
         .filter(|&(code, _)| code != ErrorCode::Moved)
-        .map(|(code, count)| (code.name().to_owned(), count.into()))
+        .map(|(code, count)| (code.name().to_owned(), count))
         .collect();
-    json!({
-        "version": VERSION,
-        "uptime_seconds": core.shared.started.elapsed().as_secs(),
-        "clock_ms": core.shared.wall.now().millis(),
-        "leader_keys": led_keys.sum::<usize>(),
-        "replica_keys": memory.keys_count,
-        "data_bytes": memory.data_bytes,
-        "data_bytes_max": core.shared.settings.maxmemory(),
-        "resident_bytes": memory.resident_bytes,
-        "operations": stats.commands_count(),
-        "operations_per_second": stats.rates().commands,
-        "hits": stats.hits(),
-        "misses": stats.misses(),
-        "evicted_keys": stats.evicted_count(),
-        "expired_keys": stats.expired_count(),
-        "errors": errors,
-        "received_bytes": stats.bytes_in(),
-        "sent_bytes": stats.bytes_out(),
-        "clients": clients.count,
-    })
+    Statistics {
+        version: VERSION.to_owned(),
+        uptime_seconds: core.shared.started.elapsed().as_secs(),
+        clock_ms: core.shared.wall.now().millis(),
+        leader_keys: led_keys.sum(),
+        replica_keys: memory.keys_count,
+        data_bytes: memory.data_bytes,
+        data_bytes_max: core.shared.settings.maxmemory(),
+        resident_bytes: memory.resident_bytes,
+        operations: stats.commands_count(),
+        operations_per_second: stats.rates().commands,
+        hits: stats.hits(),
+        misses: stats.misses(),
+        evicted_keys: stats.evicted_count(),
+        expired_keys: stats.expired_count(),
+        errors,
+        received_bytes: stats.bytes_in(),
+        sent_bytes: stats.bytes_out(),
+        clients: clients.count,
+    }
 }
 
-fn slow_commands(core: &AdminContext) -> Value {
-    let entries = core.shared.stats.slow_log.newest(SLOW_COUNT_MAX).into_iter().map(|entry| {
-        json!({
-            "time_ms": entry.at.millis(),
-            "duration_usec": entry.duration.as_micros() as u64,
-            "commands": String::from_utf8_lossy(&entry.words.join(&b' ')),
-            "client": entry.addr.to_string(),
-            "client_name": entry.client_name,
-        })
-    });
+fn slow_commands(core: &AdminContext) -> Vec<SlowCommand> {
+    let entries =
+        core.shared.stats.slow_log.newest(SLOW_COUNT_MAX).into_iter().map(|entry| SlowCommand {
+            time_ms: entry.at.millis(),
+            duration_usec: entry.duration.as_micros() as u64,
+            commands: String::from_utf8_lossy(&entry.words.join(&b' ')).into_owned(),
+            client: entry.addr.to_string(),
+            client_name: entry.client_name,
+        });
     entries.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_of_a_later_release_keeps_its_fields_in_the_status() {
+        let recorded = include_str!("../../../protocol/api/tests/5078941/status.json");
+        let mut status: Status = serde_json::from_str(recorded).unwrap();
+        let mut led = json!(status)["partitions"][1].take();
+        led["later"] = json!([1]);
+        led["lagging"] = json!([{ "member": "n3", "entries": 7, "seconds": 2, "later": true }]);
+        let report = json!([null, led, { "id": 0, "copied_bytes": 9 }]);
+        let reports = [
+            MemberReport { member: "n1".to_owned(), outcome: Outcome::Error("late".to_owned()) },
+            MemberReport { member: "n2".to_owned(), outcome: Outcome::Report(report) },
+        ];
+        add_partition_reports(&mut status, &reports);
+        let status = json!(status);
+        assert_eq!(status["partitions"][1], led);
+        assert_eq!(status["copies"], json!([{ "partition": 0, "member": "n2", "bytes": 9 }]));
+    }
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::admin::context::AdminContext;
 use crate::admin::readiness;
 use crate::admin::status;
-use crate::admin::versions::VersionStatus;
+use crate::admin::versions;
 use crate::clock::WallClock as _;
 use crate::control::memory_usage::MemoryUsage;
 use crate::invalidation::listener::subscribers_of;
@@ -103,7 +103,7 @@ fn cluster(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
 }
 
 fn versions(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
-    let status = VersionStatus::of(core, map);
+    let status = versions::status(core, map);
     page.gauge("hoard_cluster_version", "The active cluster version.", status.active);
     page.gauge(
         "hoard_cluster_version_required",

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use scatterhoard_api::Scaling;
 use scatterhoard_ring::{ClusterMap, Member, MemberState, NodeId};
-use serde_json::{Value, json};
 
 use crate::admin::context::AdminContext;
 use crate::admin::status;
@@ -21,7 +21,7 @@ pub(crate) async fn scale(
     core: &Arc<AdminContext>,
     target: usize,
     is_dry_run: bool,
-) -> Result<Value, String> {
+) -> Result<Scaling, String> {
     let map = core.shared.cluster_map.newest().ok_or("not a member yet")?;
     check_members_count(&map, target)?;
     let now_ms = core.shared.wall.now().millis();
@@ -44,13 +44,13 @@ pub(crate) async fn scale(
             })?;
         }
     }
-    Ok(json!({
-        "members_count": active_count,
-        "target": target,
-        "leaving": surplus.iter().map(|member| &member.name).collect::<Vec<_>>(),
-        "missing_count": target.saturating_sub(active_count),
-        "dry_run": is_dry_run,
-    }))
+    Ok(Scaling {
+        members_count: active_count,
+        target,
+        leaving: surplus.iter().map(|member| member.name.clone()).collect(),
+        missing_count: target.saturating_sub(active_count),
+        dry_run: is_dry_run,
+    })
 }
 
 /// Rejects a number of members that cannot hold the replicas that writes need. A drain to this number would never end.

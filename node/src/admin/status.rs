@@ -2,20 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use scatterhoard_api as api;
 use scatterhoard_replication::{CommittedMembers, RaftReplica};
 use scatterhoard_ring::{
     ClusterMap, GroupId, LeaderReport, Member, MemberState, NodeId, PartitionId, Placement,
     controller_voters_count,
 };
 use scatterhoard_store::UnixMillis;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::admin::context::AdminContext;
 use crate::admin::readiness;
 use crate::admin::risks;
 use crate::admin::summary::{Facts, Summary};
-use crate::admin::versions::VersionStatus;
+use crate::admin::versions;
 use crate::clock::WallClock as _;
 use crate::control::health;
 use crate::partition::memory;
@@ -199,10 +200,10 @@ fn partition_problems(
 }
 
 /// The leaving members that keep their replica, because no other member can take it over.
-fn leaving_members<'t>(map: &'t ClusterMap, placement: &Placement) -> Vec<&'t str> {
+fn leaving_members(map: &ClusterMap, placement: &Placement) -> Vec<String> {
     let members = placement.nodes().filter_map(|node| map.members.get(&node));
     let leaving = members.filter(|member| member.state == MemberState::Leaving);
-    leaving.map(|member| member.name.as_str()).collect()
+    leaving.map(|member| member.name.clone()).collect()
 }
 
 /// Failed replicas here that the cluster map still contains.
@@ -248,59 +249,58 @@ fn partition_mismatch(
         .map(|mismatch| format!("partition {id} has {mismatch}"))
 }
 
-/// The complete status as JSON, for `hoard status` and other programs.
-pub(crate) fn json(core: &AdminContext) -> Value {
-    let Some(map) = core.shared.cluster_map.newest() else {
-        return json!({
-            "cluster": null,
-            "node": core.shared.node.to_string(),
-            "name": core.shared.name,
-            "not_ready": [core.control.bootstrap.not_member_text()],
-        });
+/// The status as this node sees it, for `hoard status` and other programs.
+pub(crate) fn local(core: &AdminContext) -> api::Status {
+    let map = core.shared.cluster_map.newest();
+    let reasons = match map {
+        Some(_) => not_ready(core, &BTreeSet::new()),
+        None => vec![core.control.bootstrap.not_member_text()],
     };
+    api::Status {
+        cluster: map.as_ref().map(|map| map.cluster.to_string()),
+        node: core.shared.node.to_string(),
+        name: core.shared.name.clone(),
+        details: map.map(|map| cluster_status(core, &map, &reasons)),
+        not_ready: reasons,
+        copies: None,
+    }
+}
+
+/// `reasons` are those from [`not_ready`].
+fn cluster_status(core: &AdminContext, map: &ClusterMap, reasons: &[String]) -> api::ClusterStatus {
     let name_of = |node: NodeId| map.members.get(&node).map(|member| member.name.clone());
     let routes = core.partitions.routing.load();
-    let leaders = leaders(core, &map);
-    let controller_leader = routes.leader_of(GroupId::Controller).and_then(name_of);
-    let reasons = not_ready(core, &BTreeSet::new());
-    let facts = facts(core, &map, &leaders, reasons.clone());
-    let summary = facts.summary();
-    json!({
-        "cluster": map.cluster.to_string(),
-        "epoch": map.epoch.to_string(),
-        "node": core.shared.node.to_string(),
-        "name": core.shared.name,
-        "version": crate::shared::VERSION,
-        "cluster_version": VersionStatus::of(core, &map),
-        "wall_clock_ms": core.shared.wall.reading(Instant::now()).own.millis(),
-        "summary": {
-            "level": summary.level,
-            "text": summary.text,
-            "command": summary.command,
-            "since_ms": core.events.level_since().map(UnixMillis::millis),
+    let leaders = leaders(core, map);
+    let facts = facts(core, map, &leaders, reasons.to_vec());
+    let Summary { level, text, command } = facts.summary();
+    let since_ms = core.events.level_since().map(UnixMillis::millis);
+    let lost_groups = core.control.recovery.lost_groups().into_iter();
+    let partitions = map.partitions.keys();
+    let failed = core.partitions.replicas.failed();
+    api::ClusterStatus {
+        epoch: map.epoch.to_string(),
+        version: crate::shared::VERSION.to_owned(),
+        cluster_version: Some(versions::status(core, map)),
+        wall_clock_ms: core.shared.wall.reading(Instant::now()).own.millis(),
+        summary: api::Summary { level, text, command, since_ms },
+        missing_replicas: Some(facts.missing_replicas),
+        tolerated_failures: Some(facts.tolerated_failures),
+        ready: reasons.is_empty(),
+        node_ready: readiness::not_ready(core).is_empty(),
+        lost_groups: lost_groups
+            .map(|(group, reason)| api::LostGroup { group: group.to_string(), reason })
+            .collect(),
+        controller: api::Controller {
+            leader: routes.leader_of(GroupId::Controller).and_then(name_of),
+            voters: map.controller.nodes().filter_map(name_of).collect(),
         },
-        "missing_replicas": facts.missing_replicas,
-        "tolerated_failures": facts.tolerated_failures,
-        "ready": reasons.is_empty(),
-        "not_ready": reasons,
-        "node_ready": readiness::not_ready(core).is_empty(),
-        "lost_groups": core.control.recovery.lost_groups().iter().map(|(group, reason)| json!({
-            "group": group.to_string(),
-            "reason": reason,
-        })).collect::<Vec<_>>(),
-        "controller": {
-            "leader": controller_leader,
-            "voters": map.controller.nodes().filter_map(name_of).collect::<Vec<_>>(),
-        },
-        "members": members(core, &map, &leaders),
-        "partitions": map
-            .partitions
-            .keys()
-            .map(|&id| partition(core, &map, id, leaders.get(&id).copied()))
-            .collect::<Vec<_>>(),
-        "failed_replicas_count": core.control.failed_replicas.count(),
-        "failed_replicas": core.partitions.replicas.failed().iter().map(|replica| failed_replica_json(core, replica)).collect::<Vec<_>>(),
-    })
+        members: members(core, map, &leaders),
+        partitions: partitions
+            .filter_map(|&id| partition(core, map, id, leaders.get(&id).copied()))
+            .collect(),
+        failed_replicas_count: core.control.failed_replicas.count(),
+        failed_replicas: failed.iter().map(|replica| failed_replica(core, replica)).collect(),
+    }
 }
 
 /// The state of the cluster in one sentence.
@@ -369,67 +369,65 @@ fn facts(
     }
 }
 
-fn failed_replica_json(core: &AdminContext, replica: &LocalReplica) -> Value {
+fn failed_replica(core: &AdminContext, replica: &LocalReplica) -> api::FailedReplica {
     let spec = replica.group.spec();
-    json!({
-        "group": spec.group.to_string(),
-        "replica": spec.replica.to_string(),
-        "cause": replica.group.failure(),
-        "not_replaced_because": core.control.failed_replicas.pending_reason(spec.group),
-    })
+    api::FailedReplica {
+        group: spec.group.to_string(),
+        replica: spec.replica.to_string(),
+        cause: replica.group.failure().map(str::to_owned),
+        not_replaced_because: core.control.failed_replicas.pending_reason(spec.group),
+    }
 }
 
 fn members(
     core: &AdminContext,
     map: &ClusterMap,
     leaders: &BTreeMap<PartitionId, NodeId>,
-) -> Vec<Value> {
+) -> Vec<api::Member> {
     let view = core.partitions.views.borrow().clone();
     let now_ms = core.shared.wall.now().millis();
     let slow = health::slow_members(&core.control);
     let member = |member: &Member| {
         let is_partition = |(group, _, _): &(GroupId, _, _)| matches!(group, GroupId::Partition(_));
-        json!({
-            "node": member.node.to_string(),
-            "name": member.name,
-            "zone": member.zone,
-            "version": member.build().release,
-            "cluster_version_max": member.build().version_max.number(),
-            "auto_upgrade": !member.build().is_manual,
-            "state": match member.state {
-                MemberState::Active => "active",
-                MemberState::Leaving => "leaving",
+        api::Member {
+            node: member.node.to_string(),
+            name: member.name.clone(),
+            zone: member.zone.clone(),
+            version: member.build().release.to_owned(),
+            cluster_version_max: Some(member.build().version_max.number()),
+            auto_upgrade: Some(!member.build().is_manual),
+            state: match member.state {
+                MemberState::Active => api::MemberState::Active,
+                MemberState::Leaving => api::MemberState::Leaving,
             },
-            "alive": member.node == core.shared.node || view.alive.contains_key(&member.node),
-            "slow_seconds": slow
+            alive: member.node == core.shared.node || view.alive.contains_key(&member.node),
+            slow_seconds: slow
                 .get(&member.node)
                 .and_then(|since_ms| Some(now_ms.checked_sub(*since_ms)? / 1000)),
-            "released_seconds": slow
-                .get(&member.node)
-                .and_then(|until_ms| Some(until_ms.checked_sub(now_ms).filter(|left| *left > 0)? / 1000)),
-            "listen": member.endpoints.listen.to_string(),
-            "any_key": member.endpoints.any_key.to_string(),
-            "http": member.endpoints.http.to_string(),
-            "peer": member.endpoints.peer.to_string(),
-            "memory_used_bytes": view.alive.get(&member.node).map(|it| it.meta.memory.used_bytes),
-            "memory_limit_bytes": view.alive.get(&member.node).map(|it| it.meta.memory.limit_bytes),
-            "leads": leaders.values().filter(|&&node| node == member.node).count(),
-            "replicas": map.replicas_on(member.node).filter(is_partition).count(),
-        })
+            released_seconds: slow.get(&member.node).and_then(|until_ms| {
+                Some(until_ms.checked_sub(now_ms).filter(|left| *left > 0)? / 1000)
+            }),
+            listen: member.endpoints.listen.to_string(),
+            any_key: member.endpoints.any_key.to_string(),
+            http: member.endpoints.http.to_string(),
+            peer: member.endpoints.peer.to_string(),
+            memory_used_bytes: view.alive.get(&member.node).map(|it| it.meta.memory.used_bytes),
+            memory_limit_bytes: view.alive.get(&member.node).map(|it| it.meta.memory.limit_bytes),
+            leads: leaders.values().filter(|&&node| node == member.node).count(),
+            replicas: map.replicas_on(member.node).filter(is_partition).count(),
+        }
     };
     map.members.values().map(member).collect()
 }
 
 /// The followers that are too far behind to lead, if this node leads the group.
-fn lagging_followers(map: &ClusterMap, group: &RaftReplica) -> Vec<Value> {
+fn lagging_followers(map: &ClusterMap, group: &RaftReplica) -> Vec<api::LaggingFollower> {
     let lags = group.follower_lags().into_iter().filter(|lag| !lag.lag_time.is_zero());
-    let followers = lags.map(|lag| {
-        let member = map.members.get(&lag.node).map(|member| &member.name);
-        json!({
-            "member": member,
-            "entries": lag.entries_count,
-            "seconds": lag.lag_time.as_secs(),
-        })
+    let followers = lags.map(|lag| api::LaggingFollower {
+        member: map.members.get(&lag.node).map(|member| member.name.clone()),
+        entries: lag.entries_count,
+        seconds: lag.lag_time.as_secs(),
+        unknown: api::UnknownFields::new(),
     });
     followers.collect()
 }
@@ -451,18 +449,27 @@ pub(crate) fn memory_missing(core: &AdminContext) -> u64 {
     missing.unwrap_or(0)
 }
 
-/// The partitions that this node leads, and those that it is copying, with the size of the copy so far.
-pub(crate) fn led_partitions(core: &AdminContext) -> Value {
-    let Some(map) = core.shared.cluster_map.newest() else { return json!([]) };
+/// A partition in the report of a member to another one.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum PartitionReport {
+    /// The member is copying it, and has received this much.
+    Copying { id: u16, copied_bytes: u64 },
+    /// The member leads it. `None` if the cluster map does not have it.
+    Led(Option<Box<api::Partition>>),
+}
+
+/// The partitions that this node leads, and those that it is copying.
+pub(crate) fn partition_reports(core: &AdminContext) -> Vec<PartitionReport> {
+    let Some(map) = core.shared.cluster_map.newest() else { return Vec::new() };
     let routes = core.partitions.routing.load();
     let led = routes.all_led().into_iter();
-    let led = led.map(|it| partition(core, &map, it.id, Some(core.shared.node)));
+    let led = led.map(|it| partition(core, &map, it.id, Some(core.shared.node)).map(Box::new));
     let is_copying = |group: &RaftReplica| !group.members().voters.contains(&group.spec().replica);
-    let copies = routes
-        .all_local()
-        .filter(|it| is_copying(&it.group))
-        .map(|it| json!({ "id": it.id.number(), "copied_bytes": it.store.lock().bytes() }));
-    led.chain(copies).collect()
+    let copies = routes.all_local().filter(|it| is_copying(&it.group)).map(|it| {
+        PartitionReport::Copying { id: it.id.number(), copied_bytes: it.store.lock().bytes() }
+    });
+    led.map(PartitionReport::Led).chain(copies).collect()
 }
 
 fn partition(
@@ -470,8 +477,8 @@ fn partition(
     map: &ClusterMap,
     id: PartitionId,
     leader: Option<NodeId>,
-) -> Value {
-    let Some(partition) = map.partitions.get(&id) else { return Value::Null };
+) -> Option<api::Partition> {
+    let partition = map.partitions.get(&id)?;
     let routes = core.partitions.routing.load();
     let local = routes.local(id);
     let reported = core.control.leader_reports.latest_report(GroupId::Partition(id));
@@ -497,24 +504,25 @@ fn partition(
         local.map(|local| local.store.lock().bytes()).or(reported.map(|report| report.bytes));
     let nodes: Vec<_> = partition.placement.nodes().collect();
     let full_on = nodes.iter().filter(|node| memory::is_full(&view, **node)).copied();
-    json!({
-        "id": id.number(),
-        "slots": [partition.slots.first().number(), partition.slots.last().number()],
-        "database": (!id.database().is_sharded()).then(|| id.database().index()),
-        "generation": partition.generation.number(),
-        "leader": leader.and_then(|node| map.members.get(&node)).map(|member| &member.name),
-        "term": local.map(|local| local.group.leadership().borrow().term),
-        "voters": voters.iter().map(|&replica| name_of(replica)).collect::<Vec<_>>(),
-        "learners": learners.iter().map(|&replica| name_of(replica)).collect::<Vec<_>>(),
-        "planned": partition.placement.ids().map(name_of).collect::<Vec<_>>(),
-        "keys": local.map(|local| local.store.lock().keys_count()),
-        "lagging": local.map(|local| lagging_followers(map, &local.group)),
-        "under_replicated": !voters.is_empty() && voters.len() < required,
-        "bytes": bytes,
-        "full_on": full_on.filter_map(|node| Some(&map.members.get(&node)?.name)).collect::<Vec<_>>(),
-        "pending_full": local.is_some_and(|local| local.leads() && local.memory.is_pending_full()),
-        "kept_by_leaving": leaving_members(map, &partition.placement),
-        "missing_bytes": bytes.and_then(|bytes| memory::missing_bytes(&view, map, &nodes, bytes)),
+    Some(api::Partition {
+        id: id.number(),
+        slots: [partition.slots.first().number(), partition.slots.last().number()],
+        database: (!id.database().is_sharded()).then(|| id.database().index()),
+        generation: partition.generation.number(),
+        leader: leader.and_then(|node| map.members.get(&node)).map(|member| member.name.clone()),
+        term: local.map(|local| local.group.leadership().borrow().term),
+        voters: voters.iter().map(|&replica| name_of(replica)).collect(),
+        learners: learners.iter().map(|&replica| name_of(replica)).collect(),
+        planned: partition.placement.ids().map(name_of).collect(),
+        keys: local.map(|local| local.store.lock().keys_count()),
+        lagging: local.map(|local| lagging_followers(map, &local.group)),
+        under_replicated: !voters.is_empty() && voters.len() < required,
+        bytes,
+        full_on: full_on.filter_map(|node| Some(map.members.get(&node)?.name.clone())).collect(),
+        pending_full: local.is_some_and(|local| local.leads() && local.memory.is_pending_full()),
+        kept_by_leaving: leaving_members(map, &partition.placement),
+        missing_bytes: bytes.and_then(|bytes| memory::missing_bytes(&view, map, &nodes, bytes)),
+        unknown: api::UnknownFields::new(),
     })
 }
 

@@ -2,19 +2,7 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
-
-/// State of the cluster, for colours and exit codes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Level {
-    /// All requests are served, and the cluster is complete.
-    Ok,
-    /// All requests are served, but something needs attention or is being repaired.
-    Warning,
-    /// Some requests fail.
-    Critical,
-}
+use scatterhoard_api::Level;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Summary {

@@ -2,60 +2,39 @@
 
 use std::time::Duration;
 
+use scatterhoard_api::VersionStatus;
 use scatterhoard_ring::{ClusterMap, ClusterVersion, UpgradeState};
-use serde::Serialize;
 
 use crate::admin::context::AdminContext;
 use crate::control::upgrade;
 
 /// The field `cluster_version` of the status.
-#[derive(Serialize)]
-pub(crate) struct VersionStatus {
-    pub(crate) active: u16,
-    pub(crate) required: u16,
-    /// The highest version that all members support.
-    pub(crate) supported: u16,
-    /// True while members that have a newer release can return to the one before.
-    pub(crate) rollback_possible: bool,
-    /// Time until the automatic upgrade, if one is scheduled.
-    pub(crate) upgrade_in_seconds: Option<u64>,
-    pub(crate) text: String,
-}
-
-impl VersionStatus {
-    pub(crate) fn of(core: &AdminContext, map: &ClusterMap) -> Self {
-        let (state, left) = (map.upgrade_state(), upgrade::automatic_in(&core.control, map));
-        let progress = match state {
-            UpgradeState::Complete if map.versions.required == ClusterVersion::FIRST => {
-                String::new()
-            }
-            UpgradeState::Complete => {
-                " No rollback to a release without it is possible.".to_owned()
-            }
-            UpgradeState::Mixed(version) => {
-                let old = upgrade::names(map, |member| member.build().version_max < version);
-                format!(
-                    " Version {version} needs the new release on {old}. A rollback is possible."
-                )
-            }
-            UpgradeState::Supported(version) => {
-                let when = schedule(core, map, left);
-                format!(" A rollback is possible until the upgrade to version {version}, {when}.")
-            }
-            UpgradeState::Required(version) => {
-                format!(
-                    " Version {version} waits for all members to confirm it. No rollback is possible."
-                )
-            }
-        };
-        Self {
-            active: map.versions.active.number(),
-            required: map.versions.required.number(),
-            supported: map.supported_version().number(),
-            rollback_possible: matches!(state, UpgradeState::Mixed(_) | UpgradeState::Supported(_)),
-            upgrade_in_seconds: left.map(|left| left.as_secs()),
-            text: format!("Cluster version {} is active.{progress}", map.versions.active),
+pub(crate) fn status(core: &AdminContext, map: &ClusterMap) -> VersionStatus {
+    let (state, left) = (map.upgrade_state(), upgrade::automatic_in(&core.control, map));
+    let progress = match state {
+        UpgradeState::Complete if map.versions.required == ClusterVersion::FIRST => String::new(),
+        UpgradeState::Complete => " No rollback to a release without it is possible.".to_owned(),
+        UpgradeState::Mixed(version) => {
+            let old = upgrade::names(map, |member| member.build().version_max < version);
+            format!(" Version {version} needs the new release on {old}. A rollback is possible.")
         }
+        UpgradeState::Supported(version) => {
+            let when = schedule(core, map, left);
+            format!(" A rollback is possible until the upgrade to version {version}, {when}.")
+        }
+        UpgradeState::Required(version) => {
+            format!(
+                " Version {version} waits for all members to confirm it. No rollback is possible."
+            )
+        }
+    };
+    VersionStatus {
+        active: map.versions.active.number(),
+        required: map.versions.required.number(),
+        supported: map.supported_version().number(),
+        rollback_possible: matches!(state, UpgradeState::Mixed(_) | UpgradeState::Supported(_)),
+        upgrade_in_seconds: left.map(|left| left.as_secs()),
+        text: format!("Cluster version {} is active.{progress}", map.versions.active),
     }
 }
 

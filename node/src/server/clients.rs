@@ -14,6 +14,7 @@ use std::sync::atomic::{
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use scatterhoard_api as api;
 use scatterhoard_cluster::{EvictionQueue, LogLimiter};
 use scatterhoard_command::{
     Command, KeyspaceCommand, LeaseCommand, PauseScope, SessionCommand, TopicKind,
@@ -25,7 +26,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::context::{ClientRegistry, ClientStats, ClientSummary};
+use crate::admin::context::{ClientRegistry, ClientStats};
 use crate::invalidation::tracking::{Outbox, TrackingClient, TrackingMode};
 use crate::origin::Origin;
 use crate::pubsub::{Monitors, Scope, Subscriber};
@@ -329,7 +330,7 @@ impl ClientRegistry for Clients {
         }
     }
 
-    fn summaries(&self, stats: &Stats, count_max: usize) -> Vec<ClientSummary> {
+    fn summaries(&self, stats: &Stats, count_max: usize) -> Vec<api::Client> {
         let now = Instant::now();
         let mut clients = self.all();
         clients.sort_by_cached_key(|client| client.idle(now));
@@ -508,15 +509,15 @@ impl Client {
         (number != NO_COMMAND).then(|| stats.name_of(number))
     }
 
-    fn summary(&self, stats: &Stats, now: Instant) -> ClientSummary {
+    fn summary(&self, stats: &Stats, now: Instant) -> api::Client {
         let ClientInfo { name, library, library_version, .. } = self.details();
-        ClientSummary {
-            addr: self.addr,
+        api::Client {
+            addr: self.addr.to_string(),
             name,
             library: format!("{library} {library_version}").trim().to_owned(),
             connected_seconds: now.saturating_duration_since(self.connected).as_secs(),
             idle_seconds: self.idle(now).as_secs(),
-            last_command: self.last_command(stats),
+            last_command: self.last_command(stats).map(str::to_owned),
             commands_count: self.commands_count.load(Ordering::Relaxed),
             received_bytes: self.bytes_in.load(Ordering::Relaxed),
             sent_bytes: self.bytes_out.load(Ordering::Relaxed),

@@ -8,8 +8,11 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::StatusCode;
 use hyper::body::Incoming;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode, percent_encode};
+use scatterhoard_api::{Invalidation, Key, Queues, TopKeys};
 use scatterhoard_resp::Value as Reply;
 use scatterhoard_ring::Database;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -28,7 +31,7 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn inspect(commands: &dyn CommandExecutor, query: &str) -> Response {
     let Some(database) = query_database(query) else { return invalid_database() };
     let Some(key) = query_bytes(query, "key") else { return missing_key() };
-    json_reply(&commands.execute(database, &[b"HOARD.INSPECT", &key]).await)
+    json_reply::<Key>(&commands.execute(database, &[b"HOARD.INSPECT", &key]).await)
 }
 
 /// The largest and the most used keys.
@@ -37,7 +40,7 @@ pub(super) async fn top_keys(commands: &dyn CommandExecutor, query: &str) -> Res
     let count = query_bytes(query, "count").unwrap_or_else(|| b"20".to_vec());
     let mut reply = commands.execute(database, &[b"HOARD.TOPKEYS", &count]).await;
     add_encoded_keys(&mut reply);
-    json_reply(&reply)
+    json_reply::<TopKeys>(&reply)
 }
 
 /// Adds each key in its form for a query, because JSON cannot hold all bytes.
@@ -58,7 +61,7 @@ fn add_encoded_keys(reply: &mut Reply) {
 
 /// Statistics of the queues of pending writes to databases.
 pub(super) async fn queues(commands: &dyn CommandExecutor) -> Response {
-    json_reply(&commands.execute(DatabaseChoice::Sharded, &[b"HOARD.QUEUES"]).await)
+    json_reply::<Queues>(&commands.execute(DatabaseChoice::Sharded, &[b"HOARD.QUEUES"]).await)
 }
 
 /// The body of a response, which keeps its permit until it is sent.
@@ -101,7 +104,7 @@ pub(super) async fn value(
             let text = "the value is not a string: /api/key shows its type, and a Redis client can read it\n";
             text_response(StatusCode::BAD_REQUEST, text.to_owned())
         }
-        other => json_reply(&other),
+        other => error_response(&other),
     }
 }
 
@@ -126,7 +129,7 @@ pub(super) async fn set_value(
     }
     match commands.execute(database, &words).await {
         Reply::Simple(_) => text_response(StatusCode::OK, "ok\n".to_owned()),
-        other => json_reply(&other),
+        other => error_response(&other),
     }
 }
 
@@ -136,7 +139,7 @@ pub(super) async fn delete_value(commands: &dyn CommandExecutor, query: &str) ->
     match commands.execute(database, &[b"DEL", &key]).await {
         Reply::Integer(0) => no_such_key(),
         Reply::Integer(_) => text_response(StatusCode::OK, "deleted\n".to_owned()),
-        other => json_reply(&other),
+        other => error_response(&other),
     }
 }
 
@@ -161,9 +164,11 @@ pub(super) async fn invalidate(commands: &dyn CommandExecutor, query: &str) -> R
         }
     };
     match reply {
-        Reply::Integer(count) => json_response(&json!({ "removed_count": count })),
-        Reply::Simple(_) => json_response(&json!({ "removed_count": tagged_count })),
-        other => json_reply(&other),
+        Reply::Integer(count) => {
+            json_response(&Invalidation { removed_count: count.try_into().ok() })
+        }
+        Reply::Simple(_) => json_response(&Invalidation { removed_count: tagged_count }),
+        other => error_response(&other),
     }
 }
 
@@ -195,8 +200,19 @@ fn query_bytes(query: &str, name: &str) -> Option<Vec<u8>> {
     pairs.find(|(found, _)| decode(found) == name.as_bytes()).map(|(_, value)| decode(value))
 }
 
-fn json_reply(reply: &Reply) -> Response {
-    let Reply::Error(text) = reply else { return json_response(&to_json(reply)) };
+/// The response for a command whose reply has the fields of `T`.
+fn json_reply<T: DeserializeOwned + Serialize>(reply: &Reply) -> Response {
+    match T::deserialize(to_json(reply)) {
+        Ok(fields) => json_response(&fields),
+        Err(_) => error_response(reply),
+    }
+}
+
+/// The response for a reply that is not the result of its command.
+fn error_response(reply: &Reply) -> Response {
+    let Reply::Error(text) = reply else {
+        return text_response(StatusCode::INTERNAL_SERVER_ERROR, "unexpected reply\n".to_owned());
+    };
     let status = match text.split(' ').next().unwrap_or_default() {
         "CLUSTERDOWN" | "NOREPLICAS" => StatusCode::SERVICE_UNAVAILABLE,
         // Not 5xx: proxies and HTTP clients would repeat the request.
@@ -250,7 +266,8 @@ mod tests {
 
     #[test]
     fn an_unknown_outcome_has_a_status_that_clients_do_not_retry() {
-        let status = |text: &str| json_reply(&Reply::Error(text.to_owned())).status().as_u16();
+        let status =
+            |text: &str| json_reply::<Key>(&Reply::Error(text.to_owned())).status().as_u16();
         assert_eq!(
             ["INDOUBT x", "CLUSTERDOWN x", "OOM x", "ERR x"].map(status),
             [409, 503, 507, 400]

@@ -8,10 +8,11 @@ use bytes::Bytes;
 use futures_util::stream;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
-use serde_json::json;
+use scatterhoard_api::{LiveUpdate, Sample};
+use serde::Deserialize as _;
 use tokio::time::Instant;
 
-use super::Body;
+use super::{Body, json_text};
 use crate::admin::context::AdminContext;
 use crate::admin::inspect;
 use crate::control::messages::InspectRequest;
@@ -27,11 +28,11 @@ pub(super) fn body(core: &Arc<AdminContext>) -> Body {
         let next_at = Instant::now() + INTERVAL;
         let request = InspectRequest::History { after_ms };
         let history = inspect::collect(&core, &request).await;
-        let samples = history.as_array().into_iter().flatten();
-        let times =
-            samples.filter_map(|member| member["report"].as_array()?.last()?["time_ms"].as_u64());
+        let samples = history.iter().filter_map(|it| Vec::<Sample>::deserialize(it.report()?).ok());
+        let times = samples.filter_map(|samples| Some(samples.last()?.time_ms));
         let newest_ms = times.min().unwrap_or(after_ms).max(after_ms);
-        let update = json!({ "status": inspect::complete_status(&core).await, "history": history });
+        let update =
+            json_text(&LiveUpdate { status: inspect::complete_status(&core).await, history });
         let frame = Frame::data(Bytes::from(format!("data: {update}\n\n")));
         Some((Ok::<_, Infallible>(frame), (core, next_at, newest_ms)))
     });

@@ -3,12 +3,12 @@
 //! Most come from their declarations in `config/table.rs`. This file has those whose value is elsewhere: in a part of the
 //! server, in the cluster map, or nowhere, because they only describe this server in the terms of Redis.
 
+use scatterhoard_api::EventKind;
 use scatterhoard_command::{CommandError, ConfigCommand, Glob};
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Database;
 
 use super::ConnectionState;
-use crate::admin::events::EventKind;
 use crate::clock::WallClock as _;
 use crate::config::{self, Setter};
 use crate::origin::Origin;

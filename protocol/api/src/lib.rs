@@ -1,0 +1,23 @@
+//! The HTTP interface of a node as types: nodes write the responses, and `hoard` reads them.
+//!
+//! The reader may have another release than the node. So unknown fields are ignored, each enum has a variant for unknown
+//! words, and a field that release 5078941 lacks is an `Option` or has a default.
+
+mod keys;
+mod reports;
+mod status;
+
+pub use keys::{
+    Invalidation, Key, KeyType, Queue, Queues, Removal, RemovalCause, StoredKey, TopKey, TopKeys,
+};
+pub use reports::{
+    Client, Event, EventKind, Events, LiveUpdate, MemberReport, Outcome, Sample, SlowCommand,
+    Statistics,
+};
+pub use status::{
+    ClusterStatus, Controller, FailedReplica, LaggingFollower, Level, LostGroup, Member,
+    MemberState, Partition, ReplicaCopy, Scaling, Status, Summary, VersionStatus,
+};
+
+/// The fields that a member of a later release has added to an object. The node that answers passes them on.
+pub type UnknownFields = serde_json::Map<String, serde_json::Value>;
