@@ -6,6 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use scatterhoard_api::Status;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use tokio::time::Instant;
 use ureq::RequestBuilder;
 
@@ -40,15 +43,34 @@ pub(crate) fn get(addr: &HttpAddr, path: &str) -> anyhow::Result<HttpResponse> {
     read_response(addr, request.header("Host", HOST).call())
 }
 
+/// Gets the status at a path. Sends no password, so `addr` may be an address that another node has named.
+pub(crate) fn get_status(addr: &HttpAddr, path: &str) -> anyhow::Result<Status> {
+    read_json(addr, &get(addr, path)?)
+}
+
 /// Gets a JSON document. Sends the password, which data of clients needs.
-pub(crate) fn get_json(admin: &AdminArgs, path: &str) -> anyhow::Result<serde_json::Value> {
+pub(crate) fn get_json<T: DeserializeOwned>(admin: &AdminArgs, path: &str) -> anyhow::Result<T> {
     let addr = &admin.http;
     let request = http_agent(QUERY_TIMEOUT).get(format!("http://{addr}{path}"));
-    let response = read_response(addr, authorize(request, admin).call())?;
+    read_json(addr, &read_response(addr, authorize(request, admin).call())?)
+}
+
+fn read_json<T: DeserializeOwned>(addr: &HttpAddr, response: &HttpResponse) -> anyhow::Result<T> {
     if response.status != 200 {
-        return response_error(addr, &response);
+        return response_error(addr, response);
     }
-    serde_json::from_str(&response.text).context("not a response of a Scatterhoard node")
+    decode(&response.text, |_| {})
+}
+
+/// Decodes a JSON document, after `prepare` has changed it.
+pub(crate) fn decode<T: DeserializeOwned>(
+    text: &str,
+    prepare: fn(&mut Value),
+) -> anyhow::Result<T> {
+    let mut document =
+        serde_json::from_str(text).context("not a response of a Scatterhoard node")?;
+    prepare(&mut document);
+    T::deserialize(document).context("unsupported response format: the node has another version")
 }
 
 /// Requests a change from a node.

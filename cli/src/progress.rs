@@ -4,36 +4,14 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use indicatif::{ProgressBar, ProgressStyle};
-use serde::Deserialize;
+use scatterhoard_api::ClusterStatus;
 use tokio::time::Instant;
 
-use crate::admin::{get, response_error};
+use crate::admin::get_status;
 use crate::args::HttpAddr;
 
 /// Interval between two queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-
-/// The fields of `/api/status` that show how far a member is.
-#[derive(Deserialize)]
-struct Status {
-    #[serde(default)]
-    name: String,
-    #[serde(default)]
-    members: Vec<Member>,
-    #[serde(default)]
-    partitions: Vec<Partition>,
-}
-
-#[derive(Deserialize)]
-struct Member {
-    name: String,
-    http: String,
-}
-
-#[derive(Deserialize)]
-struct Partition {
-    voters: Vec<String>,
-}
 
 /// State of a leaving member.
 #[derive(Debug, PartialEq, Eq)]
@@ -62,8 +40,8 @@ pub(crate) struct LeaveObserver {
 impl LeaveObserver {
     /// Must be called before the member starts to leave. `None`: the contacted node itself.
     pub(crate) fn new(addr: &HttpAddr, name: Option<&str>) -> anyhow::Result<Self> {
-        let status = load_status(addr)?;
-        let name = name.unwrap_or(&status.name).to_owned();
+        let (contacted_name, status) = load_status(addr)?;
+        let name = name.unwrap_or(&contacted_name).to_owned();
         let others = status.members.iter().filter(|member| member.name != name);
         let others = others.filter_map(|member| member.http.parse().ok()).collect();
         Ok(Self { name, others, contacted: addr.clone() })
@@ -94,8 +72,8 @@ impl LeaveObserver {
     }
 
     fn query(&self) -> anyhow::Result<Leaving> {
-        let status = match load_status(&self.contacted) {
-            Ok(status) => status,
+        let (_, status) = match load_status(&self.contacted) {
+            Ok(loaded) => loaded,
             // The only member has stopped.
             Err(_) if self.others.is_empty() => return Ok(Leaving::Done),
             Err(error) => {
@@ -110,14 +88,11 @@ impl LeaveObserver {
     }
 }
 
-fn load_status(addr: &HttpAddr) -> anyhow::Result<Status> {
-    let response = get(addr, "/api/status?cluster")?;
-    if response.status != 200 {
-        return response_error(addr, &response);
-    }
-    let status: Status = serde_json::from_str(&response.text)?;
-    anyhow::ensure!(!status.members.is_empty(), "{addr} is not a member of a cluster");
-    Ok(status)
+/// The name of a member, and the cluster as it sees it.
+fn load_status(addr: &HttpAddr) -> anyhow::Result<(String, ClusterStatus)> {
+    let status = get_status(addr, "/api/status?cluster")?;
+    let details = status.details.filter(|details| !details.members.is_empty());
+    Ok((status.name, details.with_context(|| format!("{addr} is not a member of a cluster"))?))
 }
 
 /// Pauses this thread.

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail};
+use scatterhoard_api::Queue;
 use scatterhoard_pending::{
     Answer, Change, ColumnChange, Columns, DeadLetter, DeadLetterId, DeadLetterSelection, Factors,
     Json, Query, Reply, Request, Row, Value as Cell,
@@ -28,52 +29,51 @@ pub(crate) fn run(args: &QueuesArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Fields of one queue or bucket in the reply to `HOARD.QUEUES`.
-struct QueueFields(Vec<(Value, Value)>);
-
-impl QueueFields {
-    fn get(&self, name: &str) -> &Value {
-        let field = self.0.iter().find(|(key, _)| text(key) == name);
-        field.map_or(&Value::Null, |(_, value)| value)
+/// Reads the fields of one queue or bucket in the reply to `HOARD.QUEUES`.
+fn read_queue(fields: &[(Value, Value)]) -> Queue {
+    let get = |name| fields.iter().find(|(key, _)| text(key) == name).map(|(_, value)| value);
+    let number = |name| match get(name)? {
+        Value::Integer(number) => u64::try_from(*number).ok(),
+        _ => None,
+    };
+    Queue {
+        rows: number("rows").unwrap_or(0),
+        operations: number("operations").unwrap_or(0),
+        bytes: number("bytes").unwrap_or(0),
+        oldest_age_ms: number("oldest-age-ms"),
+        dead_letters: number("dead-letters").unwrap_or(0),
+        last_error_age_ms: number("last-error-age-ms"),
+        last_error: get("last-error").filter(|value| **value != Value::Null).map(text),
     }
+}
 
-    fn number(&self, name: &str) -> Option<u64> {
-        match self.get(name) {
-            Value::Integer(number) => u64::try_from(*number).ok(),
-            _ => None,
-        }
-    }
-
-    fn row(&self, name: &str) -> Vec<String> {
-        let count = |name| self.number(name).unwrap_or(0).to_string();
-        let age = |name| self.number(name).map(|ms| format_age(ms / 1000));
-        let error = age("last-error-age-ms").map_or_else(
-            || "-".to_owned(),
-            |age| format!("{age} ago: {}", one_line(&text(self.get("last-error")))),
-        );
-        vec![
-            name.to_owned(),
-            count("rows"),
-            count("operations"),
-            count("bytes"),
-            age("oldest-age-ms").unwrap_or_else(|| "-".to_owned()),
-            count("dead-letters"),
-            error,
-        ]
-    }
+fn queue_row(name: &str, queue: &Queue) -> Vec<String> {
+    let age = |ms: u64| format_age(ms / 1000);
+    let error = one_line(queue.last_error.as_deref().unwrap_or_default());
+    vec![
+        name.to_owned(),
+        queue.rows.to_string(),
+        queue.operations.to_string(),
+        queue.bytes.to_string(),
+        queue.oldest_age_ms.map_or_else(|| "-".to_owned(), age),
+        queue.dead_letters.to_string(),
+        queue
+            .last_error_age_ms
+            .map_or_else(|| "-".to_owned(), |ms| format!("{} ago: {error}", age(ms))),
+    ]
 }
 
 /// Statistics of all queues, or of the buckets of one, with their names.
 fn query_queues(
     connection: &mut RedisConnection,
     queue: Option<&str>,
-) -> anyhow::Result<Vec<(String, QueueFields)>> {
+) -> anyhow::Result<Vec<(String, Queue)>> {
     let words = std::iter::once("HOARD.QUEUES").chain(queue).map(str::as_bytes);
     let Value::Map(queues) = connection.call(&words.collect::<Vec<_>>())? else {
         bail!("unsupported reply: the node has another version");
     };
     let fields = queues.into_iter().map(|(name, fields)| match fields {
-        Value::Map(fields) => Ok((text(&name), QueueFields(fields))),
+        Value::Map(fields) => Ok((text(&name), read_queue(&fields))),
         _ => bail!("unsupported reply: the node has another version"),
     });
     fields.collect()
@@ -85,12 +85,12 @@ fn list(admin: &AdminArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn render_queues(queues: &[(String, QueueFields)]) -> String {
+fn render_queues(queues: &[(String, Queue)]) -> String {
     if queues.is_empty() {
         return "no queues\n".to_owned();
     }
     let head = ["QUEUE", "ROWS", "OPERATIONS", "BYTES", "OLDEST", "DEAD LETTERS", "LAST ERROR"];
-    format_table(&head, queues.iter().map(|(name, fields)| fields.row(name)))
+    format_table(&head, queues.iter().map(|(name, queue)| queue_row(name, queue)))
 }
 
 /// The buckets of a queue that have dead letters.
@@ -99,9 +99,7 @@ fn buckets_with_dead_letters(
     queue: &str,
 ) -> anyhow::Result<Vec<String>> {
     let buckets = query_queues(connection, Some(queue))?;
-    let has_dead_letters =
-        |(_, fields): &(String, QueueFields)| fields.number("dead-letters") > Some(0);
-    Ok(buckets.into_iter().filter(has_dead_letters).map(|(name, _)| name).collect())
+    Ok(buckets.into_iter().filter(|(_, it)| it.dead_letters > 0).map(|(name, _)| name).collect())
 }
 
 fn list_dead_letters(connection: &mut RedisConnection, queue: &str) -> anyhow::Result<()> {
@@ -298,7 +296,7 @@ mod tests {
         let fields = |numbers: [(&str, i64); 6], error: Value| {
             let numbers =
                 numbers.iter().map(|(name, number)| (bulk(name), Value::Integer(*number)));
-            QueueFields(numbers.chain([(bulk("last-error"), error)]).collect())
+            read_queue(&numbers.chain([(bulk("last-error"), error)]).collect::<Vec<_>>())
         };
         let likes = fields(
             [
@@ -311,7 +309,7 @@ mod tests {
             ],
             bulk("connection\nrefused"),
         );
-        let queues = [("likes".to_owned(), likes), ("views".to_owned(), QueueFields(Vec::new()))];
+        let queues = [("likes".to_owned(), likes), ("views".to_owned(), read_queue(&[]))];
         let expected = "\
 QUEUE  ROWS  OPERATIONS  BYTES  OLDEST  DEAD LETTERS  LAST ERROR
 likes  12    3400        5600   4s      1             3m ago: connection refused

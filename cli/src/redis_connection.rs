@@ -59,13 +59,9 @@ impl RedisConnection {
 }
 
 fn any_key_addr(admin: &AdminArgs) -> anyhow::Result<SocketAddr> {
-    let response = admin::get(&admin.http, "/api/status")?;
-    if response.status != 200 {
-        return admin::response_error(&admin.http, &response);
-    }
-    let status: serde_json::Value = serde_json::from_str(&response.text)?;
-    let members = status["members"].as_array().map_or(&[][..], Vec::as_slice);
-    let own = members.iter().find(|member| member["node"] == status["node"]);
-    let addr = own.and_then(|member| member["any_key"].as_str()?.parse().ok());
+    let status = admin::get_status(&admin.http, "/api/status")?;
+    let mut members = status.details.iter().flat_map(|details| &details.members);
+    let own = members.find(|member| member.node == status.node);
+    let addr = own.and_then(|member| member.any_key.parse().ok());
     addr.context("this node is not a member of a cluster yet")
 }

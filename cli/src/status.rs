@@ -5,7 +5,10 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use serde::Deserialize;
+use scatterhoard_api::{
+    ClusterStatus, FailedReplica, LaggingFollower, Level, LostGroup, Member, MemberState,
+    Partition, Status,
+};
 
 use crate::admin;
 use crate::args::StatusArgs;
@@ -22,162 +25,64 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
         print_text(&format!("{}\n", response.text.trim_end()));
         return Ok(ExitCode::SUCCESS);
     }
-    let mut status = parse(&response.text).with_context(|| addr.to_string())?;
-    status.query_leaders(|http| {
+    let mut overview = parse(&response.text).with_context(|| addr.to_string())?;
+    overview.query_leaders(|http| {
         let response = admin::get(&http.parse().ok()?, "/api/status").ok()?;
         parse(&response.text).ok()
     });
-    print_text(&status.render());
+    print_text(&overview.render());
     Ok(ExitCode::SUCCESS)
 }
 
-fn parse(response: &str) -> anyhow::Result<Status> {
-    let mut response: serde_json::Value =
-        serde_json::from_str(response).context("not a response of a Scatterhoard node")?;
-    terminal::make_plain(&mut response);
-    if response["cluster"].is_null() {
-        let reason = response["not_ready"][0].as_str();
-        anyhow::bail!("this node is {}", reason.unwrap_or("not a member of a cluster yet"));
-    }
-    let mut status = Status::deserialize(response)
-        .context("unsupported response format: the node has another version")?;
-    status.members.sort_by(|a, b| compare_names(&a.name, &b.name));
-    Ok(status)
+fn parse(response: &str) -> anyhow::Result<Overview> {
+    let Status { cluster, name, not_ready, details, .. } =
+        admin::decode(response, terminal::make_plain)?;
+    let Some((id, mut cluster)) = cluster.zip(details) else {
+        let reason = not_ready.first().map_or("not a member of a cluster yet", String::as_str);
+        anyhow::bail!("this node is {reason}");
+    };
+    cluster.members.sort_by(|a, b| compare_names(&a.name, &b.name));
+    Ok(Overview { id, name, cluster })
 }
 
-/// A node's response. Unused fields are ignored, so newer nodes can add fields.
-#[derive(Deserialize)]
-struct Status {
-    cluster: String,
-    epoch: String,
+/// The status of a node that is a member.
+struct Overview {
+    /// Id of the cluster.
+    id: String,
+    /// Name of the node.
     name: String,
-    /// Older nodes do not send this field.
-    cluster_version: Option<ClusterVersion>,
-    summary: Option<Summary>,
-    /// Older nodes do not send this field.
-    tolerated_failures: Option<u64>,
-    controller: Controller,
-    members: Vec<Member>,
-    partitions: Vec<Partition>,
-    lost_groups: Vec<QuorumLoss>,
-    /// Replicas on the queried node whose Raft core failed. Older nodes do not send this field.
-    #[serde(default)]
-    failed_replicas: Vec<FailedReplica>,
+    cluster: ClusterStatus,
 }
 
-#[derive(Deserialize)]
-struct Summary {
-    level: String,
-    text: String,
-}
-
-#[derive(Deserialize)]
-struct ClusterVersion {
-    text: String,
-}
-
-/// A Raft group without a quorum that waits for nodes. Only the controller leader reports it.
-#[derive(Deserialize)]
-struct QuorumLoss {
-    group: String,
-    reason: String,
-}
-
-#[derive(Deserialize)]
-struct FailedReplica {
-    group: String,
-    cause: Option<String>,
-    not_replaced_because: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Controller {
-    leader: Option<String>,
-    voters: Vec<String>,
-}
-
-#[derive(Deserialize)]
-struct Member {
-    node: String,
-    name: String,
-    zone: String,
-    version: String,
-    state: String,
-    alive: bool,
-    /// Time since the member became too slow to lead. Older nodes do not send this field.
-    #[serde(default)]
-    slow_seconds: Option<u64>,
-    listen: String,
-    http: String,
-    leads: u64,
-    replicas: u64,
-}
-
-/// The available data of a partition. A node without a replica reports only the leader; the controller leader
-/// also reports the members, but not the contents.
-#[derive(Deserialize)]
-struct Partition {
-    id: u16,
-    slots: (u16, u16),
-    /// The unsharded database that the partition stores.
-    database: Option<u8>,
-    generation: u64,
-    leader: Option<String>,
-    term: Option<u64>,
-    voters: Vec<String>,
-    learners: Vec<String>,
-    planned: Vec<String>,
-    keys: Option<u64>,
-    /// Followers that are too far behind to lead; only the leader reports them. Older nodes do not send this
-    /// field.
-    #[serde(default)]
-    lagging: Option<Vec<Lagging>>,
-    under_replicated: bool,
-    /// Members that reject writes to the partition because they lack memory.
-    #[serde(default)]
-    full_on: Vec<String>,
-    /// True if the leader rejects pending writes to databases because they use up their memory. Only the
-    /// leader reports it.
-    #[serde(default)]
-    pending_full: bool,
-    /// Leaving members that keep their replica because no other member has room for it.
-    #[serde(default)]
-    kept_by_leaving: Vec<String>,
-    /// Memory that is missing for another replica.
-    #[serde(default)]
-    missing_bytes: Option<u64>,
-}
-
-#[derive(Deserialize)]
-struct Lagging {
-    member: Option<String>,
-    entries: u64,
-    seconds: u64,
-}
-
-impl Status {
+impl Overview {
     /// Queries the other leaders for lagging followers and for partitions without a replica on the first
     /// node. Also queries the controller leader if a partition has no leader.
     fn query_leaders(&mut self, query: impl Fn(&str) -> Option<Self>) {
         let needs_leader = |partition: &&Partition| {
             partition.keys.is_none() || partition.leader.as_ref() != Some(&self.name)
         };
-        let incomplete = self.partitions.iter().filter(needs_leader);
+        let incomplete = self.cluster.partitions.iter().filter(needs_leader);
         let mut leaders: BTreeSet<_> = incomplete.filter_map(|it| it.leader.as_deref()).collect();
-        if self.lost_groups.is_empty() && self.partitions.iter().any(|it| it.leader.is_none()) {
-            leaders.extend(self.controller.leader.as_deref().filter(|&leader| leader != self.name));
+        if self.cluster.lost_groups.is_empty()
+            && self.cluster.partitions.iter().any(|it| it.leader.is_none())
+        {
+            leaders.extend(
+                self.cluster.controller.leader.as_deref().filter(|&leader| leader != self.name),
+            );
         }
-        let alive = self.members.iter().filter(|member| member.alive);
+        let alive = self.cluster.members.iter().filter(|member| member.alive);
         let queried = alive.filter(|member| leaders.contains(member.name.as_str()));
         for response in queried.filter_map(|member| query(&member.http)).collect::<Vec<_>>() {
-            if self.lost_groups.is_empty() {
-                self.lost_groups = response.lost_groups;
+            if self.cluster.lost_groups.is_empty() {
+                self.cluster.lost_groups = response.cluster.lost_groups;
             }
             for reported in
-                response.partitions.into_iter().filter(|reported| reported.keys.is_some())
+                response.cluster.partitions.into_iter().filter(|reported| reported.keys.is_some())
             {
                 let same = |partition: &&mut Partition| partition.id == reported.id;
-                let Some(partition) = self.partitions.iter_mut().find(same) else { continue };
+                let Some(partition) = self.cluster.partitions.iter_mut().find(same) else {
+                    continue;
+                };
                 partition.pending_full |= reported.pending_full;
                 if partition.keys.is_none() {
                     *partition = reported;
@@ -189,28 +94,28 @@ impl Status {
     }
 
     fn render(&self) -> String {
-        let leader = self.controller.leader.as_deref().unwrap_or("none");
+        let leader = self.cluster.controller.leader.as_deref().unwrap_or("none");
         let mut page =
-            format!("cluster {}, epoch {}, seen by {}\n", self.cluster, self.epoch, self.name);
-        if let Some(version) = &self.cluster_version {
+            format!("cluster {}, epoch {}, seen by {}\n", self.id, self.cluster.epoch, self.name);
+        if let Some(version) = &self.cluster.cluster_version {
             let _infallible = writeln!(page, "{}", version.text);
         }
         let _infallible = writeln!(
             page,
             "controller led by {leader}, voters {}\n",
-            format_names(&self.controller.voters)
+            format_names(&self.cluster.controller.voters)
         );
         page += &format_table(
             &["MEMBER", "STATE", "ZONE", "LISTENS ON", "LEADS", "REPLICAS", "NODE", "RELEASE"],
-            self.members.iter().map(Member::row),
+            self.cluster.members.iter().map(member_row),
         );
         page.push('\n');
         page += &format_table(
             &["PARTITION", "SLOTS", "LEADER", "VOTERS", "JOINING", "KEYS", "TERM", "NOTE"],
-            self.partitions.iter().map(Partition::row),
+            self.cluster.partitions.iter().map(partition_row),
         );
         page.push('\n');
-        if let Some(count) = self.tolerated_failures {
+        if let Some(count) = self.cluster.tolerated_failures {
             let _infallible = writeln!(page, "further node failures tolerated: {count}");
         }
         page += &self.render_problems();
@@ -221,13 +126,13 @@ impl Status {
     /// none.
     fn render_problems(&self) -> String {
         let ids = |is: fn(&Partition) -> bool| {
-            let ids = self.partitions.iter().filter(|partition| is(partition));
+            let ids = self.cluster.partitions.iter().filter(|partition| is(partition));
             ids.map(|partition| format!("p{}", partition.id)).collect::<Vec<_>>().join(" ")
         };
         let leaderless = ids(|partition| partition.leader.is_none());
-        let below = ids(|partition| partition.is_known() && partition.under_replicated);
-        let unknown = ids(|partition| !partition.is_known());
-        let dead = self.members.iter().filter(|member| !member.alive);
+        let below = ids(|partition| is_known(partition) && partition.under_replicated);
+        let unknown = ids(|partition| !is_known(partition));
+        let dead = self.cluster.members.iter().filter(|member| !member.alive);
         let dead: Vec<_> = dead.map(|member| member.name.as_str()).collect();
         let mut lines = String::new();
         for (problem, names) in [
@@ -240,18 +145,20 @@ impl Status {
                 let _infallible = writeln!(lines, "{problem}: {names}");
             }
         }
-        for member in &self.members {
+        for member in &self.cluster.members {
             if let Some(seconds) = member.slow_seconds.filter(|_| member.alive) {
                 let name = &member.name;
                 let _infallible =
                     writeln!(lines, "{name} is too slow to lead, for {seconds} s now");
             }
         }
-        self.partitions.iter().for_each(|partition| partition.write_problems(&mut lines));
-        for QuorumLoss { group, reason } in &self.lost_groups {
+        self.cluster.partitions.iter().for_each(|partition| write_problems(partition, &mut lines));
+        for LostGroup { group, reason } in &self.cluster.lost_groups {
             let _infallible = writeln!(lines, "{group} has lost its quorum: {reason}");
         }
-        for FailedReplica { group, cause, not_replaced_because } in &self.failed_replicas {
+        for FailedReplica { group, cause, not_replaced_because, .. } in
+            &self.cluster.failed_replicas
+        {
             let cause = cause.as_deref().unwrap_or("unknown cause");
             let _infallible = write!(lines, "replica of {group} on {} died: {cause}", self.name);
             if let Some(reason) = not_replaced_because {
@@ -259,117 +166,110 @@ impl Status {
             }
             lines.push('\n');
         }
-        if let Some(summary) = self.summary.as_ref().filter(|summary| summary.level != "ok") {
-            let _infallible = writeln!(lines, "{}", summary.text);
+        if self.cluster.summary.level != Level::Ok {
+            let _infallible = writeln!(lines, "{}", self.cluster.summary.text);
         }
         if lines.is_empty() { "all is well\n".to_owned() } else { lines }
     }
 }
 
-impl Member {
-    fn row(&self) -> Vec<String> {
-        let state = match (self.alive, self.state.as_str()) {
-            (true, "active") if self.slow_seconds.is_some() => "slow",
-            (true, "active") => "active",
-            (true, state) => state,
-            (false, _) => "not seen",
-        };
-        let zone = if self.zone.is_empty() { "-" } else { &self.zone };
-        vec![
-            self.name.clone(),
-            state.to_owned(),
-            zone.to_owned(),
-            self.listen.clone(),
-            self.leads.to_string(),
-            self.replicas.to_string(),
-            self.node.clone(),
-            // Older nodes pass on the whole text of the cluster map.
-            self.version.split('+').next().unwrap_or_default().to_owned(),
-        ]
+fn member_row(member: &Member) -> Vec<String> {
+    let state = match (member.alive, &member.state) {
+        (true, MemberState::Active) if member.slow_seconds.is_some() => "slow",
+        (true, state) => state.name(),
+        (false, _) => "not seen",
+    };
+    let zone = if member.zone.is_empty() { "-" } else { &member.zone };
+    vec![
+        member.name.clone(),
+        state.to_owned(),
+        zone.to_owned(),
+        member.listen.clone(),
+        member.leads.to_string(),
+        member.replicas.to_string(),
+        member.node.clone(),
+        // Older nodes pass on the whole text of the cluster map.
+        member.version.split('+').next().unwrap_or_default().to_owned(),
+    ]
+}
+
+/// Returns true if the members are known: every Raft group has at least one voter.
+fn is_known(partition: &Partition) -> bool {
+    !partition.voters.is_empty()
+}
+
+fn partition_row(partition: &Partition) -> Vec<String> {
+    let [first, last] = partition.slots;
+    vec![
+        format!("p{}", partition.id),
+        partition.database.map_or_else(|| format!("{first}-{last}"), |it| format!("database {it}")),
+        partition.leader.clone().unwrap_or_else(|| "none".to_owned()),
+        if is_known(partition) { format_names(&partition.voters) } else { "?".to_owned() },
+        format_names(&partition.learners),
+        format_number(partition.keys),
+        format_number(partition.term),
+        notes(partition),
+    ]
+}
+
+/// Adds the partition's memory and follower problems to the output.
+fn write_problems(partition: &Partition, lines: &mut String) {
+    let id = partition.id;
+    if !partition.full_on.is_empty() {
+        let members = format_names(&partition.full_on);
+        let _infallible = writeln!(
+            lines,
+            "p{id} refuses writes that need memory: maxmemory is used up on {members}"
+        );
+    }
+    if partition.pending_full {
+        let leader = partition.leader.as_deref().unwrap_or("its leader");
+        let _infallible = writeln!(
+            lines,
+            "p{id} refuses new pending writes to databases: pending-max is used up on {leader}"
+        );
+    }
+    if !partition.kept_by_leaving.is_empty() {
+        let members = format_names(&partition.kept_by_leaving);
+        let _infallible = writeln!(
+            lines,
+            "p{id} keeps its replica on {members}, which leaves, until another node can take it"
+        );
+    }
+    if let Some(bytes) = partition.missing_bytes {
+        let mib = bytes.div_ceil(1 << 20);
+        let _infallible = writeln!(
+            lines,
+            "p{id} has no room for another replica: one node needs {mib} MiB more memory"
+        );
+    }
+    for LaggingFollower { member, entries, seconds, .. } in partition.lagging.iter().flatten() {
+        let member = member.as_deref().unwrap_or("a former member");
+        let _infallible =
+            writeln!(lines, "p{id} on {member} is {entries} entries behind, for {seconds} s now");
     }
 }
 
-impl Partition {
-    /// Returns true if the members are known: every Raft group has at least one voter.
-    fn is_known(&self) -> bool {
-        !self.voters.is_empty()
+fn notes(partition: &Partition) -> String {
+    let mut notes = Vec::new();
+    if !is_known(partition) {
+        return String::new();
     }
+    if partition.under_replicated {
+        notes.push("under-replicated".to_owned());
+    }
+    if is_moving(partition) {
+        notes.push(format!("moves to {}", format_names(&partition.planned)));
+    }
+    if partition.generation > 1 {
+        notes.push(format!("generation {}", partition.generation));
+    }
+    notes.join(", ")
+}
 
-    fn row(&self) -> Vec<String> {
-        let (first, last) = self.slots;
-        vec![
-            format!("p{}", self.id),
-            self.database.map_or_else(|| format!("{first}-{last}"), |it| format!("database {it}")),
-            self.leader.clone().unwrap_or_else(|| "none".to_owned()),
-            if self.is_known() { format_names(&self.voters) } else { "?".to_owned() },
-            format_names(&self.learners),
-            format_number(self.keys),
-            format_number(self.term),
-            self.notes(),
-        ]
-    }
-
-    /// Adds the partition's memory and follower problems to the output.
-    fn write_problems(&self, lines: &mut String) {
-        let id = self.id;
-        if !self.full_on.is_empty() {
-            let members = format_names(&self.full_on);
-            let _infallible = writeln!(
-                lines,
-                "p{id} refuses writes that need memory: maxmemory is used up on {members}"
-            );
-        }
-        if self.pending_full {
-            let leader = self.leader.as_deref().unwrap_or("its leader");
-            let _infallible = writeln!(
-                lines,
-                "p{id} refuses new pending writes to databases: pending-max is used up on {leader}"
-            );
-        }
-        if !self.kept_by_leaving.is_empty() {
-            let members = format_names(&self.kept_by_leaving);
-            let _infallible = writeln!(
-                lines,
-                "p{id} keeps its replica on {members}, which leaves, until another node can take it"
-            );
-        }
-        if let Some(bytes) = self.missing_bytes {
-            let mib = bytes.div_ceil(1 << 20);
-            let _infallible = writeln!(
-                lines,
-                "p{id} has no room for another replica: one node needs {mib} MiB more memory"
-            );
-        }
-        for Lagging { member, entries, seconds } in self.lagging.iter().flatten() {
-            let member = member.as_deref().unwrap_or("a former member");
-            let _infallible = writeln!(
-                lines,
-                "p{id} on {member} is {entries} entries behind, for {seconds} s now"
-            );
-        }
-    }
-
-    fn notes(&self) -> String {
-        let mut notes = Vec::new();
-        if !self.is_known() {
-            return String::new();
-        }
-        if self.under_replicated {
-            notes.push("under-replicated".to_owned());
-        }
-        if self.is_moving() {
-            notes.push(format!("moves to {}", format_names(&self.planned)));
-        }
-        if self.generation > 1 {
-            notes.push(format!("generation {}", self.generation));
-        }
-        notes.join(", ")
-    }
-
-    /// Returns true if the planned placement differs from the current one.
-    fn is_moving(&self) -> bool {
-        sorted_names(&self.planned) != sorted_names(&self.voters)
-    }
+/// Returns true if the planned placement differs from the current one.
+fn is_moving(partition: &Partition) -> bool {
+    sorted_names(&partition.planned) != sorted_names(&partition.voters)
 }
 
 fn format_names(names: &[String]) -> String {
@@ -388,7 +288,7 @@ pub(crate) fn compare_names(a: &str, b: &str) -> std::cmp::Ordering {
 }
 
 /// Formats a number that only nodes with a replica report.
-fn format_number(number: Option<u64>) -> String {
+fn format_number(number: Option<impl ToString>) -> String {
     number.map_or_else(|| "-".to_owned(), |number| number.to_string())
 }
 

@@ -3,8 +3,11 @@ use super::*;
 /// A node's response, with more fields than are shown.
 const RESPONSE: &str = r#"{
   "cluster": "0000000000000000000000000000abcd", "epoch": "1.23",
-  "node": "00000000000000a1", "name": "a",
-  "cluster_version": {"active": 1, "text": "Cluster version 1 is active."},
+  "node": "00000000000000a1", "name": "a", "version": "0.1.1", "wall_clock_ms": 5,
+  "ready": false, "node_ready": true, "failed_replicas_count": 0, "failed_replicas": [],
+  "summary": {"level": "ok", "text": "All members are healthy."},
+  "cluster_version": {"active": 1, "required": 1, "supported": 1, "rollback_possible": false,
+    "text": "Cluster version 1 is active."},
   "controller": {"leader": "a", "voters": ["a", "b", "c"]},
   "members": [
     {"node": "00000000000000a1", "name": "a", "zone": "east", "state": "active", "alive": true,
@@ -20,10 +23,10 @@ const RESPONSE: &str = r#"{
   "partitions": [
     {"id": 0, "slots": [0, 8191], "generation": 1, "leader": "a", "term": 3,
      "voters": ["b", "a", "c"], "learners": [], "planned": ["c", "b", "a"], "keys": 12,
-     "under_replicated": false},
+     "under_replicated": false, "full_on": [], "pending_full": false, "kept_by_leaving": []},
     {"id": 1, "slots": [8192, 16383], "generation": 2, "leader": null, "term": null,
      "voters": ["a", "c"], "learners": ["b"], "planned": ["a", "b", "c"], "keys": null,
-     "under_replicated": true}
+     "under_replicated": true, "full_on": [], "pending_full": false, "kept_by_leaving": []}
   ],
   "lost_groups": [{"group": "p1", "reason": "waits for c (127.0.0.1:17003)"}]
 }"#;
@@ -57,32 +60,33 @@ p1 has lost its quorum: waits for c (127.0.0.1:17003)
 #[test]
 fn a_healthy_cluster_has_no_problems() {
     let mut status = parse(RESPONSE).unwrap();
-    status.partitions.truncate(1);
-    status.members.truncate(2);
-    status.lost_groups.clear();
+    status.cluster.partitions.truncate(1);
+    status.cluster.members.truncate(2);
+    status.cluster.lost_groups.clear();
     assert!(status.render().ends_with("\n\nall is well\n"), "{}", status.render());
 }
 
 #[test]
 fn slow_members_and_replicas_that_lag_are_shown() {
     let mut status = parse(RESPONSE).unwrap();
-    status.partitions.truncate(1);
-    status.members.truncate(2);
-    status.lost_groups.clear();
-    status.members[0].slow_seconds = Some(34);
+    status.cluster.partitions.truncate(1);
+    status.cluster.members.truncate(2);
+    status.cluster.lost_groups.clear();
+    status.cluster.members[0].slow_seconds = Some(34);
     status.query_leaders(|_| None);
     let page = status.render();
     assert!(page.contains("\na       slow     east"), "{page}");
     assert!(page.ends_with("\n\na is too slow to lead, for 34 s now\n"), "{page}");
 
     // Only the leader knows the lagging followers, so it is queried even if the partition is known.
-    status.members[0].slow_seconds = None;
+    status.cluster.members[0].slow_seconds = None;
     status.name = "b".to_owned();
     status.query_leaders(|http| {
         assert_eq!(http, "127.0.0.1:9001");
         let mut leader = parse(RESPONSE).unwrap();
         let (member, entries, seconds) = (Some("b".to_owned()), 1200, 7);
-        leader.partitions[0].lagging = Some(vec![Lagging { member, entries, seconds }]);
+        leader.cluster.partitions[0].lagging =
+            Some(vec![LaggingFollower { member, entries, seconds, unknown: Default::default() }]);
         Some(leader)
     });
     let page = status.render();
@@ -98,25 +102,38 @@ fn other_responses_are_rejected() {
         );
     };
     check("<html>", "not a response of a Scatterhoard node");
-    check(r#"{"cluster": null, "name": "a"}"#, "this node is not a member of a cluster yet");
+    check(
+        r#"{"cluster": null, "name": "a", "node": "1"}"#,
+        "this node is not a member of a cluster yet",
+    );
     check(r#"{"cluster": "1"}"#, "unsupported response format");
+    check(&RESPONSE.replace("[0, 8191]", "0"), "unsupported response format");
+}
+
+#[test]
+fn words_of_a_later_release_are_shown() {
+    let response =
+        RESPONSE.replace(r#""leaving""#, r#""resting""#).replace(r#""ok""#, r#""notice""#);
+    let page = parse(&response).unwrap().render();
+    assert!(page.contains("\nb       resting "), "{page}");
+    assert!(page.ends_with("\nAll members are healthy.\n"), "{page}");
 }
 
 #[test]
 fn missing_details_are_queried_from_the_leader() {
     let known = || parse(RESPONSE).unwrap();
     let mut status = known();
-    status.partitions[0].voters.clear();
-    status.partitions[0].keys = None;
-    status.partitions[0].under_replicated = true;
+    status.cluster.partitions[0].voters.clear();
+    status.cluster.partitions[0].keys = None;
+    status.cluster.partitions[0].under_replicated = true;
     status.query_leaders(|http| {
         assert_eq!(http, "127.0.0.1:9001", "the node that leads it is asked");
         Some(known())
     });
     assert_eq!(status.render(), known().render());
 
-    status.partitions[0].voters.clear();
-    status.partitions[0].keys = None;
+    status.cluster.partitions[0].voters.clear();
+    status.cluster.partitions[0].keys = None;
     status.query_leaders(|_| None);
     let page = status.render();
     assert!(page.contains("p0         0-8191      a       ?"), "{page}");
@@ -127,15 +144,16 @@ fn missing_details_are_queried_from_the_leader() {
 #[test]
 fn a_failed_replica_is_shown_with_its_cause() {
     let mut status = parse(RESPONSE).unwrap();
-    status.partitions.truncate(1);
-    status.members.truncate(2);
-    status.lost_groups.clear();
+    status.cluster.partitions.truncate(1);
+    status.cluster.members.truncate(2);
+    status.cluster.lost_groups.clear();
     let dead = |group: &str, reason: Option<&str>| FailedReplica {
         group: group.to_owned(),
+        replica: "7".to_owned(),
         cause: Some("corrupt entry".to_owned()),
         not_replaced_because: reason.map(str::to_owned),
     };
-    status.failed_replicas = vec![dead("p0", None), dead("controller", Some("no quorum"))];
+    status.cluster.failed_replicas = vec![dead("p0", None), dead("controller", Some("no quorum"))];
     let expected = "\n\n\
 replica of p0 on a died: corrupt entry
 replica of controller on a died: corrupt entry; not replaced: no quorum
@@ -146,20 +164,20 @@ replica of controller on a died: corrupt entry; not replaced: no quorum
 #[test]
 fn missing_memory_is_named() {
     let mut status = parse(RESPONSE).unwrap();
-    status.partitions.truncate(1);
-    status.members.truncate(2);
-    status.lost_groups.clear();
-    status.partitions[0].full_on = vec!["b".to_owned(), "a".to_owned()];
-    status.partitions[0].missing_bytes = Some(3 << 20);
+    status.cluster.partitions.truncate(1);
+    status.cluster.members.truncate(2);
+    status.cluster.lost_groups.clear();
+    status.cluster.partitions[0].full_on = vec!["b".to_owned(), "a".to_owned()];
+    status.cluster.partitions[0].missing_bytes = Some(3 << 20);
     let expected = "
 p0 refuses writes that need memory: maxmemory is used up on a b
 p0 has no room for another replica: one node needs 3 MiB more memory
 ";
     assert!(status.render().ends_with(expected), "{}", status.render());
 
-    status.partitions[0].full_on.clear();
-    status.partitions[0].pending_full = true;
-    status.partitions[0].kept_by_leaving = vec!["b".to_owned()];
+    status.cluster.partitions[0].full_on.clear();
+    status.cluster.partitions[0].pending_full = true;
+    status.cluster.partitions[0].kept_by_leaving = vec!["b".to_owned()];
     let expected = "
 p0 refuses new pending writes to databases: pending-max is used up on a
 p0 keeps its replica on b, which leaves, until another node can take it

@@ -1,129 +1,137 @@
 //! The tables below the members: events, partitions, keys, slow commands, clients and queues.
 
-use serde_json::Value;
+use scatterhoard_api::{
+    Client, Events, MemberReport, Queues, SlowCommand, Status, TopKey, TopKeys,
+};
 
-use super::snapshot::{elements, format_bytes, format_count, format_duration, reports};
+use super::snapshot::{format_bytes, format_count, format_duration, reports};
 use crate::admin::get_json;
 use crate::args::{AdminArgs, Pane};
 use crate::queues::format_age;
 use crate::status::format_table;
+use crate::terminal::plain_line;
 
 /// Loads a table, and formats it. `now_ms` is the time of the cluster.
 pub(super) fn load(pane: Pane, admin: &AdminArgs, now_ms: u64) -> anyhow::Result<String> {
-    let get = |path| get_json(admin, path);
     Ok(match pane {
-        Pane::Events => events(&get("/api/events")?, now_ms),
-        Pane::Partitions => partitions(&get("/api/status?cluster")?),
+        Pane::Events => events(&get_json::<Vec<_>>(admin, "/api/events")?, now_ms),
+        Pane::Partitions => partitions(&get_json(admin, "/api/status?cluster")?),
         Pane::Keys => keys(admin)?,
-        Pane::SlowCommands => slow_commands(&get("/api/slow-commands")?, now_ms),
-        Pane::Clients => clients(&get("/api/clients")?),
-        Pane::Queues => queues(&get("/api/queues")?),
+        Pane::SlowCommands => {
+            slow_commands(&get_json::<Vec<_>>(admin, "/api/slow-commands")?, now_ms)
+        }
+        Pane::Clients => clients(&get_json::<Vec<_>>(admin, "/api/clients")?),
+        Pane::Queues => queues(&get_json(admin, "/api/queues")?),
     })
 }
 
 /// The events of the member that has observed the cluster for the longest time, newest first.
-fn events(response: &Value, now_ms: u64) -> String {
-    let longest = reports(response).max_by_key(|(_, report)| report["observed_seconds"].as_u64());
-    let events = longest.into_iter().flat_map(|(_, report)| elements(&report["events"]).rev());
-    let rows = events.map(|event| vec![age(event, now_ms), text(&event["text"])]);
-    format_table(&["AGE", "EVENT"], rows)
+fn events(response: &[MemberReport<Events>], now_ms: u64) -> String {
+    let longest = reports(response).max_by_key(|(_, report)| report.observed_seconds);
+    let events = longest.into_iter().flat_map(|(_, report)| report.events.iter().rev());
+    table(&["AGE", "EVENT"], events.map(|it| vec![age(it.time_ms, now_ms), it.text.clone()]))
 }
 
-fn partitions(status: &Value) -> String {
-    let rows = elements(&status["partitions"]).map(|it| {
-        let followers = elements(&it["voters"]).filter(|voter| **voter != it["leader"]);
-        let lagging = elements(&it["lagging"]).map(|lag| text(&lag["member"]));
-        let copies = elements(&status["copies"]).filter(|copy| copy["partition"] == it["id"]);
-        let copies = copies.map(|copy| {
-            format!("{} ({} copied)", text(&copy["member"]), number(&copy["bytes"], format_bytes))
-        });
+fn partitions(status: &Status) -> String {
+    let rows = status.details.iter().flat_map(|details| &details.partitions).map(|it| {
+        let followers = it.voters.iter().filter(|&voter| Some(voter) != it.leader.as_ref());
+        let lagging = it.lagging.iter().flatten().map(|lag| or_dash(lag.member.clone()));
+        let copies = status.copies.iter().flatten().filter(|copy| copy.partition == it.id);
+        let copies = copies
+            .map(|copy| format!("{} ({} copied)", copy.member, format_bytes(copy.bytes as f64)));
         vec![
-            it["database"].as_u64().map_or_else(|| text(&it["id"]), |index| format!("db {index}")),
-            number(&it["keys"], format_count),
-            number(&it["bytes"], format_bytes),
-            text(&it["leader"]),
-            followers.map(text).collect::<Vec<_>>().join(", "),
+            it.database.map_or_else(|| it.id.to_string(), |index| format!("db {index}")),
+            or_dash(it.keys.map(|count| format_count(count as f64))),
+            or_dash(it.bytes.map(|bytes| format_bytes(bytes as f64))),
+            or_dash(it.leader.clone()),
+            followers.cloned().collect::<Vec<_>>().join(", "),
             lagging.chain(copies).collect::<Vec<_>>().join(", "),
         ]
     });
-    format_table(&["PARTITION", "KEYS", "MEMORY", "LEADER", "FOLLOWERS", "CATCHING UP"], rows)
+    table(&["PARTITION", "KEYS", "MEMORY", "LEADER", "FOLLOWERS", "CATCHING UP"], rows)
 }
 
 /// The keys of each database that exists.
 fn keys(admin: &AdminArgs) -> anyhow::Result<String> {
-    let status = get_json(admin, "/api/status")?;
-    let unsharded = elements(&status["partitions"]).filter_map(|it| it["database"].as_u64());
-    let key = |it: &Value| format!("{:.48}", text(&it["key"]));
+    let status: Status = get_json(admin, "/api/status")?;
+    let partitions = status.details.iter().flat_map(|details| &details.partitions);
+    let unsharded = partitions.filter_map(|it| it.database);
+    let key = |it: &TopKey| format!("{:.48}", it.key);
     let mut rows = Vec::new();
     for database in std::iter::once("sharded".to_owned()).chain(unsharded.map(|it| it.to_string()))
     {
-        let top = get_json(admin, &format!("/api/top-keys?db={database}"))?;
-        for (hot, big) in elements(&top["hottest"]).zip(elements(&top["largest"])) {
-            let memory = number(&big["memory_bytes"], format_bytes);
-            rows.push(vec![database.clone(), key(hot), text(&hot["frequency"]), key(big), memory]);
+        let top: TopKeys = get_json(admin, &format!("/api/top-keys?db={database}"))?;
+        for (hot, big) in top.hottest.iter().zip(&top.largest) {
+            let memory = format_bytes(big.memory_bytes as f64);
+            rows.push(vec![
+                database.clone(),
+                key(hot),
+                hot.frequency.to_string(),
+                key(big),
+                memory,
+            ]);
         }
     }
-    let head = ["DATABASE", "HOT KEY", "FREQUENCY", "BIG KEY", "MEMORY"];
-    Ok(format_table(&head, rows.into_iter()))
+    Ok(table(&["DATABASE", "HOT KEY", "FREQUENCY", "BIG KEY", "MEMORY"], rows.into_iter()))
 }
 
-fn slow_commands(response: &Value, now_ms: u64) -> String {
+fn slow_commands(response: &[MemberReport<Vec<SlowCommand>>], now_ms: u64) -> String {
     let mut commands: Vec<_> = entries(response).collect();
-    commands.sort_by_key(|(_, it)| it["time_ms"].as_u64());
+    commands.sort_by_key(|(_, it)| it.time_ms);
     let rows = commands.into_iter().rev().map(|(member, it)| {
-        let duration = number(&it["duration_usec"], format_duration);
         vec![
-            age(it, now_ms),
-            duration,
+            age(it.time_ms, now_ms),
+            format_duration(it.duration_usec as f64),
             member.to_owned(),
-            text(&it["client"]),
-            text(&it["commands"]),
+            it.client.clone(),
+            it.commands.clone(),
         ]
     });
-    format_table(&["AGE", "DURATION", "MEMBER", "CLIENT", "COMMANDS"], rows)
+    table(&["AGE", "DURATION", "MEMBER", "CLIENT", "COMMANDS"], rows)
 }
 
-fn clients(response: &Value) -> String {
+fn clients(response: &[MemberReport<Vec<Client>>]) -> String {
     let rows = entries(response).map(|(member, it)| {
-        let texts = ["addr", "name", "library", "last_command"].map(|field| text(&it[field]));
-        let count = number(&it["commands_count"], format_count);
-        [member.to_owned()].into_iter().chain(texts).chain([count]).collect()
+        vec![
+            member.to_owned(),
+            it.addr.clone(),
+            it.name.clone(),
+            it.library.clone(),
+            or_dash(it.last_command.clone()),
+            format_count(it.commands_count as f64),
+        ]
     });
-    format_table(&["MEMBER", "CLIENT", "NAME", "LIBRARY", "LAST COMMAND", "COMMANDS"], rows)
+    table(&["MEMBER", "CLIENT", "NAME", "LIBRARY", "LAST COMMAND", "COMMANDS"], rows)
 }
 
-fn queues(response: &Value) -> String {
-    let rows = response.as_object().into_iter().flatten().map(|(name, it)| {
+fn queues(response: &Queues) -> String {
+    let rows = response.iter().map(|(name, it)| {
         vec![
             name.clone(),
-            number(&it["rows"], format_count),
-            number(&it["bytes"], format_bytes),
-            number(&it["oldest_age_ms"], |ms| format_age(ms as u64 / 1000)),
-            number(&it["dead_letters"], format_count),
-            text(&it["last_error"]),
+            format_count(it.rows as f64),
+            format_bytes(it.bytes as f64),
+            or_dash(it.oldest_age_ms.map(|ms| format_age(ms / 1000))),
+            format_count(it.dead_letters as f64),
+            or_dash(it.last_error.clone()),
         ]
     });
-    format_table(&["QUEUE", "ROWS", "MEMORY", "OLDEST", "DEAD LETTERS", "LAST ERROR"], rows)
+    table(&["QUEUE", "ROWS", "MEMORY", "OLDEST", "DEAD LETTERS", "LAST ERROR"], rows)
 }
 
 /// The elements of the reports of all members, each with the name of its member.
-fn entries(response: &Value) -> impl Iterator<Item = (&str, &Value)> {
-    reports(response).flat_map(|(member, report)| elements(report).map(move |it| (member, it)))
+fn entries<T>(response: &[MemberReport<Vec<T>>]) -> impl Iterator<Item = (&str, &T)> {
+    reports(response).flat_map(|(member, report)| report.iter().map(move |it| (member, it)))
 }
 
-fn age(entry: &Value, now_ms: u64) -> String {
-    number(&entry["time_ms"], |ms| format_age(now_ms.saturating_sub(ms as u64) / 1000))
+fn age(time_ms: u64, now_ms: u64) -> String {
+    format_age(now_ms.saturating_sub(time_ms) / 1000)
 }
 
-fn number(value: &Value, format: impl Fn(f64) -> String) -> String {
-    value.as_f64().map_or_else(|| "-".to_owned(), format)
+fn or_dash(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "-".to_owned())
 }
 
 /// Replaces control characters, because a client could send commands to the terminal in a key.
-fn text(value: &Value) -> String {
-    match value {
-        Value::Null => "-".to_owned(),
-        Value::String(text) => crate::terminal::plain_line(text),
-        other => other.to_string(),
-    }
+fn table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    format_table(head, rows.map(|row| row.iter().map(|cell| plain_line(cell)).collect()))
 }

@@ -1,8 +1,8 @@
 //! State of the cluster at one time, from a node's HTTP interface.
 
-use serde_json::Value;
+use scatterhoard_api::{self as api, Level, MemberReport, Sample, Statistics, Status};
 
-use crate::admin;
+use crate::admin::get_json;
 use crate::args::AdminArgs;
 use crate::status::compare_names;
 
@@ -21,14 +21,6 @@ pub(super) const COLUMNS: [Column; 9] = [
     ("ERRORS/S", format_count),
     ("CLIENTS", |value| format!("{value}")),
 ];
-
-/// Importance of the summary.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Level {
-    Ok,
-    Warning,
-    Critical,
-}
 
 pub(super) struct Snapshot {
     pub(super) level: Level,
@@ -50,79 +42,63 @@ pub(super) struct Member {
 impl Snapshot {
     /// Gets the current state.
     pub(super) fn load(admin: &AdminArgs) -> anyhow::Result<Self> {
-        let get = |path: &str| admin::get_json(admin, path);
-        let (status, statistics) = (get("/api/status")?, get("/api/statistics")?);
-        let clocks = reports(&statistics).filter_map(|(_, report)| report["clock_ms"].as_u64());
-        let now_ms = clocks.max().unwrap_or(0);
+        let status: Status = get_json(admin, "/api/status")?;
+        let statistics: Vec<MemberReport<Statistics>> = get_json(admin, "/api/statistics")?;
+        let now_ms = reports(&statistics).map(|(_, report)| report.clock_ms).max().unwrap_or(0);
         // The last sample of each member is at most this old.
-        let history = get(&format!("/api/history?after_ms={}", now_ms.saturating_sub(8000)))?;
-        Ok(Self::new(&status, &statistics, &history, now_ms))
-    }
-
-    fn new(status: &Value, statistics: &Value, history: &Value, now_ms: u64) -> Self {
-        let summary = &status["summary"];
-        let text =
-            summary["text"].as_str().unwrap_or("This node is not a member of a cluster yet.");
-        let command = summary["command"].as_str();
-        let members = elements(&status["members"]);
-        let mut members: Vec<_> =
-            members.map(|member| Member::new(member, statistics, history)).collect();
+        let path = format!("/api/history?after_ms={}", now_ms.saturating_sub(8000));
+        let history: Vec<MemberReport<Vec<Sample>>> = get_json(admin, &path)?;
+        let Some(cluster) = status.details else {
+            let summary = "This node is not a member of a cluster yet.".to_owned();
+            return Ok(Self { level: Level::Warning, summary, members: Vec::new(), now_ms });
+        };
+        let members = cluster.members.iter().map(|member| {
+            let last = report_of(member, &history).and_then(|samples| samples.last());
+            Member::new(member, report_of(member, &statistics), last)
+        });
+        let mut members: Vec<_> = members.collect();
         members.sort_by(|a, b| compare_names(&a.name, &b.name));
-        Self {
-            level: match summary["level"].as_str() {
-                Some("ok") => Level::Ok,
-                Some("critical") => Level::Critical,
-                Some(_) | None => Level::Warning,
-            },
-            summary: command.map_or_else(|| text.to_owned(), |it| format!("{text} Try: {it}")),
-            members,
-            now_ms,
-        }
+        let api::Summary { level, text, command, .. } = cluster.summary;
+        let summary = command.map_or_else(|| text.clone(), |it| format!("{text} Try: {it}"));
+        Ok(Self { level, summary, members, now_ms })
     }
 }
 
 impl Member {
-    fn new(member: &Value, statistics: &Value, history: &Value) -> Self {
-        let name = member["name"].as_str().unwrap_or_default();
-        let find = |reports_of_all| {
-            let mut reports = reports(reports_of_all);
-            reports.find(|(member, _)| *member == name).map_or(&Value::Null, |(_, report)| report)
-        };
-        let (now, last) = (find(statistics), find(history).as_array().and_then(|it| it.last()));
-        let rate = |field: &str| last?[field].as_f64();
-        let hits = rate("hits").zip(rate("misses")).filter(|(hits, misses)| hits + misses > 0.0);
-        let state = match (member["alive"].as_bool(), member["slow_seconds"].as_u64()) {
-            (Some(false), _) => "no response".to_owned(),
-            (_, Some(_)) => "slow".to_owned(),
-            (_, None) => member["state"].as_str().unwrap_or_default().to_owned(),
+    fn new(member: &api::Member, now: Option<&Statistics>, last: Option<&Sample>) -> Self {
+        let rate = |field: fn(&Sample) -> f32| last.map(|sample| f64::from(field(sample)));
+        let reads = rate(|it| it.hits).zip(rate(|it| it.misses));
+        let reads = reads.filter(|(hits, misses)| hits + misses > 0.0);
+        let state = match (member.alive, member.slow_seconds) {
+            (false, _) => "no response",
+            (true, Some(_)) => "slow",
+            (true, None) => member.state.name(),
         };
         Self {
-            name: name.to_owned(),
-            state,
+            name: member.name.clone(),
+            state: state.to_owned(),
             values: [
-                member["leads"].as_f64(),
-                now["leader_keys"].as_f64(),
-                rate("operations"),
-                rate("p99_usec"),
-                hits.map(|(hits, misses)| 100.0 * hits / (hits + misses)),
-                now["data_bytes"].as_f64(),
-                rate("evictions"),
-                rate("errors").zip(rate("in_doubt")).map(|(errors, in_doubt)| errors + in_doubt),
-                now["clients"].as_f64(),
+                Some(member.leads as f64),
+                now.map(|it| it.leader_keys as f64),
+                rate(|it| it.operations),
+                last.and_then(|it| it.p99_usec).map(|usec| usec as f64),
+                reads.map(|(hits, misses)| 100.0 * hits / (hits + misses)),
+                now.map(|it| it.data_bytes as f64),
+                rate(|it| it.evictions),
+                last.map(|it| f64::from(it.errors) + f64::from(it.in_doubt)),
+                now.map(|it| it.clients as f64),
             ],
         }
     }
 }
 
 /// The reports of all members that have responded, with their names.
-pub(super) fn reports(response: &Value) -> impl Iterator<Item = (&str, &Value)> {
-    elements(response)
-        .filter_map(|member| Some((member["member"].as_str()?, member.get("report")?)))
+pub(super) fn reports<T>(response: &[MemberReport<T>]) -> impl Iterator<Item = (&str, &T)> {
+    response.iter().filter_map(|it| Some((it.member.as_str(), it.report()?)))
 }
 
-/// The elements of an array; none for any other value.
-pub(super) fn elements(array: &Value) -> impl DoubleEndedIterator<Item = &Value> {
-    array.as_array().into_iter().flatten()
+fn report_of<'r, T>(member: &api::Member, response: &'r [MemberReport<T>]) -> Option<&'r T> {
+    reports(response).find(|(name, _)| *name == member.name).map(|(_, report)| report)
 }
 
 pub(super) fn format_count(value: f64) -> String {

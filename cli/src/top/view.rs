@@ -6,8 +6,9 @@ use ratatui::layout::{Constraint, Layout};
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::Line;
 use ratatui::widgets::{Paragraph, Row, Table, Tabs, Wrap};
+use scatterhoard_api::Level;
 
-use super::snapshot::{COLUMNS, Level, Member, Snapshot};
+use super::snapshot::{COLUMNS, Member, Snapshot};
 use crate::args::Pane;
 
 /// State of the view that keys change.
@@ -72,7 +73,7 @@ impl View {
         };
         let color = match level {
             Level::Ok => Color::Green,
-            Level::Warning => Color::Yellow,
+            Level::Warning | Level::Unknown => Color::Yellow,
             Level::Critical => Color::Red,
         };
         let bold = Style::new().fg(color).add_modifier(Modifier::BOLD);
