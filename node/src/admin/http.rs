@@ -4,7 +4,6 @@
 mod access;
 mod keys;
 mod live;
-mod operations;
 mod parameters;
 
 use std::borrow::Cow;
@@ -21,13 +20,13 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode, header};
 use hyper_util::rt::{TokioIo, TokioTimer};
+use scatterhoard_api::{DOCUMENT, Operation};
 use scatterhoard_cluster::{BoxStream, ConnectionLimit, Listener};
 use scatterhoard_ring::{MemberState, NodeId};
 use serde::Serialize;
 use tracing::{debug, warn};
 
 use access::Denied;
-use operations::Operation;
 
 use crate::admin::context::{AdminContext, CommandExecutor};
 use crate::admin::inspect;
@@ -169,9 +168,7 @@ async fn handle_request(
     let inspect = async |request| json_response(&inspect::collect(core, &request).await);
     match operation {
         Operation::Page => typed_response(StatusCode::OK, "text/html; charset=utf-8", PAGE),
-        Operation::Document => {
-            typed_response(StatusCode::OK, "application/json", operations::DOCUMENT)
-        }
+        Operation::Document => typed_response(StatusCode::OK, "application/json", DOCUMENT),
         Operation::Health => text_response(StatusCode::OK, "ok\n".to_owned()),
         Operation::Ready if query_value(query, "cluster").is_some() => cluster_ready(core, query),
         Operation::Ready => readiness_response(&readiness::not_ready(core)),

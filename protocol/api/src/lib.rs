@@ -4,12 +4,14 @@
 //! words, and a field that release 5078941 lacks is an `Option` or has a default.
 
 mod keys;
+mod operations;
 mod reports;
 mod status;
 
 pub use keys::{
     Invalidation, Key, KeyType, Queue, Queues, Removal, RemovalCause, StoredKey, TopKey, TopKeys,
 };
+pub use operations::{DOCUMENT, OPERATIONS, Operation};
 pub use reports::{
     Client, Event, EventKind, Events, LiveUpdate, MemberReport, Outcome, Sample, SlowCommand,
     Statistics,

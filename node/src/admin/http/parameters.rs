@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
-
-use super::operations::Operation;
+use scatterhoard_api::Operation;
 
 /// Maximum size of a body without content, such as `{}`.
 const EMPTY_BODY_BYTES_MAX: usize = 16;
@@ -93,7 +92,35 @@ pub(super) async fn check_body(operation: Operation, body: &mut Incoming) -> Res
 
 #[cfg(test)]
 mod tests {
+    use hyper::Method;
+    use scatterhoard_api::{DOCUMENT, OPERATIONS};
+
     use super::*;
+
+    #[test]
+    fn the_document_describes_exactly_the_accepted_parameters() {
+        let document: serde_json::Value = serde_json::from_str(DOCUMENT).expect("valid JSON");
+        for (method, path, operation) in &OPERATIONS {
+            let Some(names) = names_of(*operation) else {
+                assert_eq!(method, Method::GET, "{path}");
+                continue;
+            };
+            let description = &document["paths"][path][method.as_str().to_lowercase()];
+            let parameters = description["parameters"].as_array().expect("parameters").iter();
+            let resolved = parameters.map(|it| match it["$ref"].as_str() {
+                Some(reference) => document.pointer(&reference[1..]).expect("a valid reference"),
+                None => it,
+            });
+            let described =
+                resolved.filter(|it| it["in"] == "query").filter_map(|it| it["name"].as_str());
+            assert_eq!(
+                described.collect::<BTreeSet<_>>(),
+                names.iter().copied().collect(),
+                "{path}"
+            );
+            assert!(description["responses"]["400"].is_object(), "{path}");
+        }
+    }
 
     #[test]
     fn unknown_repeated_and_ambiguous_parameters_are_rejected() {

@@ -1,43 +1,71 @@
 //! Operations of the HTTP interface. `openapi.json` describes each of them for users.
 
-use hyper::{Method, StatusCode};
+use http::{Method, StatusCode};
 
 /// The OpenAPI document, as `GET /api/openapi.json` returns it.
-pub(super) const DOCUMENT: &str = include_str!("openapi.json");
+pub const DOCUMENT: &str = include_str!("../openapi.json");
 
 /// An operation: one method of one path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Operation {
+pub enum Operation {
+    /// Web page with the state of the cluster.
     Page,
+    /// This document.
     Document,
+    /// Checks if the process responds.
     Health,
+    /// Checks if this node can serve clients or, with `cluster`, if the cluster is complete and balanced.
     Ready,
+    /// Metrics of this node for Prometheus.
     Metrics,
+    /// Status of the cluster, as this node sees it: members, partitions, problems.
     Status,
+    /// Current statistics of all members. Counters start at 0 with the process.
     Statistics,
+    /// Statistics of all members over the last 15 minutes, in intervals of 5 seconds.
     History,
+    /// Changes in the cluster in the last day, as observed by each member. Members that started later know less.
     Events,
+    /// Server-sent events: every two seconds, the status and the new samples of all members, as JSON.
     Live,
+    /// The newest slow commands of all members, see `slowlog-log-slower-than`. Without keys and values.
     SlowCommands,
+    /// Connected clients of all members.
     Clients,
+    /// Partitions that cannot recover automatically, because a majority of their replicas is lost.
     LostGroups,
+    /// This node hands over its data and leaves the cluster.
     Leave,
+    /// Another node hands over its data and leaves the cluster.
     Drain,
+    /// Confirms that the process of a member has terminated, so that partitions can recover without its replicas.
     NodeEnded,
+    /// Lets a waiting node create a cluster without the nodes that do not answer.
     Bootstrap,
+    /// Activates the highest cluster version that all members support. A rollback is then no longer possible.
     Upgrade,
+    /// Type, size, time to live and location of a key. If it does not exist: when and why it was removed.
     Key,
+    /// The largest and the most used keys. Examines all keys, which takes about 0.1 µs of processor time per key.
     TopKeys,
+    /// Queues of pending writes to databases.
     Queues,
+    /// The value of a key.
     Value,
+    /// Sets the value of a key.
     SetValue,
+    /// Deletes a key.
     DeleteValue,
+    /// Removes a key, all keys with a prefix, or all values with a tag, also from the caches of clients.
     Invalidate,
+    /// Sets the number of members: surplus ones hand over their data and leave. New ones must be started by you.
     Scale,
+    /// This node transfers its leaderships to other members and gets none for some time, for example before its machine is updated. It keeps its data.
     ReleaseLeaderships,
 }
 
-const OPERATIONS: [(Method, &str, Operation); 27] = [
+/// Method and path of each operation.
+pub const OPERATIONS: [(Method, &str, Operation); 27] = [
     (Method::GET, "/", Operation::Page),
     (Method::GET, "/api/openapi.json", Operation::Document),
     (Method::GET, "/health", Operation::Health),
@@ -69,7 +97,7 @@ const OPERATIONS: [(Method, &str, Operation); 27] = [
 
 impl Operation {
     /// The operation of a request, or the status of its error response.
-    pub(super) fn find(method: &Method, path: &str) -> Result<Self, StatusCode> {
+    pub fn find(method: &Method, path: &str) -> Result<Self, StatusCode> {
         let mut with_path = OPERATIONS.iter().filter(|(_, known, _)| *known == path).peekable();
         if with_path.peek().is_none() {
             return Err(StatusCode::NOT_FOUND);
@@ -80,7 +108,7 @@ impl Operation {
     }
 
     /// The methods of a path, as the header `Allow` lists them.
-    pub(super) fn methods_of(path: &str) -> String {
+    pub fn methods_of(path: &str) -> String {
         let with_path = OPERATIONS.iter().filter(|(_, known, _)| *known == path);
         let names =
             with_path.map(
@@ -90,7 +118,7 @@ impl Operation {
     }
 
     /// Returns true if the response contains data of clients, which needs the admin token or the password.
-    pub(super) fn is_private(self) -> bool {
+    pub fn is_private(self) -> bool {
         match self {
             Self::SlowCommands
             | Self::Clients
@@ -139,31 +167,6 @@ mod tests {
         });
         let existing = OPERATIONS.iter().map(|(method, path, _)| (method.to_string(), *path));
         assert_eq!(described.collect::<BTreeSet<_>>(), existing.collect());
-    }
-
-    #[test]
-    fn the_document_describes_exactly_the_accepted_parameters() {
-        let document: serde_json::Value = serde_json::from_str(DOCUMENT).expect("valid JSON");
-        for (method, path, operation) in &OPERATIONS {
-            let Some(names) = super::super::parameters::names_of(*operation) else {
-                assert_eq!(method, Method::GET, "{path}");
-                continue;
-            };
-            let description = &document["paths"][path][method.as_str().to_lowercase()];
-            let parameters = description["parameters"].as_array().expect("parameters").iter();
-            let resolved = parameters.map(|it| match it["$ref"].as_str() {
-                Some(reference) => document.pointer(&reference[1..]).expect("a valid reference"),
-                None => it,
-            });
-            let described =
-                resolved.filter(|it| it["in"] == "query").filter_map(|it| it["name"].as_str());
-            assert_eq!(
-                described.collect::<BTreeSet<_>>(),
-                names.iter().copied().collect(),
-                "{path}"
-            );
-            assert!(description["responses"]["400"].is_object(), "{path}");
-        }
     }
 
     #[test]
