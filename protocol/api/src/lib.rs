@@ -2,8 +2,13 @@
 //!
 //! The reader may have another release than the node. So unknown fields are ignored, each enum has a variant for unknown
 //! words, and a field that release 5078941 lacks is an `Option` or has a default.
+//!
+//! The doc comments of the types, their fields and the operations are the descriptions in `openapi.json`. After a change,
+//! run `cargo run -p scatterhoard-api --example openapi`.
 
 mod keys;
+#[cfg(feature = "openapi")]
+pub mod openapi;
 mod operations;
 mod reports;
 mod status;
@@ -11,7 +16,7 @@ mod status;
 pub use keys::{
     Invalidation, Key, KeyType, Queue, Queues, Removal, RemovalCause, StoredKey, TopKey, TopKeys,
 };
-pub use operations::{DOCUMENT, OPERATIONS, Operation};
+pub use operations::{DOCUMENT, Operation, Parameter};
 pub use reports::{
     Client, Event, EventKind, Events, LiveUpdate, MemberReport, Outcome, Sample, SlowCommand,
     Statistics,

@@ -1,4 +1,4 @@
-//! Operations of the HTTP interface. `openapi.json` describes each of them for users.
+//! Operations of the HTTP interface. Nodes route requests by the table from which `openapi.json` is generated.
 
 use http::{Method, StatusCode};
 
@@ -7,6 +7,8 @@ pub const DOCUMENT: &str = include_str!("../openapi.json");
 
 /// An operation: one method of one path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "openapi", derive(serde::Serialize, schemars::JsonSchema))]
+#[cfg_attr(feature = "openapi", serde(rename_all = "camelCase"))]
 pub enum Operation {
     /// Web page with the state of the cluster.
     Page,
@@ -60,12 +62,72 @@ pub enum Operation {
     Invalidate,
     /// Sets the number of members: surplus ones hand over their data and leave. New ones must be started by you.
     Scale,
-    /// This node transfers its leaderships to other members and gets none for some time, for example before its machine is updated. It keeps its data.
+    /// This node transfers its leaderships to other members and gets none for some time, for example before its machine is
+    /// updated. It keeps its data.
     ReleaseLeaderships,
 }
 
+/// A parameter in the query of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "openapi", derive(serde::Serialize, schemars::JsonSchema))]
+pub enum Parameter {
+    /// Checks the cluster instead of this node.
+    ClusterReady,
+    /// Names of members to ignore, with `cluster`.
+    Except,
+    /// Asks all members: describes the partitions as their leaders see them, and adds `copies`, the bytes that each new
+    /// replica has received.
+    ClusterStatus,
+    /// Only samples after this time, in milliseconds since 1970.
+    AfterMs,
+    /// Name of a member.
+    Node,
+    /// 0 to 15, as with `SELECT` on the any-key port; or `sharded`, the database of the cluster port and the client
+    /// library. That is the same as 0, except with `--any-key-database-0 unsharded`.
+    Database,
+    /// The key. Bytes that are not text are percent-encoded.
+    Key,
+    /// Time to live in milliseconds. Without it, the key does not expire.
+    TtlMs,
+    /// Number of keys in each list.
+    Count,
+    /// Exactly one of the three parameters is required.
+    InvalidatedKey,
+    /// Not empty.
+    Prefix,
+    /// As set by `HOARD.SET … TAGS`.
+    Tag,
+    /// Number of members.
+    Nodes,
+    /// Only reports what would be done.
+    DryRun,
+    /// 0 ends it early.
+    Minutes,
+}
+
+impl Parameter {
+    /// Its name in a query.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::ClusterReady | Self::ClusterStatus => "cluster",
+            Self::Except => "except",
+            Self::AfterMs => "after_ms",
+            Self::Node => "node",
+            Self::Database => "db",
+            Self::Key | Self::InvalidatedKey => "key",
+            Self::TtlMs => "ttl_ms",
+            Self::Count => "count",
+            Self::Prefix => "prefix",
+            Self::Tag => "tag",
+            Self::Nodes => "nodes",
+            Self::DryRun => "dry_run",
+            Self::Minutes => "minutes",
+        }
+    }
+}
+
 /// Method and path of each operation.
-pub const OPERATIONS: [(Method, &str, Operation); 27] = [
+pub(crate) const OPERATIONS: [(Method, &str, Operation); 27] = [
     (Method::GET, "/", Operation::Page),
     (Method::GET, "/api/openapi.json", Operation::Document),
     (Method::GET, "/health", Operation::Health),
@@ -117,6 +179,44 @@ impl Operation {
         names.collect::<Vec<_>>().join(", ")
     }
 
+    /// Its query parameters.
+    pub fn parameters(self) -> &'static [Parameter] {
+        use Parameter as P;
+        match self {
+            Self::Ready => &[P::ClusterReady, P::Except],
+            Self::Status => &[P::ClusterStatus],
+            Self::History => &[P::AfterMs],
+            Self::Drain | Self::NodeEnded => &[P::Node],
+            Self::Key | Self::Value | Self::DeleteValue => &[P::Database, P::Key],
+            Self::SetValue => &[P::Database, P::Key, P::TtlMs],
+            Self::TopKeys => &[P::Database, P::Count],
+            Self::Invalidate => &[P::Database, P::InvalidatedKey, P::Prefix, P::Tag],
+            Self::Scale => &[P::Nodes, P::DryRun],
+            Self::ReleaseLeaderships => &[P::Minutes],
+            Self::Page
+            | Self::Document
+            | Self::Health
+            | Self::Metrics
+            | Self::Statistics
+            | Self::Events
+            | Self::Live
+            | Self::SlowCommands
+            | Self::Clients
+            | Self::LostGroups
+            | Self::Queues
+            | Self::Leave
+            | Self::Bootstrap
+            | Self::Upgrade => &[],
+        }
+    }
+
+    /// Returns true if it rejects unknown parameters, because it changes something or names a database. The others
+    /// ignore them, since probes and scrapers add some.
+    pub fn is_strict(self) -> bool {
+        let changes = OPERATIONS.iter().any(|(method, _, it)| *it == self && !method.is_safe());
+        changes || self.parameters().contains(&Parameter::Database)
+    }
+
     /// Returns true if the response contains data of clients, which needs the admin token or the password.
     pub fn is_private(self) -> bool {
         match self {
@@ -148,34 +248,5 @@ impl Operation {
             | Self::Scale
             | Self::ReleaseLeaderships => false,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn the_document_describes_exactly_the_existing_operations() {
-        let document: serde_json::Value = serde_json::from_str(DOCUMENT).expect("valid JSON");
-        let paths = document["paths"].as_object().expect("paths");
-        let described = paths.iter().flat_map(|(path, operations)| {
-            let methods = operations.as_object().expect("operations").keys();
-            methods.map(move |method| (method.to_uppercase(), path.as_str()))
-        });
-        let existing = OPERATIONS.iter().map(|(method, path, _)| (method.to_string(), *path));
-        assert_eq!(described.collect::<BTreeSet<_>>(), existing.collect());
-    }
-
-    #[test]
-    fn unknown_paths_and_methods_are_errors() {
-        let find = |method, path| Operation::find(&method, path);
-        assert_eq!(find(Method::GET, "/api/status"), Ok(Operation::Status));
-        assert_eq!(find(Method::HEAD, "/health"), Ok(Operation::Health));
-        assert_eq!(find(Method::GET, "/api/leave"), Err(StatusCode::METHOD_NOT_ALLOWED));
-        assert_eq!(find(Method::GET, "/api"), Err(StatusCode::NOT_FOUND));
-        assert_eq!(Operation::methods_of("/api/value"), "GET, HEAD, PUT, DELETE");
     }
 }

@@ -10,41 +10,15 @@ use scatterhoard_api::Operation;
 /// Maximum size of a body without content, such as `{}`.
 const EMPTY_BODY_BYTES_MAX: usize = 16;
 
-/// The query parameters of an operation. `None`: it only reads the state of the cluster, and ignores unknown ones,
-/// which probes and scrapers add.
-pub(super) fn names_of(operation: Operation) -> Option<&'static [&'static str]> {
-    Some(match operation {
-        Operation::Leave | Operation::Bootstrap | Operation::Upgrade => &[],
-        Operation::Drain | Operation::NodeEnded => &["node"],
-        Operation::Key | Operation::Value | Operation::DeleteValue => &["db", "key"],
-        Operation::SetValue => &["db", "key", "ttl_ms"],
-        Operation::TopKeys => &["db", "count"],
-        Operation::Invalidate => &["db", "key", "prefix", "tag"],
-        Operation::Scale => &["nodes", "dry_run"],
-        Operation::ReleaseLeaderships => &["minutes"],
-        Operation::Page
-        | Operation::Document
-        | Operation::Health
-        | Operation::Ready
-        | Operation::Metrics
-        | Operation::Status
-        | Operation::Statistics
-        | Operation::History
-        | Operation::Events
-        | Operation::Live
-        | Operation::SlowCommands
-        | Operation::Clients
-        | Operation::LostGroups
-        | Operation::Queues => return None,
-    })
-}
-
 /// Checks that each parameter is known, and has one meaning.
 ///
 /// # Errors
 /// The mistake, as text for the client.
 pub(super) fn check_query(operation: Operation, query: &str) -> Result<(), String> {
-    let Some(names) = names_of(operation) else { return Ok(()) };
+    if !operation.is_strict() {
+        return Ok(());
+    }
+    let names: Vec<_> = operation.parameters().iter().map(|it| it.name()).collect();
     let mut seen = BTreeSet::new();
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
         match &*name {
@@ -78,7 +52,7 @@ pub(super) fn check_query(operation: Operation, query: &str) -> Result<(), Strin
 /// # Errors
 /// The mistake, as text for the client.
 pub(super) async fn check_body(operation: Operation, body: &mut Incoming) -> Result<(), String> {
-    if names_of(operation).is_none() || operation == Operation::SetValue {
+    if !operation.is_strict() || operation == Operation::SetValue {
         return Ok(());
     }
     let content = Limited::new(body, EMPTY_BODY_BYTES_MAX).collect().await.map(|it| it.to_bytes());
@@ -92,35 +66,7 @@ pub(super) async fn check_body(operation: Operation, body: &mut Incoming) -> Res
 
 #[cfg(test)]
 mod tests {
-    use hyper::Method;
-    use scatterhoard_api::{DOCUMENT, OPERATIONS};
-
     use super::*;
-
-    #[test]
-    fn the_document_describes_exactly_the_accepted_parameters() {
-        let document: serde_json::Value = serde_json::from_str(DOCUMENT).expect("valid JSON");
-        for (method, path, operation) in &OPERATIONS {
-            let Some(names) = names_of(*operation) else {
-                assert_eq!(method, Method::GET, "{path}");
-                continue;
-            };
-            let description = &document["paths"][path][method.as_str().to_lowercase()];
-            let parameters = description["parameters"].as_array().expect("parameters").iter();
-            let resolved = parameters.map(|it| match it["$ref"].as_str() {
-                Some(reference) => document.pointer(&reference[1..]).expect("a valid reference"),
-                None => it,
-            });
-            let described =
-                resolved.filter(|it| it["in"] == "query").filter_map(|it| it["name"].as_str());
-            assert_eq!(
-                described.collect::<BTreeSet<_>>(),
-                names.iter().copied().collect(),
-                "{path}"
-            );
-            assert!(description["responses"]["400"].is_object(), "{path}");
-        }
-    }
 
     #[test]
     fn unknown_repeated_and_ambiguous_parameters_are_rejected() {

@@ -1,0 +1,227 @@
+//! The status codes of each operation, with their meanings and the types of their bodies.
+
+use schemars::{Schema, SchemaGenerator, json_schema};
+use serde_json::{Value, json};
+
+use super::{reference, schema_of};
+use crate::{
+    Client, Events, Invalidation, Key, MemberReport, Operation, Queues, Sample, Scaling,
+    SlowCommand, Statistics, Status, TopKeys,
+};
+
+type Reports<T> = Vec<MemberReport<T>>;
+
+/// The description of a response, and its body.
+enum Response {
+    Text(&'static str),
+    /// Text with another media type than `text/plain`.
+    TextAs(&'static str, &'static str),
+    Bytes(&'static str),
+    Json(&'static str, fn(&mut SchemaGenerator) -> Schema),
+    /// The name of a response in [`shared`].
+    Shared(&'static str),
+}
+
+/// The responses of an operation by status code, without those of access control.
+pub(super) fn of(operation: Operation, schemas: &mut SchemaGenerator) -> Value {
+    let described = table(operation).iter().map(|(status, response)| {
+        let described = match *response {
+            Response::Text(description) => text(description),
+            Response::TextAs(description, kind) => {
+                body(description, kind, json!({ "schema": { "type": "string" } }))
+            }
+            Response::Bytes(description) => {
+                body(description, "application/octet-stream", json!({}))
+            }
+            Response::Json(description, schema) => {
+                body(description, "application/json", json!({ "schema": schema(schemas) }))
+            }
+            Response::Shared(name) => reference("responses", name),
+        };
+        (status.to_string(), described)
+    });
+    described.collect()
+}
+
+/// The responses that several operations have.
+pub(super) fn shared() -> Value {
+    json!({
+        "Unauthorized": text("The node has an admin token or a password, and the request does not contain it."),
+        "Forbidden": text("The request may come from a web page: the header `X-Hoard: 1` is missing, or `Origin` or `Host` are not those of the node."),
+        "InDoubt": text("The outcome is unknown (`INDOUBT`): the change may have been made, or be made later."),
+        "Unavailable": text("A partition has no leader (`CLUSTERDOWN`) or too few replicas (`NOREPLICAS`). The request can be repeated."),
+    })
+}
+
+fn text(description: &str) -> Value {
+    body(description, "text/plain", json!({ "schema": { "type": "string" } }))
+}
+
+fn body(description: &str, kind: &str, content: Value) -> Value {
+    json!({ "description": description, "content": { kind: content } })
+}
+
+#[expect(
+    clippy::too_many_lines,
+    reason = "one table, so that the compiler finds a missing operation"
+)]
+fn table(operation: Operation) -> &'static [(u16, Response)] {
+    use Response::{Bytes, Json, Shared, Text, TextAs};
+    match operation {
+        Operation::Page => &[(200, TextAs("The page.", "text/html"))],
+        Operation::Document => {
+            &[(200, Json("OpenAPI 3.1.", |_| json_schema!({ "type": "object" })))]
+        }
+        Operation::Health => &[(200, Text("It does."))],
+        Operation::Ready => &[
+            (200, Text("Ready.")),
+            (404, Text("Unknown member in `except`.")),
+            (503, Text("The reasons against it, one per line.")),
+        ],
+        Operation::Metrics => &[(200, Text("Text format 0.0.4."))],
+        Operation::Status => &[(
+            200,
+            Json(
+                "The status. Without a cluster, `cluster` is null, and most fields are missing.",
+                schema_of::<Status>,
+            ),
+        )],
+        Operation::Statistics => {
+            &[(200, Json("The statistics.", schema_of::<Reports<Statistics>>))]
+        }
+        Operation::History => &[
+            (
+                200,
+                Json(
+                    "The samples of each member, oldest first.",
+                    schema_of::<Reports<Vec<Sample>>>,
+                ),
+            ),
+            (400, Text("`after_ms` is not a number.")),
+        ],
+        Operation::Events => &[(200, Json("The events.", schema_of::<Reports<Events>>))],
+        Operation::Live => &[(
+            200,
+            TextAs(
+                "An endless stream. Each message is an object with `status` and `history`: see the schema `LiveUpdate`.",
+                "text/event-stream",
+            ),
+        )],
+        Operation::SlowCommands => &[(
+            200,
+            Json(
+                "The commands of each member: newest first, at most 100.",
+                schema_of::<Reports<Vec<SlowCommand>>>,
+            ),
+        )],
+        Operation::Clients => &[(
+            200,
+            Json(
+                "The clients of each member: the most recently active first, at most 200.",
+                schema_of::<Reports<Vec<Client>>>,
+            ),
+        )],
+        Operation::LostGroups => &[
+            (200, Text("One per line; empty if there are none.")),
+            (503, Text("The reason why this is not known.")),
+        ],
+        Operation::Leave => &[
+            (202, Text("Started. `/api/status` shows the progress.")),
+            (400, Text("The request has a parameter or a body.")),
+        ],
+        Operation::Drain => &[
+            (202, Text("Started.")),
+            (400, Text("`node` is missing.")),
+            (404, Text("Unknown member.")),
+            (409, Text("Too few members would be left for `--min-replicas`. No effect.")),
+            (503, Text("The reason why the request was not recorded; it can be repeated.")),
+        ],
+        Operation::NodeEnded => &[
+            (202, Text("Recorded.")),
+            (400, Text("`node` is missing.")),
+            (409, Text("The reason why this is not accepted.")),
+        ],
+        Operation::Bootstrap => &[
+            (200, Text("Created.")),
+            (202, Text("Not created yet.")),
+            (400, Text("The request has a parameter or a body.")),
+            (
+                409,
+                Text(
+                    "The node is a member of a cluster already, has joined one, or is refused by another node.",
+                ),
+            ),
+        ],
+        Operation::Upgrade => &[
+            (200, Text("The version is active.")),
+            (400, Text("The request has a parameter or a body.")),
+            (409, Text("Some members still run an earlier release. Nothing was changed.")),
+            (
+                503,
+                Text(
+                    "The version is not active yet; the text has the reason. The request can be repeated.",
+                ),
+            ),
+        ],
+        Operation::Key => &[
+            (200, Json("The key.", schema_of::<Key>)),
+            (400, Text("`key` is missing.")),
+            (503, Shared("Unavailable")),
+        ],
+        Operation::Value => &[
+            (200, Bytes("The value.")),
+            (400, Text("`key` is missing, or the value is not a string.")),
+            (404, Text("The key does not exist.")),
+            (503, Shared("Unavailable")),
+        ],
+        Operation::SetValue => &[
+            (200, Text("Committed by a majority of the replicas.")),
+            (400, Text("The reason why it was rejected.")),
+            (409, Shared("InDoubt")),
+            (413, Text("The value is longer than 16 MiB or `--max-value`.")),
+            (503, Shared("Unavailable")),
+            (507, Text("Memory is full (`OOM`). No effect.")),
+        ],
+        Operation::DeleteValue => &[
+            (200, Text("Deleted.")),
+            (400, Text("`key` is missing.")),
+            (404, Text("The key does not exist.")),
+            (409, Shared("InDoubt")),
+            (503, Shared("Unavailable")),
+        ],
+        Operation::TopKeys => &[
+            (200, Json("The keys.", schema_of::<TopKeys>)),
+            (400, Text("`count` is invalid.")),
+            (503, Text("A partition has no leader at the moment.")),
+        ],
+        Operation::Queues => &[
+            (200, Json("By name. Ages are in milliseconds.", schema_of::<Queues>)),
+            (503, Text("A partition has no leader at the moment.")),
+        ],
+        Operation::Invalidate => &[
+            (200, Json("Done.", schema_of::<Invalidation>)),
+            (400, Text("Not exactly one parameter.")),
+            (409, Shared("InDoubt")),
+            (503, Shared("Unavailable")),
+        ],
+        Operation::Scale => &[
+            (
+                200,
+                Json(
+                    "Surplus members have started to leave; `/api/status` shows the progress.",
+                    schema_of::<Scaling>,
+                ),
+            ),
+            (400, Text("`nodes` is missing.")),
+            (
+                409,
+                Text(
+                    "The reason why this is not possible, and how many members are leaving nevertheless.",
+                ),
+            ),
+        ],
+        Operation::ReleaseLeaderships => {
+            &[(202, Text("Started.")), (400, Text("`minutes` is invalid."))]
+        }
+    }
+}
