@@ -1,6 +1,7 @@
 //! Checks that the mutation patches in `tests/mutants` still apply to the source. `scripts/mutants` checks
 //! that the simulation detects them.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -9,34 +10,50 @@ const GUARANTEES: [&str; 5] =
     ["durability", "consistency", "clear outcomes", "no split brain", "availability"];
 
 #[test]
-fn every_mutant_still_applies_to_the_source() {
+fn all_mutants_apply_to_the_source_together() {
+    let copy = tempfile::tempdir().expect("a temporary directory");
+    for file in patches().iter().flat_map(|patch| changed_files(patch)) {
+        let path = copy.path().join(&file);
+        fs::create_dir_all(path.parent().expect("a file is in a folder")).unwrap();
+        // git reports a missing file below, with the name of its mutant.
+        let _missing = fs::copy(root().join(file), path);
+    }
     let mut failed = Vec::new();
     for patch in patches() {
-        // If the root is inside another repository, git must not resolve the paths relative to that one.
-        let check = Command::new("git")
-            .args(["apply", "--check"])
+        // If the copy is inside a repository, git must not resolve the paths relative to that one.
+        let applied = Command::new("git")
+            .arg("apply")
             .arg(&patch)
-            .current_dir(root())
-            .env("GIT_CEILING_DIRECTORIES", root().parent().expect("a folder lies in another"))
+            .current_dir(&copy)
+            .env("GIT_CEILING_DIRECTORIES", copy.path().parent().expect("it is not the root"))
             .output()
             .expect("git is installed");
-        if !check.status.success() {
-            failed.push(format!("{}: {}", name(&patch), String::from_utf8_lossy(&check.stderr)));
+        if !applied.status.success() {
+            failed.push(format!("{}: {}", name(&patch), String::from_utf8_lossy(&applied.stderr)));
         }
     }
     assert!(
         failed.is_empty(),
-        "these mutants do not fit the source any more; create each again, with the bug that it describes \
-         of:\n{}",
+        "these mutants do not fit the source or each other; create each again, with the bug that it \
+         describes, and with less context next to another mutant:\n{}",
         failed.join("\n")
     );
+}
+
+#[test]
+fn every_mutant_is_enabled_by_its_name() {
+    for patch in patches() {
+        let (name, text) = (name(&patch), fs::read_to_string(&patch).expect("a patch is text"));
+        let is_gate = |line: &str| line.starts_with('+') && line.contains(&format!("\"{name}\""));
+        assert!(text.lines().any(is_gate), "{name} must check `crate::is_mutant(\"{name}\")`");
+    }
 }
 
 #[test]
 fn every_mutant_has_a_complete_header() {
     for patch in patches() {
         let name = name(&patch);
-        let text = std::fs::read_to_string(&patch).expect("a patch is text");
+        let text = fs::read_to_string(&patch).expect("a patch is text");
         let (header, _) = text.split_once("\ndiff --git ").expect("a patch has a diff");
         let field = |field: &str| {
             let line = header.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(": "));
@@ -51,8 +68,7 @@ fn every_mutant_has_a_complete_header() {
 #[test]
 fn mutants_change_only_sources_of_the_product() {
     for patch in patches() {
-        let text = std::fs::read_to_string(&patch).expect("a patch is text");
-        for file in text.lines().filter_map(|line| line.strip_prefix("+++ b/")) {
+        for file in changed_files(&patch) {
             let of_the_product =
                 ["ring/", "protocol/", "cluster/", "replication/", "node/", "client/"];
             let is_source = of_the_product.iter().any(|folder| file.starts_with(folder));
@@ -66,7 +82,7 @@ fn root() -> &'static Path {
 }
 
 fn patches() -> Vec<PathBuf> {
-    let folder = std::fs::read_dir(root().join("tests/mutants")).expect("there are mutants");
+    let folder = fs::read_dir(root().join("tests/mutants")).expect("there are mutants");
     let mut patches: Vec<_> = folder
         .map(|entry| entry.expect("the corpus directory is readable").path())
         .filter(|path| path.extension().is_some_and(|it| it == "patch"))
@@ -74,6 +90,11 @@ fn patches() -> Vec<PathBuf> {
     patches.sort();
     assert!(patches.len() > 10, "there are mutants");
     patches
+}
+
+fn changed_files(patch: &Path) -> Vec<String> {
+    let text = fs::read_to_string(patch).expect("a patch is text");
+    text.lines().filter_map(|line| line.strip_prefix("+++ b/")).map(str::to_owned).collect()
 }
 
 fn name(patch: &Path) -> String {
