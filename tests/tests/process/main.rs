@@ -1,35 +1,66 @@
 //! Clusters of real processes.
 
+#[cfg(feature = "full")]
 mod addresses;
+#[cfg(feature = "full")]
 mod admission;
+#[cfg(feature = "full")]
 mod bad_input;
+#[cfg(feature = "full")]
 mod bootstrap;
+#[cfg(feature = "full")]
 mod cache;
+#[cfg(feature = "full")]
 mod chaos;
+#[cfg(feature = "full")]
 mod client_library;
+#[cfg(feature = "full")]
 mod clients;
+#[cfg(feature = "full")]
 mod deprecated;
 mod differential;
 mod failover;
+#[cfg(feature = "full")]
 mod http_api;
+#[cfg(feature = "full")]
 mod idle_clients;
+#[cfg(feature = "full")]
 mod ids;
+#[cfg(feature = "full")]
 mod import;
+#[cfg(feature = "full")]
 mod introspection;
+#[cfg(feature = "full")]
 mod leaving;
+#[cfg(feature = "full")]
 mod levels;
+#[cfg(feature = "full")]
 mod limits;
+#[cfg(feature = "full")]
 mod monitoring;
+#[cfg(feature = "full")]
 mod near;
+#[cfg(feature = "full")]
 mod peer;
+#[cfg(feature = "full")]
 mod pods;
+#[cfg(feature = "full")]
 mod pubsub;
+#[cfg(feature = "full")]
 mod queues;
+#[cfg(feature = "full")]
 mod recovery;
+#[cfg(feature = "full")]
 mod refusals;
+#[cfg(feature = "full")]
 mod released_names;
+#[cfg(feature = "full")]
 mod security;
+#[cfg(feature = "full")]
 mod tracking;
+#[cfg(feature = "full")]
 mod transactions;
+#[cfg(feature = "full")]
 mod upgrade;
+#[cfg(feature = "full")]
 mod write_behind;

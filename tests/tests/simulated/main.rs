@@ -13,11 +13,13 @@ mod expiry;
 mod forwarding;
 mod library;
 mod loads;
+#[cfg(feature = "full")]
 mod long_commands;
 mod memory;
 mod near;
 mod pauses;
 mod pending;
+#[cfg(feature = "full")]
 mod pods;
 mod pubsub;
 mod random;
@@ -26,5 +28,7 @@ mod rewritten;
 mod scans;
 mod slow;
 mod transactions;
+#[cfg(feature = "full")]
 mod upgrades;
+#[cfg(feature = "full")]
 mod write_behind;

@@ -13,7 +13,7 @@ use scatterhoard_check::history::Outcome;
 use scatterhoard_check::linear;
 use scatterhoard_tests::sim::{Coverage, getrandom, random_run};
 
-/// Default number of runs. `scripts/test --long` executes more.
+/// Default number of runs. `scripts/test` executes fewer, and with `--long` more.
 const SEEDS_COUNT: u64 = 60;
 
 /// Environment variable with the seed for the process of a run.
@@ -96,17 +96,62 @@ const PLANNED: [&str; 62] = [
     "runs with invalidations pushed to clients",
 ];
 
+/// Events that occur in every run.
+const IN_EVERY_RUN: [&str; 4] =
+    ["controller leaders", "partition leaders", "entries acknowledged", "reads by lease"];
+
+/// Number of runs of `scripts/test`, from seed 0.
+const FIRST_SEEDS_COUNT: u64 = 12;
+
+/// Events that occur in these runs. The list must not depend on the exact course of a run, which changes with the
+/// server.
+const IN_FIRST_SEEDS: [&str; 27] = [
+    // The schedules have them, and they have no precondition.
+    "Isolate",
+    "Split",
+    "Bridge",
+    "OneWay",
+    "Hold",
+    "SlowDown",
+    "Starve",
+    "StarveForLong",
+    "Lose",
+    "Shuffle",
+    "Pause",
+    "PauseAt",
+    "PauseAfterAck",
+    "CutAfterAck",
+    "PauseTwo",
+    "ClockJump",
+    "clocks that drift",
+    "clusters that grew from one node",
+    // Each occurs in at least three of the runs.
+    "JoinWhileSplit",
+    "Leave",
+    "Majority",
+    "partition generations created",
+    "snapshots installed",
+    "logs purged",
+    "reads by read index",
+    "replicas dropped",
+    "leadership transfers",
+];
+
 #[test]
 fn random_runs_are_linearizable_and_violate_no_invariant() {
     let (from, count) = seeds("SEEDS", SEEDS_COUNT);
     let counts = run_seeds("random", from, count);
-    let untested: Vec<_> = PLANNED.iter().filter(|what| counts.get(what) == 0).collect();
-    let untested_count_max = match count {
-        SEEDS_COUNT_FOR_COVERAGE.. => 0,
-        SEEDS_COUNT.. => UNTESTED_COUNT_MAX,
-        _ => PLANNED.len(),
+    let require = |events: &[&str], untested_count_max: usize| {
+        let untested: Vec<_> = events.iter().filter(|what| counts.get(what) == 0).collect();
+        assert!(untested.len() <= untested_count_max, "not tested: {untested:?}");
     };
-    assert!(untested.len() <= untested_count_max, "not tested: {untested:?}");
+    require(&IN_EVERY_RUN, 0);
+    if from == 0 && count >= FIRST_SEEDS_COUNT {
+        require(&IN_FIRST_SEEDS, 0);
+    }
+    if count >= SEEDS_COUNT {
+        require(&PLANNED, if count >= SEEDS_COUNT_FOR_COVERAGE { 0 } else { UNTESTED_COUNT_MAX });
+    }
 }
 
 #[test]
