@@ -17,6 +17,7 @@ use crate::admin::readiness::Readiness;
 use crate::admin::risks::StalledQueues;
 use crate::control::context::ControlContext;
 use crate::invalidation::context::InvalidationContext;
+use crate::outcome::ErrorKind;
 use crate::partition::context::PartitionContext;
 use crate::shared::Shared;
 use crate::stats::Stats;
@@ -63,6 +64,13 @@ pub(crate) enum DatabaseChoice {
     Sharded,
 }
 
+/// The error reply to a command.
+pub(crate) struct CommandFailure {
+    pub(crate) kind: ErrorKind,
+    /// Starts with the error code.
+    pub(crate) text: String,
+}
+
 /// Executes commands, which the server layer does.
 pub(crate) trait CommandExecutor: Send + Sync {
     /// Executes a command on keys in the whole cluster, as for a client of the any-key port. Returns its reply.
@@ -70,7 +78,7 @@ pub(crate) trait CommandExecutor: Send + Sync {
         &'a self,
         database: DatabaseChoice,
         words: &'a [&'a [u8]],
-    ) -> BoxFuture<'a, Value>;
+    ) -> BoxFuture<'a, Result<Value, CommandFailure>>;
 
     /// Number of values with a tag in the whole cluster; `None` if they cannot be counted within a second.
     fn count_tagged<'a>(

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use scatterhoard_command::{Command, encode_error};
-use scatterhoard_resp::{Args, Encoder, Protocol, ReplyLimits, Value};
+use scatterhoard_command::Command;
+use scatterhoard_resp::{Args, Protocol, ReplyLimits, Value};
 
-use crate::admin::context::{CommandExecutor, DatabaseChoice};
+use crate::admin::context::{CommandExecutor, CommandFailure, DatabaseChoice};
 use crate::clock::WallClock as _;
 use crate::origin::Origin;
+use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::server::context::ServerContext;
 use crate::server::keyspace;
 use crate::server::retry::RetryingExecutor;
@@ -22,11 +23,11 @@ impl CommandExecutor for InternalExecutor {
         &'a self,
         database: DatabaseChoice,
         words: &'a [&'a [u8]],
-    ) -> BoxFuture<'a, Value> {
+    ) -> BoxFuture<'a, Result<Value, CommandFailure>> {
         async move {
             let (args, protocol, mut reply) = (Args::from(words), Protocol::Resp3, Vec::new());
             if words.iter().any(|word| word.len() > self.0.shared.value_bytes_max()) {
-                return Value::Error("ERR an argument is longer than --max-value".to_owned());
+                return Err(failure("ERR an argument is longer than --max-value"));
             }
             let command = scatterhoard_command::parse(args, self.0.shared.wall.now());
             if let Ok(command) = &command {
@@ -37,18 +38,22 @@ impl CommandExecutor for InternalExecutor {
                 DatabaseChoice::Selected(selected) => executor.with_database(selected),
                 DatabaseChoice::Sharded => executor.with_sharded_database(),
             };
-            match command {
+            let kind = match command {
                 Ok(Command::Keyspace(command)) => {
-                    keyspace::serve_admin(&self.0, database, &command, protocol, &mut reply).await;
+                    keyspace::serve_admin(&self.0, database, &command, protocol, &mut reply).await
                 }
-                Ok(command) => {
-                    executor.serve_command(args, command, &mut reply).await;
+                Ok(command) => match executor.serve_command(args, command, &mut reply).await {
+                    Outcome::Done(kind) => kind,
+                    _ => return Err(failure("ERR this command needs a connection")),
+                },
+                Err(error) => return Err(failure(&error.to_string())),
+            };
+            match (Value::decode(&reply, ReplyLimits::DEFAULT), kind) {
+                (Ok(Some((Value::Error(text), _))), ReplyKind::Error(kind)) => {
+                    Err(CommandFailure { kind, text })
                 }
-                Err(error) => encode_error(&mut Encoder::new(&mut reply, protocol), &error),
-            }
-            match Value::decode(&reply, ReplyLimits::DEFAULT) {
-                Ok(Some((value, _))) => value,
-                Ok(None) | Err(_) => Value::Error("ERR the reply is too large".to_owned()),
+                (Ok(Some((value, _))), _) => Ok(value),
+                (Ok(None) | Err(_), _) => Err(failure("ERR the reply is too large")),
             }
         }
         .boxed()
@@ -61,4 +66,8 @@ impl CommandExecutor for InternalExecutor {
     ) -> BoxFuture<'a, Option<u64>> {
         keyspace::count_tagged(&self.0, database, tag).boxed()
     }
+}
+
+fn failure(text: &str) -> CommandFailure {
+    CommandFailure { kind: ErrorKind::Other, text: text.to_owned() }
 }

@@ -36,6 +36,7 @@ use self::queues::put_queues;
 use crate::admin::context::DatabaseChoice;
 use crate::clock::WallClock as _;
 use crate::origin::Origin;
+use crate::outcome::ReplyKind;
 use crate::partition::queues::QueueStatistics;
 use crate::peer::forward;
 use crate::peer::kind::RequestKind;
@@ -179,8 +180,8 @@ pub(super) async fn serve_admin(
     command: &KeyspaceCommand<'_>,
     protocol: Protocol,
     out: &mut Vec<u8>,
-) {
-    serve_with(core, KeyspaceClient::for_admin(core, database), command, protocol, out).await;
+) -> ReplyKind {
+    serve_with(core, KeyspaceClient::for_admin(core, database), command, protocol, out).await
 }
 
 async fn serve_with(
@@ -189,7 +190,7 @@ async fn serve_with(
     command: &KeyspaceCommand<'_>,
     protocol: Protocol,
     out: &mut Vec<u8>,
-) {
+) -> ReplyKind {
     let Some(client) = client else {
         return put_keyspace_error(core, KeyspaceError::NotDone, &mut Encoder::new(out, protocol));
     };
@@ -234,10 +235,9 @@ async fn serve_with(
             put_top_keys(&mut Encoder::new(out, protocol), &top);
         }),
     };
-    if let Err(error) = result {
-        out.truncate(start);
-        put_keyspace_error(core, error, &mut Encoder::new(out, protocol));
-    }
+    let Err(error) = result else { return ReplyKind::of_encoded(&out[start..]) };
+    out.truncate(start);
+    put_keyspace_error(core, error, &mut Encoder::new(out, protocol))
 }
 
 /// Writes the reply to `SCAN`.
@@ -276,7 +276,9 @@ pub(crate) async fn put_slot_count(core: &ServerContext, slot: Slot, reply: &mut
     };
     match counted {
         Ok(count) => reply.integer(count as i64),
-        Err(error) => put_keyspace_error(core, error, reply),
+        Err(error) => {
+            put_keyspace_error(core, error, reply);
+        }
     }
 }
 
@@ -304,11 +306,17 @@ pub(crate) async fn put_slot_keys(
             reply.array(keys.len());
             keys.iter().for_each(|key| reply.bulk(key));
         }
-        Err(error) => put_keyspace_error(core, error, reply),
+        Err(error) => {
+            put_keyspace_error(core, error, reply);
+        }
     }
 }
 
-fn put_keyspace_error(core: &ServerContext, error: KeyspaceError, reply: &mut Encoder<'_>) {
+fn put_keyspace_error(
+    core: &ServerContext,
+    error: KeyspaceError,
+    reply: &mut Encoder<'_>,
+) -> ReplyKind {
     let (error_reply, code) = match error {
         KeyspaceError::NotDone
         | KeyspaceError::Cancelled
@@ -320,6 +328,7 @@ fn put_keyspace_error(core: &ServerContext, error: KeyspaceError, reply: &mut En
     };
     core.shared.stats.count_error(code);
     put_error_reply(reply, &error_reply);
+    error_reply.kind()
 }
 
 /// Queries partitions on behalf of a client.

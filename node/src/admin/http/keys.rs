@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Body, json_response, text_response, typed_response};
-use crate::admin::context::{AdminContext, CommandExecutor, DatabaseChoice};
+use crate::admin::context::{AdminContext, CommandExecutor, CommandFailure, DatabaseChoice};
+use crate::outcome::ErrorKind;
 
 type Response = hyper::Response<Body>;
 
@@ -39,7 +40,7 @@ pub(super) async fn top_keys(commands: &dyn CommandExecutor, query: &str) -> Res
     let Some(database) = query_database(query) else { return invalid_database() };
     let count = query_bytes(query, "count").unwrap_or_else(|| b"20".to_vec());
     let mut reply = commands.execute(database, &[b"HOARD.TOPKEYS", &count]).await;
-    add_encoded_keys(&mut reply);
+    reply.iter_mut().for_each(add_encoded_keys);
     json_reply::<TopKeys>(&reply)
 }
 
@@ -95,12 +96,12 @@ pub(super) async fn value(
     let Some(key) = query_bytes(query, "key") else { return missing_key() };
     let Some(permit) = value_permit(core).await else { return too_many_values() };
     match commands.execute(database, &[b"GET", &key]).await {
-        Reply::Bulk(value) => {
+        Ok(Reply::Bulk(value)) => {
             let body = Bytes::from_owner(SentValue { value, _permit: permit });
             typed_response(StatusCode::OK, "application/octet-stream", body)
         }
-        Reply::Null => no_such_key(),
-        Reply::Error(text) if text.starts_with("WRONGTYPE") => {
+        Ok(Reply::Null) => no_such_key(),
+        Err(CommandFailure { kind: ErrorKind::WrongType, .. }) => {
             let text = "the value is not a string: /api/key shows its type, and a Redis client can read it\n";
             text_response(StatusCode::BAD_REQUEST, text.to_owned())
         }
@@ -128,7 +129,7 @@ pub(super) async fn set_value(
         words.extend([&b"PX"[..], ttl_ms]);
     }
     match commands.execute(database, &words).await {
-        Reply::Simple(_) => text_response(StatusCode::OK, "ok\n".to_owned()),
+        Ok(Reply::Simple(_)) => text_response(StatusCode::OK, "ok\n".to_owned()),
         other => error_response(&other),
     }
 }
@@ -137,8 +138,8 @@ pub(super) async fn delete_value(commands: &dyn CommandExecutor, query: &str) ->
     let Some(database) = query_database(query) else { return invalid_database() };
     let Some(key) = query_bytes(query, "key") else { return missing_key() };
     match commands.execute(database, &[b"DEL", &key]).await {
-        Reply::Integer(0) => no_such_key(),
-        Reply::Integer(_) => text_response(StatusCode::OK, "deleted\n".to_owned()),
+        Ok(Reply::Integer(0)) => no_such_key(),
+        Ok(Reply::Integer(_)) => text_response(StatusCode::OK, "deleted\n".to_owned()),
         other => error_response(&other),
     }
 }
@@ -164,10 +165,10 @@ pub(super) async fn invalidate(commands: &dyn CommandExecutor, query: &str) -> R
         }
     };
     match reply {
-        Reply::Integer(count) => {
+        Ok(Reply::Integer(count)) => {
             json_response(&Invalidation { removed_count: count.try_into().ok() })
         }
-        Reply::Simple(_) => json_response(&Invalidation { removed_count: tagged_count }),
+        Ok(Reply::Simple(_)) => json_response(&Invalidation { removed_count: tagged_count }),
         other => error_response(&other),
     }
 }
@@ -201,24 +202,28 @@ fn query_bytes(query: &str, name: &str) -> Option<Vec<u8>> {
 }
 
 /// The response for a command whose reply has the fields of `T`.
-fn json_reply<T: DeserializeOwned + Serialize>(reply: &Reply) -> Response {
-    match T::deserialize(to_json(reply)) {
-        Ok(fields) => json_response(&fields),
-        Err(_) => error_response(reply),
+fn json_reply<T: DeserializeOwned + Serialize>(reply: &Result<Reply, CommandFailure>) -> Response {
+    match reply.as_ref().map(|reply| T::deserialize(to_json(reply))) {
+        Ok(Ok(fields)) => json_response(&fields),
+        Ok(Err(_)) | Err(_) => error_response(reply),
     }
 }
 
 /// The response for a reply that is not the result of its command.
-fn error_response(reply: &Reply) -> Response {
-    let Reply::Error(text) = reply else {
+fn error_response(reply: &Result<Reply, CommandFailure>) -> Response {
+    let Err(CommandFailure { kind, text }) = reply else {
         return text_response(StatusCode::INTERNAL_SERVER_ERROR, "unexpected reply\n".to_owned());
     };
-    let status = match text.split(' ').next().unwrap_or_default() {
-        "CLUSTERDOWN" | "NOREPLICAS" => StatusCode::SERVICE_UNAVAILABLE,
+    let status = match kind {
+        ErrorKind::Unavailable | ErrorKind::TooFewReplicas => StatusCode::SERVICE_UNAVAILABLE,
         // Not 5xx: proxies and HTTP clients would repeat the request.
-        "INDOUBT" => StatusCode::CONFLICT,
-        "OOM" => StatusCode::INSUFFICIENT_STORAGE,
-        _ => StatusCode::BAD_REQUEST,
+        ErrorKind::InDoubt => StatusCode::CONFLICT,
+        ErrorKind::OutOfMemory => StatusCode::INSUFFICIENT_STORAGE,
+        ErrorKind::Other
+        | ErrorKind::WrongType
+        | ErrorKind::KeyExists
+        | ErrorKind::Moved
+        | ErrorKind::Busy => StatusCode::BAD_REQUEST,
     };
     text_response(status, format!("{text}\n"))
 }
@@ -266,12 +271,10 @@ mod tests {
 
     #[test]
     fn an_unknown_outcome_has_a_status_that_clients_do_not_retry() {
-        let status =
-            |text: &str| json_reply::<Key>(&Reply::Error(text.to_owned())).status().as_u16();
-        assert_eq!(
-            ["INDOUBT x", "CLUSTERDOWN x", "OOM x", "ERR x"].map(status),
-            [409, 503, 507, 400]
-        );
+        use ErrorKind::{InDoubt, Other, OutOfMemory, Unavailable};
+        let failure = |kind| Err(CommandFailure { kind, text: String::new() });
+        let status = |kind| json_reply::<Key>(&failure(kind)).status().as_u16();
+        assert_eq!([InDoubt, Unavailable, OutOfMemory, Other].map(status), [409, 503, 507, 400]);
     }
 
     #[test]
