@@ -28,7 +28,7 @@ use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
 use scatterhoard_store::{LeaseToken, Overlay, Read, Reply, UnixMillis};
 use tokio::time::{Instant, Sleep};
 
-pub(super) use self::admission::{rejection_reason, rewritten, unavailability};
+pub(super) use self::admission::{rejection_reason, rewritten, unavailability, upgrade_error};
 use self::holds::BatchHolds;
 pub(super) use self::near_reads::value_of;
 use self::near_reads::{NEAR_KEYS_COUNT_MAX, NearRead};
@@ -334,7 +334,7 @@ impl Batch {
         let location = DatabaseSlot { database: self.database, slot };
         let Some(partition) = routes.led_partition_of(location) else {
             if let Some(Command::Write(write)) = command
-                && let Some(error) = admission::upgrade_error(&self.core, write)
+                && let Some(error) = upgrade_error(&self.core, write)
             {
                 self.put_rejection(position, &error);
                 return Queued::Added;

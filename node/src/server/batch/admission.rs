@@ -45,7 +45,7 @@ pub(crate) fn rejection_reason(
 }
 
 /// The error for a write that not all members could apply. It is not forwarded either: its leader may not know it.
-pub(super) fn upgrade_error(core: &ServerContext, write: &Write<'_>) -> Option<ErrorReply> {
+pub(crate) fn upgrade_error(core: &ServerContext, write: &Write<'_>) -> Option<ErrorReply> {
     let feature = write.feature()?;
     (!core.shared.allows(feature)).then_some(ErrorReply::NeedsUpgrade(feature))
 }

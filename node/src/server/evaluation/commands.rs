@@ -15,8 +15,9 @@ use crate::admin::info;
 use crate::origin::Origin;
 use crate::outcome::ReplyKind;
 use crate::pubsub::{Name, Scope};
-use crate::server::batch::rewritten;
+use crate::server::batch::{rewritten, upgrade_error};
 use crate::server::commands::{put_file_counts, put_time, serve_memory, serve_slow_log};
+use crate::server::errors::put_error_reply;
 use crate::server::keyspace::put_page;
 use crate::server::local_read::{LocalRead, NotServed, View};
 
@@ -119,7 +120,9 @@ impl Evaluator<'_> {
     }
 
     fn write(&mut self, write: &Write<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
-        if self.admit_patterns(write.sort_with_patterns(), out)
+        if let Some(error) = upgrade_error(self.core, write) {
+            put_error_reply(out, &error);
+        } else if self.admit_patterns(write.sort_with_patterns(), out)
             && self.admit_keys(keys_of_write(write), out)?
         {
             let buffer = &mut Vec::new();
