@@ -13,6 +13,7 @@ mod lease;
 mod log;
 mod map_watch;
 mod message_kind;
+mod messages;
 mod multi_raft;
 mod network;
 mod pressure;

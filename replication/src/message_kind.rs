@@ -1,42 +1,39 @@
-//! Message kinds of the Raft protocol. The numbers are part of the wire format; other crates use other
-//! numbers.
+//! Message kinds of the Raft protocol. The numbers are part of the wire format; this crate uses 0x10 to
+//! 0x1f.
 
 /// The kind of a Raft message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RaftMessageKind {
     /// Raft's AppendEntries, heartbeats included.
-    Append,
+    Append = 0x10,
     /// Raft's RequestVote.
-    Vote,
+    Vote = 0x11,
     /// Ongaro's Pre-Vote (thesis, 9.6).
-    PreVote,
+    PreVote = 0x12,
     /// Requests an immediate election by the target, for a leadership transfer (thesis, 3.10).
-    Transfer,
+    Transfer = 0x13,
     /// Starts a snapshot. The response has a session number.
-    SnapshotOpen,
+    SnapshotOpen = 0x14,
     /// The next piece of a snapshot.
-    SnapshotPiece,
+    SnapshotPiece = 0x15,
     /// The snapshot is complete.
-    SnapshotClose,
+    SnapshotClose = 0x16,
     /// Requests the committed membership, as proof of which replicas belong to a Raft group.
-    Membership,
+    Membership = 0x17,
     /// Entries that were applied while a snapshot was sent.
-    SnapshotEntries,
+    SnapshotEntries = 0x18,
     /// An append from a leader that asks to be replaced: see [`crate::leader_health`].
-    MarkedAppend,
+    MarkedAppend = 0x19,
     /// Sent only by release 5078941: a leader asks whether a follower has a faster link. The response is 0 for "no", so
     /// that leader stays.
-    Measure,
+    Measure = 0x1a,
     /// Sent only by release 5078941: padding, with which a follower measures its link. The response is empty.
-    Sample,
+    Sample = 0x1b,
 }
 
 impl RaftMessageKind {
-    /// This crate uses the kinds `[FIRST, FIRST + 16)`.
-    pub(crate) const FIRST: u8 = 0x10;
-
     pub(crate) const fn number(self) -> u8 {
-        Self::FIRST + self as u8
+        self as u8
     }
 
     pub(crate) fn from_number(number: u8) -> Option<Self> {
@@ -54,7 +51,7 @@ impl RaftMessageKind {
             RaftMessageKind::Measure,
             RaftMessageKind::Sample,
         ];
-        ALL.get(usize::from(number.checked_sub(Self::FIRST)?)).copied()
+        ALL.into_iter().find(|kind| kind.number() == number)
     }
 }
 
@@ -69,9 +66,6 @@ mod tests {
                 assert_eq!(kind.number(), number);
             }
         }
-        assert_eq!(
-            RaftMessageKind::from_number(RaftMessageKind::FIRST),
-            Some(RaftMessageKind::Append)
-        );
+        assert_eq!(RaftMessageKind::from_number(0x10), Some(RaftMessageKind::Append));
     }
 }

@@ -1,10 +1,10 @@
 //! Manages all replicas of this process and receives their Raft messages.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt};
@@ -22,6 +22,9 @@ use crate::compaction;
 use crate::leader_health::NodeHealth;
 use crate::map_watch::ClusterMapWatch;
 use crate::message_kind::RaftMessageKind;
+use crate::messages::{
+    SnapshotClose, SnapshotOpen, SnapshotOpened, SnapshotPiece, SnapshotSequence,
+};
 use crate::network::{AddressResolver, RaftTransport};
 use crate::pressure::PressureReport;
 use crate::raft::{Snapshot, SnapshotMeta, Types, Vote};
@@ -199,13 +202,7 @@ impl MultiRaft {
     ) -> Option<CommittedMembership> {
         let mut response =
             self.0.transport.request_membership(node, spec.header(target)).await.ok()?;
-        let epoch = codec::decode_epoch(&mut response).ok()?;
-        let voters_count = usize::from(response.try_get_u8().ok()?);
-        let mut replicas = BTreeSet::new();
-        while response.has_remaining() {
-            replicas.insert(ReplicaId::new(response.try_get_u64().ok()?));
-        }
-        Some(CommittedMembership { epoch, voters_count, replicas })
+        CommittedMembership::decode(&mut response).ok()
     }
 
     fn find_target(&self, kind: RaftMessageKind, header: &Header) -> Option<RunningReplica> {
@@ -275,13 +272,8 @@ impl MultiRaft {
             }
             RaftMessageKind::Sample => reply.send(Bytes::new()),
             RaftMessageKind::Membership => {
-                let membership = reconfiguration::committed_membership(&group);
                 let mut out = BytesMut::new();
-                codec::encode_epoch(&mut out, membership.epoch);
-                out.put_u8(u8::try_from(membership.voters_count).unwrap_or(u8::MAX));
-                for replica in membership.replicas {
-                    out.extend_from_slice(&replica.number().to_be_bytes());
-                }
+                reconfiguration::committed_membership(&group).encode(&mut out);
                 reply.send(out.freeze());
             }
         }
@@ -298,33 +290,35 @@ impl MultiRaft {
     ) -> Result<(), Malformed> {
         let (group, replica) = (Arc::clone(&to.replica), to.replica.spec().replica);
         if kind == RaftMessageKind::SnapshotOpen {
-            let (vote, purged) = (codec::decode_vote(&mut body)?, body.try_get_u64()?);
+            let SnapshotOpen { vote, purged } = SnapshotOpen::decode(&mut body)?;
             let applied_index = group.applied_index();
             let is_sufficient = codec::entries_suffice(applied_index, purged);
             let missing = if is_sufficient { MissingPart::Entries } else { MissingPart::State };
             let mut out = BytesMut::new();
-            out.put_u64(self.open_snapshot(to, vote, missing));
-            out.put_u64(applied_index);
+            let session = self.open_snapshot(to, vote, missing);
+            SnapshotOpened { session, applied_index }.encode(&mut out);
             reply.send(out.freeze());
             return Ok(());
         }
-        let (session, number) = (body.try_get_u64()?, body.try_get_u64()?);
         if kind == RaftMessageKind::SnapshotClose {
-            let meta = codec::decode_snapshot_meta(&mut body)?;
+            let SnapshotClose { sequence, meta } = SnapshotClose::decode(&mut body)?;
+            let SnapshotSequence { session, number } = sequence;
             if let Some(incoming) = self.0.snapshot_receiver.close(replica, session, number) {
                 codec::check_snapshot(&incoming.vote, &meta)?;
                 self.0.tasks.spawn(install_snapshot(group, incoming, meta, reply));
             }
             return Ok(());
         }
-        let piece_index =
-            (kind == RaftMessageKind::SnapshotPiece).then(|| body.try_get_u64()).transpose()?;
+        let SnapshotSequence { session, number } = SnapshotSequence::decode(&mut body)?;
+        let piece = (kind == RaftMessageKind::SnapshotPiece)
+            .then(|| SnapshotPiece::decode(&body))
+            .transpose()?;
         let mut backlog = None;
         let is_accepted =
             self.0.snapshot_receiver.receive_message(replica, session, number, |install| {
-                match piece_index {
-                    Some(index) => install.install_piece(index, &body)?,
-                    None => install_entries(install, body)?,
+                match piece {
+                    Some(SnapshotPiece { index, bytes }) => install.install_piece(index, bytes)?,
+                    None => install_entries(install, body.clone())?,
                 }
                 backlog = install.backlog();
                 Ok(())

@@ -12,7 +12,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use openraft::error::{RPCError, Unreachable};
 use openraft::{AnyError, EntryPayload};
 use scatterhoard_cluster::{ConnectionClass, IN_ORDER_BYTES_MAX};
@@ -20,6 +20,9 @@ use scatterhoard_cluster::{ConnectionClass, IN_ORDER_BYTES_MAX};
 use crate::codec;
 use crate::failpoints::{self, GroupIncarnation, TraceEvent};
 use crate::message_kind::RaftMessageKind;
+use crate::messages::{
+    SnapshotClose, SnapshotOpen, SnapshotOpened, SnapshotPiece, SnapshotSequence,
+};
 use crate::network::{RaftClient, Rpc, malformed};
 use crate::raft::{Snapshot, Vote};
 use crate::state_machine::{Applier, SnapshotHandle};
@@ -52,15 +55,14 @@ pub(crate) async fn send_snapshot(
     let purged = sender.log().hold_all(target);
     let mut response = sender
         .call(ConnectionClass::Bulk, RaftMessageKind::SnapshotOpen, |body| {
-            codec::encode_vote(body, &vote);
-            body.put_u64(purged);
+            SnapshotOpen { vote, purged }.encode(body);
         })
         .await?;
-    let mut number = || response.try_get_u64().map_err(|error| malformed(&error.into()));
-    let (session, applied_index) = (number()?, number()?);
+    let SnapshotOpened { session, applied_index } =
+        SnapshotOpened::decode(&mut response).map_err(|error| malformed(&error))?;
     let _token = sender.log().snapshot_sender();
-    let mut transfer =
-        SnapshotTransfer { sender, session, next_number: 0, window: Window::default() };
+    let next = SnapshotSequence { session, number: 0 };
+    let mut transfer = SnapshotTransfer { sender, next, window: Window::default() };
     let mut position = if codec::entries_suffice(applied_index, purged) { None } else { Some(0) };
     let mut sent = position.is_none().then_some(applied_index);
     let meta = loop {
@@ -87,12 +89,9 @@ pub(crate) async fn send_snapshot(
         }
     };
     transfer.window.drain_to(0).await?;
+    let close = SnapshotClose { sequence: transfer.next, meta };
     let mut reply = sender
-        .call(ConnectionClass::Bulk, RaftMessageKind::SnapshotClose, |body| {
-            body.put_u64(session);
-            body.put_u64(transfer.next_number);
-            codec::encode_snapshot_meta(body, &meta);
-        })
+        .call(ConnectionClass::Bulk, RaftMessageKind::SnapshotClose, |body| close.encode(body))
         .await?;
     codec::decode_vote(&mut reply).map_err(|error| malformed(&error))
 }
@@ -107,8 +106,7 @@ async fn wait_for_whole_entry(source: &Applier) {
 /// attempt after any failure starts from the beginning.
 struct SnapshotTransfer<'s> {
     sender: &'s RaftClient,
-    session: u64,
-    next_number: u64,
+    next: SnapshotSequence,
     window: Window<Pin<Box<dyn Future<Output = Rpc<Bytes>> + Send>>>,
 }
 
@@ -124,8 +122,7 @@ impl SnapshotTransfer<'_> {
         let mut piece = Vec::new();
         let next = source.state_machine().snapshot_piece(position, &mut piece);
         self.send_message(RaftMessageKind::SnapshotPiece, piece.len(), |body| {
-            body.put_u64(index);
-            body.put_slice(&piece);
+            SnapshotPiece { index, bytes: &piece }.encode(body);
         })
         .await?;
         Ok(next)
@@ -165,10 +162,9 @@ impl SnapshotTransfer<'_> {
     ) -> Rpc<()> {
         let mut body = BytesMut::with_capacity(MESSAGE_OVERHEAD_BYTES + length);
         self.sender.header().encode(&mut body);
-        body.put_u64(self.session);
-        body.put_u64(self.next_number);
+        self.next.encode(&mut body);
         encode(&mut body);
-        self.next_number += 1;
+        self.next.number += 1;
         let (sender, length) = (self.sender, body.len());
         self.window.send(length, || Box::pin(sender.post(ConnectionClass::Bulk, kind, body))).await
     }
