@@ -59,14 +59,7 @@ impl RaftReplica {
                 };
                 (silence, now, contact)
             };
-            let (may_elect, wake_at) = match decide(Observations::Silence(silence)) {
-                Action::Elect { after } => (true, Some(retry_at.max(contact + after))),
-                Action::DeferElections { until } => (false, Some(contact + until)),
-                Action::Keep
-                | Action::Transfer(_)
-                | Action::PostponeTransfer
-                | Action::AskFollowers => (true, None),
-            };
+            let (may_elect, wake_at) = schedule(silence, contact, retry_at);
             self.raft().runtime_config().elect(may_elect);
             let has_leader = was_leader || silence.rank.is_some() && silence.duration < lease;
             self.raft().runtime_config().tick(!has_leader);
@@ -94,6 +87,17 @@ impl RaftReplica {
         }
         self.raft().runtime_config().elect(true);
         self.raft().runtime_config().tick(true);
+    }
+}
+
+/// Returns true if openraft may start elections, and the time of the next action. `contact` is the start of the silence.
+fn schedule(silence: Silence, contact: Instant, retry_at: Instant) -> (bool, Option<Instant>) {
+    match decide(Observations::Silence(silence)) {
+        Action::Elect { after } => (true, Some(retry_at.max(contact + after))),
+        Action::DeferElections { until } => (false, Some(contact + until)),
+        Action::Keep | Action::Transfer(_) | Action::PostponeTransfer | Action::AskFollowers => {
+            (true, None)
+        }
     }
 }
 

@@ -170,7 +170,7 @@ impl RaftReplica {
         let allowed = || {
             let sole = matches!(observed.lease, ObservedLease::Unlimited);
             !self.is_lease_revoked(term)
-                && !(sole && self.sole_lease_revoked_term.load(Ordering::SeqCst) >= term)
+                && (!sole || self.sole_lease_revoked_term.load(Ordering::SeqCst) < term)
         };
         if !observed.leadership.ready || !allowed() {
             return self.lease.revoke();
