@@ -1,6 +1,6 @@
 //! Manages all replicas of this process and receives their Raft messages.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -114,8 +114,8 @@ impl Partition {
             Command::Server(ServerCommand::Help(topic)) => {
                 check_reply(|encoder| write_help(encoder, topic));
             }
-            Command::Atomic(atomic) => drop((atomic.keys(), atomic.programs())),
-            Command::Server(_)
+            Command::Atomic(_)
+            | Command::Server(_)
             | Command::Session(_)
             | Command::Transaction(_)
             | Command::Database(_) => {}

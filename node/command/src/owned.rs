@@ -20,6 +20,9 @@ self_cell!(
 pub struct OwnedCommand(Cell);
 
 impl OwnedCommand {
+    /// The memory of a command without words.
+    pub const EMPTY_BYTES: usize = size_of::<(Self, OwnedArgs, Parsed<'_>)>();
+
     /// Copies and [parses](parse) a request.
     #[must_use]
     pub fn parse(args: Args<'_>, now: UnixMillis) -> Self {
@@ -52,9 +55,7 @@ impl OwnedCommand {
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         let owned = self.0.borrow_owner();
-        size_of::<(Self, OwnedArgs, Parsed<'_>)>()
-            + owned.held_bytes()
-            + owned.args().len() * size_of::<&[u8]>()
+        Self::EMPTY_BYTES + owned.held_bytes() + owned.args().len() * size_of::<&[u8]>()
     }
 }
 

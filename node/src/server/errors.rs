@@ -6,6 +6,7 @@
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Feature, Slot};
 
+use super::buffer::BudgetExceeded;
 use crate::outcome::{ErrorKind, ReplyKind};
 
 /// Reason why a command was rejected.
@@ -34,6 +35,8 @@ pub(crate) enum ErrorReply {
     ScanOutdated,
     /// The reply would exceed the memory limit for replies. No effect.
     ReplyTooBig,
+    /// The requests and replies of all clients together have reached their limit. No effect.
+    NoClientMemory,
     /// Unknown outcome: the write may be applied, now or later. The only error that no client retries
     /// automatically.
     InDoubt,
@@ -48,9 +51,11 @@ impl ErrorReply {
             Self::TooFewReplicas => ErrorKind::TooFewReplicas,
             Self::OutOfMemory => ErrorKind::OutOfMemory,
             Self::InDoubt => ErrorKind::InDoubt,
-            Self::CrossSlot | Self::NeedsUpgrade(_) | Self::ScanOutdated | Self::ReplyTooBig => {
-                ErrorKind::Other
-            }
+            Self::CrossSlot
+            | Self::NeedsUpgrade(_)
+            | Self::ScanOutdated
+            | Self::ReplyTooBig
+            | Self::NoClientMemory => ErrorKind::Other,
         })
     }
 }
@@ -92,6 +97,7 @@ pub(crate) fn put_error_reply(out: &mut Encoder<'_>, error: &ErrorReply) {
         ErrorReply::ReplyTooBig => {
             out.error("ERR", "the reply would be too large, request less data at once");
         }
+        ErrorReply::NoClientMemory => out.error("ERR", BudgetExceeded),
         ErrorReply::InDoubt => {
             out.error("INDOUBT", "unknown outcome: the write may or may not have been executed");
         }

@@ -117,7 +117,13 @@ async fn execute(
         let args = request.args();
         let Ok(command) = scatterhoard_command::parse(args, batch.wall()) else { break };
         let atomic = match &command {
-            Command::Atomic(atomic) => Some(JobRequest::of_atomic(core, args, atomic).await),
+            Command::Atomic(atomic) => match JobRequest::of_atomic(core, args, atomic).await {
+                Ok(request) => Some(request),
+                Err(error) => {
+                    batch.put_rejection(range, &error);
+                    break;
+                }
+            },
             _ => None,
         };
         let request =

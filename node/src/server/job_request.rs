@@ -14,14 +14,21 @@ use scatterhoard_ring::Slot;
 use scatterhoard_store::UnixMillis;
 
 use super::batch::Effect;
+use super::buffer::BudgetShare;
 use super::context::ServerContext;
+use super::errors::ErrorReply;
 use crate::clock::WallClock as _;
+
+/// Number of commands of a transaction that are parsed in about a millisecond. Other tasks run in between.
+const SLICE_COMMANDS_COUNT: usize = 2048;
 
 /// A request that a leader evaluates as one atomic operation.
 pub(crate) struct JobRequest {
     /// Set if the request came as `HOARD.ROUTE`.
     pub(super) routing: Option<Routing>,
     pub(super) body: Body,
+    /// Counts the commands of a transaction that has arrived whole. A session counts those that it has queued.
+    _share: Option<BudgetShare>,
 }
 
 /// Information of the sender that a leader may lack.
@@ -47,22 +54,6 @@ pub(super) struct WatchedKey {
     pub(super) token: Vec<u8>,
 }
 
-impl Body {
-    fn new(args: Args<'_>, command: &AtomicCommand<'_>, now: UnixMillis) -> Self {
-        match command {
-            AtomicCommand::Script(call) => Self::Command(OwnedCommand::of_script(args, call)),
-            AtomicCommand::Exec { watched, commands } => {
-                let watched = watched.iter().map(|&(key, token)| WatchedKey::new(key, token));
-                let commands = commands.iter().map(|it| OwnedCommand::parse(Args::from(it), now));
-                Self::Transaction { watched: watched.collect(), commands: commands.collect() }
-            }
-            AtomicCommand::Watch { .. } | AtomicCommand::Routed { .. } => {
-                Self::Command(OwnedCommand::parse(args, now))
-            }
-        }
-    }
-}
-
 impl WatchedKey {
     pub(super) fn new(key: &[u8], token: &[u8]) -> Self {
         Self { key: key.to_vec(), token: token.to_vec() }
@@ -75,30 +66,64 @@ impl WatchedKey {
 
 impl JobRequest {
     pub(super) fn new(body: Body) -> Arc<Self> {
-        Arc::new(Self { routing: None, body })
+        Arc::new(Self { routing: None, body, _share: None })
     }
 
-    /// Copies a request that was parsed as this command. Other tasks run while memory for a large one is prepared.
+    /// Copies a request that was parsed as this command. Other tasks run while a large one is copied.
     pub(super) async fn of_atomic(
         core: &ServerContext,
         args: Args<'_>,
         command: &AtomicCommand<'_>,
-    ) -> Arc<Self> {
+    ) -> Result<Arc<Self>, ErrorReply> {
         let bytes = args.iter().map(<[u8]>::len).sum();
         if bytes >= PREFAULT_BYTES_MIN {
             Box::pin(core.clients.buffers.prefault(bytes)).await;
         }
-        let now = core.shared.wall.now();
         let AtomicCommand::Routed { slot, scripts, command: words } = command else {
-            return Self::new(Body::new(args, command, now));
+            return Self::copy(core, args, Some(command)).await.map(Arc::new);
         };
         let args = Args::from(words);
-        let body = match parse(args, now) {
-            Ok(Command::Atomic(command)) => Body::new(args, &command, now),
-            Ok(_) | Err(_) => Body::Command(OwnedCommand::parse(args, now)),
+        let inner = match parse(args, core.shared.wall.now()) {
+            Ok(Command::Atomic(inner)) => Some(inner),
+            Ok(_) | Err(_) => None,
         };
         let scripts = scripts.iter().map(|source| source.to_vec()).collect();
-        Arc::new(Self { routing: Some(Routing { slot: *slot, scripts }), body })
+        let routing = Some(Routing { slot: *slot, scripts });
+        Ok(Arc::new(Self { routing, ..Self::copy(core, args, inner.as_ref()).await? }))
+    }
+
+    /// `command` is `None` if the request is no script or transaction.
+    async fn copy(
+        core: &ServerContext,
+        args: Args<'_>,
+        command: Option<&AtomicCommand<'_>>,
+    ) -> Result<Self, ErrorReply> {
+        let now = core.shared.wall.now();
+        let Some(AtomicCommand::Exec { watched, commands: words }) = command else {
+            let body = Body::Command(match command {
+                Some(AtomicCommand::Script(call)) => OwnedCommand::of_script(args, call),
+                Some(_) | None => OwnedCommand::parse(args, now),
+            });
+            return Ok(Self { routing: None, body, _share: None });
+        };
+        // A parsed command is many times larger than a short request.
+        let mut share = BudgetShare::new(&core.clients.buffers);
+        share
+            .resize(words.len() * OwnedCommand::EMPTY_BYTES)
+            .or(Err(ErrorReply::NoClientMemory))?;
+        let mut commands = Vec::with_capacity(words.len());
+        for slice in words.chunks(SLICE_COMMANDS_COUNT) {
+            if !commands.is_empty() {
+                tokio::task::yield_now().await;
+            }
+            commands.extend(slice.iter().map(|words| OwnedCommand::parse(Args::from(words), now)));
+        }
+        let watched = watched.iter().map(|&(key, token)| WatchedKey::new(key, token)).collect();
+        Ok(Self {
+            routing: None,
+            body: Body::Transaction { watched, commands },
+            _share: Some(share),
+        })
     }
 
     /// Copies a command with keys.
@@ -223,6 +248,7 @@ mod tests {
 
     use super::*;
     use crate::server::batch::tests::{node, request};
+    use crate::server::buffer::SHARED_BYTES_MAX;
 
     #[tokio::test]
     async fn a_request_is_forwarded_as_it_has_arrived() {
@@ -239,12 +265,28 @@ mod tests {
             let Ok(Command::Atomic(command)) = parse(args, UnixMillis::default()) else {
                 panic!("{line} is atomic");
             };
-            let parsed = JobRequest::of_atomic(&node.core, args, &command).await;
+            let parsed = JobRequest::of_atomic(&node.core, args, &command).await.unwrap();
             let mut encoded = Vec::new();
             parsed.encode(&mut Encoder::new(&mut encoded, Protocol::Resp2));
             assert_eq!(encoded, request(&words), "{line}");
             assert_eq!(parsed.keys().join(&b' '), keys.as_bytes(), "{line}");
         }
+        node.shutdown().await;
+    }
+
+    #[tokio::test]
+    async fn parsed_transactions_count_as_memory_of_clients() {
+        let node = node().await;
+        let command =
+            AtomicCommand::Exec { watched: Vec::new(), commands: vec![Vec::new(); 100_000] };
+        let words = [&b"HOARD.EXEC"[..]];
+        let copy = || JobRequest::of_atomic(&node.core, Args::from(&words), &command);
+        let mut others = BudgetShare::new(&node.core.clients.buffers);
+        others.resize(SHARED_BYTES_MAX - 150_000 * OwnedCommand::EMPTY_BYTES).unwrap();
+        let first = copy().await.unwrap();
+        assert_eq!(copy().await.err(), Some(ErrorReply::NoClientMemory));
+        drop(first);
+        assert!(copy().await.is_ok());
         node.shutdown().await;
     }
 }

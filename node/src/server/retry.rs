@@ -241,8 +241,10 @@ impl RetryingExecutor {
         out: &mut Vec<u8>,
     ) -> Outcome {
         if let Command::Atomic(atomic) = &command {
-            let request = JobRequest::of_atomic(&self.core, args, atomic).await;
-            return self.serve_atomic(request, out).await;
+            return match JobRequest::of_atomic(&self.core, args, atomic).await {
+                Ok(request) => self.serve_atomic(request, out).await,
+                Err(error) => self.put_outcome(OpOutcome::Refused(error), out).await,
+            };
         }
         if !self.wait_for_map().await {
             return self.put_outcome(OpOutcome::Refused(ErrorReply::ClusterDown), out).await;

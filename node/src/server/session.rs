@@ -271,14 +271,8 @@ impl Session {
                 return NextAction::Continue;
             }
         };
-        if self.control.must_pause(&command) {
-            self.control.publish_command();
-            self.finish_batch(buffer).await;
-            if self.flush().await.is_err() {
-                return NextAction::Close;
-            }
-            self.control.pause(&command).await;
-            self.begin_batch();
+        if self.control.must_pause(&command) && self.pause(&command, buffer).await.is_err() {
+            return NextAction::Close;
         }
         if let Command::Transaction(command) = command {
             return self.serve_transaction(command, range, buffer).await;
@@ -310,6 +304,16 @@ impl Session {
         self.drop_suppressed(before);
         self.begin_batch();
         next
+    }
+
+    /// Sends the earlier replies, and waits until a command may run.
+    async fn pause(&mut self, command: &Command<'_>, buffer: &[u8]) -> std::io::Result<()> {
+        self.control.publish_command();
+        self.finish_batch(buffer).await;
+        self.flush().await?;
+        self.control.pause(command).await;
+        self.begin_batch();
+        Ok(())
     }
 
     /// Finishes the batch, and adds a command to the next one. Returns false if it has to be served alone.

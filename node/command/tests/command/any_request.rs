@@ -175,8 +175,7 @@ proptest! {
             Ok(Command::Lease(load)) => {
                 prop_assert_eq!(keys_of_read(&load.read()).next(), Some(load.key()));
             }
-            Ok(Command::Atomic(atomic)) => drop((atomic.keys(), atomic.programs())),
-            Ok(Command::Transaction(_) | Command::Database(_)) => {}
+            Ok(Command::Atomic(_) | Command::Transaction(_) | Command::Database(_)) => {}
             Ok(Command::Server(_) | Command::Session(_) | Command::Keyspace(_)) => {}
             Err(error) => {
                 encode_error(&mut encoder, &error);

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use scatterhoard_cluster::PREFAULT_BYTES_MIN;
 use scatterhoard_command::AtomicCommand;
 use scatterhoard_resp::Args;
 
@@ -18,7 +19,18 @@ impl Session {
         range: Range<usize>,
         buffer: &[u8],
     ) {
+        if range.len() >= PREFAULT_BYTES_MIN {
+            // Earlier writes do not wait for its copy.
+            self.finish_batch(buffer).await;
+        }
         let request = JobRequest::of_atomic(self.control.core(), args, command).await;
+        if range.len() >= PREFAULT_BYTES_MIN {
+            self.begin_batch();
+        }
+        let request = match request {
+            Ok(request) => request,
+            Err(error) => return self.batch.put_rejection(range, &error),
+        };
         if self.add_atomic(&request, range, buffer).await {
             return;
         }
