@@ -150,12 +150,17 @@ fn add_features(names: &mut Names) {
     }
 }
 
-/// Adds the released names that no process shows on demand, if their directory has them as string literals.
+/// Adds the released names that no process shows on demand, if their directory has them as string literals. The
+/// names of `node/src/admin` may also be fields of its responses, which the generated OpenAPI document lists.
 fn add_names_in_sources(released: &Names, names: &mut Names) {
     for line in of_kind(released, "source") {
         let (dir, name) = line.split_once(' ').expect("a directory and a name");
-        let (literal, dir) = (format!("\"{name}\""), repository().join(dir));
-        let args = ["-rqF", "--include=*.rs", &literal].into_iter().chain(dir.to_str());
+        let document = (dir == "node/src/admin").then_some("protocol/api/openapi.json");
+        let paths: Vec<_> =
+            [dir].into_iter().chain(document).map(|it| repository().join(it)).collect();
+        let literal = format!("\"{name}\"");
+        let options = ["-rqF", "--include=*.rs", "--include=openapi.json", &literal];
+        let args = options.into_iter().chain(paths.iter().filter_map(|path| path.to_str()));
         if run("grep", args).status == Some(0) {
             names.insert(format!("source {line}"));
         }
