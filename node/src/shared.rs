@@ -63,6 +63,7 @@ impl Shared {
             release: VERSION,
             version_max: cluster_version_max.min(ClusterVersion::LATEST),
             is_manual: auto_upgrade_after.is_none(),
+            weight: scatterhoard_ring::Weight::DEFAULT,
         }
     }
 

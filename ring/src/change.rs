@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ClusterMap, ClusterVersion, Epoch, Generation, GroupId, InvariantError, Libraries, Member,
-    MemberState, NodeId, Partition, PartitionId, Placement, RemovedMember, Replica, ReplicaId,
-    SlotRange,
+    Child, ClusterMap, ClusterVersion, Epoch, Generation, GroupId, InvariantError, Libraries,
+    Member, MemberState, NodeId, Partition, PartitionCount, PartitionId, Placement, RemovedMember,
+    Replica, ReplicaId, SlotRange,
 };
 
 /// One entry of the controller's log.
@@ -101,6 +101,30 @@ pub enum MapChange {
     ActivateVersion {
         /// The required version.
         version: ClusterVersion,
+    },
+    /// Sets the intended number of partitions. Reshapes follow.
+    SetPartitionCount {
+        /// The number.
+        count: PartitionCount,
+    },
+    /// Begins an attempt to replace partitions. The epoch of this change identifies it.
+    BeginReshape {
+        /// Adjacent partitions on the same nodes, in the order of their slots.
+        parents: Vec<PartitionId>,
+        /// The new partitions with the same slots, in order.
+        children: Vec<Child>,
+    },
+    /// Replaces the parents of an attempt by its children. All voters of all parents must have their seals.
+    FinishReshape {
+        /// The attempt.
+        attempt: Epoch,
+        /// The highest log index of the seals.
+        seal_index: u64,
+    },
+    /// Ends an attempt; its parents continue.
+    CancelReshape {
+        /// The attempt.
+        attempt: Epoch,
     },
 }
 
@@ -234,7 +258,14 @@ impl ClusterMap {
             }
             MapChange::RequireVersion { version } => next.require_version(*version)?,
             MapChange::ActivateVersion { version } => next.activate_version(*version)?,
+            MapChange::SetPartitionCount { count } => next.set_partition_count(*count)?,
+            MapChange::BeginReshape { parents, children } => next.begin_reshape(parents, children),
+            MapChange::FinishReshape { attempt, seal_index } => {
+                next.finish_reshape(*attempt, *seal_index)?;
+            }
+            MapChange::CancelReshape { attempt } => drop(next.end_reshape(*attempt)?),
         }
+        next.cancel_disturbed_reshapes();
         next.check()?;
         *self = next;
         Ok(())
@@ -407,7 +438,7 @@ impl Placement {
     }
 }
 
-fn allocate_replica_id(next: &mut ReplicaId) -> ReplicaId {
+pub(crate) fn allocate_replica_id(next: &mut ReplicaId) -> ReplicaId {
     let id = *next;
     *next = ReplicaId::new(id.number() + 1);
     id

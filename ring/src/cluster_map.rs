@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::socket_addr;
 use crate::{
     ClusterId, Database, Epoch, Generation, GroupId, InvariantError, NodeId, PartitionId,
-    ReplicaId, Slot, SlotRange, Versions,
+    Partitioning, ReplicaId, Slot, SlotRange, Versions,
 };
 
 /// Maximum number of partitions. Idle groups cost heartbeats, and every replication round has a fixed cost,
@@ -43,6 +43,8 @@ pub struct ClusterMap {
     /// The partitions of all databases. Each slot of a database is in exactly one of them; ids need not be in
     /// slot order.
     pub partitions: BTreeMap<PartitionId, Partition>,
+    /// The intended number of partitions, and the reshapes that change them.
+    pub partitioning: Partitioning,
     /// Placement of the controller itself. It has no planned leader.
     pub controller: Placement,
     /// The function libraries.
@@ -218,7 +220,7 @@ pub struct Partition {
     /// Generation of the group.
     pub generation: Generation,
     /// The initial replica of this generation. It creates the group alone, from its node's data of the
-    /// previous generation, if there is any.
+    /// previous generation, if there is any. The first generation of a reshaped partition has none.
     pub initial_replica: ReplicaId,
     /// Planned placement of the group.
     pub placement: Placement,
@@ -328,6 +330,9 @@ impl ClusterMap {
             };
             Ok((PartitionId::new(id), partition))
         };
+        let next_replica = ReplicaId::new(u64::from(partitions) + 2);
+        let partitions: BTreeMap<_, _> =
+            (0..partitions).map(partition).collect::<Result<_, _>>()?;
         let map = Self {
             cluster,
             epoch,
@@ -335,18 +340,19 @@ impl ClusterMap {
             settings,
             members: BTreeMap::from([(node, Member { admitted: epoch, ..bootstrap_node })]),
             removed_members: BTreeMap::new(),
-            partitions: (0..partitions).map(partition).collect::<Result<_, _>>()?,
+            partitioning: Partitioning::fixed(partitions.keys()),
+            partitions,
             controller,
             libraries: Libraries::default(),
-            next_replica: ReplicaId::new(u64::from(partitions) + 2),
+            next_replica,
             partition_starts: Vec::new(),
         };
         map.checked()
     }
 
     /// Creates the first map of the controller's next generation. The survivor becomes the only controller
-    /// replica, with a replica id that no map of an earlier generation can have allocated, known or not. The
-    /// rest is unchanged.
+    /// replica, with a replica id that no map of an earlier generation can have allocated, known or not.
+    /// Reshapes in progress are cancelled. The rest is unchanged.
     ///
     /// The caller must have proof that the old controller cannot reach a quorum any more.
     ///
@@ -368,7 +374,9 @@ impl ClusterMap {
             ..Placement::single_replica(Replica { id, node: survivor }, epoch)
         };
         let next_replica = ReplicaId::new(id.number() + 1);
-        Self { epoch, controller, next_replica, ..self.clone() }.checked()
+        let mut map = Self { epoch, controller, next_replica, ..self.clone() };
+        map.partitioning.reshapes.clear();
+        map.checked()
     }
 
     /// Creates a map from its parts.
@@ -381,6 +389,7 @@ impl ClusterMap {
             members,
             removed_members: absent,
             partitions,
+            partitioning,
             controller,
             libraries,
             next_replica,
@@ -392,6 +401,7 @@ impl ClusterMap {
             settings,
             members,
             removed_members: absent,
+            partitioning: partitioning.unwrap_or_else(|| Partitioning::fixed(partitions.keys())),
             partitions,
             controller,
             libraries,
@@ -486,10 +496,15 @@ impl ClusterMap {
         std::iter::once(&mut self.controller).chain(partitions)
     }
 
-    fn checked(mut self) -> Result<Self, InvariantError> {
+    /// Rebuilds the index for [`Self::partition_of`].
+    pub(crate) fn index_slots(&mut self) {
         self.partition_starts =
             self.partitions_of(Database::ZERO).map(|(&id, it)| (it.slots.first(), id)).collect();
         self.partition_starts.sort_unstable();
+    }
+
+    fn checked(mut self) -> Result<Self, InvariantError> {
+        self.index_slots();
         self.check()?;
         Ok(self)
     }
@@ -504,6 +519,8 @@ pub(crate) struct Parts {
     pub(crate) members: BTreeMap<NodeId, Member>,
     pub(crate) removed_members: BTreeMap<NodeId, RemovedMember>,
     pub(crate) partitions: BTreeMap<PartitionId, Partition>,
+    /// `None` in the first cluster version.
+    pub(crate) partitioning: Option<Partitioning>,
     pub(crate) controller: Placement,
     pub(crate) libraries: Libraries,
     pub(crate) next_replica: ReplicaId,
@@ -572,6 +589,7 @@ mod tests {
             with_ranges.map(|((id, it), range)| (id, Partition { slots: range.unwrap(), ..it }));
         let partitions = with_ranges.collect();
         let parts = Parts {
+            partitioning: None,
             cluster,
             epoch,
             versions,

@@ -12,8 +12,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::cluster_map::Parts;
 use crate::{
     ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Epoch, Generation, Libraries,
-    MapChange, Member, NodeId, Partition, PartitionId, Placement, RemovedMember, ReplicaId,
-    Versions,
+    MapChange, Member, NodeId, Partition, PartitionId, Partitioning, Placement, RemovedMember,
+    ReplicaId, Versions,
 };
 
 impl Versioned for ClusterMap {
@@ -70,8 +70,8 @@ impl MapChange {
     }
 }
 
-/// Start of a map that requires more than the first cluster version. Its versions follow, then the first form, which
-/// starts with the cluster id. No cluster has this id, so both forms can stand in any message.
+/// Start of a map that requires more than the first cluster version. Its versions and its partitioning follow, then
+/// the first form, which starts with the cluster id. No cluster has this id, so both forms can stand in any message.
 const VERSIONS_FOLLOW: ClusterId = ClusterId::new(0);
 
 /// The first form of a cluster map after the cluster id: without fields that follow from others.
@@ -103,7 +103,12 @@ impl From<&ClusterMap> for EncodedMap {
 }
 
 impl EncodedMap {
-    fn into_map(self, cluster: ClusterId, versions: Versions) -> Result<ClusterMap, String> {
+    fn into_map(
+        self,
+        cluster: ClusterId,
+        versions: Versions,
+        partitioning: Option<Partitioning>,
+    ) -> Result<ClusterMap, String> {
         let members = self.members.into_iter().map(|member| (member.node, member)).collect();
         let parts = Parts {
             cluster,
@@ -113,6 +118,7 @@ impl EncodedMap {
             members: to_ordered_map(members)?,
             removed_members: to_ordered_map(self.removed_members)?,
             partitions: to_ordered_map(self.partitions)?,
+            partitioning,
             controller: self.controller,
             libraries: self.libraries,
             next_replica: self.next_replica,
@@ -135,7 +141,8 @@ impl Serialize for ClusterMap {
         if required == ClusterVersion::FIRST {
             (self.cluster, rest).serialize(serializer)
         } else {
-            (VERSIONS_FOLLOW, required, active, self.cluster, rest).serialize(serializer)
+            (VERSIONS_FOLLOW, required, active, &self.partitioning, self.cluster, rest)
+                .serialize(serializer)
         }
     }
 }
@@ -143,7 +150,7 @@ impl Serialize for ClusterMap {
 impl<'de> Deserialize<'de> for ClusterMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // The length of the longer form. bincode does not write it, and reads only the elements that are requested.
-        deserializer.deserialize_tuple(5, MapVisitor)
+        deserializer.deserialize_tuple(6, MapVisitor)
     }
 }
 
@@ -159,7 +166,7 @@ impl<'de> Visitor<'de> for MapVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<ClusterMap, A::Error> {
         let mut cluster = next_field(&mut fields)?;
-        let mut versions = Versions::at(ClusterVersion::FIRST);
+        let (mut versions, mut partitioning) = (Versions::at(ClusterVersion::FIRST), None);
         if cluster == VERSIONS_FOLLOW {
             let required = next_field(&mut fields)?;
             if required <= ClusterVersion::FIRST || ClusterVersion::LATEST < required {
@@ -167,10 +174,11 @@ impl<'de> Visitor<'de> for MapVisitor {
                 return Err(A::Error::custom(text));
             }
             versions = Versions { required, active: next_field(&mut fields)? };
+            partitioning = Some(next_field(&mut fields)?);
             cluster = next_field(&mut fields)?;
         }
         let rest: EncodedMap = next_field(&mut fields)?;
-        rest.into_map(cluster, versions).map_err(A::Error::custom)
+        rest.into_map(cluster, versions, partitioning).map_err(A::Error::custom)
     }
 }
 
@@ -311,7 +319,7 @@ mod tests {
 
         let mut unordered = EncodedMap::from(&example());
         unordered.partitions.swap(0, 1);
-        let decoded = unordered.into_map(map.cluster, map.versions);
+        let decoded = unordered.into_map(map.cluster, map.versions, None);
         assert_eq!(decoded, Err("entries are not ascending".to_owned()));
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::cluster_map::{PARTITIONS_MAX, REPLICAS_MAX};
 use crate::{
     ClusterMap, ClusterSettings, ClusterVersion, Database, GroupId, Libraries, Member, NodeId,
-    PartitionId, Placement, ReplicaId, Slot, SlotRange, Versions,
+    PartitionId, Placement, ReplicaId, Slot, SlotRange, VIRTUAL_NODES_MAX, Versions,
 };
 
 /// Maximum length of a name, a zone or a version, in bytes: they are part of gossip datagrams and metric
@@ -94,6 +94,13 @@ pub enum InvariantError {
     /// `1 <= active <= required`, and all members support the required version.
     #[error("the cluster versions do not match each other or the members")]
     Versions,
+    /// `1..=1024` virtual nodes.
+    #[error("{0} virtual nodes; there must be 1 to {VIRTUAL_NODES_MAX}")]
+    VirtualNodes(u16),
+    /// The parents of a reshape are not adjacent, on the same nodes, and in no other reshape; or its children do not have
+    /// their slots, or are too many; or the origin of a partition is invalid.
+    #[error("invalid reshape of partitions")]
+    Reshape,
 }
 
 impl ClusterMap {
@@ -112,6 +119,7 @@ impl ClusterMap {
         require(is_past, || InvariantError::MemberEpoch)?;
         self.check_removed_members()?;
         self.check_slots()?;
+        self.check_partitioning()?;
         require(Libraries::can_hold(&self.libraries.sources), || InvariantError::Libraries)?;
         for (&id, partition) in &self.partitions {
             let is_valid = match id.database().is_sharded() {

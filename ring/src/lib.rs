@@ -12,7 +12,9 @@ mod invariants;
 mod plan;
 mod preference;
 mod quorum_loss;
+mod reshape;
 mod version;
+mod weight;
 
 pub use change::{ChangeError, MapChange};
 pub use cluster_map::{
@@ -28,8 +30,12 @@ pub use plan::{
 pub use quorum_loss::{
     ClusterReplicaInfo, Configuration, LogPosition, QuorumStatus, ReplicaInfo, quorum_status,
 };
+pub use reshape::{
+    Child, Origin, PartitionCount, Partitioning, Reshape, VIRTUAL_NODES_DEFAULT, VIRTUAL_NODES_MAX,
+};
 pub use scatterhoard_slots::{
     ClusterId, Database, DatabaseSlot, Epoch, Generation, GroupId, NodeId, PartitionId, ReplicaId,
     Slot, SlotRange,
 };
 pub use version::{Build, ClusterVersion, Feature, UpgradeState, Versions};
+pub use weight::Weight;

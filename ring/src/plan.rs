@@ -67,6 +67,10 @@ pub struct Observed {
     pub free_bytes: BTreeMap<NodeId, u64>,
     /// Leaving members whose time limit has almost expired.
     pub departing: BTreeSet<NodeId>,
+    /// True if a member has joined or left within the last 30 s, so that more may follow.
+    pub has_changing_members: bool,
+    /// True if no reshape may begin, because the last one was cancelled a moment ago.
+    pub defers_reshapes: bool,
 }
 
 /// Returns the members that every other member has in its map. `informed`: the map epoch that each member is

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterMap, Epoch, Generation, GroupId, NodeId, ReplicaId};
+use crate::{ClusterMap, Epoch, Generation, GroupId, NodeId, Replica, ReplicaId};
 
 /// Information of one replica about its group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,7 +89,9 @@ pub fn quorum_status(
     evidence: &ClusterReplicaInfo,
 ) -> Option<QuorumStatus> {
     let (generation, placement) = (map.generation(group)?, map.placement(group)?);
-    let reports = GroupReports::new(group, generation, evidence);
+    let unopened = unopened_children(map, group, evidence);
+    let mut reports = GroupReports::new(group, generation, evidence);
+    reports.reports.extend(unopened.iter().map(|(node, info)| (*node, info)));
     if reports.has_quorum() || is_bootstrapping(map, group, &reports, evidence) {
         return Some(QuorumStatus::Available);
     }
@@ -121,6 +123,34 @@ pub fn quorum_status(
         }
         survivor => Some(QuorumStatus::Lost { survivor }),
     }
+}
+
+/// The first voters of a reshaped partition whose nodes still have its parents. They are described as they will be
+/// when their nodes get the map.
+fn unopened_children(
+    map: &ClusterMap,
+    group: GroupId,
+    evidence: &ClusterReplicaInfo,
+) -> Vec<(NodeId, ReplicaInfo)> {
+    let GroupId::Partition(id) = group else { return Vec::new() };
+    let Some(origin) = map.partitioning.origins.get(&id) else { return Vec::new() };
+    let is_unopened = |voter: &&Replica| {
+        let infos = evidence.replicas_by_node.get(&voter.node).map_or(&[][..], Vec::as_slice);
+        let has_parent = |&parent| infos.iter().any(|it| it.group == GroupId::Partition(parent));
+        origin.parents.iter().all(has_parent) && infos.iter().all(|it| it.replica != voter.id)
+    };
+    let voters = origin.voters.iter().map(|voter| (voter.id, voter.node)).collect();
+    let first = Configuration { epoch: origin.attempt, halves: vec![voters] };
+    let info = |voter: &Replica| ReplicaInfo {
+        group,
+        generation: origin.generation,
+        replica: voter.id,
+        votes: true,
+        position: Some(LogPosition { index: origin.start_index, ..LogPosition::default() }),
+        configurations: vec![first.clone()],
+        is_partial: false,
+    };
+    origin.voters.iter().filter(is_unopened).map(|voter| (voter.node, info(voter))).collect()
 }
 
 /// Returns true if the node of this generation's initial replica answered, and the group has not been created

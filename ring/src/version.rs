@@ -12,7 +12,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ChangeError, ClusterMap, Member};
+use crate::{ChangeError, ClusterMap, Member, Weight};
 
 /// A version of everything that nodes exchange. Independent of the number of a release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -59,6 +59,8 @@ pub enum Feature {
     PatchedLua,
     /// Responses to forwarded commands that state the kind of each reply.
     TypedOutcomes,
+    /// Splitting and merging of partitions, and the settings for it.
+    Reshapes,
 }
 
 impl Feature {
@@ -71,7 +73,8 @@ impl Feature {
             | Self::NodeEviction
             | Self::CheckedLexBounds
             | Self::PatchedLua
-            | Self::TypedOutcomes => ClusterVersion(2),
+            | Self::TypedOutcomes
+            | Self::Reshapes => ClusterVersion(2),
         }
     }
 
@@ -85,6 +88,7 @@ impl Feature {
             Self::CheckedLexBounds => "a checked range of names",
             Self::PatchedLua => "a library with nested [[ or over 5000 branches",
             Self::TypedOutcomes => "a typed outcome of a forwarded command",
+            Self::Reshapes => "a change of the number of partitions",
         }
     }
 }
@@ -112,7 +116,7 @@ impl Versions {
     }
 }
 
-/// The program of a member, as [`Member::version`] states it: `0.1.1+v1-2`, or `0.1.1+v1-2.manual`.
+/// The program of a member, as [`Member::version`] states it: `0.1.1+v1-2`, or `0.1.1+v1-2.manual.w150`.
 ///
 /// It is a text because controllers of release 0.1.0 store that unchanged. Changes of the cluster map depend on its
 /// meaning, so later releases may only add words, separated by dots.
@@ -124,6 +128,8 @@ pub struct Build<'a> {
     pub version_max: ClusterVersion,
     /// True if the cluster is upgraded only at the request of an operator, as long as it has this member.
     pub is_manual: bool,
+    /// The weight of the member.
+    pub weight: Weight,
 }
 
 impl<'a> Build<'a> {
@@ -134,14 +140,20 @@ impl<'a> Build<'a> {
         let mut words = suffix.split('.');
         let number = words.next().and_then(|range| range.strip_prefix("v1-")?.parse().ok());
         let version_max = ClusterVersion(number.unwrap_or(0)).max(ClusterVersion::FIRST);
-        Self { release, version_max, is_manual: words.any(|word| word == "manual") }
+        let weight = |word: &str| Weight::from_hundredths(word.strip_prefix('w')?.parse().ok()?);
+        let weight = words.clone().find_map(weight).unwrap_or_default();
+        Self { release, version_max, is_manual: words.any(|word| word == "manual"), weight }
     }
 }
 
 impl fmt::Display for Build<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let manual = if self.is_manual { ".manual" } else { "" };
-        write!(f, "{}+v1-{}{manual}", self.release, self.version_max)
+        write!(f, "{}+v1-{}{manual}", self.release, self.version_max)?;
+        if self.weight != Weight::DEFAULT {
+            write!(f, ".w{}", self.weight.hundredths())?;
+        }
+        Ok(())
     }
 }
 
@@ -150,6 +162,12 @@ impl Member {
     #[must_use]
     pub fn build(&self) -> Build<'_> {
         Build::parse(&self.version)
+    }
+
+    /// The weight of this member.
+    #[must_use]
+    pub fn weight(&self) -> Weight {
+        self.build().weight
     }
 }
 

@@ -171,8 +171,16 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             .filter(|&it| it != core.shared.node && !is_connected(it))
             .collect();
         let alive = alive.clone();
-        let observed =
-            Observed { alive, known, disconnected, slow, slow_for_long, free_bytes, departing };
+        let observed = Observed {
+            alive,
+            known,
+            disconnected,
+            slow,
+            slow_for_long,
+            free_bytes,
+            departing,
+            ..Observed::default()
+        };
         let planned = || plan(&map, &reports, &observed).filter(|_| sees_majority);
         let change = to_remove.map(|node| MapChange::RemoveMember { node }).or_else(planned);
         let Some(change) = change else { return };

@@ -167,6 +167,27 @@ impl SlotRange {
         self.lo <= slot.0 && slot.0 < self.hi
     }
 
+    /// The slots that both ranges have; `None` if there is none.
+    #[must_use]
+    pub fn intersection(self, other: Self) -> Option<Self> {
+        Self::new(self.lo.max(other.lo), self.hi.min(other.hi))
+    }
+
+    /// Returns true if the ranges have a common slot.
+    #[must_use]
+    pub fn overlaps(self, other: Self) -> bool {
+        self.intersection(other).is_some()
+    }
+
+    /// The union of ranges that follow each other without a gap. `None` if they do not, or if there is none.
+    #[must_use]
+    pub fn joined(ranges: impl IntoIterator<Item = Self>) -> Option<Self> {
+        let mut ranges = ranges.into_iter();
+        let first = ranges.next()?;
+        ranges
+            .try_fold(first, |all, next| (all.hi == next.lo).then_some(Self { hi: next.hi, ..all }))
+    }
+
     /// All slots of the range, in order.
     pub fn iter(self) -> impl DoubleEndedIterator<Item = Slot> + ExactSizeIterator {
         (self.lo..self.hi).map(Slot)

@@ -29,8 +29,12 @@ fn upgraded_members() -> ClusterMap {
 fn a_build_states_its_versions() {
     let check = |text, release, number, is_manual| {
         let version_max = ClusterVersion::new(number);
-        assert_eq!(Build::parse(text), Build { release, version_max, is_manual }, "{text}");
+        let weight = Weight::DEFAULT;
+        assert_eq!(Build::parse(text), Build { release, version_max, is_manual, weight }, "{text}");
     };
+    let weighted = Build::parse("0.1.1+v1-2.manual.w150");
+    assert_eq!((weighted.weight.hundredths(), weighted.is_manual), (150, true));
+    assert_eq!(weighted.to_string(), "0.1.1+v1-2.manual.w150");
     check("0.1.0", "0.1.0", 1, false);
     check("0.1.1+v1-2", "0.1.1", 2, false);
     check("0.1.1+v1-2.manual", "0.1.1", 2, true);
@@ -117,7 +121,7 @@ fn a_map_has_its_first_form_until_a_version_is_required() {
     let first_form = map.encode();
     assert_eq!(first_form[..2], [2, 7], "the version of the encoding, and the cluster id");
     map.versions.required = SECOND;
-    assert_eq!(map.encode(), [&[2, 0, 2, 1], &first_form[1..]].concat());
+    assert_eq!(map.encode(), [&[2, 0, 2, 1, 1, 2, 64, 0, 0, 2], &first_form[1..]].concat());
     assert_eq!(ClusterMap::decode(&map.encode()), Ok(map));
 
     let with_versions = |required, active| {
