@@ -19,5 +19,6 @@ pub(crate) mod metadata;
 #[cfg(test)]
 mod recorded;
 pub(crate) mod recovery;
+pub(crate) mod reshape;
 pub(crate) mod state_file;
 pub(crate) mod upgrade;

@@ -15,7 +15,7 @@ use scatterhoard_cluster::{
     BoxStream, Identity, Listener, Network, PeerLimits, Peers, SystemNet, Tasks,
 };
 use scatterhoard_replication::{AddressResolver, ClusterMapWatch, MultiRaft};
-use scatterhoard_ring::{Endpoints, GroupId, NodeId};
+use scatterhoard_ring::{ClusterMap, Endpoints, GroupId, NodeId};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -36,6 +36,7 @@ use crate::control::maintenance;
 use crate::control::membership;
 use crate::control::membership::LeaveProgress;
 use crate::control::recovery;
+use crate::control::reshape;
 use crate::control::state_file;
 use crate::control::state_file::StateDir;
 use crate::control::upgrade;
@@ -194,6 +195,7 @@ impl Node {
             core.shared.tasks.spawn(failed_replicas::watch_replicas(Arc::clone(&core.control)));
             core.shared.tasks.spawn(controller::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(controller::send_reports(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(reshape::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(recovery::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(maintenance::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(upgrade::serve(Arc::clone(&core.control)));
@@ -353,7 +355,12 @@ fn connect_layers(
         }
     };
     let clients = Arc::new(Clients::new(shared.config.clients_max, shared.shutdown.clone()));
-    let partitions = Arc::new(PartitionContext::new(shared, groups, Box::new(new_listener)));
+    let slots_listener = {
+        let near = Arc::clone(&near);
+        Box::new(move |map: &ClusterMap| near.remove_replaced_partitions(map))
+    };
+    let partitions =
+        Arc::new(PartitionContext::new(shared, groups, Box::new(new_listener), slots_listener));
     let invalidation = Arc::new(InvalidationContext {
         shared: Arc::clone(&partitions.shared),
         partitions,

@@ -12,6 +12,7 @@ pub(crate) mod queues;
 mod reads;
 mod received_snapshot;
 pub(crate) mod replicas;
+mod reshape;
 pub(crate) mod routing_table;
 pub(crate) mod state_machine;
 pub(crate) mod sweeper;
@@ -26,7 +27,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use scatterhoard_replication::{LeaderLease, RaftReplica, ReadError};
-use scatterhoard_ring::{PartitionId, ReplicaId, Slot, SlotRange};
+use scatterhoard_ring::{Epoch, PartitionId, ReplicaId, Slot, SlotRange};
 use scatterhoard_store::{
     MeasuredReply, Read, Reply, RequestId, Step, Store, Trim, UnixMillis, Write,
 };
@@ -59,6 +60,8 @@ pub(crate) enum Payload {
     Job(Box<dyn Job>),
     /// A job that waits for the end of a snapshot, outside of the queue.
     DeferredJob(Box<dyn Job>),
+    /// The seal for this attempt to reshape the partition.
+    Seal(Epoch),
 }
 
 /// The content of a queued write batch. It is taken exactly once: by the proposer, which claims it for an entry, or
@@ -94,6 +97,8 @@ pub(crate) struct WriteBatch {
     payload: PendingPayload,
     /// True for [`Payload::Job`], whose steps are not known yet.
     pub(crate) is_job: bool,
+    /// True for [`Payload::Seal`].
+    pub(crate) is_seal: bool,
     /// Length of the steps.
     pub(crate) steps_bytes: usize,
     /// Additional size for the entry limit, in bytes: see [`weight`].
@@ -138,6 +143,7 @@ impl WriteBatch {
         Self {
             payload,
             is_job: false,
+            is_seal: false,
             steps_bytes,
             weight: 0,
             steps_count: 1,
@@ -358,10 +364,12 @@ impl Partition {
     ) -> PendingWrite {
         let (result_sender, result_receiver) = oneshot::channel();
         let is_job = matches!(payload, Payload::Job(_));
+        let is_seal = matches!(payload, Payload::Seal(_));
         let payload = Arc::new(Mutex::new(Some(payload)));
         let batch = WriteBatch {
             payload: Arc::clone(&payload),
             is_job,
+            is_seal,
             steps_bytes,
             weight,
             steps_count,

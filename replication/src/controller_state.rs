@@ -42,6 +42,19 @@ impl ControllerStateMachine {
     }
 }
 
+impl ControllerStateMachine {
+    /// Returns false for the result of an entry that may not be committed. A recovery applies such entries, too.
+    ///
+    /// They must not replace a map that the lost controller has committed instead. Nor may they finish a reshape: it may
+    /// have been cancelled, and its parents may have later writes. If it was finished and any child has served, a
+    /// node with a replica of that child had the map, and the recovery has fetched it.
+    fn may_adopt(&self, previous: &Arc<ClusterMap>, next: &ClusterMap) -> bool {
+        let finishes_reshape = || previous.partitions.keys().any(|&id| next.is_replaced(id));
+        !self.cluster_map.may_be_revoked(next)
+            || self.cluster_map.newest().as_ref() == Some(previous) && !finishes_reshape()
+    }
+}
+
 impl ControllerState {
     /// Applies the change at `index`, unless it was already applied.
     fn apply(&mut self, index: u64, payload: &[u8]) -> Result<Option<ChangeResult>, Corrupt> {
@@ -71,8 +84,11 @@ impl StateMachine for ControllerStateMachine {
         _needs_result: bool,
     ) -> Result<ApplyResult, Corrupt> {
         let mut state = self.state.lock();
+        let previous = state.cluster_map.clone();
         let Some(decision) = state.apply(index, payload)? else { return Ok(ApplyResult::NONE) };
-        if let Ok(map) = &decision {
+        if let (Some(previous), Ok(map)) = (previous, &decision)
+            && self.may_adopt(&previous, map)
+        {
             failpoints::emit(|| TraceEvent::MapChanged { cluster_map: map });
             self.cluster_map.adopt(Arc::clone(map));
         }

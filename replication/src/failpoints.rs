@@ -7,7 +7,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use scatterhoard_ring::{ClusterMap, Generation, GroupId, ReplicaId};
+use scatterhoard_ring::{ClusterMap, Generation, GroupId, Origin, ReplicaId};
 
 /// A failpoint between a check and the action that depends on it. A process can be paused there until the
 /// result of the check is no longer valid.
@@ -34,6 +34,10 @@ pub enum Failpoint {
     DuringLongWork,
     /// A slice of a command or an entry with many keys is done; the next step executes another one.
     BetweenSlices,
+    /// A leader has tried to seal its partition; the next step reports the result to the controller.
+    BeforeSealReport,
+    /// A reshape is finished; the next step replaces the local replicas of its parents.
+    BeforeChildren,
 }
 
 /// A Raft group and its generation.
@@ -65,6 +69,15 @@ pub enum TraceEvent<'a> {
         group: GroupIncarnation,
         /// The replica.
         replica: ReplicaId,
+    },
+    /// The replica that was just opened is a first voter of a reshaped partition, with the data of its parents.
+    OpenedChild {
+        /// Raft group of the replica.
+        group: GroupIncarnation,
+        /// The replica.
+        replica: ReplicaId,
+        /// The initial state of the group.
+        origin: &'a Origin,
     },
     /// This process holds the state of a replica until the replica is closed.
     HoldsState {

@@ -56,6 +56,7 @@ use hold::AppendHold;
 pub(crate) use hold::marks_appends;
 pub(crate) use lease_monitor::LeaseMonitor;
 pub use slow_node::{NodeHealth, SlowNodeDetector};
+pub(crate) use symptoms::response_age;
 pub(crate) use transfer::LeaderHistory;
 
 /// The observations that the tasks of one replica share.

@@ -68,6 +68,11 @@ pub(crate) struct LogSize {
 }
 
 impl Log {
+    /// An empty log whose first entry follows this one.
+    pub(crate) fn starting_after(purged: Option<LogId>) -> Self {
+        Self(Arc::new(Mutex::new(Inner { purged, ..Inner::default() })))
+    }
+
     pub(crate) fn size(&self) -> LogSize {
         let inner = self.0.lock();
         LogSize {

@@ -11,7 +11,7 @@ use futures_util::stream::{FuturesOrdered, StreamExt};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 use parking_lot::{Mutex, RwLock};
 use scatterhoard_cluster::{Caller, Peers, Responder, Tasks};
-use scatterhoard_ring::{NodeId, ReplicaId};
+use scatterhoard_ring::{NodeId, Origin, ReplicaId};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -95,13 +95,26 @@ impl MultiRaft {
         state_machine: Arc<dyn StateMachine>,
         maps: &'s ClusterMapWatch,
     ) -> BoxFuture<'s, Arc<RaftReplica>> {
+        self.open_with_origin(spec, state_machine, maps, None)
+    }
+
+    /// As [`Self::open`]. With an origin, the replica is a first voter of a reshaped partition, and its state machine
+    /// *must* have the data of the parents.
+    #[must_use]
+    pub fn open_with_origin<'s>(
+        &'s self,
+        spec: ReplicaSpec,
+        state_machine: Arc<dyn StateMachine>,
+        maps: &'s ClusterMapWatch,
+        origin: Option<&'s Origin>,
+    ) -> BoxFuture<'s, Arc<RaftReplica>> {
         Box::pin(async move {
             let stop_token = self.0.shutdown.child_token();
             let transport = self.0.transport.clone();
             let slow_nodes = self.0.slow_nodes.subscribe();
             let group = RaftReplica::open(
                 spec,
-                Arc::clone(&state_machine),
+                (Arc::clone(&state_machine), origin),
                 transport,
                 slow_nodes,
                 stop_token,
@@ -116,6 +129,9 @@ impl MultiRaft {
                 .spawn(reconfiguration::run_reconfiguration(Arc::clone(&group), maps.subscribe()));
             let replica = RunningReplica { replica: Arc::clone(&group), state_machine };
             self.0.replicas.write().insert(spec.replica, replica);
+            if origin.is_some_and(|origin| origin.leader.id == spec.replica) {
+                self.0.tasks.spawn(Arc::clone(&group).start_first_election());
+            }
             group
         })
     }

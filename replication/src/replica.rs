@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 use scatterhoard_cluster::Ticker;
 use scatterhoard_ring::{
     ClusterId, Configuration, Epoch, Generation, GroupId, LeaderReport, LogPosition, NodeId,
-    ReplicaId, ReplicaInfo,
+    Origin, ReplicaId, ReplicaInfo,
 };
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
@@ -37,6 +37,7 @@ use crate::{RaftTimers, compaction};
 
 mod heartbeats;
 mod leadership;
+mod reshape;
 mod sole;
 #[cfg(test)]
 mod tests;
@@ -89,7 +90,8 @@ pub struct LeaderState {
     pub term: u64,
     /// The leader of that term, if it is known.
     pub leader: Option<Leader>,
-    /// True if this replica is the leader and has applied the first entry of its term.
+    /// True if this replica is the leader, has applied the first entry of its term, and is not
+    /// [suspended](StateMachine::is_suspended).
     pub ready: bool,
 }
 
@@ -172,6 +174,8 @@ pub struct RaftReplica {
     leadership: watch::Sender<LeaderState>,
     /// A copy of `leadership.ready` that needs no lock: every command reads it.
     is_ready: AtomicBool,
+    /// See [`Self::update_readiness`].
+    suspended: Notify,
     pub(crate) health: LeaderHealth,
     pub(crate) transport: RaftTransport,
     pub(crate) apply_lag: Mutex<ApplyLag>,
@@ -183,18 +187,21 @@ pub struct RaftReplica {
 }
 
 impl RaftReplica {
-    /// Starts a replica with an empty log. It waits to be bootstrapped, or to be added by a leader.
+    /// Starts a replica with an empty log. It waits to be bootstrapped, or to be added by a leader. With an origin,
+    /// it is a first voter of a reshaped partition, and the state machine has the data.
     ///
     /// # Panics
     /// If the timers are invalid. Cluster bootstrap rejects such timers.
     pub(crate) async fn open(
         spec: ReplicaSpec,
-        state_machine: Arc<dyn StateMachine>,
+        (state_machine, origin): (Arc<dyn StateMachine>, Option<&Origin>),
         transport: RaftTransport,
         slow_nodes: watch::Receiver<BTreeSet<NodeId>>,
         stop_token: CancellationToken,
     ) -> Arc<Self> {
-        let (log, pressure) = (Log::default(), pressure::FollowerPressure::default());
+        let initial = origin.map(reshape::initial_state);
+        let log = Log::starting_after(initial.as_ref().and_then(|meta| meta.last_log_id));
+        let pressure = pressure::FollowerPressure::default();
         let ticker = transport.peers.ticker();
         let lease = Arc::new(AtomicLease::new(Instant::now()));
         let health = LeaderHealth::new(slow_nodes, Instant::now());
@@ -208,7 +215,10 @@ impl RaftReplica {
         };
         let (incarnation, replica) = (spec.incarnation(), spec.replica);
         failpoints::emit(|| TraceEvent::Opened { group: incarnation, replica });
-        let applier = Applier::new(incarnation, replica, Arc::clone(&state_machine));
+        if let Some(origin) = origin {
+            failpoints::emit(|| TraceEvent::OpenedChild { group: incarnation, replica, origin });
+        }
+        let applier = Applier::new(incarnation, replica, Arc::clone(&state_machine), initial);
         let config = raft::config(spec.timers);
         let raft = Raft::new(spec.replica, config, senders, log.clone(), applier)
             .await
@@ -227,6 +237,7 @@ impl RaftReplica {
             sole_after: AtomicU64::new(u64::MAX),
             leadership: watch::Sender::new(LeaderState::default()),
             is_ready: AtomicBool::new(false),
+            suspended: Notify::new(),
             health,
             transport,
             apply_lag: Mutex::default(),
@@ -573,10 +584,9 @@ impl RaftReplica {
     /// Applies all entries of the log, committed or not, after the replica has stopped. A lost leader may
     /// have acknowledged any of them.
     pub(crate) async fn apply_remaining_log(&self) -> Result<(), Corrupt> {
-        // Start from the first entry, not from the last applied one: the core's worker may still be applying
-        // entries. The state machine skips entries that it has already applied.
-        let mut turns = ApplyTurns::default();
-        for entry in self.log.entries() {
+        // The core's worker may still be applying entries. The state machine skips those that it has applied since.
+        let (mut turns, applied_index) = (ApplyTurns::default(), self.applied_index());
+        for entry in self.log.entries().iter().filter(|it| it.log_id.index > applied_index) {
             if let EntryPayload::Normal(payload) = &entry.payload {
                 turns.apply(&*self.state_machine, (entry.log_id.index, &payload.0), false).await?;
             }

@@ -77,6 +77,12 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
+    /// Returns true if the state forbids a leader to serve. Only an entry may set this; see
+    /// [`RaftReplica::update_readiness`](crate::RaftReplica::update_readiness).
+    fn is_suspended(&self) -> bool {
+        false
+    }
+
     /// This replica is about to become the leader in a term. No read or write of that term has been served
     /// yet, or none since this replica last led in that term.
     fn on_leadership_gained(&self, term: u64) {
@@ -178,8 +184,15 @@ impl Applier {
         group: GroupIncarnation,
         replica: ReplicaId,
         state_machine: Arc<dyn StateMachine>,
+        initial: Option<SnapshotMeta>,
     ) -> Self {
-        Self { group, replica, state_machine, state: Arc::default(), turns: ApplyTurns::default() }
+        let state = initial.map_or_else(AppliedState::default, |meta| AppliedState {
+            applied: meta.last_log_id,
+            membership: meta.last_membership.clone(),
+            snapshot: Some(meta),
+        });
+        let state = Arc::new(Mutex::new(state));
+        Self { group, replica, state_machine, state, turns: ApplyTurns::default() }
     }
 
     pub(crate) fn state_machine(&self) -> &dyn StateMachine {

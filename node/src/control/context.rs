@@ -17,6 +17,7 @@ use crate::control::failed_replicas::FailedReplicas;
 use crate::control::health::HealthMonitor;
 use crate::control::join_list::JoinList;
 use crate::control::recovery::Recovery;
+use crate::control::reshape::Reshapes;
 use crate::control::state_file::StateDir;
 use crate::control::upgrade::UpgradeTimer;
 use crate::invalidation::context::InvalidationContext;
@@ -49,6 +50,7 @@ pub(crate) struct ControlContext {
     pub(crate) state_dir: Option<Arc<dyn StateDir>>,
     /// Recovery state of Raft groups that have lost their quorum.
     pub(crate) recovery: Recovery,
+    pub(crate) reshapes: Reshapes,
     pub(crate) upgrade_timer: UpgradeTimer,
     /// Cancelled when the cluster has removed this node.
     pub(crate) removed: CancellationToken,
@@ -73,6 +75,7 @@ impl ControlContext {
             bootstrap: Bootstrap::default(),
             state_dir,
             recovery: Recovery::default(),
+            reshapes: Reshapes::default(),
             upgrade_timer: UpgradeTimer::default(),
             removed: CancellationToken::new(),
         }

@@ -12,8 +12,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use scatterhoard_cluster::{ConnectionClass, Target};
 use scatterhoard_ring::{
-    ClusterMap, Epoch, GroupId, LeaderReport, LeaderReports, MapChange, NodeId, Observed,
-    known_to_all, plan,
+    ClusterMap, Epoch, GroupId, LeaderReport, LeaderReports, MapChange, MemberState, NodeId,
+    Observed, known_to_all, plan,
 };
 use scatterhoard_wire::encode;
 use tokio::sync::Notify;
@@ -41,6 +41,10 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
 /// Maximum number of changes in one round. Further changes wait for the next round.
 const CHANGES_COUNT_MAX: usize = 16;
 
+/// Members count as changing for this time after a join or leave: nodes are often started one after the other, and a
+/// reshape for each would only be undone by the next.
+const MEMBERS_SETTLE_TIME: Duration = Duration::from_secs(30);
+
 /// Leaders' reports to this node, and the epoch of each member's cluster map.
 #[derive(Default)]
 pub(crate) struct LeaderReportStore {
@@ -48,6 +52,8 @@ pub(crate) struct LeaderReportStore {
     map_epochs: Mutex<BTreeMap<NodeId, Epoch>>,
     /// Leaving members that are close to their timeout. They repeat this to each new leader.
     departing: Mutex<BTreeSet<NodeId>>,
+    /// The last map that was observed, and the time when its active members changed.
+    members_changed: Mutex<Option<(Arc<ClusterMap>, Instant)>>,
     /// Starts a planning round: a member has a newer cluster map, or is close to its timeout for leaving.
     changed: Notify,
 }
@@ -67,6 +73,29 @@ impl LeaderReportStore {
         let mut reports = self.reports.lock();
         reports.retain(|_, (_, at)| at.elapsed() < REPORT_AGE_MAX);
         reports.iter().map(|(&group, (report, _))| (group, report.clone())).collect()
+    }
+
+    /// Drops the reports of replaced partitions, and records a change of the members. A restart is none.
+    fn observe_map(&self, map: &Arc<ClusterMap>) {
+        let mut last = self.members_changed.lock();
+        if last.as_ref().is_some_and(|(last, _)| Arc::ptr_eq(last, map)) {
+            return;
+        }
+        let active_names = |map: &ClusterMap| -> BTreeSet<String> {
+            let active = map.members.values().filter(|it| it.state == MemberState::Active);
+            active.map(|member| member.name.clone()).collect()
+        };
+        let unchanged = last.take().filter(|(last, _)| active_names(last) == active_names(map));
+        *last = Some((Arc::clone(map), unchanged.map_or_else(Instant::now, |(_, at)| at)));
+        let is_replaced = |group| matches!(group, GroupId::Partition(id) if map.is_replaced(id));
+        self.reports.lock().retain(|&group, _| !is_replaced(group));
+    }
+
+    fn has_changing_members(&self) -> bool {
+        self.members_changed
+            .lock()
+            .as_ref()
+            .is_none_or(|(_, at)| at.elapsed() < MEMBERS_SETTLE_TIME)
     }
 
     /// Records that a member has a cluster map of this epoch.
@@ -122,6 +151,9 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             () = core.leader_reports.changed.notified() => {}
             () = core.shared.tick(interval(&core, PLAN_INTERVAL)) => {}
         }
+        if let Some(map) = core.shared.cluster_map.newest() {
+            core.leader_reports.observe_map(&map);
+        }
         if !controller_client::is_leader(&core) {
             unseen = UnseenMembers::default();
             continue;
@@ -146,6 +178,7 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
     alive.insert(core.shared.node);
     for _ in 0..CHANGES_COUNT_MAX {
         let Some(map) = core.shared.cluster_map.newest() else { return };
+        core.leader_reports.observe_map(&map);
         let is_seen = |node: NodeId| alive.contains(&node) || core.shared.peers.is_connected(node);
         let reports = core.leader_reports.reports();
         let unresponsive = unseen.find_unresponsive(&map, Instant::now(), is_seen);
@@ -179,7 +212,8 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             slow_for_long,
             free_bytes,
             departing,
-            ..Observed::default()
+            has_changing_members: core.leader_reports.has_changing_members(),
+            defers_reshapes: core.reshapes.are_deferred(),
         };
         let planned = || plan(&map, &reports, &observed).filter(|_| sees_majority);
         let change = to_remove.map(|node| MapChange::RemoveMember { node }).or_else(planned);

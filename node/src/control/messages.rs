@@ -95,6 +95,17 @@ pub(crate) struct ReportRequest {
 
 impl Versioned for ReportRequest {}
 
+/// Reports the result of a leader's attempt to seal its partition for a reshape.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SealReport {
+    pub(crate) attempt: Epoch,
+    pub(crate) partition: PartitionId,
+    /// Log index of the seal, which all voters have. `None`: the attempt has failed.
+    pub(crate) index: Option<u64>,
+}
+
+impl Versioned for SealReport {}
+
 /// Requests information that the receiver has about itself. The response is JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum InspectRequest {

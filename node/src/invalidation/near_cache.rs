@@ -191,6 +191,14 @@ impl NearCache {
         }
     }
 
+    /// Invalidates and forgets the partitions that a reshape has replaced. Writes to their children would not
+    /// invalidate their cached values.
+    pub(crate) fn remove_replaced_partitions(&self, map: &ClusterMap) {
+        if let Some(cache) = self.state.get() {
+            cache.schedule.remove_replaced(map);
+        }
+    }
+
     /// Invalidates all cached values.
     pub(crate) fn invalidate_all(&self) {
         if let Some(cache) = self.state.get() {

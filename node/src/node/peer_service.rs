@@ -20,6 +20,7 @@ use crate::control::messages::NodeEndedRequest;
 use crate::control::metadata;
 use crate::control::recovery;
 use crate::control::recovery::{ballot, collect};
+use crate::control::reshape;
 use crate::invalidation::near_cache;
 use crate::partition::eviction::demand;
 use crate::peer::kind::RequestKind;
@@ -91,6 +92,10 @@ impl PeerService {
                 let store = |request| controller::receive_reports(&core.control, request);
                 acknowledge(reply, decode(kind, &body).map(store));
             }
+            RequestKind::Seal => self.respond_later(reply, async move {
+                reshape::receive_report(&core.control, decode(kind, &body)?).await;
+                Ok(Vec::new())
+            }),
             RequestKind::Clock => {
                 respond(reply, Ok(encode(&clock_sync::handle_request(&core.control))))
             }

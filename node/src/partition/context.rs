@@ -7,7 +7,7 @@ use scatterhoard_replication::MultiRaft;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::partition::listener::NewListener;
+use crate::partition::listener::{NewListener, SlotsListener};
 use crate::partition::memory::NodeMemory;
 use crate::partition::replicas::Replicas;
 use crate::partition::routing_table::Routing;
@@ -32,10 +32,16 @@ pub(crate) struct PartitionContext {
     pub(crate) groups_closed: CancellationToken,
     /// Creates the listener of a new replica.
     pub(super) new_listener: NewListener,
+    pub(super) slots_listener: SlotsListener,
 }
 
 impl PartitionContext {
-    pub(crate) fn new(shared: Arc<Shared>, groups: MultiRaft, new_listener: NewListener) -> Self {
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        groups: MultiRaft,
+        new_listener: NewListener,
+        slots_listener: SlotsListener,
+    ) -> Self {
         Self {
             memory: Arc::new(NodeMemory::new(Arc::clone(&shared.settings))),
             pubsub: Arc::new(PubSub::new(Arc::clone(&shared))),
@@ -47,6 +53,7 @@ impl PartitionContext {
             sweeper: Arc::default(),
             groups_closed: CancellationToken::new(),
             new_listener,
+            slots_listener,
         }
     }
 }

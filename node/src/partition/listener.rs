@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use scatterhoard_ring::{Generation, PartitionId, ReplicaId};
+use scatterhoard_ring::{ClusterMap, Generation, PartitionId, ReplicaId};
 use scatterhoard_store::{LoggedStep, Reply};
 
 /// Is notified of the changes in one replica.
@@ -37,6 +37,9 @@ pub(crate) trait ReplicaListener: Any + Send + Sync {
 
 /// Creates the listener of a new replica.
 pub(crate) type NewListener = Box<dyn Fn(&NewReplica) -> Arc<dyn ReplicaListener> + Send + Sync>;
+
+/// Is called with a map that divides the slots differently, before any command is routed by it.
+pub(crate) type SlotsListener = Box<dyn Fn(&ClusterMap) + Send + Sync>;
 
 /// A replica that is being opened.
 pub(crate) struct NewReplica {

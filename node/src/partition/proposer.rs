@@ -2,6 +2,7 @@
 //! returns their results. An entry has evictions, then the effects of jobs, then other writes.
 
 mod evaluation;
+mod seal;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +65,7 @@ struct NewEntry {
     evictions_count: usize,
     /// The sessions of the other steps, in order.
     waiters: Vec<Waiter>,
-    /// The only term in which it may be appended, if it has jobs or forwarded writes.
+    /// The only term in which it may be appended. Set by jobs and forwarded writes, or else before the proposal.
     term: Option<u64>,
     background: Option<BackgroundGuard>,
 }
@@ -119,20 +120,31 @@ pub(crate) async fn serve(
         }
         batches_count_before = batches.len();
         // Rejected before submission: the only error after which the writes certainly have no effect.
-        if !partition.leads() {
+        let Some(term) = partition.group.leader_term() else {
             reject_all(batches.drain(..).chain(jobs.queue.drain(..)));
             is_over_limit = false;
+            continue;
+        };
+        if let Some(at) = batches.iter().position(|batch| batch.is_seal) {
+            Box::pin(seal::log_seal(&partition, batches.remove(at))).await;
             continue;
         }
         if partition.demands.must_wait()
             && waiting_since.get_or_insert_with(Instant::now).elapsed() < EVICT_WAIT_MAX
         {
-            propose(&core, &partition, (&mut Vec::new(), &mut Jobs::default()), &mut pending).await;
+            propose(
+                &core,
+                (&partition, term),
+                (&mut Vec::new(), &mut Jobs::default()),
+                &mut pending,
+            )
+            .await;
             is_over_limit = true;
             continue;
         }
         waiting_since = None;
-        is_over_limit = propose(&core, &partition, (&mut batches, &mut jobs), &mut pending).await;
+        is_over_limit =
+            propose(&core, (&partition, term), (&mut batches, &mut jobs), &mut pending).await;
     }
     queue.close();
     while let Some(batch) = queue.recv().await {
@@ -143,9 +155,11 @@ pub(crate) async fn serve(
 
 /// Proposes entries for the write batches with steps, for the first jobs, and for the next evictions. No entry may
 /// be in progress. Returns true if something was evicted.
+///
+/// They are appended only in a term in which this leader was ready. In a later one, they could follow a seal.
 async fn propose(
     core: &PartitionContext,
-    partition: &Partition,
+    (partition, term): (&Partition, u64),
     (batches, jobs): (&mut Vec<WriteBatch>, &mut Jobs),
     pending: &mut FuturesOrdered<BoxFuture<'static, ()>>,
 ) -> bool {
@@ -174,10 +188,11 @@ async fn propose(
         prefault(remaining.peek().map_or(0, |batch| batch.steps_bytes)).await;
         add_batches(partition, &mut entry, &mut remaining);
         let has_jobs = entry.waiters.first().is_some_and(|it| it.job.is_some());
+        entry.term = entry.term.or(Some(term));
         let may_be_long = entry.weight > ENTRY_BYTES_MAX;
         prefault(entry.bytes.len()).await;
         if pending.is_empty()
-            && entry.term.is_none_or(|term| partition.group.leader_term() == Some(term))
+            && partition.group.leader_term() == entry.term
             && let Some(replies) = partition.apply_unlogged(&entry.bytes)
         {
             send_replies(replies, entry.waiters, entry.evictions_count);

@@ -24,7 +24,9 @@ impl Partition {
         let (group, stats) = (self.group.spec().incarnation(), &self.state_machine.stats);
         let run = || {
             let store = self.store.lock();
-            (!store.is_between_slices()).then(|| query(&store, Instant::now()))
+            // A quorum also confirms a sealed leader, whose slots may belong to its children by now.
+            let may_read = !store.is_between_slices() && !self.state_machine.is_sealed(&store);
+            may_read.then(|| query(&store, Instant::now()))
         };
         if let Some(lease) = self.lease(Instant::now()) {
             let result = run()?;

@@ -2,8 +2,8 @@
 //! proven to be obsolete.
 //!
 //! A replica is opened only for a replica id in the cluster map. It is closed only with proof: a committed
-//! membership without it that implements the placement in the map, or a newer generation with enough voters.
-//! It is never closed because of a cluster map alone or a timeout.
+//! membership without it that implements the placement in the map, or a newer generation with enough voters, or a
+//! finished reshape. It is never closed because of a cluster map alone or a timeout.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
 use scatterhoard_replication::{ControllerStateMachine, RaftReplica, RaftTimers, ReplicaSpec};
-use scatterhoard_ring::{ClusterMap, Generation, GroupId, MemberState, PartitionId, ReplicaId};
+use scatterhoard_ring::{
+    ClusterMap, Generation, GroupId, MemberState, Origin, PartitionId, ReplicaId,
+};
 use scatterhoard_store::{LogSwitch, Store, UnixMillis};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -24,6 +26,7 @@ use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
 use crate::partition::listener::NewReplica;
 use crate::partition::proposer;
+use crate::partition::reshape;
 use crate::partition::routing_table;
 use crate::partition::state_machine::PartitionStateMachine;
 
@@ -46,6 +49,15 @@ pub(crate) struct LocalReplica {
     pub(crate) group: Arc<RaftReplica>,
     /// `None` for the controller.
     pub(crate) partition: Option<Arc<Partition>>,
+}
+
+/// The data with which a replica of a partition is opened.
+pub(crate) enum InitialData<'a> {
+    Empty,
+    /// That of an earlier generation.
+    Recovered(Store),
+    /// That of the parents, for a first voter of a reshaped partition.
+    Child(Store, &'a Origin),
 }
 
 impl Replicas {
@@ -102,7 +114,7 @@ impl Replicas {
         self.changes.send_modify(|count| *count += 1);
     }
 
-    fn has(&self, replica: ReplicaId) -> bool {
+    pub(super) fn has(&self, replica: ReplicaId) -> bool {
         self.open.lock().contains_key(&replica)
     }
 }
@@ -124,6 +136,7 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
         let is_synced = core.shared.wall.is_synced();
         let map = maps.borrow_and_update().clone();
         if let Some(map) = map {
+            reshape::replace_parents(&core, &map).await;
             open_missing(&core, &map).await;
             close_obsolete(&core, &map).await;
         }
@@ -143,6 +156,13 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
 /// replicas wait for their leader.
 pub(crate) async fn open_missing(core: &Arc<PartitionContext>, map: &Arc<ClusterMap>) {
     let assigned: Vec<_> = map.replicas_on(core.shared.node).collect();
+    // The children of these get their slots first.
+    let parents = reshape::replaced_replicas(core, map).into_iter().filter_map(|it| it.partition);
+    let parent_slots: Vec<_> = parents.map(|parent| parent.slots).collect();
+    let is_in_parent = |id: PartitionId| {
+        id.database().is_sharded()
+            && parent_slots.iter().any(|it| it.overlaps(map.partitions[&id].slots))
+    };
     for (group, generation, replica) in assigned {
         if core.replicas.has(replica) || core.groups_closed.is_cancelled() {
             continue;
@@ -152,14 +172,21 @@ pub(crate) async fn open_missing(core: &Arc<PartitionContext>, map: &Arc<Cluster
                 let controller = ControllerStateMachine::empty(core.shared.cluster_map.clone());
                 open_controller(core, map, generation, replica, controller).await;
             }
-            GroupId::Partition(_) if !core.shared.wall.is_synced() => {}
+            GroupId::Partition(id) if !core.shared.wall.is_synced() || is_in_parent(id) => {}
             GroupId::Partition(partition) => {
                 let initial =
                     map.partitions.get(&partition).filter(|it| it.initial_replica == replica);
                 if let Some(epoch) = initial.filter(|it| !it.is_open).map(|it| it.placement.epoch) {
                     // The first replica of a new database.
-                    if let Some(new) =
-                        open_partition(core, map, partition, generation, replica, None).await
+                    if let Some(new) = open_partition(
+                        core,
+                        map,
+                        partition,
+                        generation,
+                        replica,
+                        InitialData::Empty,
+                    )
+                    .await
                     {
                         core.shared.tasks.spawn(async move { new.group.bootstrap(epoch).await });
                     }
@@ -169,7 +196,7 @@ pub(crate) async fn open_missing(core: &Arc<PartitionContext>, map: &Arc<Cluster
                     recover_partition(core, map, partition, generation, replica).await;
                     continue;
                 }
-                open_partition(core, map, partition, generation, replica, None).await;
+                open_partition(core, map, partition, generation, replica, InitialData::Empty).await;
             }
         }
     }
@@ -205,7 +232,8 @@ async fn recover_partition(
     };
     let keys = recovered.as_ref().map_or(0, Store::keys_count);
     error!(partition = %id, %generation, %replica, keys, "partition recovered from the local copy after quorum loss");
-    let opened = open_partition(core, map, id, generation, replica, recovered).await;
+    let data = recovered.map_or(InitialData::Empty, InitialData::Recovered);
+    let opened = open_partition(core, map, id, generation, replica, data).await;
     let (Some(partition), Some(placement)) = (opened, map.placement(GroupId::Partition(id))) else {
         return;
     };
@@ -247,20 +275,24 @@ pub(crate) async fn close_and_apply_log(core: &PartitionContext, group: &RaftRep
     }
 }
 
-/// Opens a replica of a partition: empty, or with the data from which it is recovered.
+/// Opens a replica of a partition.
 pub(crate) async fn open_partition(
     core: &Arc<PartitionContext>,
     map: &ClusterMap,
     id: PartitionId,
     generation: Generation,
     replica: ReplicaId,
-    recovered: Option<Store>,
+    data: InitialData<'_>,
 ) -> Option<Arc<Partition>> {
     let slots = map.partitions.get(&id)?.slots;
     let seed = map.settings.hash_seed;
     let value_bytes_max = map.settings.value_bytes_max as usize;
-    let empty = || Store::new(slots, seed, value_bytes_max);
-    let store = Arc::new(Mutex::new(recovered.unwrap_or_else(empty)));
+    let (store, origin) = match data {
+        InitialData::Empty => (Store::new(slots, seed, value_bytes_max), None),
+        InitialData::Recovered(store) => (store, None),
+        InitialData::Child(store, origin) => (store, Some(origin)),
+    };
+    let store = Arc::new(Mutex::new(store));
     let clock = Arc::new(PartitionClock::new(Instant::now(), UnixMillis::new(0)));
     let memory = Arc::new(core.memory.add_replica());
     memory.update(&store.lock());
@@ -274,6 +306,7 @@ pub(crate) async fn open_partition(
         stats: Arc::clone(&core.shared.stats),
         sweeper: Arc::clone(&core.sweeper),
         partition: id,
+        cluster_map: core.shared.cluster_map.clone(),
         pubsub: Arc::clone(&core.pubsub),
         listener,
         memory,
@@ -288,12 +321,19 @@ pub(crate) async fn open_partition(
         replica,
         state: &state,
     });
-    let group = core.groups.open(spec, state_machine.clone(), &core.shared.cluster_map).await;
+    let group = core
+        .groups
+        .open_with_origin(spec, state_machine.clone(), &core.shared.cluster_map, origin)
+        .await;
     let replicas_min = usize::from(map.settings.replicas_min);
     let (partition, queue) = Partition::new(slots, Arc::clone(&group), state_machine, replicas_min);
     core.shared.tasks.spawn(proposer::serve(Arc::clone(core), Arc::clone(&partition), queue));
     info!(partition = %id, %replica, "replica opened");
     add_replica(core, LocalReplica { group, partition: Some(Arc::clone(&partition)) });
+    if origin.is_some() {
+        // It may have got expired keys, or garbage.
+        core.sweeper.wake();
+    }
     Some(partition)
 }
 
@@ -344,7 +384,8 @@ fn add_replica(core: &Arc<PartitionContext>, local: LocalReplica) {
     });
 }
 
-/// Checks the replicas that are not in the cluster map, and closes those that are proven to be obsolete.
+/// Checks the replicas that are not in the cluster map, and closes those that are proven to be obsolete. Ends
+/// early if a reshape is finished meanwhile: clients wait for its children.
 async fn close_obsolete(core: &Arc<PartitionContext>, map: &Arc<ClusterMap>) {
     let assigned: BTreeSet<_> =
         map.replicas_on(core.shared.node).map(|(_, _, replica)| replica).collect();
@@ -353,7 +394,16 @@ async fn close_obsolete(core: &Arc<PartitionContext>, map: &Arc<ClusterMap>) {
         if assigned.contains(&spec.replica) {
             continue;
         }
-        if is_obsolete(core, map, &spec).await {
+        let mut maps = core.shared.cluster_map.subscribe();
+        let has_new_children = |newer: &Option<Arc<ClusterMap>>| {
+            newer.as_ref().is_some_and(|it| map.partitions.keys().any(|&id| it.is_replaced(id)))
+        };
+        let is_obsolete = tokio::select! {
+            biased;
+            _ = maps.wait_for(has_new_children) => return,
+            is_obsolete = is_obsolete(core, map, &spec) => is_obsolete,
+        };
+        if is_obsolete {
             close(core, &local).await;
         }
     }
@@ -402,7 +452,8 @@ async fn has_enough_voters(core: &PartitionContext, map: &ClusterMap, spec: &Rep
     false
 }
 
-async fn close(core: &PartitionContext, local: &LocalReplica) {
+/// Closes a replica that is proven to be obsolete, and frees its data.
+pub(super) async fn close(core: &PartitionContext, local: &LocalReplica) {
     let spec = local.group.spec();
     failpoints::failpoint(Failpoint::BeforeDrop).await;
     failpoints::emit(|| TraceEvent::Dropped { group: spec.incarnation(), replica: spec.replica });

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use scatterhoard_cluster::View;
 use scatterhoard_replication::RaftReplica;
 use scatterhoard_ring::{
-    ClusterMap, Database, DatabaseSlot, Generation, GroupId, NodeId, PartitionId, Slot,
+    ClusterMap, Database, DatabaseSlot, Generation, GroupId, NodeId, PartitionId, Slot, SlotRange,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -36,6 +36,7 @@ pub(crate) struct RoutingTable {
 /// A partition, as this node sees it.
 pub(crate) struct PartitionRoute {
     pub(crate) id: PartitionId,
+    pub(crate) slots: SlotRange,
     is_open: bool,
     /// The replica on this node that serves requests: of the generation in the cluster map, the leader, or
     /// else the latest one. Replicas of an abandoned generation are kept only for their data.
@@ -131,6 +132,7 @@ impl RoutingTable {
         };
         let route = |&id: &PartitionId| PartitionRoute {
             id,
+            slots: map.partitions[&id].slots,
             is_open: map.partitions[&id].is_open,
             local: serving_replica(
                 map.generation(GroupId::Partition(id)),
@@ -139,9 +141,9 @@ impl RoutingTable {
             leader: leader(GroupId::Partition(id)),
         };
         let partitions: Vec<_> = map.partitions.keys().map(route).collect();
-        // The slots of a partition never change.
-        let has_same_slots = previous.partitions.len() == partitions.len()
-            && previous.cluster_map.as_ref().is_some_and(|known| known.cluster == map.cluster);
+        let slots_of = |route: &PartitionRoute| (route.id, route.slots);
+        let has_same_slots =
+            previous.partitions.iter().map(slots_of).eq(partitions.iter().map(slots_of));
         let partition_by_slot = match has_same_slots {
             true => Arc::clone(&previous.partition_by_slot),
             false => index_by_slot(&map),
@@ -290,7 +292,12 @@ pub(crate) fn rebuild(core: &PartitionContext) {
     let building = routing.building.lock();
     let Some(map) = core.shared.cluster_map.newest() else { return };
     let (replicas, view) = (core.replicas.all(), Arc::clone(&core.views.borrow()));
-    let table = RoutingTable::build(&routing.load(), map, &replicas, &view, core.shared.node);
+    let previous = routing.load();
+    let table =
+        RoutingTable::build(&previous, Arc::clone(&map), &replicas, &view, core.shared.node);
+    if !Arc::ptr_eq(&previous.partition_by_slot, &table.partition_by_slot) {
+        (core.slots_listener)(&map);
+    }
     routing.current.store(Arc::new(table));
     drop(building);
     routing.version.send_modify(|version| *version += 1);

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use scatterhoard_replication::{
-    ApplyResult, Corrupt, MemoryPressure, MissingPart, SnapshotInstaller, StateMachine,
+    ApplyResult, ClusterMapWatch, Corrupt, MemoryPressure, MissingPart, SnapshotInstaller,
+    StateMachine,
 };
 use scatterhoard_ring::PartitionId;
 use scatterhoard_store::{self as store, EventFilter, LogEntry, Rehearsal, Reply, Store};
@@ -33,6 +34,7 @@ pub(crate) struct PartitionStateMachine {
     pub(crate) stats: Arc<Stats>,
     pub(crate) sweeper: Arc<Sweeper>,
     pub(crate) partition: PartitionId,
+    pub(crate) cluster_map: ClusterMapWatch,
     pub(crate) pubsub: Arc<PubSub>,
     pub(crate) listener: Arc<dyn ReplicaListener>,
     pub(crate) memory: Arc<ReplicaMemory>,
@@ -54,6 +56,13 @@ impl PartitionStateMachine {
             })
             .await;
             drop(guard);
+        })
+    }
+
+    /// Returns true if the locked store has a seal that no cluster map of this node ends.
+    pub(super) fn is_sealed(&self, store: &Store) -> bool {
+        store.seal().is_some_and(|attempt| {
+            !self.cluster_map.newest().is_some_and(|map| map.ends_seal(self.partition, attempt))
         })
     }
 
@@ -147,6 +156,10 @@ impl StateMachine for PartitionStateMachine {
 
     fn delays_snapshots(&self) -> bool {
         self.is_applying_slices()
+    }
+
+    fn is_suspended(&self) -> bool {
+        self.is_sealed(&self.store.lock())
     }
 
     fn on_leadership_gained(&self, term: u64) {

@@ -75,6 +75,8 @@ request_kinds! {
     ContinueForward = 0x37,
     /// Requests evictions from the partitions that the target leads, and samples of their keys.
     Evict = 0x41,
+    /// Reports the seal of a partition that is being reshaped.
+    Seal = 0x42,
 }
 
 #[cfg(test)]

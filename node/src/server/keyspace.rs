@@ -9,6 +9,7 @@ mod databases;
 mod inspect;
 mod message;
 mod partition;
+mod query;
 mod queues;
 #[cfg(test)]
 mod recorded;
@@ -18,13 +19,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt};
-use scatterhoard_cluster::{ConnectionClass, Responder, RpcError, Target};
+use scatterhoard_cluster::Responder;
 use scatterhoard_command::{Invalidate, KeyspaceCommand};
 use scatterhoard_resp::{Encoder, Protocol};
-use scatterhoard_ring::{
-    ClusterMap, Database, DatabaseSlot, Endpoints, NodeId, PartitionId, Slot, SlotRange,
-};
+use scatterhoard_ring::{Database, DatabaseSlot, Slot, SlotRange};
 use scatterhoard_store::Cursor;
 use scatterhoard_store::ValueType;
 use tokio::time::Instant;
@@ -39,8 +37,6 @@ use crate::origin::Origin;
 use crate::outcome::ReplyKind;
 use crate::partition::queues::QueueStatistics;
 use crate::peer::forward;
-use crate::peer::kind::RequestKind;
-use crate::server::context::Route;
 use crate::server::context::ServerContext;
 use crate::server::errors::ErrorReply;
 use crate::server::errors::put_error_reply;
@@ -51,9 +47,6 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pause before a partition without a known leader is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Maximum number of partitions that are queried concurrently.
-const REQUESTS_COUNT_MAX: usize = 16;
 
 /// A request to one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,6 +71,8 @@ enum KeyspaceRequest {
     TopKeys { count: u32 },
     /// Returns the number of values with a tag.
     CountTagged { tag: Bytes },
+    /// A flush or an invalidation of only these slots. The others have had it, before they were merged with these.
+    Limited { slots: SlotRange, change: Box<Self> },
 }
 
 /// The entries to invalidate in the slots of a partition.
@@ -120,7 +115,7 @@ impl KeyspaceRequest {
             | Self::Inspect { .. }
             | Self::CountTagged { .. }
             | Self::TopKeys { .. } => false,
-            Self::Flush | Self::Invalidate(_) => true,
+            Self::Flush | Self::Invalidate(_) | Self::Limited { .. } => true,
         }
     }
 }
@@ -158,6 +153,8 @@ enum KeyspaceError {
     InDoubt,
     /// Another node leads it, which the client can query itself.
     OtherLeader,
+    /// No effect: no partition has the requested slots any more.
+    Reshaped,
     /// The partitions that this node leads have changed since the scan began.
     Moved,
 }
@@ -321,6 +318,7 @@ fn put_keyspace_error(
         KeyspaceError::NotDone
         | KeyspaceError::Cancelled
         | KeyspaceError::Down
+        | KeyspaceError::Reshaped
         | KeyspaceError::OtherLeader => (ErrorReply::ClusterDown, ErrorCode::ClusterDown),
         KeyspaceError::Moved => (ErrorReply::ScanOutdated, ErrorCode::Err),
         KeyspaceError::TooFewReplicas => (ErrorReply::TooFewReplicas, ErrorCode::NoReplicas),
@@ -356,130 +354,6 @@ impl KeyspaceClient {
             DatabaseChoice::Sharded => {
                 Some(Self { core: Arc::clone(core), origin, database: Database::ZERO })
             }
-        }
-    }
-
-    /// The partition that has this slot.
-    fn partition_of(&self, map: &ClusterMap, slot: Slot) -> PartitionId {
-        self.database.partition().unwrap_or_else(|| map.partition_of(slot))
-    }
-
-    /// Slots of the partitions that a command on this port covers, in order.
-    fn ranges(&self) -> Result<Vec<SlotRange>, KeyspaceError> {
-        let mut ranges: Vec<_> = match self.origin {
-            Origin::Cluster | Origin::Peer => self
-                .core
-                .partitions
-                .routing
-                .load()
-                .led_shards()
-                .iter()
-                .map(|partition| partition.slots)
-                .collect(),
-            Origin::AnyKey if !self.database.is_sharded() => vec![SlotRange::ALL],
-            Origin::AnyKey => {
-                let map = self.core.shared.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
-                map.partitions_of(self.database).map(|(_, partition)| partition.slots).collect()
-            }
-        };
-        ranges.sort_unstable();
-        Ok(ranges)
-    }
-
-    /// Sends the same request to all partitions, some at a time. Returns the responses in the order of the
-    /// partitions.
-    async fn query_all(
-        &self,
-        request: KeyspaceRequest,
-    ) -> Result<Vec<(SlotRange, Result<KeyspaceReply, KeyspaceError>)>, KeyspaceError> {
-        let responses = self.ranges()?.into_iter().map(|range| {
-            let (client, request) = (self.clone(), request.clone());
-            async move { (range, client.query(range, &request).await) }
-        });
-        Ok(stream::iter(responses).buffered(REQUESTS_COUNT_MAX).collect().await)
-    }
-
-    /// Sends a request to a partition, and retries until the timeout.
-    async fn query(
-        &self,
-        range: SlotRange,
-        request: &KeyspaceRequest,
-    ) -> Result<KeyspaceReply, KeyspaceError> {
-        let deadline = Instant::now() + TIMEOUT;
-        let mut routes = self.core.partitions.routing.subscribe();
-        let first = DatabaseSlot { database: self.database, slot: range.first() };
-        loop {
-            routes.mark_unchanged();
-            let route = match self.origin {
-                Origin::Cluster | Origin::Peer => self.core.route(first),
-                Origin::AnyKey => self.core.route_to_forward(first),
-            };
-            let result = match (route, self.origin) {
-                (Route::Local(partition), _) => {
-                    let deadline = self.response_deadline(request, deadline);
-                    partition::execute(&self.core, &partition, request, deadline).await
-                }
-                (Route::Remote { node, endpoints }, Origin::AnyKey) => {
-                    let deadline = self.response_deadline(request, deadline);
-                    self.query_remote(node, &endpoints, range, request, deadline).await
-                }
-                (Route::Remote { .. }, Origin::Cluster | Origin::Peer) => {
-                    Err(KeyspaceError::OtherLeader)
-                }
-                (Route::Absent, _) => {
-                    let empty = self.core.confirm_absent(self.database, deadline).await;
-                    empty
-                        .map(|it| databases::empty_reply(it, request))
-                        .ok_or(KeyspaceError::NotDone)
-                }
-                (Route::Electing, _) => Err(KeyspaceError::NotDone),
-                (Route::Down, _) => Err(KeyspaceError::Down),
-            };
-            if result != Err(KeyspaceError::NotDone) || Instant::now() >= deadline {
-                return result;
-            }
-            let retry_at = (Instant::now() + RETRY_INTERVAL).min(deadline);
-            let _changed_or_timeout = tokio::time::timeout_at(retry_at, routes.changed()).await;
-        }
-    }
-
-    /// Deadline of a response: reads wait as long as for a leader, changes as long as any write.
-    fn response_deadline(&self, request: &KeyspaceRequest, deadline: Instant) -> Instant {
-        match request.is_change() {
-            true => Instant::now() + self.core.shared.config.write_timeout,
-            false => deadline,
-        }
-    }
-
-    async fn query_remote(
-        &self,
-        node: NodeId,
-        endpoints: &Endpoints,
-        range: SlotRange,
-        request: &KeyspaceRequest,
-        deadline: Instant,
-    ) -> Result<KeyspaceReply, KeyspaceError> {
-        let map = self.core.shared.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
-        let id = self.partition_of(&map, range.first());
-        let body = message::encode_request(id, forward::remaining_ms(deadline), request);
-        let target = Target { node, addr: endpoints.peer };
-        let call = self.core.shared.peers.call(
-            target,
-            ConnectionClass::Bulk,
-            RequestKind::Keyspace.number(),
-            body,
-            deadline,
-        );
-        let lost_error =
-            if request.is_change() { KeyspaceError::InDoubt } else { KeyspaceError::NotDone };
-        match call.await {
-            Ok(response) => message::decode_response(response, request).unwrap_or(Err(lost_error)),
-            Err(
-                RpcError::NotSent(_)
-                | RpcError::Refused(_)
-                | RpcError::DeadlineExceeded { sent: false },
-            ) => Err(KeyspaceError::NotDone),
-            Err(RpcError::NoReply | RpcError::DeadlineExceeded { sent: true }) => Err(lost_error),
         }
     }
 
@@ -520,6 +394,7 @@ impl KeyspaceClient {
                 Ok(KeyspaceReply::Random(Some(key))) => return Ok(Some(key)),
                 // The counted keys have expired, or are no longer here.
                 Ok(_) | Err(KeyspaceError::OtherLeader) => counts[chosen].1 = 0,
+                Err(KeyspaceError::Reshaped) => counts = self.counts().await?,
                 Err(error) => return Err(error),
             }
         }

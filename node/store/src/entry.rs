@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! entry   version u8, stamp u64, step*
+//!       | 128, stamp u64, generation u32, index u64: the seal of a reshape, with the epoch of its attempt
 //! step    length u32 of what follows, kind u8, slot u16, fields of the kind
 //! ```
 //! Numbers are little-endian; lengths and counts inside a step are LEB128; keys and values are a length
@@ -10,16 +11,20 @@
 
 use std::ops::Range;
 
-use scatterhoard_ring::{Slot, SlotRange};
+use scatterhoard_ring::{Epoch, Slot, SlotRange};
 
 use crate::codec::{FieldReader, put_bytes};
 use crate::key_hash::HashRange;
 use crate::limits::Limits;
+use crate::reshape::{put_attempt, read_attempt};
 use crate::step_class::StepClass;
 use crate::write_codec::Variants;
 use crate::{Receipt, Step, UnixMillis, Write};
 
 const LENGTH_BYTES: usize = 4;
+
+/// Stands in place of the version.
+const SEAL: u8 = 128;
 
 /// The version of an entry. Both have the same encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,6 +58,13 @@ pub fn encode_header(out: &mut Vec<u8>, stamp: UnixMillis) {
 pub fn encode_header_of(version: EntryVersion, out: &mut Vec<u8>, stamp: UnixMillis) {
     out.push(version as u8);
     out.extend_from_slice(&stamp.millis().to_le_bytes());
+}
+
+/// Appends a whole entry to `out`: the seal for this attempt to reshape the partition.
+pub fn encode_seal(out: &mut Vec<u8>, stamp: UnixMillis, attempt: Epoch) {
+    out.push(SEAL);
+    out.extend_from_slice(&stamp.millis().to_le_bytes());
+    put_attempt(out, attempt);
 }
 
 /// Appends one step to `out`. Other steps may precede or follow it.
@@ -153,6 +165,7 @@ impl SlotPart {
 pub struct LogEntry<'a> {
     version: EntryVersion,
     timestamp: UnixMillis,
+    seal: Option<Epoch>,
     steps: &'a [u8],
 }
 
@@ -163,13 +176,24 @@ impl<'a> LogEntry<'a> {
     /// The header is truncated or has another version.
     pub fn parse(bytes: &'a [u8]) -> Result<Self, CorruptEntry> {
         let mut fields = FieldReader(bytes);
-        let version = match fields.byte()? {
+        let first = fields.byte()?;
+        let version = match first {
             1 => EntryVersion::V1,
-            2 => EntryVersion::V2,
+            2 | SEAL => EntryVersion::V2,
             _ => return Err(CorruptEntry("unknown version")),
         };
         let timestamp = UnixMillis::new(fields.fixed().map(u64::from_le_bytes)?);
-        Ok(Self { version, timestamp, steps: fields.0 })
+        let seal = (first == SEAL).then(|| read_attempt(&mut fields)).transpose()?;
+        if seal.is_some() && !fields.0.is_empty() {
+            return Err(CorruptEntry("steps after a seal"));
+        }
+        Ok(Self { version, timestamp, seal, steps: fields.0 })
+    }
+
+    /// The attempt to reshape the partition, if this entry is its seal.
+    #[must_use]
+    pub fn seal(&self) -> Option<Epoch> {
+        self.seal
     }
 
     /// Version of the entry.

@@ -47,6 +47,7 @@ mod receipts;
 mod rehearsal;
 mod removals;
 mod reply;
+mod reshape;
 mod scan;
 mod slices;
 mod slot_meta;
@@ -78,7 +79,7 @@ pub use detached::{DetachedKeys, MeasuredReply, SHORT_READ_ELEMENTS_MAX};
 pub use entry::{
     CorruptEntry, EntryVersion, LogEntry, LoggedStep, SlotPart, Steps, encode_flush, encode_header,
     encode_header_of, encode_invalidate_prefix, encode_invalidate_prefix_in, encode_invalidate_tag,
-    encode_receipt, encode_step,
+    encode_receipt, encode_seal, encode_step,
 };
 pub use entry_meta::Tag;
 pub use events::{EventFilter, KeyEvent, UnknownEventClass};

@@ -6,10 +6,11 @@
 //! record     0, stamp u64, last version u64, index of its entry u64, latest time of a receipt u64
 //!          | 1, slot u16, applied u64, flags u8, (1, first place u64, last place u64, count, item*)*, 0, trees, metadata
 //!          | 2, slot u16
+//!          | 3, generation u32, index u64: the latest seal, if there is one
 //! metadata   count, (key, token u64, until u64, given u64)*, 2 × (count, (tag u64, index u64)*), [pending]
 //! pending    count, (name, last step u64, bucket)*
 //! ```
-//! Flags of a slot: 1, its first part; 2, its last part; 4, it has pending writes. The last kind of record ends
+//! Flags of a slot: 1, its first part; 2, its last part; 4, it has pending writes. Record 2 ends
 //! a piece that is not the last one: all slots before that slot are covered. Slots that were not sent have never
 //! been written to.
 //!
@@ -50,6 +51,7 @@ use crate::entry_meta::{InvalidatedTags, Tag};
 use crate::item::{Item, ItemParts};
 use crate::key_hash::{HashRange, KeyHash};
 use crate::pending::PendingBuckets;
+use crate::reshape::{put_attempt, read_attempt};
 use crate::slot_meta::{LoadLease, SlotMeta};
 use crate::slot_table::SlotTable;
 use crate::store::EntryScope;
@@ -72,6 +74,7 @@ const VERSION: u8 = 6;
 const RECORD_PARTITION: u8 = 0;
 const RECORD_SLOT: u8 = 1;
 const RECORD_PIECE_END: u8 = 2;
+const RECORD_SEAL: u8 = 3;
 const SLOT_BEGINS: u8 = 1;
 const SLOT_ENDS: u8 = 2;
 const SLOT_HAS_PENDING: u8 = 4;
@@ -185,6 +188,10 @@ impl Store {
             for number in [self.stamp.millis(), last, index, self.receipts.latest().millis()] {
                 out.extend_from_slice(&number.to_le_bytes());
             }
+            if let Some(attempt) = self.seal {
+                out.push(RECORD_SEAL);
+                put_attempt(out, attempt);
+            }
         }
         let first = usize::try_from(position >> CURSOR_BITS).ok()?.saturating_sub(1);
         let mut cursor = self.snapshot_cursors.take(position & ((1 << CURSOR_BITS) - 1));
@@ -243,6 +250,12 @@ impl Store {
         }
     }
 
+    pub(crate) fn close_all_cursors(&mut self) {
+        while let Some(cursor) = self.snapshot_cursors.cursors.pop_front() {
+            self.close_cursor(cursor);
+        }
+    }
+
     fn close_cursor(&mut self, cursor: SnapshotCursor) {
         self.update_slot(cursor.slot_index, |table| cursor.progress.trees.discard(table));
         self.drop_seen_changes(cursor.slot_index);
@@ -285,6 +298,7 @@ impl Store {
                     install.versions = Versions { last, index };
                     self.skip_receipts(UnixMillis::new(fields.fixed().map(u64::from_le_bytes)?));
                 }
+                RECORD_SEAL => self.seal = self.seal.max(Some(read_attempt(&mut fields)?)),
                 RECORD_SLOT => self.install_slot(install, index, &mut fields)?,
                 RECORD_PIECE_END => {
                     let end = Slot::new(fields.fixed().map(u16::from_le_bytes)?);

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::AtomicU64;
 
 use scatterhoard_pending::Bucket;
-use scatterhoard_ring::{Slot, SlotRange};
+use scatterhoard_ring::{Epoch, Slot, SlotRange};
 
 use crate::awaited::AwaitedKeys;
 use crate::bucket::NEVER;
@@ -34,6 +34,8 @@ pub struct Store {
     pub(crate) stamp: UnixMillis,
     /// Index of the last log entry that all slots have applied.
     pub(crate) applied_index: u64,
+    /// See [`Self::seal`].
+    pub(crate) seal: Option<Epoch>,
     pub(crate) snapshot_cursors: SnapshotCursors,
     /// Lower bound of the deadlines of all keys, in milliseconds; 0 if active expiry may have work now.
     pub(crate) deadline_min: u64,
@@ -110,6 +112,7 @@ impl Store {
             seed: hash_seed,
             stamp: UnixMillis::default(),
             applied_index: 0,
+            seal: None,
             snapshot_cursors: SnapshotCursors::default(),
             deadline_min: NEVER,
             expire_from: 0,
@@ -219,6 +222,7 @@ impl Store {
         assert!(progress.rehearsed.is_empty(), "each rehearsed effect belongs to a step");
         // Only after all steps, so that a second step on the same slot is not skipped as already applied.
         self.mark_touched(scope);
+        self.seal = self.seal.max(entry.seal());
         Ok(progress.steps_count)
     }
 

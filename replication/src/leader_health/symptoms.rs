@@ -69,6 +69,6 @@ pub(super) fn is_quorum(
 }
 
 /// Time since the last message was sent that a replica has acknowledged.
-pub(super) fn response_age(metrics: &RaftMetrics<Types>, id: ReplicaId) -> Option<Duration> {
+pub(crate) fn response_age(metrics: &RaftMetrics<Types>, id: ReplicaId) -> Option<Duration> {
     Some(metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?.elapsed())
 }

@@ -25,7 +25,7 @@ const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 /// Interval between checks whether openraft has published all metrics of a change.
 const METRICS_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Interval between checks whether a new leader has applied its own first entry.
+/// Interval between checks whether a new leader has applied its own first entry, or a suspension has ended.
 const READY_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 impl RaftReplica {
@@ -33,6 +33,12 @@ impl RaftReplica {
     pub(crate) fn revoke_lease(&self, term: u64) {
         self.lease_revoked_term.fetch_max(term, Ordering::SeqCst);
         self.lease.revoke();
+    }
+
+    /// Makes a leader notice at once that an entry has [suspended](crate::StateMachine::is_suspended) its state. It
+    /// notices the end of that by itself.
+    pub fn update_readiness(&self) {
+        self.suspended.notify_one();
     }
 
     /// Returns true if no more leases are granted in this term.
@@ -67,6 +73,7 @@ impl RaftReplica {
                     break;
                 },
                 () = next_update => {}
+                () = self.suspended.notified() => {}
                 () = tokio::time::sleep(METRICS_CHECK_INTERVAL), if lags => {}
             }
         }
@@ -206,7 +213,8 @@ impl RaftReplica {
             metrics.last_applied.is_some_and(|applied| applied.leader_id == metrics.vote.leader_id);
         let ready = metrics.state == ServerState::Leader
             && leader.is_some_and(|leader| leader.replica == self.spec.replica)
-            && applied_own;
+            && applied_own
+            && !self.state_machine.is_suspended();
         let alone = membership.get_joint_config().len() == 1
             && membership.voter_ids().eq([self.spec.replica]);
         let lease = match metrics.last_quorum_acked {

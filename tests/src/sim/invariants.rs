@@ -15,6 +15,7 @@ mod memberships;
 mod no_premature_drop;
 mod replica_ids;
 mod replicas;
+mod reshapes;
 mod slices;
 mod versions;
 
@@ -87,6 +88,7 @@ fn invariants() -> Vec<Box<dyn Invariant>> {
         Box::new(lease::Leases::default()),
         Box::new(replica_ids::ReplicaIds::default()),
         Box::new(no_premature_drop::PrematureDrops::default()),
+        Box::new(reshapes::Reshapes::default()),
         Box::new(slices::Slices),
     ]
 }

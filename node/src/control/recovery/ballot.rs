@@ -106,6 +106,7 @@ pub(super) async fn request_promises(
     let Some(ballot) = core.recovery.promise.next_ballot(generation, core.shared.node) else {
         return;
     };
+    core.shared.cluster_map.record_promise(generation);
     let body = Bytes::from(encode(&PromiseRequest { ballot, epoch: map.epoch }));
     let by = Instant::now() + TIMEOUT;
     let request = |node: NodeId| {
@@ -173,11 +174,15 @@ pub(crate) fn handle_request(
     request: &PromiseRequest,
 ) -> Result<(), String> {
     let PromiseRequest { ballot, epoch } = *request;
+    let is_leader = controller_client::is_leader(core);
+    if !is_leader {
+        core.shared.cluster_map.record_promise(ballot.generation);
+    }
     let newest = core.shared.cluster_map.newest().map(|map| map.epoch).unwrap_or_default();
     if newest > epoch || newest.generation >= ballot.generation {
         return Err(format!("this node has cluster map {newest}"));
     }
-    if controller_client::is_leader(core) || !core.recovery.promise.promise(ballot) {
+    if is_leader || !core.recovery.promise.promise(ballot) {
         return Err("the controller has a leader, or a higher ballot was promised".to_owned());
     }
     Ok(())

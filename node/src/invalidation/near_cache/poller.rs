@@ -15,7 +15,7 @@ use scatterhoard_cluster::{ConnectionClass, Target};
 use scatterhoard_near::{
     BatchOutcome, ChangeCounters, MonotonicNanos, PartitionFreshness, PollRequest, Subscription,
 };
-use scatterhoard_ring::{ClusterMap, GroupId, NodeId, PartitionId, Slot};
+use scatterhoard_ring::{ClusterMap, GroupId, NodeId, PartitionId, Slot, SlotRange};
 use scatterhoard_wire::field::Field;
 use tokio::time::Instant;
 
@@ -48,6 +48,7 @@ const BYTES_PER_COUNTER: u64 = 128;
 /// A partition with cached values.
 pub(crate) struct CachedPartition {
     id: PartitionId,
+    slots: SlotRange,
     pub(super) freshness: Arc<PartitionFreshness>,
     /// Time of the last lookup, in nanoseconds.
     last_lookup: AtomicU64,
@@ -104,6 +105,14 @@ impl PollSchedule {
         self.cached.read().values().cloned().collect()
     }
 
+    /// Invalidates and removes the partitions that are not in this map.
+    pub(super) fn remove_replaced(&self, map: &ClusterMap) {
+        let is_replaced = |id: &PartitionId, cached: &mut Arc<CachedPartition>| {
+            map.partitions.get(id).is_none_or(|partition| partition.slots != cached.slots)
+        };
+        self.cached.write().extract_if(.., is_replaced).for_each(|(_, it)| it.freshness.reset());
+    }
+
     /// The partition with this id. It is added if it is missing.
     fn get_or_insert(&self, map: &ClusterMap, id: PartitionId) -> Option<Arc<CachedPartition>> {
         if let Some(partition) = self.cached(id) {
@@ -112,7 +121,7 @@ impl PollSchedule {
         let slots = map.partitions.get(&id)?.slots;
         let partition = || {
             let freshness = Arc::new(PartitionFreshness::new(slots, Arc::clone(&self.counters)));
-            Arc::new(CachedPartition { id, freshness, last_lookup: AtomicU64::new(0) })
+            Arc::new(CachedPartition { id, slots, freshness, last_lookup: AtomicU64::new(0) })
         };
         Some(Arc::clone(self.cached.write().entry(id).or_insert_with(partition)))
     }

@@ -69,7 +69,12 @@ impl From<ReceiptsResponse> for Answer {
 
 /// Asks the known leader of the fence's only partition. `None`: there is no answer.
 pub(super) async fn ask(core: &ServerContext, fence: &Fence, protocol: Protocol) -> Option<Answer> {
-    let (node, _) = core.partitions.routing.load().leadership_of(fence.terms.first()?.0)?;
+    let partition = fence.terms.first()?.0;
+    if core.shared.cluster_map.newest()?.is_replaced(partition) {
+        // Its children have no receipts.
+        return Some(Answer { certainty: Certainty::Incomplete, replies: BTreeMap::new() });
+    }
+    let (node, _) = core.partitions.routing.load().leadership_of(partition)?;
     if node == core.shared.node {
         return read_receipts(core, fence, protocol).map(Answer::from);
     }

@@ -98,6 +98,7 @@ pub(super) fn empty_reply(empty: &Store, request: &KeyspaceRequest) -> KeyspaceR
         }
         KeyspaceRequest::Random { .. } => KeyspaceReply::Random(None),
         KeyspaceRequest::Flush => KeyspaceReply::Flushed,
+        KeyspaceRequest::Limited { change, .. } => empty_reply(empty, change),
         KeyspaceRequest::Invalidate(_) => KeyspaceReply::Invalidated(0),
         KeyspaceRequest::Queues { .. } => KeyspaceReply::Queues(QueueStatistics::new()),
         KeyspaceRequest::Inspect { key } => {

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use scatterhoard_command::KeyspaceCommand;
 use scatterhoard_pending::{Answer, Statistics};
-use scatterhoard_ring::PartitionId;
+use scatterhoard_ring::{PartitionId, SlotRange};
 use scatterhoard_store::Cursor;
 use scatterhoard_store::ValueType;
 use scatterhoard_wire::{Versioned, decode_up_to, encode};
@@ -51,6 +51,15 @@ enum Command<'a> {
     TopKeys(u32),
     CountTagged(ByteString<'a>),
     CountExpiring,
+    /// Sent only after a reshape, so all members can read it.
+    Limited(SlotRange, Option<Scope<'a>>),
+}
+
+/// The scope of an invalidation.
+#[derive(Serialize, Deserialize)]
+enum Scope<'a> {
+    Tags(#[serde(borrow)] Vec<ByteString<'a>>),
+    Prefix(ByteString<'a>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -117,6 +126,19 @@ pub(super) fn encode_request(
         KeyspaceRequest::Inspect { key } => Command::Inspect(ByteString(key)),
         KeyspaceRequest::TopKeys { count } => Command::TopKeys(*count),
         KeyspaceRequest::CountTagged { tag } => Command::CountTagged(ByteString(tag)),
+        KeyspaceRequest::Limited { slots, change } => {
+            let scope = match &**change {
+                KeyspaceRequest::Invalidate(InvalidateScope::Tags(tags)) => {
+                    Some(Scope::Tags(tags.iter().map(|tag| ByteString(tag)).collect()))
+                }
+                KeyspaceRequest::Invalidate(InvalidateScope::Prefix(prefix)) => {
+                    Some(Scope::Prefix(ByteString(prefix)))
+                }
+                KeyspaceRequest::Flush => None,
+                _ => unreachable!("only changes are limited"),
+            };
+            Command::Limited(*slots, scope)
+        }
     };
     Bytes::from(encode(&Request { partition, remaining_ms, command }))
 }
@@ -150,6 +172,15 @@ pub(super) fn decode_request(body: Bytes) -> Option<(PartitionId, u32, KeyspaceR
         Command::TopKeys(count) if count > KeyspaceCommand::TOP_KEYS_COUNT_MAX => return None,
         Command::TopKeys(count) => KeyspaceRequest::TopKeys { count },
         Command::CountTagged(tag) => KeyspaceRequest::CountTagged { tag: owned(tag) },
+        Command::Limited(slots, scope) => {
+            let scope = scope.map(|scope| match scope {
+                Scope::Tags(tags) => InvalidateScope::Tags(tags.into_iter().map(owned).collect()),
+                Scope::Prefix(prefix) => InvalidateScope::Prefix(owned(prefix)),
+            });
+            let change =
+                Box::new(scope.map_or(KeyspaceRequest::Flush, KeyspaceRequest::Invalidate));
+            KeyspaceRequest::Limited { slots, change }
+        }
     };
     Some((partition, remaining_ms, request))
 }
@@ -178,6 +209,7 @@ pub(super) fn encode_response(result: &Result<KeyspaceReply, KeyspaceError>) -> 
             KeyspaceError::NotDone
             | KeyspaceError::Down
             | KeyspaceError::OtherLeader
+            | KeyspaceError::Reshaped
             | KeyspaceError::Moved,
         ) => Response::NotDone,
         Err(KeyspaceError::TooFewReplicas) => Response::TooFewReplicas,
@@ -205,6 +237,9 @@ pub(super) fn decode_response(
     body: Bytes,
     request: &KeyspaceRequest,
 ) -> Option<Result<KeyspaceReply, KeyspaceError>> {
+    if let KeyspaceRequest::Limited { change, .. } = request {
+        return decode_response(body, change);
+    }
     Some(match (decode_up_to::<_, MESSAGE_BYTES_MAX>(&body).ok()?, request) {
         (
             Response::Count(count),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use scatterhoard_command::Glob;
-use scatterhoard_ring::Slot;
+use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
     Cursor, Reply, SlotPart, Store, UnixMillis, encode_flush, encode_invalidate_prefix_in,
     encode_invalidate_tag,
@@ -36,6 +36,13 @@ pub(super) async fn execute(
     request: &KeyspaceRequest,
     deadline: Instant,
 ) -> Result<KeyspaceReply, KeyspaceError> {
+    let (slots, request) = match request {
+        KeyspaceRequest::Limited { slots, change } => (*slots, &**change),
+        whole => (partition.slots, whole),
+    };
+    if partition.slots.intersection(slots) != Some(slots) {
+        return Err(KeyspaceError::Reshaped);
+    }
     if partition.may_have_waiters() {
         let removes_keys =
             matches!(request, KeyspaceRequest::Flush | KeyspaceRequest::Invalidate(_));
@@ -56,15 +63,16 @@ pub(super) async fn execute(
         KeyspaceRequest::Random { random_number } => {
             random_key(partition, deadline, *random_number).await
         }
-        KeyspaceRequest::Flush => flush(partition, deadline).await,
+        KeyspaceRequest::Flush => flush(partition, slots, deadline).await,
+        KeyspaceRequest::Limited { .. } => unreachable!("a request is limited once"),
         KeyspaceRequest::Invalidate(InvalidateScope::Tags(tags)) => {
             let mut steps = Vec::new();
-            tags.iter().for_each(|tag| encode_invalidate_tag(&mut steps, partition.slots, tag));
+            tags.iter().for_each(|tag| encode_invalidate_tag(&mut steps, slots, tag));
             let changed = change(partition, (steps, tags.len()), deadline).await;
             changed.map(|_| KeyspaceReply::Invalidated(0))
         }
         KeyspaceRequest::Invalidate(InvalidateScope::Prefix(prefix)) => {
-            invalidate_prefix(core, partition, prefix, deadline).await
+            invalidate_prefix(core, (partition, slots), prefix, deadline).await
         }
         KeyspaceRequest::Queues { queue } => {
             let statistics = read(partition, deadline, |store, now| match queue {
@@ -189,9 +197,13 @@ async fn random_key(
     Ok(KeyspaceReply::Random(None))
 }
 
-async fn flush(partition: &Partition, deadline: Instant) -> Result<KeyspaceReply, KeyspaceError> {
+async fn flush(
+    partition: &Partition,
+    slots: SlotRange,
+    deadline: Instant,
+) -> Result<KeyspaceReply, KeyspaceError> {
     let mut steps = Vec::with_capacity(32);
-    encode_flush(&mut steps, partition.slots);
+    encode_flush(&mut steps, slots);
     change(partition, (steps, 1), deadline).await.map(|_| KeyspaceReply::Flushed)
 }
 
@@ -199,16 +211,17 @@ async fn flush(partition: &Partition, deadline: Instant) -> Result<KeyspaceReply
 /// served in between. The deadline applies to the first step. After that, the invalidation is completed.
 async fn invalidate_prefix(
     core: &ServerContext,
-    partition: &Partition,
+    (partition, range): (&Partition, SlotRange),
     prefix: &[u8],
     deadline: Instant,
 ) -> Result<KeyspaceReply, KeyspaceError> {
-    let (mut removed, mut is_begun, mut next) = (0, false, Some(partition.slots.first()));
+    let (mut removed, mut is_begun, mut next) = (0, false, Some(range.first()));
     while let Some(first) = next {
         let (slots, usage) = {
             let store = partition.store.lock();
             (store.slots_within_limit(first, PREFIX_ENTRIES_MAX), store.slot_usage(first))
         };
+        let slots = slots.intersection(range).expect("both have the first slot");
         for part in SlotPart::split(usage.keys_count + usage.negatives_count, PREFIX_ENTRIES_MAX) {
             let mut steps = Vec::new();
             encode_invalidate_prefix_in(&mut steps, slots, part, prefix);
@@ -224,7 +237,7 @@ async fn invalidate_prefix(
             };
             is_begun = true;
         }
-        next = Slot::new(slots.last().number() + 1).filter(|&slot| partition.slots.contains(slot));
+        next = Slot::new(slots.last().number() + 1).filter(|&slot| range.contains(slot));
     }
     Ok(KeyspaceReply::Invalidated(removed))
 }

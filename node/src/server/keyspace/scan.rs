@@ -1,6 +1,6 @@
 //! `SCAN` and `KEYS`: iterate over the keys of several partitions.
 //!
-//! On the any-key port an iteration covers the cluster, even if leaders change. On the cluster port it covers
+//! On the any-key port an iteration covers the cluster, even if leaders or partitions change. On the cluster port it covers
 //! the partitions that this node leads, and a client queries all nodes. If a partition then moved from a node
 //! that was not yet queried to one that was, its keys would be missing without an error. So both commands
 //! fail in this case, and have to be restarted.
@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use scatterhoard_command::{Glob, Scan, ScanKind};
 use scatterhoard_resp::{Encoder, Protocol};
-use scatterhoard_ring::{GroupId, SlotRange};
+use scatterhoard_ring::{GroupId, Slot, SlotRange};
 use scatterhoard_store::Cursor;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
@@ -147,7 +147,7 @@ impl KeyspaceClient {
                 tokio::task::yield_now().await;
             }
         }
-        if self.ranges()? != ranges {
+        if self.origin != Origin::AnyKey && self.ranges()? != ranges {
             return Err(KeyspaceError::NotDone);
         }
         Encoder::new(out, protocol).array(found_count);
@@ -190,6 +190,7 @@ impl KeyspaceClient {
         if is_alone { Ok(()) } else { Err(KeyspaceError::NotDone) }
     }
 
+    /// The next page of a range, whichever partitions have its slots now. The cursor is [`Cursor::START`] after the last.
     async fn page(
         &self,
         range: SlotRange,
@@ -198,10 +199,26 @@ impl KeyspaceClient {
         filter: &KeyFilter,
     ) -> Result<(Cursor, Vec<Vec<u8>>), KeyspaceError> {
         let request = KeyspaceRequest::Page { cursor, count, filter: filter.clone() };
-        match self.query(range, &request).await? {
-            KeyspaceReply::Page { next, keys } => Ok((next, keys)),
-            _ => Err(KeyspaceError::NotDone),
+        let (from, deadline) = (cursor.slot().unwrap_or(range.first()), Instant::now() + TIMEOUT);
+        let (slots, mut next, mut keys) = loop {
+            let slots = self.slots_around(from);
+            match self.query(slots, &request).await {
+                Ok(KeyspaceReply::Page { next, keys }) => break (slots, next, keys),
+                Ok(_) => return Err(KeyspaceError::NotDone),
+                Err(KeyspaceError::Reshaped) if Instant::now() < deadline => {
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                }
+                Err(error) => return Err(error),
+            }
+        };
+        if next == Cursor::START {
+            next = Slot::new(slots.last().number() + 1).map_or(Cursor::START, Cursor::at_slot);
         }
+        if slots.last() > range.last() {
+            keys.retain(|key| range.contains(Slot::for_key(key)));
+        }
+        let is_inside = next.slot().is_some_and(|slot| slot <= range.last());
+        Ok((if is_inside { next } else { Cursor::START }, keys))
     }
 
     /// One step of a scan over these slots. A cursor contains a slot and a position in it that is the same in

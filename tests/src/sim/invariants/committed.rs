@@ -42,6 +42,10 @@ impl Invariant for Committed {
                     Some(_) | None => Ok(()),
                 }
             }
+            TraceEvent::OpenedChild { group: of, replica, origin } => {
+                self.last_applied.insert((*of, *replica, process), origin.start_index);
+                Ok(())
+            }
             TraceEvent::Installed { group: of, replica, entry } => {
                 match self.last_applied.insert((*of, *replica, process), entry.index) {
                     Some(before) if before > entry.index => Err(format!(

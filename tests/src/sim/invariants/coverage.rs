@@ -68,6 +68,13 @@ impl Coverage {
                     GroupId::Partition(_) => "partition generations created",
                 })
             }
+            TraceEvent::OpenedChild { replica, origin, .. } if *replica == origin.leader.id => {
+                self.add(if origin.parents.len() > 1 {
+                    "partitions merged"
+                } else {
+                    "partitions split off"
+                });
+            }
             TraceEvent::Installed { .. } => self.add("snapshots installed"),
             TraceEvent::Interleaved { .. } => self.add("log entries between snapshot chunks"),
             TraceEvent::Purged { .. } => self.add("logs purged"),
@@ -83,6 +90,7 @@ impl Coverage {
             TraceEvent::Dropped { .. } => self.add("replicas dropped"),
             TraceEvent::MapChanged { .. }
             | TraceEvent::Opened { .. }
+            | TraceEvent::OpenedChild { .. }
             | TraceEvent::HoldsState { .. }
             | TraceEvent::Applied { .. }
             | TraceEvent::MapAdopted { .. }

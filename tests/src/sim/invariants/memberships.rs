@@ -4,7 +4,7 @@
 //! Also computes which failures are tolerable at a moment: acknowledged writes are kept while a majority of
 //! their replicas is alive (the design's section 1), whatever the group is doing.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use scatterhoard_replication::failpoints::{GroupIncarnation, Payload, TraceEvent};
 use scatterhoard_ring::{GroupId, ReplicaId, controller_voters_count};
@@ -16,6 +16,7 @@ use super::ProcessId;
 pub(super) struct Memberships {
     newest: BTreeMap<GroupId, Membership>,
     processes: HashMap<(GroupId, ReplicaId), ProcessId>,
+    replaced: BTreeSet<GroupId>,
 }
 
 struct Membership {
@@ -31,6 +32,17 @@ impl Memberships {
             TraceEvent::Opened { group: of, replica } => {
                 self.processes.insert((of.group, *replica), process);
             }
+            TraceEvent::OpenedChild { group: of, origin, .. } => {
+                for &parent in &origin.parents {
+                    self.newest.remove(&GroupId::Partition(parent));
+                    self.replaced.insert(GroupId::Partition(parent));
+                }
+                if !self.replaced.contains(&of.group) {
+                    let voters = origin.voters.iter().map(|voter| voter.id).collect();
+                    let first = Membership { group: *of, index: origin.start_index, voters };
+                    self.newest.entry(of.group).or_insert(first);
+                }
+            }
             // A failed replica no longer votes, and its data does not count.
             TraceEvent::CoreFailed { group: of, replica } => {
                 self.processes.remove(&(of.group, *replica));
@@ -40,7 +52,7 @@ impl Memberships {
                 entry,
                 payload: Payload::Membership { voters, .. },
                 ..
-            } => {
+            } if !self.replaced.contains(&of.group) => {
                 let known = self.newest.get(&of.group);
                 if known.is_none_or(|known| (known.group, known.index) < (*of, entry.index)) {
                     let membership =

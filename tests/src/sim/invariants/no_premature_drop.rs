@@ -7,7 +7,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use scatterhoard_replication::failpoints::{GroupIncarnation, Payload, TraceEvent};
-use scatterhoard_ring::ReplicaId;
+use scatterhoard_ring::{ClusterMap, GroupId, ReplicaId};
 
 use super::{Invariant, ProcessId, group_name};
 
@@ -15,6 +15,8 @@ use super::{Invariant, ProcessId, group_name};
 #[derive(Default)]
 pub(super) struct PrematureDrops {
     members: HashMap<GroupIncarnation, (u64, BTreeSet<ReplicaId>)>,
+    /// The newest map. `reshapes.rs` checks that the partitions that it has replaced do not continue.
+    map: Option<ClusterMap>,
 }
 
 impl Invariant for PrematureDrops {
@@ -32,7 +34,23 @@ impl Invariant for PrematureDrops {
                 }
                 Ok(())
             }
+            TraceEvent::OpenedChild { group: of, origin, .. } => {
+                let voters = origin.voters.iter().map(|voter| voter.id).collect();
+                self.members.entry(*of).or_insert((origin.start_index, voters));
+                Ok(())
+            }
+            TraceEvent::MapChanged { cluster_map: map } => {
+                if self.map.as_ref().is_none_or(|known| known.epoch < map.epoch) {
+                    self.map = Some(ClusterMap::clone(map));
+                }
+                Ok(())
+            }
             TraceEvent::Dropped { group: of, replica } => {
+                if let (GroupId::Partition(id), Some(map)) = (of.group, &self.map)
+                    && map.is_replaced(id)
+                {
+                    return Ok(());
+                }
                 let newer =
                     |it: &GroupIncarnation| it.group == of.group && it.generation > of.generation;
                 let newer = self.members.keys().any(newer);

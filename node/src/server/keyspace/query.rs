@@ -1,0 +1,229 @@
+//! Routes a keyspace request to the leaders of the partitions, with retries.
+//!
+//! A request is made for a range of slots. If a reshape gives these slots to other partitions meanwhile, it is planned
+//! again: one child alone would report success for a part of the keys.
+
+use futures_util::stream::{self, StreamExt};
+use scatterhoard_cluster::{ConnectionClass, RpcError, Target};
+use scatterhoard_ring::{
+    ClusterMap, DatabaseSlot, Endpoints, GroupId, NodeId, PartitionId, Slot, SlotRange,
+};
+use tokio::time::Instant;
+
+use super::{
+    KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, RETRY_INTERVAL, TIMEOUT,
+    databases, message, partition,
+};
+use crate::admin::readiness;
+use crate::origin::Origin;
+use crate::peer::forward;
+use crate::peer::kind::RequestKind;
+use crate::server::context::Route;
+
+/// Maximum number of partitions that are queried concurrently.
+const REQUESTS_COUNT_MAX: usize = 16;
+
+/// The result for each range of slots.
+type Responses = Vec<(SlotRange, Result<KeyspaceReply, KeyspaceError>)>;
+
+impl KeyspaceRequest {
+    /// The form of this request for a range, at a partition with these slots.
+    fn for_partition(&self, range: SlotRange, slots: SlotRange) -> Result<Self, KeyspaceError> {
+        let is_inside = slots.intersection(range) == Some(range);
+        match self {
+            _ if range == slots => Ok(self.clone()),
+            Self::Inspect { .. } if is_inside => Ok(self.clone()),
+            Self::Flush | Self::Invalidate(_) if is_inside => {
+                Ok(Self::Limited { slots: range, change: Box::new(self.clone()) })
+            }
+            _ => Err(KeyspaceError::Reshaped),
+        }
+    }
+}
+
+impl KeyspaceClient {
+    /// The partition that has this slot.
+    pub(super) fn partition_of(&self, map: &ClusterMap, slot: Slot) -> PartitionId {
+        self.database.partition().unwrap_or_else(|| map.partition_of(slot))
+    }
+
+    /// The slots of the partition that has this slot now.
+    pub(super) fn slots_around(&self, slot: Slot) -> SlotRange {
+        let routes = self.core.partitions.routing.load();
+        let route = routes.partition_of(DatabaseSlot { database: self.database, slot });
+        route.map_or(SlotRange::ALL, |route| route.slots)
+    }
+
+    /// Slots of the partitions that a command on this port covers, in order.
+    pub(super) fn ranges(&self) -> Result<Vec<SlotRange>, KeyspaceError> {
+        match self.origin {
+            Origin::Cluster | Origin::Peer => {
+                let led = self.core.partitions.routing.load().led_shards();
+                Ok(led.iter().map(|partition| partition.slots).collect())
+            }
+            Origin::AnyKey => self.all_ranges(),
+        }
+    }
+
+    /// Slots of all partitions of the database, in order.
+    fn all_ranges(&self) -> Result<Vec<SlotRange>, KeyspaceError> {
+        if !self.database.is_sharded() {
+            return Ok(vec![SlotRange::ALL]);
+        }
+        let map = self.core.shared.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
+        let mut ranges: Vec<_> = map.partitions_of(self.database).map(|(_, it)| it.slots).collect();
+        ranges.sort_unstable();
+        Ok(ranges)
+    }
+
+    /// On the cluster port, waits for the leaders of the local partitions that are being reshaped. Otherwise a command
+    /// that a client sends to all nodes would be executed for their slots by none.
+    pub(super) async fn wait_for_reshapes(&self) {
+        let is_paused = |_: &u64| {
+            let routes = self.core.partitions.routing.load();
+            let Some(map) = routes.cluster_map() else { return false };
+            map.replicas_on(self.core.shared.node).any(|(group, ..)| {
+                let GroupId::Partition(id) = group else { return false };
+                let is_new = || {
+                    map.partitioning.origins.contains_key(&id)
+                        && routes
+                            .local(id)
+                            .is_none_or(|it| it.group.leadership().borrow().term <= 1)
+                };
+                routes.leader_of(group).is_none()
+                    && (is_new() || routes.local(id).is_some_and(|it| it.is_sealed()))
+                    && !readiness::is_leaderless(&self.core.admin, id)
+            })
+        };
+        if self.origin != Origin::AnyKey {
+            let mut routes = self.core.partitions.routing.subscribe();
+            let _late =
+                tokio::time::timeout(TIMEOUT, routes.wait_for(|it| !is_paused(it))).await.is_err();
+        }
+    }
+
+    /// Sends the same request to all partitions, some at a time. Returns the responses in the order of the slots.
+    pub(super) async fn query_all(
+        &self,
+        request: KeyspaceRequest,
+    ) -> Result<Responses, KeyspaceError> {
+        self.wait_for_reshapes().await;
+        let (mut ranges, mut responses) = (self.ranges()?, Responses::new());
+        let mut deadline = None;
+        loop {
+            let queries = std::mem::take(&mut ranges).into_iter().map(|range| {
+                let (client, request) = (self.clone(), request.clone());
+                async move { (range, client.query(range, &request).await) }
+            });
+            responses.extend(
+                stream::iter(queries).buffered(REQUESTS_COUNT_MAX).collect::<Responses>().await,
+            );
+            let is_reshaped = |(_, it): &(_, Result<_, _>)| *it == Err(KeyspaceError::Reshaped);
+            if !responses.iter().any(is_reshaped)
+                || Instant::now() >= *deadline.get_or_insert(Instant::now() + TIMEOUT)
+            {
+                responses.sort_by_key(|&(range, _)| range);
+                return Ok(responses);
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+            if request.is_change() {
+                // No slot is changed twice: that would remove keys that were written in between.
+                let all = self.all_ranges()?;
+                for (range, _) in responses.extract_if(.., |it| is_reshaped(it)) {
+                    ranges.extend(all.iter().filter_map(|slots| slots.intersection(range)));
+                }
+            } else {
+                self.wait_for_reshapes().await;
+                (ranges, responses) = (self.ranges()?, Responses::new());
+            }
+        }
+    }
+
+    /// Sends a request to a partition, and retries until the timeout.
+    pub(super) async fn query(
+        &self,
+        range: SlotRange,
+        request: &KeyspaceRequest,
+    ) -> Result<KeyspaceReply, KeyspaceError> {
+        let deadline = Instant::now() + TIMEOUT;
+        let mut routes = self.core.partitions.routing.subscribe();
+        let first = DatabaseSlot { database: self.database, slot: range.first() };
+        loop {
+            routes.mark_unchanged();
+            let route = match self.origin {
+                Origin::Cluster | Origin::Peer => self.core.route(first),
+                Origin::AnyKey => self.core.route_to_forward(first),
+            };
+            let result = match (route, self.origin) {
+                (Route::Local(partition), _) => {
+                    let deadline = self.response_deadline(request, deadline);
+                    let request = request.for_partition(range, partition.slots)?;
+                    partition::execute(&self.core, &partition, &request, deadline).await
+                }
+                (Route::Remote { node, endpoints }, Origin::AnyKey) => {
+                    let deadline = self.response_deadline(request, deadline);
+                    self.query_remote(node, &endpoints, range, request, deadline).await
+                }
+                (Route::Remote { .. }, Origin::Cluster | Origin::Peer) => {
+                    Err(KeyspaceError::OtherLeader)
+                }
+                (Route::Absent, _) => {
+                    let empty = self.core.confirm_absent(self.database, deadline).await;
+                    empty
+                        .map(|it| databases::empty_reply(it, request))
+                        .ok_or(KeyspaceError::NotDone)
+                }
+                (Route::Electing, _) => Err(KeyspaceError::NotDone),
+                (Route::Down, _) => Err(KeyspaceError::Down),
+            };
+            if result != Err(KeyspaceError::NotDone) || Instant::now() >= deadline {
+                return result;
+            }
+            let retry_at = (Instant::now() + RETRY_INTERVAL).min(deadline);
+            let _changed_or_timeout = tokio::time::timeout_at(retry_at, routes.changed()).await;
+        }
+    }
+
+    /// Deadline of a response: reads wait as long as for a leader, changes as long as any write.
+    fn response_deadline(&self, request: &KeyspaceRequest, deadline: Instant) -> Instant {
+        match request.is_change() {
+            true => Instant::now() + self.core.shared.config.write_timeout,
+            false => deadline,
+        }
+    }
+
+    async fn query_remote(
+        &self,
+        node: NodeId,
+        endpoints: &Endpoints,
+        range: SlotRange,
+        request: &KeyspaceRequest,
+        deadline: Instant,
+    ) -> Result<KeyspaceReply, KeyspaceError> {
+        let map = self.core.shared.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
+        let id = self.partition_of(&map, range.first());
+        // The id names the slots: those of a partition never change, and no other one gets its id.
+        let slots = map.partitions.get(&id).ok_or(KeyspaceError::NotDone)?.slots;
+        let request = &request.for_partition(range, slots)?;
+        let body = message::encode_request(id, forward::remaining_ms(deadline), request);
+        let target = Target { node, addr: endpoints.peer };
+        let call = self.core.shared.peers.call(
+            target,
+            ConnectionClass::Bulk,
+            RequestKind::Keyspace.number(),
+            body,
+            deadline,
+        );
+        let lost_error =
+            if request.is_change() { KeyspaceError::InDoubt } else { KeyspaceError::NotDone };
+        match call.await {
+            Ok(response) => message::decode_response(response, request).unwrap_or(Err(lost_error)),
+            Err(
+                RpcError::NotSent(_)
+                | RpcError::Refused(_)
+                | RpcError::DeadlineExceeded { sent: false },
+            ) => Err(KeyspaceError::NotDone),
+            Err(RpcError::NoReply | RpcError::DeadlineExceeded { sent: true }) => Err(lost_error),
+        }
+    }
+}
