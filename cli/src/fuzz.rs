@@ -51,7 +51,7 @@ fn assert_startable(config: &Config) {
     assert!(
         (1..=7).contains(&config.replicas) && (1..=config.replicas).contains(&config.replicas_min)
     );
-    assert!((1..=1024).contains(&config.partitions));
+    assert!(config.partitions <= 1024 && (1..=1024).contains(&config.virtual_nodes));
     assert!((1 << 10..=512 << 20).contains(&config.value_bytes_max));
     assert!((1..=1_000_000).contains(&config.clients_max));
     assert!(Config::replace_after_bounds().contains(&config.replace_after));

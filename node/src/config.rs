@@ -13,9 +13,10 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use scatterhoard_ring::ClusterSettings;
+use scatterhoard_ring::{ClusterSettings, PartitionCount};
 use scatterhoard_store::Policy;
 
+pub use self::format::parse_partition_count;
 use self::setting::Parameter;
 pub(crate) use self::setting::Setter;
 pub use self::setting::{Flag, Section, Setting, TextKind};
@@ -31,6 +32,17 @@ pub(crate) fn parameters() -> impl Iterator<Item = (&'static str, &'static Param
 impl Config {
     /// Maximum length of a name or a zone, in bytes.
     pub const LABEL_BYTES_MAX: usize = scatterhoard_ring::LABEL_BYTES_MAX;
+
+    /// The value of `partitions` with which they split and merge as nodes join and leave.
+    pub const PARTITIONS_AUTO: u16 = 0;
+
+    /// The meaning of a value of `partitions`.
+    pub(crate) const fn partition_count(partitions: u16) -> PartitionCount {
+        match partitions {
+            Self::PARTITIONS_AUTO => PartitionCount::Auto,
+            count => PartitionCount::Fixed(count),
+        }
+    }
 
     /// Returns true if the name is valid for `hostname`.
     #[must_use]

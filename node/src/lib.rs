@@ -32,10 +32,12 @@ pub use control::messages::fuzz;
 pub use control::state_file::{StateDir, SystemStateDir};
 pub use node::{Addresses, Environment, Node};
 pub use scatterhoard_cluster::{Secret, SecretError};
-pub use scatterhoard_ring::{ClusterVersion, Sharding};
+pub use scatterhoard_ring::{ClusterVersion, PartitionCount, Sharding, Weight};
 pub use start_error::StartError;
 
 /// The settings as text, for programs that read a [`Config`] from flags or files.
 pub mod settings {
-    pub use crate::config::{Flag, SETTINGS, Section, Setting, TextKind, units};
+    pub use crate::config::{
+        Flag, SETTINGS, Section, Setting, TextKind, parse_partition_count, units,
+    };
 }

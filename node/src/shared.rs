@@ -58,12 +58,12 @@ impl Shared {
 
     /// The program of this node, for the cluster map.
     pub(crate) fn build(&self) -> Build<'static> {
-        let Config { cluster_version_max, auto_upgrade_after, .. } = self.config;
+        let Config { cluster_version_max, auto_upgrade_after, weight, .. } = self.config;
         Build {
             release: VERSION,
             version_max: cluster_version_max.min(ClusterVersion::LATEST),
             is_manual: auto_upgrade_after.is_none(),
-            weight: scatterhoard_ring::Weight::DEFAULT,
+            weight,
         }
     }
 

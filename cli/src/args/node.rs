@@ -181,6 +181,11 @@ fn written<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Erro
         fn visit_i64<E: de::Error>(self, number: i64) -> Result<String, E> {
             Ok(number.to_string())
         }
+
+        /// `3.0` keeps its point, so that a setting with whole numbers rejects it.
+        fn visit_f64<E: de::Error>(self, number: f64) -> Result<String, E> {
+            Ok(format!("{number:?}"))
+        }
     }
 
     deserializer.deserialize_any(Written)

@@ -6,7 +6,7 @@ use crate::settings::tests::refused_line;
 use crate::units::ByteSize;
 
 /// Flags of `hoard node` that must keep their names.
-const NODE_FLAGS: [&str; 44] = [
+const NODE_FLAGS: [&str; 47] = [
     "--listen",
     "--any-key",
     "--http",
@@ -33,6 +33,9 @@ const NODE_FLAGS: [&str; 44] = [
     "--min-replicas",
     "--replicas",
     "--partitions",
+    "--virtual-nodes",
+    "--weight",
+    "--transfer-rate",
     "--secret-file",
     "--config",
     "--requirepass",
@@ -104,7 +107,10 @@ fn the_help_contains_the_defaults() {
     check("--listen", config.listen.to_string());
     check("--replicas", config.replicas.to_string());
     check("--min-replicas", config.replicas_min.to_string());
-    check("--partitions", config.partitions.to_string());
+    check("--partitions", "auto".to_owned());
+    check("--virtual-nodes", config.virtual_nodes.to_string());
+    check("--weight", "1".to_owned());
+    check("--transfer-rate", ByteSize(config.transfer_rate).to_string());
     check("--replace-after", seconds(config.replace_after));
     check("--maxmemory", ByteSize(config.maxmemory).to_string());
     check("--maxmemory-policy", config.maxmemory_policy.name().to_owned());

@@ -131,6 +131,29 @@ fn a_flag_wins_over_the_file_and_the_file_over_the_default() {
 }
 
 #[test]
+fn partitions_weights_and_rates_are_numbers_or_texts_in_the_file() {
+    let read = |file: &str| {
+        let config = settings("", Some(file)).unwrap().config;
+        (config.partitions, config.weight.hundredths(), config.transfer_rate)
+    };
+    let auto = Config::PARTITIONS_AUTO;
+    assert_eq!(read("partitions = 'auto'\nweight = 1.5\ntransfer-rate = 0"), (auto, 150, 0));
+    assert_eq!(read("partitions = 12\nweight = 2\ntransfer-rate = '5mb/s'"), (12, 200, 5 << 20));
+    assert_eq!(read("partitions = '3'\nweight = '0.5'\ntransfer-rate = '1kb'"), (3, 50, 1024));
+    for (file, expected) in [
+        ("partitions = 0", "`0`: expected a whole number from 1 to 1024, or auto"),
+        ("partitions = 3.0", "`3.0`: expected a whole number from 1 to 1024, or auto"),
+        ("weight = 0", "`0`: expected a number from 0.1 to 10"),
+        ("weight = nan", "`NaN`: expected a number from 0.1 to 10"),
+        ("virtual-nodes = 0", "`0`: expected a whole number from 1 to 1024"),
+        ("transfer-rate = '50%'", "such as 512kb, 64mb or 1.5gb"),
+    ] {
+        let (line, _) = refused("", Some(file));
+        assert!(line.ends_with(expected), "{line}");
+    }
+}
+
+#[test]
 fn a_list_to_join_is_written_with_commas() {
     let config = settings("--join 127.0.0.1:17001,127.0.0.1:17002", None).unwrap().config;
     assert_eq!(config.join, ["127.0.0.1:17001", "127.0.0.1:17002"]);

@@ -5,6 +5,7 @@ mod access;
 mod keys;
 mod live;
 mod parameters;
+mod partitions;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -216,6 +217,7 @@ async fn handle_request(
         Operation::Invalidate => keys::invalidate(commands, query).await,
         Operation::Scale => scale_response(core, query).await,
         Operation::ReleaseLeaderships => release_leaderships(core, query),
+        Operation::SetPartitions => partitions::set_count(core, query).await,
     }
 }
 

@@ -5,8 +5,10 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
+use scatterhoard_ring::{PARTITIONS_MAX, PartitionCount, Weight};
 use scatterhoard_store::{EventFilter, Policy};
 
+use super::Config;
 use super::memory_size::MemorySize;
 use super::setting::TextKind;
 use super::units::{self, ByteSize, HumanDuration, Seconds};
@@ -262,6 +264,88 @@ impl LiveFormat for MemoryLimit {
 
     fn decode(&self, bytes: u64) -> u64 {
         bytes
+    }
+}
+
+/// Bytes per second, written like a size. `/s` may follow.
+pub(super) struct ByteRate;
+
+impl Format for ByteRate {
+    type Value = u64;
+
+    fn parse(&self, text: &str) -> Result<u64, String> {
+        parse_text(text.strip_suffix("/s").unwrap_or(text)).map(|ByteSize(bytes)| bytes)
+    }
+
+    fn show(&self, bytes: &u64) -> String {
+        ByteSize(*bytes).to_string()
+    }
+
+    fn show_in_redis(&self, bytes: &u64) -> String {
+        bytes.to_string()
+    }
+}
+
+impl LiveFormat for ByteRate {
+    fn parse_in_redis(&self, text: &[u8]) -> Result<u64, SettingError> {
+        parse_bytes(text)
+    }
+
+    fn encode(&self, bytes: u64) -> u64 {
+        bytes
+    }
+
+    fn decode(&self, bytes: u64) -> u64 {
+        bytes
+    }
+}
+
+/// Parses an intended number of partitions: `auto`, or a number.
+///
+/// # Errors
+/// What was expected instead of the text.
+pub fn parse_partition_count(text: &str) -> Result<PartitionCount, String> {
+    if text.trim().eq_ignore_ascii_case("auto") {
+        return Ok(PartitionCount::Auto);
+    }
+    let count = Count(1..=PARTITIONS_MAX).parse(text.trim());
+    count.map(PartitionCount::Fixed).map_err(|expected| format!("{expected}, or auto"))
+}
+
+/// A number of partitions, or `auto` for [`Config::PARTITIONS_AUTO`].
+pub(super) struct Partitions;
+
+impl Format for Partitions {
+    type Value = u16;
+
+    fn parse(&self, text: &str) -> Result<u16, String> {
+        Ok(match parse_partition_count(text)? {
+            PartitionCount::Auto => Config::PARTITIONS_AUTO,
+            PartitionCount::Fixed(count) => count,
+        })
+    }
+
+    fn show(&self, count: &u16) -> String {
+        Config::partition_count(*count).to_string()
+    }
+
+    fn bounds(&self) -> Option<String> {
+        Count(1..=PARTITIONS_MAX).bounds()
+    }
+}
+
+/// A weight, such as `1.5`.
+pub(super) struct Factor;
+
+impl Format for Factor {
+    type Value = Weight;
+
+    fn parse(&self, text: &str) -> Result<Weight, String> {
+        text.parse()
+    }
+
+    fn show(&self, weight: &Weight) -> String {
+        weight.to_string()
     }
 }
 

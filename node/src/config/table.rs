@@ -19,12 +19,14 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use scatterhoard_cluster::Secret;
-use scatterhoard_ring::{ClusterVersion, Sharding};
+use scatterhoard_ring::{
+    ClusterVersion, Sharding, VIRTUAL_NODES_DEFAULT, VIRTUAL_NODES_MAX, Weight,
+};
 use scatterhoard_store::{EventFilter, Policy, Trim};
 
 use super::format::{
-    Count, EventClasses, EvictionPolicy, Format, LiveFormat, MemoryLimit, OneOf, SecretText, Size,
-    Text, TextOr, Time, WholeSeconds, YesMeans, YesNo,
+    ByteRate, Count, EventClasses, EvictionPolicy, Factor, Format, LiveFormat, MemoryLimit, OneOf,
+    Partitions, SecretText, Size, Text, TextOr, Time, WholeSeconds, YesMeans, YesNo,
 };
 use super::setting::{self, Flag, Parameter, Section, Setter, Setting, declare_settings};
 use super::{AnyKeyReads, PreferredEndpoint};
@@ -130,6 +132,25 @@ declare_settings! {
             },
             reject: |it| long_label(&it.zone),
         },
+        /// Factor for the points of this node on the ring, and for its share of the slots.
+        weight: Weight = Weight::DEFAULT => {
+            format: Factor,
+            flag: Flag {
+                name: "weight", value: "FACTOR", section: Section::Cluster,
+                help: "Share of this node, 0.1 to 10: with 2, it stores and leads twice as many slots as a \
+                       node with 1",
+            },
+            config_get: ["weight"],
+        },
+        /// Bytes per second that this node sends to new replicas, all together. 0: no limit.
+        transfer_rate: u64 = 100 << 20 => {
+            format: ByteRate,
+            flag: Flag {
+                name: "transfer-rate", value: "SIZE", section: Section::Cluster,
+                help: "Bytes per second that this node sends to other nodes when replicas move; 0 is no limit",
+            },
+            config_set: ["transfer-rate"],
+        },
         /// Shared secret that authenticates peers and gossip.
         secret: Option<Secret> = None,
         /// Token for HTTP requests that change something or return data of clients. Without it they need `requirepass`.
@@ -187,12 +208,21 @@ declare_settings! {
             reject: |it| (it.replicas_min > it.replicas)
                 .then(|| format!("{} is more than --replicas {}", it.replicas_min, it.replicas)),
         },
-        /// For a new cluster: number of partitions, `1..=1024`.
-        partitions: u16 = 8 => {
-            format: Count(1..=1024),
+        /// For a new cluster: number of partitions, `1..=1024`, or [`Config::PARTITIONS_AUTO`].
+        partitions: u16 = Config::PARTITIONS_AUTO => {
+            format: Partitions,
             flag: Flag {
-                name: "partitions", value: "N", section: Section::Bootstrap,
-                help: "Number of partitions, {bounds}: a few per node allow balancing, but fewer are faster",
+                name: "partitions", value: "auto|N", section: Section::Bootstrap,
+                help: "Number of partitions: auto (they split and merge as nodes join and leave) or {bounds} \
+                       of equal size. `hoard partitions` changes it later",
+            },
+        },
+        /// For a new cluster: points on the ring of a node with weight 1, `1..=1024`.
+        virtual_nodes: u16 = VIRTUAL_NODES_DEFAULT => {
+            format: Count(1..=VIRTUAL_NODES_MAX),
+            flag: Flag {
+                name: "virtual-nodes", value: "N", section: Section::Bootstrap,
+                help: "Points on the consistent-hash ring for each node with --weight 1, {bounds}",
             },
         },
         /// The database 0 of clients on the any-key port, if this node creates the cluster.

@@ -20,7 +20,8 @@ use scatterhoard_cluster::{
 };
 use scatterhoard_replication::ControllerStateMachine;
 use scatterhoard_ring::{
-    ClusterId, ClusterMap, ClusterSettings, Epoch, Generation, GroupId, Member, MemberState, NodeId,
+    ClusterId, ClusterMap, ClusterSettings, Epoch, Feature, Generation, GroupId, InvariantError,
+    Member, MemberState, NodeId, PartitionCount,
 };
 use scatterhoard_wire::{decode, encode};
 use tokio::time::Instant;
@@ -28,6 +29,7 @@ use tracing::{info, warn};
 
 use crate::bind;
 use crate::clock::WallClock as _;
+use crate::config::Config;
 use crate::control::bootstrap::{BootstrapStep, DiscoverResult, DiscoveryRound, Phase};
 use crate::control::clock_sync;
 use crate::control::context::ControlContext;
@@ -55,6 +57,9 @@ const REQUESTS_COUNT_MAX: usize = 64;
 /// Delay before the first log message about waiting to join, and interval between the next ones.
 const LOG_DELAY: Duration = Duration::from_secs(2);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Number of partitions instead of `auto`, if the cluster version has no reshapes.
+const PARTITIONS_WITHOUT_RESHAPES: u16 = 8;
 
 /// Joins an existing cluster or creates one, as the configuration says.
 ///
@@ -357,10 +362,10 @@ async fn create_cluster(
     let cluster = core.shared.rng.cluster_id();
     let generation = Generation::new(1);
     let epoch = Epoch { generation, index: 0 };
-    let map = ClusterMap::create(cluster, settings, own_member(core), config.partitions, epoch)
+    let map = first_map(config, cluster, settings, own_member(core), epoch)
         .map_err(|error| StartError::Refused(error.to_string()))?;
     let map = Arc::new(map);
-    info!(%cluster, partitions = config.partitions, "cluster created");
+    info!(%cluster, partitions = %map.partitioning.count, "cluster created");
     clock_sync::set_initial_time(core, others).await;
     start_membership(core, &map).await?;
 
@@ -374,6 +379,25 @@ async fn create_cluster(
     let partitions = core.partitions.routing.load();
     join_all(partitions.all_local().map(|partition| partition.group.bootstrap(epoch))).await;
     Ok(())
+}
+
+/// The map of a new cluster. With `auto`, it has one partition, which splits as nodes join.
+fn first_map(
+    config: &Config,
+    cluster: ClusterId,
+    settings: ClusterSettings,
+    member: Member,
+    epoch: Epoch,
+) -> Result<ClusterMap, InvariantError> {
+    let can_reshape = Feature::Reshapes.version() <= member.build().version_max;
+    let intended = Config::partition_count(config.partitions);
+    let count = match intended {
+        PartitionCount::Fixed(count) => count,
+        PartitionCount::Auto if can_reshape => 1,
+        PartitionCount::Auto => PARTITIONS_WITHOUT_RESHAPES,
+    };
+    let map = ClusterMap::create(cluster, settings, member, count, epoch)?;
+    if can_reshape { map.with_partitioning(intended, config.virtual_nodes) } else { Ok(map) }
 }
 
 /// Requests membership. Returns a reason to wait if the request failed temporarily.
@@ -542,4 +566,41 @@ pub(crate) async fn leave(core: &Arc<ControlContext>, timeout: Duration) -> Leav
 
 fn local_groups(core: &ControlContext) -> Vec<GroupId> {
     core.partitions.replicas.all().iter().map(|replica| replica.group.spec().group).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use scatterhoard_ring::{Endpoints, VIRTUAL_NODES_DEFAULT};
+
+    use super::*;
+
+    /// The intended and the actual number of partitions, and the points of a node.
+    fn created(partitions: u16, version: &str) -> (PartitionCount, usize, u16) {
+        let addr = SocketAddr::from(([127, 0, 0, 1], 1));
+        let member = Member {
+            node: NodeId::new(1),
+            name: "a".to_owned(),
+            zone: String::new(),
+            endpoints: Endpoints { peer: addr, listen: addr, any_key: addr, http: addr },
+            state: MemberState::Active,
+            admitted: Epoch::default(),
+            version: version.to_owned(),
+            hostname: String::new(),
+        };
+        let config = Config { partitions, virtual_nodes: 5, ..Config::default() };
+        let epoch = Epoch { generation: Generation::new(1), index: 0 };
+        let map = first_map(&config, ClusterId::new(1), ClusterSettings::default(), member, epoch);
+        let map = map.unwrap();
+        (map.partitioning.count, map.partitions.len(), map.partitioning.virtual_nodes)
+    }
+
+    #[test]
+    fn auto_starts_with_one_partition_unless_the_cluster_cannot_reshape() {
+        use PartitionCount::{Auto, Fixed};
+        assert_eq!(created(Config::PARTITIONS_AUTO, "0.1.1+v1-2"), (Auto, 1, 5));
+        assert_eq!(created(3, "0.1.1+v1-2"), (Fixed(3), 3, 5));
+        let points = VIRTUAL_NODES_DEFAULT;
+        assert_eq!(created(Config::PARTITIONS_AUTO, "0.1.1+v1-1"), (Fixed(8), 8, points));
+        assert_eq!(created(3, "0.1.1+v1-1"), (Fixed(3), 3, points));
+    }
 }

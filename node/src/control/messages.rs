@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use scatterhoard_ring::{
     ClusterId, ClusterMap, ClusterVersion, Epoch, GroupId, LABEL_BYTES_MAX, LeaderReport, Member,
-    NodeId, PartitionId, ReplicaId, ReplicaInfo,
+    NodeId, PartitionCount, PartitionId, ReplicaId, ReplicaInfo,
 };
 use scatterhoard_wire::{Versioned, socket_addr};
 use serde::de::Error as _;
@@ -203,6 +203,8 @@ pub(crate) enum MetadataAction {
     },
     /// Starts an upgrade. Sent only if all members support the version.
     RequireVersion(ClusterVersion),
+    /// Sets the intended number of partitions. Sent only if the cluster version has reshapes.
+    SetPartitionCount(PartitionCount),
 }
 
 /// Answer to a [`MetadataRequest`].

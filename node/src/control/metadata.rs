@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use scatterhoard_cluster::{RpcError, Target};
 use scatterhoard_replication::ProposeError;
-use scatterhoard_ring::{ClusterMap, Database, Generation, MapChange, NodeId};
+use scatterhoard_ring::{ChangeError, ClusterMap, Database, Generation, MapChange, NodeId};
 use scatterhoard_wire::{decode, encode};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
@@ -162,9 +162,12 @@ async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(
             MapChange::SetLibraries { replaces, sources }
         }
         MetadataAction::RequireVersion(version) => MapChange::RequireVersion { version },
+        MetadataAction::SetPartitionCount(count) => MapChange::SetPartitionCount { count },
     };
+    let is_setting = matches!(change, MapChange::SetPartitionCount { .. });
     match controller_client::propose(core, &change).await {
         Ok(Ok(_)) => Ok(()),
+        Ok(Err(ChangeError::Unchanged)) if is_setting => Ok(()),
         Ok(Err(_)) => Err(MetadataError::Conflict),
         Err(ProposeError::NotLeader) => Err(MetadataError::NotDone),
         Err(ProposeError::InDoubt) => Err(MetadataError::InDoubt),

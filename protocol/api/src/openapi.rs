@@ -75,6 +75,7 @@ fn describe(method: &Method, operation: Operation, schemas: &mut SchemaGenerator
 fn parameter(parameter: Parameter) -> Value {
     use Parameter as P;
     let text = json!({ "type": "string" });
+    let partitions = json!({ "type": "string", "pattern": "^(auto|[1-9][0-9]{0,3})$" });
     let integer = |minimum: u64| json!({ "type": "integer", "minimum": minimum });
     let bounded = |minimum: u64, maximum: u64, default: u64| json!({ "type": "integer", "minimum": minimum, "maximum": maximum, "default": default });
     let mut described = match parameter {
@@ -93,6 +94,7 @@ fn parameter(parameter: Parameter) -> Value {
         P::Nodes => json!({ "schema": integer(1), "required": true }),
         P::Count => json!({ "schema": bounded(1, 1000, 20) }),
         P::Minutes => json!({ "schema": bounded(0, 1440, 10) }),
+        P::PartitionCount => json!({ "schema": partitions, "required": true }),
     };
     described["name"] = parameter.name().into();
     described["in"] = "query".into();

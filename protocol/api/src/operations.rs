@@ -65,6 +65,8 @@ pub enum Operation {
     /// This node transfers its leaderships to other members and gets none for some time, for example before its machine is
     /// updated. It keeps its data.
     ReleaseLeaderships,
+    /// Sets the intended number of partitions. They then split and merge, while the cluster serves requests.
+    SetPartitions,
 }
 
 /// A parameter in the query of a request.
@@ -103,6 +105,8 @@ pub enum Parameter {
     DryRun,
     /// 0 ends it early.
     Minutes,
+    /// `auto`, or a number of equal partitions from 1 to 1024.
+    PartitionCount,
 }
 
 impl Parameter {
@@ -116,7 +120,7 @@ impl Parameter {
             Self::Database => "db",
             Self::Key | Self::InvalidatedKey => "key",
             Self::TtlMs => "ttl_ms",
-            Self::Count => "count",
+            Self::Count | Self::PartitionCount => "count",
             Self::Prefix => "prefix",
             Self::Tag => "tag",
             Self::Nodes => "nodes",
@@ -127,7 +131,7 @@ impl Parameter {
 }
 
 /// Method and path of each operation.
-pub(crate) const OPERATIONS: [(Method, &str, Operation); 27] = [
+pub(crate) const OPERATIONS: [(Method, &str, Operation); 28] = [
     (Method::GET, "/", Operation::Page),
     (Method::GET, "/api/openapi.json", Operation::Document),
     (Method::GET, "/health", Operation::Health),
@@ -155,6 +159,7 @@ pub(crate) const OPERATIONS: [(Method, &str, Operation); 27] = [
     (Method::POST, "/api/invalidate", Operation::Invalidate),
     (Method::POST, "/api/scale", Operation::Scale),
     (Method::POST, "/api/release-leaderships", Operation::ReleaseLeaderships),
+    (Method::POST, "/api/partitions", Operation::SetPartitions),
 ];
 
 impl Operation {
@@ -193,6 +198,7 @@ impl Operation {
             Self::Invalidate => &[P::Database, P::InvalidatedKey, P::Prefix, P::Tag],
             Self::Scale => &[P::Nodes, P::DryRun],
             Self::ReleaseLeaderships => &[P::Minutes],
+            Self::SetPartitions => &[P::PartitionCount],
             Self::Page
             | Self::Document
             | Self::Health
@@ -246,7 +252,8 @@ impl Operation {
             | Self::DeleteValue
             | Self::Invalidate
             | Self::Scale
-            | Self::ReleaseLeaderships => false,
+            | Self::ReleaseLeaderships
+            | Self::SetPartitions => false,
         }
     }
 }

@@ -283,6 +283,7 @@ fn every_documented_operation_is_protected_and_has_a_documented_response() {
                 "key" | "value" | "invalidate" => "key=k",
                 "drain" | "node-ended" => "node=nobody",
                 "scale" => "nodes=3",
+                "partitions" => "count=2",
                 _ => "",
             };
             (format!("{} {path}?{query}", method.to_uppercase()), operation)

@@ -223,5 +223,16 @@ fn table(operation: Operation) -> &'static [(u16, Response)] {
         Operation::ReleaseLeaderships => {
             &[(202, Text("Started.")), (400, Text("`minutes` is invalid."))]
         }
+        Operation::SetPartitions => &[
+            (202, Text("Recorded. `/api/status` shows the progress.")),
+            (400, Text("`count` is missing or invalid.")),
+            (
+                409,
+                Text(
+                    "The cluster needs `hoard upgrade` first, or too few partition ids are left. No effect.",
+                ),
+            ),
+            (503, Text("The reason why the request is not confirmed; it can be repeated.")),
+        ],
     }
 }
