@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use crate::{
-    ChangeError, ClusterId, ClusterMap, ClusterSettings, Endpoints, Epoch, Generation, GroupId,
-    LeaderReport, LeaderReports, MapChange, Member, MemberState, NodeId, Observed, PartitionId,
-    Placement, ReplicaId, plan,
+    ChangeError, ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Endpoints, Epoch,
+    Generation, GroupId, LeaderReport, LeaderReports, MapChange, Member, MemberState, NodeId,
+    Observed, PartitionId, Placement, ReplicaId, Versions, plan,
 };
 
 pub(crate) fn node(number: u64) -> NodeId {
@@ -52,6 +52,13 @@ pub(crate) fn cluster_map(nodes: u64, partitions: u16) -> ClusterMap {
     for number in 2..=nodes {
         apply_change(&mut map, MapChange::AddMember { member: member(number), replaces: None });
     }
+    map
+}
+
+/// The map, in the cluster version that has reshapes.
+pub(crate) fn upgraded(mut map: ClusterMap) -> ClusterMap {
+    map.members.values_mut().for_each(|member| member.version = "0.1.1+v1-2".to_owned());
+    map.versions = Versions::at(ClusterVersion::LATEST);
     map
 }
 
@@ -224,9 +231,16 @@ impl FakeCluster {
                 return Moves { steps, replicas_added, replicas_removed };
             };
             self.apply_change(change);
+            self.finish_reshapes();
             self.report();
         }
         panic!("planning does not terminate");
+    }
+
+    pub(crate) fn finish_reshapes(&mut self) {
+        while let Some(reshape) = self.cluster_map.partitioning.reshapes.first() {
+            self.apply_change(MapChange::FinishReshape { attempt: reshape.attempt, seal_index: 1 });
+        }
     }
 
     /// Groups whose reported voters differ from the map.

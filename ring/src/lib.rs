@@ -25,8 +25,10 @@ pub use invariants::{
     HOSTNAME_BYTES_MAX, InvariantError, LABEL_BYTES_MAX, MEMBERS_MAX, is_hostname,
 };
 pub use plan::{
-    LeaderReport, LeaderReports, Observed, controller_voters_count, known_to_all, plan,
+    LeaderReport, LeaderReports, Observed, Preview, controller_voters_count, known_to_all, plan,
+    preview,
 };
+pub use preference::{RingPoint, ring_points, ring_position};
 pub use quorum_loss::{
     ClusterReplicaInfo, Configuration, LogPosition, QuorumStatus, ReplicaInfo, quorum_status,
 };

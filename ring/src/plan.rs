@@ -10,18 +10,24 @@
 mod balance;
 mod cluster_load;
 mod databases;
+mod fixed_count;
+mod layout;
 mod leaders;
+mod preview;
 mod replica_count;
 
+pub use preview::{Preview, preview};
 pub use replica_count::controller_voters_count;
 #[cfg(test)]
 mod tests;
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_load::ClusterLoad;
 use serde::{Deserialize, Serialize};
 
+use crate::preference::Ring;
 use crate::{ClusterMap, Epoch, Generation, GroupId, MapChange, Member, NodeId, ReplicaId};
 
 /// The newest report of each group that has one.
@@ -111,14 +117,32 @@ pub fn known_to_all(map: &ClusterMap, informed: &BTreeMap<NodeId, Epoch>) -> BTr
 /// all, and moving them only adds load. A partition that needs a new leader still gets a healthy one if possible.
 #[must_use]
 pub fn plan(map: &ClusterMap, reports: &LeaderReports, observed: &Observed) -> Option<MapChange> {
-    let load = ClusterLoad::new(map, reports, observed);
-    None.or_else(|| databases::restart_creation(&load))
+    plan_on_ring(map, reports, observed, &OnceCell::new())
+}
+
+/// [`plan`], with a ring that is shared by plans for the same members.
+fn plan_on_ring(
+    map: &ClusterMap,
+    reports: &LeaderReports,
+    observed: &Observed,
+    ring: &OnceCell<Ring>,
+) -> Option<MapChange> {
+    let load = ClusterLoad::new(map, reports, observed, ring);
+    let repair = None
+        .or_else(|| databases::restart_creation(&load))
         .or_else(|| replica_count::restore_replicas(&load))
         .or_else(|| databases::open_database(&load))
         .or_else(|| replica_count::remove_surplus_replica(&load))
-        .or_else(|| leaders::assign_leader(&load))
-        .or_else(|| balance::spread_over_zones(&load))
+        .or_else(|| leaders::assign_leader(&load));
+    // A reshape takes a moment, and a change of a parent would cancel it.
+    if repair.is_some() || !map.partitioning.reshapes.is_empty() {
+        return repair;
+    }
+    None.or_else(|| balance::spread_over_zones(&load))
         .or_else(|| balance::relieve_slow_member(&load))
-        .or_else(|| balance::balance_replicas(&load))
+        .or_else(|| match fixed_count::pending_cuts(&load) {
+            Some(cuts) => fixed_count::approach(&load, &cuts),
+            None => balance::balance_replicas(&load),
+        })
         .or_else(|| leaders::balance_leaders(&load))
 }

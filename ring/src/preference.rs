@@ -1,84 +1,111 @@
 //! Consistent hashing: the preferred order of nodes for each group, from a hash ring with virtual nodes. The
 //! only module that uses hashring.
 //!
-//! The order is deterministic: it depends only on names, zones and the seed, not on the machine or on the
-//! order in which nodes joined. It ignores load; the planner uses it only to break ties.
+//! The order is deterministic: it depends only on names, weights, zones, slots and the ring's settings, not on the
+//! machine or on the order in which nodes joined. It ignores load: the planner skips the nodes that its bounds forbid.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{Hash, Hasher};
+use std::collections::BTreeMap;
+use std::hash::{BuildHasherDefault, Hash, Hasher};
 
 use hashring::HashRing;
-use xxhash_rust::xxh3::Xxh3Builder;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::{ClusterMap, GroupId, NodeId};
-
-/// Points of each node on the ring. With 64, shares of the ring differ by about 1/8 from the mean, and fifty
-/// nodes need only 3200 points.
-const POINTS_PER_NODE: u16 = 64;
+use crate::{ClusterMap, GroupId, Member, NodeId, PartitionId, Slot, Weight};
 
 /// Position in a preferred order; 0 is best.
 pub(crate) type Rank = usize;
 
-/// The preferred order of the members of one map, for each group.
-pub(crate) struct Preference<'a> {
-    cluster_map: &'a ClusterMap,
-    ring: HashRing<Point<'a>, Xxh3Builder>,
-    /// The points in ring order. Kept here because hashring returns neighbours only by copying the whole
-    /// ring.
-    points: Vec<NodeId>,
-    /// Index of each point in `points`.
-    positions: BTreeMap<(NodeId, u16), usize>,
-    ranks: RefCell<BTreeMap<GroupId, BTreeMap<NodeId, Rank>>>,
+/// One virtual node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RingPoint {
+    /// Its position; the ring has all numbers of 64 bits.
+    pub position: u64,
+    /// The member that it stands for.
+    pub node: NodeId,
 }
 
-impl<'a> Preference<'a> {
-    /// Builds the ring of all members.
-    pub(crate) fn new(map: &'a ClusterMap) -> Self {
-        let hasher = Xxh3Builder::new().with_seed(map.settings.hash_seed);
-        let mut ring = HashRing::with_hasher(hasher);
+/// The points of all members, in ring order.
+#[must_use]
+pub fn ring_points(map: &ClusterMap) -> Vec<RingPoint> {
+    let ring = Ring::new(map);
+    let point = |it: &Point| RingPoint { position: it.position, node: ring.members[it.member].0 };
+    ring.points.iter().map(point).collect()
+}
+
+/// The position at which the partition's walk around the ring begins; `None`: no such partition.
+#[must_use]
+pub fn ring_position(map: &ClusterMap, id: PartitionId) -> Option<u64> {
+    let first = map.partitions.get(&id)?.slots.first();
+    Some(match id.database().is_sharded() {
+        true => slot_position(map, first),
+        false => hash(map, &[b"database", &id.number().to_le_bytes()]),
+    })
+}
+
+/// The position of a partition of the sharded database with this first slot. Its id does not count, because each
+/// reshape changes it.
+pub(crate) fn slot_position(map: &ClusterMap, first: Slot) -> u64 {
+    hash(map, &[b"partition", &first.number().to_le_bytes()])
+}
+
+fn hash(map: &ClusterMap, parts: &[&[u8]]) -> u64 {
+    xxh3_64_with_seed(&parts.concat(), map.settings.hash_seed)
+}
+
+/// The ring of a map's members. It stays valid while only partitions change.
+pub(crate) struct Ring {
+    /// In ring order. Kept here because hashring returns neighbours only by copying the whole ring.
+    points: Vec<Point>,
+    /// Each member, with a number for its zone.
+    members: Vec<(NodeId, usize)>,
+}
+
+impl Ring {
+    pub(crate) fn new(map: &ClusterMap) -> Self {
         // Hashed by name, so that a restarted node is preferred for the same groups as before. Sorted by
         // name, so that the order is the same everywhere even if two points have the same hash.
-        let mut members: Vec<_> = map.members.values().map(|it| (&*it.name, it.node)).collect();
-        members.sort_unstable();
-        let points = members.iter().flat_map(|&(name, node)| {
-            (0..POINTS_PER_NODE).map(move |copy| Point { name, node, index: copy })
+        let mut members: Vec<_> = map.members.values().collect();
+        members.sort_unstable_by_key(|it| &it.name);
+        let points = members.iter().enumerate().flat_map(|(member, it)| {
+            positions_of(map, it).map(move |position| Point { position, member })
         });
+        let mut ring = HashRing::with_hasher(BuildHasherDefault::<PositionHasher>::default());
         ring.batch_add(points.collect());
-        // If more points are requested than exist, hashring returns each one once, in ring order from the
-        // key.
-        let points = ring.get_with_replicas(&"", ring.len() + 1).unwrap_or_default();
-        let positions = points.iter().zip(0..).map(|(it, at)| ((it.node, it.index), at)).collect();
-        let points = points.iter().map(|it| it.node).collect();
-        Self { cluster_map: map, ring, points, positions, ranks: RefCell::default() }
+        let mut zones = BTreeMap::new();
+        let members = members.iter().map(|it| {
+            let next = zones.len();
+            (it.node, *zones.entry(&it.zone).or_insert(next))
+        });
+        // If more points are requested than exist, hashring returns each one once, in ring order from the key.
+        let points = ring.get_with_replicas(&0_u64, ring.len() + 1).unwrap_or_default();
+        Self { points, members: members.collect() }
     }
 
-    /// Position of the node in the group's preferred order. Nodes that are not members come last.
-    pub(crate) fn rank(&self, group: GroupId, node: NodeId) -> Rank {
-        let mut ranks = self.ranks.borrow_mut();
-        let ranks =
-            ranks.entry(group).or_insert_with(|| self.order(group).into_iter().zip(0..).collect());
-        ranks.get(&node).copied().unwrap_or(Rank::MAX)
+    /// All members, best first for the group.
+    pub(crate) fn order(&self, map: &ClusterMap, group: GroupId) -> Vec<NodeId> {
+        self.order_from(match group {
+            // Any constant would do, but another one changes the placement.
+            GroupId::Controller => hash(map, &[b"council"]),
+            GroupId::Partition(id) => ring_position(map, id).unwrap_or(0),
+        })
     }
 
-    /// All members, best first: nodes in ring order from the group's own point, each counted once; then the
-    /// first node of each zone before the second of any zone.
-    fn order(&self, group: GroupId) -> Vec<NodeId> {
-        let Some(first) = self.ring.get(&GroupPoint(group)) else { return Vec::new() };
-        let start = self.positions[&(first.node, first.index)];
+    /// All members in ring order from the position, each counted once; then the first node of each zone before the
+    /// second of any zone.
+    pub(crate) fn order_from(&self, position: u64) -> Vec<NodeId> {
+        let start = self.points.partition_point(|it| it.position < position);
         let (before, after) = self.points.split_at(start);
-        let mut visited = BTreeSet::new();
-        let mut counts_by_zone: BTreeMap<&str, usize> = BTreeMap::new();
-        let mut order = Vec::with_capacity(self.cluster_map.members.len());
-        for &node in after.iter().chain(before) {
-            if visited.insert(node) {
-                let in_zone =
-                    counts_by_zone.entry(&self.cluster_map.members[&node].zone).or_default();
-                order.push((*in_zone, node));
-                *in_zone += 1;
-            }
-            if visited.len() == self.cluster_map.members.len() {
-                break;
+        let mut is_visited = vec![false; self.members.len()];
+        let mut counts_by_zone = vec![0_usize; self.members.len()];
+        let mut order = Vec::with_capacity(self.members.len());
+        for point in after.iter().chain(before) {
+            if !std::mem::replace(&mut is_visited[point.member], true) {
+                let (node, zone) = self.members[point.member];
+                order.push((counts_by_zone[zone], node));
+                counts_by_zone[zone] += 1;
+                if order.len() == self.members.len() {
+                    break;
+                }
             }
         }
         order.sort_by_key(|&(in_zone, _)| in_zone);
@@ -86,47 +113,56 @@ impl<'a> Preference<'a> {
     }
 }
 
-/// One of a node's points on the ring.
-#[derive(Clone, Debug)]
-struct Point<'a> {
-    name: &'a str,
-    node: NodeId,
-    index: u16,
+/// The positions of a member's points: as many as the virtual nodes times its weight, and at least one.
+fn positions_of(map: &ClusterMap, member: &Member) -> impl Iterator<Item = u64> + use<> {
+    let hundredths =
+        u32::from(map.partitioning.virtual_nodes) * u32::from(member.weight().hundredths());
+    let count = hundredths.div_ceil(Weight::DEFAULT.hundredths().into());
+    let (mut bytes, seed) =
+        ([b"node\0\0", member.name.as_bytes()].concat(), map.settings.hash_seed);
+    (0..u16::try_from(count).unwrap_or(u16::MAX)).map(move |index| {
+        bytes[4..6].copy_from_slice(&index.to_le_bytes());
+        xxh3_64_with_seed(&bytes, seed)
+    })
 }
 
-// Implemented by hand, because the standard library hashes numbers in native byte order.
-impl Hash for Point<'_> {
+/// One of a node's points on the ring.
+#[derive(Clone, Copy, Debug)]
+struct Point {
+    position: u64,
+    /// Index in [`Ring::members`].
+    member: usize,
+}
+
+impl Hash for Point {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write(b"node");
-        state.write(&self.index.to_le_bytes());
-        state.write(self.name.as_bytes());
+        state.write_u64(self.position);
     }
 }
 
-/// Position of a group on the ring.
-struct GroupPoint(GroupId);
+/// Passes a position to hashring unchanged. Points are hashed beforehand, because hashring does not return their keys.
+#[derive(Default)]
+struct PositionHasher(u64);
 
-impl Hash for GroupPoint {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        match self.0 {
-            // Any constant would do, but another one changes the placement.
-            GroupId::Controller => state.write(b"council"),
-            GroupId::Partition(id) => {
-                state.write(b"partition");
-                state.write(&id.number().to_le_bytes());
-            }
-        }
+impl Hasher for PositionHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes.first_chunk().copied().map_or(0, u64::from_ne_bytes);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
-    use crate::Member;
     use crate::fixture::{cluster_map, partition};
 
     fn order(map: &ClusterMap, number: u16) -> Vec<u64> {
-        let order = Preference::new(map).order(partition(number));
+        let order = Ring::new(map).order(map, partition(number));
         order.into_iter().map(NodeId::number).collect()
     }
 
@@ -149,10 +185,10 @@ mod tests {
     #[test]
     fn first_places_are_shared_about_evenly() {
         let map = cluster_map(10, 1000);
-        let preference = Preference::new(&map);
+        let ring = Ring::new(&map);
         let mut firsts: BTreeMap<NodeId, usize> = BTreeMap::new();
         for number in 0..1000 {
-            *firsts.entry(preference.order(partition(number))[0]).or_default() += 1;
+            *firsts.entry(ring.order(&map, partition(number))[0]).or_default() += 1;
         }
         let (min, max) = crate::fixture::min_and_max(&firsts);
         assert!(min >= 50 && max <= 160, "{firsts:?}");

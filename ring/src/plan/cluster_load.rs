@@ -1,9 +1,9 @@
 //! Input of all planning rules, computed once per plan.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::preference::{Preference, Rank};
+use crate::preference::{Rank, Ring};
 use crate::{
     ClusterMap, GroupId, LeaderReport, LeaderReports, MapChange, MemberState, NodeId, Observed,
     Placement,
@@ -36,7 +36,9 @@ pub(super) struct ClusterLoad<'a> {
     /// Number of partitions with this planned leader, for each eligible node.
     pub(super) leader_counts: BTreeMap<NodeId, usize>,
     zones: BTreeMap<NodeId, Zone>,
-    preference: OnceCell<Preference<'a>>,
+    /// Built when a rule first needs it.
+    ring: &'a OnceCell<Ring>,
+    orders: RefCell<BTreeMap<GroupId, Vec<NodeId>>>,
 }
 
 impl<'a> ClusterLoad<'a> {
@@ -44,6 +46,7 @@ impl<'a> ClusterLoad<'a> {
         map: &'a ClusterMap,
         reports: &'a LeaderReports,
         observed: &'a Observed,
+        ring: &'a OnceCell<Ring>,
     ) -> Self {
         let Observed { alive, known, slow, free_bytes, .. } = observed;
         let active = map.members.values().filter(|it| it.state == MemberState::Active);
@@ -64,7 +67,6 @@ impl<'a> ClusterLoad<'a> {
                 leads.entry(node).and_modify(|count| *count += 1);
             }
         }
-        let (zones, preference) = (zones(map), OnceCell::new());
         let candidates = eligible.intersection(known).copied().collect();
         Self {
             cluster_map: map,
@@ -77,8 +79,9 @@ impl<'a> ClusterLoad<'a> {
             free_bytes: remaining_free_bytes(map, reports, free_bytes),
             replica_counts: loads,
             leader_counts: leads,
-            zones,
-            preference,
+            zones: zones(map),
+            ring,
+            orders: RefCell::default(),
         }
     }
 
@@ -134,8 +137,16 @@ impl<'a> ClusterLoad<'a> {
         nodes.iter().filter(|&&node| self.zone(node) == zone).count()
     }
 
+    pub(super) fn ring(&self) -> &'a Ring {
+        self.ring.get_or_init(|| Ring::new(self.cluster_map))
+    }
+
+    /// Position of the node on the group's walk around the ring. Nodes that are not members come last.
     pub(super) fn rank(&self, group: GroupId, node: NodeId) -> Rank {
-        self.preference.get_or_init(|| Preference::new(self.cluster_map)).rank(group, node)
+        let mut orders = self.orders.borrow_mut();
+        let order =
+            orders.entry(group).or_insert_with(|| self.ring().order(self.cluster_map, group));
+        order.iter().position(|&it| it == node).unwrap_or(Rank::MAX)
     }
 
     /// The node that currently leads the group, if it is part of the placement.
@@ -202,7 +213,7 @@ impl<'a> ClusterLoad<'a> {
         })
     }
 
-    fn report(&self, group: GroupId) -> Option<&'a LeaderReport> {
+    pub(super) fn report(&self, group: GroupId) -> Option<&'a LeaderReport> {
         let report = self.reports.get(&group)?;
         (Some(report.generation) == self.cluster_map.generation(group)).then_some(report)
     }

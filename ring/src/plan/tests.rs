@@ -1,3 +1,5 @@
+mod fixed_count;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
