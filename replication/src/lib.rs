@@ -24,6 +24,8 @@ mod snapshot;
 mod snapshot_receiver;
 mod state_machine;
 mod timers;
+mod transfer_progress;
+mod transfer_rate;
 
 pub use controller_state::{ChangeResult, ControllerStateMachine};
 pub use leader_health::{NodeHealth, SlowNodeDetector};
@@ -40,3 +42,4 @@ pub use replica::{
 };
 pub use state_machine::{Corrupt, MissingPart, SnapshotInstaller, StateMachine};
 pub use timers::RaftTimers;
+pub use transfer_progress::TransferProgress;

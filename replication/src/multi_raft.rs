@@ -32,6 +32,7 @@ use crate::reconfiguration::{self, CommittedMembership};
 use crate::replica::{RaftReplica, ReplicaSpec};
 use crate::snapshot_receiver::{IncomingSnapshot, SnapshotReceiver};
 use crate::state_machine::{Corrupt, MissingPart, SnapshotHandle, SnapshotInstaller, StateMachine};
+use crate::transfer_progress::TransferProgress;
 
 /// Maximum number of queued appends from one leader to one local replica. The sender has at most 8 in flight.
 const INBOX_COUNT_MAX: usize = 64;
@@ -133,6 +134,18 @@ impl MultiRaft {
     /// Sets the health of this node. Only healthy followers replace a leader without a lease.
     pub fn set_health(&self, health: NodeHealth) {
         *self.0.transport.health.lock() = health;
+    }
+
+    /// Limits the snapshots that this node sends to new replicas of partitions, all together and from now on. 0 means no
+    /// limit. Snapshots of the controller, snapshots for voters and log entries are never limited.
+    pub fn set_transfer_rate(&self, bytes_per_second: u64) {
+        self.0.transport.transfer_rate.set(bytes_per_second);
+    }
+
+    /// The snapshots that this node is sending, oldest first.
+    #[must_use]
+    pub fn transfers(&self) -> Vec<TransferProgress> {
+        self.0.transport.transfers.progress()
     }
 
     /// Stops and removes a replica.

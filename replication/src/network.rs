@@ -35,6 +35,8 @@ use crate::pressure::{self, PressureReport};
 use crate::raft::{LogEntry, ReplicaNode, Snapshot, Types, Vote};
 use crate::snapshot;
 use crate::state_machine::SnapshotHandle;
+use crate::transfer_progress::Transfers;
+use crate::transfer_rate::RateLimit;
 
 /// Maximum delay of a new commit index that waits for the next entry. A message without entries costs as much
 /// as one with an entry. The delay affects only followers, which serve no requests.
@@ -68,6 +70,8 @@ pub(crate) struct RaftTransport {
     pub(crate) peers: Peers,
     pub(crate) address_of: AddressResolver,
     pub(crate) health: Arc<Mutex<NodeHealth>>,
+    pub(crate) transfer_rate: Arc<RateLimit>,
+    pub(crate) transfers: Arc<Transfers>,
 }
 
 /// Creates a [`RaftClient`] for each follower.
@@ -115,7 +119,13 @@ impl RaftNetworkFactory<Types> for RaftClients {
 
 impl RaftTransport {
     pub(crate) fn new(peers: Peers, address_of: AddressResolver) -> Self {
-        Self { peers, address_of, health: Arc::default() }
+        Self {
+            peers,
+            address_of,
+            health: Arc::default(),
+            transfer_rate: Arc::default(),
+            transfers: Arc::default(),
+        }
     }
 
     /// Requests the committed membership from the replica that the header addresses.
@@ -168,6 +178,15 @@ impl RaftClient {
     /// The log of the local replica.
     pub(crate) fn log(&self) -> &Log {
         &self.log
+    }
+
+    /// The node of the other replica.
+    pub(crate) fn node(&self) -> NodeId {
+        self.node
+    }
+
+    pub(crate) fn transport(&self) -> &RaftTransport {
+        &self.transport
     }
 
     pub(crate) async fn call(

@@ -6,6 +6,10 @@
 //!
 //! openraft assumes that the follower is at the index where the snapshot *began*. If the log has been purged
 //! beyond that index, openraft requests another snapshot at once, which has only the few entries since.
+//!
+//! The pieces for a new replica of a partition are paced, by the [rate limit](crate::transfer_rate) and by the time that
+//! they take to make. Entries are never paced: at a higher write rate the snapshot would not end. No timeout limits the
+//! duration of a snapshot: openraft only passes its `install_snapshot_timeout` on to the network, which ignores it.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -16,16 +20,20 @@ use bytes::{Bytes, BytesMut};
 use openraft::error::{RPCError, Unreachable};
 use openraft::{AnyError, EntryPayload};
 use scatterhoard_cluster::{ConnectionClass, IN_ORDER_BYTES_MAX};
+use scatterhoard_ring::GroupId;
+use tokio::time::Instant;
 
-use crate::codec;
+use crate::codec::{self, Header};
 use crate::failpoints::{self, GroupIncarnation, TraceEvent};
 use crate::message_kind::RaftMessageKind;
 use crate::messages::{
     SnapshotClose, SnapshotOpen, SnapshotOpened, SnapshotPiece, SnapshotSequence,
 };
 use crate::network::{RaftClient, Rpc, malformed};
-use crate::raft::{Snapshot, Vote};
+use crate::raft::{Snapshot, SnapshotMeta, Vote};
 use crate::state_machine::{Applier, SnapshotHandle};
+use crate::transfer_progress::StateSize;
+use crate::transfer_rate::Turn;
 
 /// Maximum number of messages in flight for one snapshot: the receiver installs one while the next ones are
 /// created and sent. With about 192 KiB each, they are 1.5 MiB, which takes 12 ms at 1 Gbit/s. More messages
@@ -40,6 +48,19 @@ const ENTRIES_BYTES_MAX: usize = 192 << 10;
 
 /// Pause between two checks whether the next piece can be made.
 const DELAY_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Interval between two batches of entries while the next piece waits.
+const ENTRIES_INTERVAL: Duration = Duration::from_millis(50);
+
+/// After this time without a message, a batch without entries is sent. The receiver drops a snapshot after 30 s of silence.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pieces for new replicas may take the time of one thread divided by this. Clients wait while a piece is made or
+/// installed, so pieces must not follow each other directly.
+const THREAD_SHARE_DIVISOR: usize = 4;
+
+/// Maximum pause after one piece. The process may have been suspended while it made the piece.
+const PAUSE_MAX: Duration = Duration::from_millis(200);
 
 /// Sends a snapshot to the follower of this sender. Returns the follower's vote.
 pub(crate) async fn send_snapshot(
@@ -62,31 +83,14 @@ pub(crate) async fn send_snapshot(
         SnapshotOpened::decode(&mut response).map_err(|error| malformed(&error))?;
     let _token = sender.log().snapshot_sender();
     let next = SnapshotSequence { session, number: 0 };
-    let mut transfer = SnapshotTransfer { sender, next, window: Window::default() };
-    let mut position = if codec::entries_suffice(applied_index, purged) { None } else { Some(0) };
-    let mut sent = position.is_none().then_some(applied_index);
-    let meta = loop {
-        wait_for_whole_entry(&source).await;
-        // Read the index before the piece, so that the piece is not older than the index.
-        let meta = source.meta();
-        let index = meta.last_log_id.map_or(0, |last| last.index);
-        if let Some(sent) = sent {
-            if sent < index && position.is_some() {
-                let header = sender.header();
-                let incarnation =
-                    GroupIncarnation { group: header.group, generation: header.generation };
-                failpoints::emit(|| TraceEvent::Interleaved { group: incarnation });
-            }
-            transfer.send_entries(sent, index).await?;
-        }
-        if let Some(at) = position {
-            position = transfer.send_piece(&source, at, index).await?;
-        }
-        sender.log().hold(target, index);
-        sent = Some(index);
-        if position.is_none() {
-            break meta;
-        }
+    let (window, last_message_at) = (Window::default(), Instant::now());
+    let mut transfer =
+        SnapshotTransfer { sender, source: &source, next, window, last_message_at, sent: None };
+    let meta = if codec::entries_suffice(applied_index, purged) {
+        transfer.sent = Some(applied_index);
+        transfer.catch_up().await?
+    } else {
+        transfer.send_state().await?
     };
     transfer.window.drain_to(0).await?;
     let close = SnapshotClose { sequence: transfer.next, meta };
@@ -102,30 +106,116 @@ async fn wait_for_whole_entry(source: &Applier) {
     }
 }
 
+/// Returns true if the snapshot is for a new replica of a partition. Other snapshots are not slowed down: a voter that
+/// lags is missing from the quorum, and the whole cluster depends on the controller.
+fn is_move(header: &Header, meta: &SnapshotMeta) -> bool {
+    header.group != GroupId::Controller
+        && !meta.last_membership.membership().voter_ids().any(|voter| voter == header.target)
+}
+
+/// The pause after a piece that took `work` to make, while this many snapshots are being sent.
+fn pause_after(work: Duration, transfers_count: usize) -> Duration {
+    let divisor = u32::try_from(transfers_count * THREAD_SHARE_DIVISOR).unwrap_or(u32::MAX);
+    work.saturating_mul(divisor.saturating_sub(1)).min(PAUSE_MAX)
+}
+
+fn index_of(meta: &SnapshotMeta) -> u64 {
+    meta.last_log_id.map_or(0, |last| last.index)
+}
+
 /// A snapshot in progress. The receiver rejects a message out of order and all messages after it, so the next
 /// attempt after any failure starts from the beginning.
 struct SnapshotTransfer<'s> {
     sender: &'s RaftClient,
+    source: &'s Applier,
     next: SnapshotSequence,
     window: Window<Pin<Box<dyn Future<Output = Rpc<Bytes>> + Send>>>,
+    last_message_at: Instant,
+    /// The index up to which the receiver has the entries. `None` before the first piece: it needs none yet.
+    sent: Option<u64>,
 }
 
 impl SnapshotTransfer<'_> {
-    /// Sends the piece at `position`, which has the state at `index` or later. Returns the next position.
-    async fn send_piece(
-        &mut self,
-        source: &Applier,
-        position: u64,
-        index: u64,
-    ) -> Rpc<Option<u64>> {
-        wait_for_whole_entry(source).await;
-        let mut piece = Vec::new();
-        let next = source.state_machine().snapshot_piece(position, &mut piece);
-        self.send_message(RaftMessageKind::SnapshotPiece, piece.len(), |body| {
-            SnapshotPiece { index, bytes: &piece }.encode(body);
-        })
-        .await?;
-        Ok(next)
+    /// Sends all pieces. Returns the position of the receiver after them.
+    async fn send_state(&mut self) -> Rpc<SnapshotMeta> {
+        let (sender, source) = (self.sender, self.source);
+        let (header, transport, state) =
+            (sender.header(), sender.transport(), source.state_machine());
+        let listed = transport.transfers.begin(header.group, sender.node(), state.bytes());
+        let is_move = is_move(header, &source.meta());
+        let (mut position, mut paused_until) = (0, Instant::now());
+        loop {
+            let turn = is_move.then(|| transport.transfer_rate.reserve());
+            if let Some(turn) = &turn {
+                self.wait_for_turn(turn, paused_until).await?;
+            }
+            // Read the index before the piece, so that the piece is not older than the index.
+            let meta = self.catch_up().await?;
+            wait_for_whole_entry(source).await;
+            let (start, mut piece) = (Instant::now(), Vec::new());
+            let next = state.snapshot_piece(position, &mut piece);
+            let (end, piece_bytes, bytes) = (Instant::now(), piece.len() as u64, state.bytes());
+            let unsent_bytes =
+                next.map_or(0, |_| bytes.saturating_sub(listed.sent_bytes() + piece_bytes));
+            listed.count_piece(piece_bytes, StateSize { bytes, unsent_bytes });
+            paused_until =
+                paused_until.max(end) + pause_after(end - start, transport.transfers.count());
+            if let Some(turn) = turn {
+                turn.finish(piece_bytes);
+            }
+            let index = index_of(&meta);
+            self.send_message(RaftMessageKind::SnapshotPiece, piece.len(), |body| {
+                SnapshotPiece { index, bytes: &piece }.encode(body);
+            })
+            .await?;
+            sender.log().hold(header.target, index);
+            self.sent = Some(index);
+            // No entries may follow the last piece: the receiver would not apply them to the slots after it.
+            let Some(next) = next else { return Ok(meta) };
+            position = next;
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Waits for the end of a pause and for a turn. Meanwhile the receiver gets the new entries, so that the log need
+    /// not keep them.
+    async fn wait_for_turn(&mut self, turn: &Turn<'_>, paused_until: Instant) -> Rpc<()> {
+        loop {
+            let wait = async {
+                // Pauses that are too short for a timer add up.
+                if paused_until >= Instant::now() + DELAY_INTERVAL {
+                    tokio::time::sleep_until(paused_until).await;
+                }
+                turn.wait().await;
+            };
+            if tokio::time::timeout(ENTRIES_INTERVAL, wait).await.is_ok() {
+                return Ok(());
+            }
+            self.catch_up().await?;
+            if self.last_message_at.elapsed() >= KEEP_ALIVE_INTERVAL {
+                self.send_message(RaftMessageKind::SnapshotEntries, 0, |_| {}).await?;
+                // A failed receiver is noticed now, and not only when the window is full.
+                self.window.drain_to(1).await?;
+            }
+        }
+    }
+
+    /// Sends the entries that were applied since the last message. Returns the position of the last one.
+    async fn catch_up(&mut self) -> Rpc<SnapshotMeta> {
+        wait_for_whole_entry(self.source).await;
+        let (meta, header) = (self.source.meta(), self.sender.header());
+        let index = index_of(&meta);
+        if let Some(sent) = self.sent {
+            if sent < index && self.next.number > 0 {
+                let incarnation =
+                    GroupIncarnation { group: header.group, generation: header.generation };
+                failpoints::emit(|| TraceEvent::Interleaved { group: incarnation });
+            }
+            self.send_entries(sent, index).await?;
+            self.sent = Some(index);
+        }
+        self.sender.log().hold(header.target, index);
+        Ok(meta)
     }
 
     /// Sends the entries after `sent`, up to `last`.
@@ -165,6 +255,7 @@ impl SnapshotTransfer<'_> {
         self.next.encode(&mut body);
         encode(&mut body);
         self.next.number += 1;
+        self.last_message_at = Instant::now();
         let (sender, length) = (self.sender, body.len());
         self.window.send(length, || Box::pin(sender.post(ConnectionClass::Bulk, kind, body))).await
     }
@@ -209,12 +300,12 @@ mod tests {
     use openraft::error::NetworkError;
     use parking_lot::Mutex;
     use scatterhoard_cluster::RpcError;
-    use scatterhoard_ring::{ClusterId, Generation, GroupId, ReplicaId};
+    use scatterhoard_ring::{ClusterId, Generation, PartitionId, ReplicaId};
     use std::sync::Arc;
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::codec::Header;
+    use crate::raft::{Membership, StoredMembership};
 
     /// The length of each message, and the channel for its response.
     type SentMessages = Arc<Mutex<Vec<(usize, Option<oneshot::Sender<Rpc<Bytes>>>)>>>;
@@ -278,6 +369,32 @@ mod tests {
         reply(&sent, 0, Err(RPCError::Network(error)));
         assert!(matches!(transfer.await, Err(RPCError::Network(_))));
         assert_eq!(sent.lock().len(), IN_FLIGHT_COUNT_MAX);
+    }
+
+    #[test]
+    fn only_new_replicas_of_partitions_are_paced() {
+        let [leader, voter, learner] = [1, 2, 3].map(ReplicaId::new);
+        let voters = vec![[leader, voter].into()];
+        let membership = Membership::new_with_defaults(voters, [learner]);
+        let last_membership = StoredMembership::new(None, membership);
+        let meta = SnapshotMeta { last_log_id: None, last_membership };
+        let is_paced = |group, target| {
+            let (cluster, generation) = (ClusterId::new(1), Generation::new(1));
+            is_move(&Header { cluster, group, generation, source: leader, target }, &meta)
+        };
+        let partition = GroupId::Partition(PartitionId::new(0));
+        assert!(is_paced(partition, learner));
+        assert!(!is_paced(partition, voter));
+        assert!(!is_paced(GroupId::Controller, learner));
+    }
+
+    #[test]
+    fn all_transfers_together_take_a_quarter_of_a_thread() {
+        let work = Duration::from_millis(2);
+        for count in 1..=8_u32 {
+            assert_eq!(work + pause_after(work, count as usize), 4 * count * work);
+        }
+        assert_eq!(pause_after(Duration::from_secs(10), 1), PAUSE_MAX);
     }
 
     #[test]
