@@ -13,6 +13,7 @@ mod reads;
 mod received_snapshot;
 pub(crate) mod replicas;
 pub(crate) mod routing_table;
+pub(crate) mod slot_stats;
 pub(crate) mod state_machine;
 pub(crate) mod sweeper;
 mod unlogged;

@@ -1,11 +1,12 @@
 //! Statistics of a node, for `INFO`, `SLOWLOG`, `LATENCY` and metrics.
 //!
-//! Sessions update the counters once for each batch of commands. Only hits and misses are counted for each
-//! read, in counters that threads do not share. No successful command takes a lock here.
+//! Sessions update the counters once for each batch of commands. Only hits and misses, and the commands of
+//! each slot, are counted one by one. No successful command takes a lock here.
 
 mod commands;
 mod keyspace;
 mod latency;
+mod slots;
 mod slow_log;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use commands::CommandStats;
 pub(crate) use commands::{BUCKETS_COUNT, CommandCount, bucket_usec_max, percentile_usec_max};
 use keyspace::KeyspaceStats;
 pub(crate) use latency::LatencyEvents;
+pub(crate) use slots::SlotCounters;
 pub(crate) use slow_log::{SlowCommand, SlowLog};
 
 /// Number of samples for a rate.
@@ -53,6 +55,7 @@ pub(crate) struct Stats {
     leaderships_lost: AtomicU64,
     groups_recovered: AtomicU64,
     samples: Mutex<Samples>,
+    pub(crate) slots: SlotCounters,
     pub(crate) slow_log: SlowLog,
     pub(crate) latency_events: LatencyEvents,
 }
@@ -123,6 +126,7 @@ impl Default for Stats {
             leaderships_lost: AtomicU64::new(0),
             groups_recovered: AtomicU64::new(0),
             samples: Mutex::default(),
+            slots: SlotCounters::default(),
             slow_log: SlowLog::default(),
             latency_events: LatencyEvents::default(),
         }
@@ -423,6 +427,7 @@ impl Stats {
     pub(crate) fn reset(&self) {
         self.commands.reset();
         self.keyspace.reset();
+        self.slots.reset();
         self.other_errors.lock().clear();
         let all = [
             &self.bytes_in,
