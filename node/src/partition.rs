@@ -14,6 +14,7 @@ mod received_snapshot;
 pub(crate) mod replicas;
 mod reshape;
 pub(crate) mod routing_table;
+pub(crate) mod slot_stats;
 pub(crate) mod state_machine;
 pub(crate) mod sweeper;
 mod unlogged;
