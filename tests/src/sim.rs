@@ -36,7 +36,7 @@ mod transaction_transport;
 pub use application::{App, AppContext};
 pub use client::{Client, CommandResult, Port};
 pub use clock::SimClock;
-pub use cluster::{Cluster, ClusterBuilder, Task};
+pub use cluster::{Cluster, ClusterBuilder, Reshaper, Task};
 pub use host::ProcessState;
 pub use invariants::Coverage;
 pub use net::TurmoilNet;

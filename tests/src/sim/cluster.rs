@@ -5,6 +5,7 @@ mod builder;
 mod cores;
 mod pause_points;
 mod pods;
+mod reshapes;
 mod upgrades;
 
 use std::collections::BTreeSet;
@@ -40,6 +41,7 @@ use super::trace::Trace;
 pub use builder::ClusterBuilder;
 use pause_points::ArmedPause;
 pub(super) use pods::Names;
+pub use reshapes::Reshaper;
 use scatterhoard_check::history::{Action, Answer, Operation, Recorder};
 use scatterhoard_check::staleness;
 
@@ -645,7 +647,7 @@ impl Cluster {
     #[track_caller]
     pub fn wait_converged(&mut self) {
         let mut differs = String::new();
-        let by = self.elapsed() + TIMEOUT;
+        let (by, mut pause) = (self.elapsed() + TIMEOUT, Duration::from_millis(200));
         while self.elapsed() < by {
             let machines = self.hosts.clone();
             let live = |process: ProcessId| {
@@ -655,7 +657,9 @@ impl Cluster {
                 Ok(()) => return,
                 Err(reason) => differs = reason,
             }
-            self.wait(Duration::from_millis(200));
+            self.wait(pause);
+            // A comparison of large stores takes much longer than the simulation in between.
+            pause += pause / 4;
         }
         panic!("{Divergence} replicas differ after {TIMEOUT:?}: {differs}");
     }

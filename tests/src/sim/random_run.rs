@@ -21,12 +21,12 @@ use scatterhoard_store::Policy;
 
 use super::Coverage;
 use super::client::{CommandResult, Port};
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Reshaper};
 use super::host::ProcessState;
 use load::{LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
 use scatterhoard_check::history::{Action, Answer, Operation, Outcome};
 use scatterhoard_check::linear::Rules;
-use schedule::{FREQUENT, Fault, NODES_COUNT_MAX, Plan, random_duration};
+use schedule::{FREQUENT, Fault, NODES_COUNT_MAX, Plan, Reshapes, random_duration};
 pub use transactions::run_transactions;
 use workload::{
     APPEND_KEY, COUNTER_KEY, EVICTABLE_TTL_NS, KEYS, Phase, WorkloadState, run_client, run_observer,
@@ -53,6 +53,9 @@ const STALL_MAX: Duration = Duration::from_secs(6);
 /// clocks are synchronized to the same accuracy.
 const EXPIRY_TOLERANCE_NS: u64 = 1_500_000_000;
 
+/// Maximum time between two changes of the number of partitions.
+const RESHAPE_PAUSE_MAX: Duration = Duration::from_secs(3);
+
 /// Result of a run.
 pub struct RandomRunResult {
     /// All requests and their results, including those of the observers.
@@ -74,6 +77,8 @@ struct RandomRun {
     shared: WorkloadState,
     /// Time of the last message loss: all network faults had ended then.
     faults_ended_at: Duration,
+    /// Exists while faults are injected, if the plan has reshapes.
+    reshaper: Option<Reshaper>,
 }
 
 impl RandomRunResult {
@@ -107,7 +112,8 @@ pub fn run_random(seed: u64) -> RandomRunResult {
     let plan = Plan::draw(&mut rng, seed);
     let cluster = plan.create_cluster(CLIENTS_COUNT + 1, seed, &mut rng);
     let shared = WorkloadState::new(&plan);
-    let mut run = RandomRun { cluster, rng, plan, shared, faults_ended_at: Duration::ZERO };
+    let mut run =
+        RandomRun { cluster, rng, plan, shared, faults_ended_at: Duration::ZERO, reshaper: None };
     if run.plan.starts_with_one {
         run.add_nodes();
     }
@@ -156,12 +162,17 @@ impl RandomRun {
             let seed = self.rng.random();
             self.cluster.arm_pauses(point, seed);
         }
+        if let Some(Reshapes { seed, pause_point }) = self.plan.reshapes {
+            self.reshaper = Some(self.cluster.reshape_continuously(seed, RESHAPE_PAUSE_MAX));
+            pause_point.into_iter().for_each(|point| self.cluster.arm_pauses(point, seed));
+        }
         for fault in self.plan.faults.clone() {
             self.change_memory_limit();
             self.inject_fault(fault);
             self.restart_exited_nodes();
             self.wait_random(2000);
         }
+        self.reshaper = None;
     }
 
     /// Adds the other nodes while the bootstrap node renews its leases late: as the sole voter, it had a
@@ -589,6 +600,7 @@ impl RandomRun {
         self.cluster.heal();
         self.faults_ended_at = self.cluster.elapsed();
         self.shared.phase.set(Phase::Paused);
+        self.reshaper.iter().for_each(|reshaper| reshaper.set_active(false));
         let busy = std::rc::Rc::clone(&self.shared.active_count);
         self.cluster.wait_until("no request is open", |_| busy.get() == 0);
         self.raise_memory_limit();
@@ -607,6 +619,7 @@ impl RandomRun {
             cluster.is_stable()
         });
         self.write_all("recovered");
+        self.reshaper.iter().for_each(|reshaper| reshaper.set_active(true));
     }
 
     /// Restarts all nodes in sequence, each after the previous one is ready, as an operator would. So all

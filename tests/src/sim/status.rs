@@ -53,6 +53,13 @@ pub(super) async fn drain(node: IpAddr, name: &str) -> bool {
     matches!(response, Ok(Ok(page)) if page.starts_with("HTTP/1.1 202"))
 }
 
+/// Requests a number of partitions from a node. Returns true if it accepts; the reshapes follow.
+pub(super) async fn set_partitions(node: IpAddr, count: &str) -> bool {
+    let path = format!("/api/partitions?count={count}");
+    let response = timeout(TIMEOUT, send_request(SocketAddr::new(node, HTTP), "POST", &path)).await;
+    matches!(response, Ok(Ok(page)) if page.starts_with("HTTP/1.1 202"))
+}
+
 /// Timeout for the creation or the upgrade of a cluster.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -432,6 +432,7 @@ fn run_seed(seed: u64) -> Reads {
         [0, 1].map(|at| cluster.launch(apps[at], read_continuously(KEYS, source.clone(), time)));
     let writes = cluster.launch(apps[2], write_continuously(KEYS, source, time));
     let until = cluster.elapsed() + time - 6 * SECOND;
+    let _reshaper = (seed % 4 >= 2).then(|| cluster.reshape_continuously(seed, 2 * SECOND));
     while cluster.elapsed() < until {
         let (node, app) = (rng.random_range(1..=3), apps[rng.random_range(0..2)]);
         let duration = Duration::from_millis(rng.random_range(50..1500));

@@ -24,6 +24,7 @@ mod pods;
 mod pubsub;
 mod random;
 mod recovery;
+mod reshapes;
 mod rewritten;
 mod scans;
 mod slow;

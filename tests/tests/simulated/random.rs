@@ -2,6 +2,7 @@
 //! and that all planned faults and events occurred.
 //!
 //! `SEEDS=5000` sets the number of runs, `FROM=1000` the first seed, and `SEED=9021` selects a single run.
+//! With `RESHAPES=1`, partitions split and merge in all runs instead of in every third.
 //! Each run has its own process: otherwise it would not be reproducible.
 
 use std::process::{Command, Output};
@@ -31,7 +32,7 @@ const UNTESTED_COUNT_MAX: usize = 6;
 
 /// Names of all planned faults and their expected effects in [`Coverage`]. An event that never occurs was not
 /// tested.
-const PLANNED: [&str; 62] = [
+const PLANNED: [&str; 66] = [
     "Crash",
     "CrashLoop",
     "Kill",
@@ -74,6 +75,10 @@ const PLANNED: [&str; 62] = [
     "held at BeforeDrop",
     "held at BeforeMapChange",
     "held at BeforeLeaseRenewal",
+    "held at BeforeSealReport",
+    "held at BeforeChildren",
+    "partitions split off",
+    "partitions merged",
     "controller leaders",
     "partition leaders",
     "controller generations created",
@@ -105,7 +110,7 @@ const FIRST_SEEDS_COUNT: u64 = 12;
 
 /// Events that occur in these runs. The list must not depend on the exact course of a run, which changes with the
 /// server.
-const IN_FIRST_SEEDS: [&str; 27] = [
+const IN_FIRST_SEEDS: [&str; 29] = [
     // The schedules have them, and they have no precondition.
     "Isolate",
     "Split",
@@ -126,6 +131,8 @@ const IN_FIRST_SEEDS: [&str; 27] = [
     "clocks that drift",
     "clusters that grew from one node",
     // Each occurs in at least three of the runs.
+    "partitions split off",
+    "partitions merged",
     "JoinWhileSplit",
     "Leave",
     "Majority",

@@ -282,6 +282,10 @@ impl Run {
             self.limit_pending("10kb");
         }
         self.database.set_rejected(if self.rng.random() { 100 } else { 0 });
+        let reshaper = self
+            .rng
+            .random_bool(0.5)
+            .then(|| self.cluster.reshape_continuously(self.rng.random(), 2 * SECOND));
         for _ in 0..FAULTS_COUNT {
             self.inject_fault();
             let duration = MS * self.rng.random_range(10..3000);
@@ -291,6 +295,7 @@ impl Run {
                 self.repair();
             }
         }
+        drop(reshaper);
         self.repair();
         self.cluster.wait_stable();
         self.limit_pending("64mb");

@@ -75,7 +75,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// Number of partitions. By default 3: each one costs time in every tick.
+    /// Number of partitions; 0 for `auto`. By default 3: each one costs time in every tick.
     #[must_use]
     pub fn partitions(mut self, partitions: u16) -> Self {
         self.config.partitions = partitions;

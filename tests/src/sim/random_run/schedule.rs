@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_store::Policy;
 
@@ -170,6 +170,25 @@ const RARE: [(Failpoint, Fault); 5] = [
 /// Maximum number of nodes at the end of a run.
 pub(super) const NODES_COUNT_MAX: usize = 5;
 
+/// Changes of the number of partitions during all faults of a run.
+#[derive(Clone, Copy)]
+pub(super) struct Reshapes {
+    pub(super) seed: u64,
+    /// A step of a reshape at which processes are suspended, instead of the plan's failpoint.
+    pub(super) pause_point: Option<Failpoint>,
+}
+
+impl Reshapes {
+    /// Every third run has them, and all with the variable `RESHAPES`.
+    fn draw(seed: u64) -> Option<Self> {
+        let points =
+            [Failpoint::BeforeSealReport, Failpoint::BeforeChildren, Failpoint::BeforeMapChange];
+        let pause_point = points.get(StdRng::seed_from_u64(!seed).random_range(0..6)).copied();
+        (seed % 3 == 2 || std::env::var_os("RESHAPES").is_some())
+            .then_some(Self { seed, pause_point })
+    }
+}
+
 /// The configuration of a run.
 pub(super) struct Plan {
     /// The faults, in order.
@@ -180,6 +199,7 @@ pub(super) struct Plan {
     pub(super) load: Load,
     /// A failpoint at which any process is suspended for a while.
     pub(super) pause_point: Option<Failpoint>,
+    pub(super) reshapes: Option<Reshapes>,
     /// The only node whose wall clock jumps: the members' median must stay correct.
     pub(super) wrong_clock_node: usize,
     /// If true, the run starts with one node, and the others join while that one renews its leases late.
@@ -222,6 +242,7 @@ impl Plan {
             expiring_keys,
             load: Load::draw(seed, special == 2),
             pause_point,
+            reshapes: Reshapes::draw(seed),
             wrong_clock_node: rng.random_range(1..=count),
             starts_with_one: grows,
             nodes_count: count,
