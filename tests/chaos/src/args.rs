@@ -37,8 +37,8 @@ pub struct ChaosArgs {
     pub seed: Option<u64>,
 
     /// Only these faults: kill, crash, pause, cut, island, one-way, loss, delay, reorder, bandwidth, clock,
-    /// memory, descriptors, leave, restart-all, join, slow, memory-limit, expiry [default: all that this
-    /// machine supports]
+    /// memory, descriptors, leave, restart-all, join, slow, memory-limit, expiry, reshape [default: all that
+    /// this machine supports]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub faults: Vec<FaultKind>,
 

@@ -46,6 +46,8 @@ pub enum FaultKind {
     MemoryLimit,
     /// Many keys expire at the same time.
     Expiry,
+    /// Partitions split and merge.
+    Reshape,
 }
 
 /// Target of a fault.
@@ -59,7 +61,7 @@ pub enum FaultTarget {
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Kill,
         Self::Crash,
         Self::Pause,
@@ -79,6 +81,7 @@ impl FaultKind {
         Self::Slow,
         Self::MemoryLimit,
         Self::Expiry,
+        Self::Reshape,
     ];
 
     /// Returns true if the fault needs nodes with their own network namespaces.
@@ -103,7 +106,8 @@ impl FaultKind {
             | Self::Join
             | Self::Slow
             | Self::MemoryLimit
-            | Self::Expiry => false,
+            | Self::Expiry
+            | Self::Reshape => false,
         }
     }
 
@@ -122,7 +126,8 @@ impl FaultKind {
             | Self::Clock
             | Self::Slow
             | Self::MemoryLimit
-            | Self::Expiry => FaultTarget::Environment,
+            | Self::Expiry
+            | Self::Reshape => FaultTarget::Environment,
             Self::Kill
             | Self::Crash
             | Self::Pause
@@ -157,6 +162,7 @@ impl FaultKind {
             Self::Slow => "slow",
             Self::MemoryLimit => "memory-limit",
             Self::Expiry => "expiry",
+            Self::Reshape => "reshape",
         }
     }
 }
@@ -237,6 +243,8 @@ pub enum Action {
     LimitMemory(u8),
     /// Writes this number of keys that all expire at the same time, soon.
     WriteExpiringKeys(u32),
+    /// Requests this number of partitions; `None`: as many as the nodes need.
+    SetPartitions(Option<u16>),
 }
 
 /// Network conditions of a whole network.

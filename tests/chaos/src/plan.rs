@@ -122,6 +122,7 @@ impl FaultPlan {
             FaultKind::Slow => self.slow(node),
             FaultKind::MemoryLimit => self.memory_limit(),
             FaultKind::Expiry => self.expiry(),
+            FaultKind::Reshape => self.reshape(),
         };
         Fault { kind, nodes, detail, actions }
     }
@@ -330,6 +331,18 @@ impl FaultPlan {
         (Vec::new(), format!("{count} keys expire at the same time"), actions)
     }
 
+    /// The last reshapes, back to the automatic number, continue during the next fault.
+    fn reshape(&mut self) -> FaultParts {
+        let counts = [(); 3].map(|()| self.rng.random_range(1..=12));
+        let change = |count| {
+            [Action::SetPartitions(Some(count)), Action::Wait(self.rng.random_range(500..1500))]
+        };
+        let actions =
+            counts.into_iter().flat_map(change).chain([Action::SetPartitions(None)]).collect();
+        let [first, second, third] = counts;
+        (Vec::new(), format!("{first}, {second} and then {third} partitions"), actions)
+    }
+
     /// Conditions apply to all nodes or to one node, with equal probability; clients are affected with a
     /// probability of one half.
     fn random_scope_fault(&mut self, netem: Netem, node: usize, effect: &str) -> FaultParts {
@@ -460,6 +473,7 @@ mod tests {
                     | Action::Throttle(..)
                     | Action::Unthrottle(_)
                     | Action::LimitMemory(_)
+                    | Action::SetPartitions(_)
                     | Action::WriteExpiringKeys(_) => {}
                 }
             }

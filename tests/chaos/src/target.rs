@@ -47,8 +47,8 @@ pub trait Target: Sync {
     /// The node is not reachable, or not a member yet.
     fn node_report(&self, addr: &NodeAddr, excepted: &[NodeAddr]) -> Result<NodeReport, String>;
 
-    /// Returns the slots of each partition. Called once, when the cluster is fully replicated for the first
-    /// time; the partitions must not change later.
+    /// Returns the slots of each partition, or fixed ranges if partitions change. Called once, when the cluster is fully
+    /// replicated for the first time.
     ///
     /// # Errors
     /// The reason why the partitions are not known.

@@ -41,6 +41,8 @@ fn a_history_under_kills_and_pauses_is_linearizable() {
         }
         let _finish = workload.stop_on_drop();
         inject_faults(&mut cluster, &mut StdRng::seed_from_u64(seed));
+        // Faults may take most of the time, and a busy machine does little in the rest.
+        wait_until("enough is done to judge", RECOVERY_TIMEOUT, || workload.done_count() > 4000);
     });
     assert_eq!(workload.read_all(&listens), [""; 0], "unread keys");
     assert_eq!(workload.invalid_replies(), [""; 0]);

@@ -57,6 +57,7 @@ impl Impairment {
             | Action::SetClock(..)
             | Action::UnlimitAddressSpace(_)
             | Action::LimitMemory(_)
+            | Action::SetPartitions(_)
             | Action::WriteExpiringKeys(_) => {}
         }
     }

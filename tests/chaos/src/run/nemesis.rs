@@ -14,12 +14,14 @@ use crate::availability::{Disturbance, Impaired, Impairments, Voters};
 use crate::client::{Client, key_in_slot};
 use crate::fault::{Action, FaultKind, FaultTarget};
 use crate::filler;
+use crate::http;
 use crate::monitor::Monitor;
 use crate::net::switch::PacketStats;
 use crate::plan::{EXPIRE_AFTER_MS, FaultPlan};
 use crate::resp::Connection;
 use crate::run_result::{self, Leadership};
 use crate::schedule::{ActiveFault, Schedule};
+use crate::target::NodeAddr;
 use crate::testbed::{ExitReason, Testbed};
 use crate::transactions::TransactionReport;
 use crate::workload::Workload;
@@ -272,6 +274,7 @@ impl<'a, 'b> Nemesis<'a, 'b> {
             | Action::Throttle(..)
             | Action::Unthrottle(_)
             | Action::LimitMemory(_)
+            | Action::SetPartitions(_)
             | Action::WriteExpiringKeys(_) => return None,
         };
         Some(if is_done { Step::Done } else { Step::Waiting })
@@ -319,6 +322,10 @@ impl<'a, 'b> Nemesis<'a, 'b> {
                 self.write_expiring_keys(*count);
                 Ok(())
             }
+            Action::SetPartitions(count) => {
+                self.set_partitions(*count);
+                Ok(())
+            }
             // Handled by `poll_action`.
             Action::AwaitReplication | Action::Wait(_) | Action::AwaitExit(_) => Ok(()),
         }
@@ -354,6 +361,7 @@ impl<'a, 'b> Nemesis<'a, 'b> {
                 | FaultKind::Join
                 | FaultKind::Slow
                 | FaultKind::MemoryLimit
+                | FaultKind::Reshape
                 | FaultKind::Expiry => true,
             };
         let count = self.log.fault_counts.entry(kind).or_default();
@@ -420,6 +428,17 @@ impl<'a, 'b> Nemesis<'a, 'b> {
                 let _unreached = connection.and_then(|mut connection| connection.call(&words));
             });
         }
+    }
+
+    /// Asks the nodes in turn, until one accepts. None may, during another fault.
+    fn set_partitions(&self, count: Option<u16>) {
+        let count = count.map_or_else(|| "auto".to_owned(), |count| count.to_string());
+        let (nodes, path) =
+            (self.testbed.bootstrap_nodes().to_vec(), format!("/api/partitions?count={count}"));
+        thread::spawn(move || {
+            let request = |node: &NodeAddr| http::request(node.ports.http(), "POST", &path, "");
+            nodes.iter().any(|node| request(node).is_ok_and(|response| response.status == 202))
+        });
     }
 
     fn write_expiring_keys(&self, count: u32) {

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use scatterhoard_ring::SlotRange;
+use scatterhoard_ring::{Slot, SlotRange};
 use serde::Deserialize;
 
 use super::{Counters, LeaderClaim, NodeAddr, NodeReport, Target};
@@ -20,7 +20,7 @@ const REPLACE_AFTER: &str = "3s";
 pub(super) const POLICY: &str = "volatile-lru";
 
 /// Display names of counted events, with the log text that identifies each.
-const LOG_EVENTS: [(&str, &str); 8] = [
+const LOG_EVENTS: [(&str, &str); 9] = [
     (
         "members removed by the controller",
         "proposing a change of the cluster map change=RemoveMember",
@@ -31,6 +31,7 @@ const LOG_EVENTS: [(&str, &str); 8] = [
     ("nodes that left after a complete handover", "left; everything was handed over"),
     ("membership changes of Raft groups", "membership changed"),
     ("wrong wall clocks detected", "this node's wall clock is wrong"),
+    ("replicas that started from reshaped partitions", ": partition reshaped"),
     ("partitions recovered", "partition recovered from the local copy after quorum loss"),
 ];
 
@@ -48,10 +49,11 @@ const METRICS: [(&str, &str); 5] = [
 ];
 
 /// Log texts that only occur after an internal error.
-const ERROR_TEXTS: [&str; 4] = [
+const ERROR_TEXTS: [&str; 5] = [
     "panicked at",
     "Raft core of a replica died",
     "log of a lost Raft group applied only in part",
+    "log of a reshaped partition applied only in part",
     "Raft group bootstrap rejected",
 ];
 
@@ -89,7 +91,6 @@ struct Member {
 
 #[derive(Deserialize)]
 struct Partition {
-    id: u16,
     /// The number of an unsharded database, which has all slots.
     database: Option<u8>,
     slots: (u16, u16),
@@ -114,6 +115,13 @@ impl Hoard {
         status.partitions.retain(|partition| partition.database.is_none());
         Ok(status)
     }
+}
+
+/// Eight equal ranges of slots, which are observed in place of the partitions, because those split and merge. Each has
+/// the leader and the voters of its first slot, where its probes write.
+fn observed_ranges() -> impl Iterator<Item = (u16, SlotRange)> {
+    const SLOTS_COUNT: u16 = Slot::COUNT / 8;
+    (0..).map_while(|at| Some((at, SlotRange::new(at * SLOTS_COUNT, (at + 1) * SLOTS_COUNT)?)))
 }
 
 impl Target for Hoard {
@@ -168,10 +176,16 @@ impl Target for Hoard {
         let members = status.members.iter().filter(|member| member.alive).count();
         let led = status.partitions.iter().filter(|it| it.leader.as_ref() == Some(&status.name));
         let voters: Vec<_> = led
-            .filter_map(|it| {
+            .flat_map(|it| {
+                let is_inside = |&(_, range): &(u16, SlotRange)| {
+                    (it.slots.0..=it.slots.1).contains(&range.first().number())
+                };
+                observed_ranges().filter(is_inside).map(move |(number, _)| (number, it))
+            })
+            .filter_map(|(partition, it)| {
                 let nodes = it.voters.iter().map(|name| node_number(name)).collect();
                 let term = (it.generation, it.term?);
-                Some(Voters { partition: it.id, from: 0, term, nodes })
+                Some(Voters { partition, from: 0, term, nodes })
             })
             .collect();
         let claim = |it: &Voters| LeaderClaim { partition: it.partition, term: it.term.1 };
@@ -188,14 +202,8 @@ impl Target for Hoard {
         })
     }
 
-    fn partitions(&self, bootstrap_nodes: &[NodeAddr]) -> Result<Vec<(u16, SlotRange)>, String> {
-        let addr = bootstrap_nodes.first().ok_or("there are no nodes")?;
-        let partitions = Self::status(addr)?.partitions;
-        let range = |it: &Partition| {
-            let (first, last) = it.slots;
-            Some((it.id, SlotRange::new(first, last.checked_add(1)?)?))
-        };
-        partitions.iter().map(range).collect::<Option<_>>().ok_or("invalid slot range".to_owned())
+    fn partitions(&self, _bootstrap_nodes: &[NodeAddr]) -> Result<Vec<(u16, SlotRange)>, String> {
+        Ok(observed_ranges().collect())
     }
 
     fn any_key(&self, addr: &NodeAddr) -> Option<SocketAddr> {
@@ -224,6 +232,7 @@ impl Target for Hoard {
             | FaultKind::RestartAll
             | FaultKind::Join
             | FaultKind::Slow
+            | FaultKind::Reshape
             | FaultKind::Expiry => None,
             FaultKind::MemoryLimit => {
                 (self.memory_mib == 0).then(|| "nodes have no memory limit".to_owned())

@@ -252,6 +252,9 @@ impl Target for RedisCluster {
             | FaultKind::Descriptors
             | FaultKind::Slow
             | FaultKind::Expiry => None,
+            FaultKind::Reshape => {
+                Some("Redis Cluster has no partitions that split or merge".to_owned())
+            }
             FaultKind::MemoryLimit => {
                 (self.memory_mib == 0).then(|| "nodes have no memory limit".to_owned())
             }
