@@ -40,6 +40,9 @@ const SWITCH_ITEMS_COUNT: usize = 4096;
 #[derive(Default)]
 pub(crate) struct Replicas {
     open: Mutex<BTreeMap<ReplicaId, LocalReplica>>,
+    /// All replicas that were ever open here. A task may still have an older map with one of them, and a replica that is
+    /// opened again would vote without its log.
+    opened: Mutex<BTreeSet<ReplicaId>>,
     /// Counts leadership changes and stopped replicas; wakes the tasks that wait for one.
     changes: watch::Sender<u64>,
 }
@@ -114,8 +117,8 @@ impl Replicas {
         self.changes.send_modify(|count| *count += 1);
     }
 
-    pub(super) fn has(&self, replica: ReplicaId) -> bool {
-        self.open.lock().contains_key(&replica)
+    pub(super) fn was_opened(&self, replica: ReplicaId) -> bool {
+        self.opened.lock().contains(&replica)
     }
 }
 
@@ -164,7 +167,7 @@ pub(crate) async fn open_missing(core: &Arc<PartitionContext>, map: &Arc<Cluster
             && parent_slots.iter().any(|it| it.overlaps(map.partitions[&id].slots))
     };
     for (group, generation, replica) in assigned {
-        if core.replicas.has(replica) || core.groups_closed.is_cancelled() {
+        if core.replicas.was_opened(replica) || core.groups_closed.is_cancelled() {
             continue;
         }
         match group {
@@ -357,6 +360,7 @@ fn spec_of(
 
 fn add_replica(core: &Arc<PartitionContext>, local: LocalReplica) {
     let group = Arc::clone(&local.group);
+    core.replicas.opened.lock().insert(group.spec().replica);
     core.replicas.open.lock().insert(group.spec().replica, local);
     routing_table::rebuild(core);
     let core = Arc::clone(core);

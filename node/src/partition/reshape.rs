@@ -65,7 +65,7 @@ pub(super) async fn replace_parents(core: &Arc<PartitionContext>, map: &ClusterM
         }
     }
     for (&id, origin) in &map.partitioning.origins {
-        let replica = origin.voter_on(core.shared.node).filter(|&it| !core.replicas.has(it));
+        let replica = origin.voter_on(core.shared.node).filter(|&it| !core.replicas.was_opened(it));
         let Some((replica, child)) = replica.zip(map.partitions.get(&id)) else { continue };
         // Without the data, the replica is opened empty like any other, and gets a snapshot.
         let Some(store) = take_slots(child.slots, origin, &parents) else { continue };

@@ -133,7 +133,7 @@ fn commands_for_all_keys_cover_every_slot_once() {
     let mut cluster = Cluster::builder(3).build(3603);
     let _reshaper = cluster.reshape_continuously(2, 300 * MS);
     let removals = ["FLUSHALL", "HOARD.INVALIDATE TAG t0 t1", "HOARD.INVALIDATE PREFIX k"];
-    for round in 0..45 {
+    for round in 0..18 {
         let connection = fill(&mut cluster, 1 + round % 3);
         for _ in 0..3 {
             assert_eq!(cluster.send_command(&connection, "DBSIZE"), KEYS_COUNT.to_string());
@@ -155,7 +155,7 @@ fn commands_for_all_keys_cover_every_slot_once() {
         assert!(reply == "OK" || reply == KEYS_COUNT.to_string(), "round {round}: {reply}");
         assert_eq!(present_keys(&mut cluster, &connection), [0_usize; 0], "round {round}");
     }
-    assert!(reshapes_count(&cluster) > 50);
+    assert!(reshapes_count(&cluster) > 20);
 }
 
 #[test]

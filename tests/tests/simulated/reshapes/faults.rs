@@ -166,8 +166,9 @@ fn fail_a_role_at_a_step(seed: u64) {
     }
     (1..=3).filter(|&it| it != node || fault == 1).for_each(|it| cluster.resume(it));
     cluster.wait(3 * SECOND);
-    cluster
-        .wait_until("the others serve", |it| it.execute(Action::set("a", "meanwhile")).is_acked());
+    cluster.wait_until("the others serve", |it| {
+        it.execute_on(1 + node % 3, Port::AnyKey, Action::set("a", "meanwhile")).is_acked()
+    });
     cluster.heal();
     if fault == 0 {
         cluster.restart(node)
