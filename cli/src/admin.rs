@@ -24,6 +24,9 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a change. Longer, because a leave request needs the controller.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// Timeout for a query that a node has to compute, possibly after those of other clients.
+const COMPUTATION_TIMEOUT: Duration = Duration::from_mins(4);
+
 /// Interval between two checks if a cluster is ready.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -39,7 +42,16 @@ pub(crate) struct HttpResponse {
 
 /// Gets `http://addr/path`. Sends no password.
 pub(crate) fn get(addr: &HttpAddr, path: &str) -> anyhow::Result<HttpResponse> {
-    let request = http_agent(QUERY_TIMEOUT).get(format!("http://{addr}{path}"));
+    get_within(addr, path, QUERY_TIMEOUT)
+}
+
+/// As [`get`], for a response that takes long in a large cluster.
+pub(crate) fn get_computed(addr: &HttpAddr, path: &str) -> anyhow::Result<HttpResponse> {
+    get_within(addr, path, COMPUTATION_TIMEOUT)
+}
+
+fn get_within(addr: &HttpAddr, path: &str, timeout: Duration) -> anyhow::Result<HttpResponse> {
+    let request = http_agent(timeout).get(format!("http://{addr}{path}"));
     read_response(addr, request.header("Host", HOST).call())
 }
 
@@ -74,7 +86,7 @@ pub(crate) fn decode<T: DeserializeOwned>(
 }
 
 /// Requests a change from a node.
-fn post(admin: &AdminArgs, path: &str) -> anyhow::Result<HttpResponse> {
+pub(crate) fn post(admin: &AdminArgs, path: &str) -> anyhow::Result<HttpResponse> {
     let addr = &admin.http;
     let request = http_agent(CHANGE_TIMEOUT).post(format!("http://{addr}{path}"));
     read_response(addr, authorize(request, admin).header("X-Hoard", "1").send_empty())

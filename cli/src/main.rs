@@ -6,13 +6,16 @@
 mod address;
 mod admin;
 mod args;
+mod balancing;
 mod bench;
 mod deprecated;
 mod fd_limit;
 #[cfg(test)]
 mod fuzz;
 mod generated;
+mod moves;
 mod node;
+mod numbers;
 mod progress;
 mod queues;
 mod redis_connection;
@@ -84,6 +87,8 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Ready(args) => admin::ready(&args),
         Command::Drain(args) => admin::drain(&args),
         Command::Leave(args) => admin::leave(&args),
+        Command::Partitions(args) => balancing::partitions(&args),
+        Command::Rebalance(args) => balancing::rebalance(&args),
         Command::Recover(args) => admin::recover(&args),
         Command::Queues(args) => queues::run(&args),
         Command::Import(args) => transfer::import(&args),

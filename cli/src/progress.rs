@@ -89,7 +89,7 @@ impl LeaveObserver {
 }
 
 /// The name of a member, and the cluster as it sees it.
-fn load_status(addr: &HttpAddr) -> anyhow::Result<(String, ClusterStatus)> {
+pub(crate) fn load_status(addr: &HttpAddr) -> anyhow::Result<(String, ClusterStatus)> {
     let status = get_status(addr, "/api/status?cluster")?;
     let details = status.details.filter(|details| !details.members.is_empty());
     Ok((status.name, details.with_context(|| format!("{addr} is not a member of a cluster"))?))

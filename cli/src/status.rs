@@ -12,7 +12,8 @@ use scatterhoard_api::{
 
 use crate::admin;
 use crate::args::StatusArgs;
-use crate::{print_text, terminal};
+use crate::numbers::format_share;
+use crate::{balancing, moves, print_text, terminal};
 
 /// Prints the cluster status and its problems. Exits with 0 if the node answered, even if there are problems.
 pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
@@ -55,7 +56,7 @@ struct Overview {
 }
 
 impl Overview {
-    /// Queries the other leaders for lagging followers and for partitions without a replica on the first
+    /// Queries the other leaders for lagging followers, for moves, and for partitions without a replica on the first
     /// node. Also queries the controller leader if a partition has no leader.
     fn query_leaders(&mut self, query: impl Fn(&str) -> Option<Self>) {
         let needs_leader = |partition: &&Partition| {
@@ -84,6 +85,9 @@ impl Overview {
                     continue;
                 };
                 partition.pending_full |= reported.pending_full;
+                if reported.transfers.is_some() {
+                    partition.transfers.clone_from(&reported.transfers);
+                }
                 if partition.keys.is_none() {
                     *partition = reported;
                 } else if reported.lagging.as_ref().is_some_and(|lagging| !lagging.is_empty()) {
@@ -102,24 +106,41 @@ impl Overview {
         }
         let _infallible = writeln!(
             page,
-            "controller led by {leader}, voters {}\n",
+            "controller led by {leader}, voters {}",
             format_names(&self.cluster.controller.voters)
         );
-        page += &format_table(
-            &["MEMBER", "STATE", "ZONE", "LISTENS ON", "LEADS", "REPLICAS", "NODE", "RELEASE"],
-            self.cluster.members.iter().map(member_row),
-        );
+        page.extend(self.cluster.partitioning.as_ref().map(balancing::describe));
+        page.push('\n');
+        page += &self.render_members();
         page.push('\n');
         page += &format_table(
             &["PARTITION", "SLOTS", "LEADER", "VOTERS", "JOINING", "KEYS", "TERM", "NOTE"],
             self.cluster.partitions.iter().map(partition_row),
         );
         page.push('\n');
+        if let Some(progress) = moves::progress(&self.cluster.partitions) {
+            page += &format_table(&moves::TITLES, moves::rows(&self.cluster.partitions));
+            let _infallible = writeln!(page, "{progress}\n");
+        }
         if let Some(count) = self.cluster.tolerated_failures {
             let _infallible = writeln!(page, "further node failures tolerated: {count}");
         }
         page += &self.render_problems();
         page
+    }
+
+    /// The table of the members. It has slots if the node reports them, and weights if any is not 1.
+    fn render_members(&self) -> String {
+        let members = &self.cluster.members;
+        let mut titles =
+            vec!["MEMBER", "STATE", "ZONE", "LISTENS ON", "LEADS", "REPLICAS", "NODE", "RELEASE"];
+        if members.iter().any(|member| member.led_slots.is_some()) {
+            titles.extend(["SLOTS LED", "SLOTS STORED"]);
+            let is_weighted = |member: &Member| member.weight.is_some_and(|weight| weight != 1.0);
+            titles.extend(members.iter().any(is_weighted).then_some("WEIGHT"));
+        }
+        let rows = members.iter().map(|it| member_row(it).into_iter().take(titles.len()).collect());
+        format_table(&titles, rows)
     }
 
     /// Lists the problems with the names of the affected members and partitions, or reports that there are
@@ -166,6 +187,7 @@ impl Overview {
             }
             lines.push('\n');
         }
+        lines.extend(self.cluster.partitioning.as_ref().and_then(balancing::ids_warning));
         if self.cluster.summary.level != Level::Ok {
             let _infallible = writeln!(lines, "{}", self.cluster.summary.text);
         }
@@ -190,6 +212,9 @@ fn member_row(member: &Member) -> Vec<String> {
         member.node.clone(),
         // Older nodes pass on the whole text of the cluster map.
         member.version.split('+').next().unwrap_or_default().to_owned(),
+        format_number(member.led_slots.map(format_share)),
+        format_number(member.stored_slots.map(format_share)),
+        format_number(member.weight),
     ]
 }
 
@@ -261,7 +286,7 @@ fn notes(partition: &Partition) -> String {
     if is_moving(partition) {
         notes.push(format!("moves to {}", format_names(&partition.planned)));
     }
-    if partition.generation > 1 {
+    if partition.recoveries_count.map_or(partition.generation > 1, |count| count > 0) {
         notes.push(format!("generation {}", partition.generation));
     }
     notes.join(", ")
@@ -287,7 +312,7 @@ pub(crate) fn compare_names(a: &str, b: &str) -> std::cmp::Ordering {
     a.len().cmp(&b.len()).then_with(|| a.cmp(b))
 }
 
-/// Formats a number that only nodes with a replica report.
+/// Formats a number that not all nodes report.
 fn format_number(number: Option<impl ToString>) -> String {
     number.map_or_else(|| "-".to_owned(), |number| number.to_string())
 }

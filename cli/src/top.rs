@@ -50,7 +50,8 @@ fn render_once(snapshot: &Snapshot) -> String {
             values.map(|((_, format), value)| value.map_or_else(|| "-".to_owned(), format));
         [member.name.clone(), member.state.clone()].into_iter().chain(values).collect()
     });
-    format!("{}\n\n{}", snapshot.summary, format_table(&head, rows))
+    let moves = snapshot.moves.as_ref().map(|line| format!("{line}\n")).unwrap_or_default();
+    format!("{}\n{moves}\n{}", snapshot.summary, format_table(&head, rows))
 }
 
 /// Loads data in another thread, so that keys work while a node does not respond.

@@ -1,15 +1,21 @@
 //! Administration: HTTP interface, status, readiness, metrics, `INFO` and `CLUSTER` replies.
 
 pub(crate) mod auth_throttle;
+mod availability;
+mod balance;
 pub(crate) mod cluster_view;
 pub(crate) mod context;
 pub(crate) mod events;
+#[cfg(test)]
+mod fixture;
 mod history;
 pub(crate) mod http;
 pub(crate) mod info;
 pub(crate) mod inspect;
 pub(crate) mod metrics;
 pub(crate) mod monitor;
+mod partitioning;
+mod preview;
 pub(crate) mod readiness;
 mod risks;
 pub(crate) mod scale;

@@ -151,6 +151,7 @@ impl Node {
                 (ClusterMapWatch::default(), Arc::new(RuntimeConfig::new(&config)));
             let groups =
                 MultiRaft::new(peers.clone(), address_resolver(maps.clone()), shutdown.clone());
+            groups.set_transfer_rate(settings.transfer_rate());
             let shared = Arc::new(Shared {
                 node,
                 name: config.name.clone().unwrap_or_else(|| endpoints.peer.to_string()),

@@ -7,7 +7,8 @@ import { after, before, describe, it } from "node:test";
 import { LOCALE, OUT, TIME_ZONE, checkAppearance, launch, shows, withPage } from "./browser.js";
 import { Cluster, TOKEN } from "./cluster.js";
 
-const PARTITIONS_COUNT = 8;
+/** Three nodes have one partition each. */
+const PARTITIONS_COUNT = 3;
 /** Without spaces, which client names cannot contain. Wider than a phone. */
 const HOSTILE = `"><img/src="x"/onerror="window.injected=1">&amp;${"x".repeat(40)}`;
 
@@ -40,6 +41,25 @@ describe("the web page", () => {
     await checkAppearance(page, "healthy");
   }));
 
+  it("draws the ring and the slots of each member, and selects one by keyboard", onNode(1, async (page) => {
+    await showsHealthy(page, 3);
+    await shows(page, "#ring", /3 partitions.*setting: auto/);
+    await shows(page, "#shares tr", /n2164100 %33\.3 %\d+–\d+/);
+    const drawn = (selector) => page.locator(`#ring ${selector}:not(.dimmed)`).count();
+    assert.deepEqual(await Promise.all([".points", ".leader", ".replica"].map(drawn)), [3, 3, 6]);
+    await enter(page, "#shares button[data-member=n2]");
+    await shows(page, "#ring", "n2leads 33.3 %stores 100 %");
+    assert.deepEqual(await Promise.all([".points", ".leader", ".replica"].map(drawn)), [1, 1, 2]);
+    await page.keyboard.press("Enter");
+    await shows(page, "#ring", "3 partitions");
+  }));
+
+  it("shows the busiest slot of the cluster first", onNode(3, async (page) => {
+    const send = await cluster.client();
+    const reads = setInterval(() => send("GET", "foo"), 10);
+    await shows(page, "#busiest tbody tr:first-child", /^12182n\d[1-9]/).finally(() => clearInterval(reads));
+  }));
+
   it("distinguishes the lines of members without colour", onNode(1, async (page) => {
     await shows(page, "#names", "n3");
     const dashes = await page.$$eval("#names path", (all) => all.map((path) => path.getAttribute("stroke-dasharray")));
@@ -65,7 +85,7 @@ describe("the web page", () => {
     await enter(page, "#sign-in input", TOKEN);
     await shows(page, "#clients tr", /shop.*browser-test/);
     await enter(page, "#lookup input", "greeting");
-    await shows(page, "#key", /string.*5 B.*never.*partition \d on n\d, n\d, n\d/);
+    await shows(page, "#key", /string.*5 B.*never.*partition \d+ on n\d, n\d, n\d/);
     await enter(page, "button:text('Show value')");
     await shows(page, "#key pre", "hello");
     page.once("dialog", (dialog) => dialog.accept());
@@ -150,11 +170,20 @@ describe("the web page", () => {
     await showsHealthy(page, 3);
     await cluster.run("add");
     await showsHealthy(page, 4);
-    await shows(page, "#grid tr", /n4F*L/);
+    await shows(page, "#grid tr", /^n4.*L/);
     await shows(page, "#members tr", /n4.*active/);
     await shows(page, "#events", "n4 joined");
     await shows(page, "figure", /n4: \d/);
     await checkAppearance(page, "added");
+  }));
+
+  it("lists the replicas of each member if there are many partitions", onNode(1, async (page) => {
+    const headers = { Authorization: `Bearer ${TOKEN}`, "X-Hoard": "1" };
+    assert.ok((await fetch(`${cluster.url(1)}/api/partitions?count=32`, { method: "POST", headers })).ok);
+    await shows(page, "#ring", /32 partitions.*setting: 32/);
+    await shows(page, "#grid.compact tr", /^n4.*L \d+/);
+    await shows(page, "#events", "the number of partitions was set to 32");
+    await checkAppearance(page, "many-partitions");
   }));
 });
 
@@ -174,10 +203,12 @@ function startTraffic(send) {
 /** Waits for the summary, and for one leader and two followers per partition. */
 async function showsHealthy(page, membersCount) {
   await shows(page, "#health[data-level=ok]", `All ${membersCount} members are healthy`);
-  const isComplete = (count) =>
-    document.querySelectorAll("#grid .leader").length === count &&
-    document.querySelectorAll("#grid .follower").length === 2 * count;
-  await page.waitForFunction(isComplete, PARTITIONS_COUNT, { polling: 200 });
+  const isComplete = (fixedCount) => {
+    const count = (selector) => document.querySelectorAll(selector).length;
+    const partitionsCount = fixedCount ?? count("#ring .leader");
+    return count("#grid .leader") === partitionsCount && count("#grid .follower") === 2 * partitionsCount;
+  };
+  await page.waitForFunction(isComplete, membersCount === 3 ? PARTITIONS_COUNT : null, { polling: 200 });
 }
 
 async function signIn(page, token) {

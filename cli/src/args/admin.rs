@@ -4,6 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
+use scatterhoard_node::PartitionCount;
+use scatterhoard_node::settings::parse_partition_count;
 
 use crate::address::RemoteAddr;
 use crate::units::HumanDuration;
@@ -55,7 +57,9 @@ pub(crate) enum Pane {
     #[default]
     Events,
     Partitions,
+    Moves,
     Keys,
+    Slots,
     SlowCommands,
     Clients,
     Queues,
@@ -74,6 +78,42 @@ pub(crate) struct ReadyArgs {
     /// several times
     #[arg(long, value_name = "NAME")]
     pub(crate) except: Vec<String>,
+}
+
+#[derive(Args)]
+pub(crate) struct PartitionsArgs {
+    /// The new setting: auto, or 1 to 1024 [default: show the current one]
+    #[arg(value_name = "auto|N", value_parser = parse_partition_count)]
+    pub(crate) count: Option<PartitionCount>,
+
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+
+    /// Maximum time to wait until the partitions are as intended [default: no limit]
+    #[arg(long, value_name = "TIME", requires = "count")]
+    pub(crate) wait: Option<HumanDuration>,
+
+    /// Return as soon as the setting is changed
+    #[arg(long, requires = "count", conflicts_with = "wait")]
+    pub(crate) no_wait: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct RebalanceArgs {
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+
+    /// List the remaining steps, the slots of each member before and after them, and the time for the moves
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+
+    /// With --dry-run: preview the effect of `hoard partitions` with this setting
+    #[arg(long, value_name = "auto|N", value_parser = parse_partition_count, requires = "dry_run")]
+    pub(crate) partitions: Option<PartitionCount>,
+
+    /// Maximum time to wait until nothing is left to do [default: no limit]
+    #[arg(long, value_name = "TIME", conflicts_with = "dry_run")]
+    pub(crate) wait: Option<HumanDuration>,
 }
 
 #[derive(Args)]

@@ -20,7 +20,8 @@ mod values;
 use clap::{Parser, Subcommand};
 
 pub(crate) use self::admin::{
-    AdminArgs, DrainArgs, HttpAddr, LeaveArgs, Pane, ReadyArgs, RecoverArgs, StatusArgs, TopArgs,
+    AdminArgs, DrainArgs, HttpAddr, LeaveArgs, Pane, PartitionsArgs, ReadyArgs, RebalanceArgs,
+    RecoverArgs, StatusArgs, TopArgs,
 };
 pub(crate) use self::bench::{BenchArgs, BenchCommand};
 pub(crate) use self::generated::{CompletionsArgs, ManArgs};
@@ -66,7 +67,7 @@ pub(crate) enum Command {
     /// Show the members, the partitions and any problems
     ///
     /// Queries one node and shows the cluster as that node sees it: the members, the leader and replicas of
-    /// each partition, and the partitions with too few replicas.
+    /// each partition, the progress of moves, and the partitions with too few replicas.
     Status(StatusArgs),
     /// Show a live view of the members: load, latency, hit ratio, memory, errors
     ///
@@ -97,6 +98,19 @@ pub(crate) enum Command {
     /// The same as SIGTERM: its leaderships and replicas move to other nodes; then its process stops, at the latest
     /// after its --leave-timeout. To remove several nodes at once, use `hoard drain`.
     Leave(LeaveArgs),
+    /// Show or change the number of partitions
+    ///
+    /// With auto, partitions split and merge as nodes join and leave, so that each node has its share of the slots.
+    /// With a number, there are that many of equal size. The cluster serves clients meanwhile; each split or merge
+    /// pauses its slots for a moment. A change needs cluster version 2 (`hoard upgrade`).
+    ///
+    /// Waits until the partitions are as intended, and exits with 1 if they are not within --wait.
+    Partitions(PartitionsArgs),
+    /// Preview or follow the automatic balancing
+    ///
+    /// The cluster balances itself, so this command changes nothing. It waits until no move, leader change, split or
+    /// merge is left, and exits with 1 if that takes longer than --wait. With --dry-run, it lists them instead.
+    Rebalance(RebalanceArgs),
     /// Show lost quorums, and report nodes that have terminated
     ///
     /// A partition, or the controller, that has lost the majority of its replicas waits for the missing

@@ -156,6 +156,14 @@ fn an_invalid_command_line_gives_a_one_line_error() {
         "invalid value '2' for '--write-timeout <TIME>': a time is a number and a unit, such as \
          200ms, 30s or 5m (try --help)",
     );
+    check(
+        "partitions 0",
+        "invalid value '0' for '[auto|N]': expected a whole number from 1 to 1024, or auto (try --help)",
+    );
+    check(
+        "rebalance --partitions 4",
+        "the following required arguments were not provided: --dry-run (try --help)",
+    );
     check("drain", "the following required arguments were not provided: <NODE> (try --help)");
 }
 

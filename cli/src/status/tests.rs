@@ -49,12 +49,49 @@ PARTITION  SLOTS       LEADER  VOTERS  JOINING  KEYS  TERM  NOTE
 p0         0-8191      a       a b c   -        12    3
 p1         8192-16383  none    a c     b        -     -     under-replicated, moves to a b c, generation 2
 
+MOVING  FROM  TO  SENT  SIZE  RATE  TIME LEFT
+p1      -     b   -     -     -     -
+copying 1 replica: 0B of 0B
+
 without a leader: p1
 under-replicated: p1
 members not seen: c
 p1 has lost its quorum: waits for c (127.0.0.1:17003)
 "
     );
+}
+
+#[test]
+fn shares_reshapes_and_the_progress_of_moves_are_shown() {
+    let mut response: serde_json::Value = serde_json::from_str(RESPONSE).unwrap();
+    response["partitioning"] = serde_json::json!({
+        "setting": "auto", "count": 2, "virtual_nodes": 64, "ids_left": 17,
+        "reshapes": [{ "parents": [0], "children": [[0, 99], [100, 8191]] }],
+    });
+    for (field, value) in [("weight", 2), ("led_slots", 8192), ("stored_slots", 16_384)] {
+        response["members"][0][field] = value.into();
+    }
+    let moving = &mut response["partitions"][1];
+    (moving["leader"], moving["keys"], moving["recoveries_count"]) =
+        ("b".into(), 5.into(), 0.into());
+    let mut status = parse(&response.to_string()).unwrap();
+    response["partitions"][1]["transfers"] = serde_json::json!([{
+        "member": "b", "sent_bytes": 1 << 20, "total_bytes": 9 << 20, "bytes_per_second": 2 << 20, "seconds_left": 4,
+    }]);
+    status.query_leaders(|_| parse(&response.to_string()).ok());
+    let page = status.render();
+    for expected in [
+        "\npartitions: 2 (setting: auto), virtual nodes: 64\nreshaping p0 into the slots 0-99 100-8191\n",
+        "RELEASE  SLOTS LED  SLOTS STORED  WEIGHT\n",
+        "0.1.1    50.0%      100.0%        2\n",
+        "moves to a b c\n",
+        "\np1      b     b   1M    9M    2M/s  4s\ncopying 1 replica: 1M of 9M at 2M/s, about 4s left\n",
+        "\nonly 17 partition ids are left",
+    ] {
+        assert!(page.contains(expected), "{expected}: {page}");
+    }
+    status.cluster.members[0].weight = Some(1.0);
+    assert!(!status.render().contains("WEIGHT"));
 }
 
 #[test]

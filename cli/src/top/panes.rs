@@ -1,12 +1,14 @@
-//! The tables below the members: events, partitions, keys, slow commands, clients and queues.
+//! The tables below the members: events, partitions, moves, keys, slots, slow commands, clients and queues.
 
 use scatterhoard_api::{
-    Client, Events, MemberReport, Queues, SlowCommand, Status, TopKey, TopKeys,
+    Client, Events, MemberReport, Queues, SlowCommand, Statistics, Status, TopKey, TopKeys,
 };
 
-use super::snapshot::{format_bytes, format_count, format_duration, reports};
+use super::snapshot::reports;
 use crate::admin::get_json;
 use crate::args::{AdminArgs, Pane};
+use crate::moves;
+use crate::numbers::{format_bytes, format_count, format_duration};
 use crate::queues::format_age;
 use crate::status::format_table;
 use crate::terminal::plain_line;
@@ -16,7 +18,13 @@ pub(super) fn load(pane: Pane, admin: &AdminArgs, now_ms: u64) -> anyhow::Result
     Ok(match pane {
         Pane::Events => events(&get_json::<Vec<_>>(admin, "/api/events")?, now_ms),
         Pane::Partitions => partitions(&get_json(admin, "/api/status?cluster")?),
+        Pane::Moves => {
+            let status: Status = get_json(admin, "/api/status?cluster")?;
+            let partitions = status.details.map(|it| it.partitions).unwrap_or_default();
+            table(&moves::TITLES, moves::rows(&partitions))
+        }
         Pane::Keys => keys(admin)?,
+        Pane::Slots => slots(&get_json::<Vec<_>>(admin, "/api/statistics")?),
         Pane::SlowCommands => {
             slow_commands(&get_json::<Vec<_>>(admin, "/api/slow-commands")?, now_ms)
         }
@@ -73,6 +81,26 @@ fn keys(admin: &AdminArgs) -> anyhow::Result<String> {
         }
     }
     Ok(table(&["DATABASE", "HOT KEY", "FREQUENCY", "BIG KEY", "MEMORY"], rows.into_iter()))
+}
+
+/// The busiest slots of all members.
+fn slots(response: &[MemberReport<Statistics>]) -> String {
+    let slots = reports(response).flat_map(|(member, report)| {
+        report.busiest_slots.iter().flatten().map(move |it| (member, it))
+    });
+    let mut slots: Vec<_> = slots.collect();
+    slots.sort_by_key(|(_, it)| std::cmp::Reverse((it.commands_per_second, it.commands)));
+    let rows = slots.into_iter().map(|(member, it)| {
+        vec![
+            it.slot.to_string(),
+            member.to_owned(),
+            format_count(it.commands_per_second as f64),
+            format_count(it.commands as f64),
+            format_count(it.keys as f64),
+            format_bytes(it.bytes as f64),
+        ]
+    });
+    table(&["SLOT", "LEADER", "COMMANDS/S", "COMMANDS", "KEYS", "MEMORY"], rows)
 }
 
 fn slow_commands(response: &[MemberReport<Vec<SlowCommand>>], now_ms: u64) -> String {

@@ -4,6 +4,8 @@ use scatterhoard_api::{self as api, Level, MemberReport, Sample, Statistics, Sta
 
 use crate::admin::get_json;
 use crate::args::AdminArgs;
+use crate::moves;
+use crate::numbers::{format_bytes, format_count, format_duration};
 use crate::status::compare_names;
 
 /// Title and format of a column with numbers.
@@ -26,6 +28,8 @@ pub(super) struct Snapshot {
     pub(super) level: Level,
     /// The most important fact about the cluster, and a command that helps.
     pub(super) summary: String,
+    /// The progress of all moves, if there are any.
+    pub(super) moves: Option<String>,
     pub(super) members: Vec<Member>,
     /// Time of the cluster, in Unix milliseconds.
     pub(super) now_ms: u64,
@@ -42,7 +46,7 @@ pub(super) struct Member {
 impl Snapshot {
     /// Gets the current state.
     pub(super) fn load(admin: &AdminArgs) -> anyhow::Result<Self> {
-        let status: Status = get_json(admin, "/api/status")?;
+        let status: Status = get_json(admin, "/api/status?cluster")?;
         let statistics: Vec<MemberReport<Statistics>> = get_json(admin, "/api/statistics")?;
         let now_ms = reports(&statistics).map(|(_, report)| report.clock_ms).max().unwrap_or(0);
         // The last sample of each member is at most this old.
@@ -50,7 +54,13 @@ impl Snapshot {
         let history: Vec<MemberReport<Vec<Sample>>> = get_json(admin, &path)?;
         let Some(cluster) = status.details else {
             let summary = "This node is not a member of a cluster yet.".to_owned();
-            return Ok(Self { level: Level::Warning, summary, members: Vec::new(), now_ms });
+            return Ok(Self {
+                level: Level::Warning,
+                summary,
+                moves: None,
+                members: Vec::new(),
+                now_ms,
+            });
         };
         let members = cluster.members.iter().map(|member| {
             let last = report_of(member, &history).and_then(|samples| samples.last());
@@ -60,7 +70,7 @@ impl Snapshot {
         members.sort_by(|a, b| compare_names(&a.name, &b.name));
         let api::Summary { level, text, command, .. } = cluster.summary;
         let summary = command.map_or_else(|| text.clone(), |it| format!("{text} Try: {it}"));
-        Ok(Self { level, summary, members, now_ms })
+        Ok(Self { level, summary, moves: moves::progress(&cluster.partitions), members, now_ms })
     }
 }
 
@@ -99,40 +109,4 @@ pub(super) fn reports<T>(response: &[MemberReport<T>]) -> impl Iterator<Item = (
 
 fn report_of<'r, T>(member: &api::Member, response: &'r [MemberReport<T>]) -> Option<&'r T> {
     reports(response).find(|(name, _)| *name == member.name).map(|(_, report)| report)
-}
-
-pub(super) fn format_count(value: f64) -> String {
-    scaled(value, 1000.0, &["", "k", "M", "G"])
-}
-
-pub(super) fn format_bytes(value: f64) -> String {
-    scaled(value, 1024.0, &["B", "K", "M", "G", "T"])
-}
-
-pub(super) fn format_duration(usec: f64) -> String {
-    scaled(usec, 1000.0, &["µs", "ms", "s"])
-}
-
-/// Formats a number with at most three digits before the unit.
-fn scaled(mut value: f64, base: f64, units: &[&str]) -> String {
-    let mut unit = 0;
-    while value >= base && unit + 1 < units.len() {
-        value /= base;
-        unit += 1;
-    }
-    let precision = usize::from(value < 10.0 && value.fract() >= 0.05);
-    format!("{value:.precision$}{}", units[unit])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn numbers_have_at_most_three_digits_and_a_unit() {
-        let formatted = [0.0, 0.4, 7.0, 999.0, 1500.0, 123_456.0].map(format_count);
-        assert_eq!(formatted, ["0", "0.4", "7", "999", "1.5k", "123k"]);
-        assert_eq!(format_bytes(3_250_585_600.0), "3G");
-        assert_eq!(format_duration(2048.0), "2ms");
-    }
 }

@@ -61,12 +61,14 @@ impl View {
         let members_height = u16::try_from(snapshot.members.len() + 2).unwrap_or(u16::MAX);
         let parts = [
             Constraint::Length(2),
+            Constraint::Length(snapshot.moves.is_some().into()),
             Constraint::Length(members_height),
             Constraint::Length(1),
             Constraint::Min(0),
             Constraint::Length(1),
         ];
-        let [summary, members, tabs, pane, help] = Layout::vertical(parts).areas(frame.area());
+        let [summary, moves, members, tabs, pane, help] =
+            Layout::vertical(parts).areas(frame.area());
         let (text, level) = match error {
             Some(error) => (error, Level::Critical),
             None => (snapshot.summary.as_str(), snapshot.level),
@@ -78,6 +80,7 @@ impl View {
         };
         let bold = Style::new().fg(color).add_modifier(Modifier::BOLD);
         frame.render_widget(Paragraph::new(text).style(bold).wrap(Wrap { trim: true }), summary);
+        frame.render_widget(Paragraph::new(snapshot.moves.as_deref().unwrap_or_default()), moves);
         frame.render_widget(self.table(snapshot), members);
         let names = Pane::value_variants().iter().filter_map(Pane::to_possible_value);
         let names = names.map(|name| name.get_name().replace('-', " "));

@@ -102,8 +102,11 @@ impl<'a> ClusterView<'a> {
         let is_responsive =
             |node| node == core.shared.node || !core.shared.peers.is_unresponsive(node);
         let routes = core.partitions.routing.load();
-        let is_served =
-            |id| routes.server_of(id).is_some_and(|it| !is_cut_off || is_responsive(it));
+        let starting = readiness::observe(core, map).starting;
+        let is_served = |id| match routes.server_of(id) {
+            Some(leader) => !is_cut_off || is_responsive(leader),
+            None => !is_cut_off && starting.contains(&id),
+        };
         let seen_by = (core.shared.node, core.shared.config.preferred_endpoint);
         let view = Self::from_parts(seen_by, map, &owners, alive, is_served);
         Self { is_cut_off, ..view }

@@ -11,9 +11,9 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 
 use crate::admin::auth_throttle::AuthThrottle;
+use crate::admin::availability::AvailabilityLog;
 use crate::admin::events::EventLog;
 use crate::admin::history::History;
-use crate::admin::readiness::Readiness;
 use crate::admin::risks::StalledQueues;
 use crate::control::context::ControlContext;
 use crate::invalidation::context::InvalidationContext;
@@ -31,8 +31,7 @@ pub(crate) struct AdminContext {
     pub(crate) partitions: Arc<PartitionContext>,
     pub(crate) invalidation: Arc<InvalidationContext>,
     pub(crate) control: Arc<ControlContext>,
-    /// Times since which partitions have had no leader.
-    pub(crate) readiness: Readiness,
+    pub(super) availability: AvailabilityLog,
     pub(super) stalled_queues: StalledQueues,
     pub(crate) auth_throttle: AuthThrottle,
     /// Limits the warnings about HTTP requests that were denied.
@@ -43,6 +42,10 @@ pub(crate) struct AdminContext {
     pub(super) next_collection: Mutex<Instant>,
     /// One permit for each value in an HTTP request or response.
     pub(super) value_permits: Arc<Semaphore>,
+    /// Held while a preview is computed.
+    pub(super) preview_turn: Arc<Mutex<()>>,
+    /// Held while the ring is computed.
+    pub(super) ring_turn: Arc<Mutex<()>>,
     pub(crate) client_registry: Arc<dyn ClientRegistry>,
 }
 
@@ -119,7 +122,7 @@ impl AdminContext {
             partitions: Arc::clone(&control.partitions),
             invalidation: Arc::clone(&control.invalidation),
             control,
-            readiness: Readiness::default(),
+            availability: AvailabilityLog::default(),
             stalled_queues: StalledQueues::default(),
             auth_throttle: AuthThrottle::default(),
             denied_log_limiter: LogLimiter::default(),
@@ -127,6 +130,8 @@ impl AdminContext {
             history: History::default(),
             next_collection: Mutex::new(Instant::now()),
             value_permits: Arc::new(Semaphore::new(VALUES_COUNT_MAX)),
+            preview_turn: Arc::default(),
+            ring_turn: Arc::default(),
             client_registry,
         }
     }

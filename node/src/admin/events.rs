@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_api::{Event, EventKind, Level};
-use scatterhoard_ring::{NodeId, PartitionId};
+use scatterhoard_ring::{Epoch, NodeId, PartitionCount, PartitionId, SlotRange};
 use scatterhoard_store::UnixMillis;
 
 use crate::admin::summary::Summary;
@@ -37,10 +37,21 @@ struct Log {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Observation {
     pub(crate) members: BTreeMap<NodeId, MemberStatus>,
+    /// The intended number of partitions.
+    pub(crate) partition_count: Option<PartitionCount>,
+    pub(crate) partitions: BTreeMap<PartitionId, PartitionStatus>,
     /// The known leaders.
     pub(crate) leaders: BTreeMap<PartitionId, NodeId>,
     /// The leaders in the cluster map.
     pub(crate) planned_leaders: BTreeMap<PartitionId, NodeId>,
+}
+
+/// A partition in an [`Observation`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PartitionStatus {
+    pub(crate) slots: SlotRange,
+    /// The reshape that created it, if any.
+    pub(crate) created_by: Option<Epoch>,
 }
 
 /// The status of a member in an [`Observation`].
@@ -61,7 +72,9 @@ impl EventLog {
         if let Some(last) = log.last.take() {
             // During an election, the last leader counts.
             for (&partition, &leader) in &last.leaders {
-                observation.leaders.entry(partition).or_insert(leader);
+                if observation.partitions.contains_key(&partition) {
+                    observation.leaders.entry(partition).or_insert(leader);
+                }
             }
             for (kind, text) in changes(&last, &observation) {
                 log.add(kind, text, now);
@@ -133,8 +146,46 @@ fn changes(last: &Observation, now: &Observation) -> Vec<(EventKind, String)> {
             Some(before) => changes.extend(member_changes(before, member)),
         }
     }
+    if let Some(count) = now.partition_count.filter(|&count| Some(count) != last.partition_count) {
+        let text = format!("the number of partitions was set to {count}");
+        changes.push((EventKind::PartitionCountSet, text));
+    }
+    changes.extend(reshapes(last, now));
     changes.extend(leader_changes(last, now));
     changes
+}
+
+/// One change for each reshape. If several followed each other, the partitions between them are missing.
+fn reshapes(last: &Observation, now: &Observation) -> Vec<(EventKind, String)> {
+    let mut created = BTreeMap::<Epoch, Vec<PartitionId>>::new();
+    for (&id, partition) in
+        now.partitions.iter().filter(|(id, _)| !last.partitions.contains_key(id))
+    {
+        if let Some(attempt) = partition.created_by {
+            created.entry(attempt).or_default().push(id);
+        }
+    }
+    let describe = |children: Vec<PartitionId>| {
+        let overlaps = |slots| children.iter().any(|id| now.partitions[id].slots.overlaps(slots));
+        let parents = last
+            .partitions
+            .iter()
+            .filter(|(id, it)| id.database().is_sharded() && overlaps(it.slots));
+        let parents: Vec<_> = parents.map(|(&id, _)| id).collect();
+        let (kind, action) = match (parents.len(), children.len()) {
+            (1, _) => (EventKind::PartitionSplit, "was split into"),
+            (_, 1) => (EventKind::PartitionsMerged, "were merged into"),
+            (_, _) => (EventKind::PartitionsReshaped, "were replaced by"),
+        };
+        (kind, format!("{} {action} {}", partition_list(&parents), partition_list(&children)))
+    };
+    created.into_values().map(describe).collect()
+}
+
+/// `partition 1`, or `partitions 1, 2`.
+fn partition_list(ids: &[PartitionId]) -> String {
+    let numbers: Vec<_> = ids.iter().map(|id| id.number().to_string()).collect();
+    format!("{} {}", if ids.len() == 1 { "partition" } else { "partitions" }, numbers.join(", "))
 }
 
 fn member_changes(before: &MemberStatus, now: &MemberStatus) -> Vec<(EventKind, String)> {
@@ -182,10 +233,8 @@ fn leader_changes(last: &Observation, now: &Observation) -> Vec<(EventKind, Stri
             }
             Some(_) => ", to balance the load",
         };
-        let ids: Vec<_> = partitions.iter().map(|id| id.number().to_string()).collect();
-        let partitions = if ids.len() == 1 { "partition" } else { "partitions" };
-        let (leader, ids) = (name(leader), ids.join(", "));
-        let text = format!("{leader} leads {partitions} {ids} instead of {}{reason}", name(before));
+        let (leader, partitions) = (name(leader), partition_list(&partitions));
+        let text = format!("{leader} leads {partitions} instead of {}{reason}", name(before));
         (EventKind::LeaderChanged, text)
     };
     moved.into_iter().map(text).collect()
@@ -206,11 +255,33 @@ mod tests {
         (NodeId::new(number), status)
     }
 
+    fn partition(
+        id: u16,
+        (start, end): (u16, u16),
+        attempt: Option<u64>,
+    ) -> (PartitionId, PartitionStatus) {
+        let created_by = attempt.map(|index| Epoch { index, ..Epoch::default() });
+        (
+            PartitionId::new(id),
+            PartitionStatus { slots: SlotRange::new(start, end).unwrap(), created_by },
+        )
+    }
+
+    /// Replaces partitions by new ones, whose leaders are not known yet.
+    fn reshape(it: &mut Observation, parents: &[u16], children: &[(u16, (u16, u16))]) {
+        it.partitions.retain(|id, _| !parents.contains(&id.number()));
+        it.leaders.retain(|id, _| !parents.contains(&id.number()));
+        let attempt = Some(children[0].0.into());
+        it.partitions.extend(children.iter().map(|&(id, slots)| partition(id, slots, attempt)));
+    }
+
     /// Three members; partition 1 is led by n1, and so on.
     fn observation() -> Observation {
         let leaders = (1..=3).map(|id| (PartitionId::new(id), NodeId::new(id.into())));
         Observation {
             members: (1..=3).map(member).collect(),
+            partition_count: Some(PartitionCount::Fixed(3)),
+            partitions: (1..=3).map(|id| partition(id, (id * 10, id * 10 + 10), None)).collect(),
             leaders: leaders.clone().collect(),
             planned_leaders: leaders.collect(),
         }
@@ -285,6 +356,37 @@ mod tests {
                 "n2 left",
             ]
         );
+    }
+
+    #[test]
+    fn a_reshape_is_one_event() {
+        let events = texts(&[
+            |it| it.partition_count = Some(PartitionCount::Auto),
+            |it| reshape(it, &[1], &[(4, (10, 15)), (5, (15, 20))]),
+            |it| it.leaders.extend([(PartitionId::new(5), NodeId::new(2))]),
+            |it| {
+                reshape(it, &[4, 5], &[(6, (10, 20))]);
+                reshape(it, &[2, 3], &[(7, (20, 25)), (8, (25, 40))]);
+            },
+        ]);
+        assert_eq!(
+            events,
+            [
+                "the number of partitions was set to auto",
+                "partition 1 was split into partitions 4, 5",
+                "partitions 4, 5 were merged into partition 6",
+                "partitions 2, 3 were replaced by partitions 7, 8",
+            ]
+        );
+    }
+
+    #[test]
+    fn replaced_partitions_are_forgotten() {
+        let (log, mut now) = (EventLog::default(), observation());
+        log.observe(now.clone(), UnixMillis::new(0));
+        reshape(&mut now, &[1, 2], &[(4, (10, 30))]);
+        log.observe(now.clone(), UnixMillis::new(1));
+        assert_eq!(log.0.lock().last, Some(now));
     }
 
     #[test]

@@ -182,13 +182,7 @@ async fn handle_request(
         }
         Operation::Status => json_response(&deprecated::with_old_fields(&status::local(core))),
         Operation::Statistics => inspect(InspectRequest::Statistics).await,
-        Operation::History => match query_value(query, "after_ms").map(|text| text.parse()) {
-            None => inspect(InspectRequest::History { after_ms: 0 }).await,
-            Some(Ok(after_ms)) => inspect(InspectRequest::History { after_ms }).await,
-            Some(Err(_)) => {
-                text_response(StatusCode::BAD_REQUEST, "after_ms is not a number\n".to_owned())
-            }
-        },
+        Operation::History => history_response(core, query).await,
         Operation::Events => inspect(InspectRequest::Events).await,
         Operation::SlowCommands => inspect(InspectRequest::SlowCommands).await,
         Operation::Clients => inspect(InspectRequest::Clients).await,
@@ -218,7 +212,16 @@ async fn handle_request(
         Operation::Scale => scale_response(core, query).await,
         Operation::ReleaseLeaderships => release_leaderships(core, query),
         Operation::SetPartitions => partitions::set_count(core, query).await,
+        Operation::Preview => partitions::preview(core, query).await,
+        Operation::Ring => partitions::ring(core).await,
     }
+}
+
+async fn history_response(core: &Arc<AdminContext>, query: &str) -> Response<Body> {
+    let Ok(after_ms) = query_value(query, "after_ms").map_or(Ok(0), |text| text.parse()) else {
+        return text_response(StatusCode::BAD_REQUEST, "after_ms is not a number\n".to_owned());
+    };
+    json_response(&inspect::collect(core, &InspectRequest::History { after_ms }).await)
 }
 
 fn cluster_ready(core: &AdminContext, query: &str) -> Response<Body> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use scatterhoard_api::{
-    Events, MemberReport, Outcome, ReplicaCopy, SlowCommand, Statistics, Status,
+    Events, MemberReport, Outcome, ReplicaCopy, SlotUsage, SlowCommand, Statistics, Status,
 };
 use scatterhoard_cluster::Target;
 use scatterhoard_ring::Member;
@@ -21,6 +21,7 @@ use crate::admin::status::{self, PartitionReport};
 use crate::clock::WallClock as _;
 use crate::control::memory_usage::MemoryUsage;
 use crate::control::messages::InspectRequest;
+use crate::partition::slot_stats;
 use crate::peer::kind::RequestKind;
 use crate::shared::VERSION;
 use crate::stats::ErrorCode;
@@ -35,6 +36,9 @@ const COLLECTION_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// Maximum numbers of slow commands and clients in a response.
 const SLOW_COUNT_MAX: usize = 100;
 const CLIENTS_COUNT_MAX: usize = 200;
+
+/// Maximum number of the busiest slots in the statistics of a member.
+const SLOTS_COUNT_MAX: usize = 10;
 
 /// The information of this node.
 pub(crate) fn report(core: &AdminContext, request: &InspectRequest) -> Value {
@@ -135,6 +139,13 @@ fn statistics(core: &AdminContext) -> Statistics {
         .filter(|&(code, _)| code != ErrorCode::Moved)
         .map(|(code, count)| (code.name().to_owned(), count))
         .collect();
+    let busiest = slot_stats::busiest(&routes, SLOTS_COUNT_MAX).into_iter().map(|it| SlotUsage {
+        slot: it.slot.number(),
+        keys: it.keys_count,
+        bytes: it.bytes,
+        commands: it.commands_count,
+        commands_per_second: it.commands_per_second,
+    });
     Statistics {
         version: VERSION.to_owned(),
         uptime_seconds: core.shared.started.elapsed().as_secs(),
@@ -154,6 +165,7 @@ fn statistics(core: &AdminContext) -> Statistics {
         received_bytes: stats.bytes_in(),
         sent_bytes: stats.bytes_out(),
         clients: clients.count,
+        busiest_slots: Some(busiest.collect()),
     }
 }
 

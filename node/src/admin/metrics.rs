@@ -11,7 +11,9 @@ use scatterhoard_replication::ReplicaLag;
 use scatterhoard_ring::ClusterMap;
 use tokio::time::Instant;
 
+use crate::admin::balance;
 use crate::admin::context::AdminContext;
+use crate::admin::partitioning;
 use crate::admin::readiness;
 use crate::admin::status;
 use crate::admin::versions;
@@ -38,7 +40,9 @@ pub(crate) fn text(core: &AdminContext) -> String {
     if let Some(map) = &map {
         cluster(&mut page, core, map);
         versions(&mut page, core, map);
+        slots(&mut page, core, map);
     }
+    transfers(&mut page, core);
     page.counter(
         "hoard_partitions_recovered_total",
         "Raft groups that permanently lost their quorum and were recovered by this node.",
@@ -93,12 +97,60 @@ fn cluster(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
     let unavailable_count = if readiness::is_cut_off(core, map) {
         map.partitions.len()
     } else {
+        let stalled_count = readiness::observe(core, map).stalled.len();
         map.partitions.keys().filter(|&&id| readiness::is_leaderless(core, id)).count()
+            + stalled_count
     };
     page.gauge(
         "hoard_partitions_unavailable",
         "Partitions for which this node rejects commands, because it reaches no leader.",
         unavailable_count,
+    );
+}
+
+/// The partitions of the sharded database, and the share of this node.
+fn slots(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
+    let status = partitioning::status(map);
+    page.gauge("hoard_partitions", "Partitions of the sharded database.", status.count);
+    page.gauge("hoard_reshapes", "Splits and merges in progress.", status.reshapes.len());
+    page.gauge(
+        "hoard_partition_ids_left",
+        "Partitions that splits and merges can still create.",
+        status.ids_left,
+    );
+    let leaders = status::leaders(core, map, &readiness::observe(core, map));
+    let own = balance::slot_counts(map, |id| leaders.get(&id).copied()).remove(&core.shared.node);
+    let own = own.unwrap_or_default();
+    page.gauge("hoard_slots_led", "Slots of the sharded database that this node leads.", own.led);
+    page.gauge(
+        "hoard_slots_stored",
+        "Slots of the sharded database placed on this node.",
+        own.stored,
+    );
+    page.gauge("hoard_weight", "Value of --weight.", core.shared.config.weight);
+}
+
+/// The copies of replicas that this node is sending.
+fn transfers(page: &mut MetricsPage, core: &AdminContext) {
+    let transfers = core.partitions.groups.transfers();
+    let unsent_bytes = transfers.iter().map(partitioning::unsent_bytes).sum::<u64>();
+    let rate = transfers.iter().map(|it| it.bytes_per_second).sum::<u64>();
+    page.gauge("hoard_transfers", "Copies of replicas that this node is sending.", transfers.len());
+    page.gauge("hoard_transfer_remaining_bytes", "Their estimated rest.", unsent_bytes);
+    page.gauge("hoard_transfer_bytes_per_second", "Their rate in the last seconds.", rate);
+    page.gauge(
+        "hoard_transfer_remaining_seconds",
+        "Time for the rest at this rate; +Inf until the rate is known.",
+        match partitioning::seconds(unsent_bytes, rate) {
+            Some(seconds) => seconds.to_string(),
+            None if unsent_bytes > 0 => "+Inf".to_owned(),
+            None => "0".to_owned(),
+        },
+    );
+    page.gauge(
+        "hoard_transfer_max_bytes_per_second",
+        "Value of transfer-rate; 0: no limit.",
+        core.shared.settings.transfer_rate(),
     );
 }
 

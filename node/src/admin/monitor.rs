@@ -7,7 +7,7 @@ use scatterhoard_ring::{ClusterMap, GroupId, MemberState};
 use tokio::time::Instant;
 
 use crate::admin::context::AdminContext;
-use crate::admin::events::{MemberStatus, Observation};
+use crate::admin::events::{MemberStatus, Observation, PartitionStatus};
 use crate::admin::readiness;
 use crate::admin::status;
 use crate::clock::WallClock as _;
@@ -21,7 +21,7 @@ pub(crate) async fn serve(core: Arc<AdminContext>) {
     loop {
         let (now, wall) = (Instant::now(), core.shared.wall.now());
         if let Some(map) = core.shared.cluster_map.newest() {
-            readiness::record_leaders(&core, &map);
+            readiness::observe(&core, &map);
             core.events.observe(observe(&core, &map), wall);
             core.events.observe_summary(&status::summary(&core, &map), wall);
         }
@@ -53,7 +53,13 @@ fn observe(core: &AdminContext, map: &ClusterMap) -> Observation {
     });
     let planned =
         map.partitions.iter().filter_map(|(&id, it)| Some((id, it.placement.leader_node()?)));
+    let partitions = map.partitions.iter().map(|(&id, partition)| {
+        let created_by = map.partitioning.origins.get(&id).map(|origin| origin.attempt);
+        (id, PartitionStatus { slots: partition.slots, created_by })
+    });
     Observation {
+        partition_count: Some(map.partitioning.count),
+        partitions: partitions.collect(),
         members: members.collect(),
         leaders: leaders.collect(),
         planned_leaders: planned.collect(),

@@ -1,46 +1,15 @@
 //! Readiness probe (`/ready`): whether it can serve clients now, for load balancers and orchestrators.
 //! `status.rs` has the readiness of the cluster. If one node fails, the others stay ready.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
-use parking_lot::Mutex;
 use scatterhoard_ring::{ClusterMap, GroupId, MemberState, PartitionId};
 use tokio::time::Instant;
 
+use crate::admin::availability::Availability;
 use crate::admin::context::AdminContext;
 use crate::admin::status;
 use crate::control::controller_client;
-
-/// Maximum time that a partition may have no leader while the node counts as ready. Elections take less, and
-/// commands wait for their end.
-const ELECTION_MAX: Duration = Duration::from_secs(2);
-
-/// Time when each partition last had a leader known to this node.
-#[derive(Default)]
-pub(crate) struct Readiness(Mutex<BTreeMap<PartitionId, Instant>>);
-
-impl Readiness {
-    /// Partitions that have had no leader for longer than an election takes, or never. Records the time for
-    /// the others.
-    fn without_leader(
-        &self,
-        partitions: impl Iterator<Item = PartitionId>,
-        now: Instant,
-        has_leader: impl Fn(PartitionId) -> bool,
-    ) -> Vec<PartitionId> {
-        let mut last_led = self.0.lock();
-        let is_leaderless = |&id: &PartitionId| {
-            // A new database gets the time of an election until its leader is known here.
-            if has_leader(id) || !(id.database().is_sharded() || last_led.contains_key(&id)) {
-                last_led.insert(id, now);
-            }
-            last_led.get(&id).is_none_or(|&at| now - at >= ELECTION_MAX)
-        };
-        partitions.filter(is_leaderless).collect()
-    }
-}
 
 /// Returns true if there was no contact with a majority of the members for a second. Others may have elected
 /// leaders that are unknown here.
@@ -54,7 +23,7 @@ pub(crate) fn is_cut_off(core: &AdminContext, map: &ClusterMap) -> bool {
 
 /// Returns true if a partition has been without a leader for longer than an election takes.
 pub(crate) fn is_leaderless(core: &AdminContext, id: PartitionId) -> bool {
-    core.readiness.0.lock().get(&id).is_some_and(|last_led| last_led.elapsed() >= ELECTION_MAX)
+    core.availability.has_lost_leader(id, Instant::now())
 }
 
 /// Returns true if a partition has no leader and will not elect one soon: this node is cut off, or the
@@ -63,9 +32,21 @@ pub(crate) fn is_down(core: &AdminContext, map: &ClusterMap, id: PartitionId) ->
     is_leaderless(core, id) || is_cut_off(core, map)
 }
 
-/// Records the partitions that have a leader now.
-pub(super) fn record_leaders(core: &AdminContext, map: &ClusterMap) {
-    let _leaderless = without_leader(core, map);
+/// Records the partitions that have a leader now, and returns those in a special state.
+pub(super) fn observe(core: &AdminContext, map: &ClusterMap) -> Availability {
+    let routes = core.partitions.routing.load();
+    let has_leader = |id| match routes.leader_of(GroupId::Partition(id)) {
+        // A leader without contact to a quorum cannot serve requests.
+        Some(node) if node == core.shared.node => status::has_quorum(core, id),
+        Some(_) => true,
+        None => false,
+    };
+    core.availability.observe(map, Instant::now(), has_leader)
+}
+
+/// The reason against readiness for a partition in [`Availability::stalled`].
+pub(super) fn stalled_text(id: &PartitionId) -> String {
+    format!("partition {id} is paused until the controller ends its split or merge")
 }
 
 /// Reasons why this node cannot serve clients; empty if it can.
@@ -89,9 +70,9 @@ pub(crate) fn not_ready(core: &AdminContext) -> Vec<String> {
         reasons.push("this node reaches neither the controller leader nor a majority".to_owned());
     }
     reasons.extend(status::too_few_members(&map));
-    for id in without_leader(core, &map) {
-        reasons.push(format!("partition {id} has no known leader"));
-    }
+    let Availability { leaderless, stalled, .. } = observe(core, &map);
+    reasons.extend(leaderless.iter().map(|id| format!("partition {id} has no known leader")));
+    reasons.extend(stalled.iter().map(stalled_text));
     reasons
 }
 
@@ -107,38 +88,4 @@ fn reaches_majority(core: &AdminContext, map: &ClusterMap) -> bool {
         .keys()
         .filter(|&&it| it == core.shared.node || core.shared.peers.is_connected(it));
     2 * connected.count() > map.members.len()
-}
-
-fn without_leader(core: &AdminContext, map: &ClusterMap) -> Vec<PartitionId> {
-    let routes = core.partitions.routing.load();
-    let has_leader = |id| match routes.leader_of(GroupId::Partition(id)) {
-        // A leader without contact to a quorum cannot serve requests.
-        Some(node) if node == core.shared.node => status::has_quorum(core, id),
-        Some(_) => true,
-        None => false,
-    };
-    let partitions = map.partitions.iter().filter(|(_, it)| it.is_open).map(|(&id, _)| id);
-    core.readiness.without_leader(partitions, Instant::now(), has_leader)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::admin::monitor::INTERVAL;
-
-    #[test]
-    fn an_election_does_not_make_a_node_unready() {
-        let (readiness, start) = (Readiness::default(), Instant::now());
-        let leaderless = |after: Duration, with_leader: &[u16]| {
-            let partitions = [1, 2].map(PartitionId::new).into_iter();
-            let has_leader = |id: PartitionId| with_leader.contains(&id.number());
-            let leaderless = readiness.without_leader(partitions, start + after, has_leader);
-            leaderless.into_iter().map(PartitionId::number).collect::<Vec<_>>()
-        };
-        assert_eq!(leaderless(Duration::ZERO, &[1]), [2], "2 never had a leader");
-        assert!(leaderless(INTERVAL, &[1, 2]).is_empty());
-        assert!(leaderless(2 * INTERVAL, &[1]).is_empty());
-        assert_eq!(leaderless(INTERVAL + ELECTION_MAX, &[1]), [2]);
-        assert!(leaderless(2 * INTERVAL + ELECTION_MAX, &[1, 2]).is_empty());
-    }
 }

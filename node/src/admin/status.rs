@@ -12,7 +12,10 @@ use scatterhoard_store::UnixMillis;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use crate::admin::availability::Availability;
+use crate::admin::balance;
 use crate::admin::context::AdminContext;
+use crate::admin::partitioning;
 use crate::admin::readiness;
 use crate::admin::risks;
 use crate::admin::summary::{Facts, Summary};
@@ -26,8 +29,8 @@ use crate::partition::replicas::LocalReplica;
 /// [`readiness::not_ready`] for the readiness of this node to serve clients.
 ///
 /// The cluster is ready if this node is a member, there are enough members for writes, every partition has a
-/// leader, all its planned voters and no old ones, and no member leads more than one partition more than
-/// another.
+/// leader, all its planned voters and no old ones, and the members lead their shares. The moment of a reshape
+/// does not count.
 ///
 /// Members in `ignored` are skipped: they may be disconnected, and still lack replicas that others substitute.
 pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<String> {
@@ -52,14 +55,15 @@ pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<
     let slow = health::slow_members(&core.control);
     let is_healthy = |node| !slow.contains_key(&node) && !ignored.contains(&node);
     let healthy = active.filter(|member| is_healthy(member.node));
-    let mut leads: BTreeMap<NodeId, usize> = healthy.map(|member| (member.node, 0)).collect();
-    let routes = core.partitions.routing.load();
+    let healthy = healthy.map(|member| member.node).collect();
+    let availability = readiness::observe(core, &map);
     for (&id, partition) in &map.partitions {
-        reasons.extend(partition_problems(core, &map, id, partition, required, ignored));
-        if let Some(node) = routes.leader_of(GroupId::Partition(id)) {
-            leads.entry(node).and_modify(|count| *count += 1);
-        }
+        let is_running = !availability.starting.contains(&id);
+        reasons.extend(is_running.then(|| leader_problem(core, &map, id, partition)).flatten());
+        reasons.extend(placement_problems(&map, id, partition, required));
+        reasons.extend(is_running.then(|| partition_mismatch(core, &map, id, ignored)).flatten());
     }
+    reasons.extend(availability.stalled.iter().map(readiness::stalled_text));
     // The information about other nodes is as old as their last message. A connection closes when its process
     // ends, long before gossip detects this. And if a node ends without any contact with this one, it may
     // have made decisions that no other node knows.
@@ -75,15 +79,8 @@ pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<
     for (group, reason) in core.control.recovery.lost_groups() {
         reasons.push(format!("{group} has lost its quorum and {reason}"));
     }
-    let (leads_min, leads_max) = (leads.values().min(), leads.values().max());
-    if let (Some(leads_min), Some(leads_max)) = (leads_min, leads_max)
-        && leads_max - leads_min > 1
-        && 2 * leads.len() > active_count
-    {
-        reasons.push(format!(
-            "leaders are not balanced: between {leads_min} and {leads_max} per node"
-        ));
-    }
+    reasons.extend(balance::count_problem(&map));
+    reasons.extend(balance::leaders_problem(&map, &leaders(core, &map, &availability), &healthy));
     reasons
 }
 
@@ -157,35 +154,38 @@ fn is_fully_replicated(
         && members.learners.is_subset(&planned)
 }
 
-/// Problems of one partition.
-fn partition_problems(
+/// A problem with the leader of a partition, if there is one.
+fn leader_problem(
     core: &AdminContext,
     map: &ClusterMap,
     id: PartitionId,
     partition: &scatterhoard_ring::Partition,
-    required: usize,
-    ignored: &BTreeSet<NodeId>,
-) -> Vec<String> {
-    let mut reasons = Vec::new();
+) -> Option<String> {
     match core.partitions.routing.load().leader_of(GroupId::Partition(id)) {
         Some(node) if node == core.shared.node && !has_quorum(core, id) => {
-            reasons.push(format!("partition {id} has a leader on this node, but no quorum"));
+            Some(format!("partition {id} has a leader on this node, but no quorum"))
         }
         Some(node) => {
             // A node that is slow, or has released its leaderships, gets none.
             let is_expected = |planned: &NodeId| {
                 *planned != node && !health::slow_members(&core.control).contains_key(planned)
             };
-            let successor = partition.placement.leader_node().filter(is_expected);
-            if let Some(successor) = successor {
-                let successor = map.members.get(&successor).map_or("nobody", |it| &it.name);
-                reasons.push(format!(
-                    "the leadership of partition {id} is being transferred to {successor}"
-                ));
-            }
+            let successor = partition.placement.leader_node().filter(is_expected)?;
+            let successor = map.members.get(&successor).map_or("nobody", |it| &it.name);
+            Some(format!("the leadership of partition {id} is being transferred to {successor}"))
         }
-        None => reasons.push(format!("partition {id} has no known leader")),
+        None => Some(format!("partition {id} has no known leader")),
     }
+}
+
+/// Problems with the planned replicas of a partition.
+fn placement_problems(
+    map: &ClusterMap,
+    id: PartitionId,
+    partition: &scatterhoard_ring::Partition,
+    required: usize,
+) -> Vec<String> {
+    let mut reasons = Vec::new();
     let placed = partition.placement.replicas.len();
     if placed < required {
         reasons.push(format!("partition {id} is placed on {placed} nodes of {required}"));
@@ -195,7 +195,6 @@ fn partition_problems(
             "{name} is leaving, and no other node has room for its replica of partition {id}"
         ));
     }
-    reasons.extend(partition_mismatch(core, map, id, ignored));
     reasons
 }
 
@@ -270,12 +269,20 @@ pub(crate) fn local(core: &AdminContext) -> api::Status {
 fn cluster_status(core: &AdminContext, map: &ClusterMap, reasons: &[String]) -> api::ClusterStatus {
     let name_of = |node: NodeId| map.members.get(&node).map(|member| member.name.clone());
     let routes = core.partitions.routing.load();
-    let leaders = leaders(core, map);
-    let facts = facts(core, map, &leaders, reasons.to_vec());
+    let availability = readiness::observe(core, map);
+    let leaders = leaders(core, map, &availability);
+    let facts = facts(core, map, &availability, reasons.to_vec());
     let Summary { level, text, command } = facts.summary();
     let since_ms = core.events.level_since().map(UnixMillis::millis);
     let lost_groups = core.control.recovery.lost_groups().into_iter();
-    let partitions = map.partitions.keys();
+    let describe = |id| {
+        let mut described = partition(core, map, id, leaders.get(&id).copied())?;
+        // The first voters of a child are the planned ones.
+        if described.voters.is_empty() && availability.starting.contains(&id) {
+            described.voters.clone_from(&described.planned);
+        }
+        Some(described)
+    };
     let failed = core.partitions.replicas.failed();
     api::ClusterStatus {
         epoch: map.epoch.to_string(),
@@ -295,9 +302,8 @@ fn cluster_status(core: &AdminContext, map: &ClusterMap, reasons: &[String]) -> 
             voters: map.controller.nodes().filter_map(name_of).collect(),
         },
         members: members(core, map, &leaders),
-        partitions: partitions
-            .filter_map(|&id| partition(core, map, id, leaders.get(&id).copied()))
-            .collect(),
+        partitioning: Some(partitioning::status(map)),
+        partitions: partitioning::ordered_ids(map).into_iter().filter_map(describe).collect(),
         failed_replicas_count: core.control.failed_replicas.count(),
         failed_replicas: failed.iter().map(|replica| failed_replica(core, replica)).collect(),
     }
@@ -305,13 +311,22 @@ fn cluster_status(core: &AdminContext, map: &ClusterMap, reasons: &[String]) -> 
 
 /// The state of the cluster in one sentence.
 pub(crate) fn summary(core: &AdminContext, map: &ClusterMap) -> Summary {
-    facts(core, map, &leaders(core, map), not_ready(core, &BTreeSet::new())).summary()
+    facts(core, map, &readiness::observe(core, map), not_ready(core, &BTreeSet::new())).summary()
 }
 
-/// The known leaders.
-fn leaders(core: &AdminContext, map: &ClusterMap) -> BTreeMap<PartitionId, NodeId> {
+/// The known leaders. That of a starting partition is the planned one, until it is elected.
+pub(super) fn leaders(
+    core: &AdminContext,
+    map: &ClusterMap,
+    availability: &Availability,
+) -> BTreeMap<PartitionId, NodeId> {
     let routes = core.partitions.routing.load();
-    let leader = |&id| Some((id, routes.leader_of(GroupId::Partition(id))?));
+    let first_leader = |id| {
+        let origin = map.partitioning.origins.get(&availability.starting.get(&id).copied()?);
+        origin.map(|origin| origin.leader.node)
+    };
+    let leader =
+        |&id| Some((id, routes.leader_of(GroupId::Partition(id)).or_else(|| first_leader(id))?));
     map.partitions.keys().filter_map(leader).collect()
 }
 
@@ -323,11 +338,11 @@ pub(crate) fn is_responsive(core: &AdminContext, node: NodeId) -> bool {
         || !core.control.recovery.has_seen(node)
 }
 
-/// Facts for the summary. `leaders` are the known leaders, `not_ready` the reasons from [`not_ready`].
+/// Facts for the summary. `not_ready` are the reasons from [`not_ready`].
 fn facts(
     core: &AdminContext,
     map: &ClusterMap,
-    leaders: &BTreeMap<PartitionId, NodeId>,
+    availability: &Availability,
     not_ready: Vec<String>,
 ) -> Facts {
     let (view, slow) =
@@ -341,8 +356,9 @@ fn facts(
         |placement: &Placement| placement.nodes().any(|node| memory::is_full(&view, node));
     let full = map.partitions.values().filter(|partition| is_full(&partition.placement));
     let active_count = names(&|member| member.state == MemberState::Active).len();
-    let serving =
-        leaders.iter().filter(|&(&id, &node)| node != core.shared.node || has_quorum(core, id));
+    let serving = leaders(core, map, availability).into_iter().filter(|&(id, node)| {
+        node != core.shared.node || has_quorum(core, id) || availability.starting.contains(&id)
+    });
     Facts {
         members_count: map.members.len(),
         partitions_count: map.partitions.len(),
@@ -358,6 +374,7 @@ fn facts(
             .map(|(group, reason)| format!("{group} {reason}"))
             .collect(),
         leaderless_count: map.partitions.len() - serving.count(),
+        stalled_count: availability.stalled.len(),
         too_few_members: too_few_members(map),
         full_count: full.count(),
         full_members: names(&|member| memory::is_full(&view, member.node)),
@@ -387,6 +404,7 @@ fn members(
     let view = core.partitions.views.borrow().clone();
     let now_ms = core.shared.wall.now().millis();
     let slow = health::slow_members(&core.control);
+    let slots = balance::slot_counts(map, |id| leaders.get(&id).copied());
     let member = |member: &Member| {
         let is_partition = |(group, _, _): &(GroupId, _, _)| matches!(group, GroupId::Partition(_));
         api::Member {
@@ -415,6 +433,9 @@ fn members(
             memory_limit_bytes: view.alive.get(&member.node).map(|it| it.meta.memory.limit_bytes),
             leads: leaders.values().filter(|&&node| node == member.node).count(),
             replicas: map.replicas_on(member.node).filter(is_partition).count(),
+            weight: Some(partitioning::factor(member.weight())),
+            led_slots: Some(slots[&member.node].led),
+            stored_slots: Some(slots[&member.node].stored),
         }
     };
     map.members.values().map(member).collect()
@@ -506,9 +527,10 @@ fn partition(
     let full_on = nodes.iter().filter(|node| memory::is_full(&view, **node)).copied();
     Some(api::Partition {
         id: id.number(),
-        slots: [partition.slots.first().number(), partition.slots.last().number()],
-        database: (!id.database().is_sharded()).then(|| id.database().index()),
+        slots: partitioning::ends(partition.slots),
+        database: partitioning::database_of(id),
         generation: partition.generation.number(),
+        recoveries_count: partitioning::recoveries_count(map, id),
         leader: leader.and_then(|node| map.members.get(&node)).map(|member| member.name.clone()),
         term: local.map(|local| local.group.leadership().borrow().term),
         voters: voters.iter().map(|&replica| name_of(replica)).collect(),
@@ -516,6 +538,9 @@ fn partition(
         planned: partition.placement.ids().map(name_of).collect(),
         keys: local.map(|local| local.store.lock().keys_count()),
         lagging: local.map(|local| lagging_followers(map, &local.group)),
+        transfers: routes
+            .led(id)
+            .map(|_| partitioning::transfers_of(map, id, &core.partitions.groups.transfers())),
         under_replicated: !voters.is_empty() && voters.len() < required,
         bytes,
         full_on: full_on.filter_map(|node| Some(map.members.get(&node)?.name.clone())).collect(),

@@ -28,6 +28,8 @@ pub(super) struct Facts {
     /// Raft groups that wait for nodes, because a majority of their replicas is lost.
     pub(super) lost_groups: Vec<String>,
     pub(super) leaderless_count: usize,
+    /// Partitions that wait for the end of a reshape.
+    pub(super) stalled_count: usize,
     /// Reason why all writes are rejected.
     pub(super) too_few_members: Option<String>,
     /// Partitions that reject writes because the memory of these members is used up.
@@ -88,6 +90,13 @@ impl Facts {
             let (count, all) = (self.leaderless_count, self.partitions_count);
             let text =
                 format!("{count} of {all} partitions serve no requests: they have no leader.");
+            return Some((text, "hoard status"));
+        }
+        if self.stalled_count > 0 {
+            let (count, all) = (self.stalled_count, self.partitions_count);
+            let text = format!(
+                "{count} of {all} partitions serve no requests: the controller does not end their split or merge."
+            );
             return Some((text, "hoard status"));
         }
         if let Some(reason) = &self.too_few_members {
@@ -220,6 +229,9 @@ mod tests {
         };
         let text = "All requests are served, but n1 and n2 do not respond. One more node may fail.";
         check(&facts, Level::Warning, text, Some("hoard status"));
+        facts.stalled_count = 1;
+        let text = "1 of 8 partitions serve no requests: the controller does not end their split or merge.";
+        check(&facts, Level::Critical, text, Some("hoard status"));
         facts.leaderless_count = 2;
         let text = "2 of 8 partitions serve no requests: they have no leader.";
         check(&facts, Level::Critical, text, Some("hoard status"));

@@ -6,6 +6,7 @@
 //! The doc comments of the types, their fields and the operations are the descriptions in `openapi.json`. After a change,
 //! run `cargo run -p scatterhoard-api --example openapi`.
 
+mod balancing;
 mod keys;
 #[cfg(feature = "openapi")]
 pub mod openapi;
@@ -13,13 +14,17 @@ mod operations;
 mod reports;
 mod status;
 
+pub use balancing::{
+    Change, MemberPreview, Partitioning, Preview, Reshape, Ring, RingMember, RingPartition, Step,
+    StepKind, Transfer,
+};
 pub use keys::{
     Invalidation, Key, KeyType, Queue, Queues, Removal, RemovalCause, StoredKey, TopKey, TopKeys,
 };
 pub use operations::{DOCUMENT, Operation, Parameter};
 pub use reports::{
-    Client, Event, EventKind, Events, LiveUpdate, MemberReport, Outcome, Sample, SlowCommand,
-    Statistics,
+    Client, Event, EventKind, Events, LiveUpdate, MemberReport, Outcome, Sample, SlotUsage,
+    SlowCommand, Statistics,
 };
 pub use status::{
     ClusterStatus, Controller, FailedReplica, LaggingFollower, Level, LostGroup, Member,

@@ -95,6 +95,7 @@ fn parameter(parameter: Parameter) -> Value {
         P::Count => json!({ "schema": bounded(1, 1000, 20) }),
         P::Minutes => json!({ "schema": bounded(0, 1440, 10) }),
         P::PartitionCount => json!({ "schema": partitions, "required": true }),
+        P::AssumedPartitions => json!({ "schema": partitions }),
     };
     described["name"] = parameter.name().into();
     described["in"] = "query".into();

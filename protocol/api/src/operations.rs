@@ -67,6 +67,11 @@ pub enum Operation {
     ReleaseLeaderships,
     /// Sets the intended number of partitions. They then split and merge, while the cluster serves requests.
     SetPartitions,
+    /// The moves, leader changes, splits and merges that the controller will still make. Changes nothing. Takes seconds in
+    /// a large cluster.
+    Preview,
+    /// The consistent-hash ring: the positions of virtual nodes and partitions.
+    Ring,
 }
 
 /// A parameter in the query of a request.
@@ -107,6 +112,8 @@ pub enum Parameter {
     Minutes,
     /// `auto`, or a number of equal partitions from 1 to 1024.
     PartitionCount,
+    /// Assumes this intended number of partitions: `auto`, or 1 to 1024.
+    AssumedPartitions,
 }
 
 impl Parameter {
@@ -126,12 +133,13 @@ impl Parameter {
             Self::Nodes => "nodes",
             Self::DryRun => "dry_run",
             Self::Minutes => "minutes",
+            Self::AssumedPartitions => "partitions",
         }
     }
 }
 
 /// Method and path of each operation.
-pub(crate) const OPERATIONS: [(Method, &str, Operation); 28] = [
+pub(crate) const OPERATIONS: [(Method, &str, Operation); 30] = [
     (Method::GET, "/", Operation::Page),
     (Method::GET, "/api/openapi.json", Operation::Document),
     (Method::GET, "/health", Operation::Health),
@@ -160,6 +168,8 @@ pub(crate) const OPERATIONS: [(Method, &str, Operation); 28] = [
     (Method::POST, "/api/scale", Operation::Scale),
     (Method::POST, "/api/release-leaderships", Operation::ReleaseLeaderships),
     (Method::POST, "/api/partitions", Operation::SetPartitions),
+    (Method::GET, "/api/rebalance", Operation::Preview),
+    (Method::GET, "/api/ring", Operation::Ring),
 ];
 
 impl Operation {
@@ -199,6 +209,7 @@ impl Operation {
             Self::Scale => &[P::Nodes, P::DryRun],
             Self::ReleaseLeaderships => &[P::Minutes],
             Self::SetPartitions => &[P::PartitionCount],
+            Self::Preview => &[P::AssumedPartitions],
             Self::Page
             | Self::Document
             | Self::Health
@@ -212,15 +223,16 @@ impl Operation {
             | Self::Queues
             | Self::Leave
             | Self::Bootstrap
+            | Self::Ring
             | Self::Upgrade => &[],
         }
     }
 
-    /// Returns true if it rejects unknown parameters, because it changes something or names a database. The others
-    /// ignore them, since probes and scrapers add some.
+    /// Returns true if it rejects unknown parameters, because it changes something, previews a change or names a database.
+    /// The others ignore them, since probes and scrapers add some.
     pub fn is_strict(self) -> bool {
         let changes = OPERATIONS.iter().any(|(method, _, it)| *it == self && !method.is_safe());
-        changes || self.parameters().contains(&Parameter::Database)
+        changes || self == Self::Preview || self.parameters().contains(&Parameter::Database)
     }
 
     /// Returns true if the response contains data of clients, which needs the admin token or the password.
@@ -253,7 +265,9 @@ impl Operation {
             | Self::Invalidate
             | Self::Scale
             | Self::ReleaseLeaderships
-            | Self::SetPartitions => false,
+            | Self::SetPartitions
+            | Self::Preview
+            | Self::Ring => false,
         }
     }
 }

@@ -80,6 +80,27 @@ pub struct Statistics {
     pub sent_bytes: u64,
     /// Number of connected clients.
     pub clients: usize,
+    /// Up to 10 slots of the sharded database that it leads, those with the highest rate of commands first. Missing in
+    /// release 5078941.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "Vec<SlotUsage>"))]
+    pub busiest_slots: Option<Vec<SlotUsage>>,
+}
+
+/// Statistics of a slot, at its leader.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
+pub struct SlotUsage {
+    /// Its number.
+    pub slot: u16,
+    /// Number of its keys.
+    pub keys: u64,
+    /// Memory of one replica.
+    pub bytes: u64,
+    /// Commands that this member has executed for it.
+    pub commands: u64,
+    /// Their rate since an earlier request for statistics; 0 in the first response.
+    pub commands_per_second: u64,
 }
 
 /// Statistics of one interval. Rates are per second.
@@ -171,6 +192,14 @@ pub enum EventKind {
     LevelChanged,
     /// `CONFIG SET` changed a setting.
     SettingChanged,
+    /// A partition was split.
+    PartitionSplit,
+    /// Partitions were merged into one.
+    PartitionsMerged,
+    /// Partitions were replaced by others with different boundaries.
+    PartitionsReshaped,
+    /// The intended number of partitions was changed.
+    PartitionCountSet,
     /// A word of a later release.
     #[serde(other)]
     #[cfg_attr(feature = "openapi", schemars(skip))]

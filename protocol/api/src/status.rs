@@ -3,7 +3,7 @@
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::UnknownFields;
+use crate::{Partitioning, Transfer, UnknownFields};
 
 /// Status of the cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -68,7 +68,11 @@ pub struct ClusterStatus {
     pub controller: Controller,
     /// All members, also those that do not respond.
     pub members: Vec<Member>,
-    /// The partitions of all databases.
+    /// Missing in release 5078941.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "Partitioning"))]
+    pub partitioning: Option<Partitioning>,
+    /// The partitions of all databases: those of the sharded one in the order of their slots, then the others.
     pub partitions: Vec<Partition>,
     /// Number of replicas on this node that have failed since its start.
     pub failed_replicas_count: u64,
@@ -192,6 +196,18 @@ pub struct Member {
     pub leads: usize,
     /// Partitions of which it has a replica.
     pub replicas: usize,
+    /// As set by `--weight`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "f64"))]
+    pub weight: Option<f64>,
+    /// Slots of the sharded database that it leads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "u32"))]
+    pub led_slots: Option<u32>,
+    /// Slots of the sharded database of which it has a replica in the cluster map.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "u32"))]
+    pub stored_slots: Option<u32>,
 }
 
 /// State of a member.
@@ -224,14 +240,18 @@ impl MemberState {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
 pub struct Partition {
-    /// Unique in the cluster.
+    /// Unique in the cluster, and never reused. A split or merge gives new ids.
     pub id: u16,
     /// First and last slot.
     pub slots: [u16; 2],
     /// The unsharded database that the partition stores; null for the sharded database 0.
     pub database: Option<u8>,
-    /// Incremented when the group is created again after the loss of its quorum.
+    /// Incremented when the group is created again after the loss of its quorum, and by a split or merge.
     pub generation: u32,
+    /// Number of times that the group was created again after the loss of its quorum.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "u32"))]
+    pub recoveries_count: Option<u32>,
     /// Name of the leader, if one is known.
     pub leader: Option<String>,
     /// Raft term. Known to members with a replica.
@@ -248,6 +268,10 @@ pub struct Partition {
     pub bytes: Option<u64>,
     /// Followers that are behind: by how many log entries, and for how long. Only the leader knows them.
     pub lagging: Option<Vec<LaggingFollower>>,
+    /// The copies that are being sent. Only the leader knows them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "Vec<Transfer>"))]
+    pub transfers: Option<Vec<Transfer>>,
     /// True if it has too few voters.
     pub under_replicated: bool,
     /// Members that reject writes to the partition because they lack memory.
@@ -262,6 +286,18 @@ pub struct Partition {
     #[serde(flatten)]
     #[cfg_attr(feature = "openapi", schemars(skip))]
     pub unknown: UnknownFields,
+}
+
+impl Partition {
+    /// The members that are to get a replica, and do not vote yet. None if the voters are unknown.
+    pub fn receivers(&self) -> impl Iterator<Item = &String> {
+        self.planned.iter().filter(|name| !self.voters.is_empty() && !self.voters.contains(name))
+    }
+
+    /// The copy that is being sent to this member.
+    pub fn transfer_to(&self, member: &str) -> Option<&Transfer> {
+        self.transfers.iter().flatten().find(|transfer| transfer.member == member)
+    }
 }
 
 /// A follower that is too far behind to lead.

@@ -7,6 +7,8 @@ mod admission;
 #[cfg(feature = "full")]
 mod bad_input;
 #[cfg(feature = "full")]
+mod balancing;
+#[cfg(feature = "full")]
 mod bootstrap;
 #[cfg(feature = "full")]
 mod cache;

@@ -1,4 +1,4 @@
-//! Operations on the partitions of the sharded database.
+//! Operations on the distribution of slots: the number of partitions, the preview, and the ring.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,11 +7,13 @@ use hyper::{Response, StatusCode};
 use scatterhoard_ring::{ClusterMap, Feature, PartitionCount};
 use tokio::time::Instant;
 
-use super::{Body, query_value, text_response};
+use super::{Body, json_response, query_value, text_response};
 use crate::admin::context::AdminContext;
+use crate::admin::{partitioning, preview};
 use crate::config::parse_partition_count;
 use crate::control::messages::MetadataAction;
 use crate::control::metadata::{self, MetadataError};
+use crate::partition::long_work::off_loop;
 
 /// Time for which a change waits for the controller. `hoard` waits longer for the response.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -21,11 +23,39 @@ type Failure = (StatusCode, String);
 
 /// `POST /api/partitions`.
 pub(super) async fn set_count(core: &Arc<AdminContext>, query: &str) -> Response<Body> {
-    let (status, text) = match request_count(core, query).await {
-        Ok(count) => (StatusCode::ACCEPTED, format!("the number of partitions is set to {count}")),
-        Err(failure) => failure,
+    request_count(core, query).await.map_or_else(error_response, |count| {
+        text_response(StatusCode::ACCEPTED, format!("the number of partitions is set to {count}\n"))
+    })
+}
+
+/// `GET /api/rebalance`.
+pub(super) async fn preview(core: &Arc<AdminContext>, query: &str) -> Response<Body> {
+    let computed = async {
+        let (assumed, map) = (count_parameter(query, "partitions")?, known_map(core)?);
+        if let Some(count) = assumed.filter(|&count| count != map.partitioning.count) {
+            check_count(&map, count)?;
+        }
+        preview::compute(core, assumed).await.map_err(|reason| (StatusCode::CONFLICT, reason))
     };
-    text_response(status, format!("{text}\n"))
+    computed.await.map_or_else(error_response, |preview| json_response(&preview))
+}
+
+/// `GET /api/ring`.
+pub(super) async fn ring(core: &AdminContext) -> Response<Body> {
+    let turn = Arc::clone(&core.ring_turn).lock_owned().await;
+    let map = match known_map(core) {
+        Ok(map) => map,
+        Err(failure) => return error_response(failure),
+    };
+    let computed = off_loop(move || {
+        let _turn = turn;
+        partitioning::ring(&map)
+    });
+    json_response(&computed.await)
+}
+
+fn error_response((status, reason): Failure) -> Response<Body> {
+    text_response(status, format!("{reason}\n"))
 }
 
 async fn request_count(core: &Arc<AdminContext>, query: &str) -> Result<PartitionCount, Failure> {

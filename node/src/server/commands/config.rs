@@ -101,6 +101,8 @@ impl ConnectionState {
                 Ok(parsed) => {
                     parsed.into_iter().for_each(|change| change(self));
                     self.record_change(&settings);
+                    let rate = self.core.shared.settings.transfer_rate();
+                    self.core.partitions.groups.set_transfer_rate(rate);
                     // Other nodes need the memory limit of this node.
                     self.core.control.publish_meta();
                     reply.ok();

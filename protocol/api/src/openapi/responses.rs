@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::{reference, schema_of};
 use crate::{
-    Client, Events, Invalidation, Key, MemberReport, Operation, Queues, Sample, Scaling,
-    SlowCommand, Statistics, Status, TopKeys,
+    Client, Events, Invalidation, Key, MemberReport, Operation, Preview, Queues, Ring, Sample,
+    Scaling, SlowCommand, Statistics, Status, TopKeys,
 };
 
 type Reports<T> = Vec<MemberReport<T>>;
@@ -233,6 +233,16 @@ fn table(operation: Operation) -> &'static [(u16, Response)] {
                 ),
             ),
             (503, Text("The reason why the request is not confirmed; it can be repeated.")),
+        ],
+        Operation::Preview => &[
+            (200, Json("The preview.", schema_of::<Preview>)),
+            (400, Text("A parameter is unknown or invalid.")),
+            (409, Text("The reason why the cluster cannot change to `partitions`.")),
+            (503, Text("The node is not a member yet.")),
+        ],
+        Operation::Ring => &[
+            (200, Json("The ring.", schema_of::<Ring>)),
+            (503, Text("The node is not a member yet.")),
         ],
     }
 }
