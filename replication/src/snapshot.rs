@@ -84,8 +84,15 @@ pub(crate) async fn send_snapshot(
     let _token = sender.log().snapshot_sender();
     let next = SnapshotSequence { session, number: 0 };
     let (window, last_message_at) = (Window::default(), Instant::now());
-    let mut transfer =
-        SnapshotTransfer { sender, source: &source, next, window, last_message_at, sent: None };
+    let mut transfer = SnapshotTransfer {
+        sender,
+        source: &source,
+        next,
+        window,
+        last_message_at,
+        sent: None,
+        entries_bytes: 0,
+    };
     let meta = if codec::entries_suffice(applied_index, purged) {
         transfer.sent = Some(applied_index);
         transfer.catch_up().await?
@@ -133,6 +140,8 @@ struct SnapshotTransfer<'s> {
     last_message_at: Instant,
     /// The index up to which the receiver has the entries. `None` before the first piece: it needs none yet.
     sent: Option<u64>,
+    /// Size of the entries since the last piece that had a turn.
+    entries_bytes: u64,
 }
 
 impl SnapshotTransfer<'_> {
@@ -161,7 +170,7 @@ impl SnapshotTransfer<'_> {
             paused_until =
                 paused_until.max(end) + pause_after(end - start, transport.transfers.count());
             if let Some(turn) = turn {
-                turn.finish(piece_bytes);
+                turn.finish(piece_bytes, std::mem::take(&mut self.entries_bytes));
             }
             let index = index_of(&meta);
             self.send_message(RaftMessageKind::SnapshotPiece, piece.len(), |body| {
@@ -234,7 +243,8 @@ impl SnapshotTransfer<'_> {
             let payloads: Vec<_> = payloads.collect();
             sent = newest;
             if !payloads.is_empty() {
-                let length = payloads.iter().map(|(_, payload)| payload.len() + 12).sum();
+                let length: usize = payloads.iter().map(|(_, payload)| payload.len() + 12).sum();
+                self.entries_bytes += length as u64;
                 self.send_message(RaftMessageKind::SnapshotEntries, length, |body| {
                     codec::encode_payloads(body, &payloads);
                 })

@@ -132,7 +132,7 @@ impl Meter {
 /// Assumes that the rest of the state has the same ratio of encoded size to memory as the part that was sent.
 fn estimate_total(sent_bytes: u64, StateSize { bytes, unsent_bytes }: StateSize) -> u64 {
     let covered_bytes = bytes.saturating_sub(unsent_bytes);
-    // The ratio means nothing while most of the bytes sent belong to a slot that is not complete.
+    // Keys that were sent may have been removed since.
     let covered_bytes = covered_bytes.max(sent_bytes / 2).max(1);
     let rest = u128::from(unsent_bytes) * u128::from(sent_bytes) / u128::from(covered_bytes);
     sent_bytes.saturating_add(u64::try_from(rest).unwrap_or(u64::MAX))

@@ -113,9 +113,13 @@ impl Turn<'_> {
         }
     }
 
-    /// Ends the turn with a piece of this size.
-    pub(crate) fn finish(mut self, bytes: u64) {
-        self.used_bytes = bytes;
+    /// Ends the turn with a piece, which follows log entries of `entries_bytes`.
+    ///
+    /// A piece of a large slot repeats the items that these entries have changed. That part is free, like the entries.
+    /// Otherwise each wait would make the next piece larger, and the next wait longer.
+    pub(crate) fn finish(mut self, piece_bytes: u64, entries_bytes: u64) {
+        let repeated_bytes = piece_bytes.saturating_sub(RESERVED_BYTES).min(entries_bytes);
+        self.used_bytes = piece_bytes - repeated_bytes;
     }
 }
 
@@ -138,7 +142,7 @@ mod tests {
         for &bytes in sizes {
             let turn = limit.reserve();
             turn.wait().await;
-            turn.finish(bytes);
+            turn.finish(bytes, 0);
             times.push((start.elapsed().as_millis() + 50) / 100);
             tokio::task::yield_now().await;
         }
@@ -163,6 +167,15 @@ mod tests {
     async fn a_piece_waits_for_the_real_size_of_the_one_before() {
         let sizes = [PIECE, PIECE / 2, 20 * PIECE, 0, PIECE];
         assert_eq!(send(&limit_of(PIECE), Instant::now(), &sizes).await, [0, 10, 15, 215, 215]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn entries_pay_only_for_the_excess_of_a_piece() {
+        for (piece, entries, expected) in [(5, 9, 10), (5, 1, 40), (1, 9, 10)] {
+            let limit = limit_of(PIECE);
+            limit.reserve().finish(piece * PIECE, entries * PIECE);
+            assert_eq!(send(&limit, Instant::now(), &[PIECE]).await, [expected]);
+        }
     }
 
     #[tokio::test(start_paused = true)]
