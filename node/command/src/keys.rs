@@ -14,10 +14,8 @@ pub struct CrossSlot;
 /// # Errors
 /// The keys are in more than one slot.
 pub fn slot_of_read(read: &Read<'_>) -> Result<Slot, CrossSlot> {
-    match read.bucket() {
-        Some(bucket) => Ok(Slot::for_key(bucket)),
-        None => slot_of_keys(keys_of_read(read)),
-    }
+    let mut keys = keys_of_read(read);
+    common_slot(keys.next().or_else(|| read.bucket()), keys)
 }
 
 /// The common slot of all keys of a write, or the slot of its bucket. It is slot 0 if there are no keys, which no
@@ -26,10 +24,8 @@ pub fn slot_of_read(read: &Read<'_>) -> Result<Slot, CrossSlot> {
 /// # Errors
 /// The keys are in more than one slot.
 pub fn slot_of_write(write: &Write<'_>) -> Result<Slot, CrossSlot> {
-    match write.bucket() {
-        Some(bucket) => Ok(Slot::for_key(bucket)),
-        None => slot_of_keys(keys_of_write(write)),
-    }
+    let mut keys = keys_of_write(write);
+    common_slot(keys.next().or_else(|| write.bucket()), keys)
 }
 
 /// The common slot of keys; slot 0 if there are none.
@@ -37,6 +33,14 @@ pub fn slot_of_write(write: &Write<'_>) -> Result<Slot, CrossSlot> {
 /// # Errors
 /// The keys are in more than one slot.
 pub fn slot_of_keys<'a>(mut keys: impl Iterator<Item = &'a [u8]>) -> Result<Slot, CrossSlot> {
-    let slot = Slot::for_key(keys.next().unwrap_or_default());
-    if keys.all(|key| Slot::for_key(key) == slot) { Ok(slot) } else { Err(CrossSlot) }
+    common_slot(keys.next(), keys)
+}
+
+#[inline]
+fn common_slot<'a>(
+    first: Option<&[u8]>,
+    mut others: impl Iterator<Item = &'a [u8]>,
+) -> Result<Slot, CrossSlot> {
+    let slot = Slot::for_key(first.unwrap_or_default());
+    if others.all(|key| Slot::for_key(key) == slot) { Ok(slot) } else { Err(CrossSlot) }
 }
