@@ -1,6 +1,6 @@
 //! `CLUSTER …`: commands for the topology of the cluster.
 
-use scatterhoard_ring::Slot;
+use scatterhoard_ring::{Slot, SlotRange};
 
 /// A command for the topology of the cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -34,6 +34,8 @@ pub enum ClusterCommand<'a> {
         /// Maximum number of keys: `[0, 2^63)`.
         count: u64,
     },
+    /// `CLUSTER SLOT-STATS …`
+    SlotStats(SlotSelection),
     /// `CLUSTER LINKS`
     Links,
     /// `CLUSTER REPLICAS node`, also called `SLAVES`.
@@ -58,6 +60,42 @@ pub enum ClusterCommand<'a> {
     },
     /// `CLUSTER FAILOVER [FORCE|TAKEOVER]`
     Failover(FailoverMode),
+}
+
+/// The slots in the reply to `CLUSTER SLOT-STATS`, among those that the node leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SlotSelection {
+    /// `SLOTSRANGE start-slot end-slot`: in ascending order.
+    Range(SlotRange),
+    /// `ORDERBY metric [LIMIT limit] [ASC|DESC]`. Slots with equal values are in ascending order.
+    Ordered {
+        /// The value by which the slots are sorted.
+        metric: SlotMetric,
+        /// Maximum number of slots: `[1, 16384]`.
+        limit: u16,
+        /// True for `ASC`.
+        is_ascending: bool,
+    },
+}
+
+/// A value in the statistics of a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SlotMetric {
+    /// Number of keys.
+    Keys,
+    /// Memory in bytes.
+    Memory,
+    /// Number of executed commands.
+    Commands,
+}
+
+impl SlotMetric {
+    /// All metrics with their names, in the order of the reply.
+    pub const NAMED: [(&str, Self); 3] = [
+        ("key-count", Self::Keys),
+        ("memory-bytes", Self::Memory),
+        ("command-count", Self::Commands),
+    ];
 }
 
 /// Mode of a failover.

@@ -262,9 +262,8 @@ fn type_of_value(name: &str) -> &'static str {
         "seconds" | "milliseconds" | "increment" | "decrement" | "start" | "end" | "offset"
         | "count" | "cursor" | "index" | "destination-db" | "timeout" | "numreplicas"
         | "protover" | "client-id" | "slot" | "port" | "cluster-bus-port" | "numkeys" | "bit"
-        | "ttl" | "frequency" | "min-match-len" | "stop" | "rank" | "limit" | "numfields" => {
-            "integer"
-        }
+        | "ttl" | "frequency" | "min-match-len" | "stop" | "rank" | "limit" | "numfields"
+        | "start-slot" | "end-slot" => "integer",
         _ => "string",
     }
 }

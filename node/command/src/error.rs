@@ -156,7 +156,7 @@ pub enum CommandError {
     /// `BITFIELD_RO` with a write.
     #[error("ERR BITFIELD_RO only supports the GET subcommand")]
     FieldReadOnly,
-    /// An invalid argument of a command for collections. Texts of Redis 7.2, or of 8.8 for newer commands.
+    /// An invalid argument. Texts of Redis 7.2; for newer commands, of Redis 8.8 or Valkey 9.1.
     #[error("ERR {0}")]
     Argument(&'static str),
     /// An unknown option of a command for the deadlines of fields, printable. Text of Redis 8.8.
@@ -259,6 +259,14 @@ pub enum CommandError {
     /// An invalid slot, or a negative count.
     #[error("ERR Invalid slot or number of keys")]
     BadSlotOrCount,
+    /// A range of slots that ends before its start. Text of Valkey 9.1.
+    #[error("ERR Start slot number {first} is greater than end slot number {last}")]
+    ReversedSlots {
+        /// The start.
+        first: u16,
+        /// The end.
+        last: u16,
+    },
     /// An invalid port, printable.
     #[error("ERR Invalid TCP base port specified: {0}")]
     BadPort(String),

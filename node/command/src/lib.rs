@@ -48,7 +48,7 @@ pub use client::{
     ClientAttribute, ClientCommand, ClientFilter, ClientKind, ClientMatch, PauseScope, ReplyMode,
     TrackingOptions, UnblockMode,
 };
-pub use cluster::{ClusterCommand, FailoverMode};
+pub use cluster::{ClusterCommand, FailoverMode, SlotMetric, SlotSelection};
 pub use command::{
     Command, DatabaseCommand, FlushMode, Invalidate, KeyspaceCommand, Scan, ScanKind,
 };

@@ -24,8 +24,9 @@ pub(crate) struct SlotUsage {
 pub(crate) fn in_range(routes: &RoutingTable, range: SlotRange) -> Vec<SlotUsage> {
     let mut usages = Vec::new();
     for partition in routes.led_shards() {
-        let slots = partition.slots.iter().filter(|&slot| range.contains(slot));
-        add_usages(&partition, slots, &mut usages);
+        if let Some(slots) = partition.slots.intersection(range) {
+            add_usages(&partition, slots.iter(), &mut usages);
+        }
     }
     usages
 }

@@ -438,8 +438,10 @@ impl Batch {
                 if let Some(error) = rejection_reason(&self.core, partition, write, self.now) {
                     self.put_rejection(request, &error);
                 } else if let Some(reply) = self.write_unlogged(partition, slot, write) {
+                    self.count_command(slot);
                     self.put_reply(request, PartKind::Ready, &reply);
                 } else {
+                    self.count_command(slot);
                     self.add_write(partition, slot, write, request);
                 }
                 Queued::Added
@@ -528,7 +530,16 @@ impl Batch {
             }
         }
         self.read_work_bytes += store.read_work_bytes(read);
+        self.count_command(slot);
         Queued::Added
+    }
+
+    /// Counts a read or a step for its slot. Jobs count their commands themselves.
+    #[inline]
+    fn count_command(&self, slot: Slot) {
+        if self.database.is_sharded() {
+            self.core.shared.stats.slots.add(slot, 1);
+        }
     }
 
     /// Postpones a command, and all later commands for its partition.

@@ -13,6 +13,7 @@ mod handshake;
 mod monitor;
 pub(super) mod pubsub;
 mod server;
+mod slot_stats;
 mod slowlog;
 #[cfg(test)]
 mod tests;

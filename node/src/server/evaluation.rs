@@ -117,6 +117,7 @@ pub(super) fn submit(
         requests,
         sender,
         messages: Vec::new(),
+        commands_counts: Vec::new(),
         held_bytes: 0,
         has_tracked_keys: false,
         share: BudgetShare::new(&core.clients.buffers),
@@ -134,6 +135,8 @@ struct Evaluation {
     results: Vec<JobResult>,
     sender: oneshot::Sender<Vec<JobResult>>,
     messages: Vec<Message>,
+    /// For each request with a slot: the number of its commands with keys. They are counted after the commit.
+    commands_counts: Vec<(Slot, u64)>,
     /// Size of the replies and the messages.
     held_bytes: usize,
     has_tracked_keys: bool,
@@ -173,6 +176,7 @@ impl Job for Evaluation {
             let (start, mut reply) = (draft.size(), Vec::new());
             let mut evaluator = Evaluator::new(self, draft, term, place);
             let result = evaluator.evaluate(request, self.caller.protocol, &mut reply);
+            let commands_count = evaluator.slot.map(|slot| (slot, evaluator.commands_count));
             let (messages, bytes) = (evaluator.messages, reply.len() + evaluator.messages_bytes);
             self.has_tracked_keys |= evaluator.has_tracked_keys;
             let has_room = self.share.resize(self.held_bytes + bytes);
@@ -180,6 +184,7 @@ impl Job for Evaluation {
                 match result.and_then(|kind| has_room.map(|()| kind).or(Err(Abort::ReplyTooBig))) {
                     Ok(kind) => {
                         self.messages.extend(messages);
+                        self.commands_counts.extend(commands_count);
                         self.held_bytes += bytes;
                         JobResult::Reply(kind, reply)
                     }
@@ -230,6 +235,9 @@ impl Job for Evaluation {
     fn complete(self: Box<Self>) {
         for Message { kind, channel, payload } in &self.messages {
             self.core.partitions.pubsub.publish(*kind, channel, payload);
+        }
+        for &(slot, count) in &self.commands_counts {
+            self.core.shared.stats.slots.add(slot, count);
         }
         // A session that has ended does not need its results.
         let _ignored = self.sender.send(self.results);
@@ -287,6 +295,8 @@ struct Evaluator<'e> {
     reply_bytes_max: usize,
     /// In the sharded database: the slot of the first key, which all others must share.
     slot: Option<Slot>,
+    /// Number of executed commands with keys.
+    commands_count: u64,
     /// The kind of the reply to the last write.
     write_kind: Option<ReplyKind>,
     messages: Vec<Message>,
@@ -316,6 +326,7 @@ impl<'e> Evaluator<'e> {
             value_bytes_max: job.core.shared.value_bytes_max(),
             reply_bytes_max: evaluated_bytes_max(&job.core, job.caller.origin),
             slot: None,
+            commands_count: 0,
             write_kind: None,
             messages: Vec::new(),
             messages_bytes: 0,

@@ -78,6 +78,8 @@ pub(crate) struct RetryingExecutor {
     has_rejected: AtomicBool,
     /// True if the first attempt of the current command was [`Outcome::NotCommitted`].
     pub(super) may_be_logged: bool,
+    /// True if a batch has counted the current command for its slot.
+    pub(super) is_counted: bool,
 }
 
 /// The time limits of the next commands.
@@ -133,6 +135,7 @@ impl RetryingExecutor {
             share: Mutex::new(BudgetShare::new(&core.clients.buffers)),
             has_rejected: AtomicBool::new(false),
             may_be_logged: false,
+            is_counted: false,
         }
     }
 
@@ -475,12 +478,14 @@ impl RetryingExecutor {
                 self.evaluate_locally(partition, op, copy(Args::from(&command_words(op)))).await
             }
             Op::Read(read) => match (self.read_locally(partition, (slot, read)).await?, args) {
-                (ReadState::Served(served), _) => Some(self.count_held(served)),
+                (ReadState::Served(served), _) => Some(self.count_served(partition, slot, served)),
                 // Only a job sees the keys of the patterns at one time.
                 (ReadState::Long(_), Some(args)) if read.sort_with_patterns().is_some() => {
                     self.evaluate_locally(partition, op, copy(args)).await
                 }
-                (ReadState::Long(keys), Some(args)) => Some(self.read_long(*keys, args).await),
+                (ReadState::Long(keys), Some(args)) => {
+                    Some(self.count_served(partition, slot, self.read_long(*keys, args).await))
+                }
                 (ReadState::Long(_), None) => unreachable!("only strings are read in parts"),
             },
             Op::Write(write) => {
@@ -507,7 +512,7 @@ impl RetryingExecutor {
                 match pending.outcome_by(self.write_deadline()).await {
                     // The write was applied, but its result is missing. It must not be repeated.
                     Ok(replies) => Some(match replies.into_iter().next() {
-                        Some(reply) => self.count_held(OpOutcome::Reply(reply)),
+                        Some(reply) => self.count_served(partition, slot, OpOutcome::Reply(reply)),
                         None => OpOutcome::Refused(ErrorReply::InDoubt),
                     }),
                     Err(error) => op.failure(error),
@@ -517,6 +522,14 @@ impl RetryingExecutor {
                 self.evaluate_locally(partition, op, Arc::clone(request)).await
             }
         }
+    }
+
+    /// Counts a read or a step for its slot, and the memory of its reply. Jobs count their commands themselves.
+    fn count_served(&self, partition: &Partition, slot: Slot, served: OpOutcome) -> OpOutcome {
+        if !self.is_counted && partition.id.database().is_sharded() {
+            self.core.shared.stats.slots.add(slot, 1);
+        }
+        self.count_held(served)
     }
 
     fn count_held(&self, served: OpOutcome) -> OpOutcome {

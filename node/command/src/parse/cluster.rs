@@ -1,10 +1,11 @@
 //! Cluster commands.
 
-use scatterhoard_ring::Slot;
+use scatterhoard_ring::{Slot, SlotRange};
 
-use super::{Parsed, Request, container, find_option, help, server, session, table};
+use super::{Parsed, Request, container, find_option, help, is_option, server, session, table};
 use crate::{
-    ClusterCommand, CommandError, FailoverMode, ServerCommand, SessionCommand,
+    ClusterCommand, CommandError, FailoverMode, ServerCommand, SessionCommand, SlotMetric,
+    SlotSelection,
     error::{ECHO_CHARS_MAX, printable},
     number,
 };
@@ -36,6 +37,10 @@ table! { Cluster;
         slaves(replicas) "node-id" [Admin Stale] "3.0.0" "Returns the replicas of a node, as text"
             complexity "O(n) in the number of replicas" deprecated "5.0.0" "CLUSTER REPLICAS"
             tips nondeterministic_output;
+        "slot-stats"(slot_stats) "<SLOTSRANGE start-slot end-slot|ORDERBY metric [LIMIT limit] [ASC|DESC]>"
+            [Loading Stale] "8.0.0" "Returns key-count, memory-bytes and command-count of the slots that this node leads"
+            complexity "O(n) in the number of slots, and O(n log n) with ORDERBY" arity -4
+            tips nondeterministic_output request_policy:all_shards;
         slots [Stale] "3.0.0" "Returns the slots and the nodes that serve them"
             complexity "O(n) in the number of nodes" deprecated "7.0.0" "CLUSTER SHARDS" tips nondeterministic_output;
         help [Loading Stale] "5.0.0" "Prints this help";
@@ -72,6 +77,59 @@ fn getkeysinslot(request: Request<'_>) -> Parsed<'_> {
     let (slot, count) =
         slot(number).zip(u64::try_from(count).ok()).ok_or(CommandError::BadSlotOrCount)?;
     cluster(ClusterCommand::GetKeysInSlot { slot, count })
+}
+
+/// The errors are those of Valkey 9.1.
+fn slot_stats(request: Request<'_>) -> Parsed<'_> {
+    let selection = if is_option(request.word(2), "SLOTSRANGE") && request.len() == 5 {
+        let slot_at = |index| {
+            let slot = number::integer(request.word(index)).and_then(slot);
+            slot.map(Slot::number).ok_or(CommandError::Argument("Invalid or out of range slot"))
+        };
+        let (first, last) = (slot_at(3)?, slot_at(4)?);
+        let range = SlotRange::new(first, last + 1);
+        SlotSelection::Range(range.ok_or(CommandError::ReversedSlots { first, last })?)
+    } else if is_option(request.word(2), "ORDERBY") {
+        ordered_slots(request)?
+    } else {
+        return Err(request.subcommand_arity());
+    };
+    cluster(ClusterCommand::SlotStats(selection))
+}
+
+fn ordered_slots(request: Request<'_>) -> Result<SlotSelection, CommandError> {
+    const BAD_LIMIT: &str = "Limit has to lie in between 1 and 16384 (maximum number of slots).";
+    let metric = slot_metric(request.word(3))?;
+    let (mut limit, mut is_ascending, mut options) = (None, None, request.options_from(4));
+    while let Some(word) = options.next() {
+        let is_repeated = if is_option(word, "LIMIT") {
+            let count = number::integer(options.value()?).and_then(|it| u16::try_from(it).ok());
+            let count = count.filter(|count| (1..=Slot::COUNT).contains(count));
+            limit.replace(count.ok_or(CommandError::Argument(BAD_LIMIT))?).is_some()
+        } else {
+            let order = find_option(word, &[("ASC", true), ("DESC", false)]);
+            is_ascending.replace(order.ok_or(CommandError::Syntax)?).is_some()
+        };
+        if is_repeated {
+            return Err(CommandError::Argument(
+                "Multiple filters of the same type are disallowed.",
+            ));
+        }
+    }
+    let (limit, is_ascending) = (limit.unwrap_or(Slot::COUNT), is_ascending.unwrap_or(false));
+    Ok(SlotSelection::Ordered { metric, limit, is_ascending })
+}
+
+fn slot_metric(word: &[u8]) -> Result<SlotMetric, CommandError> {
+    let unmeasured = ["cpu-usec", "network-bytes-in", "network-bytes-out"];
+    if unmeasured.iter().any(|name| is_option(word, name)) {
+        return Err(CommandError::Unsupported(
+            "Scatterhoard does not measure CPU time or traffic by slot; use ORDERBY command-count, \
+             key-count or memory-bytes",
+        ));
+    }
+    find_option(word, &SlotMetric::NAMED)
+        .ok_or(CommandError::Argument("Unrecognized sort metric for ORDERBY."))
 }
 
 fn slot(number: i64) -> Option<Slot> {

@@ -15,9 +15,6 @@ pub(crate) fn unsupported_subcommand(command: &CommandSpec, word: &[u8]) -> Opti
         ("cluster", b"count-failure-reports") => {
             "Scatterhoard keeps no failure reports; use `hoard status`"
         }
-        ("cluster", b"slot-stats") => {
-            "CLUSTER SLOT-STATS is not supported; use CLUSTER COUNTKEYSINSLOT"
-        }
         ("acl", b"setuser" | b"deluser" | b"load" | b"save" | b"dryrun") => {
             "Scatterhoard has one user, `default`, with all permissions; set its password with --requirepass"
         }

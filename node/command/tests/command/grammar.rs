@@ -4,10 +4,11 @@ use scatterhoard_command::{
     ClientAttribute, ClientCommand, ClientFilter, ClientKind, ClientMatch, ClusterCommand, Command,
     CommandError, CommandFilter, CommandQuery, ConfigCommand, Credentials, FailoverMode, FlushMode,
     Glob, Hello, KeyspaceCommand, LatencyCommand, MemoryCommand, PauseScope, ReplyMode, Scan,
-    ScanKind, ServerCommand, SessionCommand, SlowLogCommand, UnblockMode, commands, parse,
+    ScanKind, ServerCommand, SessionCommand, SlotMetric, SlotSelection, SlowLogCommand,
+    UnblockMode, commands, parse,
 };
 use scatterhoard_resp::{Args, Protocol};
-use scatterhoard_ring::Slot;
+use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
     ExpireCondition, Expiry, LongDouble, Read, SetCondition, SetReply, TtlForm, UnixMillis, Write,
 };
@@ -299,6 +300,21 @@ fn other_connections() {
         ClientCommand::Pause { timeout_ms: 5, scope: PauseScope::Writes },
     );
     clients("CLIENT UNPAUSE", ClientCommand::Unpause);
+}
+
+#[test]
+fn statistics_of_slots() {
+    let range = |range| ClusterCommand::SlotStats(SlotSelection::Range(range));
+    clusters("CLUSTER SLOT-STATS SLOTSRANGE 0 16383", range(SlotRange::ALL));
+    clusters("cluster slot-stats slotsrange 7 7", range(SlotRange::new(7, 8).expect("one slot")));
+    for (words, metric, limit, is_ascending) in [
+        ("CLUSTER SLOT-STATS ORDERBY KEY-COUNT", SlotMetric::Keys, 16_384, false),
+        ("CLUSTER SLOT-STATS ORDERBY memory-bytes LIMIT 1 DESC", SlotMetric::Memory, 1, false),
+        ("CLUSTER SLOT-STATS ORDERBY command-count asc limit 9", SlotMetric::Commands, 9, true),
+    ] {
+        let selection = SlotSelection::Ordered { metric, limit, is_ascending };
+        clusters(words, ClusterCommand::SlotStats(selection));
+    }
 }
 
 #[test]

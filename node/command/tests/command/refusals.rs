@@ -13,6 +13,7 @@ fn the_texts_are_those_of_redis() {
         include_str!("redis-7.0.15-errors.txt"),
         include_str!("redis-7.2.11-errors.txt"),
         include_str!("redis-8.8.0-errors.txt"),
+        include_str!("valkey-9.1.0-errors.txt"),
     ];
     let cases = recorded.into_iter().flat_map(str::lines).filter(|line| !line.starts_with('#'));
     let mut count = 0;
@@ -38,10 +39,13 @@ fn what_does_not_fit_here_names_the_way() {
             "ERR Scatterhoard assigns slots automatically; use `hoard node --join` and `hoard drain`",
         );
     }
-    check(
-        "cluster slot-stats",
-        "ERR CLUSTER SLOT-STATS is not supported; use CLUSTER COUNTKEYSINSLOT",
-    );
+    for metric in ["cpu-usec", "network-bytes-in", "NETWORK-BYTES-OUT"] {
+        check(
+            &format!("cluster slot-stats orderby {metric}"),
+            "ERR Scatterhoard does not measure CPU time or traffic by slot; use ORDERBY command-count, \
+             key-count or memory-bytes",
+        );
+    }
     check(
         "config set a b a c",
         "ERR CONFIG SET failed (possibly related to argument 'a') - duplicate parameter",

@@ -90,6 +90,7 @@ fn entries_are_those_of_redis() {
         include_str!("redis-7.0.15-commands.txt"),
         include_str!("redis-7.2.11-commands.txt"),
         include_str!("redis-8.8.0-commands.txt"),
+        include_str!("valkey-9.1.0-commands.txt"),
     ];
     for line in recorded.into_iter().flat_map(str::lines).filter(|line| !line.starts_with('#')) {
         let name = line.split(' ').next().expect("a line has a name");

@@ -160,6 +160,7 @@ impl Batch {
         if let Some(fence) = &self.fence {
             executor.set_forwarded(fence, self.position_of(number));
         }
+        executor.is_counted = matches!(part.kind, PartKind::Read { .. } | PartKind::Write { .. });
         let outcome = match self.atomic_requests.binary_search_by_key(&number, |it| it.0) {
             Ok(at) => executor.serve_atomic(Arc::clone(&self.atomic_requests[at].1), out).await,
             Err(_) => executor.serve(&buffer[part.request.clone()], out).await,

@@ -10,6 +10,7 @@ use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Slot;
 
 use super::ConnectionState;
+use super::slot_stats::put_slot_stats;
 use crate::admin::cluster_view::{ClusterView, hex_of, info_text_without_cluster, node_of};
 use crate::origin::Origin;
 use crate::server::keyspace;
@@ -61,6 +62,9 @@ impl ConnectionState {
             ClusterCommand::GetKeysInSlot { slot, count } => {
                 let count = usize::try_from(count.min(SLOT_KEYS_COUNT_MAX)).unwrap_or(usize::MAX);
                 keyspace::put_slot_keys(&self.core, slot, count, &mut reply).await;
+            }
+            ClusterCommand::SlotStats(selection) => {
+                Box::pin(put_slot_stats(&self.core, selection, &mut reply)).await;
             }
             // Connections between nodes do not fit Redis's format.
             ClusterCommand::Links => reply.array(0),

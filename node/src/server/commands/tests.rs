@@ -2,6 +2,7 @@
 //! differences that the test names state.
 
 mod atomic;
+mod slot_stats;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

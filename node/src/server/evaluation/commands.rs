@@ -99,6 +99,7 @@ impl Evaluator<'_> {
         {
             return Ok(());
         }
+        self.commands_count += 1;
         self.has_tracked_keys |= self.reader.is_some();
         let local = LocalRead {
             core: self.core,
@@ -125,6 +126,7 @@ impl Evaluator<'_> {
         } else if self.admit_patterns(write.sort_with_patterns(), out)
             && self.admit_keys(keys_of_write(write), out)?
         {
+            self.commands_count += 1;
             let buffer = &mut Vec::new();
             let rewritten = match write.has_long_conversion() {
                 true => self.run_long(|evaluator| Ok(rewritten(evaluator.core, write, buffer)))?,

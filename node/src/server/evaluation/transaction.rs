@@ -13,6 +13,7 @@ impl Evaluator<'_> {
     /// of the key, and only while it leads does it see every change.
     pub(super) fn watch(&mut self, keys: &[&[u8]], out: &mut Encoder<'_>) -> Result<(), Abort> {
         if self.admit_keys(keys.iter().copied(), out)? {
+            self.commands_count += 1;
             out.array(keys.len());
             for key in keys {
                 let Watch { number, existed } =
