@@ -26,8 +26,11 @@ mod random;
 mod recovery;
 mod rewritten;
 mod scans;
+mod slot_stats;
 mod slow;
+mod snapshots;
 mod transactions;
+mod transfers;
 #[cfg(feature = "full")]
 mod upgrades;
 #[cfg(feature = "full")]
