@@ -27,8 +27,11 @@ mod recovery;
 mod reshapes;
 mod rewritten;
 mod scans;
+mod slot_stats;
 mod slow;
+mod snapshots;
 mod transactions;
+mod transfers;
 #[cfg(feature = "full")]
 mod upgrades;
 #[cfg(feature = "full")]
