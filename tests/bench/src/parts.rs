@@ -5,6 +5,7 @@ mod failover;
 mod footprint;
 mod large_value;
 mod long_commands;
+mod reshape;
 mod throughput;
 
 use scatterhoard_load::Command;
@@ -26,6 +27,8 @@ pub(crate) enum Part {
     LargeValue,
     LongCommands,
     Failover,
+    Reshape,
+    Scaling,
     Threads,
     Memory,
     Scripts,
@@ -45,6 +48,8 @@ impl Part {
             Self::LargeValue => ("Large value", large_value::run),
             Self::LongCommands => ("Long commands", long_commands::run),
             Self::Failover => ("Failover", failover::run),
+            Self::Reshape => ("Reshape", reshape::pauses),
+            Self::Scaling => ("Scaling", reshape::scaling),
             Self::Threads => ("Threads", throughput::threads),
             Self::Memory => ("Memory", footprint::memory),
             Self::Scripts => ("Scripts", throughput::scripts),

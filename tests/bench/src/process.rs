@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{env, thread};
 
 use anyhow::{Context, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 use rustix::thread::{CpuSet, sched_setaffinity};
 use tempfile::TempDir;
 
@@ -92,6 +93,15 @@ impl Server {
         // Both fail only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
+    }
+
+    /// Sends SIGTERM, and waits until the process has exited without an error.
+    pub(crate) fn terminate(&mut self) -> anyhow::Result<()> {
+        self.check_running()?;
+        kill_process(Pid::from_child(&self.child), Signal::TERM)?;
+        let status = self.child.wait()?;
+        ensure!(status.success(), "a server did not stop cleanly ({status})");
+        Ok(())
     }
 
     /// Starts a killed server again, with the same arguments and directory.

@@ -77,6 +77,37 @@ impl Launcher {
         self.hoard(nodes, CpuPin::Anywhere, &["--join", &peers.join(",")])
     }
 
+    /// Starts more Scatterhoard nodes, which join the first one, or lets the last ones leave. Waits until the cluster is
+    /// ready.
+    pub(crate) fn resize(&self, cluster: &mut System, count: usize) -> anyhow::Result<()> {
+        let program = self.programs.hoard.as_ref().context("no hoard binary")?;
+        let join = shift(cluster.nodes[0], PEER_OFFSET).to_string();
+        for node in self.addresses(count.saturating_sub(cluster.nodes.len()))? {
+            let command = hoard_command(program, node, CpuPin::Anywhere, &["--join", &join])?;
+            cluster.servers.push(Server::start(command, &self.work_dir)?);
+            cluster.nodes.push(node);
+        }
+        while cluster.nodes.len() > count {
+            cluster.nodes.pop();
+            cluster.servers.pop().as_mut().map(Server::terminate).transpose()?;
+        }
+        cluster.wait_until_ready()
+    }
+
+    /// Runs a command of `hoard` that contacts the first node.
+    pub(crate) fn operate(&self, cluster: &System, words: &[&str]) -> anyhow::Result<()> {
+        let program = self.programs.hoard.as_ref().context("no hoard binary")?;
+        let http = shift(cluster.nodes[0], HTTP_OFFSET).to_string();
+        let output =
+            CpuPin::Anywhere.command(program)?.args(words).args(["--http", &http]).output()?;
+        ensure!(
+            output.status.success(),
+            "hoard {words:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok(())
+    }
+
     /// One Valkey server with these environment variables; Redis if Valkey is missing.
     pub(crate) fn valkey(&self, pin: CpuPin, variables: &[(&str, &str)]) -> anyhow::Result<System> {
         let valkey = self.programs.valkey.as_ref().map(|program| ("Valkey", program));
@@ -134,9 +165,7 @@ impl Launcher {
     ) -> anyhow::Result<Option<System>> {
         let Some(program) = &self.programs.hoard else { return Ok(None) };
         let system = self.start(SCATTERHOARD, Kind::Hoard, nodes, |_, node| {
-            let mut command = pin.command(program)?;
-            command.args(["node", "--listen", &node.to_string(), "--state-dir", "."]).args(flags);
-            Ok(command)
+            hoard_command(program, node, pin, flags)
         });
         system.map(Some)
     }
@@ -287,6 +316,17 @@ pub(crate) fn check_outcome(outcome: Outcome) -> anyhow::Result<Outcome> {
 
 fn shift(node: SocketAddr, offset: u16) -> SocketAddr {
     SocketAddr::new(node.ip(), node.port() + offset)
+}
+
+fn hoard_command(
+    program: &Path,
+    node: SocketAddr,
+    pin: CpuPin,
+    flags: &[&str],
+) -> anyhow::Result<Process> {
+    let mut command = pin.command(program)?;
+    command.args(["node", "--listen", &node.to_string(), "--state-dir", "."]).args(flags);
+    Ok(command)
 }
 
 fn redis_command(program: &Path, node: SocketAddr, pin: CpuPin) -> anyhow::Result<Process> {

@@ -57,6 +57,8 @@ mod refusals;
 #[cfg(feature = "full")]
 mod released_names;
 #[cfg(feature = "full")]
+mod reshapes;
+#[cfg(feature = "full")]
 mod security;
 #[cfg(feature = "full")]
 mod tracking;

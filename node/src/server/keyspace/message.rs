@@ -292,7 +292,11 @@ mod tests {
     use super::*;
     use crate::server::keyspace::inspect::Field;
 
-    fn requests() -> [KeyspaceRequest; 10] {
+    fn requests() -> [KeyspaceRequest; 13] {
+        let limited = |change| KeyspaceRequest::Limited {
+            slots: SlotRange::new(7, 300).unwrap(),
+            change: Box::new(change),
+        };
         let cursor = Cursor::new(0x0123_4567_89ab_cdef);
         [
             KeyspaceRequest::Count,
@@ -315,6 +319,9 @@ mod tests {
             KeyspaceRequest::Queues { queue: Some(Bytes::from_static(b"likes")) },
             KeyspaceRequest::Inspect { key: Bytes::from_static(b"k") },
             KeyspaceRequest::TopKeys { count: 20 },
+            limited(KeyspaceRequest::Flush),
+            limited(KeyspaceRequest::Invalidate(InvalidateScope::Tags(vec!["t".into()]))),
+            limited(KeyspaceRequest::Invalidate(InvalidateScope::Prefix("user:".into()))),
         ]
     }
 

@@ -17,6 +17,7 @@ mod pending;
 mod properties;
 mod receipts;
 mod receiver;
+mod reshapes;
 mod scans;
 mod snapshots;
 mod sort;

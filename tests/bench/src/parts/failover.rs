@@ -86,6 +86,12 @@ fn kill_and_measure(
     })
 }
 
+/// A hash tag for keys of this slot.
+pub(super) fn tag_of(slot: Slot) -> String {
+    let mut tags = (0..u32::MAX).map(|number| format!("{{{number}}}"));
+    tags.find(|tag| Slot::for_key(tag.as_bytes()) == slot).expect("every slot has a numeric tag")
+}
+
 /// A client that writes numbered keys of one slot. It repeats a write until it is acknowledged.
 struct Writer {
     slot: Slot,
@@ -95,9 +101,7 @@ struct Writer {
 
 impl Writer {
     fn new(slot: Slot) -> Self {
-        let mut tags = (0..u32::MAX).map(|number| format!("{{{number}}}"));
-        let tag = tags.find(|tag| Slot::for_key(tag.as_bytes()) == slot);
-        Self { slot, tag: tag.expect("every slot has a numeric tag"), acknowledged: 0 }
+        Self { slot, tag: tag_of(slot), acknowledged: 0 }
     }
 
     fn key(&self, number: usize) -> String {
