@@ -94,7 +94,7 @@ async fn each_command_of_the_sharded_database_is_counted_once() {
     // Too long for the thread of the proposer, so it starts again after its first command.
     let long_script = "EVAL \"redis.call('get', KEYS[1]) local s = string.rep('x', 8000000) \
                        return redis.call('set', KEYS[1], #s)\" 1 b";
-    let cases: [(_, &[&str], &[(i64, i64)]); 7] = [
+    let cases: [(_, &[&str], &[_]); 7] = [
         (listen, &["SET a 1", "GET a", "INCR a", "MGET a {a}2", "PING"], &[(A, 4)]),
         (any_key, &["MSET a 1 b 2", "MGET a {a}2 c"], &[(B, 1), (C, 1), (A, 2)]),
         (listen, &["WATCH a", "MULTI", "INCR a", "PING", "GET a", "EXEC"], &[(A, 3)]),
