@@ -164,8 +164,7 @@ impl SnapshotTransfer<'_> {
             let (start, mut piece) = (Instant::now(), Vec::new());
             let next = state.snapshot_piece(position, &mut piece);
             let (end, piece_bytes, bytes) = (Instant::now(), piece.len() as u64, state.bytes());
-            let unsent_bytes =
-                next.map_or(0, |_| bytes.saturating_sub(listed.sent_bytes() + piece_bytes));
+            let unsent_bytes = next.map_or(0, |next| state.unsent_bytes(next));
             listed.count_piece(piece_bytes, StateSize { bytes, unsent_bytes });
             paused_until =
                 paused_until.max(end) + pause_after(end - start, transport.transfers.count());

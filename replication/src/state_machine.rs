@@ -97,6 +97,12 @@ pub trait StateMachine: Send + Sync + 'static {
     /// large. Returns the next position, or `None` after the last piece. The first position is 0.
     fn snapshot_piece(&self, position: u64, out: &mut Vec<u8>) -> Option<u64>;
 
+    /// The part of [`Self::bytes`] that the pieces from `position` on have to cover. It may be an estimate.
+    fn unsent_bytes(&self, position: u64) -> u64 {
+        let _ = position;
+        0
+    }
+
     /// Starts to update this state from another replica's snapshot.
     fn begin_install(self: Arc<Self>, missing: MissingPart) -> Box<dyn SnapshotInstaller>;
 

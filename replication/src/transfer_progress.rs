@@ -92,10 +92,6 @@ impl ListedTransfer<'_> {
             meter.count_piece(bytes, state, Instant::now());
         }
     }
-
-    pub(crate) fn sent_bytes(&self) -> u64 {
-        self.transfers.0.lock().meters.get(&self.id).map_or(0, |meter| meter.sent_bytes)
-    }
 }
 
 impl Drop for ListedTransfer<'_> {

@@ -190,6 +190,10 @@ impl StateMachine for PartitionStateMachine {
         next
     }
 
+    fn unsent_bytes(&self, position: u64) -> u64 {
+        self.store.lock().unsent_bytes(position)
+    }
+
     fn begin_install(self: Arc<Self>, missing: MissingPart) -> Box<dyn SnapshotInstaller> {
         let install = match missing {
             MissingPart::State => store::SnapshotInstall::default(),

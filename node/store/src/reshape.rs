@@ -31,6 +31,7 @@ impl Store {
             );
             parent.close_all_cursors();
             parent.revision += 1;
+            parent.has_lost_slots = true;
             child.stamp = child.stamp.max(parent.stamp);
             last = last.max(parent.versions.last);
             for slot in parent.range.intersection(slots).into_iter().flat_map(SlotRange::iter) {

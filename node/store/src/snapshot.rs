@@ -108,6 +108,8 @@ struct SnapshotCursor {
     stamp: UnixMillis,
     /// Number of changes of the slot that the receiver has.
     changes_seen: u64,
+    /// Encoded size of the parts that were sent.
+    sent_bytes: usize,
     progress: SlotProgress,
 }
 
@@ -179,6 +181,10 @@ impl Store {
     /// The size of a piece is about 192 KiB, or that of its only value if that is larger. If the slot was
     /// sent in part before, the changes to that part since the last piece are added.
     pub fn snapshot_piece(&mut self, position: u64, out: &mut Vec<u8>) -> Option<u64> {
+        if self.has_lost_slots {
+            // The receiver rejects an empty piece. A valid one would clear its slots, which it needs for the children.
+            return None;
+        }
         self.finish_slices();
         let start = out.len();
         out.push(VERSION);
@@ -211,10 +217,12 @@ impl Store {
                 encode_piece_end(out, slot);
                 return Some(encode_position(at, 0));
             }
+            let (sent_bytes, before) = (cursor.as_ref().map_or(0, |it| it.sent_bytes), out.len());
             let rest = self.update_slot(at, |table| {
                 encode_slot(out, slot, table, cursor, start + PIECE_BYTES)
             });
-            let next = rest.map(|progress| self.open_cursor(at, progress));
+            let sent_bytes = sent_bytes + out.len() - before;
+            let next = rest.map(|progress| self.open_cursor(at, progress, sent_bytes));
             self.drop_seen_changes(at);
             if let Some(next) = next {
                 encode_piece_end(out, slot);
@@ -224,13 +232,31 @@ impl Store {
         None
     }
 
+    /// The part of [`Store::bytes`] that the pieces from `position` on have to cover. Of a slot that was sent in part, the
+    /// encoded size of that part is subtracted.
+    #[must_use]
+    pub fn unsent_bytes(&self, position: u64) -> u64 {
+        let (first, id) = ((position >> CURSOR_BITS) as usize, position & ((1 << CURSOR_BITS) - 1));
+        let cursor = self.snapshot_cursors.cursors.iter().find(|cursor| cursor.id == id);
+        let mut sizes = self.slots.iter().skip(first.saturating_sub(1)).map(|it| it.usage().bytes);
+        let sent_bytes = cursor.map_or(0, |cursor| cursor.sent_bytes);
+        (sizes.next().unwrap_or(0).saturating_sub(sent_bytes) + sizes.sum::<usize>()) as u64
+    }
+
     /// Returns the id of the new cursor.
-    fn open_cursor(&mut self, slot_index: usize, progress: SlotProgress) -> u64 {
+    fn open_cursor(&mut self, slot_index: usize, progress: SlotProgress, sent_bytes: usize) -> u64 {
         let cursors = &mut self.snapshot_cursors;
         let changes_seen = self.slots[slot_index].begin_change_log(cursors.changes_start());
         cursors.last_id += 1;
         let (id, stamp) = (cursors.last_id, self.stamp);
-        cursors.cursors.push_back(SnapshotCursor { id, slot_index, stamp, changes_seen, progress });
+        cursors.cursors.push_back(SnapshotCursor {
+            id,
+            slot_index,
+            stamp,
+            changes_seen,
+            sent_bytes,
+            progress,
+        });
         self.close_abandoned_cursors();
         id
     }

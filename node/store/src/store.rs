@@ -36,6 +36,8 @@ pub struct Store {
     pub(crate) applied_index: u64,
     /// See [`Self::seal`].
     pub(crate) seal: Option<Epoch>,
+    /// True if a child has taken some of the slots.
+    pub(crate) has_lost_slots: bool,
     pub(crate) snapshot_cursors: SnapshotCursors,
     /// Lower bound of the deadlines of all keys, in milliseconds; 0 if active expiry may have work now.
     pub(crate) deadline_min: u64,
@@ -113,6 +115,7 @@ impl Store {
             stamp: UnixMillis::default(),
             applied_index: 0,
             seal: None,
+            has_lost_slots: false,
             snapshot_cursors: SnapshotCursors::default(),
             deadline_min: NEVER,
             expire_from: 0,

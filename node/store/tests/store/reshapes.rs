@@ -1,7 +1,9 @@
 //! Seals, and the move of slots from parents into children.
 
 use scatterhoard_ring::{Epoch, Slot, SlotRange};
-use scatterhoard_store::{LogEntry, Step, Store, encode_header, encode_seal, encode_step};
+use scatterhoard_store::{
+    LogEntry, SnapshotInstall, Step, Store, encode_header, encode_seal, encode_step,
+};
 
 use crate::partition::{Partition, contents, set};
 use crate::receiver::Receiver;
@@ -65,6 +67,9 @@ fn children_have_the_keys_and_the_latest_time_of_their_parents_and_apply_the_nex
         assert_eq!(store.usage(), store.recount());
     }
     assert_eq!(low.store.keys_count() + high.store.keys_count(), 0);
+    let (mut piece, mut follower) = (Vec::new(), Receiver::behind(&low, 10).store);
+    low.store.snapshot_piece(0, &mut piece);
+    assert!(follower.install_piece(&mut SnapshotInstall::default(), start_index, &piece).is_err());
     let (key, mut entry, bytes) = (contents(&second, now).remove(0).0, Vec::new(), second.bytes());
     encode_header(&mut entry, now);
     encode_step(&mut entry, &Step { slot: Slot::for_key(&key), write: set(&key, b"short") });
