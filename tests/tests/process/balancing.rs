@@ -92,7 +92,7 @@ fn an_invalid_number_of_partitions_is_rejected() {
 
 #[test]
 fn a_weight_multiplies_points_and_slots() {
-    let flags = |node, _| {
+    let flags = |node: usize, _| {
         let line = format!("--name n{node} --weight {} --virtual-nodes 10", [1, 3][node]);
         line.split(' ').map(str::to_owned).collect()
     };
@@ -115,8 +115,8 @@ fn a_weight_multiplies_points_and_slots() {
 
 #[test]
 fn a_slow_move_is_visible_until_its_rate_is_raised() {
-    // The move would take longer than this test may.
-    let mut cluster = Cluster::with_flags(1, &["--partitions", "1", "--transfer-rate", "16kb"]);
+    // At this rate, the move takes minutes.
+    let mut cluster = Cluster::with_flags(1, &["--partitions", "1", "--transfer-rate", "64kb"]);
     let mut client = cluster.client();
     for number in 0..1000 {
         let key = format!("key:{number}");
@@ -142,7 +142,7 @@ fn a_slow_move_is_visible_until_its_rate_is_raised() {
     let metrics = http_get(cluster.ports(0).http(), "/metrics").expect("it answers").body;
     assert_contains(
         &metrics,
-        &["\nhoard_transfers 1\n", "\nhoard_transfer_max_bytes_per_second 16384\n"],
+        &["\nhoard_transfers 1\n", "\nhoard_transfer_max_bytes_per_second 65536\n"],
     );
     let unfinished = hoard(&cluster, 0, "rebalance --wait 1ms");
     assert_eq!(unfinished.status, Some(1));

@@ -48,7 +48,7 @@ fn check_responses(addr: SocketAddr) {
         assert!(errors.is_empty(), "{path}: {errors:#?}\n{response:#}");
         checked_count += 1;
     }
-    assert!(checked_count >= 7, "{checked_count}");
+    assert!(checked_count >= 9, "{checked_count}");
 }
 
 #[test]

@@ -108,3 +108,21 @@ fn check_count(map: &ClusterMap, count: PartitionCount) -> Result<(), Failure> {
     };
     Err((StatusCode::CONFLICT, reason))
 }
+
+#[cfg(test)]
+mod tests {
+    use scatterhoard_ring::{ClusterVersion, Versions};
+
+    use super::*;
+    use crate::admin::fixture::map;
+
+    #[test]
+    fn a_change_before_the_upgrade_names_the_upgrade() {
+        let mut map = map(&[100], 8);
+        assert_eq!(check_count(&map, PartitionCount::Auto), Ok(()));
+        map.versions = Versions::at(ClusterVersion::FIRST);
+        let (status, reason) = check_count(&map, PartitionCount::Auto).unwrap_err();
+        assert_eq!(status, StatusCode::CONFLICT);
+        assert!(reason.ends_with("then run `hoard upgrade`"), "{reason}");
+    }
+}
