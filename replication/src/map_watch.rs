@@ -1,8 +1,8 @@
 //! Holds the newest cluster map that this node has received from any source.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 
+use parking_lot::Mutex;
 use scatterhoard_ring::{ClusterMap, Generation};
 use tokio::sync::watch;
 
@@ -12,8 +12,15 @@ use crate::failpoints::{self, TraceEvent};
 #[derive(Clone, Debug, Default)]
 pub struct ClusterMapWatch {
     maps: Arc<watch::Sender<Option<Arc<ClusterMap>>>>,
-    /// The highest generation of the controller whose recovery this node has supported.
-    promised_generation: Arc<AtomicU32>,
+    promises: Arc<Mutex<Promises>>,
+}
+
+/// This node's support for recoveries of the controller.
+#[derive(Debug, Default)]
+struct Promises {
+    /// The highest generation whose recovery may be in progress.
+    generation: Generation,
+    count: u64,
 }
 
 impl ClusterMapWatch {
@@ -35,14 +42,28 @@ impl ClusterMapWatch {
     /// Records that this node is about to support the recovery of the controller as this generation. Call it before
     /// the newest map is compared with the one from which it is recovered.
     pub fn record_promise(&self, generation: Generation) {
-        self.promised_generation.fetch_max(generation.number(), Ordering::SeqCst);
+        let mut promises = self.promises.lock();
+        *promises =
+            Promises { generation: generation.max(promises.generation), count: promises.count + 1 };
+    }
+
+    /// Forgets the promises so far if `has_quorum`, which is started after them, returns true: the controller was
+    /// not lost after all.
+    pub async fn forget_promises_if(&self, has_quorum: impl Future<Output = bool>) {
+        let count = self.promises.lock().count;
+        if has_quorum.await {
+            let mut promises = self.promises.lock();
+            if promises.count == count {
+                promises.generation = Generation::default();
+            }
+        }
     }
 
     /// Returns true if the controller is being recovered, perhaps from an earlier map than this one: a message of the
     /// lost controller may have arrived after the promise. Nothing irreversible may be done because of such a map.
     #[must_use]
     pub fn may_be_revoked(&self, map: &ClusterMap) -> bool {
-        map.epoch.generation.number() < self.promised_generation.load(Ordering::SeqCst)
+        map.epoch.generation < self.promises.lock().generation
     }
 
     /// The newest cluster map; `None` before the first one.

@@ -62,6 +62,10 @@ const THREAD_SHARE_DIVISOR: usize = 4;
 /// Maximum pause after one piece. The process may have been suspended while it made the piece.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
+/// A piece that repeats changes is made after this many bytes of entries, whatever the rate. With four times as many, a
+/// busy collection or slot would be sent again from its start, and its transfer might never end.
+const REPEATED_BYTES_MAX: u64 = 1 << 20;
+
 /// Sends a snapshot to the follower of this sender. Returns the follower's vote.
 pub(crate) async fn send_snapshot(
     sender: &RaftClient,
@@ -156,7 +160,7 @@ impl SnapshotTransfer<'_> {
         loop {
             let turn = is_move.then(|| transport.transfer_rate.reserve());
             if let Some(turn) = &turn {
-                self.wait_for_turn(turn, paused_until).await?;
+                self.wait_for_turn(turn, paused_until, state.repeats_changes(position)).await?;
             }
             // Read the index before the piece, so that the piece is not older than the index.
             let meta = self.catch_up().await?;
@@ -186,9 +190,14 @@ impl SnapshotTransfer<'_> {
     }
 
     /// Waits for the end of a pause and for a turn. Meanwhile the receiver gets the new entries, so that the log need
-    /// not keep them.
-    async fn wait_for_turn(&mut self, turn: &Turn<'_>, paused_until: Instant) -> Rpc<()> {
-        loop {
+    /// not keep them. A piece that `repeats_changes` waits only for a limited amount of them.
+    async fn wait_for_turn(
+        &mut self,
+        turn: &Turn<'_>,
+        paused_until: Instant,
+        repeats_changes: bool,
+    ) -> Rpc<()> {
+        while !repeats_changes || self.entries_bytes < REPEATED_BYTES_MAX {
             let wait = async {
                 // Pauses that are too short for a timer add up.
                 if paused_until >= Instant::now() + DELAY_INTERVAL {
@@ -206,6 +215,7 @@ impl SnapshotTransfer<'_> {
                 self.window.drain_to(1).await?;
             }
         }
+        Ok(())
     }
 
     /// Sends the entries that were applied since the last message. Returns the position of the last one.

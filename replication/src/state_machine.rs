@@ -103,6 +103,12 @@ pub trait StateMachine: Send + Sync + 'static {
         0
     }
 
+    /// Returns true if the piece at this position repeats what has changed since the previous one.
+    fn repeats_changes(&self, position: u64) -> bool {
+        let _ = position;
+        false
+    }
+
     /// Starts to update this state from another replica's snapshot.
     fn begin_install(self: Arc<Self>, missing: MissingPart) -> Box<dyn SnapshotInstaller>;
 

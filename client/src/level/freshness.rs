@@ -37,8 +37,8 @@ mod probing;
 use probing::Activity;
 pub use probing::{ProbeReply, ProbeTask};
 
-/// Maximum number of regions. A Scatterhoard cluster has some dozens of partitions. If the addresses of Redis
-/// servers change, each new address needs a region for the lifetime of the process; values of servers beyond
+/// Maximum number of regions. A Scatterhoard cluster has at most 1,024 partitions at a time. If the addresses of
+/// Redis servers change, each new address needs a region for the lifetime of the process; values of servers beyond
 /// the limit are not cached.
 const REGIONS_COUNT_MAX: usize = 4096;
 
@@ -356,6 +356,7 @@ impl FreshnessMap {
     ) -> bool {
         let position = tracked.regions.iter().position(|region| region.slots == claim.slots);
         let number = position.and_then(|position| u16::try_from(position).ok());
+        let number = number.or_else(|| self.reuse_region(tracked, claim.slots));
         let Some(number) = number.or_else(|| self.add_region(tracked, claim.slots)) else {
             return false;
         };
@@ -390,6 +391,19 @@ impl FreshnessMap {
             self.all_slots.invalidate_slot(slot);
             of_slot.store(region, Ordering::Release);
         }
+    }
+
+    /// Gives other slots to the region of a partition that a reshape has replaced, if there is one.
+    fn reuse_region(&self, tracked: &mut Tracked, slots: SlotRange) -> Option<u16> {
+        let is_unused = |(number, region): &(u16, &mut Region)| {
+            let is_own =
+                |slot| self.region_of_slot[slot_index(slot)].load(Ordering::Relaxed) == *number;
+            region.connection_id.is_none() && !region.slots.iter().any(is_own)
+        };
+        let (number, region) = (0..).zip(&mut tracked.regions).find(is_unused)?;
+        self.region_freshness[usize::from(number)].get()?.reassign(slots);
+        region.slots = slots;
+        Some(number)
     }
 
     fn add_region(&self, tracked: &mut Tracked, slots: SlotRange) -> Option<u16> {

@@ -27,6 +27,7 @@ use tracing::{error, info, warn};
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
 use crate::control::messages::NodeEndedRequest;
+use crate::control::metadata;
 use crate::peer::kind::RequestKind;
 use collect::{CollectError, ReplicaInfoCollection};
 
@@ -139,6 +140,9 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         };
         let Some(map) = core.shared.cluster_map.newest() else { continue };
         record_connections(&core, &map);
+        if core.shared.cluster_map.may_be_revoked(&map) {
+            core.shared.tasks.spawn(check_promises(Arc::clone(&core), map.epoch.generation));
+        }
         if !map.members.contains_key(&core.shared.node) {
             continue;
         }
@@ -165,6 +169,16 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             }
         }
     }
+}
+
+/// Ends the effect of promises on reshapes if this generation of the controller still has a quorum. A recovery may
+/// have been begun after a wrong confirmation by an operator, and then refused by the leader.
+async fn check_promises(core: Arc<ControlContext>, generation: Generation) {
+    let has_quorum = async {
+        let map = metadata::current_map(&core, Instant::now() + CHECK_INTERVAL).await;
+        map.is_some_and(|map| map.epoch.generation == generation)
+    };
+    core.shared.cluster_map.forget_promises_if(has_quorum).await;
 }
 
 /// Pause between two collections. It grows with the number of members, because all survivors of a controller

@@ -194,6 +194,10 @@ impl StateMachine for PartitionStateMachine {
         self.store.lock().unsent_bytes(position)
     }
 
+    fn repeats_changes(&self, position: u64) -> bool {
+        Store::is_inside_slot(position)
+    }
+
     fn begin_install(self: Arc<Self>, missing: MissingPart) -> Box<dyn SnapshotInstaller> {
         let install = match missing {
             MissingPart::State => store::SnapshotInstall::default(),

@@ -243,6 +243,12 @@ impl Store {
         (sizes.next().unwrap_or(0).saturating_sub(sent_bytes) + sizes.sum::<usize>()) as u64
     }
 
+    /// Returns true if the piece at this position continues a slot that was sent in part.
+    #[must_use]
+    pub fn is_inside_slot(position: u64) -> bool {
+        position & ((1 << CURSOR_BITS) - 1) != 0
+    }
+
     /// Returns the id of the new cursor.
     fn open_cursor(&mut self, slot_index: usize, progress: SlotProgress, sent_bytes: usize) -> u64 {
         let cursors = &mut self.snapshot_cursors;

@@ -17,7 +17,7 @@
 //!   between, and an atomic load cannot see a write that happens after it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use scatterhoard_slots::{Slot, SlotRange};
@@ -88,7 +88,8 @@ impl ChangeCounters {
 /// updates it at a time.
 #[derive(Debug)]
 pub struct PartitionFreshness {
-    slots: SlotRange,
+    /// The first slot in the high half, and the number of slots in the low half.
+    slots: AtomicU32,
     counters: Arc<ChangeCounters>,
     serve_until: AtomicU64,
 }
@@ -117,7 +118,21 @@ impl PartitionFreshness {
     /// Creates the state for the partition with these slots. Nothing may be served yet.
     #[must_use]
     pub fn new(slots: SlotRange, cells: Arc<ChangeCounters>) -> Self {
-        Self { slots, counters: cells, serve_until: AtomicU64::new(0) }
+        Self { slots: AtomicU32::new(pack(slots)), counters: cells, serve_until: AtomicU64::new(0) }
+    }
+
+    /// Reuses the state for another partition, after a reshape has replaced its own. Only for the thread that updates it.
+    pub fn reassign(&self, slots: SlotRange) {
+        self.reset();
+        self.slots.store(pack(slots), Ordering::Relaxed);
+        self.reset();
+    }
+
+    /// The numbers of its slots.
+    fn slot_numbers(&self) -> std::ops::Range<u16> {
+        let packed = self.slots.load(Ordering::Relaxed);
+        let (first, count) = ((packed >> u16::BITS) as u16, packed as u16);
+        first..first + count
     }
 
     /// Begins a load of a key, immediately before it is sent; `None` if the slot is not in this partition.
@@ -200,7 +215,7 @@ impl PartitionFreshness {
     /// `serve_until` stays as it is: it comes from probes that were sent before, so it is at most the bound
     /// later than the start of any later load.
     pub fn reset(&self) {
-        for slot in self.slots.iter() {
+        for slot in self.slot_numbers().filter_map(Slot::new) {
             self.invalidate_slot(slot);
         }
     }
@@ -219,7 +234,7 @@ impl PartitionFreshness {
 
     /// The counter of a slot; `None` if the slot is not in this partition.
     fn slot_counter(&self, slot: Slot) -> Option<&AtomicU64> {
-        let mine = self.slots.contains(slot);
+        let mine = self.slot_numbers().contains(&slot.number());
         mine.then(|| self.counters.slot_changes.get(usize::from(slot.number()))).flatten()
     }
 }
@@ -245,6 +260,10 @@ impl Validator {
     pub fn expires(&self) -> MonotonicNanos {
         self.expires
     }
+}
+
+fn pack(slots: SlotRange) -> u32 {
+    u32::from(slots.first().number()) << u16::BITS | u32::from(slots.len())
 }
 
 fn new_counters(count: usize) -> Box<[AtomicU64]> {

@@ -95,3 +95,21 @@ fn a_slow_move_does_not_time_out_and_a_new_rate_applies_to_it() {
     cluster.wait_stable();
     cluster.wait_converged();
 }
+
+#[test]
+fn a_slow_move_of_a_busy_collection_outruns_its_changes() {
+    let mut cluster = Cluster::builder(1).partitions(1).build(3602);
+    let connection = connect(&mut cluster, 1, 0);
+    let write = |field: usize| format!("HSET hash {} {}", field % 1000, "x".repeat(1000));
+    cluster.send_command_per_key(&connection, 0..1000, write);
+    assert_eq!(cluster.send_command(&connection, "CONFIG SET transfer-rate 2000"), "OK");
+    cluster.join();
+    cluster.wait_until("the move has begun", |cluster| progress(cluster).is_some());
+    // At the rate alone, the pieces would be 90 s apart, with far more changes in between than one can repeat.
+    cluster.wait_until("the move has ended", |cluster| {
+        cluster.send_command_per_key(&connection, 0..100, write);
+        progress(cluster).is_none()
+    });
+    cluster.wait_stable();
+    cluster.wait_converged();
+}

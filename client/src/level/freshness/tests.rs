@@ -192,3 +192,23 @@ fn an_own_write_invalidates_concurrent_loads() {
     let after = load_from(&freshness, "a", connection_id, 5).unwrap();
     assert!(freshness.may_serve(&after, at(6)));
 }
+
+#[test]
+fn regions_of_reshaped_partitions_are_reused_without_their_values_and_probes() {
+    let (freshness, connection_id) = (FreshnessMap::new(BOUND), ConnectionId::next());
+    freshness.connection_opened(&node("a"), connection_id);
+    let mut earlier = None;
+    for round in 1..20 {
+        let (cut, now) = (round * 800, u64::from(round) * 1000);
+        let claim =
+            |first, end| LeaderClaim { slots: SlotRange::new(first, end).unwrap(), ..leads(1) };
+        let claims = [claim(0, cut), claim(cut, Slot::COUNT)];
+        freshness.node_probe_answered(&freshness.probe_sent(at(now)), connection_id, &claims);
+        let validator = load(&freshness, connection_id, now).unwrap();
+        assert!(!freshness.may_serve(&validator, at(now)), "nothing is proven for the new slots");
+        freshness.node_probe_answered(&freshness.probe_sent(at(now)), connection_id, &claims);
+        assert!(freshness.may_serve(&validator, at(now + 1)));
+        assert!(earlier.replace(validator).is_none_or(|it| freshness.is_dead(&it, at(now))));
+    }
+    assert!(freshness.tracked.lock().regions.len() <= 4);
+}

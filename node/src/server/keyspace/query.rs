@@ -90,8 +90,9 @@ impl KeyspaceClient {
                             .local(id)
                             .is_none_or(|it| it.group.leadership().borrow().term <= 1)
                 };
-                routes.leader_of(group).is_none()
-                    && (is_new() || routes.local(id).is_some_and(|it| it.is_sealed()))
+                // Followers still name a sealed leader, and may lead a child a moment later.
+                (map.partitioning.reshape_of(id).is_some()
+                    || routes.leader_of(group).is_none() && is_new())
                     && !readiness::is_leaderless(&self.core.admin, id)
             })
         };

@@ -162,10 +162,12 @@ impl KeyspaceClient {
         let map = self.core.shared.cluster_map.newest().ok_or(KeyspaceError::NotDone)?;
         let are_known = || {
             let routes = self.core.partitions.routing.load();
+            let map = routes.cluster_map().unwrap_or(&map);
             // A partition that has lost its quorum is ignored. No node answers for it, so the keys of the
             // others are still complete.
             map.partitions_of(self.database).all(|(&id, _)| {
                 routes.leader_of(GroupId::Partition(id)).is_some()
+                    && map.partitioning.reshape_of(id).is_none()
                     || readiness::is_leaderless(&self.core.admin, id)
             })
         };

@@ -146,6 +146,19 @@ fn children_are_recovered_from_a_node_that_still_has_their_parent() {
     check(&mut cluster, &[]);
 }
 
+#[test]
+fn a_flush_of_all_nodes_during_the_pause_covers_the_children_of_every_leader() {
+    let mut cluster = filled(30);
+    let connections = [1, 2, 3].map(|node| cluster.open_connection(node, Port::Cluster));
+    reshape_until(&mut cluster, Failpoint::BeforeMapChange);
+    let flushes = connections.map(|connection| cluster.spawn_command(&connection, "FLUSHALL"));
+    cluster.wait(100 * MS);
+    (1..=3).for_each(|node| cluster.resume(node));
+    assert_eq!(flushes.map(|flush| cluster.wait_task(&flush)), ["OK"; 3]);
+    let connection = cluster.open_connection(1, Port::AnyKey);
+    assert_eq!(cluster.send_command(&connection, "DBSIZE"), "0");
+}
+
 fn fail_a_role_at_a_step(seed: u64) {
     let number = usize::try_from(seed - FIRST_MATRIX_SEED).unwrap();
     let (step, role, fault) = (STEPS[number % 3], ROLES[number / 3 % 3], number / 9 % 3);
