@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use crate::{
-    ChangeError, ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Endpoints, Epoch,
+    ChangeError, Child, ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Endpoints, Epoch,
     Generation, GroupId, LeaderReport, LeaderReports, MapChange, Member, MemberState, NodeId,
-    Observed, PartitionId, Placement, ReplicaId, Versions, plan,
+    Observed, PartitionCount, PartitionId, Placement, ReplicaId, Slot, SlotRange, Versions, plan,
 };
 
 pub(crate) fn node(number: u64) -> NodeId {
@@ -93,7 +93,8 @@ pub(crate) fn any_change() -> impl Strategy<Value = MapChange> {
     let some_node = move || number().prop_map(node);
     let optional_node = move || prop::option::of(some_node());
     let add = (number(), number(), optional_node()).prop_map(|(id, name, replaces)| {
-        let member = Member { name: format!("n{name}"), ..member(id) };
+        let version = if name == 0 { "0.1.0" } else { "0.1.1+v1-2" }.to_owned();
+        let member = Member { name: format!("n{name}"), version, ..member(id) };
         MapChange::AddMember { member, replaces }
     });
     let placement = (any_group(), prop::collection::vec(some_node(), 0..9), optional_node())
@@ -109,7 +110,56 @@ pub(crate) fn any_change() -> impl Strategy<Value = MapChange> {
         .prop_map(|(group, id)| MapChange::ReplaceReplica { group, replica: ReplicaId::new(id) });
     prop_oneof![
         3 => add, 1 => leave, 2 => remove, 1 => forget, 6 => placement, 1 => recover, 2 => replace,
+        5 => any_change_of_partitions(),
     ]
+}
+
+/// Any change that needs the cluster version with reshapes.
+fn any_change_of_partitions() -> impl Strategy<Value = MapChange> {
+    let count = prop_oneof![Just(PartitionCount::Auto), (0..9_u16).prop_map(PartitionCount::Fixed)];
+    let attempt = || (0..40_u64).prop_map(|index| Epoch { generation: Generation::new(1), index });
+    let child = (0..Slot::COUNT, 1..=Slot::COUNT, 1..3_u64).prop_map(|(first, end, leader)| {
+        Child { slots: SlotRange::new(first, end).unwrap_or(SlotRange::ALL), leader: node(leader) }
+    });
+    let parents = prop::collection::vec((0..8_u16).prop_map(PartitionId::new), 0..4);
+    let begin = (parents, prop::collection::vec(child, 0..4))
+        .prop_map(|(parents, children)| MapChange::BeginReshape { parents, children });
+    let finish = (attempt(), prop_oneof![9 => 0..100_u64, 1 => any::<u64>()])
+        .prop_map(|(attempt, seal_index)| MapChange::FinishReshape { attempt, seal_index });
+    prop_oneof![
+        1 => count.prop_map(|count| MapChange::SetPartitionCount { count }),
+        4 => begin,
+        3 => finish,
+        1 => attempt().prop_map(|attempt| MapChange::CancelReshape { attempt }),
+    ]
+}
+
+/// Adapts a random step of a reshape to the map, because it is hardly ever valid by chance. It may still be invalid.
+pub(crate) fn adapted(mut change: MapChange, map: &ClusterMap) -> MapChange {
+    match &mut change {
+        MapChange::BeginReshape { parents, children } if !parents.is_empty() => {
+            let mut by_slots: Vec<_> =
+                map.partitions.iter().map(|(&id, it)| (it.slots, id)).collect();
+            by_slots.sort_unstable();
+            let first = usize::from(parents[0].number()) % by_slots.len();
+            let chosen = &by_slots[first..by_slots.len().min(first + parents.len())];
+            let all = SlotRange::joined(chosen.iter().map(|it| it.0)).unwrap();
+            *parents = chosen.iter().map(|it| it.1).collect();
+            let (start, end) = (all.first().number(), all.last().number() + 1);
+            let cuts = children.iter().skip(1).map(|it| start + it.slots.len() % all.len());
+            let cuts: Vec<_> =
+                cuts.chain([start, end]).collect::<BTreeSet<_>>().into_iter().collect();
+            let leader = map.partitions[&parents[0]].placement.replicas[0].node;
+            let child =
+                |cuts: &[u16]| Child { slots: SlotRange::new(cuts[0], cuts[1]).unwrap(), leader };
+            *children = cuts.windows(2).map(child).collect();
+        }
+        MapChange::FinishReshape { attempt, .. } | MapChange::CancelReshape { attempt } => {
+            *attempt = map.partitioning.reshapes.first().map_or(*attempt, |it| it.attempt);
+        }
+        _ => {}
+    }
+    change
 }
 
 /// Number of cases of a random test. The cases are always the same; `PROPTEST_CASES` and `PROPTEST_RNG_SEED`
@@ -126,16 +176,7 @@ pub(crate) fn proptest_config(count: u32) -> ProptestConfig {
 
 /// The report of a group that has reached its placement.
 pub(crate) fn report(generation: Generation, placement: &Placement) -> LeaderReport {
-    LeaderReport {
-        generation,
-        term: 1,
-        leader: placement.leader.unwrap_or(placement.replicas[0].id),
-        epoch: placement.epoch,
-        voters: placement.ids().collect(),
-        learners: BTreeSet::new(),
-        index: 1,
-        bytes: 100,
-    }
+    crate::plan::settled_report(generation, placement, 100)
 }
 
 /// Upper limit for the number of planned changes in a row: enough to place each group many times over.
@@ -185,7 +226,8 @@ impl FakeCluster {
     }
 
     pub(crate) fn join(&mut self, number: u64, zone: &str) {
-        let member = Member { zone: zone.to_owned(), ..member(number) };
+        let version = self.cluster_map.members.values().next().unwrap().version.clone();
+        let member = Member { zone: zone.to_owned(), version, ..member(number) };
         self.apply_change(MapChange::AddMember { member, replaces: None });
         self.alive.insert(node(number));
     }

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use crate::codec::{Versioned, decode, encode};
+use crate::plan::settled_report;
 use crate::{
-    ClusterId, ClusterMap, ClusterReplicaInfo, ClusterSettings, Endpoints, Epoch, Generation,
-    LeaderReport, MapChange, Member, MemberState, NodeId, Observed, PARTITIONS_MAX, QuorumStatus,
-    ReplicaInfo, known_to_all, plan, quorum_status,
+    ClusterId, ClusterMap, ClusterReplicaInfo, ClusterSettings, ClusterVersion, Endpoints, Epoch,
+    Generation, LeaderReport, LeaderReports, MapChange, Member, MemberState, NodeId, Observed,
+    PARTITIONS_MAX, QuorumStatus, ReplicaInfo, Versions, known_to_all, plan, quorum_status,
 };
 
 // They are only encoded as parts of messages between nodes.
@@ -95,9 +96,25 @@ fn check_planning(map: &ClusterMap) {
     for _ in 0..200 {
         let known = known_to_all(&next, &BTreeMap::new());
         let observed = Observed { alive: alive.clone(), known, ..Observed::default() };
-        let Some(change) = plan(&next, &BTreeMap::new(), &observed) else { break };
         let Some(index) = next.epoch.index.checked_add(1) else { break };
-        next.apply_change(index, &change).expect("planned changes are valid");
+        let reports = || -> LeaderReports {
+            let groups = next.groups();
+            groups
+                .map(|(group, generation, it)| (group, settled_report(generation, it, 1)))
+                .collect()
+        };
+        let planned = plan(&next, &BTreeMap::new(), &observed);
+        if let Some(change) = planned.or_else(|| plan(&next, &reports(), &observed)) {
+            next.apply_change(index, &change).expect("planned changes are valid");
+        } else if let Some(reshape) = next.partitioning.reshapes.first() {
+            let finish = MapChange::FinishReshape { attempt: reshape.attempt, seal_index: 1 };
+            // It is rejected if the generations are used up.
+            if next.apply_change(index, &finish).is_err() || next.partitions.len() > 40 {
+                break;
+            }
+        } else {
+            break;
+        }
     }
     check_quorum_status(map, &ClusterReplicaInfo::default());
 }
@@ -115,11 +132,14 @@ fn check_quorum_status(map: &ClusterMap, evidence: &ClusterReplicaInfo) {
     }
 }
 
-/// A cluster of one member and four partitions.
+/// A cluster of one member and four partitions. It has the first cluster version, and can be upgraded.
 fn single_node_map() -> ClusterMap {
     let epoch = Epoch { generation: Generation::new(1), index: 1 };
-    ClusterMap::create(ClusterId::new(7), ClusterSettings::default(), member(1), 4, epoch)
-        .expect("the settings are valid")
+    let map =
+        ClusterMap::create(ClusterId::new(7), ClusterSettings::default(), member(1), 4, epoch);
+    let mut map = map.expect("the settings are valid");
+    map.versions = Versions::at(ClusterVersion::FIRST);
+    map
 }
 
 fn member(number: u8) -> Member {
@@ -131,7 +151,7 @@ fn member(number: u8) -> Member {
         endpoints: Endpoints { peer: at(1), listen: at(2), any_key: at(3), http: at(4) },
         state: MemberState::Active,
         admitted: Epoch::default(),
-        version: "0.1.0".to_owned(),
+        version: "0.1.1+v1-2".to_owned(),
         hostname: String::new(),
     }
 }
@@ -142,8 +162,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        Configuration, GroupId, LogPosition, PartitionId, ReplicaId, ReplicaInfo,
-        fixture::set_placement,
+        Child, Configuration, GroupId, LogPosition, PartitionCount, PartitionId, ReplicaId,
+        ReplicaInfo, SlotRange, fixture::set_placement,
     };
 
     fn seeds_of_changes() -> Vec<Vec<MapChange>> {
@@ -151,7 +171,25 @@ mod tests {
             (GroupId::Controller, GroupId::Partition(PartitionId::new(2)));
         let add = |number| MapChange::AddMember { member: member(number), replaces: None };
         let replaced = Member { name: "n3".to_owned(), ..member(4) };
+        let version = ClusterVersion::LATEST;
+        let attempt = |index| Epoch { generation: Generation::new(1), index };
+        let begin = |parents: &[u16], ranges: &[(u16, u16)]| MapChange::BeginReshape {
+            parents: parents.iter().copied().map(PartitionId::new).collect(),
+            children: (ranges.iter().filter_map(|&(first, end)| SlotRange::new(first, end)))
+                .map(|slots| Child { slots, leader: NodeId::new(1) })
+                .collect(),
+        };
         vec![
+            vec![
+                MapChange::RequireVersion { version },
+                MapChange::ActivateVersion { version },
+                begin(&[0, 1], &[(0, 100), (100, 5000), (5000, 8192)]),
+                begin(&[3], &[(12_288, 13_000), (13_000, 16_384)]),
+                MapChange::FinishReshape { attempt: attempt(4), seal_index: 9 },
+                MapChange::CancelReshape { attempt: attempt(5) },
+                MapChange::SetPartitionCount { count: PartitionCount::Fixed(3) },
+                MapChange::SetPartitionCount { count: PartitionCount::Auto },
+            ],
             vec![add(2), add(3), set_placement(partition, &[1, 2, 3], Some(2))],
             vec![
                 add(3),
@@ -194,11 +232,16 @@ mod tests {
     fn any_map_is_decoded_or_rejected() {
         let mut map = single_node_map();
         let mut seeds = vec![[&[0][..], &map.encode()].concat()];
-        for change in seeds_of_changes().concat() {
-            seeds.push([&[1][..], &change.encode()].concat());
-            let index = map.epoch.index + 1;
-            if map.apply_change(index, &change).is_ok() {
-                seeds.push([&[0][..], &map.encode()].concat());
+        let mut changes = seeds_of_changes();
+        let reshapes = changes.remove(0);
+        for changes in [changes.concat(), reshapes] {
+            map = single_node_map();
+            for change in changes {
+                seeds.push([&[1][..], &change.encode()].concat());
+                let index = map.epoch.index + 1;
+                if map.apply_change(index, &change).is_ok() {
+                    seeds.push([&[0][..], &map.encode()].concat());
+                }
             }
         }
         let report = LeaderReport {

@@ -2,20 +2,34 @@
 //! the live members.
 //!
 //! Rules, by priority: the configured number of replicas, on distinct nodes; leaders on nodes that can lead;
-//! distinct zones; no replicas on members that stay slow; even load; even numbers of leaders; the ring's preference. A placement changes only if it
-//! violates a rule. Each change reduces the violations, so repeated planning terminates.
+//! distinct zones; no replicas on members that stay slow; the intended partitions; stored slots by weight; led slots by
+//! weight. Of the nodes that these rules allow, a partition gets the first on its walk around the ring. A placement
+//! changes only if it violates a rule. Each change reduces the violations, so repeated planning terminates.
+//!
+//! With a fixed number of partitions, these are equal, so replicas and leaderships are counted, an unsharded database as
+//! one ([`balance`], [`leaders`]). With an automatic number, slots are kept within bounds around each node's share, and
+//! partitions are split and merged for that ([`auto`]).
 //!
 //! Does not decide when a dead member is removed or when a group is recovered.
 
+mod auto;
 mod balance;
 mod cluster_load;
 mod databases;
 mod fixed_count;
 mod layout;
 mod leaders;
+mod led_slots;
+mod level;
+mod merges;
 mod preview;
 mod replica_count;
+mod shares;
+mod small_cluster;
+mod stored_slots;
 
+#[cfg(any(test, fuzzing))]
+pub(crate) use preview::settled_report;
 pub use preview::{Preview, preview};
 pub use replica_count::controller_voters_count;
 #[cfg(test)]
@@ -98,12 +112,16 @@ pub fn known_to_all(map: &ClusterMap, informed: &BTreeMap<NodeId, Epoch>) -> BTr
     map.members.values().filter(known).map(|member| member.node).collect()
 }
 
-/// Returns the controller's next change: a placement, or a step in the creation of a database. `None`:
-/// nothing to do, or nothing until more groups have reported.
+/// Returns the controller's next change: a placement, a reshape, or a step in the creation of a database.
+/// `None`: nothing to do, or nothing until more groups have reported.
 ///
 /// Missing replicas are restored immediately. Moves for zones and balance are limited to a few groups at a
 /// time, and to groups that have reached their placement. An unresponsive member keeps its replicas but gets
 /// no new ones; its leaderships move to others immediately.
+///
+/// A reshape begins only for settled partitions on responsive nodes, and one at a time; until it ends, nothing is
+/// balanced. With an automatic number of partitions, it also waits while a member is unresponsive or has just become slow,
+/// and, unless its parents are small, while members come and go.
 ///
 /// Only members that are [`known_to_all`] and have enough free memory get new replicas.
 ///
@@ -140,9 +158,10 @@ fn plan_on_ring(
     }
     None.or_else(|| balance::spread_over_zones(&load))
         .or_else(|| balance::relieve_slow_member(&load))
-        .or_else(|| match fixed_count::pending_cuts(&load) {
-            Some(cuts) => fixed_count::approach(&load, &cuts),
-            None => balance::balance_replicas(&load),
+        .or_else(|| match (load.shares(), fixed_count::pending_cuts(&load)) {
+            (Some(shares), _) => auto::balance(&load, shares),
+            (None, Some(cuts)) => fixed_count::approach(&load, &cuts),
+            (None, None) => balance::balance_replicas(&load),
         })
         .or_else(|| leaders::balance_leaders(&load))
 }

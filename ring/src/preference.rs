@@ -90,15 +90,24 @@ impl Ring {
         })
     }
 
+    /// The members of all points, in ring order from the position.
+    pub(crate) fn walk(&self, position: u64) -> impl Iterator<Item = NodeId> {
+        self.points_from(position).map(|point| self.members[point.member].0)
+    }
+
+    fn points_from(&self, position: u64) -> impl Iterator<Item = &Point> {
+        let (before, after) =
+            self.points.split_at(self.points.partition_point(|it| it.position < position));
+        after.iter().chain(before)
+    }
+
     /// All members in ring order from the position, each counted once; then the first node of each zone before the
     /// second of any zone.
     pub(crate) fn order_from(&self, position: u64) -> Vec<NodeId> {
-        let start = self.points.partition_point(|it| it.position < position);
-        let (before, after) = self.points.split_at(start);
         let mut is_visited = vec![false; self.members.len()];
         let mut counts_by_zone = vec![0_usize; self.members.len()];
         let mut order = Vec::with_capacity(self.members.len());
-        for point in after.iter().chain(before) {
+        for point in self.points_from(position) {
             if !std::mem::replace(&mut is_visited[point.member], true) {
                 let (node, zone) = self.members[point.member];
                 order.push((counts_by_zone[zone], node));

@@ -5,17 +5,29 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster_load::ClusterLoad;
-use crate::{GroupId, MapChange, NodeId, Placement};
+use super::shares::{STORED_TOLERANCE, Shares};
+use crate::{GroupId, MapChange, NodeId, Placement, Slot};
 
 /// Moves a replica of a group from one zone to another that has at least two fewer replicas of this group.
 /// The target is a slow node only if no other move has the same effect.
 pub(super) fn spread_over_zones(cluster_load: &ClusterLoad<'_>) -> Option<MapChange> {
-    let zones: BTreeSet<_> =
-        cluster_load.eligible.iter().map(|&node| cluster_load.zone(node)).collect();
+    let mut zones: BTreeMap<_, usize> = BTreeMap::new();
+    for node in cluster_load.cluster_map.members.keys() {
+        *zones.entry(cluster_load.zone(*node)).or_default() += 1;
+    }
     if zones.len() <= 1 {
         return None;
     }
-    cheapest_move(cluster_load, cluster_load.groups(), |step| {
+    let is_crowded = |&(_, placement): &(GroupId, &Placement)| {
+        let in_zone = |zone| placement.nodes().filter(|&it| cluster_load.zone(it) == zone).count();
+        let most =
+            placement.nodes().map(|node| in_zone(cluster_load.zone(node))).max().unwrap_or(0);
+        most >= 2
+            && zones.iter().any(|(&zone, &nodes_count)| {
+                in_zone(zone) + 2 <= most && in_zone(zone) < nodes_count
+            })
+    };
+    cheapest_move(cluster_load, cluster_load.groups().filter(is_crowded), |step| {
         let gain = step.zone_count_source.checked_sub(step.zone_count_target + 2)?;
         let load = cluster_load.load(step.group, step.target);
         Some((Reverse(gain), cluster_load.is_slow(step.target), step.moves_leader, load))
@@ -38,16 +50,18 @@ pub(super) fn relieve_slow_member(load: &ClusterLoad<'_>) -> Option<MapChange> {
     cheapest(load, missing, cost).or_else(|| cheapest_move(load, load.partitions(), cost))
 }
 
-/// Moves a replica from a node to one with at least two fewer, unless its group would span fewer zones. As a
-/// result, nodes of a zone differ by at most one replica, and a new node gets its fair share from the others
-/// without moves between them. A slow node gets no replica: it would take long to receive the data, and its
-/// group cannot change again before that.
+/// With a fixed number of partitions: moves a replica from a node to one with at least two fewer, or the equivalent for
+/// their weights, unless its group would span fewer zones. As a result, equal nodes of a zone differ by at most one
+/// replica, and a new node gets its fair share from the others without moves between them. A slow node gets no replica:
+/// it would take long to receive the data, and its group cannot change again before that.
 pub(super) fn balance_replicas(load: &ClusterLoad<'_>) -> Option<MapChange> {
-    if load.replica_counts.values().max()? - load.replica_counts.values().min()? <= 1 {
+    let counts = || load.replica_counts.iter().map(|(&node, &count)| (node, count));
+    let highest = counts().map(|(node, count)| load.height(node, count)).max()?;
+    if counts().all(|(node, count)| load.height(node, count + 1) >= highest) {
         return None;
     }
     let direct = cheapest_move(load, load.partitions(), |step| {
-        let gain = step.load_difference(load)?.checked_sub(2)?;
+        let gain = step.descent(load).filter(|&descent| descent > 0)?;
         Some((Reverse(gain), step.moves_leader))
     });
     direct.or_else(|| balance_indirectly(load))
@@ -63,13 +77,35 @@ fn balance_indirectly(load: &ClusterLoad<'_>) -> Option<MapChange> {
     }
     let mut groups_by_target: BTreeMap<NodeId, BTreeSet<GroupId>> = BTreeMap::new();
     for step in settled_steps(load, load.partitions()) {
-        if step.load_difference(load) == Some(1) {
+        if step.descent(load) == Some(0) {
             groups_by_target.entry(step.target).or_default().insert(step.group);
         }
     }
     cheapest_move(load, load.partitions(), |step| {
         let others = groups_by_target.get(&step.source)?.iter().any(|&group| group != step.group);
-        (others && step.load_difference(load) == Some(1)).then_some(step.moves_leader)
+        (others && step.descent(load) == Some(0)).then_some(step.moves_leader)
+    })
+}
+
+/// With an automatic number of partitions: moves an unsharded database away from a node that is above its share with
+/// such databases alone. Elsewhere, slots of the sharded database compensate for them.
+pub(super) fn spread_databases(load: &ClusterLoad<'_>, shares: &Shares) -> Option<MapChange> {
+    let ratio =
+        |at: usize, added| (shares.database_slots[at] + added) as f64 / shares.by_weight[at];
+    let is_full = |at| ratio(at, 0) > 1.0 + STORED_TOLERANCE;
+    // A node that stores every slot cannot take more of them.
+    let is_short = |at: usize| ratio(at, Slot::COUNT.into()) < 1.0 - STORED_TOLERANCE;
+    if !(0..shares.nodes.len()).any(|at| is_full(at) || is_short(at)) {
+        return None;
+    }
+    cheapest_move(load, load.databases.iter().copied(), |step| {
+        let (source, target) = shares.index(step.source).zip(shares.index(step.target))?;
+        let size = shares.database_size(step.group)?;
+        let (before, after) = (ratio(source, 0), ratio(target, size));
+        let is_worthwhile = (is_full(source) || is_short(target))
+            && size as f64 > STORED_TOLERANCE / 2.0 * shares.by_weight[source]
+            && after < before * (1.0 - STORED_TOLERANCE);
+        (is_worthwhile && step.is_allowed(load)).then_some(((after - before) * 1e6) as i64)
     })
 }
 
@@ -92,11 +128,11 @@ impl Step {
         !load.is_slow(self.target) && (same_zone || self.zone_count_source > self.zone_count_target)
     }
 
-    /// Number of replicas that the source has more than the target. `None` if it has fewer, or if the move is
-    /// not allowed.
-    fn load_difference(&self, cluster_load: &ClusterLoad<'_>) -> Option<usize> {
-        let load = |node| cluster_load.load(self.group, node);
-        load(self.source).checked_sub(load(self.target)).filter(|_| self.is_allowed(cluster_load))
+    /// How much [lower](ClusterLoad::height) the replica is on the target: 0 if that has the same weight and one replica
+    /// fewer. `None` if the move is not allowed.
+    fn descent(&self, load: &ClusterLoad<'_>) -> Option<i64> {
+        let height = |node, added| load.height(node, load.replica_counts[&node] + added);
+        self.is_allowed(load).then(|| height(self.source, 0) - height(self.target, 1))
     }
 }
 

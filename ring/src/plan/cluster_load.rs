@@ -3,15 +3,25 @@
 use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::shares::Shares;
 use crate::preference::{Rank, Ring};
 use crate::{
     ClusterMap, GroupId, LeaderReport, LeaderReports, MapChange, MemberState, NodeId, Observed,
-    Placement,
+    PartitionCount, Placement, Weight,
 };
 
 /// Maximum number of groups that move at the same time for zones or balance. Each move transfers a whole
 /// partition and slows down clients. Restoring missing replicas is not limited.
 const MOVING_GROUPS_MAX: usize = 4;
+
+/// Loads relative to a weight are multiplied by this, so that integers suffice.
+const SCALE: i64 = 1_000_000_000;
+
+/// Unsharded databases break ties between nodes in steps of this many bytes, so that the ring decides among empty ones.
+const DATABASE_BYTES_STEP: u64 = 1 << 20;
+
+/// A node's load when it is chosen for a replica; lower is better.
+pub(super) type Load = (i64, u64);
 
 /// A zone, as its index in the sorted names: rules compare zones often.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,9 +43,13 @@ pub(super) struct ClusterLoad<'a> {
     free_bytes: BTreeMap<NodeId, u64>,
     /// Number of partition replicas on each eligible node.
     pub(super) replica_counts: BTreeMap<NodeId, usize>,
-    /// Number of partitions with this planned leader, for each eligible node.
+    /// Number of [counted](Self::is_counted) partitions with this planned leader, for each eligible node.
     pub(super) leader_counts: BTreeMap<NodeId, usize>,
+    /// The unsharded databases.
+    pub(super) databases: Vec<(GroupId, &'a Placement)>,
     zones: BTreeMap<NodeId, Zone>,
+    weights: BTreeMap<NodeId, Weight>,
+    shares: OnceCell<Shares>,
     /// Built when a rule first needs it.
     ring: &'a OnceCell<Ring>,
     orders: RefCell<BTreeMap<GroupId, Vec<NodeId>>>,
@@ -59,14 +73,16 @@ impl<'a> ClusterLoad<'a> {
         }
         let none: BTreeMap<_, _> = eligible.iter().map(|&node| (node, 0)).collect();
         let (mut loads, mut leads) = (none.clone(), none);
-        for partition in map.partitions.values() {
+        for (&id, partition) in &map.partitions {
             for node in partition.placement.nodes() {
                 loads.entry(node).and_modify(|count| *count += 1);
             }
-            if let Some(node) = partition.placement.leader_node() {
+            let is_counted = is_counted(map, GroupId::Partition(id));
+            if let Some(node) = partition.placement.leader_node().filter(|_| is_counted) {
                 leads.entry(node).and_modify(|count| *count += 1);
             }
         }
+        let databases = map.partitions.iter().filter(|(id, _)| !id.database().is_sharded());
         let candidates = eligible.intersection(known).copied().collect();
         Self {
             cluster_map: map,
@@ -79,7 +95,10 @@ impl<'a> ClusterLoad<'a> {
             free_bytes: remaining_free_bytes(map, reports, free_bytes),
             replica_counts: loads,
             leader_counts: leads,
+            databases: databases.map(|(&id, it)| (GroupId::Partition(id), &it.placement)).collect(),
             zones: zones(map),
+            weights: map.members.values().map(|it| (it.node, it.weight())).collect(),
+            shares: OnceCell::new(),
             ring,
             orders: RefCell::default(),
         }
@@ -93,7 +112,54 @@ impl<'a> ClusterLoad<'a> {
             || matches!(group, GroupId::Partition(id) if !self.cluster_map.is_open(id.database()));
         self.candidates.contains(&node)
             && !(self.observed.disconnected.contains(&node) && is_new())
-            && self.free_bytes.get(&node).is_none_or(|&free_bytes| free_bytes >= bytes)
+            && self.has_memory(node, bytes)
+    }
+
+    pub(super) fn has_memory(&self, node: NodeId, bytes: u64) -> bool {
+        self.free_bytes.get(&node).is_none_or(|&free_bytes| free_bytes >= bytes)
+    }
+
+    pub(super) fn is_auto(&self) -> bool {
+        self.cluster_map.partitioning.count == PartitionCount::Auto
+    }
+
+    /// The shares and bounds, if the number of partitions is automatic.
+    pub(super) fn shares(&self) -> Option<&Shares> {
+        self.is_auto().then(|| self.shares.get_or_init(|| Shares::new(self)))
+    }
+
+    /// Returns true if the group's leader is balanced by the number of leaderships, and not by slots. With a fixed number
+    /// of partitions, which are equal, both are the same.
+    pub(super) fn is_counted(&self, group: GroupId) -> bool {
+        is_counted(self.cluster_map, group)
+    }
+
+    /// The weight of a member, in hundredths.
+    pub(super) fn weight(&self, node: NodeId) -> i64 {
+        self.weights.get(&node).copied().unwrap_or_default().hundredths().into()
+    }
+
+    /// The height of the node's `count`th replica or leadership, for its weight. Moving one to a node where it is lower
+    /// brings both closer to their shares, as in the Sainte-Laguë method.
+    pub(super) fn height(&self, node: NodeId, count: usize) -> i64 {
+        (2 * count as i64 - 1) * SCALE / self.weight(node)
+    }
+
+    /// Returns true if the node is eligible, connected and not slow.
+    pub(super) fn is_responsive(&self, node: NodeId) -> bool {
+        self.eligible.contains(&node)
+            && !self.is_slow(node)
+            && !self.observed.disconnected.contains(&node)
+    }
+
+    /// Returns true if the node is responsive and known to all.
+    pub(super) fn is_fit(&self, node: NodeId) -> bool {
+        self.is_responsive(node) && self.candidates.contains(&node)
+    }
+
+    /// Returns true if the node should give up its replicas because it stays slow.
+    pub(super) fn is_slow_for_long(&self, node: NodeId) -> bool {
+        !self.mostly_slow && self.observed.slow_for_long.contains(&node)
     }
 
     /// The partitions as groups, by id, without those that lost all their nodes: these need recovery.
@@ -118,13 +184,28 @@ impl<'a> ClusterLoad<'a> {
         self.observed.slow.contains(&node)
     }
 
-    /// Number of replicas on the node that matter when a node is chosen for the group. 0 for the controller:
-    /// its replicas are few and small.
-    pub(super) fn load(&self, group: GroupId, node: NodeId) -> usize {
-        match group {
-            GroupId::Controller => 0,
-            GroupId::Partition(_) => self.replica_counts.get(&node).copied().unwrap_or(0),
+    /// The load of the node with one more replica of the group. Equal for all nodes whose bounds allow it, so that the
+    /// ring decides among them; also for the controller, whose replicas are few and small.
+    pub(super) fn load(&self, group: GroupId, node: NodeId) -> Load {
+        let GroupId::Partition(id) = group else { return (0, 0) };
+        let Some(shares) = self.shares() else {
+            let count = self.replica_counts.get(&node).copied().unwrap_or(0);
+            return (self.height(node, count + 1), self.database_bytes(node) / DATABASE_BYTES_STEP);
+        };
+        let Some(at) = shares.index(node) else { return (i64::MAX, 0) };
+        if let Some(slots) = shares.database_size(group) {
+            return (1000 * (shares.database_slots[at] + slots) / self.weight(node), 0);
         }
+        let slots = self.cluster_map.partitions.get(&id).map_or(0, |it| it.slots.len());
+        let after = shares.stored[at].plus(slots.into());
+        (if after.excess() > 0 { (after.ratio() * 1e6) as i64 } else { 0 }, 0)
+    }
+
+    /// Reported bytes of the unsharded databases on the node.
+    fn database_bytes(&self, node: NodeId) -> u64 {
+        let databases = self.databases.iter().filter(|(_, it)| it.replica_on(node).is_some());
+        let reports = databases.filter_map(|&(group, _)| self.report(group));
+        reports.map(|it| it.bytes).fold(0, u64::saturating_add)
     }
 
     /// The zone of a member; `None` if the node is not a member.
@@ -190,13 +271,22 @@ impl<'a> ClusterLoad<'a> {
         MapChange::SetPlacement { group, nodes, leader }
     }
 
-    /// Chooses the leader from the nodes: the current one, unless it already leads its share; else the node
-    /// that has the data and leads the fewest partitions. A slow member only if there is no healthy one, or
+    /// Chooses the leader from the nodes: the current one, unless it already leads its share of the counted partitions;
+    /// else the node that has the data and leads least. A slow member only if there is no healthy one, or
     /// if it is the current leader and at least half of the members are slow.
     pub(super) fn choose_leader(&self, group: GroupId, nodes: &[NodeId]) -> Option<NodeId> {
         let placement = self.cluster_map.placement(group)?;
-        let leads = |node: NodeId| self.leader_counts.get(&node).copied().unwrap_or(0);
-        let share = self.cluster_map.partitions.len().div_ceil(self.healthy.len().max(1));
+        let by_slots = self.shares().filter(|_| !self.is_counted(group));
+        let count = |node: NodeId| self.leader_counts.get(&node).copied().unwrap_or(0);
+        let leads = |node: NodeId| match by_slots {
+            Some(shares) => shares.index(node).map_or(i64::MAX, |at| -shares.led[at].room()),
+            None => self.height(node, count(node) + 1),
+        };
+        let is_below_share = |node: NodeId| {
+            let counted = self.cluster_map.groups().skip(1).filter(|it| self.is_counted(it.0));
+            let weights: i64 = self.healthy.iter().map(|&it| self.weight(it)).sum();
+            count(node) as i64 * weights < counted.count() as i64 * self.weight(node)
+        };
         let has_healthy = nodes.iter().any(|node| self.healthy.contains(node));
         let candidates = if has_healthy { &self.healthy } else { &self.eligible };
         let eligible = || nodes.iter().copied().filter(|node| candidates.contains(node));
@@ -204,8 +294,10 @@ impl<'a> ClusterLoad<'a> {
         let votes = |id| report.is_none_or(|it| it.voters.contains(&id));
         let has_data = |node| placement.replica_on(node).is_some_and(votes);
         let reported = self.reported_leader(group);
-        let keeps_leader =
-            |node| reported == Some(node) && (self.mostly_slow || leads(node) < share);
+        let keeps_leader = |node| {
+            reported == Some(node)
+                && (self.mostly_slow || by_slots.is_some() || is_below_share(node))
+        };
         eligible().find(|&node| keeps_leader(node)).or_else(|| {
             eligible().min_by_key(|&node| {
                 (self.is_slow(node), !has_data(node), leads(node), self.rank(group, node))
@@ -217,6 +309,11 @@ impl<'a> ClusterLoad<'a> {
         let report = self.reports.get(&group)?;
         (Some(report.generation) == self.cluster_map.generation(group)).then_some(report)
     }
+}
+
+fn is_counted(map: &ClusterMap, group: GroupId) -> bool {
+    map.partitioning.count != PartitionCount::Auto
+        || !matches!(group, GroupId::Partition(id) if id.database().is_sharded())
 }
 
 fn remaining_free_bytes(

@@ -5,7 +5,7 @@
 
 use super::cluster_load::ClusterLoad;
 use super::layout::{self, Part, RESHAPE_PARTITIONS_MAX};
-use crate::{MapChange, PartitionCount, Slot};
+use crate::{MapChange, NodeId, PartitionCount, Slot};
 
 /// The first slots of the intended partitions, if the map has others and reshapes can change that.
 pub(super) fn pending_cuts(load: &ClusterLoad<'_>) -> Option<Vec<u16>> {
@@ -83,7 +83,12 @@ fn gather(load: &ClusterLoad<'_>, parts: &[Part<'_>], cuts: &[u16]) -> Option<Ma
     let is_cut = |slot| cuts.binary_search(&slot).is_ok();
     let to_largest = |pieces: &[Part<'_>]| {
         let goal = pieces.iter().max_by_key(|it| it.slots.len())?;
-        pieces.iter().find_map(|part| layout::move_towards(load, part, goal))
+        pieces.iter().find_map(|part| {
+            let leader = part.placement.leader_node();
+            let moves_leader = |nodes: &[NodeId]| leader.is_some_and(|it| !nodes.contains(&it));
+            let nodes = layout::closer_nodes(load, part, goal, moves_leader)?;
+            Some(load.set_placement(part.group(), nodes))
+        })
     };
     let sections = || parts.chunk_by(|_, next| !is_cut(next.start())).filter(|it| it.len() > 1);
     let mut whole_ranges = sections().filter(|it| cuts_in(cuts, it).is_empty());

@@ -12,6 +12,9 @@ use crate::{
 /// Maximum number of parents, and of children, in one reshape. All its slots pause until the slowest parent is sealed.
 pub(super) const RESHAPE_PARTITIONS_MAX: usize = 16;
 
+/// Parents with up to this many bytes are reshaped while members still come and go: moving them again costs little.
+const SMALL_BYTES_MAX: u64 = 4 << 20;
+
 /// A partition of the sharded database.
 #[derive(Clone, Copy)]
 pub(super) struct Part<'a> {
@@ -36,6 +39,12 @@ impl Part<'_> {
 
     pub(super) fn has_replica_on(&self, node: NodeId) -> bool {
         self.placement.replica_on(node).is_some()
+    }
+
+    /// The change that gives it this leader, on the same nodes.
+    pub(super) fn led_by(&self, leader: NodeId) -> MapChange {
+        let nodes = self.placement.nodes().collect();
+        MapChange::SetPlacement { group: self.group(), nodes, leader: Some(leader) }
     }
 
     pub(super) fn has_nodes_of(&self, other: &Self) -> bool {
@@ -67,14 +76,9 @@ pub(super) fn room(parts: &[Part<'_>]) -> usize {
 
 /// Returns true if the partition has all its replicas, on nodes that would log a seal without delay.
 pub(super) fn is_ready(load: &ClusterLoad<'_>, part: &Part<'_>) -> bool {
-    let is_fit = |node| {
-        load.eligible.contains(&node)
-            && !load.is_slow(node)
-            && !load.observed.disconnected.contains(&node)
-    };
     let count = load.eligible.len().min(load.cluster_map.settings.replicas.into());
     part.placement.replicas.len() == count
-        && part.placement.nodes().all(is_fit)
+        && part.placement.nodes().all(|node| load.is_responsive(node))
         && load.is_settled(part.group(), part.placement)
 }
 
@@ -103,14 +107,19 @@ pub(super) fn with_leaders(
         let order = load.ring().order_from(slot_position(load.cluster_map, slots.first()));
         let leader =
             order.into_iter().filter(|node| led.contains_key(node)).min_by_key(|node| {
-                let weight = u64::from(load.cluster_map.members[node].weight().hundredths());
+                let weight = load.weight(*node).unsigned_abs();
                 let after = led[node] + u64::from(slots.len());
                 (1000 * after / weight, parent.placement.leader_node() != Some(*node))
             })?;
         *led.get_mut(&leader)? += u64::from(slots.len());
         Some(Child { slots, leader })
     };
-    ranges.iter().map(child).collect()
+    // The largest first, so that it goes to the node with the highest weight.
+    let mut ranges = ranges.to_vec();
+    ranges.sort_by_key(|slots| std::cmp::Reverse(slots.len()));
+    let mut children = ranges.iter().map(child).collect::<Option<Vec<_>>>()?;
+    children.sort_by_key(|child| child.slots);
+    Some(children)
 }
 
 /// Begins a reshape of adjacent partitions on the same nodes, if that is possible now.
@@ -119,19 +128,25 @@ pub(super) fn begin_reshape(
     parents: &[Part<'_>],
     children: Vec<Child>,
 ) -> Option<MapChange> {
+    let reports = parents.iter().filter_map(|it| load.report(it.group()));
+    let is_small = reports.map(|it| it.bytes).fold(0, u64::saturating_add) <= SMALL_BYTES_MAX;
+    let waits = load.is_auto() && load.observed.has_changing_members && !is_small;
     let is_possible = has_reshapes(load)
+        && !waits
         && !load.observed.defers_reshapes
         && parents.iter().all(|it| is_ready(load, it));
     let parents = parents.iter().map(|it| it.id).collect();
     is_possible.then_some(MapChange::BeginReshape { parents, children })
 }
 
-/// Moves one replica of a partition to a node of another one, so that they can be merged. Keeps the spread over zones.
-pub(super) fn move_towards(
+/// The nodes of a partition after one of its replicas has moved to a node of `goal`, so that the two can be merged in the
+/// end. Keeps the spread over zones, and avoids placements that are `unwanted`.
+pub(super) fn closer_nodes(
     load: &ClusterLoad<'_>,
     part: &Part<'_>,
     goal: &Part<'_>,
-) -> Option<MapChange> {
+    is_unwanted: impl Fn(&[NodeId]) -> bool,
+) -> Option<Vec<NodeId>> {
     let targets = || goal.placement.nodes().filter(|&node| !part.has_replica_on(node));
     let fits = targets().all(|node| load.can_host(part.group(), node));
     if !(fits && is_ready(load, part) && is_ready(load, goal)) {
@@ -145,9 +160,6 @@ pub(super) fn move_towards(
     let crowding = |nodes: &[NodeId]| -> usize {
         nodes.iter().map(|&node| load.count_in_zone(nodes, load.zone(node))).sum()
     };
-    let moves_leader =
-        |nodes: &[NodeId]| part.placement.leader_node().is_some_and(|it| !nodes.contains(&it));
-    let nodes = placements.min_by_key(|nodes| (crowding(nodes), moves_leader(nodes)))?;
-    let current: Vec<_> = part.placement.nodes().collect();
-    (crowding(&nodes) <= crowding(&current)).then(|| load.set_placement(part.group(), nodes))
+    let current = crowding(&part.placement.nodes().collect::<Vec<_>>());
+    placements.filter(|nodes| crowding(nodes) <= current).min_by_key(|nodes| is_unwanted(nodes))
 }

@@ -34,26 +34,31 @@ pub(super) fn assign_leader(load: &ClusterLoad<'_>) -> Option<MapChange> {
     })
 }
 
-/// Moves a leadership from a node to one with at least two fewer: directly if a partition has replicas on
-/// both, else along a chain of nodes, starting with its last link. Each such move makes the counts more even
-/// or the chain shorter.
+/// Moves a counted leadership from a node to one with at least two fewer, or the equivalent for their weights: directly if
+/// a partition has replicas on both, else along a chain of nodes, starting with its last link. Each such move makes the
+/// counts more even or the chain shorter.
 pub(super) fn balance_leaders(load: &ClusterLoad<'_>) -> Option<MapChange> {
     if load.mostly_slow {
         return None;
     }
-    let healthy_counts = load.leader_counts.iter().filter(|(node, _)| load.healthy.contains(node));
-    let counts: BTreeSet<_> = healthy_counts.map(|(_, &count)| count).collect();
-    if counts.last()? - counts.first()? <= 1 {
+    let heights: BTreeSet<_> = load.healthy.iter().map(|&node| height(load, node, 0)).collect();
+    let lowest = load.healthy.iter().map(|&node| height(load, node, 1)).min()?;
+    if *heights.last()? <= lowest {
         return None;
     }
     let moves = leader_moves(load);
-    let next_move = counts.iter().rev().find_map(|&count| last_move(load, &moves, count))?;
+    let next_move = heights.iter().rev().find_map(|&top| last_move(load, &moves, top))?;
     let group = *moves.get(&next_move)?.iter().min_by_key(|&&group| {
         let leads_already = load.reported_leader(group) == Some(next_move.target);
         (!leads_already, load.rank(group, next_move.target), group)
     })?;
     let nodes = load.cluster_map.placement(group)?.nodes().collect();
     Some(MapChange::SetPlacement { group, nodes, leader: Some(next_move.target) })
+}
+
+/// The [height](ClusterLoad::height) of the node's last leadership, after it has got `added` more.
+fn height(load: &ClusterLoad<'_>, node: NodeId, added: usize) -> i64 {
+    load.height(node, load.leader_counts.get(&node).copied().unwrap_or(0) + added)
 }
 
 /// `source` leads a partition that also has a replica on `target`.
@@ -65,7 +70,7 @@ struct LeaderMove {
 
 fn leader_moves(load: &ClusterLoad<'_>) -> BTreeMap<LeaderMove, Vec<GroupId>> {
     let mut links: BTreeMap<LeaderMove, Vec<GroupId>> = BTreeMap::new();
-    for (group, placement) in load.partitions() {
+    for (group, placement) in load.partitions().filter(|&(group, _)| load.is_counted(group)) {
         let Some(source) = placement.leader_node() else { continue };
         if !load.healthy.contains(&source) {
             continue;
@@ -78,23 +83,22 @@ fn leader_moves(load: &ClusterLoad<'_>) -> BTreeMap<LeaderMove, Vec<GroupId>> {
     links
 }
 
-/// The last link of a shortest chain from a node that leads `count` partitions to one that leads at least two
-/// fewer. Called with the highest counts first, so no node of the chain leads more than `count`.
+/// The last link of a shortest chain from a node whose last leadership has the height `top` to one where another would be
+/// lower. Called with the highest first, so no node of the chain is above `top`.
 fn last_move(
     load: &ClusterLoad<'_>,
     moves: &BTreeMap<LeaderMove, Vec<GroupId>>,
-    count: usize,
+    top: i64,
 ) -> Option<LeaderMove> {
-    let leads = |node: NodeId| load.leader_counts.get(&node).copied().unwrap_or(0);
     let mut reached: BTreeSet<NodeId> =
-        load.healthy.iter().copied().filter(|&node| leads(node) == count).collect();
+        load.healthy.iter().copied().filter(|&node| height(load, node, 0) == top).collect();
     let mut frontier = reached.clone();
     while !frontier.is_empty() {
         let new_moves = moves.keys().filter(|it| frontier.contains(&it.source)).copied();
         let new_moves: Vec<_> = new_moves.filter(|it| !reached.contains(&it.target)).collect();
-        let last_moves = new_moves.iter().copied().filter(|it| leads(it.target) + 2 <= count);
+        let last_moves = new_moves.iter().copied().filter(|it| height(load, it.target, 1) < top);
         if let Some(next_move) =
-            last_moves.min_by_key(|it| (leads(it.target), it.source, it.target))
+            last_moves.min_by_key(|it| (height(load, it.target, 1), it.source, it.target))
         {
             return Some(next_move);
         }

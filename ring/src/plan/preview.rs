@@ -129,7 +129,12 @@ fn part_bytes(parent: SlotRange, bytes: u64, child: SlotRange) -> u64 {
     u64::try_from(part).unwrap_or(bytes)
 }
 
-fn settled_report(generation: Generation, placement: &Placement, bytes: u64) -> LeaderReport {
+/// The report of a group that has reached its placement.
+pub(crate) fn settled_report(
+    generation: Generation,
+    placement: &Placement,
+    bytes: u64,
+) -> LeaderReport {
     LeaderReport {
         generation,
         term: 1,

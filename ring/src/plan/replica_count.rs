@@ -8,6 +8,11 @@ use crate::{GroupId, MapChange, NodeId, Placement, REPLICAS_MAX};
 /// Adds missing replicas, and moves replicas away from leaving nodes.
 pub(super) fn restore_replicas(load: &ClusterLoad<'_>) -> Option<MapChange> {
     load.groups().find_map(|(group, placement)| {
+        let is_full = group != GroupId::Controller
+            && placement.replicas.len() >= load.cluster_map.settings.replicas.into();
+        if is_full && placement.nodes().all(|node| load.eligible.contains(&node)) {
+            return None;
+        }
         let nodes = restored_nodes(load, group, placement);
         let same = placement.nodes().collect::<BTreeSet<_>>() == nodes.iter().copied().collect();
         (!same).then(|| load.set_placement(group, nodes))
@@ -17,6 +22,10 @@ pub(super) fn restore_replicas(load: &ClusterLoad<'_>) -> Option<MapChange> {
 /// Removes surplus replicas. Not while one of them is on an unresponsive node: the others may then be needed.
 pub(super) fn remove_surplus_replica(cluster_load: &ClusterLoad<'_>) -> Option<MapChange> {
     cluster_load.groups().find_map(|(group, placement)| {
+        let replicas = usize::from(cluster_load.cluster_map.settings.replicas);
+        if group != GroupId::Controller && placement.replicas.len() <= replicas {
+            return None;
+        }
         let mut nodes: Vec<_> = placement.nodes().collect();
         let all_alive = nodes.iter().all(|node| cluster_load.eligible.contains(node));
         if !all_alive || nodes.len() <= replicas_wanted(cluster_load, group, &nodes) {

@@ -1,4 +1,9 @@
+mod any_changes;
+mod auto;
+mod databases;
+mod driver;
 mod fixed_count;
+mod ring;
 
 use std::collections::{BTreeMap, BTreeSet};
 
