@@ -6,7 +6,7 @@
 
 use super::auto::Auto;
 use super::layout;
-use super::level::{self, Level, Pair};
+use super::level::{self, Level, Pair, Transfer};
 use crate::{Child, MapChange};
 
 /// Maximum number of moves that one search tries. It takes about a millisecond.
@@ -39,7 +39,7 @@ pub(super) fn move_leader(auto: &Auto<'_>) -> Option<MapChange> {
         .or_else(|| {
             // Without any candidate, the search for a chain is not worth its time.
             levelling().next().filter(|_| auto.can_split())?;
-            let link = next_link(levels, &handovers)?;
+            let link = next_transfer(levels, &handovers).map(|it| (it.source, it.target))?;
             levelling().filter(|it| (it.source, it.target) == link).max_by_key(|it| it.slots)
         })?;
     Some(auto.parts[handover.part].led_by(auto.shares.nodes[handover.target]))
@@ -52,8 +52,7 @@ pub(super) fn cut(auto: &Auto<'_>) -> Option<MapChange> {
         return None;
     }
     let handovers = handovers(auto);
-    let (source, target) = next_link(&shares.led, &handovers)?;
-    let slots = Pair::of(&shares.led, source, target).piece()?;
+    let Transfer { source, target, slots } = next_transfer(&shares.led, &handovers)?;
     let on_link = handovers.iter().filter(|it| (it.source, it.target) == (source, target));
     let part = parts[on_link.filter(|it| it.slots > slots).max_by_key(|it| it.slots)?.part];
     let cut = part.end() - u16::try_from(slots).ok()?;
@@ -63,8 +62,8 @@ pub(super) fn cut(auto: &Auto<'_>) -> Option<MapChange> {
     layout::begin_reshape(load, &[part], children.collect())
 }
 
-fn next_link(levels: &[Level], handovers: &[Handover]) -> Option<(usize, usize)> {
-    level::next_link(levels, handovers.iter().map(|it| (it.source, it.target)))
+fn next_transfer(levels: &[Level], handovers: &[Handover]) -> Option<Transfer> {
+    level::next_transfer(levels, handovers.iter().map(|it| (it.source, it.target)))
 }
 
 /// All possible handovers; none if leaderships should stay where they are.

@@ -6,7 +6,7 @@
 
 /// A transfer must leave this much of the difference between two nodes' ratios unused to count as levelling. Sizes of
 /// databases must then change by twice as much before it is reversed.
-const HYSTERESIS: f64 = 0.02;
+pub(super) const HYSTERESIS: f64 = 0.02;
 
 /// The slots of one node.
 #[derive(Clone, Copy, Debug)]
@@ -19,10 +19,10 @@ pub(super) struct Level {
 }
 
 impl Level {
-    /// A level whose bounds are the integers from `min` to `max`, or at least those next to the share.
-    pub(super) fn new(slots: i64, share: f64, min: f64, max: f64) -> Self {
-        let slots_min = min.ceil().min(share.floor()) as i64;
-        let slots_max = max.floor().max(share.ceil()) as i64;
+    /// A level whose bounds differ from the share by this part of it, or are the integers next to it.
+    pub(super) fn new(slots: i64, share: f64, tolerance: f64) -> Self {
+        let slots_min = (share * (1.0 - tolerance)).ceil().min(share.floor()) as i64;
+        let slots_max = (share * (1.0 + tolerance)).floor().max(share.ceil()) as i64;
         Self { slots, share: share.max(1.0), slots_min, slots_max }
     }
 
@@ -96,10 +96,25 @@ impl Pair {
         slots > 0 && self.gap() + after.gap() >= HYSTERESIS && self.gain(slots) >= 0
     }
 
+    /// The number of slots after which both have the same ratio.
+    fn even(&self) -> f64 {
+        self.gap() / (1.0 / self.source.share + 1.0 / self.target.share)
+    }
+
+    /// A piece for a link of a longer chain. It may pass a violation on to the next node: otherwise a large one would
+    /// need many pieces, each as small as that node's distance to its bound.
+    fn passed_piece(&self) -> Option<i64> {
+        let Self { source, target } = self;
+        let most =
+            (source.excess() + target.room().max(0)).min(target.deficit() + source.spare().max(0));
+        let slots = most.min(self.even().round() as i64);
+        self.levels(slots).then_some(slots).max(self.piece())
+    }
+
     /// The best number of slots for a piece that is cut for this transfer; `None` if the nodes are about level.
     pub(super) fn piece(&self) -> Option<i64> {
         let Self { source, target } = self;
-        let even = self.gap() / (1.0 / source.share + 1.0 / target.share);
+        let even = self.even();
         // A node at its bound would be outside of it after the next small change of the shares.
         let spare = source.slots as f64 - (source.share + 3.0 * source.slots_min as f64) / 4.0;
         let room = (target.share + 3.0 * target.slots_max as f64) / 4.0 - target.slots as f64;
@@ -110,15 +125,23 @@ impl Pair {
     }
 }
 
-/// The next transfer, as source and target, on a chain that leads from a node outside of its bounds to one that can
+/// Slots that should go from one node to another; both are indexes of levels.
+#[derive(Clone, Copy)]
+pub(super) struct Transfer {
+    pub(super) source: usize,
+    pub(super) target: usize,
+    pub(super) slots: i64,
+}
+
+/// The next transfer on a chain that leads from a node outside of its bounds to one that can
 /// compensate. `links` has the pairs between which slots can be transferred.
 ///
-/// It is the steepest link of a shortest chain. Without a chain, the bounds cannot be reached, and levelling the nodes
+/// It is the most effective one on a shortest chain. Without a chain, the bounds cannot be reached, and levelling the nodes
 /// would only cut more and more pieces.
-pub(super) fn next_link(
+pub(super) fn next_transfer(
     levels: &[Level],
     links: impl Iterator<Item = (usize, usize)>,
-) -> Option<(usize, usize)> {
+) -> Option<Transfer> {
     let (mut targets, mut sources) =
         (vec![Vec::new(); levels.len()], vec![Vec::new(); levels.len()]);
     for (source, target) in links {
@@ -127,7 +150,7 @@ pub(super) fn next_link(
     }
     let mut outside: Vec<_> = (0..levels.len()).filter(|&at| levels[at].violation() > 0).collect();
     outside.sort_by_key(|&at| -levels[at].violation());
-    let gap = |&(source, target): &(usize, usize)| Pair::of(levels, source, target).gap();
+    let effect = |it: &Transfer| Pair::of(levels, it.source, it.target).gap() * it.slots as f64;
     outside.into_iter().find_map(|start| {
         let links = match levels[start].excess() > 0 {
             true => chain(start, &targets, |at| (levels[at].room(), 1.0 - levels[at].ratio())),
@@ -136,8 +159,12 @@ pub(super) fn next_link(
                 .map(|(target, source)| (source, target))
                 .collect(),
         };
-        let usable = links.into_iter().filter(|it| Pair::of(levels, it.0, it.1).piece().is_some());
-        usable.max_by(|one, other| gap(one).total_cmp(&gap(other)))
+        let transfers = links.iter().filter_map(|&(source, target)| {
+            let pair = Pair::of(levels, source, target);
+            let slots = if links.len() > 1 { pair.passed_piece() } else { pair.piece() }?;
+            Some(Transfer { source, target, slots })
+        });
+        transfers.max_by(|one, other| effect(one).total_cmp(&effect(other)))
     })
 }
 

@@ -8,6 +8,9 @@ use super::layout::{self, Part, RESHAPE_PARTITIONS_MAX};
 use super::level::Level;
 use crate::{Child, MapChange, NodeId, SlotRange};
 
+/// Children of splits that have one of this many newest ids are merged last, so that a split is not undone at once.
+const FRESH_IDS: u16 = 32;
+
 /// The number of partitions above which they are merged: 4 for each node in a cluster of 4, and 8 from 64 nodes on. A
 /// growing cluster needs fewer, so it does not merge the pieces that it has just cut.
 fn partitions_max(nodes_count: usize, replicas: u8) -> usize {
@@ -28,14 +31,21 @@ pub(super) fn reduce_partitions(auto: &Auto<'_>) -> Option<MapChange> {
     if !is_wanted {
         return None;
     }
+    let newest = parts.iter().map(|part| part.id.number()).max()?;
+    let is_fresh = |part: &Part<'_>| {
+        let origin = load.cluster_map.partitioning.origins.get(&part.id);
+        newest - part.id.number() < FRESH_IDS && origin.is_some_and(|it| it.parents.len() == 1)
+    };
     let is_alike = |one: &Part<'_>, next: &Part<'_>| {
-        one.has_nodes_of(next) && one.placement.leader_node() == next.placement.leader_node()
+        one.has_nodes_of(next)
+            && one.placement.leader_node() == next.placement.leader_node()
+            && !(is_fresh(one) || is_fresh(next))
     };
     let runs =
         parts.chunk_by(is_alike).filter(|run| run.len() > 1 && layout::is_ready(load, &run[0]));
     match runs.max_by_key(|run| run.len()) {
         Some(run) => merge(auto, &run[..run.len().min(RESHAPE_PARTITIONS_MAX)]),
-        None => gather(auto),
+        None => gather(auto, is_fresh),
     }
 }
 
@@ -45,8 +55,8 @@ fn merge(auto: &Auto<'_>, parents: &[Part<'_>]) -> Option<MapChange> {
     layout::begin_reshape(auto.load, parents, vec![Child { slots, leader }])
 }
 
-/// Makes a partition more like one of its neighbours.
-fn gather(auto: &Auto<'_>) -> Option<MapChange> {
+/// Makes a partition more like one of its neighbours, or merges them.
+fn gather(auto: &Auto<'_>, is_fresh: impl Fn(&Part<'_>) -> bool) -> Option<MapChange> {
     let Auto { load, shares, parts } = auto;
     // More members may come or go, and the merge would have to wait anyway.
     if load.observed.has_changing_members || load.observed.defers_reshapes {
@@ -65,7 +75,8 @@ fn gather(auto: &Auto<'_>) -> Option<MapChange> {
             || takes(&shares.led, from, -slots) && takes(&shares.led, to, slots))
             && sources.all(|node| takes(&shares.stored, node, -slots))
             && targets.all(|node| takes(&shares.stored, node, slots));
-        fits.then_some((moved_count * usize::from(part.slots.len()), from != to, slots))
+        let moved_slots = moved_count * usize::from(part.slots.len());
+        fits.then_some((is_fresh(part) || is_fresh(goal), moved_slots, from != to, slots))
     };
     let pairs = parts.windows(2).flat_map(|it| [(&it[0], &it[1]), (&it[1], &it[0])]);
     let mut pairs: Vec<_> =
@@ -73,6 +84,11 @@ fn gather(auto: &Auto<'_>) -> Option<MapChange> {
     pairs.sort_by_key(|&(cost, ..)| cost);
     pairs.into_iter().find_map(|(_, part, goal)| {
         let leader = goal.placement.leader_node()?;
+        if part.has_nodes_of(goal) && part.placement.leader_node() == Some(leader) {
+            let mut parents = [*part, *goal];
+            parents.sort_by_key(Part::start);
+            return merge(auto, &parents);
+        }
         if part.has_nodes_of(goal) {
             return layout::is_ready(load, part).then(|| part.led_by(leader));
         }

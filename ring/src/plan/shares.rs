@@ -4,7 +4,7 @@
 //! or slow for a while keep their shares, so the others have no reason to change. An unsharded database counts as the
 //! number of slots that has as many bytes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster_load::ClusterLoad;
 use super::level::Level;
@@ -16,8 +16,9 @@ const LED_TOLERANCE: f64 = 0.1;
 /// The same for stored slots. It is less, because a node can only lead slots that it stores.
 pub(super) const STORED_TOLERANCE: f64 = 0.09;
 
-/// The least tolerance on each side of a share that zones have shifted away from the node's weight.
-const STORED_TOLERANCE_MIN: f64 = 0.04;
+/// The same where each zone stores each slot once. A zone with one node more than another has smaller shares, and its
+/// nodes should still be near the mean of the cluster.
+const STORED_TOLERANCE_IN_ZONE: f64 = 0.06;
 
 /// The sharded database counts as at least this large. Otherwise a few keys in a new cluster would move all its slots.
 const SHARDED_BYTES_MIN: u64 = 8 << 20;
@@ -71,13 +72,12 @@ impl Shares {
         let sharded = sharded_shares(load, &nodes, &weights, &offsets);
         let per_weight = sharded.iter().chain(&offsets).sum::<f64>() / weights.iter().sum::<f64>();
         let by_weight: Vec<_> = weights.iter().map(|weight| weight * per_weight).collect();
+        let tolerance = stored_tolerance(load, &nodes);
         let stored = (0..nodes.len())
-            .map(|at| stored_level(stored[at], sharded[at] + offsets[at], by_weight[at]))
+            .map(|at| Level::new(stored[at], sharded[at] + offsets[at], tolerance))
             .collect();
-        let led_shares = led_shares(load, &nodes, &sharded, &offsets);
-        let led = led.into_iter().zip(led_shares).map(|(slots, share)| {
-            Level::new(slots, share, share * (1.0 - LED_TOLERANCE), share * (1.0 + LED_TOLERANCE))
-        });
+        let led = led.into_iter().zip(led_shares(load, &nodes, &sharded, &offsets));
+        let led = led.map(|(slots, share)| Level::new(slots, share, LED_TOLERANCE));
         Self { nodes, stored, led: led.collect(), database_slots, by_weight, is_certain, sizes }
     }
 
@@ -96,12 +96,10 @@ impl Shares {
     }
 }
 
-fn stored_level(slots: i64, share: f64, by_weight: f64) -> Level {
-    let bound = |sign: f64| {
-        let tolerance = sign * (by_weight * (1.0 + sign * STORED_TOLERANCE) - share);
-        share + sign * tolerance.min(share * STORED_TOLERANCE).max(share * STORED_TOLERANCE_MIN)
-    };
-    Level::new(slots, share, bound(-1.0), bound(1.0))
+fn stored_tolerance(load: &ClusterLoad<'_>, nodes: &[NodeId]) -> f64 {
+    let zones: BTreeSet<_> = nodes.iter().map(|&node| load.zone(node)).collect();
+    let has_all = zones.len() > 1 && zones.len() == load.cluster_map.settings.replicas.into();
+    if has_all { STORED_TOLERANCE_IN_ZONE } else { STORED_TOLERANCE }
 }
 
 /// The size of each unsharded database in slots, and true if the reports suffice for that.

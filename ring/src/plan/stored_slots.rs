@@ -7,7 +7,7 @@
 use super::auto::{Auto, Outcome};
 use super::cluster_load::Zone;
 use super::layout::{self, Part, RESHAPE_PARTITIONS_MAX};
-use super::level::{self, Level, Pair};
+use super::level::{self, HYSTERESIS, Level, Pair, Transfer};
 use crate::preference::slot_position;
 use crate::{MapChange, NodeId};
 
@@ -22,11 +22,8 @@ pub(super) fn balance(auto: &Auto<'_>) -> Outcome {
     let search = Search::new(auto);
     let (all, receivers) = (&search.targets[..], &search.receivers()[..]);
     let fits = |pair: &Pair, slots| pair.fits(slots) && pair.levels(slots);
-    // Room of the receivers must remain for the nodes above their bounds, or those would have to give to others.
-    let room: i64 = receivers.iter().map(|&at| levels[at].room()).sum();
-    let unreserved = room - levels.iter().map(Level::excess).sum::<i64>();
-    let slots_max =
-        |pair: &Pair| if unreserved < 0 { i64::MAX } else { pair.source.excess() + unreserved };
+    let unreserved = unreserved_room(levels, receivers);
+    let slots_max = |pair: &Pair| unreserved.map_or(i64::MAX, |room| pair.source.excess() + room);
     let fits_receiver = |pair: &Pair, slots| slots <= slots_max(pair) && fits(pair, slots);
     let outcome =
         search.move_whole(&search.violating_pairs(receivers), fits_receiver).or_else(|| {
@@ -48,6 +45,17 @@ pub(super) fn balance(auto: &Auto<'_>) -> Outcome {
                 .or_else(|| search.follow_chain())
         });
     outcome.unwrap_or(Outcome::Done)
+}
+
+/// The room of the receivers that is not needed for the nodes above their bounds, which would otherwise have to give to
+/// others. `None` if it does not suffice for these anyway.
+fn unreserved_room(levels: &[Level], receivers: &[usize]) -> Option<i64> {
+    let receivers = || receivers.iter().map(|&at| levels[at]);
+    let excess: i64 = levels.iter().map(Level::excess).sum();
+    let room = receivers().map(|it| it.room()).sum::<i64>() - excess;
+    // The last move must still find its target clearly below its source.
+    let margin = 2.0 * HYSTERESIS * receivers().map(|it| it.share).sum::<f64>();
+    (room >= 0).then(|| (room - margin as i64).max(0))
 }
 
 /// A source and a target, as indexes of the shares.
@@ -263,7 +271,8 @@ impl<'a> Search<'a> {
             sources.flat_map(|source| self.targets.iter().map(move |&target| (source, target)));
         let links =
             links.filter(|&link| self.movables_of(link.0).any(|it| self.can_move(it, link)));
-        let link = [level::next_link(self.levels, links)?];
-        self.move_whole(&link, Pair::levels).or_else(|| self.cut(&link, Pair::piece))
+        let Transfer { source, target, slots } = level::next_transfer(self.levels, links)?;
+        let link = [(source, target)];
+        self.move_whole(&link, Pair::levels).or_else(|| self.cut(&link, |_| Some(slots)))
     }
 }

@@ -1,6 +1,6 @@
 //! Balance with an automatic number of partitions.
 
-use super::driver::{Driver, SLOTS};
+use super::driver::{Driver, Effects, SLOTS};
 use super::*;
 use crate::fixture::upgraded;
 use crate::{PartitionCount, preview};
@@ -8,6 +8,14 @@ use crate::{PartitionCount, preview};
 /// The largest cluster of the tests with other settings than the default. `PLANNED_NODES` selects another size.
 fn nodes_max() -> u64 {
     std::env::var("PLANNED_NODES").map_or(24, |text| text.parse().unwrap())
+}
+
+/// Checks that data has moved only to the nodes from this number on. With two zones, a node may have no partition that
+/// can move to the zone of a new node, and gives a little to another one.
+fn assert_moved_to_new_nodes(driver: &Driver, effects: &Effects, first: u64) {
+    let to_others: u64 = effects.received.range(..node(first)).map(|(_, slots)| slots).sum();
+    let allowed = if driver.zones == 2 { 0.1 * effects.moved() } else { 0.0 };
+    assert!(to_others as f64 <= allowed, "{first} joined: {effects:?}");
 }
 
 /// Adds nodes one by one, and removes them again down to three.
@@ -18,7 +26,7 @@ fn grow_and_shrink(mut driver: Driver, size: u64) -> Driver {
         driver.join(number);
         let effects = driver.settle();
         driver.assert_balanced();
-        assert!(effects.received.keys().eq(&[node(number)]), "{number} joined: {effects:?}");
+        assert_moved_to_new_nodes(&driver, &effects, number);
         assert!(number <= replicas || effects.merges.is_empty(), "{number} joined: {effects:?}");
         moved += effects.moved() / driver.fair_share(&driver.map.members[&node(number)]);
         reshapes_count += effects.reshapes_count as u64;
@@ -90,7 +98,7 @@ fn many_nodes_join_and_leave_at_once() {
         driver.assert_balanced();
         let fair = SLOTS * f64::from(replicas) * (size - first) as f64 / size as f64;
         assert!(effects.moved() <= 1.15 * fair && effects.merges.is_empty(), "{size}: {effects:?}");
-        assert!(effects.received.keys().all(|it| it.number() > first), "{size}: {effects:?}");
+        assert_moved_to_new_nodes(&driver, &effects, first + 1);
         driver.leave(4..=size);
         driver.assert_balanced();
     }

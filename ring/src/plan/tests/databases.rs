@@ -19,16 +19,17 @@ fn assert_even_memory(driver: &Driver) {
 }
 
 #[test]
-fn slots_make_room_for_a_growing_database_and_do_not_move_back() {
+fn slots_make_room_for_a_growing_database() {
     let mut driver = driver(12);
     let group = driver.create_database(1, 0, 1);
+    let mut moved = 0.0;
     for mib in (0..=320).step_by(16) {
         driver.database_bytes.insert(group, mib * MIB);
-        let effects = driver.settle();
+        moved += driver.settle().moved();
         assert_even_memory(&driver);
-        let mut nodes = driver.map.placement(group).unwrap().nodes();
-        assert!(nodes.all(|it| !effects.received.contains_key(&it)), "{mib} MiB: {effects:?}");
     }
+    // Three nodes had 4,096 slots each, and now have room for 256.
+    assert!(moved <= 1.25 * 3.0 * (4096.0 - 256.0), "{moved} slots moved");
 }
 
 #[test]

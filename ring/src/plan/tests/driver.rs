@@ -22,7 +22,7 @@ pub(super) struct Driver {
     pub(super) database_bytes: BTreeMap<GroupId, u64>,
     /// A group needs up to this many rounds to reach its placement, or to send its first report.
     pub(super) rounds_max: u64,
-    zones: u64,
+    pub(super) zones: u64,
 }
 
 /// The effects of a plan on the sharded database.
