@@ -155,7 +155,8 @@ impl<'a> Search<'a> {
     /// Moves a replica over one of the links, which are ascending; `None` if there is no such move. Where `allows`
     /// accepts a number of slots, it must accept fewer.
     ///
-    /// Sources above their bound come first, then those above their share.
+    /// Sources above their bound come first, then those near it, then those above their share. Among equals, moves that
+    /// suffice for one of the nodes come first: otherwise the rest of a split partition might move instead of its piece.
     fn move_whole(&self, links: &[Link], allows: impl Fn(&Pair, i64) -> bool) -> Option<Outcome> {
         let is_allowed = |movable: &Movable<'_>, link: Link| {
             allows(&self.pair(link), movable.slots)
@@ -169,7 +170,13 @@ impl<'a> Search<'a> {
                 |it: &&Movable<'_>| links.iter().any(|&link| allows(&self.pair(link), it.slots));
             for movable in self.movables_of(source).take_while(fits_any) {
                 if links.iter().any(|&link| is_allowed(movable, link)) {
-                    let urgency = (level.excess() > 0, level.ratio() > 1.0);
+                    let suffices = level.plus(-movable.slots).ratio() <= 1.0 + HYSTERESIS
+                        || links
+                            .iter()
+                            .any(|it| (1..=movable.slots).contains(&self.levels[it.1].deficit()));
+                    let is_high =
+                        level.slots as f64 > f64::midpoint(level.share, level.slots_max as f64);
+                    let urgency = (level.excess() > 0, is_high, level.ratio() > 1.0, suffices);
                     replicas.push((urgency, movable, source));
                 }
             }
