@@ -36,7 +36,7 @@ fn assert_contains(text: &str, parts: &[&str]) {
 #[test]
 fn the_number_of_partitions_is_previewed_and_changed_at_any_node() {
     let cluster = Cluster::new(3);
-    hoard(&cluster, 0, "rebalance --wait 1m").expect_success();
+    let _progress = hoard(&cluster, 0, "rebalance --wait 1m").expect_success();
     let shown = hoard(&cluster, 0, "partitions").expect_success();
     assert_eq!(shown, "partitions: 3 (setting: auto), virtual nodes: 64\n");
     let (mut client, keys) =

@@ -11,7 +11,8 @@ use scatterhoard_tests::process::{Cluster, hoard_path, tool, wait_until};
 /// Runs a command of `hoard` at the first node. It must succeed.
 fn operate(cluster: &Cluster, words: &[&str]) {
     let http = cluster.ports(0).http().to_string();
-    tool::run(hoard_path(), words.iter().copied().chain(["--http", &http])).expect_success();
+    let _progress =
+        tool::run(hoard_path(), words.iter().copied().chain(["--http", &http])).expect_success();
 }
 
 /// The number of slots that each node leads, and the number of partitions.

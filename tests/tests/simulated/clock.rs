@@ -79,7 +79,8 @@ fn a_restarted_node_with_a_wrong_clock_adopts_the_time_of_the_cluster() {
     let replace_after = 5 * SECOND;
     let mut cluster = Cluster::builder(3).replace_after(replace_after).build(1174);
     cluster.execute(Action::set_for("k", "v1", 600_000_000_000)).acked();
-    let leader = cluster.leader_of("k");
+    // Of two nodes, only this one has the controller.
+    let leader = cluster.controller_leader();
     let (wrong, other) = (1 + leader % 3, 1 + (leader + 1) % 3);
     cluster.clock(wrong).jump(7200 * SECOND, false);
     cluster.crash(other);

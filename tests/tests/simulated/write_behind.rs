@@ -35,7 +35,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Default number of runs.
 const SEEDS_COUNT: u64 = 2;
 /// Minimum number of runs for the coverage check.
-const SEEDS_COUNT_FOR_COVERAGE: u64 = 20;
+const SEEDS_COUNT_FOR_COVERAGE: u64 = 60;
 
 const NODES_COUNT: usize = 3;
 
@@ -53,6 +53,7 @@ const CALL_MAX: Duration = Duration::from_secs(5);
 
 struct Run {
     cluster: Cluster,
+    seed: u64,
     rng: StdRng,
     database: Database,
     operations: Operations,
@@ -264,6 +265,7 @@ impl Run {
         let monitor = cluster.add_app_host();
         Self {
             cluster,
+            seed,
             rng,
             database,
             operations: Operations::default(),
@@ -282,10 +284,8 @@ impl Run {
             self.limit_pending("10kb");
         }
         self.database.set_rejected(if self.rng.random() { 100 } else { 0 });
-        let reshaper = self
-            .rng
-            .random_bool(0.5)
-            .then(|| self.cluster.reshape_continuously(self.rng.random(), 2 * SECOND));
+        let reshaper =
+            (self.seed % 2 == 1).then(|| self.cluster.reshape_continuously(self.seed, 2 * SECOND));
         for _ in 0..FAULTS_COUNT {
             self.inject_fault();
             let duration = MS * self.rng.random_range(10..3000);

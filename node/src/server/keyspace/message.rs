@@ -335,13 +335,15 @@ mod tests {
 
     #[test]
     fn responses_are_decoded_as_they_were_encoded() {
-        let [count, page, random, flush, tags, prefix, queues, _, inspect, top] = requests();
+        let [count, page, random, flush, tags, prefix, queues, _, inspect, top, limited, ..] =
+            requests();
         let statistics = Statistics { rows_count: 7, oldest_ms: Some(5), ..Statistics::default() };
         let statistics = [("likes".to_owned(), statistics)].into();
         let keys = vec![b"a".to_vec(), Vec::new(), vec![0; 300]];
         let responses = [
             (&count, Ok(KeyspaceReply::Count(7))),
             (&page, Ok(KeyspaceReply::Page { next: Cursor::START, keys })),
+            (&limited, Ok(KeyspaceReply::Flushed)),
             (&random, Ok(KeyspaceReply::Random(None))),
             (&random, Ok(KeyspaceReply::Random(Some(Vec::new())))),
             (&random, Ok(KeyspaceReply::Random(Some(b"key".to_vec())))),
