@@ -13,17 +13,14 @@ const FRESH_IDS: u16 = 32;
 
 /// The number of partitions above which they are merged: 4 for each node in a cluster of 4, and 8 from 64 nodes on. A
 /// growing cluster needs fewer, so it does not merge the pieces that it has just cut.
-fn partitions_max(nodes_count: usize, replicas: u8) -> usize {
-    let per_node = (2.0 + (nodes_count as f64).log2()).min(8.0);
-    // A node's stored slots are then as few as its led ones, but cost more to move.
-    let factor = if replicas == 1 { 1.5 } else { 1.0 };
-    (per_node * factor * nodes_count as f64) as usize
+fn partitions_max(nodes_count: usize) -> usize {
+    let count = nodes_count as f64;
+    (count * (2.0 + count.log2()).min(8.0)) as usize
 }
 
 pub(super) fn reduce_partitions(auto: &Auto<'_>) -> Option<MapChange> {
     let Auto { load, shares, parts } = auto;
-    let is_wanted = parts.len()
-        > partitions_max(shares.nodes.len(), load.cluster_map.settings.replicas)
+    let is_wanted = parts.len() > partitions_max(shares.nodes.len())
         && layout::has_reshapes(load)
         && shares.is_balanced()
         && auto.is_steady()

@@ -20,30 +20,39 @@ pub(super) fn balance(auto: &Auto<'_>) -> Outcome {
         return Outcome::Moving;
     }
     let search = Search::new(auto);
-    let (all, receivers) = (&search.targets[..], &search.receivers()[..]);
+    let receivers = search.receivers();
+    let links = search.violating_pairs(&receivers);
     let fits = |pair: &Pair, slots| pair.fits(slots) && pair.levels(slots);
-    let unreserved = unreserved_room(levels, receivers);
+    let unreserved = unreserved_room(levels, &receivers);
     let slots_max = |pair: &Pair| unreserved.map_or(i64::MAX, |room| pair.source.excess() + room);
     let fits_receiver = |pair: &Pair, slots| slots <= slots_max(pair) && fits(pair, slots);
-    let outcome =
-        search.move_whole(&search.violating_pairs(receivers), fits_receiver).or_else(|| {
-            // The member that is expected back may be the one that should get the slots.
-            if !auto.is_steady() {
-                return Some(Outcome::Postponed);
-            }
-            if !auto.can_split() {
-                let helps = |pair: &Pair, slots| pair.gain(slots) > 0 && pair.levels(slots);
-                let move_to = |targets| search.move_whole(&search.violating_pairs(targets), helps);
-                return move_to(receivers).or_else(|| move_to(all));
-            }
-            let piece = |pair: &Pair| {
-                let slots = pair.piece()?.min(slots_max(pair));
-                fits_receiver(pair, slots).then_some(slots)
-            };
-            None.or_else(|| search.cut(&search.violating_pairs(receivers), piece))
-                .or_else(|| search.move_whole(&search.violating_pairs(all), fits))
-                .or_else(|| search.follow_chain())
-        });
+    let all_links = || search.violating_pairs(&search.targets);
+    let outcome = if !auto.is_steady() {
+        // The member that is expected back may be the one that should get the slots.
+        search.move_whole(&links, fits_receiver).or(Some(Outcome::Postponed))
+    } else if !auto.can_split() {
+        let helps = |pair: &Pair, slots| pair.gain(slots) > 0 && pair.levels(slots);
+        None.or_else(|| search.move_whole(&links, fits_receiver))
+            .or_else(|| search.move_whole(&links, helps))
+            .or_else(|| search.move_whole(&all_links(), helps))
+    } else {
+        let piece = |pair: &Pair| {
+            let slots = pair.piece()?.min(slots_max(pair));
+            fits_receiver(pair, slots).then_some(slots)
+        };
+        let relieve = |is_source: fn(&Level) -> bool| {
+            let links: Vec<_> =
+                links.iter().copied().filter(|it| is_source(&levels[it.0])).collect();
+            search.move_whole(&links, fits_receiver).or_else(|| search.cut(&links, piece))
+        };
+        // A split on a full node is better than a move from an empty one: if all gathered at their bounds, each join
+        // would have to take a tiny piece from many.
+        None.or_else(|| relieve(|level| level.excess() > 0))
+            .or_else(|| relieve(|level| level.ratio() > 1.0))
+            .or_else(|| relieve(|_| true))
+            .or_else(|| search.move_whole(&all_links(), fits))
+            .or_else(|| search.follow_chain())
+    };
     outcome.unwrap_or(Outcome::Done)
 }
 

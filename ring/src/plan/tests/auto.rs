@@ -32,15 +32,12 @@ fn grow_and_shrink(mut driver: Driver, size: u64) -> Driver {
         reshapes_count += effects.reshapes_count as u64;
     }
     assert!(moved / (size - 1) as f64 <= 1.15, "{moved} shares moved");
-    assert!(
-        reshapes_count <= size * if replicas == 1 { 10 } else { 6 },
-        "{reshapes_count} reshapes"
-    );
+    assert!(reshapes_count <= 6 * size, "{reshapes_count} reshapes");
     for number in (4..=size).rev() {
         let effects = driver.leave(number..=number);
         driver.assert_balanced();
         assert!(effects.splits.is_disjoint(&effects.merges), "{number} left: {effects:?}");
-        assert!(driver.map.partitions.len() as u64 <= 12 * number);
+        assert!(driver.map.partitions.len() as u64 <= 8 * number);
     }
     assert_eq!(driver.settle().changes_count, 0);
     if replicas >= 3 {

@@ -80,8 +80,9 @@ fn assert_proportional(count: PartitionCount, replicas: u8, weights: &[u16]) {
     let mut driver = Driver::with_count(replicas, 1, count);
     for (number, &weight) in (2..).zip(weights) {
         driver.join_with_weight(number, weight);
-        let effects = driver.settle();
-        assert!(effects.splits.is_disjoint(&effects.merges), "{weights:?}: {effects:?}");
+        driver.settle();
+        let is_few = driver.map.partitions.len() as u64 <= 8 * number;
+        assert!(is_few || count != PartitionCount::Auto, "{weights:?}: {:?}", driver.sizes());
     }
     let weights: Vec<_> = [100].iter().chain(weights).map(|&it| f64::from(it)).collect();
     let mut shares = vec![0.0; weights.len()];
