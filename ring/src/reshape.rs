@@ -89,6 +89,8 @@ pub struct Origin {
     pub parents: Vec<PartitionId>,
     /// Its first generation, higher than those of all parents.
     pub generation: Generation,
+    /// Some of its slots were in a partition that was recovered.
+    pub follows_recovery: bool,
     /// Its first voters. Only these start with the data of the parents.
     pub voters: Vec<Replica>,
     /// The voter that starts the first election.
@@ -164,6 +166,16 @@ impl ClusterMap {
             && !self.partitions.contains_key(&id)
     }
 
+    /// Returns true if this generation of a partition may lack acknowledged writes: it, or a partition that it
+    /// descends from, was recovered.
+    #[must_use]
+    pub fn follows_recovery(&self, id: PartitionId, generation: Generation) -> bool {
+        match self.partitioning.origins.get(&id) {
+            Some(origin) => origin.follows_recovery || generation > origin.generation,
+            None => generation.number() > 1,
+        }
+    }
+
     /// Returns true if this map ends a seal of the partition: the attempt is over, and the partition remains.
     ///
     /// Nothing else may end it. After a timeout, the attempt could still be finished, and later writes would be lost.
@@ -201,9 +213,12 @@ impl ClusterMap {
     ) -> Result<(), ChangeError> {
         let reshape = self.end_reshape(attempt)?;
         let mut parents = Vec::new();
+        let mut recovered = BTreeSet::new();
         for id in reshape.parents {
+            let parent = self.partitions.remove(&id).ok_or(InvariantError::Reshape)?;
+            recovered.extend(self.follows_recovery(id, parent.generation).then_some(id));
             self.partitioning.origins.remove(&id);
-            parents.extend(self.partitions.remove_entry(&id));
+            parents.push((id, parent));
         }
         let newest = parents.iter().map(|(_, parent)| parent.generation.number()).max();
         let generation = newest.and_then(|number| number.checked_add(1)).map(Generation::new);
@@ -222,8 +237,17 @@ impl ClusterMap {
             let initial_replica = ReplicaId::default();
             let child = Partition { slots, generation, initial_replica, placement, is_open: true };
             let overlapping = parents.iter().filter(|(_, parent)| parent.slots.overlaps(slots));
-            let parents = overlapping.map(|&(id, _)| id).collect();
-            let origin = Origin { attempt, parents, generation, voters, leader, start_index };
+            let parents: Vec<_> = overlapping.map(|&(id, _)| id).collect();
+            let follows_recovery = parents.iter().any(|parent| recovered.contains(parent));
+            let origin = Origin {
+                attempt,
+                parents,
+                generation,
+                follows_recovery,
+                voters,
+                leader,
+                start_index,
+            };
             self.partitions.insert(id, child);
             self.partitioning.origins.insert(id, origin);
         }

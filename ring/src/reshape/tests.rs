@@ -170,3 +170,21 @@ fn a_replica_of_a_parent_counts_as_a_copy_of_its_children() {
     assert_eq!(status(&[3], &[1, 2]), Some(QuorumStatus::Lost { survivor: Some(node(3)) }));
     assert_eq!(status(&[3], &[1]), Some(QuorumStatus::Unknown { missing: [node(2)].into() }));
 }
+
+#[test]
+fn only_the_children_of_a_recovered_partition_follow_a_recovery() {
+    let mut map = map();
+    let recovery = MapChange::RecoverPartition {
+        partition: id(1),
+        generation: Generation::new(2),
+        survivor: node(1),
+    };
+    apply_change(&mut map, recovery);
+    apply_change(&mut map, set_placement(partition(1), &[1, 2, 3], Some(1)));
+    apply_change(&mut map, thirds());
+    finish(&mut map);
+    let follows =
+        |number, generation| map.follows_recovery(id(number), Generation::new(generation));
+    assert_eq!([follows(2, 3), follows(3, 3), follows(4, 3)], [false, true, true]);
+    assert!(follows(2, 4));
+}

@@ -112,8 +112,8 @@ fn the_status_has_the_old_fields() {
             ("/died", "/failed_replicas_count"),
             ("/dead", "/failed_replicas"),
             ("/members/1/standing", "/members/1/state"),
-            ("/partitions/7/wanted", "/partitions/7/planned"),
-            ("/partitions/7/below_replicas", "/partitions/7/under_replicated"),
+            ("/partitions/0/wanted", "/partitions/0/planned"),
+            ("/partitions/0/below_replicas", "/partitions/0/under_replicated"),
         ] {
             assert!(status.pointer(old).is_some(), "{old}: {status:#}");
             assert_eq!(status.pointer(old), status.pointer(new), "{old}");

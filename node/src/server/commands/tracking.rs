@@ -109,7 +109,8 @@ impl ConnectionState {
             return self.put_error(&mut Encoder::new(out, self.protocol), &error);
         }
         let now = Instant::now();
-        let partitions = self.core.partitions.routing.load().led_shards();
+        let routing = self.core.partitions.routing.load();
+        let partitions = routing.led_shards();
         let confirmed: Vec<_> =
             partitions.iter().filter_map(|it| Some((it, it.term(now)?))).collect();
         // If the client wants no replies, everything written here is dropped. Invalidations are not replies,
@@ -120,11 +121,15 @@ impl ConnectionState {
         let mut reply = Encoder::new(out, self.protocol);
         reply.array(confirmed.len());
         for (partition, term) in confirmed {
-            let spec = partition.group.spec();
+            let generation = partition.group.spec().generation;
+            let follows_recovery = routing
+                .cluster_map()
+                .is_none_or(|map| map.follows_recovery(partition.id, generation));
+            let (generation, term) = probed_leadership(generation.number(), term, follows_recovery);
             reply.array(5);
             reply.integer(partition.slots.first().number().into());
             reply.integer(partition.slots.last().number().into());
-            reply.integer(spec.generation.number().into());
+            reply.integer(generation.into());
             reply.integer(i64::try_from(term).unwrap_or(i64::MAX));
             let index = partition.group.applied_index();
             reply.integer(i64::try_from(index).unwrap_or(i64::MAX));
@@ -301,6 +306,15 @@ fn prefixes_for(
     let prefixes: BTreeSet<Arc<[u8]>> =
         existing.iter().cloned().chain(all.iter().map(|&prefix| prefix.into())).collect();
     Ok(TrackingMode::Broadcast(prefixes.into_iter().collect()))
+}
+
+/// Generation and term in the reply to a probe. Clients take a generation above 1 for a recovery, so the generations
+/// from reshapes are reported in the upper half of the term. For each slot, the pair still grows with each new leader.
+fn probed_leadership(generation: u32, term: u64, follows_recovery: bool) -> (u32, u64) {
+    if follows_recovery {
+        return (generation, term);
+    }
+    (1, (u64::from(generation.saturating_sub(1)) << u32::BITS).saturating_add(term))
 }
 
 #[cfg(test)]
