@@ -39,7 +39,7 @@ pub(crate) fn partitions(args: &PartitionsArgs) -> anyhow::Result<ExitCode> {
         _ => return admin::response_error(addr, &response),
     }
     if args.no_wait {
-        print_text("`hoard partitions` shows the progress\n");
+        print_text("`hoard rebalance` shows the progress\n");
         return Ok(ExitCode::SUCCESS);
     }
     follow(addr, Goal::Partitions(count), args.wait)
@@ -51,6 +51,9 @@ pub(crate) fn rebalance(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     let planned = load_preview(addr, args.partitions)?;
     if args.dry_run {
         print_text(&preview::render(&planned));
+        if let Some(reason) = missing_member(&progress::load_status(addr)?.1) {
+            print_text(&format!("more steps may follow: {reason}\n"));
+        }
         return Ok(ExitCode::SUCCESS);
     }
     print_text("Balancing is automatic. This command only follows it; Ctrl-C does not stop it.\n");
@@ -157,7 +160,7 @@ fn query(addr: &HttpAddr, goal: Goal) -> anyhow::Result<Progress> {
     let status = progress::load_status(addr)?.1;
     let partitioning = status.partitioning.as_ref().with_context(|| earlier_release(addr))?;
     let pending =
-        |work: &str| Progress::Pending(format!("{} partitions; {work}", partitioning.count));
+        |work: &str| Progress::Pending(format!("{work} (partitions: {})", partitioning.count));
     if let Goal::Partitions(count) = goal {
         if partitioning.setting != count.to_string() {
             let setting = &partitioning.setting;
@@ -177,15 +180,19 @@ fn query(addr: &HttpAddr, goal: Goal) -> anyhow::Result<Progress> {
     if !planned.complete || planned.steps.iter().any(|step| is_awaited(step.kind)) {
         return Ok(pending(&format!("still to do: {}", preview::counts(&planned))));
     }
+    if let Some(reason) = missing_member(&status) {
+        return Ok(pending(&reason));
+    }
     Ok(match goal {
         Goal::Partitions(PartitionCount::Fixed(_)) => match ids_warning(partitioning) {
             Some(warning) => Progress::Abandoned(warning.trim_end().to_owned()),
-            // For example, a member does not respond, or has no room for a replica.
+            // For example, a member has no room for a replica.
             None => pending(&status.summary.text),
         },
         // The last reshape ended between the two queries.
         _ if planned.partitions.before as usize != partitioning.count => pending("almost done"),
         Goal::Partitions(PartitionCount::Auto) => Progress::Reached(describe(partitioning)),
+        Goal::Balance if !status.ready => pending(&status.summary.text),
         Goal::Balance if status.summary.level == Level::Ok => {
             Progress::Reached("nothing is left to do\n".to_owned())
         }
@@ -193,6 +200,12 @@ fn query(addr: &HttpAddr, goal: Goal) -> anyhow::Result<Progress> {
             Progress::Reached(format!("nothing is left to do\n{}\n", status.summary.text))
         }
     })
+}
+
+/// Names a member that does not respond. The controller waits for its return or its removal.
+fn missing_member(status: &ClusterStatus) -> Option<String> {
+    let member = status.members.iter().find(|member| !member.alive)?;
+    Some(format!("{} does not respond", member.name))
 }
 
 /// Returns true if the setting is a number, and the sharded database has that many partitions of equal size.

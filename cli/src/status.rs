@@ -286,7 +286,7 @@ fn notes(partition: &Partition) -> String {
     if is_moving(partition) {
         notes.push(format!("moves to {}", format_names(&partition.planned)));
     }
-    if partition.recoveries_count.map_or(partition.generation > 1, |count| count > 0) {
+    if partition.generation > 1 {
         notes.push(format!("generation {}", partition.generation));
     }
     notes.join(", ")

@@ -72,8 +72,7 @@ fn shares_reshapes_and_the_progress_of_moves_are_shown() {
         response["members"][0][field] = value.into();
     }
     let moving = &mut response["partitions"][1];
-    (moving["leader"], moving["keys"], moving["recoveries_count"]) =
-        ("b".into(), 5.into(), 0.into());
+    (moving["leader"], moving["keys"], moving["generation"]) = ("b".into(), 5.into(), 1.into());
     let mut status = parse(&response.to_string()).unwrap();
     response["partitions"][1]["transfers"] = serde_json::json!([{
         "member": "b", "sent_bytes": 1 << 20, "total_bytes": 9 << 20, "bytes_per_second": 2 << 20, "seconds_left": 4,

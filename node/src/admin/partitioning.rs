@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use scatterhoard_api as api;
 use scatterhoard_replication::TransferProgress;
 use scatterhoard_ring::{
-    ClusterMap, Database, GroupId, NodeId, PartitionId, SlotRange, Weight, ring_points,
+    ClusterMap, Database, Generation, GroupId, NodeId, PartitionId, SlotRange, Weight, ring_points,
     ring_position,
 };
 
@@ -49,10 +49,10 @@ pub(super) fn ordered_ids(map: &ClusterMap) -> Vec<PartitionId> {
     ids
 }
 
-/// Number of times that a partition was recovered. A reshape raises the generation, too.
-pub(super) fn recoveries_count(map: &ClusterMap, id: PartitionId) -> Option<u32> {
-    let first = map.partitioning.origins.get(&id).map_or(1, |origin| origin.generation.number());
-    Some(map.partitions.get(&id)?.generation.number().saturating_sub(first))
+/// The generation for programs, which take one above 1 for a recovery. Reshapes alone do not raise it.
+pub(super) fn visible_generation(map: &ClusterMap, id: PartitionId) -> u32 {
+    let generation = map.generation(GroupId::Partition(id));
+    generation.filter(|&it| map.follows_recovery(id, it)).map_or(1, Generation::number)
 }
 
 /// The copies of one partition among the transfers of this node.
@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(status(&map).reshapes, [api::Reshape { parents: vec![0], children }]);
         finish_reshape(&mut map);
         assert_eq!(ordered_ids(&map), [2, 3, 1].map(PartitionId::new));
-        assert_eq!(recoveries_count(&map, PartitionId::new(2)), Some(0));
+        assert_eq!(visible_generation(&map, PartitionId::new(2)), 1);
     }
 
     #[test]

@@ -33,7 +33,11 @@ pub(super) fn tolerated_failures(core: &AdminContext, map: &ClusterMap) -> usize
     let voters = |placement: &Placement| -> Vec<NodeId> {
         let members =
             placement.replica_on(core.shared.node).and_then(|id| Some(local.get(&id)?.members()));
-        match members.filter(|it| !it.voters.is_empty()) {
+        match members {
+            // The replica here waits for its copy, so it does not vote.
+            Some(it) if it.voters.is_empty() => {
+                placement.nodes().filter(|&node| node != core.shared.node).collect()
+            }
             Some(it) => it.voters.iter().filter_map(|id| it.nodes.get(id).copied()).collect(),
             // Only the plan is known here.
             None => placement.nodes().collect(),

@@ -128,6 +128,9 @@ fn membership_mismatch(
     let is_running = |node| node == core.shared.node || core.shared.peers.is_connected(node);
     (!is_fully_replicated(members, placement, ignored, is_running)).then(|| {
         let voters = members.voters.intersection(&planned).count();
+        if voters < planned.len() && members.voters.len() >= planned.len() {
+            return "a replica that is moving to another node".to_owned();
+        }
         format!("{voters} voters of {}", planned.len())
     })
 }
@@ -529,8 +532,7 @@ fn partition(
         id: id.number(),
         slots: partitioning::ends(partition.slots),
         database: partitioning::database_of(id),
-        generation: partition.generation.number(),
-        recoveries_count: partitioning::recoveries_count(map, id),
+        generation: partitioning::visible_generation(map, id),
         leader: leader.and_then(|node| map.members.get(&node)).map(|member| member.name.clone()),
         term: local.map(|local| local.group.leadership().borrow().term),
         voters: voters.iter().map(|&replica| name_of(replica)).collect(),

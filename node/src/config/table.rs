@@ -138,7 +138,7 @@ declare_settings! {
             flag: Flag {
                 name: "weight", value: "FACTOR", section: Section::Cluster,
                 help: "Share of this node, 0.1 to 10: with 2, it stores and leads twice as many slots as a \
-                       node with 1",
+                       node with 1, as far as the replicas allow",
             },
             config_get: ["weight"],
         },

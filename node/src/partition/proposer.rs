@@ -132,13 +132,8 @@ pub(crate) async fn serve(
         if partition.demands.must_wait()
             && waiting_since.get_or_insert_with(Instant::now).elapsed() < EVICT_WAIT_MAX
         {
-            propose(
-                &core,
-                (&partition, term),
-                (&mut Vec::new(), &mut Jobs::default()),
-                &mut pending,
-            )
-            .await;
+            let no_writes = (&mut Vec::new(), &mut Jobs::default());
+            propose(&core, (&partition, term), no_writes, &mut pending).await;
             is_over_limit = true;
             continue;
         }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use scatterhoard_command::{BlockTimeout, Command, UnblockMode};
 use scatterhoard_resp::{Args, Encoder, Protocol};
-use scatterhoard_ring::{Database, DatabaseSlot};
+use scatterhoard_ring::{Database, DatabaseSlot, Epoch};
 use scatterhoard_store::{
     Awaited, MultiKeyRead, MultiKeyWrite, Read, StreamCursor, StreamId, Write,
 };
@@ -142,7 +142,8 @@ impl Blocking<'_> {
         let (mut stage, mut leader_seen) = (Stage::First, since);
         loop {
             let Some(location) = self.location() else { return self.attempt().await.1 };
-            let route = self.route(location);
+            let (epoch, route) = (self.epoch(), self.route(location));
+            let seen = (epoch, &route);
             let turn = match Leader::of(&route).filter(|_| !self.is_redirected(&route)) {
                 Some(leader) => ticket.enter(leader, location, stage).await,
                 None if matches!(route, Route::Electing | Route::Down) => None,
@@ -162,10 +163,8 @@ impl Blocking<'_> {
                 Some(Turn::Ready) => Next::Attempt,
                 None if must_end => Next::Attempt,
                 Some(Turn::Wait) if must_end => Next::End(UnblockMode::Timeout),
-                Some(Turn::Wait) => {
-                    self.wait(&mut blocked, &route, RENEWAL_INTERVAL, deadline).await
-                }
-                None => self.wait(&mut blocked, &route, RETRY_INTERVAL, deadline).await,
+                Some(Turn::Wait) => self.wait(&mut blocked, seen, RENEWAL_INTERVAL, deadline).await,
+                None => self.wait(&mut blocked, seen, RETRY_INTERVAL, deadline).await,
             };
             match next {
                 Next::End(mode) => return self.end_reply(mode),
@@ -180,7 +179,7 @@ impl Blocking<'_> {
                     (outcome, _) if outcome == NOTHING || outcome == UNAVAILABLE && !must_end => {
                         if Leader::of(&route).is_none()
                             && let Next::End(mode) =
-                                self.wait(&mut blocked, &route, RENEWAL_INTERVAL, deadline).await
+                                self.wait(&mut blocked, seen, RENEWAL_INTERVAL, deadline).await
                         {
                             return self.end_reply(mode);
                         }
@@ -225,11 +224,16 @@ impl Blocking<'_> {
         self.origin == Origin::Cluster && matches!(route, Route::Remote { .. })
     }
 
-    /// Waits for a signal, for another leader, or for at most `interval`.
+    fn epoch(&self) -> Option<Epoch> {
+        self.core.partitions.routing.load().cluster_map().map(|map| map.epoch)
+    }
+
+    /// Waits for a signal, for another leader or cluster map, or for at most `interval`. A reshape clears the queue, also
+    /// if it is cancelled and the leader stays.
     async fn wait(
         &self,
         blocked: &mut BlockedClient<'_>,
-        route: &Route,
+        (epoch, route): (Option<Epoch>, &Route),
         interval: Duration,
         deadline: Option<Instant>,
     ) -> Next {
@@ -237,7 +241,8 @@ impl Blocking<'_> {
         let until = deadline.into_iter().fold(Instant::now() + interval, Instant::min);
         let (mut routes, leader) = (self.core.partitions.routing.subscribe(), Leader::of(route));
         let has_moved = |_: &u64| {
-            self.location().is_none_or(|location| Leader::of(&self.route(location)) != leader)
+            self.epoch() != epoch
+                || self.location().is_none_or(|it| Leader::of(&self.route(it)) != leader)
         };
         tokio::select! {
             biased;

@@ -138,12 +138,9 @@ impl Request {
     /// unnecessary. Without this, a request to a suspended or cut-off leader would wait until its deadline.
     async fn ask_successors(&self, replies: &mut Replies) {
         let has_ended = |&(partition, term): &(PartitionId, LeaderTerm)| {
-            self.core
-                .partitions
-                .routing
-                .load()
-                .leadership_of(partition)
-                .is_some_and(|(_, it)| it != term)
+            let routes = self.core.partitions.routing.load();
+            routes.leadership_of(partition).is_some_and(|(_, it)| it != term)
+                || routes.cluster_map().is_some_and(|map| map.is_replaced(partition))
         };
         let mut routes = self.core.partitions.routing.subscribe();
         let _stopped = routes.wait_for(|_| self.fence.terms.iter().all(has_ended)).await.is_err();

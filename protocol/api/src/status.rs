@@ -246,12 +246,8 @@ pub struct Partition {
     pub slots: [u16; 2],
     /// The unsharded database that the partition stores; null for the sharded database 0.
     pub database: Option<u8>,
-    /// Incremented when the group is created again after the loss of its quorum, and by a split or merge.
+    /// 1, until the group or one that it was split or merged from is created again after the loss of its quorum.
     pub generation: u32,
-    /// Number of times that the group was created again after the loss of its quorum.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schemars(with = "u32"))]
-    pub recoveries_count: Option<u32>,
     /// Name of the leader, if one is known.
     pub leader: Option<String>,
     /// Raft term. Known to members with a replica.

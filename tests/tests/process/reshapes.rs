@@ -18,12 +18,15 @@ fn operate(cluster: &Cluster, words: &[&str]) {
 /// The number of slots that each node leads, and the number of partitions.
 fn led_slots(cluster: &Cluster) -> (Vec<u64>, usize) {
     let status = cluster.status(0);
-    let partitions = status["partitions"].as_array().unwrap();
+    let partitions = status["partitions"].as_array().expect("a list");
     let led_by = |member: &serde_json::Value| {
         let led = partitions.iter().filter(|it| it["leader"] == member["name"]);
-        led.map(|it| it["slots"][1].as_u64().unwrap() - it["slots"][0].as_u64().unwrap() + 1).sum()
+        led.map(|it| {
+            it["slots"][1].as_u64().expect("a slot") - it["slots"][0].as_u64().expect("a slot") + 1
+        })
+        .sum()
     };
-    (status["members"].as_array().unwrap().iter().map(led_by).collect(), partitions.len())
+    (status["members"].as_array().expect("a list").iter().map(led_by).collect(), partitions.len())
 }
 
 /// Waits until this many nodes lead their shares. Returns the number of partitions.

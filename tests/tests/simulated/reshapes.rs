@@ -177,6 +177,27 @@ fn blocked_clients_keep_waiting_and_watched_keys_fail_the_transaction() {
 }
 
 #[test]
+fn a_blocked_client_of_another_node_is_served_first_after_a_cancelled_reshape() {
+    let mut cluster = Cluster::builder(3).partitions(1).replace_after(60 * SECOND).build(3607);
+    let (leader, controller) = (cluster.leader_of("jobs"), cluster.controller_leader());
+    let late = (1..=3).find(|node| ![leader, controller].contains(node)).unwrap();
+    let other = (1..=3).find(|node| ![leader, late].contains(node)).unwrap();
+    let [waiter, writer] = [other, leader].map(|node| cluster.open_connection(node, Port::AnyKey));
+    let pop = cluster.spawn_command(&waiter, "BLPOP jobs 0");
+    cluster.wait(20 * MS);
+    let leaders_count = cluster.counts().get("partition leaders");
+    cluster.split(&[leader], &[late]);
+    assert!(cluster.set_partitions(controller, "2"));
+    // The seal has timed out, and the client has not had to renew its ticket yet.
+    cluster.wait(450 * MS);
+    assert!(cluster.counts().get("partition leaders") > leaders_count, "the leader has paused");
+    assert_eq!(cluster.partitions_count(), 1);
+    assert_eq!(cluster.send_command(&writer, "RPUSH jobs a"), "1");
+    assert_eq!(cluster.send_command(&writer, "LPOP jobs"), "nil");
+    assert_eq!(cluster.wait_task(&pop), "[jobs a]");
+}
+
+#[test]
 fn a_tracking_client_drops_the_values_that_it_read_from_a_parent() {
     let mut cluster = Cluster::builder(3).partitions(1).build(3605);
     let leader = cluster.leader_of("k");

@@ -9,7 +9,7 @@ use crate::partition::{Partition, contents, set};
 use crate::receiver::Receiver;
 
 fn range(first: u16, end: u16) -> SlotRange {
-    SlotRange::new(first, end).unwrap()
+    SlotRange::new(first, end).expect("a valid range")
 }
 
 fn attempt(index: u64) -> Epoch {

@@ -91,6 +91,7 @@ struct Member {
 
 #[derive(Deserialize)]
 struct Partition {
+    id: u64,
     /// The number of an unsharded database, which has all slots.
     database: Option<u8>,
     slots: (u16, u16),
@@ -184,7 +185,8 @@ impl Target for Hoard {
             })
             .filter_map(|(partition, it)| {
                 let nodes = it.voters.iter().map(|name| node_number(name)).collect();
-                let term = (it.generation, it.term?);
+                // A child has a higher id than its parents, and starts with a new term.
+                let term = (it.generation + it.id, it.term?);
                 Some(Voters { partition, from: 0, term, nodes })
             })
             .collect();

@@ -160,7 +160,7 @@ fn a_flush_of_all_nodes_during_the_pause_covers_the_children_of_every_leader() {
 }
 
 fn fail_a_role_at_a_step(seed: u64) {
-    let number = usize::try_from(seed - FIRST_MATRIX_SEED).unwrap();
+    let number = usize::try_from(seed - FIRST_MATRIX_SEED).expect("a small seed");
     let (step, role, fault) = (STEPS[number % 3], ROLES[number / 3 % 3], number / 9 % 3);
     println!("seed {seed}: fault {fault} of {role:?} at {step:?}");
     let mut cluster = filled(seed);
