@@ -494,6 +494,7 @@ mod tests {
                     | Action::UnlimitFiles(_)
                     | Action::Unthrottle(_)
                     | Action::LimitMemory(100)
+                    | Action::SetPartitions(None)
                     // These keys expire by themselves.
                     | Action::Wait(_)
             );

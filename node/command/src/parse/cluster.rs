@@ -37,7 +37,7 @@ table! { Cluster;
         slaves(replicas) "node-id" [Admin Stale] "3.0.0" "Returns the replicas of a node, as text"
             complexity "O(n) in the number of replicas" deprecated "5.0.0" "CLUSTER REPLICAS"
             tips nondeterministic_output;
-        "slot-stats"(slot_stats) "<SLOTSRANGE start-slot end-slot|ORDERBY metric [LIMIT limit] [ASC|DESC]>"
+        "slot-stats"(slot_stats) "SLOTSRANGE start-slot end-slot|ORDERBY metric [LIMIT limit] [ASC|DESC]"
             [Loading Stale] "8.0.0" "Returns key-count, memory-bytes and command-count of the slots that this node leads"
             complexity "O(n) in the number of slots, and O(n log n) with ORDERBY" arity -4
             tips nondeterministic_output request_policy:all_shards;

@@ -60,9 +60,9 @@ async fn commands_for_the_connection_keep_their_place_in_a_transaction() {
 
 #[tokio::test]
 async fn a_long_script_blocks_only_writes_and_has_no_effect_if_it_is_killed() {
+    let script_timeout = Duration::from_mins(5);
     let node =
-        started(Config { script_timeout: Duration::from_mins(5), clients_max: 100, ..config() })
-            .await;
+        started(Config { script_timeout, clients_max: 100, partitions: 8, ..config() }).await;
     let addr = node.addresses().endpoints().any_key;
     check(addr, &[("SET n 1", "+OK")]).await;
     let script = tokio::spawn(send_lines(addr, &[ENDLESS, "GET n", "QUIT"]));
@@ -282,7 +282,7 @@ async fn the_error_of_a_script_is_no_redirection() {
 
 #[tokio::test]
 async fn a_transaction_fails_if_its_script_uses_an_undeclared_key_of_another_partition() {
-    let node = node(None).await;
+    let node = started(Config { partitions: 8, ..config() }).await;
     let addresses = node.addresses().endpoints();
     let exchanges = [
         ("MULTI", "+OK"),
