@@ -27,7 +27,7 @@ const LOST_SHOWN_MAX: usize = 10;
 /// Options of a chaos campaign.
 #[derive(Args, Clone, Debug)]
 pub struct ChaosArgs {
-    /// Duration of the faults in minutes. Two are enough for all kinds of faults, less for a selection
+    /// Duration of the faults in minutes. It is at most doubled, until each kind has happened
     #[arg(long, value_name = "M", default_value = "2", value_parser = parse_minutes)]
     pub minutes: Duration,
 

@@ -74,6 +74,12 @@ impl FaultPlan {
         self.pending.push(kind);
     }
 
+    /// Returns true if a kind has not had its first fault, or is to be repeated.
+    #[must_use]
+    pub fn has_pending_kinds(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
     /// Returns the pause before the next fault.
     pub fn gap_ms(&mut self) -> u64 {
         self.rng.random_range(200..2000)

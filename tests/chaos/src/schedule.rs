@@ -27,6 +27,8 @@ pub(crate) struct Schedule {
     pub(crate) target: FaultTarget,
     plan: FaultPlan,
     next_at: Instant,
+    /// The last fault that was started is the first of its kind, or a repetition.
+    is_first_of_kind: bool,
     /// The active fault.
     pub(crate) active: Option<ActiveFault>,
 }
@@ -35,12 +37,13 @@ impl Schedule {
     /// Creates a schedule for this plan that starts at `now`.
     pub(crate) fn new(target: FaultTarget, mut plan: FaultPlan, now: Instant) -> Self {
         let next_at = now + Duration::from_millis(plan.gap_ms());
-        Self { target, plan, next_at, active: None }
+        Self { target, plan, next_at, is_first_of_kind: false, active: None }
     }
 
     /// Starts the next fault if it is due.
     pub(crate) fn start_due_fault(&mut self, now: Instant) {
         if self.active.is_none() && now >= self.next_at {
+            self.is_first_of_kind = self.plan.has_pending_kinds();
             self.active = self.plan.next_fault().map(|fault| ActiveFault {
                 remaining: fault.actions.iter().cloned().collect(),
                 fault,
@@ -59,6 +62,11 @@ impl Schedule {
     /// Schedules a fault of this kind next, because the last one had no effect.
     pub(crate) fn repeat(&mut self, kind: FaultKind) {
         self.plan.repeat(kind);
+    }
+
+    /// Returns true if a kind of fault has not been completed yet.
+    pub(crate) fn has_untested_kinds(&self) -> bool {
+        self.plan.has_pending_kinds() || self.is_first_of_kind && self.active.is_some()
     }
 
     /// Returns true if the schedule waits until the cluster is fully replicated.

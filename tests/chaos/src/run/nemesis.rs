@@ -154,11 +154,15 @@ impl<'a, 'b> Nemesis<'a, 'b> {
         {
             self.add_complaint(format!("cannot limit the CPU share of n{node}: {error:#}"));
         }
+        let mut closing = false;
         loop {
             let now = Instant::now();
             self.restart_exited_nodes();
             self.mark_recovered_nodes();
-            let closing = now >= until || self.stuck;
+            // Faults wait for the cluster, so on a slow machine some kinds get their turn only in the overtime.
+            let is_extended = self.schedules.iter().any(Schedule::has_untested_kinds)
+                && now < until + self.options.duration;
+            closing |= now >= until && !is_extended || self.stuck;
             for lane in 0..self.schedules.len() {
                 self.advance(lane, now, closing);
             }
