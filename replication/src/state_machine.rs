@@ -77,6 +77,12 @@ pub trait StateMachine: Send + Sync + 'static {
         false
     }
 
+    /// Returns true if the state forbids a leader to serve. Only an entry may set this; see
+    /// [`RaftReplica::update_readiness`](crate::RaftReplica::update_readiness).
+    fn is_suspended(&self) -> bool {
+        false
+    }
+
     /// This replica is about to become the leader in a term. No read or write of that term has been served
     /// yet, or none since this replica last led in that term.
     fn on_leadership_gained(&self, term: u64) {
@@ -90,6 +96,18 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Appends the piece of the state at `position` to `out`: less than 256 KiB, more only if one value is
     /// large. Returns the next position, or `None` after the last piece. The first position is 0.
     fn snapshot_piece(&self, position: u64, out: &mut Vec<u8>) -> Option<u64>;
+
+    /// The part of [`Self::bytes`] that the pieces from `position` on have to cover. It may be an estimate.
+    fn unsent_bytes(&self, position: u64) -> u64 {
+        let _ = position;
+        0
+    }
+
+    /// Returns true if the piece at this position repeats what has changed since the previous one.
+    fn repeats_changes(&self, position: u64) -> bool {
+        let _ = position;
+        false
+    }
 
     /// Starts to update this state from another replica's snapshot.
     fn begin_install(self: Arc<Self>, missing: MissingPart) -> Box<dyn SnapshotInstaller>;
@@ -178,8 +196,15 @@ impl Applier {
         group: GroupIncarnation,
         replica: ReplicaId,
         state_machine: Arc<dyn StateMachine>,
+        initial: Option<SnapshotMeta>,
     ) -> Self {
-        Self { group, replica, state_machine, state: Arc::default(), turns: ApplyTurns::default() }
+        let state = initial.map_or_else(AppliedState::default, |meta| AppliedState {
+            applied: meta.last_log_id,
+            membership: meta.last_membership.clone(),
+            snapshot: Some(meta),
+        });
+        let state = Arc::new(Mutex::new(state));
+        Self { group, replica, state_machine, state, turns: ApplyTurns::default() }
     }
 
     pub(crate) fn state_machine(&self) -> &dyn StateMachine {

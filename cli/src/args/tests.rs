@@ -6,7 +6,7 @@ use crate::settings::tests::refused_line;
 use crate::units::ByteSize;
 
 /// Flags of `hoard node` that must keep their names.
-const NODE_FLAGS: [&str; 44] = [
+const NODE_FLAGS: [&str; 47] = [
     "--listen",
     "--any-key",
     "--http",
@@ -33,6 +33,9 @@ const NODE_FLAGS: [&str; 44] = [
     "--min-replicas",
     "--replicas",
     "--partitions",
+    "--virtual-nodes",
+    "--weight",
+    "--transfer-rate",
     "--secret-file",
     "--config",
     "--requirepass",
@@ -104,7 +107,10 @@ fn the_help_contains_the_defaults() {
     check("--listen", config.listen.to_string());
     check("--replicas", config.replicas.to_string());
     check("--min-replicas", config.replicas_min.to_string());
-    check("--partitions", config.partitions.to_string());
+    check("--partitions", "auto".to_owned());
+    check("--virtual-nodes", config.virtual_nodes.to_string());
+    check("--weight", "1".to_owned());
+    check("--transfer-rate", ByteSize(config.transfer_rate).to_string());
     check("--replace-after", seconds(config.replace_after));
     check("--maxmemory", ByteSize(config.maxmemory).to_string());
     check("--maxmemory-policy", config.maxmemory_policy.name().to_owned());
@@ -149,6 +155,14 @@ fn an_invalid_command_line_gives_a_one_line_error() {
         "node --write-timeout 2",
         "invalid value '2' for '--write-timeout <TIME>': a time is a number and a unit, such as \
          200ms, 30s or 5m (try --help)",
+    );
+    check(
+        "partitions 0",
+        "invalid value '0' for '[auto|N]': expected a whole number from 1 to 1024, or auto (try --help)",
+    );
+    check(
+        "rebalance --partitions 4",
+        "the following required arguments were not provided: --dry-run (try --help)",
     );
     check("drain", "the following required arguments were not provided: <NODE> (try --help)");
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use scatterhoard_ring::{
     ClusterId, ClusterMap, ClusterVersion, Epoch, GroupId, LABEL_BYTES_MAX, LeaderReport, Member,
-    NodeId, PartitionId, ReplicaId, ReplicaInfo,
+    NodeId, PartitionCount, PartitionId, ReplicaId, ReplicaInfo,
 };
 use scatterhoard_wire::{Versioned, socket_addr};
 use serde::de::Error as _;
@@ -94,6 +94,17 @@ pub(crate) struct ReportRequest {
 }
 
 impl Versioned for ReportRequest {}
+
+/// Reports the result of a leader's attempt to seal its partition for a reshape.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SealReport {
+    pub(crate) attempt: Epoch,
+    pub(crate) partition: PartitionId,
+    /// Log index of the seal, which all voters have. `None`: the attempt has failed.
+    pub(crate) index: Option<u64>,
+}
+
+impl Versioned for SealReport {}
 
 /// Requests information that the receiver has about itself. The response is JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -203,6 +214,8 @@ pub(crate) enum MetadataAction {
     },
     /// Starts an upgrade. Sent only if all members support the version.
     RequireVersion(ClusterVersion),
+    /// Sets the intended number of partitions. Sent only if the cluster version has reshapes.
+    SetPartitionCount(PartitionCount),
 }
 
 /// Answer to a [`MetadataRequest`].

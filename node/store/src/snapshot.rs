@@ -6,10 +6,11 @@
 //! record     0, stamp u64, last version u64, index of its entry u64, latest time of a receipt u64
 //!          | 1, slot u16, applied u64, flags u8, (1, first place u64, last place u64, count, item*)*, 0, trees, metadata
 //!          | 2, slot u16
+//!          | 3, generation u32, index u64: the latest seal, if there is one
 //! metadata   count, (key, token u64, until u64, given u64)*, 2 × (count, (tag u64, index u64)*), [pending]
 //! pending    count, (name, last step u64, bucket)*
 //! ```
-//! Flags of a slot: 1, its first part; 2, its last part; 4, it has pending writes. The last kind of record ends
+//! Flags of a slot: 1, its first part; 2, its last part; 4, it has pending writes. Record 2 ends
 //! a piece that is not the last one: all slots before that slot are covered. Slots that were not sent have never
 //! been written to.
 //!
@@ -50,6 +51,7 @@ use crate::entry_meta::{InvalidatedTags, Tag};
 use crate::item::{Item, ItemParts};
 use crate::key_hash::{HashRange, KeyHash};
 use crate::pending::PendingBuckets;
+use crate::reshape::{put_attempt, read_attempt};
 use crate::slot_meta::{LoadLease, SlotMeta};
 use crate::slot_table::SlotTable;
 use crate::store::EntryScope;
@@ -72,6 +74,7 @@ const VERSION: u8 = 6;
 const RECORD_PARTITION: u8 = 0;
 const RECORD_SLOT: u8 = 1;
 const RECORD_PIECE_END: u8 = 2;
+const RECORD_SEAL: u8 = 3;
 const SLOT_BEGINS: u8 = 1;
 const SLOT_ENDS: u8 = 2;
 const SLOT_HAS_PENDING: u8 = 4;
@@ -105,6 +108,8 @@ struct SnapshotCursor {
     stamp: UnixMillis,
     /// Number of changes of the slot that the receiver has.
     changes_seen: u64,
+    /// Encoded size of the parts that were sent.
+    sent_bytes: usize,
     progress: SlotProgress,
 }
 
@@ -176,6 +181,10 @@ impl Store {
     /// The size of a piece is about 192 KiB, or that of its only value if that is larger. If the slot was
     /// sent in part before, the changes to that part since the last piece are added.
     pub fn snapshot_piece(&mut self, position: u64, out: &mut Vec<u8>) -> Option<u64> {
+        if self.has_lost_slots {
+            // The receiver rejects an empty piece. A valid one would clear its slots, which it needs for the children.
+            return None;
+        }
         self.finish_slices();
         let start = out.len();
         out.push(VERSION);
@@ -184,6 +193,10 @@ impl Store {
             let Versions { last, index } = self.versions;
             for number in [self.stamp.millis(), last, index, self.receipts.latest().millis()] {
                 out.extend_from_slice(&number.to_le_bytes());
+            }
+            if let Some(attempt) = self.seal {
+                out.push(RECORD_SEAL);
+                put_attempt(out, attempt);
             }
         }
         let first = usize::try_from(position >> CURSOR_BITS).ok()?.saturating_sub(1);
@@ -204,10 +217,12 @@ impl Store {
                 encode_piece_end(out, slot);
                 return Some(encode_position(at, 0));
             }
+            let (sent_bytes, before) = (cursor.as_ref().map_or(0, |it| it.sent_bytes), out.len());
             let rest = self.update_slot(at, |table| {
                 encode_slot(out, slot, table, cursor, start + PIECE_BYTES)
             });
-            let next = rest.map(|progress| self.open_cursor(at, progress));
+            let sent_bytes = sent_bytes + out.len() - before;
+            let next = rest.map(|progress| self.open_cursor(at, progress, sent_bytes));
             self.drop_seen_changes(at);
             if let Some(next) = next {
                 encode_piece_end(out, slot);
@@ -217,13 +232,37 @@ impl Store {
         None
     }
 
+    /// The part of [`Store::bytes`] that the pieces from `position` on have to cover. Of a slot that was sent in part, the
+    /// encoded size of that part is subtracted.
+    #[must_use]
+    pub fn unsent_bytes(&self, position: u64) -> u64 {
+        let (first, id) = ((position >> CURSOR_BITS) as usize, position & ((1 << CURSOR_BITS) - 1));
+        let cursor = self.snapshot_cursors.cursors.iter().find(|cursor| cursor.id == id);
+        let mut sizes = self.slots.iter().skip(first.saturating_sub(1)).map(|it| it.usage().bytes);
+        let sent_bytes = cursor.map_or(0, |cursor| cursor.sent_bytes);
+        (sizes.next().unwrap_or(0).saturating_sub(sent_bytes) + sizes.sum::<usize>()) as u64
+    }
+
+    /// Returns true if the piece at this position continues a slot that was sent in part.
+    #[must_use]
+    pub fn is_inside_slot(position: u64) -> bool {
+        position & ((1 << CURSOR_BITS) - 1) != 0
+    }
+
     /// Returns the id of the new cursor.
-    fn open_cursor(&mut self, slot_index: usize, progress: SlotProgress) -> u64 {
+    fn open_cursor(&mut self, slot_index: usize, progress: SlotProgress, sent_bytes: usize) -> u64 {
         let cursors = &mut self.snapshot_cursors;
         let changes_seen = self.slots[slot_index].begin_change_log(cursors.changes_start());
         cursors.last_id += 1;
         let (id, stamp) = (cursors.last_id, self.stamp);
-        cursors.cursors.push_back(SnapshotCursor { id, slot_index, stamp, changes_seen, progress });
+        cursors.cursors.push_back(SnapshotCursor {
+            id,
+            slot_index,
+            stamp,
+            changes_seen,
+            sent_bytes,
+            progress,
+        });
         self.close_abandoned_cursors();
         id
     }
@@ -240,6 +279,12 @@ impl Store {
                 return;
             };
             self.close_cursor(oldest);
+        }
+    }
+
+    pub(crate) fn close_all_cursors(&mut self) {
+        while let Some(cursor) = self.snapshot_cursors.cursors.pop_front() {
+            self.close_cursor(cursor);
         }
     }
 
@@ -285,6 +330,7 @@ impl Store {
                     install.versions = Versions { last, index };
                     self.skip_receipts(UnixMillis::new(fields.fixed().map(u64::from_le_bytes)?));
                 }
+                RECORD_SEAL => self.seal = self.seal.max(Some(read_attempt(&mut fields)?)),
                 RECORD_SLOT => self.install_slot(install, index, &mut fields)?,
                 RECORD_PIECE_END => {
                     let end = Slot::new(fields.fixed().map(u16::from_le_bytes)?);

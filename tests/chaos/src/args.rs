@@ -27,7 +27,7 @@ const LOST_SHOWN_MAX: usize = 10;
 /// Options of a chaos campaign.
 #[derive(Args, Clone, Debug)]
 pub struct ChaosArgs {
-    /// Duration of the faults in minutes. Two are enough for all kinds of faults, less for a selection
+    /// Duration of the faults in minutes. It is at most doubled, until each kind has happened
     #[arg(long, value_name = "M", default_value = "2", value_parser = parse_minutes)]
     pub minutes: Duration,
 
@@ -37,8 +37,8 @@ pub struct ChaosArgs {
     pub seed: Option<u64>,
 
     /// Only these faults: kill, crash, pause, cut, island, one-way, loss, delay, reorder, bandwidth, clock,
-    /// memory, descriptors, leave, restart-all, join, slow, memory-limit, expiry [default: all that this
-    /// machine supports]
+    /// memory, descriptors, leave, restart-all, join, slow, memory-limit, expiry, reshape [default: all that
+    /// this machine supports]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub faults: Vec<FaultKind>,
 

@@ -7,6 +7,8 @@ mod admission;
 #[cfg(feature = "full")]
 mod bad_input;
 #[cfg(feature = "full")]
+mod balancing;
+#[cfg(feature = "full")]
 mod bootstrap;
 #[cfg(feature = "full")]
 mod cache;
@@ -54,6 +56,8 @@ mod recovery;
 mod refusals;
 #[cfg(feature = "full")]
 mod released_names;
+#[cfg(feature = "full")]
+mod reshapes;
 #[cfg(feature = "full")]
 mod security;
 #[cfg(feature = "full")]

@@ -24,10 +24,14 @@ mod pods;
 mod pubsub;
 mod random;
 mod recovery;
+mod reshapes;
 mod rewritten;
 mod scans;
+mod slot_stats;
 mod slow;
+mod snapshots;
 mod transactions;
+mod transfers;
 #[cfg(feature = "full")]
 mod upgrades;
 #[cfg(feature = "full")]
