@@ -303,7 +303,7 @@ impl LiveFormat for ByteRate {
 /// Parses an intended number of partitions: `auto`, or a number.
 ///
 /// # Errors
-/// What was expected instead of the text.
+/// Error text that names the expected format.
 pub fn parse_partition_count(text: &str) -> Result<PartitionCount, String> {
     if text.trim().eq_ignore_ascii_case("auto") {
         return Ok(PartitionCount::Auto);
