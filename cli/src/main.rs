@@ -5,6 +5,7 @@
 
 mod address;
 mod admin;
+mod allocator;
 mod args;
 mod balancing;
 mod bench;
@@ -36,24 +37,6 @@ use scatterhoard_node::{ClusterVersion, StartError};
 
 use crate::args::{Command, one_line};
 use crate::settings::SettingsError;
-
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
-
-/// Options of jemalloc, which looks for this symbol at start. A background thread returns freed memory, even
-/// while the node is idle (Redis has the same, `jemalloc-bg-thread`). Four arenas are enough for the few
-/// threads. Freed pages are returned to the system within 5 s, not 10 as by default; for keys that expire
-/// together, the time of active expiry is added.
-///
-/// Only on Linux: jemalloc fails to start with these options where it has no background threads, as on macOS.
-#[cfg(target_os = "linux")]
-#[expect(
-    unsafe_code,
-    reason = "jemalloc reads a C string from this symbol; no other symbol has this name"
-)]
-#[unsafe(export_name = "_rjem_malloc_conf")]
-pub static JEMALLOC_CONF: &[u8; 111] = b"background_thread:true,max_background_threads:1,\
-    narenas:4,dirty_decay_ms:5000,muzzy_decay_ms:0,abort_conf:true\0";
 
 /// Exit code for an invalid command line or configuration.
 const EXIT_USAGE: u8 = 2;

@@ -4,9 +4,10 @@
 //! readers that share the store could not record the time of an access.
 //!
 //! ```text
-//! 0       4          8       9
-//! access  value_len  flags   key_len (1|4)  tree (0|8)  deadline (0|8)  entry metadata (rare), key, value
+//! 0       4      5        6          8
+//! access  flags  key_len  value_len  long lengths (0|8)  tree (0|8)  deadline (0|8)  entry metadata (rare), key, value
 //! ```
+//! If a length does not fit into its one or two bytes, both follow with four bytes each.
 //! The allocation has the size class of its content, so the class follows from the header, and a value can
 //! change in place if the class stays the same.
 #![allow(unsafe_code)]
@@ -51,13 +52,15 @@ const CACHE_LINE_BYTES: usize = 64;
 /// Up to this size, a copy is faster than `realloc`, which has cache misses in the tables of the allocator.
 const COPIED_BYTES_MAX: usize = 1024;
 const ALIGN: usize = 4;
-const VALUE_LEN_AT: usize = 4;
-const FLAGS_AT: usize = 8;
-const KEY_LEN_AT: usize = 9;
+const FLAGS_AT: usize = 4;
+const KEY_LEN_AT: usize = 5;
+const VALUE_LEN_AT: usize = 6;
+const LONG_KEY_LEN_AT: usize = 8;
+const LONG_VALUE_LEN_AT: usize = 12;
 const DEADLINE_BYTES: usize = 8;
 
 const FLAG_DEADLINE: u8 = 1;
-const FLAG_LONG_KEY: u8 = 2;
+const FLAG_LONG: u8 = 2;
 const FLAG_TREE: u8 = 4;
 const FLAG_META: u8 = 8;
 /// The upper bits of the flags are the [`ValueKind`].
@@ -65,24 +68,26 @@ const KIND_SHIFT: u32 = 4;
 
 impl Item {
     pub(crate) fn new(parts: ItemParts<'_>) -> Self {
-        let key_len =
-            u32::try_from(parts.key.len()).expect("keys come from log entries with 32-bit lengths");
-        let value_len = value_len_of(parts.value.len());
-        let long_key = key_len > u32::from(u8::MAX);
+        Self::with_value_len(parts, parts.value.len())
+    }
+
+    /// An item whose value starts with that of `parts`. The caller must write the rest of it before any read.
+    fn with_value_len(parts: ItemParts<'_>, value_len: usize) -> Self {
         let flags = (if parts.deadline.is_some() { FLAG_DEADLINE } else { 0 })
-            | (if long_key { FLAG_LONG_KEY } else { 0 })
+            | long_flag(parts.key.len(), value_len)
             | (if parts.meta.is_none() { 0 } else { FLAG_META })
             | (if parts.tree.is_some() { FLAG_TREE } else { 0 })
             | (parts.kind as u8) << KIND_SHIFT;
         let entry_meta = parts.meta.as_bytes();
         let key_at = header_bytes(flags) + entry_meta.len();
-        let total = key_at + parts.key.len() + parts.value.len();
+        let total = key_at + parts.key.len() + value_len;
         let mut item = Self(allocate(layout_of(total)));
         item.write(0, &parts.access.0.to_ne_bytes());
-        item.write(VALUE_LEN_AT, &value_len.to_ne_bytes());
-        item.write(FLAGS_AT, &[flags]);
-        let key_len = key_len.to_le_bytes();
-        item.write(KEY_LEN_AT, if long_key { &key_len } else { &key_len[..1] });
+        item.write(FLAGS_AT, &[flags, parts.key.len() as u8, 0, 0]);
+        if flags & FLAG_LONG != 0 {
+            item.write(LONG_KEY_LEN_AT, &long_len(parts.key.len()));
+        }
+        item.write_value_len(value_len);
         if let Some(deadline) = parts.deadline {
             item.write(header_bytes(flags) - DEADLINE_BYTES, &deadline.millis().to_le_bytes());
         }
@@ -95,7 +100,7 @@ impl Item {
         }
         item.write(header_bytes(flags), entry_meta);
         item.write(key_at, parts.key);
-        item.write(key_at + parts.key.len(), parts.value);
+        item.write(key_at + parts.key.len(), &parts.value[..value_len.min(parts.value.len())]);
         item
     }
 
@@ -115,9 +120,12 @@ impl Item {
         self.slice(self.value_at(), self.value_len())
     }
 
+    #[inline]
     pub(crate) fn value_len(&self) -> usize {
-        // SAFETY: within the initialised header, and aligned: the offset is a multiple of ALIGN.
-        unsafe { self.0.as_ptr().add(VALUE_LEN_AT).cast::<u32>().read() as usize }
+        match self.flags() & FLAG_LONG {
+            0 => u16::from_ne_bytes(self.header(VALUE_LEN_AT)).into(),
+            _ => u32::from_ne_bytes(self.header(LONG_VALUE_LEN_AT)) as usize,
+        }
     }
 
     #[inline]
@@ -206,7 +214,7 @@ impl Item {
     /// Size of the allocation, and of the tree.
     #[inline]
     pub(crate) fn bytes(&self) -> usize {
-        size_class(self.bytes_used()) + self.tree().map_or(0, Tree::bytes)
+        item_class(self.bytes_used()) + self.tree().map_or(0, Tree::bytes)
     }
 
     /// As [`Self::bytes`], with an upper bound of the [plain](crate::collection::plain) form of a tree.
@@ -316,20 +324,31 @@ impl Item {
     fn resize_value(&mut self, value_len: usize) {
         let (before, after) =
             (layout_of(self.bytes_used()), layout_of(self.value_at() + value_len));
-        if before != after && after.size() <= COPIED_BYTES_MAX && self.tree_pointer().is_none() {
-            // The old item is dropped with its own header. The copy gets its length below.
-            let mut copy = Self(allocate(after));
-            let kept_bytes = self.value_at() + self.value_len().min(value_len);
-            copy.write(0, &self.access().0.to_ne_bytes());
-            copy.write(VALUE_LEN_AT, self.slice(VALUE_LEN_AT, kept_bytes - VALUE_LEN_AT));
-            *self = copy;
+        if self.flags() & FLAG_LONG != long_flag(self.key_len(), value_len)
+            || before != after && after.size() <= COPIED_BYTES_MAX && self.tree_pointer().is_none()
+        {
+            *self = Self::with_value_len(self.parts(), value_len);
         } else if before != after {
             // SAFETY: the item was allocated with `before` (invariant), whose alignment is that of `after`;
             // the new size is not zero, and `layout_of` has checked it.
             let pointer = unsafe { realloc(self.0.as_ptr(), before, after.size()) };
             self.0 = NonNull::new(pointer).unwrap_or_else(|| handle_alloc_error(after));
         }
-        self.write(VALUE_LEN_AT, &value_len_of(value_len).to_ne_bytes());
+        self.write_value_len(value_len);
+    }
+
+    fn write_value_len(&mut self, value_len: usize) {
+        if self.flags() & FLAG_LONG == 0 {
+            let value_len = u16::try_from(value_len).expect("a longer value has the flag");
+            self.write(VALUE_LEN_AT, &value_len.to_ne_bytes());
+        } else {
+            self.write(LONG_VALUE_LEN_AT, &long_len(value_len));
+        }
+    }
+
+    #[inline]
+    fn header<const BYTES: usize>(&self, offset: usize) -> [u8; BYTES] {
+        self.slice(offset, BYTES).try_into().expect("the slice has this length")
     }
 
     fn flags(&self) -> u8 {
@@ -348,12 +367,10 @@ impl Item {
 
     #[inline]
     fn key_len(&self) -> usize {
-        if self.flags() & FLAG_LONG_KEY == 0 {
-            // SAFETY: within the initialised header.
-            return usize::from(unsafe { self.0.as_ptr().add(KEY_LEN_AT).read() });
+        match self.flags() & FLAG_LONG {
+            0 => u8::from_ne_bytes(self.header(KEY_LEN_AT)).into(),
+            _ => u32::from_ne_bytes(self.header(LONG_KEY_LEN_AT)) as usize,
         }
-        let bytes = self.slice(KEY_LEN_AT, 4);
-        u32::from_le_bytes(bytes.try_into().expect("the slice has four bytes")) as usize
     }
 
     #[inline]
@@ -387,7 +404,7 @@ impl Item {
 
     /// Bytes after the access word. `offset` and `len` follow from the header.
     fn slice(&self, offset: usize, len: usize) -> &[u8] {
-        debug_assert!(offset >= VALUE_LEN_AT);
+        debug_assert!(offset >= FLAGS_AT);
         // SAFETY: the callers take offset and length from the header, so the range is within the initialised
         // bytes; it excludes the access word, so nothing in it changes while borrowed.
         unsafe { std::slice::from_raw_parts(self.0.as_ptr().add(offset), len) }
@@ -419,7 +436,7 @@ impl Drop for Item {
 
 /// Starts to load the first and the last byte of a value into the processor's caches.
 #[inline]
-pub(crate) fn prefetch<T: ?Sized>(value: &T) {
+pub fn prefetch<T: ?Sized>(value: &T) {
     let start = std::ptr::from_ref(value).cast::<u8>();
     prefetch_line(start);
     prefetch_line(start.wrapping_add(size_of_val(value).saturating_sub(1)));
@@ -461,11 +478,15 @@ fn header_bytes(flags: u8) -> usize {
 }
 
 fn tree_at(flags: u8) -> usize {
-    KEY_LEN_AT + if flags & FLAG_LONG_KEY == 0 { 1 } else { 4 }
+    if flags & FLAG_LONG == 0 { LONG_KEY_LEN_AT } else { LONG_VALUE_LEN_AT + size_of::<u32>() }
 }
 
-fn value_len_of(len: usize) -> u32 {
-    u32::try_from(len).expect("values are limited below 4 GiB")
+fn long_flag(key_len: usize, value_len: usize) -> u8 {
+    if key_len > u8::MAX.into() || value_len > u16::MAX.into() { FLAG_LONG } else { 0 }
+}
+
+fn long_len(len: usize) -> [u8; 4] {
+    u32::try_from(len).expect("keys and values are limited below 4 GiB").to_ne_bytes()
 }
 
 fn allocate(layout: Layout) -> NonNull<u8> {
@@ -475,7 +496,13 @@ fn allocate(layout: Layout) -> NonNull<u8> {
 }
 
 fn layout_of(bytes: usize) -> Layout {
-    Layout::from_size_align(size_class(bytes), ALIGN).expect("an item is smaller than isize::MAX")
+    Layout::from_size_align(item_class(bytes), ALIGN).expect("an item is smaller than isize::MAX")
+}
+
+/// As [`size_class`], with steps of 8 up to 64 bytes: `hoard` builds jemalloc with these classes, as Redis does.
+#[inline]
+fn item_class(bytes: usize) -> usize {
+    if bytes <= 64 { bytes.next_multiple_of(8) } else { size_class(bytes) }
 }
 
 /// The size class for this number of bytes: steps of 16 up to 128, then four classes per doubling. These are
@@ -541,7 +568,7 @@ mod tests {
     #[test]
     fn an_item_returns_the_stored_parts() {
         for key_len in [0, 1, 16, 255, 256, 70_000] {
-            for value_len in [0, 1, 100, 5000] {
+            for value_len in [0, 1, 100, 65_535, 65_536] {
                 for deadline in [None, Some(0), Some(u64::MAX)] {
                     let (key, value) = (vec![b'k'; key_len], vec![b'v'; value_len]);
                     let parts = parts(&key, &value, deadline);
@@ -578,6 +605,24 @@ mod tests {
         item.write_value(6, &long);
         assert_eq!(item.value()[..6], *b"aB\0\0\0x");
         assert_eq!(item.value()[6..], long);
+    }
+
+    #[test]
+    fn a_value_crosses_the_limit_of_short_lengths_in_both_directions() {
+        let value: Vec<_> = (0..65_540_u32).map(|at| at as u8).collect();
+        let mut item = Item::new(parts(b"key", &value[..65_530], Some(5)));
+        for end in 65_531..=value.len() {
+            item.extend_value(&value[end - 1..end], 0);
+            check(&item, parts(b"key", &value[..end], Some(5)));
+        }
+        item.splice_value(0..65_500, b"");
+        check(&item, parts(b"key", &value[65_500..], Some(5)));
+        assert_eq!(item.bytes(), Item::new(item.parts()).bytes());
+    }
+
+    #[test]
+    fn a_short_item_has_a_header_of_eight_bytes() {
+        assert_eq!(Item::new(parts(&[b'k'; 16], &[b'v'; 32], None)).bytes(), 56);
     }
 
     #[test]

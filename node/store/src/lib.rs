@@ -87,6 +87,7 @@ pub use evict::{EvictionSlice, Policy, UnknownPolicy, Victim};
 pub use expire::ExpireStats;
 pub use glob::Glob;
 pub use inspect::KeyInfo;
+pub use item::prefetch;
 pub use keys::{Division, Keys, keys_of_read, keys_of_write};
 pub use limits::LONG_REPLY_BYTES_MAX;
 pub use log_switch::LogSwitch;

@@ -7,6 +7,7 @@
 )]
 
 mod etcd;
+mod floor;
 mod measure;
 mod parts;
 mod process;
@@ -34,6 +35,9 @@ struct Args {
     /// Path of valkey-server. Without it, redis-server replaces Valkey.
     #[arg(long)]
     valkey: Option<PathBuf>,
+    /// Path of redis-server.
+    #[arg(long, default_value = "redis-server")]
+    redis: PathBuf,
     /// Directory for temporary data and logs. On tmpfs, etcd does not wait for a disk.
     #[arg(long, default_value = "/dev/shm")]
     work: PathBuf,
@@ -58,7 +62,12 @@ struct Args {
 }
 
 fn main() -> ExitCode {
-    match run(Args::parse()) {
+    let words: Vec<_> = std::env::args_os().map(|it| it.to_string_lossy().into_owned()).collect();
+    let result = match words.get(1) {
+        Some(word) if word == floor::COMMAND => floor::run(&words[2..]).map(drop),
+        _ => run(Args::parse()),
+    };
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("bench: {error:#}");
@@ -69,8 +78,7 @@ fn main() -> ExitCode {
 
 fn run(args: Args) -> anyhow::Result<()> {
     let etcd = Some(PathBuf::from("etcd")).filter(|etcd| first_line(etcd, &["--version"]).is_ok());
-    let programs =
-        Programs { hoard: args.hoard, valkey: args.valkey, redis: "redis-server".into(), etcd };
+    let programs = Programs { hoard: args.hoard, valkey: args.valkey, redis: args.redis, etcd };
     let mut report = Report {
         date: first_line(Path::new("date"), &["-u", "+%Y-%m-%d %H:%M UTC"])?,
         revision: args.revision,
@@ -106,7 +114,13 @@ fn run(args: Args) -> anyhow::Result<()> {
 fn version_of(program: &Path) -> anyhow::Result<String> {
     let line = first_line(program, &["--version"])?;
     let without_build = line.split(" sha=").next().unwrap_or_default();
-    Ok(without_build.replace("server v=", "").replace("Version: ", ""))
+    let name = without_build.replace("server v=", "").replace("Version: ", "");
+    Ok(match line.split(' ').find_map(|word| word.strip_prefix("malloc=")) {
+        Some(allocator) => {
+            format!("{name} with {}", allocator.split('-').next().unwrap_or_default())
+        }
+        None => name,
+    })
 }
 
 fn first_line(program: &Path, args: &[&str]) -> anyhow::Result<String> {

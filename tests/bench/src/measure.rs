@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use rustix::thread::{CpuSet, sched_getaffinity};
-use scatterhoard_load::{Command, KeyOrder, Load, Pacing, StopWhen, Workload};
+use scatterhoard_load::{Command, KeyOrder, Load, Pacing, StopWhen, Topology, Workload};
 
 use crate::process::CpuPin;
 use crate::report::{Case, Metric, Row, Sample};
@@ -44,16 +44,16 @@ impl Setup {
         Load { workload, clients: 50, pipeline: 1, pacing: Pacing::ClosedLoop, until }
     }
 
-    /// Starts one Scatterhoard node and one Valkey server, on the CPU for servers.
+    /// Starts one server each of Scatterhoard, Valkey and Redis, on the CPU for servers.
     pub(crate) fn single_servers(&self) -> anyhow::Result<Vec<System>> {
         let hoard = self.launcher.hoard_node(self.pins.server, &[])?;
-        Ok(hoard.into_iter().chain([self.launcher.valkey(self.pins.server, &[])?]).collect())
+        Ok(hoard.into_iter().chain(self.launcher.single_peers(self.pins.server)?).collect())
     }
 
-    /// Starts three Scatterhoard nodes and three Redis servers.
+    /// Starts three Scatterhoard nodes, and a Valkey Cluster.
     pub(crate) fn replicated_servers(&self) -> anyhow::Result<Vec<System>> {
         let hoard = self.launcher.hoard_cluster()?;
-        Ok(hoard.into_iter().chain([self.launcher.redis_replicated()?]).collect())
+        Ok(hoard.into_iter().chain([self.launcher.valkey_cluster()?]).collect())
     }
 
     /// Writes every key of a workload once.
@@ -68,7 +68,7 @@ impl Setup {
         command: Command,
         workload: &Workload,
     ) -> anyhow::Result<()> {
-        let run = system.prepare(&Load::for_each_key(command, workload))?;
+        let run = system.prepare(&Load::for_each_key(command, workload), system.topology()?)?;
         self.pins.generator.run(run).map(drop).with_context(|| format!("filling {}", system.name))
     }
 
@@ -80,28 +80,47 @@ impl Setup {
         systems: &[System],
         mut measure: impl FnMut(&System) -> anyhow::Result<Sample>,
     ) -> anyhow::Result<Case> {
-        let mut samples = vec![Vec::new(); systems.len()];
+        let names: Vec<_> = systems.iter().map(|system| system.name.as_str()).collect();
+        self.interleave_rows(title, &names, |index| measure(&systems[index]))
+    }
+
+    /// The same for rows with these names. `measure` gets the index of one.
+    pub(crate) fn interleave_rows(
+        &self,
+        title: String,
+        names: &[&str],
+        mut measure: impl FnMut(usize) -> anyhow::Result<Sample>,
+    ) -> anyhow::Result<Case> {
+        let mut samples = vec![Vec::new(); names.len()];
         for round in 0..self.rounds as usize {
             print_progress(&format!("{title}: round {} of {}", round + 1, self.rounds));
-            for index in (0..systems.len()).map(|turn| (turn + round) % systems.len()) {
-                let system = &systems[index];
-                samples[index]
-                    .push(measure(system).with_context(|| format!("{title}, {}", system.name))?);
+            for index in (0..names.len()).map(|turn| (turn + round) % names.len()) {
+                let sample = measure(index).with_context(|| format!("{title}, {}", names[index]));
+                samples[index].push(sample?);
             }
         }
-        let rows =
-            systems.iter().zip(samples).map(|(system, rounds)| Row::new(&system.name, rounds));
+        let rows = names.iter().zip(samples).map(|(name, rounds)| Row::new(name, rounds));
         Ok(Case::new(title, rows.collect()))
     }
 }
 
 /// Runs a load once, with the generator on `pin`.
 pub(crate) fn measure_load(system: &System, load: &Load, pin: CpuPin) -> anyhow::Result<Sample> {
+    measure_load_at(system, system.topology()?, load, pin)
+}
+
+/// The same, with clients that connect to these addresses.
+pub(crate) fn measure_load_at(
+    system: &System,
+    topology: Topology,
+    load: &Load,
+    pin: CpuPin,
+) -> anyhow::Result<Sample> {
     static NEXT_SEED: AtomicU64 = AtomicU64::new(1);
     let mut load = load.clone();
     // A repeated sequence of keys would still be in the CPU caches.
     load.workload.seed = NEXT_SEED.fetch_add(1, Ordering::Relaxed);
-    let run = system.prepare(&load)?;
+    let run = system.prepare(&load, topology)?;
     let before = system.usage()?;
     let outcome = pin.run(run)?;
     let cpu = system.usage()?.cpu.checked_sub(before.cpu).context("a server thread has exited")?;

@@ -21,6 +21,7 @@ const GET_AND_SET: [(&str, Command); 2] = [("GET", Command::Get), ("SET", Comman
 pub(crate) enum Part {
     Unreplicated,
     Replicated,
+    Forwarded,
     OpenLoop,
     Idle,
     Growth,
@@ -42,6 +43,7 @@ impl Part {
         let (title, measure): (_, Measure) = match self {
             Self::Unreplicated => ("One node", throughput::unreplicated),
             Self::Replicated => ("Three nodes", throughput::replicated),
+            Self::Forwarded => ("Forwarded commands", throughput::forwarded),
             Self::OpenLoop => ("Open loop", throughput::open_loop),
             Self::Idle => ("Idle", footprint::idle),
             Self::Growth => ("Growth", throughput::growth),

@@ -119,10 +119,6 @@ impl Server {
     pub(crate) fn usage(&self) -> anyhow::Result<Usage> {
         read_usage(self.child.id())
     }
-
-    pub(crate) fn has_library(&self, name: &str) -> anyhow::Result<bool> {
-        Ok(fs::read_to_string(format!("/proc/{}/maps", self.child.id()))?.contains(name))
-    }
 }
 
 impl Drop for Server {

@@ -53,7 +53,8 @@ pub(crate) struct Section {
     pub(crate) cases: Vec<Case>,
 }
 
-/// The results of several systems under the same conditions. The first one is compared with the others.
+/// The results of several systems under the same conditions. The first one is compared with the others. Of Valkey and
+/// Redis, the one with less CPU time or memory comes first.
 #[derive(Debug, Serialize)]
 pub(crate) struct Case {
     title: String,
@@ -194,6 +195,15 @@ impl Section {
 
 impl Case {
     pub(crate) fn new(title: String, mut rows: Vec<Row>) -> Self {
+        let cost = |row: &Row| {
+            [Metric::ServerCpuUs, Metric::BytesPerEntry].map(|it| row.median.get(&it).copied())
+        };
+        if let [_, valkey, redis, ..] = rows.as_mut_slice()
+            && redis.server == "Redis"
+            && cost(redis) < cost(valkey)
+        {
+            std::mem::swap(valkey, redis);
+        }
         if let Some((first, others)) = rows.split_first_mut() {
             for row in others {
                 let divisors = row.median.iter().filter(|(_, value)| **value > 0.0);
@@ -320,6 +330,15 @@ mod tests {
         );
         let chart = chart::render(&report).unwrap();
         assert!(chart.contains(">0.75<") && chart.contains("a&lt;b"), "{chart}");
+    }
+
+    #[test]
+    fn the_chart_compares_with_the_faster_peer() {
+        for (valkey, redis, faster) in [(4.0, 8.0, "Valkey"), (8.0, 4.0, "Redis")] {
+            let rows = [(SCATTERHOARD, [3.0; 3]), ("Valkey", [valkey; 3]), ("Redis", [redis; 3])];
+            let chart = chart::render(&report(&rows)).unwrap();
+            assert!(chart.contains(">0.75<") && chart.contains(&format!(">{faster}<")), "{chart}");
+        }
     }
 
     #[test]

@@ -3,6 +3,8 @@
 //! All run on loopback, and stop when their owner is dropped. They stay in the session of this process, because
 //! Linux schedules each session as a group, which would change their share of the CPUs.
 
+mod redis_cluster;
+
 use std::cell::Cell;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -14,14 +16,11 @@ use anyhow::{Context, ensure};
 use scatterhoard_load::{Command, Connection, Control, Load, Outcome, Session, Topology};
 use scatterhoard_resp::Value;
 
-use crate::etcd;
 use crate::process::{CpuPin, Server, Usage};
+use crate::{etcd, floor};
 
 /// Name of Scatterhoard in the report.
 pub(crate) const SCATTERHOARD: &str = "Scatterhoard";
-
-/// The allocator of regular builds of Valkey. The build on PyPI uses that of libc.
-pub(crate) const JEMALLOC: &str = "libjemalloc.so.2";
 
 /// Number of nodes of every replicated system. Two of them must acknowledge a write.
 const NODES: usize = 3;
@@ -49,6 +48,16 @@ impl Programs {
         let all = self.hoard.iter().chain(&self.valkey).chain([&self.redis]).chain(&self.etcd);
         all.map(PathBuf::as_path)
     }
+
+    /// Valkey if it is there, and Redis, with their names.
+    fn peers(&self) -> impl Iterator<Item = (&'static str, &Path)> {
+        let valkey = self.valkey.as_deref().map(|program| ("Valkey", program));
+        valkey.into_iter().chain([("Redis", self.redis.as_path())])
+    }
+
+    fn valkey_or_redis(&self) -> (&'static str, &Path) {
+        self.peers().next().expect("Redis is always there")
+    }
 }
 
 /// Starts systems, and waits until they are ready. Returns `None` for a system without a program.
@@ -71,10 +80,19 @@ impl Launcher {
 
     /// Three Scatterhoard nodes with default settings.
     pub(crate) fn hoard_cluster(&self) -> anyhow::Result<Option<System>> {
+        self.hoard_cluster_with(&[])
+    }
+
+    /// Three Scatterhoard nodes with one partition.
+    pub(crate) fn hoard_partition(&self) -> anyhow::Result<Option<System>> {
+        self.hoard_cluster_with(&["--partitions", "1"])
+    }
+
+    fn hoard_cluster_with(&self, flags: &[&str]) -> anyhow::Result<Option<System>> {
         let nodes = self.addresses(NODES)?;
         let peers: Vec<_> =
             nodes.iter().map(|node| shift(*node, PEER_OFFSET).to_string()).collect();
-        self.hoard(nodes, CpuPin::Anywhere, &["--join", &peers.join(",")])
+        self.hoard(nodes, CpuPin::Anywhere, &[&["--join", &peers.join(",")], flags].concat())
     }
 
     /// Starts more Scatterhoard nodes, which join the first one, or lets the last ones leave. Waits until the cluster is
@@ -108,30 +126,57 @@ impl Launcher {
         Ok(())
     }
 
-    /// One Valkey server with these environment variables; Redis if Valkey is missing.
-    pub(crate) fn valkey(&self, pin: CpuPin, variables: &[(&str, &str)]) -> anyhow::Result<System> {
-        let valkey = self.programs.valkey.as_ref().map(|program| ("Valkey", program));
-        let (name, program) = valkey.unwrap_or(("Redis", &self.programs.redis));
+    /// One Valkey server; Redis if Valkey is missing.
+    pub(crate) fn valkey(&self, pin: CpuPin) -> anyhow::Result<System> {
+        self.standalone(self.programs.valkey_or_redis(), pin)
+    }
+
+    /// One server of Valkey, and one of Redis.
+    pub(crate) fn single_peers(&self, pin: CpuPin) -> anyhow::Result<Vec<System>> {
+        self.programs.peers().map(|peer| self.standalone(peer, pin)).collect()
+    }
+
+    fn standalone(&self, (name, program): (&str, &Path), pin: CpuPin) -> anyhow::Result<System> {
         self.start(name, Kind::Standalone, self.addresses(1)?, |_, node| {
-            let mut command = redis_command(program, node, pin)?;
-            command.envs(variables.iter().copied());
+            redis_command(program, node, pin)
+        })
+    }
+
+    /// A primary with two replicas of Valkey, and the same of Redis.
+    pub(crate) fn replicated_peers(&self) -> anyhow::Result<Vec<System>> {
+        let start = |(name, program)| {
+            let nodes = self.addresses(NODES)?;
+            let primary = nodes[0];
+            self.start(name, Kind::Replicated, nodes, |_, node| {
+                let mut command = redis_command(program, node, CpuPin::Anywhere)?;
+                if node != primary {
+                    command.arg("--replicaof");
+                    command.args([primary.ip().to_string(), primary.port().to_string()]);
+                }
+                Ok(command)
+            })
+        };
+        self.programs.peers().map(start).collect()
+    }
+
+    /// Valkey Cluster with three primaries and six replicas; Redis Cluster if Valkey is missing.
+    pub(crate) fn valkey_cluster(&self) -> anyhow::Result<System> {
+        let (name, program) = self.programs.valkey_or_redis();
+        let nodes = self.addresses(redis_cluster::SERVERS_COUNT)?;
+        self.start(&format!("{name} Cluster"), Kind::RedisCluster, nodes, |_, node| {
+            let mut command = redis_command(program, node, CpuPin::Anywhere)?;
+            command.args(redis_cluster::FLAGS);
             Ok(command)
         })
     }
 
-    /// A Redis primary with two replicas.
-    pub(crate) fn redis_replicated(&self) -> anyhow::Result<System> {
-        let nodes = self.addresses(NODES)?;
-        let primary = nodes[0];
-        self.start("Redis", Kind::Replicated, nodes, |_, node| {
-            let mut command = redis_command(&self.programs.redis, node, CpuPin::Anywhere)?;
-            if node != primary {
-                command.args([
-                    "--replicaof",
-                    &primary.ip().to_string(),
-                    &primary.port().to_string(),
-                ]);
-            }
+    /// Three processes of the [floor], of which this many get the clients.
+    pub(crate) fn floor(&self, leaders_count: usize) -> anyhow::Result<System> {
+        let (program, nodes) = (std::env::current_exe()?, self.addresses(NODES)?);
+        let peers: Vec<_> = nodes.iter().map(|it| shift(*it, PEER_OFFSET).to_string()).collect();
+        self.start("floor", Kind::Floor { leaders_count }, nodes, |index, node| {
+            let mut command = CpuPin::Anywhere.command(&program)?;
+            command.args([floor::COMMAND, &node.to_string(), &index.to_string()]).args(&peers);
             Ok(command)
         })
     }
@@ -180,6 +225,9 @@ impl Launcher {
         let start = |index| Server::start(command(index, nodes[index])?, &self.work_dir);
         let servers = (0..nodes.len()).map(start).collect::<Result<_, _>>()?;
         let mut system = System { name: name.into(), kind, nodes, servers, database: 0 };
+        if kind == Kind::RedisCluster {
+            system.wait_until(|system| redis_cluster::create(&system.nodes), 1)?;
+        }
         system.wait_until_ready().with_context(|| format!("starting {name}"))?;
         Ok(system)
     }
@@ -207,6 +255,12 @@ pub(crate) enum Kind {
     Standalone,
     /// The first node is a Redis primary. `WAIT 1` follows every `SET`.
     Replicated,
+    /// `WAIT 1` follows every `SET`, too.
+    RedisCluster,
+    /// The clients are spread over the first nodes.
+    Floor {
+        leaders_count: usize,
+    },
     /// The leader receives the load, which is the fastest configuration for etcd.
     Etcd,
 }
@@ -235,8 +289,10 @@ impl System {
                 self.nodes.iter().map(|node| shift(*node, ANY_KEY_OFFSET)).collect(),
                 session,
             )
-        } else if self.kind == Kind::Hoard && self.nodes.len() > 1 {
+        } else if matches!(self.kind, Kind::Hoard | Kind::RedisCluster) && self.nodes.len() > 1 {
             Topology::discover(self.nodes[0], session)?
+        } else if let Kind::Floor { leaders_count } = self.kind {
+            Topology::any_key(self.nodes[..leaders_count].to_vec(), session)
         } else {
             Topology::any_key(vec![self.nodes[0]], session)
         })
@@ -244,7 +300,11 @@ impl System {
 
     /// The address at which the first server serves all databases.
     pub(crate) fn any_key_address(&self) -> SocketAddr {
-        shift(self.nodes[0], if self.kind == Kind::Hoard { ANY_KEY_OFFSET } else { 0 })
+        self.any_key_address_of(self.nodes[0])
+    }
+
+    pub(crate) fn any_key_address_of(&self, node: SocketAddr) -> SocketAddr {
+        shift(node, if self.kind == Kind::Hoard { ANY_KEY_OFFSET } else { 0 })
     }
 
     /// Returns a function that runs a load once. The queries for its target are already done, so that their cost
@@ -252,9 +312,12 @@ impl System {
     pub(crate) fn prepare(
         &self,
         load: &Load,
+        topology: Topology,
     ) -> anyhow::Result<impl FnOnce() -> anyhow::Result<Outcome> + Send + use<>> {
-        let (mut load, topology) = (load.clone(), self.topology()?);
-        if self.kind == Kind::Replicated && load.workload.command == Command::Set {
+        let mut load = load.clone();
+        if matches!(self.kind, Kind::Replicated | Kind::RedisCluster)
+            && load.workload.command == Command::Set
+        {
             load.workload.command = Command::SetWait1;
         }
         let leader = (self.kind == Kind::Etcd).then(|| etcd_leader(&self.nodes)).transpose()?;
@@ -280,13 +343,23 @@ impl System {
 
     /// Waits for two successful checks in a row: during a join, some nodes may not know the new one yet.
     pub(crate) fn wait_until_ready(&mut self) -> anyhow::Result<()> {
-        let (deadline, mut was_ready) = (Instant::now() + READY_TIMEOUT, false);
+        self.wait_until(Self::check_ready, 2)
+    }
+
+    /// Repeats an attempt until it has succeeded this many times in a row.
+    fn wait_until(
+        &mut self,
+        attempt: impl Fn(&Self) -> anyhow::Result<()>,
+        count: usize,
+    ) -> anyhow::Result<()> {
+        let (deadline, mut successes) = (Instant::now() + READY_TIMEOUT, 0);
         loop {
             self.servers.iter_mut().try_for_each(Server::check_running)?;
-            match self.check_ready() {
-                Ok(()) if was_ready => return Ok(()),
+            match attempt(self) {
+                Ok(()) if successes + 1 == count => return Ok(()),
+                Ok(()) => successes += 1,
                 Err(error) if Instant::now() > deadline => return Err(error.context("not ready")),
-                result => was_ready = result.is_ok(),
+                Err(_) => successes = 0,
             }
             thread::sleep(Duration::from_millis(50));
         }
@@ -300,6 +373,11 @@ impl System {
             Kind::Standalone | Kind::Replicated => {
                 check_replicas(self.nodes[0], self.nodes.len() - 1)
             }
+            Kind::RedisCluster => redis_cluster::check_ready(&self.nodes),
+            Kind::Floor { .. } => self.nodes.iter().try_for_each(|node| {
+                Connection::open(*node, &Session::default())?.call(&[b"SET", b"ready", b"yes"])?;
+                Ok(())
+            }),
             Kind::Etcd => etcd_leader(&self.nodes).map(drop),
         }
     }

@@ -16,7 +16,7 @@ use scatterhoard_slots::{Slot, SlotRange};
 use crate::measure::{Setup, print_progress};
 use crate::process::join;
 use crate::report::{Case, Metric, Row, Sample, Section, median};
-use crate::system::System;
+use crate::system::{Kind, System};
 
 /// Distance between the slots with a writer. A partition of a small cluster has at least this many slots.
 const SLOT_STEP: usize = 1024;
@@ -30,42 +30,56 @@ const WARM_UP: Duration = Duration::from_millis(500);
 const OUTAGE_MAX: Duration = Duration::from_secs(30);
 
 pub(super) fn run(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
-    let Some(mut cluster) = setup.launcher.hoard_cluster()? else { return Ok(()) };
+    let (kills, mut rows) = (usize::try_from(setup.amount(20))?, Vec::new());
+    section.note = format!(
+        "Time from `kill -9` of a leader or primary until the writers of {} evenly spaced slots have all completed a \
+         new write. They try every {WRITE_PAUSE:?}. The server is restarted after each kill, and all acknowledged \
+         writes are read at the end. Valkey Cluster has a node timeout of one second, and gets SET + WAIT 1.",
+        SlotRange::ALL.iter().step_by(SLOT_STEP).count()
+    );
+    let mut lost = 0.0;
+    // One after the other: the failure detector of an idle cluster would use the CPUs, too.
+    for is_ours in [true, false] {
+        let launcher = &setup.launcher;
+        let cluster =
+            if is_ours { launcher.hoard_cluster()? } else { Some(launcher.valkey_cluster()?) };
+        let Some(mut cluster) = cluster else { continue };
+        let sample = kill_leaders(&mut cluster, kills)?;
+        if is_ours {
+            lost = sample[&Metric::LostWrites];
+        }
+        rows.push(Row::new(&cluster.name, vec![sample]));
+    }
+    section.cases.push(Case::new(format!("{kills} kills"), rows));
+    ensure!(lost == 0.0, "{lost} acknowledged writes were lost");
+    Ok(())
+}
+
+fn kill_leaders(cluster: &mut System, kills: usize) -> anyhow::Result<Sample> {
     let slots = SlotRange::ALL.iter().step_by(SLOT_STEP);
-    let mut writers: Vec<_> = slots.map(Writer::new).collect();
-    let (kills, mut outages_ms) = (usize::try_from(setup.amount(20))?, Vec::new());
+    let mut writers: Vec<_> = slots.map(|slot| Writer::new(slot, cluster.kind)).collect();
+    let mut outages_ms = Vec::new();
     for kill in 0..kills {
-        print_progress(&format!("failover {} of {kills}", kill + 1));
+        print_progress(&format!("{}: failover {} of {kills}", cluster.name, kill + 1));
         let leader = cluster.topology()?.owner(writers[kill % writers.len()].slot);
         let node = cluster
             .nodes
             .iter()
             .position(|node| Some(*node) == leader)
             .context("unknown leader")?;
-        outages_ms.push(kill_and_measure(&mut cluster, node, &mut writers)?.as_secs_f64() * 1e3);
+        outages_ms.push(kill_and_measure(cluster, node, &mut writers)?.as_secs_f64() * 1e3);
         cluster.servers[node].restart()?;
         cluster.wait_until_ready()?;
     }
     let topology = cluster.topology()?;
     let lost: usize =
         writers.iter().map(|writer| writer.count_lost(&topology)).sum::<Result<_, _>>()?;
-    section.note = format!(
-        "Three nodes: time from `kill -9` of a leader until the writers of {} evenly spaced slots have all completed \
-         a new write. They try every {WRITE_PAUSE:?}. The node is restarted after each kill, and all acknowledged \
-         writes are read at the end. Times in ms: {outages_ms:.0?}.",
-        writers.len()
-    );
-    let sample = Sample::from([
+    Ok(Sample::from([
         (Metric::WorstMs, outages_ms.iter().copied().fold(0.0, f64::max)),
         (Metric::MedianMs, median(outages_ms)),
         (Metric::AcknowledgedWrites, writers.iter().map(|writer| writer.acknowledged as f64).sum()),
         (Metric::LostWrites, lost as f64),
-    ]);
-    section
-        .cases
-        .push(Case::new(format!("{kills} kills"), vec![Row::new(&cluster.name, vec![sample])]));
-    ensure!(lost == 0, "{lost} acknowledged writes were lost");
-    Ok(())
+    ]))
 }
 
 fn kill_and_measure(
@@ -96,12 +110,13 @@ pub(super) fn tag_of(slot: Slot) -> String {
 struct Writer {
     slot: Slot,
     tag: String,
+    kind: Kind,
     acknowledged: usize,
 }
 
 impl Writer {
-    fn new(slot: Slot) -> Self {
-        Self { slot, tag: tag_of(slot), acknowledged: 0 }
+    fn new(slot: Slot, kind: Kind) -> Self {
+        Self { slot, tag: tag_of(slot), kind, acknowledged: 0 }
     }
 
     fn key(&self, number: usize) -> String {
@@ -117,7 +132,8 @@ impl Writer {
         let mut links: Vec<_> = nodes.iter().map(|node| (*node, None)).collect();
         loop {
             let (killed, key) = (killed.get(), self.key(self.acknowledged));
-            if let Some(leader) = links.iter_mut().position(|(node, link)| write(*node, link, &key))
+            if let Some(leader) =
+                links.iter_mut().position(|(node, link)| write((*node, self.kind), link, &key))
             {
                 links.swap(0, leader);
                 self.acknowledged += 1;
@@ -146,12 +162,15 @@ impl Writer {
 }
 
 /// Returns true if the node acknowledged the write. Connects if necessary.
-fn write(node: SocketAddr, link: &mut Option<Connection>, key: &str) -> bool {
+fn write((node, kind): (SocketAddr, Kind), link: &mut Option<Connection>, key: &str) -> bool {
     let connection = link.take().or_else(|| Connection::open(node, &Session::default()).ok());
     let Some(mut connection) = connection else { return false };
-    let reply = connection.call(&[b"SET", key.as_bytes(), b"1"]);
+    let mut reply = connection.call(&[b"SET", key.as_bytes(), b"1"]);
+    if reply.is_ok() && kind == Kind::RedisCluster {
+        reply = connection.call(&[b"WAIT", b"1", b"1000"]);
+    }
     if matches!(reply, Ok(_) | Err(LoadError::Rejected { .. })) {
         *link = Some(connection);
     }
-    reply.is_ok()
+    reply.is_ok_and(|reply| reply != Value::Integer(0))
 }

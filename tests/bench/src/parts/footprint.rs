@@ -8,7 +8,7 @@ use scatterhoard_load::{Command, Workload};
 use crate::measure::{Setup, print_progress};
 use crate::process::{CpuPin, Usage};
 use crate::report::{Case, Metric, Row, Sample, Section};
-use crate::system::{JEMALLOC, System};
+use crate::system::System;
 
 /// Time for background work after the start, such as returning freed memory.
 const IDLE_SETTLE_SECONDS: u64 = 6;
@@ -23,7 +23,7 @@ pub(super) fn idle(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
     section.note = "Without keys and clients. Scatterhoard: the mean of the three nodes of a cluster. The other \
                     server runs alone. Wake-ups are the voluntary context switches of all threads.".into();
     let mut systems = Vec::from_iter(setup.launcher.hoard_cluster()?);
-    systems.push(setup.launcher.valkey(CpuPin::Anywhere, &[])?);
+    systems.push(setup.launcher.valkey(CpuPin::Anywhere)?);
     thread::sleep(setup.seconds(IDLE_SETTLE_SECONDS));
     section.cases.push(setup.interleave("idle node".into(), &systems, |system| {
         let (started, before) = (Instant::now(), system.usage()?);
@@ -47,8 +47,7 @@ pub(super) fn idle(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
 
 pub(super) fn memory(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
     section.note = "Growth of the resident memory of a new server, divided by the number of entries; it includes \
-                    the key. In this part, jemalloc is preloaded into Valkey: its regular builds use that \
-                    allocator.".into();
+                    the key.".into();
     for value_bytes in [100, 32] {
         let title = format!("{value_bytes}-byte values");
         let workload = Workload { value_bytes, ..setup.load(Command::Set).workload };
@@ -76,12 +75,7 @@ pub(super) fn memory_case(
 
 /// Fills new servers. Returns their names and results.
 fn memory_round(setup: &Setup, workload: &Workload) -> anyhow::Result<Vec<(String, Sample)>> {
-    let mut valkey = setup.launcher.valkey(setup.pins.server, &[("LD_PRELOAD", JEMALLOC)])?;
-    if !valkey.servers[0].has_library(JEMALLOC)? {
-        valkey.name.push_str(" (jemalloc not preloaded)");
-    }
-    let mut systems = Vec::from_iter(setup.launcher.hoard_node(setup.pins.server, &[])?);
-    systems.push(valkey);
+    let systems = setup.single_servers()?;
     let empty: Vec<Usage> = systems.iter().map(System::usage).collect::<Result<_, _>>()?;
     systems.iter().try_for_each(|system| setup.fill_with(system, workload.command, workload))?;
     thread::sleep(setup.seconds(FILL_SETTLE_SECONDS));

@@ -66,7 +66,10 @@ fn write_and_read(system: &System, large: &Workload) -> anyhow::Result<Sample> {
     for (metric, command) in
         [(Metric::LargeSetMs, Command::Set), (Metric::LargeGetMs, Command::Get)]
     {
-        let run = system.prepare(&Load { clients: 1, ..Load::for_each_key(command, large) })?;
+        let run = system.prepare(
+            &Load { clients: 1, ..Load::for_each_key(command, large) },
+            system.topology()?,
+        )?;
         sample.insert(metric, run()?.max_us / 1e3);
     }
     thread::sleep(MARGIN);

@@ -62,7 +62,7 @@ pub(super) fn run(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
     };
     // Not pinned: a long command needs a second thread.
     let node = setup.launcher.hoard_node(CpuPin::Anywhere, &[])?;
-    let valkey = setup.launcher.valkey(CpuPin::Anywhere, &[])?;
+    let valkey = setup.launcher.valkey(CpuPin::Anywhere)?;
     add_cases("one node", node.into_iter().chain([valkey]).collect())?;
     add_cases("three nodes", Vec::from_iter(setup.launcher.hoard_cluster()?))
 }

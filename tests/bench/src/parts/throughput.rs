@@ -1,9 +1,11 @@
 //! Parts that measure throughput, latency and CPU time under a steady load.
 
-use scatterhoard_load::{Command, KeyOrder, Load, Pacing, StopWhen};
+use anyhow::Context;
+use scatterhoard_load::{Command, KeyOrder, Load, Pacing, Session, StopWhen, Topology};
+use scatterhoard_slots::SlotRange;
 
 use super::GET_AND_SET;
-use crate::measure::{Setup, measure_load};
+use crate::measure::{Setup, measure_load, measure_load_at};
 use crate::process::CpuPin;
 use crate::report::{HostInfo, Section, format_thousands};
 use crate::system::{Kind, System};
@@ -12,49 +14,98 @@ use crate::system::{Kind, System};
 const RATE_ONE_NODE: u32 = 20_000;
 const RATE_THREE_NODES: u32 = 5000;
 
+const REPLICATED_KEYS_COUNT: u64 = 100_000;
+
 /// Two server threads and the load generator.
 const THREADS_CPUS_MIN: usize = 3;
 
 pub(super) fn unreplicated(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
     section.note = format!("No replicas. {}", setup.pins.description());
-    let systems = filled(setup, setup.single_servers()?)?;
-    for (name, command) in GET_AND_SET {
-        for pipeline in [1, 16, 64] {
-            let load = Load { pipeline, ..setup.load(command) };
-            let measure = |system: &System| measure_load(system, &load, setup.pins.generator);
-            section.cases.push(setup.interleave(
-                format!("{name}, pipeline {pipeline}"),
-                &systems,
-                measure,
-            )?);
+    for (keys, label, pipelines) in
+        [(100_000, "100 k", &[1, 16][..]), (1_000_000, "1 M", &[1, 16, 64])]
+    {
+        let load = |command, pipeline| {
+            let mut load = Load { pipeline, ..setup.load(command) };
+            load.workload.keys = setup.amount(keys);
+            load
+        };
+        let systems = setup.single_servers()?;
+        systems.iter().try_for_each(|it| setup.fill(it, &load(Command::Set, 1).workload))?;
+        for (name, command) in GET_AND_SET {
+            for &pipeline in pipelines {
+                let title = format!("{name}, pipeline {pipeline}, {label} keys");
+                section.cases.push(setup.interleave(title, &systems, |system| {
+                    measure_load(system, &load(command, pipeline), setup.pins.generator)
+                })?);
+            }
         }
     }
     Ok(())
 }
 
 pub(super) fn replicated(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
-    section.note = "Writes acknowledged by two of three nodes, one in flight per client: SET of Scatterhoard with \
-                    default settings, SET + WAIT 1 of Redis, put of etcd (in shorter rounds). The servers start \
-                    empty. All processes share all CPUs.".into();
+    section.note = "Writes that two of three copies have acknowledged, one in flight per client, to 100,000 keys: SET \
+                    of Scatterhoard, SET + WAIT 1 of Valkey and Redis, put of etcd (in shorter rounds). Sharded: three \
+                    nodes with default settings, and three primaries with two replicas each. One shard: one partition, \
+                    and one primary. The floor only makes the system calls. All processes share all CPUs.".into();
+    let mut add_cases = |title: &str, systems: Vec<System>| {
+        for clients in [1, 16, 64, 256] {
+            let title = format!("{title}, {clients} client{}", if clients == 1 { "" } else { "s" });
+            section.cases.push(setup.interleave(title, &systems, |system| {
+                let mut load = Load { clients, ..setup.load(Command::Set) };
+                load.workload.keys = setup.amount(REPLICATED_KEYS_COUNT);
+                if system.kind == Kind::Etcd {
+                    load.until = StopWhen::Elapsed(setup.seconds(1) / 2);
+                }
+                measure_load(system, &load, CpuPin::Anywhere)
+            })?);
+        }
+        anyhow::Ok(())
+    };
+    let launcher = &setup.launcher;
     let mut systems = setup.replicated_servers()?;
-    systems.extend(setup.launcher.etcd_cluster()?);
-    for clients in [1, 16, 64, 256] {
-        let title = format!("SET, {clients} client{}", if clients == 1 { "" } else { "s" });
-        section.cases.push(setup.interleave(title, &systems, |system| {
-            let mut load = Load { clients, ..setup.load(Command::Set) };
-            if system.kind == Kind::Etcd {
-                load.until = StopWhen::Elapsed(setup.seconds(1) / 2);
-            }
-            measure_load(system, &load, CpuPin::Anywhere)
-        })?);
+    systems.push(launcher.floor(3)?);
+    add_cases("sharded", systems)?;
+    let mut systems = Vec::from_iter(launcher.hoard_partition()?);
+    systems.extend(launcher.replicated_peers()?);
+    systems.push(launcher.floor(1)?);
+    systems.extend(launcher.etcd_cluster()?);
+    add_cases("one shard", systems)
+}
+
+pub(super) fn forwarded(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
+    section.note = "Three nodes with one partition and 100,000 keys. The clients use the any-key port of a follower, \
+                    or that of the leader. All processes share all CPUs.".into();
+    let Some(cluster) = setup.launcher.hoard_partition()? else { return Ok(()) };
+    let load = |command, clients, pipeline| {
+        let mut load = Load { clients, pipeline, ..setup.load(command) };
+        load.workload.keys = setup.amount(REPLICATED_KEYS_COUNT);
+        load
+    };
+    setup.fill(&cluster, &load(Command::Set, 1, 1).workload)?;
+    let slot = SlotRange::ALL.iter().next().context("there are no slots")?;
+    for (title, load) in [
+        ("GET, 1 connection", load(Command::Get, 1, 1)),
+        ("GET, pipeline 1", load(Command::Get, 50, 1)),
+        ("GET, pipeline 16", load(Command::Get, 50, 16)),
+        ("SET, pipeline 1", load(Command::Set, 50, 1)),
+    ] {
+        let case = setup.interleave_rows(title.into(), &["follower", "leader"], |row| {
+            let leader = cluster.topology()?.owner(slot).context("no leader")?;
+            let node = cluster.nodes.iter().find(|&&node| (node == leader) == (row == 1));
+            let address = cluster.any_key_address_of(*node.context("unknown leader")?);
+            let topology = Topology::any_key(vec![address], Session::default());
+            measure_load_at(&cluster, topology, &load, CpuPin::Anywhere)
+        });
+        section.cases.push(case?);
     }
     Ok(())
 }
 
 pub(super) fn open_loop(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
     section.note = "Requests are due at a fixed rate, and latency is measured from the intended send time. Unsent \
-                    requests were still waiting for a connection at the end of a round. With three nodes, Redis \
-                    uses SET + WAIT 1.".into();
+                    requests were still waiting for a connection at the end of a round. With three nodes, Valkey \
+                    Cluster uses SET + WAIT 1.".into();
     let case = |title: &str, systems: &[System], command, rate: u32, pin| {
         let load = Load { pacing: Pacing::OpenLoop(rate.try_into()?), ..setup.load(command) };
         let title = format!("{title}, {}/s", format_thousands(rate.into()));

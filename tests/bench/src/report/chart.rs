@@ -7,12 +7,12 @@ use super::{Case, Metric, Report};
 use crate::parts::Part;
 use crate::system::SCATTERHOARD;
 
-const WIDTH: f64 = 800.0;
-const PLOT_LEFT: f64 = 160.0;
-const PLOT_WIDTH: f64 = 390.0;
+const WIDTH: f64 = 900.0;
+const PLOT_LEFT: f64 = 250.0;
+const PLOT_WIDTH: f64 = 300.0;
 const ROW_HEIGHT: f64 = 24.0;
-/// Right edges of the columns: ratio, Scatterhoard, reference.
-const COLUMNS: [f64; 3] = [612.0, 712.0, 792.0];
+/// Right edges of the columns: ratio, Scatterhoard, the reference, and its name.
+const COLUMNS: [f64; 4] = [602.0, 697.0, 777.0, 892.0];
 
 const TEXT: &str = "#747d88";
 const BETTER: &str = "#3b8eea";
@@ -27,7 +27,7 @@ const GROUPS: [(Part, Metric, &str, &str); 3] = [
         Part::Replicated,
         Metric::ServerCpuUs,
         "µs",
-        "CPU time per write, three nodes (Redis: SET + WAIT 1)",
+        "CPU time per write, three nodes (peers: SET + WAIT 1)",
     ),
     (Part::Memory, Metric::BytesPerEntry, "B", "Memory per entry"),
 ];
@@ -106,16 +106,15 @@ struct Canvas {
 
 impl Canvas {
     fn group(&mut self, heading: &str, bars: &[Bar<'_>]) {
-        let reference = bars[0].reference;
         self.y += 34.0;
         self.text(8.0, BOLD, heading);
-        self.columns(["ratio", SCATTERHOARD, reference], SMALL);
+        self.columns(["ratio", SCATTERHOARD, "best peer", ""], SMALL);
         let top = self.y + 7.0;
         bars.iter().for_each(|bar| self.bar(bar));
         let bottom = self.y + 7.0;
         self.y += 20.0;
         for (x, dashes, label) in
-            [(PLOT_LEFT, "none", "0"), (PLOT_LEFT + self.scale, "4 3", &format!("{reference} = 1"))]
+            [(PLOT_LEFT, "none", "0"), (PLOT_LEFT + self.scale, "4 3", "peer = 1")]
         {
             self.element(&format!(
                 r#"<path d="M{x:.1} {top}V{bottom}" stroke="{TEXT}" stroke-dasharray="{dashes}"/>"#
@@ -137,10 +136,13 @@ impl Canvas {
         self.element(&format!(
             r#"<path d="M{low:.1} {y}H{high:.1}" stroke="{TEXT}" stroke-width="2"/>"#
         ));
-        self.columns([&format!("{:.2}", bar.ratio), &bar.values[0], &bar.values[1]], "");
+        self.columns(
+            [&format!("{:.2}", bar.ratio), &bar.values[0], &bar.values[1], bar.reference],
+            "",
+        );
     }
 
-    fn columns(&mut self, cells: [&str; 3], attributes: &str) {
+    fn columns(&mut self, cells: [&str; 4], attributes: &str) {
         for (x, cell) in COLUMNS.into_iter().zip(cells) {
             self.text(x, &format!(r#"text-anchor="end" {attributes}"#), cell);
         }

@@ -1,0 +1,69 @@
+//! The allocator of `hoard`: jemalloc, with size classes in steps of 8 bytes.
+#![expect(unsafe_code, reason = "the interface of allocators is unsafe")]
+
+use std::alloc::{GlobalAlloc, Layout};
+
+use tikv_jemallocator::Jemalloc;
+
+#[global_allocator]
+static ALLOCATOR: Aligned = Aligned;
+
+/// Options of jemalloc, which looks for this symbol at start. A background thread returns freed memory, even
+/// while the node is idle (Redis has the same, `jemalloc-bg-thread`). Four arenas are enough for the few
+/// threads. Freed pages are returned to the system within 5 s, not 10 as by default; for keys that expire
+/// together, the time of active expiry is added.
+///
+/// Only on Linux: jemalloc fails to start with these options where it has no background threads, as on macOS.
+#[cfg(target_os = "linux")]
+// SAFETY: jemalloc reads a C string from this symbol, and no other symbol has this name.
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static JEMALLOC_CONF: &[u8; 111] = b"background_thread:true,max_background_threads:1,\
+    narenas:4,dirty_decay_ms:5000,muzzy_decay_ms:0,abort_conf:true\0";
+
+/// Rounds each size up to a multiple of its alignment. [`Jemalloc`] expects that all size classes above 8 bytes are
+/// multiples of 16, and so does not ask for that alignment. `.cargo/config.toml` adds other classes.
+struct Aligned;
+
+// SAFETY: each function passes its arguments on, and pads all layouts in the same way. Padding keeps a layout valid.
+unsafe impl GlobalAlloc for Aligned {
+    #[inline]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        unsafe { Jemalloc.alloc(layout.pad_to_align()) }
+    }
+
+    #[inline]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        unsafe { Jemalloc.alloc_zeroed(layout.pad_to_align()) }
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        unsafe { Jemalloc.dealloc(pointer, layout.pad_to_align()) }
+    }
+
+    #[inline]
+    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
+        let mask = layout.align() - 1;
+        unsafe { Jemalloc.realloc(pointer, layout.pad_to_align(), (bytes + mask) & !mask) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_size_that_is_no_multiple_of_its_alignment_is_aligned() {
+        for bytes in 1..100 {
+            let layout = |bytes| Layout::from_size_align(bytes, 16).unwrap();
+            // SAFETY: no size is zero, and each pointer is freed once, with its layout.
+            unsafe {
+                for first in [(); 8].map(|()| Aligned.alloc(layout(bytes))) {
+                    let second = Aligned.realloc(first, layout(bytes), bytes + 17);
+                    assert_eq!((first.addr() % 16, second.addr() % 16), (0, 0), "{bytes}");
+                    Aligned.dealloc(second, layout(bytes + 17));
+                }
+            }
+        }
+    }
+}
