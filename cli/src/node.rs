@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use scatterhoard_node::{Config, Environment, Node, Secret, StartError, StateDir, SystemStateDir};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{info, warn};
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
@@ -27,30 +27,37 @@ use crate::terminal;
 /// Maximum number of log lines that wait to be written. Further lines are discarded.
 const LOG_LINES_MAX: usize = 10_000;
 
+/// The usual stack of a main thread.
+const STACK_BYTES: usize = 8 << 20;
+
 /// Runs a node; returns after it has stopped.
 pub(crate) fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
     let Settings { config, state_dir, threads, log } = Settings::from_args(args)?;
     // Writes the remaining lines when it is dropped.
     let _log = start_log(&log);
     let config = fd_limit::apply_fd_limit(config)?;
-    let runtime = runtime(threads).context("cannot start the runtime")?;
-    let result = runtime.block_on(serve(config, state_dir));
+    let runtime = runtime().context("cannot start the runtime")?;
+    let others = (1..threads).map(start_thread).collect::<Result<_, _>>();
+    let others = others.with_context(|| format!("cannot start {threads} threads"))?;
+    let result = runtime.block_on(serve(config, state_dir, others));
     // Do not wait for threads that access the disk.
     runtime.shutdown_background();
     result
 }
 
-/// With one thread, there is no work stealing and no wake-up across threads: 20 to 30 % less CPU per command,
-/// and batches twice as large.
-fn runtime(threads: usize) -> std::io::Result<Runtime> {
-    let mut builder = match threads {
-        1 => Builder::new_current_thread(),
-        _ => Builder::new_multi_thread(),
-    };
-    if threads > 1 {
-        builder.worker_threads(threads);
-    }
-    builder.enable_all().build()
+/// Each thread has its own runtime. Work stealing needs more CPU per command, and makes batches smaller.
+fn runtime() -> std::io::Result<Runtime> {
+    Builder::new_current_thread().enable_all().build()
+}
+
+/// Starts a further thread, which runs until the process ends.
+fn start_thread(number: usize) -> std::io::Result<Handle> {
+    let runtime = runtime()?;
+    let handle = runtime.handle().clone();
+    let thread =
+        std::thread::Builder::new().name(format!("hoard-{number}")).stack_size(STACK_BYTES);
+    thread.spawn(move || runtime.block_on(std::future::pending::<()>()))?;
+    Ok(handle)
 }
 
 /// Starts the log. A separate thread writes it, because a full pipe or a slow disk would stop the node, which then
@@ -66,7 +73,11 @@ fn start_log(log: &LogFilter) -> WorkerGuard {
     guard
 }
 
-async fn serve(config: Config, state_dir: Option<PathBuf>) -> anyhow::Result<ExitCode> {
+async fn serve(
+    config: Config,
+    state_dir: Option<PathBuf>,
+    others: Vec<Handle>,
+) -> anyhow::Result<ExitCode> {
     let mut stop = Stop::new().context("cannot listen for signals")?;
     let leave_timeout = config.leave_timeout;
     let loopback = config.peer.ip().is_loopback();
@@ -80,7 +91,8 @@ async fn serve(config: Config, state_dir: Option<PathBuf>) -> anyhow::Result<Exi
         );
     }
     let state_dir = state_dir.map(|dir| Arc::new(SystemStateDir::new(dir)) as Arc<dyn StateDir>);
-    let listening = Node::listen(config, Environment { state_dir, ..Environment::system() });
+    let listening =
+        Node::listen_on(config, Environment { state_dir, ..Environment::system() }, others);
     let node = tokio::select! {
         biased;
         signal = stop.next_signal() => {

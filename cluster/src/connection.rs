@@ -13,8 +13,8 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::BoxStream;
 use crate::frame::{Decoder, Encoder, FrameError, FrameType, Message};
+use crate::{BoxStream, RarelyReady};
 
 /// Buffer space for each read.
 const READ_BYTES: usize = 64 * 1024;
@@ -146,7 +146,8 @@ pub(crate) async fn run_connection(
     let mut input = BytesMut::with_capacity(READ_BYTES);
     // One pong answers all earlier pings: a peer that sends pings but does not read must not fill our memory.
     let mut pong_due = false;
-    let mut closed = pin!(keep_alive.closed.cancelled());
+    let closed = pin!(keep_alive.closed.cancelled());
+    let mut closed = RarelyReady::new(closed);
     let mut large_steps_count = 0_usize;
     loop {
         if decoder.unfinished_bytes > 0 || encoder.has_unfinished() {
@@ -168,7 +169,7 @@ pub(crate) async fn run_connection(
         let may_read = handler.may_read();
         keep_alive.reading_paused.store(!may_read, Ordering::Relaxed);
         let progress = poll_fn(|cx| {
-            if closed.as_mut().poll(cx).is_ready() {
+            if Pin::new(&mut closed).poll(cx).is_ready() {
                 return Poll::Ready(Err(CloseReason::ClosedLocally));
             }
             let mut has_progress = poll_write(&mut stream, &mut encoder, cx)?;
@@ -200,10 +201,15 @@ fn poll_write(
     if !encoder.is_filled() {
         return Ok(false);
     }
-    let (slices, count) = encoder.slices();
-    let Poll::Ready(written) = Pin::new(stream).poll_write_vectored(cx, &slices[..count]) else {
-        return Ok(false);
+    let written = match encoder.only_slice() {
+        // `send` is a shorter path through the kernel than `writev`.
+        Some(slice) => Pin::new(stream).poll_write(cx, slice),
+        None => {
+            let (slices, count) = encoder.slices();
+            Pin::new(stream).poll_write_vectored(cx, &slices[..count])
+        }
     };
+    let Poll::Ready(written) = written else { return Ok(false) };
     match written? {
         0 => Err(CloseReason::ClosedByPeer),
         bytes => {
@@ -218,7 +224,9 @@ fn poll_read(
     input: &mut BytesMut,
     cx: &mut Context<'_>,
 ) -> Result<bool, CloseReason> {
-    if input.capacity() - input.len() < READ_BYTES / 4 {
+    // The start of the buffer is still in the processor's caches.
+    let is_reset = input.is_empty() && input.try_reclaim(READ_BYTES);
+    if !is_reset && input.capacity() - input.len() < READ_BYTES / 4 {
         input.reserve(READ_BYTES);
     }
     match pin!(stream.read_buf(input)).poll(cx) {

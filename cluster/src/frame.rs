@@ -127,7 +127,8 @@ impl Encoder {
         {
             bytes += message.cost();
             cost += message.cost();
-            self.encode_frame(&message, 0, message.body.clone());
+            self.encode_header(&message, 0, message.body.len());
+            self.encode_body(message.body);
         }
         cost += self.fill_fragment();
         self.flush_copied();
@@ -148,6 +149,11 @@ impl Encoder {
     #[cfg(test)]
     pub(crate) fn has_waiting(&self) -> bool {
         !(self.waiting.is_empty() && self.large_waiting.is_empty() && self.large.is_empty())
+    }
+
+    /// The bytes to write, if they are contiguous.
+    pub(crate) fn only_slice(&self) -> Option<&[u8]> {
+        (self.chunks.len() == 1).then(|| &*self.chunks[0])
     }
 
     /// The next slices to write, in order; not necessarily all.
@@ -199,11 +205,6 @@ impl Encoder {
         }
         self.large_bytes -= total;
         message.cost()
-    }
-
-    fn encode_frame(&mut self, message: &Message, flags: u8, body: Bytes) {
-        self.encode_header(message, flags, body.len());
-        self.encode_body(body);
     }
 
     fn encode_header(&mut self, message: &Message, flags: u8, body_bytes: usize) {

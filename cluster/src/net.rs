@@ -1,4 +1,4 @@
-//! Network abstraction: the only module that uses tokio's sockets. A simulation implements its own
+//! Network abstraction: the only module that opens tokio's sockets. A simulation implements its own
 //! [`Network`]. The implementation is selected at run time, so the simulated code is the released code.
 
 use std::io;
@@ -20,6 +20,14 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 /// A stream of any network implementation.
 pub type BoxStream = Box<dyn Stream>;
 
+/// The connection of a client, before a [`SocketBatcher`](crate::SocketBatcher) serves it.
+pub enum Accepted {
+    /// A non-blocking socket of the operating system that belongs to no runtime.
+    Socket(std::net::TcpStream),
+    /// A stream of another network.
+    Stream(BoxStream),
+}
+
 /// Accepts connections on one address.
 pub trait Listener: Send {
     /// Returns the next connection and its remote address. Cancel safe.
@@ -36,6 +44,15 @@ pub trait Listener: Send {
     ) -> BoxFuture<'a, io::Result<(BoxStream, SocketAddr)>> {
         let _ = idle;
         self.accept()
+    }
+
+    /// As [`Self::accept_with_keepalive`], for a connection that any thread may serve.
+    fn accept_client<'a>(
+        &'a mut self,
+        idle: &'a (dyn Fn() -> Duration + Sync),
+    ) -> BoxFuture<'a, io::Result<(Accepted, SocketAddr)>> {
+        let accepted = self.accept_with_keepalive(idle);
+        accepted.map(|result| result.map(|(stream, from)| (Accepted::Stream(stream), from))).boxed()
     }
 
     /// The local address; with the port that the system chose if port 0 was requested.
@@ -78,10 +95,10 @@ pub use system::SystemNet;
 #[expect(clippy::disallowed_types, reason = "this abstraction wraps tokio's sockets")]
 mod system {
     use socket2::{SockRef, TcpKeepalive};
-    use tokio::net::{TcpListener, TcpSocket, UdpSocket};
+    use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
     use super::{
-        BACKLOG, BoxFuture, BoxStream, Datagrams, Duration, FutureExt, Listener, Network,
+        Accepted, BACKLOG, BoxFuture, BoxStream, Datagrams, Duration, FutureExt, Listener, Network,
         SocketAddr, io,
     };
 
@@ -139,6 +156,31 @@ mod system {
         (!idle.is_zero()).then(|| probes.with_retries(3))
     }
 
+    impl Accepted {
+        /// Returns a plain stream for the current runtime.
+        ///
+        /// # Errors
+        /// The runtime cannot watch the socket.
+        pub fn into_stream(self) -> io::Result<BoxStream> {
+            match self {
+                Self::Socket(socket) => Ok(Box::new(TcpStream::from_std(socket)?)),
+                Self::Stream(stream) => Ok(stream),
+            }
+        }
+    }
+
+    async fn accept(
+        listener: &TcpListener,
+        idle: &(dyn Fn() -> Duration + Sync),
+    ) -> io::Result<(TcpStream, SocketAddr)> {
+        let (stream, from) = listener.accept().await?;
+        stream.set_nodelay(true)?;
+        if let Some(keepalive) = keepalive(idle()) {
+            SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+        }
+        Ok((stream, from))
+    }
+
     impl Listener for TcpListener {
         fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxStream, SocketAddr)>> {
             self.accept_with_keepalive(&|| Duration::ZERO)
@@ -149,12 +191,19 @@ mod system {
             idle: &'a (dyn Fn() -> Duration + Sync),
         ) -> BoxFuture<'a, io::Result<(BoxStream, SocketAddr)>> {
             async move {
-                let (stream, from) = TcpListener::accept(self).await?;
-                stream.set_nodelay(true)?;
-                if let Some(keepalive) = keepalive(idle()) {
-                    SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
-                }
+                let (stream, from) = accept(self, idle).await?;
                 Ok((Box::new(stream) as BoxStream, from))
+            }
+            .boxed()
+        }
+
+        fn accept_client<'a>(
+            &'a mut self,
+            idle: &'a (dyn Fn() -> Duration + Sync),
+        ) -> BoxFuture<'a, io::Result<(Accepted, SocketAddr)>> {
+            async move {
+                let (stream, from) = accept(self, idle).await?;
+                Ok((Accepted::Socket(stream.into_std()?), from))
             }
             .boxed()
         }

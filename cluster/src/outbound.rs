@@ -19,7 +19,7 @@ use crate::frame::{Encoder, FrameType, Message};
 use crate::handshake::{self, DialTarget, HandshakeError, Hello};
 use crate::pending::{CallResult, PendingCalls};
 use crate::registry::{LinkKey, Registry};
-use crate::{BoxStream, ConnectionClass, RpcError};
+use crate::{BoxStream, ConnectionClass, RarelyReady, RpcError};
 
 /// Maximum number of pending calls of one connection. Reached only if a caller ignores its replies.
 const CALLS_COUNT_MAX: usize = 65_536;
@@ -212,10 +212,11 @@ impl Outbound {
         let keep_alive = Arc::new(KeepAlive::new(self.closed.child_token()));
         let number = shared.add_connection(peer.node, peer.cluster, Arc::clone(&keep_alive));
         debug!(node = %peer.node, addr = %self.key.addr, class = ?self.key.class, "peer connected");
+        let replacement = RarelyReady::new(Box::pin(self.open_replacement(&keep_alive, shared)));
         let (reason, next) = tokio::select! {
             biased;
             reason = run_connection(stream, self, &keep_alive, sizes) => (reason, None),
-            next = self.open_replacement(&keep_alive, shared) => (CloseReason::Replaced, Some(next)),
+            next = replacement => (CloseReason::Replaced, Some(next)),
         };
         shared.remove_connection(number);
         shared.log_close(peer.node, self.key.addr, self.key.class, &reason);

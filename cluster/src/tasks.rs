@@ -16,6 +16,11 @@ impl Tasks {
         self.spawn_boxed(Box::pin(task));
     }
 
+    /// Returns a future that counts as one of the tasks, for another runtime or executor.
+    pub fn track(&self, task: impl Future<Output = ()> + Send + 'static) -> BoxFuture<'static, ()> {
+        Box::pin(self.0.track_future(task))
+    }
+
     fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
         self.0.spawn(task);
     }

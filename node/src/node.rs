@@ -16,6 +16,7 @@ use scatterhoard_cluster::{
 };
 use scatterhoard_replication::{AddressResolver, ClusterMapWatch, MultiRaft};
 use scatterhoard_ring::{ClusterMap, Endpoints, GroupId, NodeId};
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -137,6 +138,19 @@ impl Node {
         config: Config,
         environment: Environment,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Self::listen_on(config, environment, Vec::new())
+    }
+
+    /// As [`Self::listen`]. The other runtimes, best with one thread each, get their shares of the clients and of the
+    /// partitions. They must run until the node is shut down.
+    ///
+    /// # Errors
+    /// As [`Self::listen`].
+    pub fn listen_on(
+        config: Config,
+        environment: Environment,
+        mut runtimes: Vec<Handle>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             check_protected_mode(&config)?;
             let Environment { net, wall, seed, state_dir } = environment;
@@ -153,6 +167,8 @@ impl Node {
             let groups =
                 MultiRaft::new(peers.clone(), address_resolver(maps.clone()), shutdown.clone());
             groups.set_transfer_rate(settings.transfer_rate());
+            runtimes.insert(0, Handle::current());
+            groups.set_runtimes(runtimes.clone());
             let shared = Arc::new(Shared {
                 node,
                 name: config.name.clone().unwrap_or_else(|| endpoints.peer.to_string()),
@@ -168,6 +184,7 @@ impl Node {
                 peers,
                 settings,
                 stats: Arc::default(),
+                runtimes,
                 tasks: Tasks::default(),
                 shutdown,
             });
@@ -328,11 +345,12 @@ impl Ports {
     }
 
     fn start_servers(self, core: &Arc<ServerContext>) {
+        let clients = (Arc::clone(core), listener::start_batchers(core));
         let service = Arc::new(peer_service::PeerService(Arc::clone(core)));
         let peers = core.shared.peers.clone();
         core.shared.tasks.spawn(async move { peers.serve(self.peer, service).await });
-        core.shared.tasks.spawn(listener::serve(Arc::clone(core), self.listen, Origin::Cluster));
-        core.shared.tasks.spawn(listener::serve(Arc::clone(core), self.any_key, Origin::AnyKey));
+        core.shared.tasks.spawn(listener::serve(clients.clone(), self.listen, Origin::Cluster));
+        core.shared.tasks.spawn(listener::serve(clients, self.any_key, Origin::AnyKey));
         core.shared.tasks.spawn(listener::close_idle_clients(Arc::clone(core)));
         let commands = Arc::new(InternalExecutor(Arc::clone(core)));
         core.shared.tasks.spawn(http::serve(Arc::clone(&core.admin), commands, self.http));

@@ -15,6 +15,7 @@ use scatterhoard_cluster::{Network, Peers, Tasks};
 use scatterhoard_replication::ClusterMapWatch;
 use scatterhoard_ring::{Build, ClusterVersion, Endpoints, Feature, NodeId};
 use scatterhoard_store::UnixMillis;
+use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -46,6 +47,8 @@ pub(crate) struct Shared {
     /// Settings that can change at runtime.
     pub(crate) settings: Arc<RuntimeConfig>,
     pub(crate) stats: Arc<Stats>,
+    /// The runtimes for clients and partitions. The first one also runs everything else.
+    pub(crate) runtimes: Vec<Handle>,
     pub(crate) tasks: Tasks,
     pub(crate) shutdown: CancellationToken,
 }

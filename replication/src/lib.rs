@@ -1,6 +1,7 @@
 //! Raft replication: Raft groups over shared peer connections, with their logs, snapshots and leader leases,
 //! and the controller's state machine. Generic over the state machine. Only this crate uses openraft.
 
+mod append_inbox;
 mod apply_lag;
 mod codec;
 mod compaction;
@@ -20,6 +21,7 @@ mod pressure;
 mod raft;
 mod reconfiguration;
 mod replica;
+mod runtime;
 mod snapshot;
 mod snapshot_receiver;
 mod state_machine;

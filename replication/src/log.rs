@@ -310,7 +310,7 @@ impl RaftLogStorage<Types> for Log {
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let wakers = {
+        {
             let mut inner = self.0.lock();
             for entry in entries {
                 if let Some(last) = inner.entries.back() {
@@ -322,10 +322,9 @@ impl RaftLogStorage<Types> for Log {
                 inner.bytes += entry_bytes(&entry);
                 inner.entries.push_back(entry);
             }
-            std::mem::take(&mut inner.append_waiters)
-        };
+            inner.append_waiters.drain(..).for_each(Waker::wake);
+        }
         callback.io_completed(Ok(()));
-        wakers.into_iter().for_each(Waker::wake);
         Ok(())
     }
 

@@ -1,22 +1,21 @@
 //! Manages all replicas of this process and receives their Raft messages.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{FuturesOrdered, StreamExt};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 use parking_lot::{Mutex, RwLock};
 use scatterhoard_cluster::{Caller, Peers, Responder, Tasks};
-use scatterhoard_ring::{NodeId, Origin, ReplicaId};
-use tokio::sync::{mpsc, watch};
+use scatterhoard_ring::{GroupId, NodeId, Origin, ReplicaId};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
+use crate::append_inbox::{Append, AppendInbox};
 use crate::codec::{self, Header, Malformed};
 use crate::compaction;
 use crate::leader_health::NodeHealth;
@@ -26,16 +25,13 @@ use crate::messages::{
     SnapshotClose, SnapshotOpen, SnapshotOpened, SnapshotPiece, SnapshotSequence,
 };
 use crate::network::{AddressResolver, RaftTransport};
-use crate::pressure::PressureReport;
-use crate::raft::{Snapshot, SnapshotMeta, Types, Vote};
+use crate::raft::{Snapshot, SnapshotMeta, Vote};
 use crate::reconfiguration::{self, CommittedMembership};
 use crate::replica::{RaftReplica, ReplicaSpec};
+use crate::runtime::Executor;
 use crate::snapshot_receiver::{IncomingSnapshot, SnapshotReceiver};
 use crate::state_machine::{Corrupt, MissingPart, SnapshotHandle, SnapshotInstaller, StateMachine};
 use crate::transfer_progress::TransferProgress;
-
-/// Maximum number of queued appends from one leader to one local replica. The sender has at most 8 in flight.
-const INBOX_COUNT_MAX: usize = 64;
 
 /// Maximum delay of a snapshot message while the node lacks memory, and the polling interval. Several
 /// messages are in flight, so a node whose memory stays full still receives some megabytes per second.
@@ -48,10 +44,12 @@ pub struct MultiRaft(Arc<Inner>);
 
 struct Inner {
     transport: RaftTransport,
-    replicas: RwLock<HashMap<ReplicaId, RunningReplica>>,
-    inboxes: Mutex<HashMap<(u64, ReplicaId), mpsc::Sender<Append>>>,
+    replicas: RwLock<BTreeMap<ReplicaId, RunningReplica>>,
+    inboxes: Mutex<BTreeMap<(u64, ReplicaId), AppendInbox>>,
     snapshot_receiver: SnapshotReceiver,
     slow_nodes: watch::Sender<BTreeSet<NodeId>>,
+    /// The runtimes for partitions, in the order of their next use.
+    runtimes: Mutex<VecDeque<Handle>>,
     tasks: Tasks,
     shutdown: CancellationToken,
 }
@@ -60,12 +58,6 @@ struct Inner {
 struct RunningReplica {
     replica: Arc<RaftReplica>,
     state_machine: Arc<dyn StateMachine>,
-}
-
-struct Append {
-    request: AppendEntriesRequest<Types>,
-    is_marked: bool,
-    reply: Responder,
 }
 
 impl MultiRaft {
@@ -79,6 +71,7 @@ impl MultiRaft {
             inboxes: Mutex::default(),
             snapshot_receiver: SnapshotReceiver::default(),
             slow_nodes: watch::Sender::default(),
+            runtimes: Mutex::default(),
             tasks: Tasks::default(),
             shutdown,
         }))
@@ -111,7 +104,7 @@ impl MultiRaft {
     ) -> BoxFuture<'s, Arc<RaftReplica>> {
         Box::pin(async move {
             let stop_token = self.0.shutdown.child_token();
-            let transport = self.0.transport.clone();
+            let transport = (self.0.transport.clone(), Executor::new(self.runtime_for(spec.group)));
             let slow_nodes = self.0.slow_nodes.subscribe();
             let group = RaftReplica::open(
                 spec,
@@ -135,6 +128,18 @@ impl MultiRaft {
             }
             group
         })
+    }
+
+    /// Sets the runtimes that get the next replicas of partitions in turn. Otherwise a replica runs where it is opened.
+    pub fn set_runtimes(&self, runtimes: Vec<Handle>) {
+        *self.0.runtimes.lock() = runtimes.into();
+    }
+
+    fn runtime_for(&self, group: GroupId) -> Handle {
+        let mut runtimes = self.0.runtimes.lock();
+        let next = runtimes.pop_front_if(|_| group != GroupId::Controller);
+        runtimes.extend(next.clone());
+        next.unwrap_or_else(Handle::current)
     }
 
     /// Sets the nodes that are too slow to lead, this one included. They get the leadership only if no other
@@ -374,16 +379,12 @@ impl MultiRaft {
         session
     }
 
-    /// Queues an append. Appends of one connection reach a replica in order; several can be in progress.
+    /// Queues an append. Appends of one connection reach a replica in order.
     fn enqueue_append(&self, connection: u64, group: &Arc<RaftReplica>, append: Append) {
         let at = (connection, group.spec().replica);
         let mut inboxes = self.0.inboxes.lock();
-        let inbox = inboxes.entry(at).or_insert_with(|| {
-            let (inbox, appends) = mpsc::channel(INBOX_COUNT_MAX);
-            self.0.tasks.spawn(process_appends(Arc::clone(group), appends));
-            inbox
-        });
-        if inbox.try_send(append).is_err() {
+        let inbox = inboxes.entry(at).or_insert_with(|| AppendInbox::start(group, &self.0.tasks));
+        if !inbox.try_push(append) {
             // Full or closed: the sender receives an error for this append and restarts the replication.
             inboxes.remove(&at);
         }
@@ -435,67 +436,11 @@ async fn reply_when_installed(
     reply.send(Bytes::new());
 }
 
-/// Passes appends to the core in order and responds to them in order.
-async fn process_appends(group: Arc<RaftReplica>, mut appends: mpsc::Receiver<Append>) {
-    let mut pending = FuturesOrdered::<BoxFuture<'static, ()>>::new();
-    let stopped = group.stop_token().clone();
-    let mut stopped = std::pin::pin!(stopped.cancelled());
-    loop {
-        tokio::select! {
-            biased;
-            () = &mut stopped => return,
-            Some(()) = pending.next() => {}
-            append = appends.recv() => {
-                let Some(append) = append else { break };
-                if append.is_marked {
-                    // Earlier appends get their responses first. Later ones of this connection wait, too.
-                    while pending.next().await.is_some() {}
-                    group.hold_marked_append(append.request.vote).await;
-                }
-                let mut response = handle_append(Arc::clone(&group), append).boxed();
-                // The first poll puts the append into the core's queue; the order of later polls does not
-                // matter.
-                if futures_util::poll!(&mut response).is_pending() {
-                    pending.push_back(response);
-                }
-            }
-        }
-    }
-    while pending.next().await.is_some() {}
-}
-
-async fn handle_append(group: Arc<RaftReplica>, Append { request, reply, .. }: Append) {
-    let (before, last) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
-    let (applied_by_leader, now) = (last.and(before.min(request.leader_commit)), Instant::now());
-    let (term, applied) = (request.vote.leader_id.term, group.applied_index());
-    if last.is_some() && group.apply_lag.lock().is_excessive(term, applied, now) {
-        // The sender gets an error, and may retry at once.
-        return tokio::time::sleep(group.spec().timers.heartbeat()).await;
-    }
-    let Ok(response) = group.raft().append_entries(request).await else { return };
-    if response.is_conflict() && before.is_none() {
-        // An append from the start of the log cannot conflict, so this case has no valid response.
-        return;
-    }
-    let result = response.into_stream_result(before, last.or(before));
-    if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
-        group.record_leader_contact();
-    }
-    if let Some(entry) = applied_by_leader.filter(|_| result.is_ok()) {
-        group.apply_lag.lock().observe(term, entry.index, applied, now);
-    }
-    let mut out = BytesMut::with_capacity(32);
-    codec::encode_append_result(&mut out, &result);
-    let (pressure, applied) = (group.state_machine().pressure(), group.applied_index());
-    PressureReport { pressure, applied_index: applied }.encode(&mut out);
-    reply.send(out.freeze());
-}
-
 #[cfg(test)]
 mod tests {
     use openraft::raft::VoteRequest;
     use scatterhoard_cluster::{Identity, PeerLimits, RpcError, SystemNet};
-    use scatterhoard_ring::{ClusterId, Epoch, Generation, GroupId, PartitionId};
+    use scatterhoard_ring::{ClusterId, Epoch, Generation, PartitionId};
 
     use super::*;
     use crate::raft::{ApplyResult, LeaderId};

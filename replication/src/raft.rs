@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use openraft::impls::{Entry, InlineBatch, ProgressResponder, leader_id_adv};
-use openraft::{AnyError, EntryPayload, RaftTypeConfig};
+use openraft::impls::{BoxedErrorSource, Entry, InlineBatch, ProgressResponder, leader_id_adv};
+use openraft::{EntryPayload, RaftTypeConfig};
 use scatterhoard_ring::{Epoch, NodeId, ReplicaId};
 
 use crate::state_machine::{Applier, SnapshotHandle};
@@ -27,7 +27,7 @@ impl RaftTypeConfig for Types {
     type Vote = openraft::Vote<Self::LeaderId>;
     type Payload = EntryPayload<Payload, ReplicaId, ReplicaNode>;
     type Entry = Entry<Self::LeaderId, Self::Payload>;
-    type AsyncRuntime = openraft::TokioRuntime;
+    type AsyncRuntime = crate::runtime::Runtime;
     type Responder<T>
         = ProgressResponder<Self, T>
     where
@@ -36,7 +36,8 @@ impl RaftTypeConfig for Types {
         = InlineBatch<T>
     where
         T: openraft::OptionalSend + 'static;
-    type ErrorSource = AnyError;
+    // Most results of openraft contain an error, and are copied often.
+    type ErrorSource = BoxedErrorSource;
 }
 
 pub(crate) type Raft = openraft::Raft<Types, Applier>;

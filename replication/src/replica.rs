@@ -32,6 +32,7 @@ use crate::log::Log;
 use crate::network::{RaftClients, RaftTransport};
 use crate::pressure;
 use crate::raft::{self, ApplyResult, Payload, Raft, ReplicaNode, epoch_of};
+use crate::runtime::Executor;
 use crate::state_machine::{Applier, ApplyTurns, Corrupt, StateMachine};
 use crate::{RaftTimers, compaction};
 
@@ -157,6 +158,7 @@ pub enum ReadError {
 pub struct RaftReplica {
     spec: ReplicaSpec,
     raft: Raft,
+    pub(crate) executor: Executor,
     state_machine: Arc<dyn StateMachine>,
     log: Log,
     pub(crate) ticker: Ticker,
@@ -195,7 +197,7 @@ impl RaftReplica {
     pub(crate) async fn open(
         spec: ReplicaSpec,
         (state_machine, origin): (Arc<dyn StateMachine>, Option<&Origin>),
-        transport: RaftTransport,
+        (transport, executor): (RaftTransport, Executor),
         slow_nodes: watch::Receiver<BTreeSet<NodeId>>,
         stop_token: CancellationToken,
     ) -> Arc<Self> {
@@ -220,12 +222,14 @@ impl RaftReplica {
         }
         let applier = Applier::new(incarnation, replica, Arc::clone(&state_machine), initial);
         let config = raft::config(spec.timers);
-        let raft = Raft::new(spec.replica, config, senders, log.clone(), applier)
+        let raft = executor
+            .scope(Raft::new(spec.replica, config, senders, log.clone(), applier))
             .await
             .expect("opening an in-memory log cannot fail");
         Arc::new(Self {
             spec,
             raft,
+            executor,
             state_machine,
             log,
             ticker,
@@ -293,6 +297,12 @@ impl RaftReplica {
     /// Returns true while the bootstrap is in progress. The membership must not change during that time.
     pub(crate) fn is_bootstrapping(&self) -> bool {
         self.bootstrapping.load(Ordering::SeqCst)
+    }
+
+    /// The runtime in which this replica applies its log.
+    #[must_use]
+    pub fn runtime(&self) -> &tokio::runtime::Handle {
+        self.executor.runtime()
     }
 
     /// The identity and settings of this replica.

@@ -61,6 +61,8 @@ pub enum Feature {
     TypedOutcomes,
     /// Splitting and merging of partitions, and the settings for it.
     Reshapes,
+    /// Requests with the forwarded commands of several clients.
+    CombinedForwarding,
 }
 
 impl Feature {
@@ -74,7 +76,8 @@ impl Feature {
             | Self::CheckedLexBounds
             | Self::PatchedLua
             | Self::TypedOutcomes
-            | Self::Reshapes => ClusterVersion(2),
+            | Self::Reshapes
+            | Self::CombinedForwarding => ClusterVersion(2),
         }
     }
 
@@ -89,6 +92,7 @@ impl Feature {
             Self::PatchedLua => "a library with nested [[ or over 5000 branches",
             Self::TypedOutcomes => "a typed outcome of a forwarded command",
             Self::Reshapes => "a change of the number of partitions",
+            Self::CombinedForwarding => "a request for several clients",
         }
     }
 }

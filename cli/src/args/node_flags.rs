@@ -317,9 +317,9 @@ fn process_flags() -> Vec<NodeFlag> {
             name: "threads",
             value: "N",
             section: Section::Process,
-            help: "Number of worker threads, {bounds}. One thread needs less CPU per command than two, \
-                   because there is no communication between threads and batches are larger; to use more \
-                   cores, first run more nodes",
+            help: "Number of threads, {bounds}. Each gets its share of the connections and of the \
+                   partitions. One thread needs less CPU per command than two; to use more cores, first \
+                   run more nodes",
         },
         Some(&default.threads.to_string()),
         Target::Value(|it, text| {

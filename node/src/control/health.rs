@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use scatterhoard_cluster::{Target, Ticker};
@@ -202,6 +203,8 @@ pub(crate) async fn watch_event_loop(core: Arc<ControlContext>) {
             () = core.shared.shutdown.cancelled() => return,
             () = tokio::time::sleep_until(due) => {}
         }
+        // The slowest thread counts, because no other one takes over its partitions.
+        join_all(core.shared.runtimes[1..].iter().map(|runtime| runtime.spawn(async {}))).await;
         end_release(&core);
         let Some(map) = core.shared.cluster_map.newest() else { continue };
         let now = Instant::now();

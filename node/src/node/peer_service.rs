@@ -23,6 +23,7 @@ use crate::control::recovery::{ballot, collect};
 use crate::control::reshape;
 use crate::invalidation::near_cache;
 use crate::partition::eviction::demand;
+use crate::peer::forward::Senders;
 use crate::peer::kind::RequestKind;
 use crate::pubsub;
 use crate::server::blocking;
@@ -121,7 +122,10 @@ impl PeerService {
                 pubsub::tasks::handle_request(&core.partitions.pubsub, from, &body, reply)
             }
             RequestKind::Blocking => blocking::handle_message(&core, from, &body, reply),
-            RequestKind::Forward => forwarded::start(&core, from, body, reply),
+            RequestKind::Forward => forwarded::start(&core, (from, Senders::One), body, reply),
+            RequestKind::ForwardCombined => {
+                forwarded::start(&core, (from, Senders::Several), body, reply);
+            }
             RequestKind::CancelForward => core.forwarded.cancel(from, body),
             RequestKind::ContinueForward => core.continued.poll(from, body, reply),
             RequestKind::Receipts => respond(reply, forwarding::serve_receipts(&core, body)),

@@ -5,13 +5,14 @@ mod evaluation;
 mod seal;
 
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesOrdered, StreamExt};
-use scatterhoard_cluster::prefault;
+use scatterhoard_cluster::{RarelyReady, prefault};
 use scatterhoard_replication::failpoints::{self, Failpoint, GroupIncarnation, TraceEvent};
 use scatterhoard_replication::{ApplyResult, ProposeError};
 use scatterhoard_ring::Feature;
@@ -93,7 +94,7 @@ pub(crate) async fn serve(
     let mut jobs = Jobs::default();
     // Created once for the whole loop: a new future in each round would register and deregister each time.
     let group = Arc::clone(&partition.group);
-    let mut closed = std::pin::pin!(group.wait_stopped());
+    let mut closed = RarelyReady::new(Box::pin(group.wait_stopped()));
     let mut batches_count_before = 0;
     // True while memory exceeds its limit: then there are evictions to propose even without writes.
     let mut is_over_limit = false;
@@ -178,6 +179,8 @@ async fn propose(
     // The time of an entry with a long job is too old for other writes. They get the next entry.
     jobs.must_yield = entry.background.is_some() && !batches.is_empty();
     let count = if jobs.must_yield { 0 } else { batches.len() };
+    let steps_bytes = batches[..count].iter().map(|batch| batch.steps_bytes).sum::<usize>();
+    entry.bytes.reserve(steps_bytes.min(ENTRY_BYTES_MAX));
     let mut remaining = batches.drain(..count).peekable();
     loop {
         prefault(remaining.peek().map_or(0, |batch| batch.steps_bytes)).await;
@@ -256,12 +259,27 @@ async fn submit(partition: &Partition, entry: NewEntry) -> Option<BoxFuture<'sta
 async fn collect_ready(queue: &mut mpsc::Receiver<WriteBatch>, batches: &mut Vec<WriteBatch>) {
     for _ in 0..TURNS_COUNT {
         tokio::task::yield_now().await;
+        // The sessions run after the task that receives for them.
+        yield_to_ready_tasks().await;
         while batches.len() < BATCHES_COUNT_MAX
             && let Ok(batch) = queue.try_recv()
         {
             batches.push(batch);
         }
     }
+}
+
+/// Moves this task to the end of the run queue. `tokio::task::yield_now` would also poll the sockets, a system call.
+async fn yield_to_ready_tasks() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
 }
 
 /// Requests an entry, even if it contains only the time, so that replicas may remove expired keys.
@@ -272,7 +290,7 @@ pub(crate) async fn propose_time(partition: &Partition, deadline: Instant) {
 
 /// An entry without steps, and its time. Reads use that time, too, until no entry is in progress.
 fn begin_entry(core: &PartitionContext, partition: &Partition) -> (NewEntry, UnixMillis) {
-    let (mut bytes, now) = (Vec::with_capacity(1024), partition.clock.hold(Instant::now()));
+    let (mut bytes, now) = (Vec::with_capacity(256), partition.clock.hold(Instant::now()));
     let version =
         if core.shared.allows(Feature::LongCommands) { EntryVersion::V2 } else { EntryVersion::V1 };
     encode_header_of(version, &mut bytes, now);

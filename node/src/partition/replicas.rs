@@ -330,7 +330,8 @@ pub(crate) async fn open_partition(
         .await;
     let replicas_min = usize::from(map.settings.replicas_min);
     let (partition, queue) = Partition::new(slots, Arc::clone(&group), state_machine, replicas_min);
-    core.shared.tasks.spawn(proposer::serve(Arc::clone(core), Arc::clone(&partition), queue));
+    let proposing = proposer::serve(Arc::clone(core), Arc::clone(&partition), queue);
+    group.runtime().spawn(core.shared.tasks.track(proposing));
     info!(partition = %id, %replica, "replica opened");
     add_replica(core, LocalReplica { group, partition: Some(Arc::clone(&partition)) });
     if origin.is_some() {

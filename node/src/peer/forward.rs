@@ -47,6 +47,14 @@ pub(crate) fn all_with(outcome: Outcome, count: usize) -> Replies {
     vec![(outcome, Bytes::new()); count]
 }
 
+/// The number of clients whose commands a request contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Senders {
+    One,
+    /// Only reads, or only writes, of one partition. Reads after a declined one are executed nevertheless.
+    Several,
+}
+
 /// The time until which the sender waits for a response.
 #[derive(Clone, Copy)]
 pub(crate) enum ResponseDeadline {
@@ -60,7 +68,7 @@ pub(crate) enum ResponseDeadline {
 pub(crate) fn send(
     core: &Shared,
     (node, database): (NodeId, Database),
-    protocol: Protocol,
+    (protocol, senders): (Protocol, Senders),
     (count, requests): (usize, &[u8]),
     fence: &Fence,
     deadline: ResponseDeadline,
@@ -77,13 +85,11 @@ pub(crate) fn send(
         let (remaining_ms, fence) = (remaining_ms(deadline), Cow::Borrowed(fence));
         let request =
             ForwardRequest { database, protocol, remaining_ms, fence, commands: requests };
-        core.peers.call(
-            target,
-            ConnectionClass::Bulk,
-            RequestKind::Forward.number(),
-            request.encode(),
-            respond_by,
-        )
+        let kind = match senders {
+            Senders::One => RequestKind::Forward,
+            Senders::Several => RequestKind::ForwardCombined,
+        };
+        core.peers.call(target, ConnectionClass::Bulk, kind.number(), request.encode(), respond_by)
     });
     async move {
         let Some(call) = call else { return Some(all_with(Outcome::NotDone, count)) };

@@ -73,6 +73,8 @@ request_kinds! {
     CancelForward = 0x36,
     /// Requests the next piece of a late or large response to forwarded commands.
     ContinueForward = 0x37,
+    /// As `Forward`, for several clients. The target declines commands that would delay the others.
+    ForwardCombined = 0x38,
     /// Requests evictions from the partitions that the target leads, and samples of their keys.
     Evict = 0x41,
     /// Reports the seal of a partition that is being reshaped.

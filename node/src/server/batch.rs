@@ -32,10 +32,11 @@ pub(super) use self::admission::{rejection_reason, rewritten, unavailability, up
 use self::holds::BatchHolds;
 pub(super) use self::near_reads::value_of;
 use self::near_reads::{NEAR_KEYS_COUNT_MAX, NearRead};
+pub(super) use self::prefetch::prefetch_for_clients;
 pub(super) use self::remote::{begin_near_job, begin_near_write};
 use self::writes::{Content, PartitionWrites};
 use super::errors::{ErrorReply, put_error_reply};
-use super::forwarding::Pipeline;
+use super::forwarding::{Pipeline, combined};
 use super::job_request::JobRequest;
 use super::local_read::{LocalRead, NotServed, Room, View};
 use super::plan::{Plan, plan, plan_atomic};
@@ -47,7 +48,7 @@ use crate::origin::Origin;
 use crate::outcome::ReplyKind;
 use crate::partition::Partition;
 use crate::partition::routing_table::RoutingTable;
-use crate::peer::forward::Fence;
+use crate::peer::forward::{Fence, Senders};
 use crate::server::context::ServerContext;
 
 /// A batch is finished early at this size of its replies, so that a pipeline of large reads cannot keep all
@@ -109,7 +110,7 @@ enum PartKind {
     Remote { batch: usize, index: usize },
     /// The reply consists of cached and loaded values.
     Near { read: usize },
-    /// The command is served individually, later.
+    /// The command is served individually, later. Among those of other clients, it is declined instead.
     Slow,
 }
 
@@ -140,6 +141,8 @@ impl Effect {
 pub(crate) struct Batch {
     core: Arc<ServerContext>,
     routes: Arc<RoutingTable>,
+    /// The same table. A command borrows it, because a clone would cost two atomic operations.
+    spare_routes: Option<Arc<RoutingTable>>,
     origin: Origin,
     selected: Database,
     /// The database that all commands of the batch use: the selected one, resolved for the port.
@@ -185,6 +188,9 @@ pub(crate) struct Batch {
     deadline: Option<Instant>,
     /// The fence of its request.
     fence: Option<Arc<Fence>>,
+    senders: Senders,
+    /// True if the last replies from other nodes were too long to be combined with those for other clients.
+    has_long_replies: bool,
     /// Number of commands in earlier batches.
     finished_count: usize,
     /// Timeout of the writes. Created at the first write.
@@ -196,6 +202,7 @@ impl Batch {
         Self {
             core: Arc::clone(core),
             routes: core.partitions.routing.load(),
+            spare_routes: None,
             origin,
             selected: Database::ZERO,
             database: Database::ZERO,
@@ -225,6 +232,8 @@ impl Batch {
             attempts_count: 0,
             deadline: None,
             fence: None,
+            senders: Senders::One,
+            has_long_replies: false,
             finished_count: 0,
             timer: None,
         }
@@ -242,8 +251,9 @@ impl Batch {
 
     /// Marks all commands as those of one request of a peer. Commands that still wait at its deadline are cancelled,
     /// even if the timeout of this node is later.
-    pub(crate) fn set_forwarded(&mut self, fence: Fence, deadline: Instant) {
-        (self.fence, self.deadline) = (Some(Arc::new(fence)), Some(deadline));
+    pub(crate) fn set_forwarded(&mut self, (fence, senders): (Fence, Senders), deadline: Instant) {
+        (self.fence, self.senders, self.deadline) =
+            (Some(Arc::new(fence)), senders, Some(deadline));
     }
 
     /// The position of a part of this batch in the request of a peer.
@@ -253,11 +263,17 @@ impl Batch {
 
     /// Starts a new batch: reads the clock and the local partitions again.
     pub(crate) fn begin(&mut self, protocol: Protocol) {
+        self.begin_at(protocol, Instant::now());
+    }
+
+    /// The same with a time that was read just now, and after the arrival of all requests of the batch.
+    pub(crate) fn begin_at(&mut self, protocol: Protocol, now: Instant) {
         debug_assert!(self.parts.is_empty(), "the previous batch must be finished");
         self.core.partitions.routing.refresh(&mut self.routes);
+        self.spare_routes.take_if(|spare| !Arc::ptr_eq(spare, &self.routes));
         self.database = self.resolve(self.selected);
         self.protocol = protocol;
-        self.now = Instant::now();
+        self.now = now;
         self.wall = self.core.shared.wall.time_at(self.now);
         self.holds.begin_batch();
     }
@@ -303,7 +319,9 @@ impl Batch {
     /// Adds a command with keys. `position` is its place in the session's buffer.
     #[inline]
     pub(super) fn add(&mut self, request: BatchRequest<'_>, position: Range<usize>) -> Queued {
-        let queued = self.route(request, position);
+        let routes = self.spare_routes.take().unwrap_or_else(|| Arc::clone(&self.routes));
+        let queued = self.route(&routes, request, position);
+        self.spare_routes = Some(routes);
         if let (BatchRequest::Atomic(atomic), Queued::Added) = (request, &queued) {
             self.writes_bytes += atomic.held_bytes();
             self.atomic_requests.push((self.parts.len() - 1, Arc::clone(atomic)));
@@ -311,7 +329,12 @@ impl Batch {
         queued
     }
 
-    fn route(&mut self, request: BatchRequest<'_>, position: Range<usize>) -> Queued {
+    fn route(
+        &mut self,
+        routes: &RoutingTable,
+        request: BatchRequest<'_>,
+        position: Range<usize>,
+    ) -> Queued {
         let (plan, command) = match request {
             BatchRequest::Command(_, command) => (plan(command, self.database), Some(command)),
             BatchRequest::Atomic(atomic) => (Some(plan_atomic(atomic, self.database)), None),
@@ -330,7 +353,6 @@ impl Batch {
             return Queued::FinishFirst;
         }
         self.reader = self.reader.or(self.requester.reader);
-        let routes = Arc::clone(&self.routes);
         let location = DatabaseSlot { database: self.database, slot };
         let Some(partition) = routes.led_partition_of(location) else {
             if let Some(Command::Write(write)) = command
@@ -350,7 +372,16 @@ impl Batch {
             // leader.
             return Queued::FinishFirst;
         }
-        if partition.may_have_waiters() && self.request_hold(partition, request) {
+        let is_held = partition.may_have_waiters() && self.request_hold(partition, request);
+        if self.senders == Senders::Several {
+            let is_write = matches!(direct, Some(Command::Write(_)));
+            if is_held || is_write && partition.background.elapsed().is_some() {
+                // Later reads of the same client are dropped by its node.
+                self.postponed.extend(is_write.then_some(partition.id));
+                self.push(position, PartKind::Slow);
+                return Queued::Added;
+            }
+        } else if is_held {
             return Queued::FinishFirst;
         }
         // A session has either steps or a job in the queue of a partition, because a job may overtake steps.
@@ -507,6 +538,7 @@ impl Batch {
             LocalRead { core: &self.core, partition, slot, read, reader: self.requester.reader };
         let room_for = |bytes| match bytes {
             _ if bytes > reply_bytes_max(&self.core, self.origin) => Room::Exceeded,
+            combined::REPLY_BYTES_MAX.. if self.senders == Senders::Several => Room::Later,
             PREFAULT_BYTES_MIN.. if self.attempts_count == 1 => {
                 self.prefault_bytes = bytes;
                 Room::Later
@@ -519,6 +551,10 @@ impl Batch {
                 let error = ErrorReply::ReplyTooBig;
                 put_error_reply(&mut Encoder::new(&mut self.ready, self.protocol), &error);
                 self.push_ready(request, kind, error.kind());
+            }
+            Err(NotServed::Later | NotServed::TooLong) if self.senders == Senders::Several => {
+                self.push(request, PartKind::Slow);
+                return Queued::Added;
             }
             Err(NotServed::Later) => return Queued::FinishFirst,
             Err(NotServed::TooLong) => {

@@ -21,6 +21,7 @@ use scatterhoard_command::{
     TransactionCommand, UnblockMode,
 };
 use scatterhoard_resp::Protocol;
+use scatterhoard_ring::Database;
 use tokio::sync::mpsc;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -492,6 +493,11 @@ impl Client {
 
     pub(crate) fn details(&self) -> ClientInfo {
         self.details.lock().clone()
+    }
+
+    /// The selected database.
+    pub(crate) fn database(&self) -> Option<Database> {
+        Database::with_index(self.details.lock().database.into())
     }
 
     pub(crate) fn update_details(&self, change: impl FnOnce(&mut ClientInfo)) {

@@ -162,31 +162,31 @@ impl ConnectionState {
         }
     }
 
-    /// Starts a batch, after these bytes were read.
-    pub(super) fn begin_batch(&mut self, bytes: usize) {
+    /// Starts a batch, after these bytes were read. Returns the current time.
+    pub(super) fn begin_batch(&mut self, bytes: usize) -> Instant {
         self.began = Instant::now();
         self.value_bytes_max =
             self.core.partitions.routing.value_bytes_max().unwrap_or(self.value_bytes_max);
         self.client.record_received(bytes, self.began);
         self.core.shared.stats.count_bytes_in(bytes as u64);
+        self.began
     }
 
     /// Counts and times the served commands. Their replies have this size.
     pub(super) fn end_batch(&mut self, bytes: usize) {
-        if self.runs.is_empty() && bytes == 0 {
-            return;
+        if !self.runs.is_empty() {
+            self.count_so_far();
+            self.client.record_transaction(&self.transaction);
         }
-        let now = Instant::now();
-        let duration = now.saturating_duration_since(self.began);
-        self.began = now;
-        self.core.shared.stats.count_bytes_out(bytes as u64);
-        self.client.record_transaction(&self.transaction);
-        let batch = self.record_batch(duration);
-        self.client.record_batch(BatchStats { bytes_out: bytes as u64, ..batch });
+        if bytes > 0 {
+            self.core.shared.stats.count_bytes_out(bytes as u64);
+            self.client.record_batch(BatchStats { bytes_out: bytes as u64, commands_count: 0 });
+        }
     }
 
     /// Records that all replies are sent, and the session waits for the next request.
     pub(super) fn begin_wait(&self) {
+        self.client.record_transaction(&self.transaction);
         self.client.record_served(self.began);
     }
 
@@ -252,7 +252,7 @@ impl ConnectionState {
         let number = self.core.shared.stats.number(spec);
         let at = self.runs.iter().position(|run| run.number == number).unwrap_or_else(|| {
             if self.runs.len() == RUNS_COUNT_MAX {
-                self.count_early();
+                self.count_so_far();
             }
             if self.runs.is_empty() {
                 self.requests.start = request_at;
@@ -383,9 +383,8 @@ impl ConnectionState {
         BatchStats { commands_count: count, bytes_out: 0 }
     }
 
-    /// Counts the first part of a batch that has too many different commands.
-    #[cold]
-    fn count_early(&mut self) {
+    /// Counts and times the commands since the last call.
+    fn count_so_far(&mut self) {
         let now = Instant::now();
         let duration = now.saturating_duration_since(self.began);
         self.began = now;

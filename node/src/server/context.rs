@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::clients::{Client, Clients, TooMany};
 use super::errors::ErrorReply;
 use super::forwarded::ForwardedRequests;
+use super::forwarding::combined::OpenRequests;
 use super::forwarding::continued::ContinuedRequests;
 use super::functions::FunctionCache;
 use super::long_reads::LongReads;
@@ -37,6 +38,7 @@ pub(crate) struct ServerContext {
     pub(crate) scripts: ScriptCache,
     pub(crate) functions: FunctionCache,
     pub(crate) forwarded: ForwardedRequests,
+    pub(super) combined: OpenRequests,
     pub(crate) continued: ContinuedRequests,
     pub(super) long_reads: LongReads,
     pub(super) long_runs: LongRuns,
@@ -69,6 +71,7 @@ impl ServerContext {
             clients,
             functions: FunctionCache::default(),
             forwarded: ForwardedRequests::default(),
+            combined: OpenRequests::default(),
             continued: ContinuedRequests::default(),
             long_reads: LongReads::default(),
             long_runs: LongRuns::default(),

@@ -22,7 +22,7 @@ use super::job_request::JobRequest;
 use crate::origin::Origin;
 use crate::outcome::Outcome;
 use crate::peer::forward::message::{CancelRequest, ForwardRequest, ForwardResponse, OutcomeForm};
-use crate::peer::forward::{REPLIES_BYTES_MAX, deadline_after};
+use crate::peer::forward::{REPLIES_BYTES_MAX, Senders, deadline_after};
 use crate::server::context::ServerContext;
 
 /// The requests in progress, by their sender and nonce. Removing one cancels it.
@@ -39,7 +39,12 @@ impl ForwardedRequests {
 }
 
 /// Starts to execute commands that another node has forwarded to this leader.
-pub(crate) fn start(core: &Arc<ServerContext>, sender: NodeId, body: Bytes, responder: Responder) {
+pub(crate) fn start(
+    core: &Arc<ServerContext>,
+    (sender, senders): (NodeId, Senders),
+    body: Bytes,
+    responder: Responder,
+) {
     let Some(ForwardRequest { database, protocol, remaining_ms, fence, commands }) =
         ForwardRequest::decode(&body)
     else {
@@ -51,7 +56,7 @@ pub(crate) fn start(core: &Arc<ServerContext>, sender: NodeId, body: Bytes, resp
     let (core, deadline) = (Arc::clone(core), deadline_after(remaining_ms));
     core.shared.tasks.clone().spawn(async move {
         let mut batch = Batch::new(&core, Origin::Peer);
-        batch.set_forwarded(fence, deadline);
+        batch.set_forwarded((fence, senders), deadline);
         batch.select(database);
         let execution = execute(&core, batch, (protocol, deadline), &body);
         // Between the deadline of the commands and that of the sender.
@@ -109,10 +114,13 @@ async fn execute(
         ..Limits::DEFAULT
     });
     let mut replies = ForwardedReplies::new(core);
-    let mut at = 0;
+    let (mut at, mut prefetched) = (0, 0);
     batch.begin(protocol);
     while let Ok(Decoded::Request(request)) = decoder.decode(&body[at..]) {
         let range = at..at + request.bytes_consumed();
+        if at >= prefetched && range.end < body.len() {
+            prefetched = at + batch.prefetch(&body[at..]);
+        }
         at = range.end;
         let args = request.args();
         let Ok(command) = scatterhoard_command::parse(args, batch.wall()) else { break };
@@ -178,6 +186,7 @@ impl ForwardedReplies {
             .finish(buffer, &mut replies, |outcome, length| outcomes.push((outcome, length)))
             .await;
         let mut replies = Bytes::from(replies);
+        self.response.reserve(outcomes.len(), replies.len());
         for (outcome, length) in outcomes {
             self.refused |= matches!(outcome, Outcome::NotDone);
             self.has_failed |= !matches!(outcome, Outcome::Done(_) | Outcome::Redirect(_));

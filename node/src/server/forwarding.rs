@@ -6,6 +6,7 @@
 //! has no effect and may be retried, unless it has discarded the receipt. Without an answer by the deadline, the
 //! outcome remains unknown.
 
+pub(super) mod combined;
 pub(super) mod continued;
 mod receipts;
 
@@ -26,7 +27,7 @@ use super::context::ServerContext;
 use crate::clock::WallClock as _;
 use crate::outcome::Outcome;
 use crate::peer::forward::{
-    self, Fence, LeaderTerm, Replies, ResponseDeadline, all_with, version_1,
+    self, Fence, LeaderTerm, Replies, ResponseDeadline, Senders, all_with, version_1,
 };
 
 /// A request that takes longer starts to watch for a new leader. Also the maximum pause between two requests for
@@ -41,6 +42,7 @@ pub(super) struct Pipeline {
     pub(super) commands: Vec<(PartitionId, Effect)>,
     /// True if the node evaluates some of them, which may take long.
     pub(super) has_atomic: bool,
+    pub(super) senders: Senders,
 }
 
 /// Sends a pipeline at once. The caller retries the commands that are `NotDone` or `NotCommitted`, in order. No read is
@@ -50,7 +52,7 @@ pub(super) struct Pipeline {
 pub(super) fn send(
     core: &Arc<ServerContext>,
     (database, protocol): (Database, Protocol),
-    Pipeline { node, requests, commands, has_atomic }: Pipeline,
+    Pipeline { node, requests, commands, has_atomic, senders }: Pipeline,
     deadline: Instant,
 ) -> impl Future<Output = Replies> + Send + use<> {
     let count = commands.len();
@@ -62,7 +64,7 @@ pub(super) fn send(
         let response = forward::send(
             &core.shared,
             (node, database),
-            protocol,
+            (protocol, senders),
             (count, &requests),
             &fence,
             respond_by,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use scatterhoard_cluster::{BoxStream, Listener, LogLimiter};
+use scatterhoard_cluster::{Accepted, Listener, LogLimiter, SocketBatcher};
 use scatterhoard_resp::{Encoder, Protocol};
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
@@ -11,6 +11,8 @@ use tracing::warn;
 
 use crate::bind::ACCEPT_PAUSE;
 use crate::origin::Origin;
+use crate::server::batch::prefetch_for_clients;
+use crate::server::clients::Client;
 use crate::server::context::ServerContext;
 use crate::server::session;
 
@@ -20,9 +22,22 @@ const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between two searches for idle clients.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Accepts clients until shutdown.
+/// A batcher for each thread that serves clients.
+pub(crate) type Batchers = Arc<[SocketBatcher<Arc<Client>>]>;
+
+pub(crate) fn start_batchers(core: &Arc<ServerContext>) -> Batchers {
+    let start = |runtime| {
+        let (owner, shutdown) = (Arc::clone(core), core.shared.shutdown.clone());
+        SocketBatcher::start((runtime, &core.shared.tasks), shutdown, move |received| {
+            prefetch_for_clients(&owner, received);
+        })
+    };
+    core.shared.runtimes.iter().cloned().map(start).collect()
+}
+
+/// Accepts clients until shutdown, and gives them to the threads in turn.
 pub(crate) async fn serve(
-    core: Arc<ServerContext>,
+    (core, batchers): (Arc<ServerContext>, Batchers),
     mut listener: Box<dyn Listener>,
     origin: Origin,
 ) {
@@ -32,9 +47,9 @@ pub(crate) async fn serve(
         let accepted = tokio::select! {
             biased;
             () = core.shared.shutdown.cancelled() => return,
-            accepted = listener.accept_with_keepalive(&keepalive) => accepted,
+            accepted = listener.accept_client(&keepalive) => accepted,
         };
-        let (stream, addr) = match accepted {
+        let (connection, addr) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 if let Some(suppressed) = log_limiter.allow() {
@@ -48,13 +63,22 @@ pub(crate) async fn serve(
             Origin::AnyKey => core.shared.bound.any_key,
             Origin::Cluster | Origin::Peer => core.shared.bound.listen,
         };
-        match core.admit_client(addr, local, origin) {
-            Ok(client) => {
+        let Ok(client) = core.admit_client(addr, local, origin) else {
+            core.shared.tasks.spawn(reject_client(connection));
+            continue;
+        };
+        let batcher = &batchers[client.id as usize % batchers.len()];
+        match batcher.adopt(connection, Arc::clone(&client)) {
+            Ok(stream) => {
                 // Ends by the client's own token, which is cancelled together with the node's.
-                core.shared.tasks.spawn(session::serve(Arc::clone(&core), client, stream, origin));
+                let session = session::serve(Arc::clone(&core), client, stream, origin);
+                batcher.runtime().spawn(core.shared.tasks.track(session));
             }
-            Err(_) => {
-                core.shared.tasks.spawn(reject_client(stream));
+            Err(error) => {
+                core.clients.remove(client.id);
+                if let Some(suppressed) = log_limiter.allow() {
+                    warn!(%error, suppressed, "client accept failed");
+                }
             }
         }
     }
@@ -79,7 +103,8 @@ pub(crate) async fn close_idle_clients(core: Arc<ServerContext>) {
     }
 }
 
-async fn reject_client(mut stream: BoxStream) {
+async fn reject_client(connection: Accepted) {
+    let Ok(mut stream) = connection.into_stream() else { return };
     let mut out = Vec::new();
     Encoder::new(&mut out, Protocol::Resp2).error("ERR", "max number of clients reached");
     let _ignored = tokio::time::timeout(REJECT_TIMEOUT, async {

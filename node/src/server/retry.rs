@@ -40,7 +40,7 @@ use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
 use crate::outcome::{Outcome, ReplyKind};
 use crate::partition::{ForwardedWrites, Partition, Source, WriteError};
-use crate::peer::forward::{self, Fence, REPLIES_BYTES_MAX};
+use crate::peer::forward::{self, Fence, REPLIES_BYTES_MAX, Senders};
 use crate::server::context::Route;
 use crate::server::context::ServerContext;
 
@@ -559,7 +559,7 @@ impl RetryingExecutor {
         }
         let (commands, has_atomic) =
             (vec![(partition, op.effect())], matches!(op, Op::Evaluated(_)));
-        let pipeline = Pipeline { node, requests, commands, has_atomic };
+        let pipeline = Pipeline { node, requests, commands, has_atomic, senders: Senders::One };
         let (barrier, settings) =
             (self.begin_near_write(partition, op), (self.database(), self.protocol));
         let mut replies =

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use scatterhoard_cluster::{BoxStream, PREFAULT_BYTES_MIN};
+use scatterhoard_cluster::{BoxStream, PREFAULT_BYTES_MIN, RarelyReady};
 use scatterhoard_command::{
     Command, CommandError, CommandSpec, LeaseCommand, SessionCommand, resolve,
 };
@@ -70,10 +70,10 @@ pub(crate) async fn serve(
         read_ahead: Vec::new(),
         stream,
     };
-    let killed = client.killed.clone();
+    let killed = pin!(client.killed.cancelled());
     tokio::select! {
         biased;
-        () = killed.cancelled() => {}
+        () = RarelyReady::new(killed) => {}
         () = session.run() => {}
     }
     session.control.close();
@@ -96,24 +96,25 @@ struct Session {
 impl Session {
     async fn run(&mut self) {
         let mut decoder = Decoder::new(self.control.limits());
-        let mut buffer: Vec<u8> = Vec::new();
+        let (mut buffer, mut read_at) = (Vec::new(), None);
         loop {
             // Messages that were published before a command arrived precede its reply.
-            if self.control.client().subscriber.queued_bytes() > 0 && self.flush().await.is_err() {
-                return;
+            if self.control.client().subscriber.queued_bytes() > 0 {
+                read_at = None;
+                if self.flush().await.is_err() {
+                    return;
+                }
             }
-            let (consumed, needed, next) = self.serve_buffered(&mut decoder, &buffer).await;
+            let now = read_at.take().unwrap_or_else(Instant::now);
+            let (consumed, needed, next) = self.serve_buffered(&mut decoder, &buffer, now).await;
             self.control.end_batch(0);
             self.control.log_slow_commands(&buffer);
             buffer.drain(..consumed);
-            if next == NextAction::Continue && (1..=IDLE_BYTES_MAX).contains(&self.out.len()) {
-                // All ready sessions execute first, and then all write. So a client with many connections is woken
-                // less often.
-                yield_to_ready_tasks().await;
-            }
-            if self.flush().await.is_err() || next == NextAction::Close {
-                let _ignored = self.stream.shutdown().await;
+            if self.flush().await.is_err() {
                 return;
+            }
+            if next == NextAction::Close {
+                return self.close().await;
             }
             if buffer.is_empty() && buffer.capacity() > IDLE_BYTES_MAX {
                 buffer = Vec::new();
@@ -141,12 +142,18 @@ impl Session {
                     }
                 };
                 match read {
-                    Ok(0) | Err(_) => return,
-                    Ok(count) => self.control.begin_batch(count),
+                    Ok(0) => return self.close().await,
+                    Err(_) => return,
+                    Ok(count) => read_at = Some(self.control.begin_batch(count)),
                 }
                 break;
             }
         }
+    }
+
+    /// Sends the last replies, and closes the connection.
+    async fn close(&mut self) {
+        let _ignored = Box::pin(tokio::time::timeout(WRITE_TIMEOUT, self.stream.shutdown())).await;
     }
 
     /// Grows the buffer by this many bytes. Returns false if the memory budget of all clients is exhausted:
@@ -157,7 +164,7 @@ impl Session {
         if let Err(error) = self.share.resize(self.held_bytes()) {
             self.put_fatal(&error);
             if self.flush().await.is_ok() {
-                let _ignored = self.stream.shutdown().await;
+                self.close().await;
             }
             return false;
         }
@@ -177,12 +184,14 @@ impl Session {
         &mut self,
         decoder: &mut Decoder,
         buffer: &[u8],
+        now: Instant,
     ) -> (usize, usize, NextAction) {
         let (mut at, mut prefetched) = (0, 0);
         // These pushes concern earlier reads. If they are sent first, the client need not drop the values
         // that it reads next.
         self.put_pushes();
-        self.begin_batch();
+        self.batch.select(self.control.database());
+        self.batch.begin_at(self.control.protocol(), now);
         loop {
             decoder.set_limits(self.control.limits());
             let request = match decoder.decode(&buffer[at..]) {
@@ -271,11 +280,13 @@ impl Session {
                 return NextAction::Continue;
             }
         };
-        if self.control.must_pause(&command) && self.pause(&command, buffer).await.is_err() {
+        if self.control.must_pause(&command)
+            && Box::pin(self.pause(&command, buffer)).await.is_err()
+        {
             return NextAction::Close;
         }
         if let Command::Transaction(command) = command {
-            return self.serve_transaction(command, range, buffer).await;
+            return Box::pin(self.serve_transaction(command, range, buffer)).await;
         }
         if let Some(timeout) = spec.block_timeout(args) {
             return Box::pin(self.serve_blocking((args, command), timeout, buffer)).await;
@@ -300,7 +311,7 @@ impl Session {
         // The command may read the slow log.
         self.control.log_slow_commands(buffer);
         let before = self.out.len();
-        let next = self.serve_alone(args, command).await;
+        let next = Box::pin(self.serve_alone(args, command)).await;
         self.drop_suppressed(before);
         self.begin_batch();
         next
@@ -491,6 +502,10 @@ impl Session {
         if self.out.capacity() > IDLE_BYTES_MAX {
             self.out = Vec::new();
         }
+        if result.is_err() {
+            // Its close must not wait for the client again.
+            self.control.client().killed.cancel();
+        }
         result
     }
 
@@ -541,19 +556,6 @@ fn may_block(command: &Command<'_>) -> bool {
         | Command::Session(_)
         | Command::Server(_) => false,
     }
-}
-
-/// Moves this task to the end of the run queue. `tokio::task::yield_now` would also poll the sockets, a system call.
-async fn yield_to_ready_tasks() {
-    let mut has_yielded = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 /// Writes the rest of `out`, without the first `written` bytes. Other tasks run between the slices of a large

@@ -45,6 +45,12 @@ impl SlotCounters {
         counter.store(counter.load(Ordering::Relaxed) + commands_count, Ordering::Relaxed);
     }
 
+    /// Starts to load a counter into the processor's caches.
+    #[inline]
+    pub(crate) fn prefetch(&self, slot: Slot) {
+        scatterhoard_store::prefetch(self.counter(slot));
+    }
+
     pub(crate) fn commands_count(&self, slot: Slot) -> u64 {
         self.counter(slot).load(Ordering::Relaxed)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::{Cluster, Port};
+use scatterhoard_tests::sim::{Cluster, Port, Task};
 
 use super::databases::{connect, leader_of, send};
 
@@ -205,4 +205,60 @@ fn a_retry_whose_null_reply_does_not_deny_its_effect_keeps_that_reply() {
     for commands in ["GETSET {k}2 first", "EVAL redis.call('INCR',KEYS[1]) 1 {k}2"] {
         assert_eq!(retry_after_change("PING", commands, "DEL {k}").2, "nil", "{commands}");
     }
+}
+
+/// Sends the pipelines on their own connections, so that the node reads them in one turn. Returns their replies.
+fn send_together(cluster: &mut Cluster, node: usize, pipelines: &[&str]) -> Vec<Task<String>> {
+    let connections: Vec<_> = pipelines.iter().map(|_| connect(cluster, node, 1)).collect();
+    cluster.pause(node);
+    let sent = connections.iter().zip(pipelines);
+    let tasks =
+        sent.map(|(connection, commands)| cluster.spawn_command(connection, commands)).collect();
+    cluster.wait(Duration::from_millis(20));
+    cluster.resume(node);
+    tasks
+}
+
+#[test]
+fn clients_whose_reads_are_combined_get_their_own_replies_although_one_is_declined() {
+    let ((mut cluster, leader), large) = (cluster(1866, 3, 1), "v".repeat(70_000));
+    assert_eq!(send(&mut cluster, (leader, 1), &format!("MSET a 1 b 2 large {large}")), "OK");
+    let pipelines = ["GET a\nGET b", "GET b\nGET large\nGET a", "LLEN {k}", "INCR n\nGET n"];
+    let tasks = send_together(&mut cluster, leader % 3 + 1, &pipelines);
+    let replies: Vec<_> = tasks.iter().map(|task| cluster.wait_task(task)).collect();
+    assert!(replies == ["1\n2", &format!("2\n{large}\n1"), "3", "1\n1"]);
+}
+
+#[test]
+fn combined_writes_are_executed_once_and_in_order_when_their_leader_fails() {
+    for (seed, point) in [(1867, Failpoint::BeforePropose), (1868, Failpoint::BeforeReply)] {
+        let (mut cluster, leader) = cluster(seed, 3, 1);
+        cluster.pause_at(leader, point);
+        let pipelines = ["INCR a\nINCRBY a 10", "INCRBY b 5", "INCRBY c 7\nDECR c"];
+        let tasks = send_together(&mut cluster, leader % 3 + 1, &pipelines);
+        cluster.wait_until("the leader has the writes", |cluster| cluster.is_paused(leader));
+        cluster.kill(leader);
+        let replies: Vec<_> = tasks.iter().map(|task| cluster.wait_task(task)).collect();
+        assert_eq!(replies, ["1\n11", "5", "7\n6"]);
+        assert_eq!(send(&mut cluster, (leader % 3 + 1, 1), "MGET a b c"), "[11 5 6]");
+    }
+}
+
+#[test]
+fn a_write_that_is_queued_at_the_leader_is_cancelled_when_its_client_is_killed() {
+    const MOMENT: Duration = Duration::from_millis(50);
+    let (mut cluster, leader) = cluster(1869, 3, 1);
+    let node = leader % 3 + 1;
+    let [earlier, victim] = [leader, node].map(|node| connect(&mut cluster, node, 1));
+    let id = cluster.send_command(&victim, "CLIENT ID");
+    cluster.hold_tasks_at(leader, Failpoint::BeforeReply);
+    for (connection, command) in [(&earlier, "SET a 1"), (&victim, "SET b 1")] {
+        cluster.send_without_reply(connection, command);
+        cluster.wait(MOMENT);
+    }
+    assert_eq!(send(&mut cluster, (node, 1), &format!("CLIENT KILL ID {id}")), "1");
+    cluster.wait(MOMENT);
+    cluster.resume(leader);
+    cluster.wait(MOMENT);
+    assert_eq!(send(&mut cluster, (leader, 1), "MGET a b"), "[1 nil]");
 }

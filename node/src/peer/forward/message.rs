@@ -98,6 +98,14 @@ impl ForwardResponse {
         self.bytes.len() >= bytes_max || !self.parts.is_empty()
     }
 
+    /// Prepares for this many replies of this total size.
+    pub(crate) fn reserve(&mut self, count: usize, bytes: usize) {
+        const HEAD_BYTES: usize = 5;
+        if bytes <= LARGE_REPLY_BYTES {
+            self.bytes.reserve(count * HEAD_BYTES + bytes);
+        }
+    }
+
     /// Adds the outcome of the next command. Its reply is taken from the start of `replies`.
     pub(crate) fn push(&mut self, outcome: Outcome, replies: &mut Bytes, reply_bytes: usize) {
         let reply = &replies[..reply_bytes];

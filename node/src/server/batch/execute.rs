@@ -4,10 +4,11 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all};
 use scatterhoard_command::CommandSpec;
 use scatterhoard_replication::failpoints::{self, Failpoint};
 use scatterhoard_resp::Encoder;
+use scatterhoard_ring::Feature;
 use scatterhoard_store::Reply;
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -18,10 +19,10 @@ use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::partition::{PendingWrite, Source, WriteError};
-use crate::peer::forward::Replies;
+use crate::peer::forward::{Replies, Senders};
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::evaluation::{self, Caller, PendingResults};
-use crate::server::forwarding;
+use crate::server::forwarding::{self, Pipeline, combined};
 use crate::server::long_replies;
 use crate::server::retry;
 use crate::server::session::IDLE_BYTES_MAX;
@@ -97,13 +98,14 @@ impl Batch {
         );
         self.timer = Some(timer);
 
-        let mut executor = self.retrying_executor();
+        let mut executor = None;
+        self.has_long_replies = combined::are_long(&forwarded).unwrap_or(self.has_long_replies);
         let mut results = Results::new(written, jobs, forwarded);
         let results_bytes = results.bytes();
-        executor.add_held_bytes(self.ready.len() + results_bytes + loaded_bytes);
+        let held_bytes = self.ready.len() + results_bytes + loaded_bytes;
         let may_have_large = results_bytes > long_replies::INLINE_BYTES_MAX;
         let mut ready_start = 0;
-        for (number, part) in std::mem::take(&mut self.parts).into_iter().enumerate() {
+        for (number, part) in self.parts.iter().enumerate() {
             let before = out.len();
             let ready = ready_start..part.ready_end;
             ready_start = part.ready_end;
@@ -130,15 +132,19 @@ impl Batch {
             };
             let outcome = match outcome {
                 Outcome::Done(_) => outcome,
-                Outcome::NotDone | Outcome::NotCommitted => {
-                    executor.may_be_logged = outcome == Outcome::NotCommitted;
-                    Box::pin(self.retry(&mut executor, (number, &part), buffer, out)).await
+                // Its retry would delay other clients.
+                _ if self.senders == Senders::Several
+                    && matches!(part.kind, PartKind::Slow | PartKind::Read { .. }) =>
+                {
+                    outcome
                 }
-                // Peers get the outcome itself, and reply to their clients.
-                _ if self.origin == Origin::Peer => outcome,
-                Outcome::Redirect(_) => self.put_failure(&ErrorReply::CrossSlot, out),
-                Outcome::Cancelled => self.put_failure(&ErrorReply::ClusterDown, out),
-                Outcome::InDoubt => self.put_failure(&ErrorReply::InDoubt, out),
+                Outcome::NotDone | Outcome::NotCommitted => {
+                    let executor =
+                        executor.get_or_insert_with(|| self.retrying_executor(held_bytes));
+                    executor.may_be_logged = outcome == Outcome::NotCommitted;
+                    Box::pin(self.retry(executor, (number, part), buffer, out)).await
+                }
+                _ => self.put_unserved(outcome, out),
             };
             self.count_reply(outcome, &out[before..], part.spec);
             each(outcome, out.len() - before);
@@ -183,13 +189,23 @@ impl Batch {
         Caller { origin: self.origin, protocol: self.protocol, requester }
     }
 
-    fn retrying_executor(&self) -> retry::RetryingExecutor {
+    fn retrying_executor(&self, held_bytes: usize) -> Box<retry::RetryingExecutor> {
         let executor = retry::RetryingExecutor::new(&self.core, self.origin, self.protocol);
         let executor = executor.with_requester(self.caller().requester);
-        executor.with_deadline(self.deadline).with_database(self.database)
+        executor.add_held_bytes(held_bytes);
+        Box::new(executor.with_deadline(self.deadline).with_database(self.database))
     }
 
-    fn put_failure(&self, error: &ErrorReply, out: &mut Vec<u8>) -> Outcome {
+    /// Replies to a command that has failed without a reply, and is not retried.
+    fn put_unserved(&self, outcome: Outcome, out: &mut Vec<u8>) -> Outcome {
+        let error = match outcome {
+            // Peers get the outcome itself, and reply to their clients.
+            _ if self.origin == Origin::Peer => return outcome,
+            Outcome::Redirect(_) => &ErrorReply::CrossSlot,
+            Outcome::Cancelled => &ErrorReply::ClusterDown,
+            Outcome::InDoubt => &ErrorReply::InDoubt,
+            Outcome::Done(_) | Outcome::NotDone | Outcome::NotCommitted => return outcome,
+        };
         put_error_reply(&mut Encoder::new(out, self.protocol), error);
         Outcome::Done(error.kind())
     }
@@ -241,7 +257,18 @@ impl Batch {
         deadline: Instant,
     ) -> Vec<impl Future<Output = Replies> + Send + use<>> {
         let (core, settings) = (&self.core, (self.database, self.protocol));
-        let send = |pipeline| forwarding::send(core, settings, pipeline, deadline);
+        let may_combine = !self.remotes.is_empty()
+            && !self.has_long_replies
+            && core.shared.allows(Feature::CombinedForwarding);
+        let send = |pipeline: Pipeline| match pipeline.senders {
+            Senders::Several if may_combine => {
+                Either::Left(combined::send(core, settings, pipeline, deadline))
+            }
+            Senders::Several | Senders::One => {
+                let pipeline = Pipeline { senders: Senders::One, ..pipeline };
+                Either::Right(Box::pin(forwarding::send(core, settings, pipeline, deadline)))
+            }
+        };
         self.remotes.drain(..).map(send).collect()
     }
 

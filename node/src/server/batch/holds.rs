@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::{Batch, BatchRequest};
 use crate::partition::Partition;
 use crate::partition::wait_queue::Hold;
+use crate::peer::forward::Senders;
 use crate::server::blocking::Order;
 
 /// The state of a batch for partitions with blocked clients.
@@ -34,7 +35,8 @@ impl BatchHolds {
 }
 
 impl Batch {
-    /// Returns true if the batch has to be finished before a command, which is held then.
+    /// Returns true if the batch has to be finished before a command, which is held then. Among the commands of other
+    /// clients, it has to be declined instead.
     #[inline(never)]
     pub(super) fn request_hold(
         &mut self,
@@ -54,7 +56,7 @@ impl Batch {
             false => partition.is_held(&hold, began),
         };
         self.holds.may_wake |= may_wake;
-        if is_held {
+        if is_held && self.senders == Senders::One {
             self.holds.next = Some(Box::new((Arc::clone(partition), hold)));
         }
         is_held

@@ -112,9 +112,10 @@ impl Batch {
             };
             let keys = near_read.keys.iter().map(|key| &key[..]);
             let args: Vec<_> = std::iter::once(name).chain(keys).collect();
-            let (batch, index) = self.push_remote((partition, node), Effect::Reads, |out| {
-                out.request(Args::from(&args))
-            });
+            let (batch, index) =
+                self.push_remote((partition, node), (Effect::Reads, false), |out| {
+                    out.request(Args::from(&args))
+                });
             self.parts[part].kind = PartKind::Remote { batch, index };
         }
     }

@@ -10,8 +10,9 @@ use scatterhoard_ring::{DatabaseSlot, NodeId, PartitionId, Slot};
 use super::{Batch, BatchRequest, Effect, PartKind, Queued};
 use crate::invalidation::near_cache::WriteBarrier;
 use crate::origin::Origin;
+use crate::peer::forward::Senders;
 use crate::server::context::{Route, ServerContext};
-use crate::server::forwarding::Pipeline;
+use crate::server::forwarding::{Pipeline, combined};
 use crate::server::job_request::JobRequest;
 
 impl Batch {
@@ -48,6 +49,13 @@ impl Batch {
         {
             return queued;
         }
+        if self.origin == Origin::AnyKey
+            && let Some(&(_, node)) = self.forwarded.iter().find(|&&(id, _)| id == partition)
+        {
+            // Even if the leader has changed since: at another node, this command could arrive first.
+            self.add_remote((partition, node), command, request);
+            return Queued::Added;
+        }
         let route = match self.origin {
             Origin::Cluster | Origin::Peer => self.core.route(slot),
             Origin::AnyKey => self.core.route_to_forward(slot),
@@ -58,9 +66,7 @@ impl Batch {
                 self.put_rejection(request, &error);
             }
             (Route::Remote { node, .. }, Origin::AnyKey) => {
-                if !keeps_order(&mut self.forwarded, partition, node) {
-                    return Queued::FinishFirst;
-                }
+                self.forwarded.push((partition, node));
                 self.add_remote((partition, node), command, request);
             }
             // This node has just become the leader, or no leader is known.
@@ -98,12 +104,14 @@ impl Batch {
         let (batch, index) = match command {
             BatchRequest::Command(args, command) => {
                 self.write_barriers.extend(begin_near_write(&self.core, partition, command));
-                self.push_remote((partition, node), effect, |out| out.request(args))
+                let request = (effect, combined::is_short(command));
+                self.push_remote((partition, node), request, |out| out.request(args))
             }
             BatchRequest::Atomic(atomic) => {
                 self.write_barriers.extend(begin_near_job(&self.core, partition, atomic));
                 self.core.scripts.load_sources(atomic);
-                let pushed = self.push_remote((partition, node), effect, |out| atomic.encode(out));
+                let pushed =
+                    self.push_remote((partition, node), (effect, false), |out| atomic.encode(out));
                 self.remotes[pushed.0].has_atomic = true;
                 pushed
             }
@@ -115,14 +123,15 @@ impl Batch {
     pub(super) fn push_remote(
         &mut self,
         (partition, node): (PartitionId, NodeId),
-        effect: Effect,
+        (effect, is_short): (Effect, bool),
         encode: impl FnOnce(&mut Encoder<'_>),
     ) -> (usize, usize) {
         let batch = match self.remotes.iter().position(|remote| remote.node == node) {
             Some(batch) => batch,
             None => {
-                let (requests, commands) = (Vec::new(), Vec::new());
-                self.remotes.push(Pipeline { node, requests, commands, has_atomic: false });
+                let (requests, commands) = (Vec::with_capacity(256), Vec::new());
+                let (has_atomic, senders) = (false, Senders::Several);
+                self.remotes.push(Pipeline { node, requests, commands, has_atomic, senders });
                 self.remotes.len() - 1
             }
         };
@@ -130,6 +139,12 @@ impl Batch {
         let before = remote.requests.len();
         encode(&mut Encoder::new(&mut remote.requests, Protocol::Resp2));
         remote.commands.push((partition, effect));
+        if !is_short
+            || (partition, effect) != remote.commands[0]
+            || remote.requests.len() > combined::PIPELINE_BYTES_MAX
+        {
+            remote.senders = Senders::One;
+        }
         self.writes_bytes += remote.requests.len() - before;
         (batch, remote.commands.len() - 1)
     }

@@ -55,7 +55,7 @@ impl Session {
             tokio::select! {
                 biased;
                 read = input.read_buf(&mut self.read_ahead), if may_read => match read {
-                    Ok(count @ 1..) if self.share.resize(self.held_bytes()).is_ok() => self.control.begin_batch(count),
+                    Ok(count @ 1..) if self.share.resize(self.held_bytes()).is_ok() => _ = self.control.begin_batch(count),
                     Ok(_) | Err(_) => return NextAction::Close,
                 },
                 reply = &mut serving => break reply,

@@ -1,0 +1,92 @@
+//! The appends that a follower gets from one connection: passes them to its Raft core in order, and responds.
+//!
+//! This runs beside the core, in the executor of the group, so the response is queued in the same turn.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::BytesMut;
+use openraft::raft::{AppendEntriesRequest, StreamAppendError};
+use openraft_rt::MpscReceiver;
+use scatterhoard_cluster::{RarelyReady, Responder, Tasks};
+use tokio::time::Instant;
+
+use crate::codec;
+use crate::pressure::PressureReport;
+use crate::raft::Types;
+use crate::replica::RaftReplica;
+use crate::runtime::{self, Receiver, Sender};
+
+/// Maximum number of queued appends from one leader to one local replica. The sender has at most 8 in flight.
+const INBOX_COUNT_MAX: usize = 64;
+
+pub(crate) struct Append {
+    pub(crate) request: AppendEntriesRequest<Types>,
+    pub(crate) is_marked: bool,
+    pub(crate) reply: Responder,
+}
+
+/// The queue of a task that ends with the replica, or when this is dropped and all appends are handled.
+pub(crate) struct AppendInbox(Sender<Append>);
+
+impl AppendInbox {
+    pub(crate) fn start(group: &Arc<RaftReplica>, tasks: &Tasks) -> Self {
+        let (sender, appends) = runtime::channel(INBOX_COUNT_MAX);
+        group.executor.spawn(tasks.track(serve(Arc::clone(group), appends, tasks.clone())));
+        Self(sender)
+    }
+
+    /// Returns false if the inbox is full or closed.
+    pub(crate) fn try_push(&self, append: Append) -> bool {
+        self.0.try_send(append).is_ok()
+    }
+}
+
+async fn serve(group: Arc<RaftReplica>, mut appends: Receiver<Append>, tasks: Tasks) {
+    let serving = async {
+        while let Some(append) = appends.recv().await {
+            if append.is_marked {
+                // Later appends of this connection wait, too.
+                Box::pin(group.hold_marked_append(append.request.vote)).await;
+            }
+            handle_append(&group, append, &tasks).await;
+        }
+    };
+    let stopped = pin!(group.wait_stopped());
+    tokio::select! {
+        biased;
+        () = RarelyReady::new(stopped) => {}
+        () = serving => {}
+    }
+}
+
+async fn handle_append(group: &RaftReplica, Append { request, reply, .. }: Append, tasks: &Tasks) {
+    let (before, last) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
+    let (applied_by_leader, now) = (last.and(before.min(request.leader_commit)), Instant::now());
+    let (term, applied) = (request.vote.leader_id.term, group.applied_index());
+    if last.is_some() && group.apply_lag.lock().is_excessive(term, applied, now) {
+        // The sender gets an error, and may retry at once. Heartbeats are answered meanwhile.
+        let pause = tokio::time::sleep(group.spec().timers.heartbeat());
+        return tasks.spawn(async move {
+            pause.await;
+            drop(reply);
+        });
+    }
+    let Ok(response) = group.raft().append_entries(request).await else { return };
+    if response.is_conflict() && before.is_none() {
+        // An append from the start of the log cannot conflict, so this case has no valid response.
+        return;
+    }
+    let result = response.into_stream_result(before, last.or(before));
+    if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+        group.record_leader_contact();
+    }
+    if let Some(entry) = applied_by_leader.filter(|_| result.is_ok()) {
+        group.apply_lag.lock().observe(term, entry.index, applied, now);
+    }
+    let mut out = BytesMut::with_capacity(32);
+    codec::encode_append_result(&mut out, &result);
+    let (pressure, applied) = (group.state_machine().pressure(), group.applied_index());
+    PressureReport { pressure, applied_index: applied }.encode(&mut out);
+    reply.send(out.freeze());
+}
