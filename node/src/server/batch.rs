@@ -29,7 +29,7 @@ use scatterhoard_store::{LeaseToken, Overlay, Read, Reply, UnixMillis};
 use tokio::time::{Instant, Sleep};
 
 pub(super) use self::admission::{rejection_reason, rewritten, unavailability, upgrade_error};
-use self::holds::BatchHolds;
+use self::holds::{BatchHolds, waits_for_job};
 pub(super) use self::near_reads::value_of;
 use self::near_reads::{NEAR_KEYS_COUNT_MAX, NearRead};
 pub(super) use self::prefetch::prefetch_for_clients;
@@ -373,16 +373,12 @@ impl Batch {
             return Queued::FinishFirst;
         }
         let is_held = partition.may_have_waiters() && self.request_hold(partition, request);
-        if self.senders == Senders::Several {
-            let is_write = matches!(direct, Some(Command::Write(_)));
-            if is_held || is_write && partition.background.elapsed().is_some() {
-                // Later reads of the same client are dropped by its node.
-                self.postponed.extend(is_write.then_some(partition.id));
-                self.push(position, PartKind::Slow);
-                return Queued::Added;
+        match self.senders {
+            Senders::One if is_held => return Queued::FinishFirst,
+            Senders::Several if is_held || waits_for_job(partition, direct) => {
+                return self.decline(partition.id, direct, position);
             }
-        } else if is_held {
-            return Queued::FinishFirst;
+            Senders::One | Senders::Several => {}
         }
         // A session has either steps or a job in the queue of a partition, because a job may overtake steps.
         let earlier = self.writes.iter().find(|writes| writes.partition.id == partition.id);

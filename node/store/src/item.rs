@@ -580,7 +580,7 @@ mod tests {
 
     #[test]
     fn a_value_changes_in_place_within_its_size_class() {
-        let mut item = Item::new(parts(b"key", &[1; 100], None));
+        let mut item = Item::new(parts(b"key", &[1; 102], None));
         let address = item.address();
         item.set_value(&[2; 105], ValueKind::Plain);
         assert_eq!(item.address(), address);

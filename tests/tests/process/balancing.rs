@@ -57,17 +57,18 @@ fn the_number_of_partitions_is_previewed_and_changed_at_any_node() {
         let starts = elements(&status["partitions"]).iter().map(|it| it["slots"][0].clone());
         let expected = (0..count).map(|at| json!(at * 16_384 / count));
         assert_eq!(Vec::from_iter(starts), Vec::from_iter(expected));
+        // Events come from samples, which could miss a setting that is soon changed back.
+        wait_until("the events have a reshape", TIMEOUT, || {
+            let events = get(&cluster, 1, "/api/events").to_string();
+            let kinds = ["partition-split", "partitions-merged", "partitions-reshaped"];
+            events.contains("partition-count-set") && kinds.iter().any(|kind| events.contains(kind))
+        });
     }
     for key in &keys {
         assert_eq!(client.execute_with_retries(&[b"GET", key.as_bytes()]), Reply::bulk("v"));
     }
     let status = hoard(&cluster, 1, "status").expect_success();
     assert!(status.contains("SLOTS LED") && !status.contains("generation"), "{status}");
-    wait_until("the events have a reshape", TIMEOUT, || {
-        let events = get(&cluster, 1, "/api/events").to_string();
-        let kinds = ["partition-split", "partitions-merged", "partitions-reshaped"];
-        events.contains("partition-count-set") && kinds.iter().any(|kind| events.contains(kind))
-    });
     let metrics = http_get(cluster.ports(1).http(), "/metrics").expect("it answers").body;
     assert_eq!(metrics.matches("\nhoard_partition_keys{").count(), 3, "{metrics}");
 }

@@ -132,12 +132,7 @@ impl Batch {
             };
             let outcome = match outcome {
                 Outcome::Done(_) => outcome,
-                // Its retry would delay other clients.
-                _ if self.senders == Senders::Several
-                    && matches!(part.kind, PartKind::Slow | PartKind::Read { .. }) =>
-                {
-                    outcome
-                }
+                _ if self.is_declined(part) => outcome,
                 Outcome::NotDone | Outcome::NotCommitted => {
                     let executor =
                         executor.get_or_insert_with(|| self.retrying_executor(held_bytes));
@@ -149,6 +144,12 @@ impl Batch {
             self.count_reply(outcome, &out[before..], part.spec);
             each(outcome, out.len() - before);
         }
+    }
+
+    /// Returns true if the retry of a part is left to its sender, because it would delay other clients.
+    fn is_declined(&self, part: &BatchPart) -> bool {
+        self.senders == Senders::Several
+            && matches!(part.kind, PartKind::Slow | PartKind::Read { .. })
     }
 
     /// Serves the part with this index, which the batch has not executed.

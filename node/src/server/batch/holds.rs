@@ -1,10 +1,13 @@
 //! Commands that must not overtake blocked clients: the batch ends before them, and then waits for these clients.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use scatterhoard_command::Command;
+use scatterhoard_ring::PartitionId;
 use tokio::time::Instant;
 
-use super::{Batch, BatchRequest};
+use super::{Batch, BatchRequest, PartKind, Queued};
 use crate::partition::Partition;
 use crate::partition::wait_queue::Hold;
 use crate::peer::forward::Senders;
@@ -62,6 +65,20 @@ impl Batch {
         is_held
     }
 
+    /// Leaves a command to its sender, and after a write all later ones. The sender itself drops the later reads of that client.
+    pub(super) fn decline(
+        &mut self,
+        partition: PartitionId,
+        command: Option<&Command<'_>>,
+        request: Range<usize>,
+    ) -> Queued {
+        match command {
+            Some(Command::Read(_)) => self.push(request, PartKind::Slow),
+            Some(_) | None => self.postpone(partition, request),
+        }
+        Queued::Added
+    }
+
     /// Holds the next command, after the writes of the batch.
     pub(super) async fn hold_next(&mut self) {
         let Some((partition, hold)) = self.holds.next.take().map(|next| *next) else { return };
@@ -69,4 +86,9 @@ impl Batch {
         partition.hold(&hold, (began, self.now), self.deadline).await;
         self.holds.next_began = Some(began);
     }
+}
+
+/// Returns true for a write that would be queued behind a long script or transaction.
+pub(super) fn waits_for_job(partition: &Partition, command: Option<&Command<'_>>) -> bool {
+    matches!(command, Some(Command::Write(_))) && partition.background.elapsed().is_some()
 }

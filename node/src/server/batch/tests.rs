@@ -137,7 +137,7 @@ async fn forward(node: &Node, terms: Vec<(PartitionId, LeaderTerm)>, requests: &
         commands: requests,
     };
     let (responder, response) = Responder::local();
-    forwarded::start(&node.core, NodeId::new(1), request.encode(), responder);
+    forwarded::start(&node.core, (NodeId::new(1), Senders::One), request.encode(), responder);
     response.await.unwrap().unwrap()
 }
 
@@ -146,7 +146,9 @@ async fn a_forwarded_write_is_executed_only_in_the_expected_term() {
     let node = node().await;
     let (routes, slot) = (node.core.partitions.routing.load(), Slot::for_key(b"k"));
     let id = routes.partition_of(DatabaseSlot { database: Database::ZERO, slot }).unwrap().id;
-    let (_, current) = routes.leadership_of(id).unwrap();
+    let leadership = || node.core.partitions.routing.load().leadership_of(id);
+    node.core.partitions.routing.subscribe().wait_for(|_| leadership().is_some()).await.unwrap();
+    let (_, current) = leadership().unwrap();
     let generation = Generation::new(current.generation.number() + 1);
     let others =
         [LeaderTerm { term: current.term + 1, ..current }, LeaderTerm { generation, ..current }];

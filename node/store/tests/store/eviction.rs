@@ -32,8 +32,8 @@ fn partition() -> Partition {
         for number in 0..1000_u64 {
             let key = format!("{age}{number}");
             match number % 4 {
-                0 => p.set_until(key.as_bytes(), &[7; 50], 1_000_000 + number * 1000),
-                _ => p.set(key.as_bytes(), &[7; 50]),
+                0 => p.set_until(key.as_bytes(), &[7; 54], 1_000_000 + number * 1000),
+                _ => p.set(key.as_bytes(), &[7; 54]),
             };
             for _ in 0..if age == "young" { 60 } else { 0 } {
                 p.wait(1);
