@@ -4,15 +4,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use scatterhoard_api::Status;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
-use ureq::RequestBuilder;
 
-use crate::args::{AdminArgs, DrainArgs, HttpAddr, LeaveArgs, ReadyArgs, RecoverArgs};
+use crate::args::{AdminArgs, DrainArgs, LeaveArgs, ReadyArgs, RecoverArgs};
+use crate::http_client::{HttpClient, HttpResponse};
 use crate::print_text;
 use crate::progress::{self, LeaveObserver, Leaving};
 use crate::terminal;
@@ -30,46 +28,32 @@ const COMPUTATION_TIMEOUT: Duration = Duration::from_mins(4);
 /// Interval between two checks if a cluster is ready.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// `Host` header that every node accepts. Nodes reject unknown names to protect browsers, and a node may be
-/// reachable under other names than `--advertise`.
-const HOST: &str = "localhost";
-
-/// HTTP response of a node: status and text.
-pub(crate) struct HttpResponse {
-    pub(crate) status: u16,
-    pub(crate) text: String,
-}
-
-/// Gets `http://addr/path`. Sends no password.
-pub(crate) fn get(addr: &HttpAddr, path: &str) -> anyhow::Result<HttpResponse> {
-    get_within(addr, path, QUERY_TIMEOUT)
+/// Gets a path. Sends no password.
+pub(crate) fn get(client: &HttpClient, path: &str) -> anyhow::Result<HttpResponse> {
+    client.get(path, QUERY_TIMEOUT)
 }
 
 /// As [`get`], for a response that takes long in a large cluster.
-pub(crate) fn get_computed(addr: &HttpAddr, path: &str) -> anyhow::Result<HttpResponse> {
-    get_within(addr, path, COMPUTATION_TIMEOUT)
+pub(crate) fn get_computed(client: &HttpClient, path: &str) -> anyhow::Result<HttpResponse> {
+    client.get(path, COMPUTATION_TIMEOUT)
 }
 
-fn get_within(addr: &HttpAddr, path: &str, timeout: Duration) -> anyhow::Result<HttpResponse> {
-    let request = http_agent(timeout).get(format!("http://{addr}{path}"));
-    read_response(addr, request.header("Host", HOST).call())
-}
-
-/// Gets the status at a path. Sends no password, so `addr` may be an address that another node has named.
-pub(crate) fn get_status(addr: &HttpAddr, path: &str) -> anyhow::Result<Status> {
-    read_json(addr, &get(addr, path)?)
+/// Gets the status at a path. Sends no password.
+pub(crate) fn get_status(client: &HttpClient, path: &str) -> anyhow::Result<Status> {
+    read_json(client, &get(client, path)?)
 }
 
 /// Gets a JSON document. Sends the password, which data of clients needs.
-pub(crate) fn get_json<T: DeserializeOwned>(admin: &AdminArgs, path: &str) -> anyhow::Result<T> {
-    let addr = &admin.http;
-    let request = http_agent(QUERY_TIMEOUT).get(format!("http://{addr}{path}"));
-    read_json(addr, &read_response(addr, authorize(request, admin).call())?)
+pub(crate) fn get_json<T: DeserializeOwned>(client: &HttpClient, path: &str) -> anyhow::Result<T> {
+    read_json(client, &client.get_private(path, QUERY_TIMEOUT)?)
 }
 
-fn read_json<T: DeserializeOwned>(addr: &HttpAddr, response: &HttpResponse) -> anyhow::Result<T> {
+fn read_json<T: DeserializeOwned>(
+    client: &HttpClient,
+    response: &HttpResponse,
+) -> anyhow::Result<T> {
     if response.status != 200 {
-        return response_error(addr, response);
+        return response_error(client, response);
     }
     decode(&response.text, |_| {})
 }
@@ -86,52 +70,20 @@ pub(crate) fn decode<T: DeserializeOwned>(
 }
 
 /// Requests a change from a node.
-pub(crate) fn post(admin: &AdminArgs, path: &str) -> anyhow::Result<HttpResponse> {
-    let addr = &admin.http;
-    let request = http_agent(CHANGE_TIMEOUT).post(format!("http://{addr}{path}"));
-    read_response(addr, authorize(request, admin).header("X-Hoard", "1").send_empty())
-}
-
-fn authorize<B>(request: RequestBuilder<B>, admin: &AdminArgs) -> RequestBuilder<B> {
-    let request = request.header("Host", HOST);
-    match admin.password.as_deref().filter(|password| !password.is_empty()) {
-        Some(password) => {
-            let credentials = STANDARD.encode(format!("default:{password}"));
-            request.header("Authorization", format!("Basic {credentials}"))
-        }
-        None => request,
-    }
-}
-
-fn http_agent(timeout: Duration) -> ureq::Agent {
-    ureq::Agent::config_builder()
-        .timeout_global(Some(timeout))
-        .http_status_as_error(false)
-        // Connect directly: a web proxy usually cannot reach the nodes.
-        .proxy(None)
-        .build()
-        .into()
-}
-
-fn read_response(
-    addr: &HttpAddr,
-    result: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
-) -> anyhow::Result<HttpResponse> {
-    let mut response = result.with_context(|| format!("no answer from a node at {addr}"))?;
-    let text = response.body_mut().read_to_string();
-    let text = text.with_context(|| format!("incomplete response from {addr}"))?;
-    Ok(HttpResponse { status: response.status().as_u16(), text })
+pub(crate) fn post(client: &HttpClient, path: &str) -> anyhow::Result<HttpResponse> {
+    client.post(path, CHANGE_TIMEOUT)
 }
 
 /// `hoard ready`.
 pub(crate) fn ready(args: &ReadyArgs) -> anyhow::Result<ExitCode> {
+    let client = &HttpClient::new(&args.admin)?;
     let deadline = args.wait.map(|wait| Instant::now() + wait.0);
     let exceptions = args.except.iter().map(|name| ("except", name));
     let query =
         form_urlencoded::Serializer::new("cluster".to_owned()).extend_pairs(exceptions).finish();
     let spinner = progress::bar("{spinner} {elapsed} {wide_msg}");
     loop {
-        let response = get(&args.admin.http, &format!("/ready?{query}"));
+        let response = get(client, &format!("/ready?{query}"));
         if response.as_ref().is_ok_and(|response| response.status == 200) {
             spinner.finish_and_clear();
             print_text("ready\n");
@@ -139,18 +91,18 @@ pub(crate) fn ready(args: &ReadyArgs) -> anyhow::Result<ExitCode> {
         }
         if deadline.is_none_or(|deadline| Instant::now() + READY_POLL_INTERVAL > deadline) {
             spinner.finish_and_clear();
-            return report_not_ready(&args.admin.http, &response?);
+            return report_not_ready(client, &response?);
         }
         spinner.set_message(match &response {
             Ok(response) => terminal::plain_line(response.text.lines().next().unwrap_or_default()),
-            Err(error) => error.to_string(),
+            Err(error) => terminal::plain_line(&format!("{error:#}")),
         });
         spinner.tick();
         progress::pause(READY_POLL_INTERVAL);
     }
 }
 
-fn report_not_ready(addr: &HttpAddr, response: &HttpResponse) -> anyhow::Result<ExitCode> {
+fn report_not_ready(client: &HttpClient, response: &HttpResponse) -> anyhow::Result<ExitCode> {
     match response.status {
         503 => {
             print_text("not ready\n");
@@ -159,7 +111,7 @@ fn report_not_ready(addr: &HttpAddr, response: &HttpResponse) -> anyhow::Result<
             }
             Ok(ExitCode::FAILURE)
         }
-        _ => response_error(addr, response),
+        _ => response_error(client, response),
     }
 }
 
@@ -177,17 +129,17 @@ pub(crate) fn leave(args: &LeaveArgs) -> anyhow::Result<ExitCode> {
 
 /// `hoard recover`.
 pub(crate) fn recover(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
-    let addr = &args.admin.http;
+    let client = &HttpClient::new(&args.admin)?;
     for node in &args.ended {
         let query =
             form_urlencoded::Serializer::new(String::new()).append_pair("node", node).finish();
-        let response = post(&args.admin, &format!("/api/node-ended?{query}"))?;
+        let response = post(client, &format!("/api/node-ended?{query}"))?;
         if !(200..300).contains(&response.status) {
-            return response_error(addr, &response);
+            return response_error(client, &response);
         }
         print_text(&response.text);
     }
-    let response = get(addr, "/api/lost-groups")?;
+    let response = get(client, "/api/lost-groups")?;
     match (response.status, response.text.is_empty()) {
         (200, true) => {
             print_text("every partition and the controller have a quorum\n");
@@ -197,34 +149,35 @@ pub(crate) fn recover(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
             print_text(&response.text);
             Ok(ExitCode::FAILURE)
         }
-        _ => response_error(addr, &response),
+        _ => response_error(client, &response),
     }
 }
 
 /// `hoard bootstrap`.
 pub(crate) fn create_cluster(args: &AdminArgs) -> anyhow::Result<ExitCode> {
-    let response = post(args, "/api/bootstrap")?;
+    let client = &HttpClient::new(args)?;
+    let response = post(client, "/api/bootstrap")?;
     if (200..300).contains(&response.status) {
         print_text(&response.text);
         return Ok(ExitCode::SUCCESS);
     }
-    response_error(&args.http, &response)
+    response_error(client, &response)
 }
 
 /// `hoard upgrade`.
 pub(crate) fn upgrade(args: &AdminArgs) -> anyhow::Result<ExitCode> {
-    let response = post(args, "/api/upgrade")?;
+    let client = &HttpClient::new(args)?;
+    let response = post(client, "/api/upgrade")?;
     match response.status {
         200 => {
             print_text(&response.text);
             Ok(ExitCode::SUCCESS)
         }
         404 => bail!(
-            "the node at {} runs an earlier release. If that has the command `hoard bootstrap`, install \
-             the new one node by node; otherwise copy its keys to a new cluster with `hoard import`",
-            args.http
+            "the node at {client} runs an earlier release. If that has the command `hoard bootstrap`, install \
+             the new one node by node; otherwise copy its keys to a new cluster with `hoard import`"
         ),
-        _ => response_error(&args.http, &response),
+        _ => response_error(client, &response),
     }
 }
 
@@ -235,13 +188,13 @@ fn request_leave(
     name: Option<&str>,
     wait: Option<HumanDuration>,
 ) -> anyhow::Result<ExitCode> {
-    let addr = &admin.http;
-    let observer = wait.map(|_| LeaveObserver::new(addr, name)).transpose()?;
-    let response = post(admin, path)?;
+    let client = &HttpClient::new(admin)?;
+    let observer = wait.map(|_| LeaveObserver::new(client, name)).transpose()?;
+    let response = post(client, path)?;
     if !(200..300).contains(&response.status) {
-        return response_error(addr, &response);
+        return response_error(client, &response);
     }
-    let node = name.map_or_else(|| format!("the node at {addr}"), str::to_owned);
+    let node = name.map_or_else(|| format!("the node at {client}"), str::to_owned);
     let Some((observer, wait)) = observer.zip(wait) else {
         print_text(&format!("{node} is leaving; `hoard status` shows the progress\n"));
         return Ok(ExitCode::SUCCESS);
@@ -259,12 +212,20 @@ fn request_leave(
 }
 
 /// Converts an error response to an error of one line.
-pub(crate) fn response_error<T>(addr: &HttpAddr, response: &HttpResponse) -> anyhow::Result<T> {
+pub(crate) fn response_error<T>(client: &HttpClient, response: &HttpResponse) -> anyhow::Result<T> {
+    if response.status == 426 {
+        bail!("{client} requires TLS: use --tls, or --cacert with the certificate of its CA");
+    }
+    if response.status == 401
+        && let Some(login) = client.login.as_ref().filter(|login| login.user != "default")
+    {
+        bail!("{client} rejected the user {} (--user) or its password (--password)", login.user);
+    }
     if response.status == 401 {
         bail!(
-            "{addr} requires a password or its admin token (--password or HOARD_REQUIREPASS): it is missing or wrong"
+            "{client} requires a password or its admin token (--password or HOARD_REQUIREPASS): it is missing or wrong"
         );
     }
     let reason = response.text.lines().collect::<Vec<_>>().join("; ");
-    bail!("{addr} returned {}: {reason}", response.status)
+    bail!("{client} returned {}: {reason}", response.status)
 }

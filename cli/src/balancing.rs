@@ -10,7 +10,8 @@ use scatterhoard_api::{ClusterStatus, Level, Partitioning, Preview, Reshape, Ste
 use scatterhoard_node::PartitionCount;
 use tokio::time::Instant;
 
-use crate::args::{HttpAddr, PartitionsArgs, RebalanceArgs};
+use crate::args::{PartitionsArgs, RebalanceArgs};
+use crate::http_client::HttpClient;
 use crate::units::HumanDuration;
 use crate::{admin, moves, print_text, progress, terminal};
 
@@ -25,33 +26,33 @@ const IDS_LOW: usize = 4096;
 
 /// `hoard partitions`.
 pub(crate) fn partitions(args: &PartitionsArgs) -> anyhow::Result<ExitCode> {
-    let addr = &args.admin.http;
+    let client = &HttpClient::new(&args.admin)?;
     let Some(count) = args.count else {
-        let status = progress::load_status(addr)?.1;
-        let partitioning = status.partitioning.with_context(|| earlier_release(addr))?;
+        let status = progress::load_status(client)?.1;
+        let partitioning = status.partitioning.with_context(|| earlier_release(client))?;
         print_text(&(describe(&partitioning) + &ids_warning(&partitioning).unwrap_or_default()));
         return Ok(ExitCode::SUCCESS);
     };
-    let response = admin::post(&args.admin, &format!("/api/partitions?count={count}"))?;
+    let response = admin::post(client, &format!("/api/partitions?count={count}"))?;
     match response.status {
         200..300 => print_text(&response.text),
-        404 => bail!(earlier_release(addr)),
-        _ => return admin::response_error(addr, &response),
+        404 => bail!(earlier_release(client)),
+        _ => return admin::response_error(client, &response),
     }
     if args.no_wait {
         print_text("`hoard rebalance` shows the progress\n");
         return Ok(ExitCode::SUCCESS);
     }
-    follow(addr, Goal::Partitions(count), args.wait)
+    follow(client, Goal::Partitions(count), args.wait)
 }
 
 /// `hoard rebalance`.
 pub(crate) fn rebalance(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
-    let addr = &args.admin.http;
-    let planned = load_preview(addr, args.partitions)?;
+    let client = &HttpClient::new(&args.admin)?;
+    let planned = load_preview(client, args.partitions)?;
     if args.dry_run {
         print_text(&preview::render(&planned));
-        if let Some(reason) = missing_member(&progress::load_status(addr)?.1) {
+        if let Some(reason) = missing_member(&progress::load_status(client)?.1) {
             print_text(&format!("more steps may follow: {reason}\n"));
         }
         return Ok(ExitCode::SUCCESS);
@@ -60,7 +61,7 @@ pub(crate) fn rebalance(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     if !planned.steps.is_empty() {
         print_text(&preview::totals(&planned));
     }
-    follow(addr, Goal::Balance, args.wait)
+    follow(client, Goal::Balance, args.wait)
 }
 
 /// The setting, the current number and the reshapes in progress, as lines.
@@ -84,19 +85,19 @@ pub(crate) fn ids_warning(partitioning: &Partitioning) -> Option<String> {
     })
 }
 
-fn earlier_release(addr: &HttpAddr) -> String {
+fn earlier_release(client: &HttpClient) -> String {
     format!(
-        "the node at {addr} runs an earlier release: install this one on all nodes, then run `hoard upgrade`"
+        "the node at {client} runs an earlier release: install this one on all nodes, then run `hoard upgrade`"
     )
 }
 
-fn load_preview(addr: &HttpAddr, assumed: Option<PartitionCount>) -> anyhow::Result<Preview> {
+fn load_preview(client: &HttpClient, assumed: Option<PartitionCount>) -> anyhow::Result<Preview> {
     let query = assumed.map(|count| format!("?partitions={count}")).unwrap_or_default();
-    let response = admin::get_computed(addr, &format!("/api/rebalance{query}"))?;
+    let response = admin::get_computed(client, &format!("/api/rebalance{query}"))?;
     match response.status {
         200 => admin::decode(&response.text, terminal::make_plain),
-        404 => bail!(earlier_release(addr)),
-        _ => admin::response_error(addr, &response),
+        404 => bail!(earlier_release(client)),
+        _ => admin::response_error(client, &response),
     }
 }
 
@@ -119,13 +120,17 @@ enum Progress {
 }
 
 /// Waits for a goal, and shows the progress on a terminal.
-fn follow(addr: &HttpAddr, goal: Goal, wait: Option<HumanDuration>) -> anyhow::Result<ExitCode> {
+fn follow(
+    client: &HttpClient,
+    goal: Goal,
+    wait: Option<HumanDuration>,
+) -> anyhow::Result<ExitCode> {
     let deadline = wait.map(|wait| Instant::now() + wait.0);
     let spinner = progress::bar("{spinner} {elapsed} {wide_msg}");
     let mut answered_at = Instant::now();
     let last = loop {
         let start = Instant::now();
-        let state = query(addr, goal);
+        let state = query(client, goal);
         match &state {
             Ok(Progress::Reached(_) | Progress::Abandoned(_)) => break state,
             Ok(Progress::Pending(work)) => {
@@ -156,9 +161,9 @@ fn follow(addr: &HttpAddr, goal: Goal, wait: Option<HumanDuration>) -> anyhow::R
     }
 }
 
-fn query(addr: &HttpAddr, goal: Goal) -> anyhow::Result<Progress> {
-    let status = progress::load_status(addr)?.1;
-    let partitioning = status.partitioning.as_ref().with_context(|| earlier_release(addr))?;
+fn query(client: &HttpClient, goal: Goal) -> anyhow::Result<Progress> {
+    let status = progress::load_status(client)?.1;
+    let partitioning = status.partitioning.as_ref().with_context(|| earlier_release(client))?;
     let pending =
         |work: &str| Progress::Pending(format!("{work} (partitions: {})", partitioning.count));
     if let Goal::Partitions(count) = goal {
@@ -175,7 +180,7 @@ fn query(addr: &HttpAddr, goal: Goal) -> anyhow::Result<Progress> {
     if let Some(line) = moves::progress(&status.partitions) {
         return Ok(pending(&line));
     }
-    let planned = load_preview(addr, None)?;
+    let planned = load_preview(client, None)?;
     let is_awaited = |kind| matches!(goal, Goal::Balance) || kind == StepKind::Reshape;
     if !planned.complete || planned.steps.iter().any(|step| is_awaited(step.kind)) {
         return Ok(pending(&format!("still to do: {}", preview::counts(&planned))));

@@ -4,6 +4,7 @@
 
 mod report;
 
+use std::io::ErrorKind;
 use std::net::ToSocketAddrs;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use scatterhoard_load::{
     Command, Control, KeyOrder, Load, LoadError, Outcome, Pacing, Session, StopWhen, Topology,
     Workload,
 };
+use scatterhoard_tls::{ClientTls, SettingNames};
 use scatterhoard_url::{RemoteAddr, Url, UrlError};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
@@ -33,7 +35,9 @@ const IN_FLIGHT_MAX: ByteSize = ByteSize(4 << 30);
 const PROGRESS_STEPS: u64 = 1000;
 
 pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<ExitCode> {
-    let (server, session) = parse_server(args).context("invalid server")?;
+    let (Url { addr: server, has_tls, .. }, session) =
+        parse_server(args).context("invalid server")?;
+    let tls = args.tls.with_scheme(has_tls).load(&[server.to_string()], &SettingNames::FLAGS)?;
     let load = load(args, Command::Set);
     ensure!(
         args.value_size.0 * load.pipeline * load.clients as u64 <= IN_FLIGHT_MAX.0,
@@ -41,8 +45,11 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<ExitCode> {
     );
     // If the limit stays too low, connecting reports it.
     let _optional = rlimit::increase_nofile_limit(u64::MAX);
-    let bench =
-        Bench { args, topology: discover(&server, &session)?, interrupted: watch_ctrl_c()? };
+    let bench = Bench {
+        args,
+        topology: discover(&server, &session, tls.as_ref())?,
+        interrupted: watch_ctrl_c()?,
+    };
     let mut report = Report::new(args, &server, &load, &bench.topology);
     let afterwards = if args.keep_keys { "keeps them" } else { "deletes them at the end" };
     eprintln!("{}", report.settings());
@@ -70,8 +77,8 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Combines the URL with the flags. A password in the URL has precedence over the variable.
-fn parse_server(args: &BenchArgs) -> Result<(RemoteAddr, Session), UrlError> {
+/// Combines the URL with the flags. Credentials in the URL have precedence over the variables.
+fn parse_server(args: &BenchArgs) -> Result<(Url, Session), UrlError> {
     let url: Url = args.server.parse()?;
     let mut user = args.user.clone();
     let mut password = args.password.clone().filter(|password| !password.is_empty());
@@ -79,22 +86,43 @@ fn parse_server(args: &BenchArgs) -> Result<(RemoteAddr, Session), UrlError> {
         if !credentials.password.is_empty() && password == std::env::var("HOARD_REQUIREPASS").ok() {
             password = None;
         }
+        if credentials.user.is_some() && user == std::env::var("HOARD_USER").ok() {
+            user = None;
+        }
         credentials.merge_into(&mut user, &mut password)?;
+    }
+    if user.is_some() {
+        // A user without a password still needs `AUTH`.
+        password.get_or_insert_default();
     }
     if url.database.zip(args.database).is_some_and(|(in_url, in_flag)| in_url != in_flag) {
         return Err(UrlError::Conflict("database"));
     }
     let database = url.database.or(args.database).unwrap_or(0);
-    Ok((url.addr, Session { user, password, database }))
+    Ok((url, Session { user, password, database }))
 }
 
 /// Contacts the addresses of the server until one accepts the connection.
-fn discover(server: &RemoteAddr, session: &Session) -> anyhow::Result<Topology> {
+fn discover(
+    server: &RemoteAddr,
+    session: &Session,
+    tls: Option<&ClientTls>,
+) -> anyhow::Result<Topology> {
     let server = server.to_string();
-    let mut failure = anyhow!("{server} has no address");
+    let mut failure = None;
     for address in server.to_socket_addrs().with_context(|| format!("cannot resolve {server}"))? {
-        match Topology::discover(address, session.clone()) {
-            Err(error @ LoadError::Connection(..)) => failure = error.into(),
+        match Topology::discover_with_tls(address, &server, session.clone(), tls.cloned()) {
+            Err(LoadError::Connection(address, cause)) => {
+                // A server that has accepted the connection explains more than an address without one.
+                let is_reached =
+                    matches!(cause.kind(), ErrorKind::Other | ErrorKind::ConnectionReset);
+                let error = anyhow!(LoadError::Connection(address, cause));
+                failure = match (is_reached, tls) {
+                    (true, None) => Some(anyhow!("{error:#}; if the port requires TLS, use --tls")),
+                    (true, Some(_)) => Some(error),
+                    (false, _) => failure.or(Some(error)),
+                };
+            }
             Err(LoadError::Rejected { reply, .. }) if reply.starts_with("NOAUTH") => {
                 bail!("{server} needs a password: use --password or HOARD_REQUIREPASS");
             }
@@ -107,7 +135,7 @@ fn discover(server: &RemoteAddr, session: &Session) -> anyhow::Result<Topology> 
             result => return result.with_context(|| format!("cannot use {server}")),
         }
     }
-    Err(failure)
+    Err(failure.unwrap_or_else(|| anyhow!("{server} has no address")))
 }
 
 /// Returns a flag that SIGTERM or the first Ctrl-C sets. A further Ctrl-C stops the process.

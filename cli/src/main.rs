@@ -14,6 +14,7 @@ mod fd_limit;
 #[cfg(test)]
 mod fuzz;
 mod generated;
+mod http_client;
 mod moves;
 mod node;
 mod numbers;
@@ -23,6 +24,7 @@ mod redis_connection;
 mod settings;
 mod status;
 mod terminal;
+mod tls;
 mod top;
 mod transfer;
 mod variables;

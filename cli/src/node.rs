@@ -82,6 +82,7 @@ async fn serve(
     let leave_timeout = config.leave_timeout;
     let loopback = config.peer.ip().is_loopback();
     let join_flags = join_flags(&config);
+    let scheme = if config.tls_cert.is_some() { "https" } else { "http" };
     if let Some(warning) = config.secret.as_ref().and_then(Secret::warning) {
         warn!("{warning}");
     }
@@ -118,7 +119,7 @@ async fn serve(
             return Err(error.into());
         }
     }
-    print_text(&start_message(&node, loopback, &join_flags));
+    print_text(&start_message(&node, loopback, scheme, &join_flags));
     tokio::select! {
         biased;
         signal = stop.next_signal() => leave(&node, signal, leave_timeout, &mut stop).await,
@@ -178,13 +179,13 @@ impl Stop {
 }
 
 /// Start message: the addresses of the node, and the command to add another one.
-fn start_message(node: &Node, loopback: bool, join_flags: &str) -> String {
+fn start_message(node: &Node, loopback: bool, scheme: &str, join_flags: &str) -> String {
     let at = node.addresses().endpoints();
     format!(
         "hoard {} is up, node {}\n\
          \x20 redis, cluster  {}\n\
          \x20 redis, any key  {}\n\
-         \x20 http            http://{}\n\
+         \x20 http            {scheme}://{}\n\
          \x20 peers           {}\n\
          join another node with\n\
          \x20 {}{join_flags}\n",
@@ -216,6 +217,10 @@ fn join_flags(config: &Config) -> String {
     let flags = [
         (config.secret.is_some(), " --secret-file FILE"),
         (config.requirepass.is_some(), " --requirepass PASSWORD"),
+        (config.acl_file.is_some(), " --acl-file FILE"),
+        (config.tls_cert.is_some(), " --tls-cert FILE"),
+        (config.tls_key.is_some(), " --tls-key FILE"),
+        (config.tls_client_ca.is_some(), " --tls-client-ca FILE"),
         (!config.protected_mode, " --protected-mode no"),
     ];
     flags.iter().filter(|(is_needed, _)| *is_needed).map(|&(_, flag)| flag).collect()

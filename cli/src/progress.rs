@@ -8,7 +8,7 @@ use scatterhoard_api::ClusterStatus;
 use tokio::time::Instant;
 
 use crate::admin::get_status;
-use crate::args::HttpAddr;
+use crate::http_client::HttpClient;
 
 /// Interval between two queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -33,18 +33,18 @@ pub(crate) fn bar(template: &str) -> ProgressBar {
 pub(crate) struct LeaveObserver {
     name: String,
     /// The nodes that stay. Only they can tell a member that has left from one that has failed.
-    others: Vec<HttpAddr>,
-    contacted: HttpAddr,
+    others: Vec<HttpClient>,
+    contacted: HttpClient,
 }
 
 impl LeaveObserver {
     /// Must be called before the member starts to leave. `None`: the contacted node itself.
-    pub(crate) fn new(addr: &HttpAddr, name: Option<&str>) -> anyhow::Result<Self> {
-        let (contacted_name, status) = load_status(addr)?;
+    pub(crate) fn new(client: &HttpClient, name: Option<&str>) -> anyhow::Result<Self> {
+        let (contacted_name, status) = load_status(client)?;
         let name = name.unwrap_or(&contacted_name).to_owned();
         let others = status.members.iter().filter(|member| member.name != name);
-        let others = others.filter_map(|member| member.http.parse().ok()).collect();
-        Ok(Self { name, others, contacted: addr.clone() })
+        let others = others.filter_map(|member| client.for_member(&member.http)).collect();
+        Ok(Self { name, others, contacted: client.clone() })
     }
 
     /// Waits until the member has left the cluster, and shows its progress.
@@ -77,7 +77,7 @@ impl LeaveObserver {
             // The only member has stopped.
             Err(_) if self.others.is_empty() => return Ok(Leaving::Done),
             Err(error) => {
-                self.others.iter().find_map(|addr| load_status(addr).ok()).ok_or(error)?
+                self.others.iter().find_map(|client| load_status(client).ok()).ok_or(error)?
             }
         };
         if status.members.iter().all(|member| member.name != self.name) {
@@ -89,10 +89,10 @@ impl LeaveObserver {
 }
 
 /// The name of a member, and the cluster as it sees it.
-pub(crate) fn load_status(addr: &HttpAddr) -> anyhow::Result<(String, ClusterStatus)> {
-    let status = get_status(addr, "/api/status?cluster")?;
+pub(crate) fn load_status(client: &HttpClient) -> anyhow::Result<(String, ClusterStatus)> {
+    let status = get_status(client, "/api/status?cluster")?;
     let details = status.details.filter(|details| !details.members.is_empty());
-    Ok((status.name, details.with_context(|| format!("{addr} is not a member of a cluster"))?))
+    Ok((status.name, details.with_context(|| format!("{client} is not a member of a cluster"))?))
 }
 
 /// Pauses this thread.

@@ -6,15 +6,17 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use scatterhoard_resp::{Args, Encoder, Protocol, ReplyDecoder, ReplyLimits, Value};
+use scatterhoard_tls::ClientStream;
 
 use crate::admin;
 use crate::args::AdminArgs;
+use crate::http_client::{HttpClient, Login};
 
 /// Timeout for a reply. Longer than any write takes.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct RedisConnection {
-    stream: TcpStream,
+    stream: ClientStream<TcpStream>,
     received: Vec<u8>,
     decoder: ReplyDecoder,
 }
@@ -22,17 +24,22 @@ pub(crate) struct RedisConnection {
 impl RedisConnection {
     /// Connects to the node, and authenticates. Asks its HTTP interface for the address.
     pub(crate) fn open(admin: &AdminArgs) -> anyhow::Result<Self> {
-        let addr = any_key_addr(admin)?;
+        let client = HttpClient::new(admin)?;
+        let addr = any_key_addr(&client)?;
         let no_answer = || format!("no answer from the Redis port {addr}");
         let stream = TcpStream::connect_timeout(&addr, TIMEOUT).with_context(no_answer)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
+        let stream = ClientStream::open(stream, &addr.to_string(), client.tls.as_ref())
+            .with_context(no_answer)?;
         let decoder = ReplyDecoder::new(ReplyLimits::DEFAULT);
         let mut connection = Self { stream, received: Vec::new(), decoder };
         let mut hello: Vec<&[u8]> = vec![b"HELLO", b"3"];
-        if let Some(password) = admin.password.as_deref().filter(|password| !password.is_empty()) {
-            hello.extend([&b"AUTH"[..], b"default", password.as_bytes()]);
+        if let Some(Login { user, password }) = &client.login {
+            hello.extend([&b"AUTH"[..], user.as_bytes(), password.as_bytes()]);
         }
-        connection.call(&hello).with_context(no_answer)?;
+        let login =
+            || format!("cannot log in at the Redis port {addr} (see --user and --password)");
+        connection.call(&hello).with_context(login)?;
         Ok(connection)
     }
 
@@ -41,6 +48,7 @@ impl RedisConnection {
         let mut request = Vec::new();
         Encoder::new(&mut request, Protocol::Resp2).request(Args::from(words));
         self.stream.write_all(&request)?;
+        self.stream.flush()?;
         let mut chunk = [0; 16 * 1024];
         loop {
             if let Some((reply, length)) = self.decoder.decode(&self.received)? {
@@ -58,8 +66,8 @@ impl RedisConnection {
     }
 }
 
-fn any_key_addr(admin: &AdminArgs) -> anyhow::Result<SocketAddr> {
-    let status = admin::get_status(&admin.http, "/api/status")?;
+fn any_key_addr(client: &HttpClient) -> anyhow::Result<SocketAddr> {
+    let status = admin::get_status(client, "/api/status")?;
     let mut members = status.details.iter().flat_map(|details| &details.members);
     let own = members.find(|member| member.node == status.node);
     let addr = own.and_then(|member| member.any_key.parse().ok());

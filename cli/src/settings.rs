@@ -157,7 +157,12 @@ pub(crate) fn config(settings: NodeSettings) -> Result<Config, SettingsError> {
     SETTINGS.iter().try_for_each(|it| it.check(&config)).map_err(SettingsError::Invalid)?;
     set_listen_addresses(&mut config, &settings.ports)?;
     set_advertised_addresses(&mut config, settings.ports)?;
-    config.secret = settings.secret_file.map(read_secret).transpose()?;
+    config.secret = settings.secret_file.map(|it| read_secret("secret-file", it)).transpose()?;
+    if let Some(path) = settings.other_secret_file {
+        let alone = || SettingsError::Invalid("--other-secret-file needs --secret-file".to_owned());
+        let secret = config.secret.take().ok_or_else(alone)?;
+        config.secret = Some(secret.also_accepting(read_secret("other-secret-file", path)?));
+    }
     config.admin_token = settings.admin_token_file.map(read_token).transpose()?;
     Ok(config)
 }
@@ -220,8 +225,7 @@ fn resolve(flag: &'static str, host: &Host, like: IpAddr) -> Result<IpAddr, Sett
     }
 }
 
-fn read_secret(path: PathBuf) -> Result<Secret, SettingsError> {
-    let flag = "secret-file";
+fn read_secret(flag: &'static str, path: PathBuf) -> Result<Secret, SettingsError> {
     match fs::read(&path) {
         Ok(content) => {
             Secret::parse(&content).map_err(|error| SettingsError::Secret { flag, path, error })

@@ -12,23 +12,24 @@ use scatterhoard_api::{
 
 use crate::admin;
 use crate::args::StatusArgs;
+use crate::http_client::HttpClient;
 use crate::numbers::format_share;
 use crate::{balancing, moves, print_text, terminal};
 
 /// Prints the cluster status and its problems. Exits with 0 if the node answered, even if there are problems.
 pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
-    let addr = &args.admin.http;
-    let response = admin::get(addr, "/api/status")?;
+    let client = &HttpClient::new(&args.admin)?;
+    let response = admin::get(client, "/api/status")?;
     if response.status != 200 {
-        return admin::response_error(addr, &response);
+        return admin::response_error(client, &response);
     }
     if args.json {
         print_text(&format!("{}\n", response.text.trim_end()));
         return Ok(ExitCode::SUCCESS);
     }
-    let mut overview = parse(&response.text).with_context(|| addr.to_string())?;
+    let mut overview = parse(&response.text).with_context(|| client.to_string())?;
     overview.query_leaders(|http| {
-        let response = admin::get(&http.parse().ok()?, "/api/status").ok()?;
+        let response = admin::get(&client.for_member(http)?, "/api/status").ok()?;
         parse(&response.text).ok()
     });
     print_text(&overview.render());

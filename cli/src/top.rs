@@ -14,7 +14,8 @@ use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers
 
 use self::snapshot::{COLUMNS, Snapshot};
 use self::view::View;
-use crate::args::{AdminArgs, Pane, TopArgs};
+use crate::args::{Pane, TopArgs};
+use crate::http_client::HttpClient;
 use crate::print_text;
 use crate::status::format_table;
 
@@ -22,11 +23,12 @@ use crate::status::format_table;
 const KEY_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) fn run(args: &TopArgs) -> anyhow::Result<ExitCode> {
-    let first = Snapshot::load(&args.admin)?;
+    let admin = HttpClient::new(&args.admin)?;
+    let first = Snapshot::load(&admin)?;
     if args.once {
         print_text(&render_once(&first));
         if let Some(pane) = args.show {
-            print_text(&format!("\n{}", panes::load(pane, &args.admin, first.now_ms)?));
+            print_text(&format!("\n{}", panes::load(pane, &admin, first.now_ms)?));
         }
         return Ok(ExitCode::SUCCESS);
     }
@@ -34,7 +36,7 @@ pub(crate) fn run(args: &TopArgs) -> anyhow::Result<ExitCode> {
         bail!("the output is not a terminal; use --once");
     }
     let view = View { pane: args.show.unwrap_or_default(), ..View::default() };
-    let loader = Loader::start(args.admin.clone(), view.pane, args.interval.0);
+    let loader = Loader::start(admin, view.pane, args.interval.0);
     let mut terminal = ratatui::try_init()?;
     let result = show(&mut terminal, view, first, &loader);
     ratatui::restore();
@@ -67,7 +69,7 @@ struct Update {
 }
 
 impl Loader {
-    fn start(admin: AdminArgs, mut pane: Pane, interval: Duration) -> Self {
+    fn start(admin: HttpClient, mut pane: Pane, interval: Duration) -> Self {
         let ((sender, updates), (selections, selected)) = (mpsc::sync_channel(1), mpsc::channel());
         #[expect(clippy::disallowed_methods, reason = "no async runtime is running here")]
         std::thread::spawn(move || {

@@ -6,6 +6,7 @@
 //! in the [`report`]; otherwise the transfer fails.
 
 mod connection;
+mod endpoint;
 mod failure;
 mod import;
 mod record;

@@ -28,8 +28,8 @@ impl Cluster {
     /// port, or [a URL](Config::addresses). A server that is not a cluster works, too.
     ///
     /// # Errors
-    /// [`Error::NotDone`]: no node answered. [`Error::Refused`]: authentication failed.
-    /// [`Error::InvalidConfig`]: a URL cannot be used.
+    /// [`Error::NotDone`]: no node answered, or TLS failed. [`Error::Refused`]: authentication failed.
+    /// [`Error::InvalidConfig`]: a URL or a file of TLS cannot be used.
     pub async fn connect(
         addresses: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<Self, Error> {
@@ -49,6 +49,8 @@ impl Cluster {
         handler: Option<Arc<dyn TrackingHandler>>,
     ) -> Result<Self, Error> {
         let config = config.with_deprecated_timeouts().without_urls()?;
+        #[cfg(feature = "tls")]
+        let config = config.with_tls_connector()?;
         let router = Arc::new(Router::new(config, handler));
         router.refresh().await?;
         let cancelled = CancellationToken::new();

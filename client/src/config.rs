@@ -15,12 +15,17 @@ pub struct Config {
     /// Addresses of any nodes. One reachable node is enough; the others are discovered.
     ///
     /// Each is `host:port`, or `redis://[[user]:password@]host[:port][/0]`. Credentials in a URL apply to all
-    /// nodes, and must agree with other URLs and with the fields below.
+    /// nodes, and must agree with other URLs and with the fields below. One URL with `rediss://` enables TLS for
+    /// all nodes, and needs the feature `tls`.
     pub addresses: Vec<String>,
-    /// User name; `None`: the server's default user.
+    /// User name; `None`: the server's default user. Ignored without a password, which may be empty.
     pub user: Option<String>,
     /// The password.
     pub password: Option<String>,
+    /// Enables TLS, on top of the [connector](Self::connector). The certificate of a node must be valid for its own
+    /// host, or for the host of one of the [addresses](Self::addresses).
+    #[cfg(feature = "tls")]
+    pub tls: Option<crate::TlsConfig>,
     /// Timeout of one request, including retries. Keep it above the time that a node waits for a majority (2
     /// s); otherwise executed writes may be reported with an unknown outcome. Default: 5 s.
     pub request_timeout: Duration,
@@ -52,6 +57,8 @@ impl Config {
             addresses: addresses.into_iter().map(Into::into).collect(),
             user: None,
             password: None,
+            #[cfg(feature = "tls")]
+            tls: None,
             request_timeout: Duration::from_secs(5),
             read_timeout: Duration::from_millis(1500),
             connect_timeout: Duration::from_secs(1),
@@ -61,6 +68,13 @@ impl Config {
             read_patience: Duration::from_millis(1500),
             connect_patience: Duration::from_secs(1),
         }
+    }
+
+    pub(crate) fn has_tls(&self) -> bool {
+        #[cfg(feature = "tls")]
+        return self.tls.is_some();
+        #[cfg(not(feature = "tls"))]
+        false
     }
 }
 

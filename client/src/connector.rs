@@ -18,6 +18,12 @@ pub trait Connector: Send + Sync + 'static {
     /// # Errors
     /// The server cannot be reached, or the name cannot be resolved.
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>>;
+
+    /// Returns true if connections to this address stay inside the process. They do not use TLS.
+    fn is_in_process(&self, address: &str) -> bool {
+        let _ = address;
+        false
+    }
 }
 
 /// Plain TCP with `TCP_NODELAY`.

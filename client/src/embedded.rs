@@ -10,7 +10,7 @@ use scatterhoard_node::{Environment, Node, StartError};
 
 pub use scatterhoard_node::{Config as NodeConfig, Secret, SecretError};
 
-use crate::{Cluster, Config, Connector, Error, Stream, Tcp};
+use crate::{Cluster, Config, Connector, Error, Stream};
 
 /// A cluster node in the process of the application.
 ///
@@ -45,7 +45,7 @@ pub enum EmbeddedNodeError {
     /// The node did not start. It left no resources behind.
     #[error(transparent)]
     NotStarted(#[from] StartError),
-    /// The node started, but its cluster did not answer. The node was stopped.
+    /// The client could not connect to the cluster. The node does not run.
     #[error(transparent)]
     NotReached(#[from] Error),
 }
@@ -57,12 +57,22 @@ impl EmbeddedNode {
     /// # Errors
     /// See [`EmbeddedNodeError`].
     pub async fn start(config: NodeConfig) -> Result<Self, EmbeddedNodeError> {
-        let password = config.requirepass.clone();
-        let node = Arc::new(Node::start(config, Environment::system()).await?);
+        Self::start_with(config, Config::new(Vec::<String>::new())).await
+    }
+
+    /// As [`Self::start`], with settings for the client: its user, and TLS to the other nodes. They need no address.
+    /// Without credentials, the client uses the node's `requirepass`.
+    ///
+    /// # Errors
+    /// See [`EmbeddedNodeError`].
+    pub async fn start_with(node: NodeConfig, client: Config) -> Result<Self, EmbeddedNodeError> {
+        let mut config = client.without_urls()?;
+        config.password = config.password.or_else(|| node.requirepass.clone());
+        let node = Arc::new(Node::start(node, Environment::system()).await?);
         let local_address = node.addresses().endpoints().listen.to_string();
-        let mut config = Config::new([local_address.clone()]);
-        config.password = password;
-        config.connector = Arc::new(Inside { node: Arc::clone(&node), local_address, tcp: Tcp });
+        config.addresses.insert(0, local_address.clone());
+        config.connector =
+            Arc::new(Inside { node: Arc::clone(&node), local_address, others: config.connector });
         match Cluster::connect_with(config.clone()).await {
             Ok(cluster) => Ok(Self { node, connections: config, cluster }),
             Err(error) => {
@@ -108,21 +118,25 @@ impl EmbeddedNode {
     }
 }
 
-/// Connects to this node inside the process, and to other nodes over TCP.
+/// Connects to this node inside the process, and to other nodes with another connector.
 struct Inside {
     node: Arc<Node>,
     local_address: String,
-    tcp: Tcp,
+    others: Arc<dyn Connector>,
 }
 
 impl Connector for Inside {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, std::io::Result<Box<dyn Stream>>> {
         if address != self.local_address {
-            return self.tcp.connect(address);
+            return self.others.connect(address);
         }
         let connected = self.node.connect().map(|stream| Box::new(stream) as Box<dyn Stream>);
         let too_many =
             || IoError::new(ErrorKind::ConnectionRefused, "the node has too many clients");
         std::future::ready(connected.ok_or_else(too_many)).boxed()
+    }
+
+    fn is_in_process(&self, address: &str) -> bool {
+        address == self.local_address
     }
 }

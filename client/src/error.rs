@@ -30,3 +30,11 @@ pub enum Error {
     #[error("invalid settings: {0}")]
     InvalidConfig(String),
 }
+
+impl Error {
+    /// Returns true if the rules of the user forbid the command or one of its keys (`NOPERM`).
+    #[must_use]
+    pub fn is_permission_denied(&self) -> bool {
+        matches!(self, Self::Refused { code, .. } if code == "NOPERM")
+    }
+}

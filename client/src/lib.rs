@@ -36,6 +36,7 @@
 //! | `metrics` | | `stats::Metrics`, for Prometheus and others | metrics |
 //! | `quick_cache` | | `level::near::Quick`, a faster near level | quick_cache |
 //! | `full` | | all features above | |
+//! | `tls` | | `rediss://` and `Config::tls` | rustls, ring (C) |
 //! | `embedded` | | `embedded::EmbeddedNode`, a cluster node inside the application | all of the server |
 //! | `pending` | | ids as values of columns; `scatterhoard-writes` enables it | |
 //! | `suite` | | conformance tests for your own levels | |
@@ -67,6 +68,8 @@ mod node_connection;
 pub mod register;
 #[cfg(feature = "cache")]
 pub mod stats;
+#[cfg(feature = "tls")]
+mod tls;
 mod topology;
 mod value;
 
@@ -84,6 +87,8 @@ pub use deprecated::peer;
 pub use error::Error;
 #[cfg(feature = "cache")]
 pub use level::{HoardLevel, LevelConfig};
+#[cfg(feature = "tls")]
+pub use scatterhoard_tls::TlsConfig;
 pub use topology::NodeAddr;
 pub use value::Value;
 

@@ -1,5 +1,7 @@
 //! Connection to one node: shared by many requests, and replaced when it is lost.
 
+mod login;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -11,8 +13,9 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, warn};
 
+use self::login::{FirstError, OpenError};
 use crate::cluster::tracking::{ConnectionId, TrackingHandler, push_callback};
-use crate::{Config, NodeAddr, Value};
+use crate::{Config, Error, NodeAddr, Value};
 
 /// Initial pause after a failed connection attempt; doubled after each further one.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -48,8 +51,13 @@ pub(crate) struct NodeConnection {
 #[derive(Default)]
 struct Attempts {
     failed_count: u32,
-    /// No attempt before this time, after a failure.
-    retry_at: Option<Instant>,
+    last_failure: Option<Failure>,
+}
+
+struct Failure {
+    reason: OpenError,
+    /// No attempt before this time.
+    retry_at: Instant,
 }
 
 #[derive(Clone)]
@@ -114,6 +122,14 @@ impl NodeConnection {
             self.connection.read().as_ref().filter(|live| live.connection_id == connection_id)
         {
             self.mark_lost(live);
+        }
+    }
+
+    /// Returns the server's error if it has rejected the credentials in the last attempt to connect.
+    pub(crate) fn login_refusal(&self) -> Option<Error> {
+        match self.opening.try_lock().ok()?.last_failure.as_ref()?.reason.clone() {
+            OpenError::Credentials { code, text } => Some(Error::Refused { code, text }),
+            OpenError::Other(_) => None,
         }
     }
 
@@ -202,14 +218,17 @@ impl NodeConnection {
         if let Some(live) = current() {
             return Ok(live);
         }
-        if attempts.retry_at.is_some_and(|retry_at| Instant::now() < retry_at) {
-            return Err(format!("{:?}: could not be reached a moment ago", self.address));
+        // An attempt after the deadline would only replace the reason with a timeout.
+        if let Some(Failure { reason, retry_at }) = &attempts.last_failure
+            && !(*retry_at..deadline).contains(&Instant::now())
+        {
+            return Err(format!("{:?}: could not be reached a moment ago: {reason}", self.address));
         }
         let connect_timeout =
             self.config.connect_timeout.min(deadline.saturating_duration_since(Instant::now()));
         let result = match timeout(connect_timeout, self.open()).await {
             Ok(opened) => opened,
-            Err(_) => Err("connection timed out".to_owned()),
+            Err(_) => Err(OpenError::timed_out(&self.config)),
         };
         match result {
             Ok(live) => {
@@ -220,16 +239,19 @@ impl NodeConnection {
             Err(reason) => {
                 let pause = BACKOFF_MIN * 2_u32.saturating_pow(attempts.failed_count.min(8));
                 attempts.failed_count += 1;
-                attempts.retry_at = Some(Instant::now() + pause.min(BACKOFF_MAX));
-                debug!(address = ?self.address, reason, "connection failed");
+                let retry_at = Instant::now() + pause.min(BACKOFF_MAX);
+                attempts.last_failure = Some(Failure { reason: reason.clone(), retry_at });
+                debug!(address = ?self.address, %reason, "connection failed");
                 Err(format!("{:?}: {reason}", self.address))
             }
         }
     }
 
-    async fn open(&self) -> Result<Live, String> {
+    async fn open(&self) -> Result<Live, OpenError> {
         let stream = self.config.connector.connect(self.address.as_str()).await;
-        let stream = stream.map_err(|error| error.to_string())?;
+        let stream = stream.map_err(|error| OpenError::Other(error.to_string()))?;
+        let first_error = FirstError::default();
+        let stream = first_error.observe(stream);
         let mut login = RedisConnectionInfo::default()
             .set_protocol(ProtocolVersion::RESP3)
             .set_lib_name("scatterhoard-client", env!("CARGO_PKG_VERSION"));
@@ -249,7 +271,8 @@ impl NodeConnection {
             settings = settings.set_push_sender(push_callback(Arc::clone(handler)));
         }
         let result = MultiplexedConnection::new_with_config(&login, stream, settings).await;
-        let (connection, driver) = result.map_err(|error| error.to_string())?;
+        let (connection, driver) =
+            result.map_err(|error| first_error.explain(&error, &self.config))?;
         let mut live = Live {
             connection,
             connection_id,
@@ -266,7 +289,7 @@ impl NodeConnection {
                 handler.connection_lost(connection_id);
             }
         });
-        self.enable_tracking(&mut live).await?;
+        self.enable_tracking(&mut live).await.map_err(OpenError::Other)?;
         Ok(live)
     }
 

@@ -17,7 +17,7 @@ use crate::frame::{Decoder, Encoder, FrameError, FrameType, Message};
 use crate::{BoxStream, RarelyReady};
 
 /// Buffer space for each read.
-const READ_BYTES: usize = 64 * 1024;
+pub(crate) const READ_BYTES: usize = 64 * 1024;
 
 /// Reads and writes for large messages after which other tasks run: at most 2 MiB.
 const LARGE_STEPS_COUNT: usize = 8;
@@ -178,6 +178,8 @@ pub(crate) async fn run_connection(
                 has_progress = true;
             }
             if !encoder.is_filled() {
+                // TLS keeps the bytes that did not fit into the socket. Reading must not wait for them.
+                let _is_flushed = Pin::new(&mut stream).poll_flush(cx)?;
                 has_progress |=
                     keep_alive.poll_ping(cx).is_ready() | handler.poll_changed(cx).is_ready();
             }
@@ -231,6 +233,10 @@ fn poll_read(
     }
     match pin!(stream.read_buf(input)).poll(cx) {
         Poll::Pending => Ok(false),
+        // Peers do not announce the end of a TLS session: frames have lengths, so truncation is harmless.
+        Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+            Err(CloseReason::ClosedByPeer)
+        }
         Poll::Ready(read) => match read? {
             0 => Err(CloseReason::ClosedByPeer),
             _ => Ok(true),

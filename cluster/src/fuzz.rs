@@ -17,10 +17,10 @@ use scatterhoard_ring::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::auth::Seal;
 use crate::frame::{Decoder, Encoder, FRAGMENT_BYTES, FrameError, FrameType, Message};
-use crate::handshake::{DialTarget, Hello, accept, connect};
+use crate::handshake::{DialTarget, Hello, OFFER_TLS, accept, connect};
 use crate::node_meta::MetaKey;
+use crate::seal::Seal;
 use crate::{
     BoxStream, ConnectionClass, Datagrams, Gossip, GossipConfig, LeaderHint, Listener,
     MemoryAdvert, Network, NodeMeta, Secret,
@@ -157,6 +157,7 @@ fn run_handshake(
         nonce: *blake3::hash(sent).as_bytes(),
         build: "0.1.0".to_owned(),
         timers: "t".to_owned(),
+        offers: secret.map(|_| OFFER_TLS),
     };
     let written = Arc::new(Mutex::new(Vec::new()));
     let script = ScriptedPeer { rest: sent.to_vec(), piece_bytes, written: Arc::clone(&written) };
@@ -232,16 +233,21 @@ pub fn gossip(input: &[u8]) {
     let mut rest = input;
     let mut datagrams = Vec::new();
     let seal = Seal::new(None, CLUSTER);
+    let mut encryptor = seal.encryptor(NodeId::new(2), 1);
     while let Some((length, after)) = rest.split_first_chunk() {
         let length = usize::from(u16::from_le_bytes(*length)).min(after.len());
         let (payload, next) = after.split_at(length);
         rest = next;
         let mut sealed = Vec::new();
-        seal.seal(payload, &mut sealed);
-        assert_eq!(seal.open(&sealed), Ok(payload));
+        if length.is_multiple_of(2) {
+            seal.seal(payload, &mut sealed);
+        } else {
+            encryptor.seal(payload, &mut sealed);
+        }
+        assert_eq!(seal.open(&sealed).as_deref(), Ok(payload));
         if let Ok(inner) = seal.open(payload) {
             let mut again = Vec::new();
-            seal.seal(inner, &mut again);
+            seal.seal(&inner, &mut again);
             assert_eq!(again, payload, "only datagrams sealed by members may be opened");
         }
         datagrams.extend([payload.to_vec(), sealed]);
@@ -445,8 +451,7 @@ mod tests {
     #[test]
     fn gossip_survives_any_datagrams() {
         let seal = Seal::new(None, CLUSTER);
-        let payload =
-            |sealed: &Vec<u8>| seal.open(sealed).expect("sealed with the same secret").to_vec();
+        let payload = |sealed: &Vec<u8>| seal.open(sealed).expect("sealed with the same secret");
         let mut seeds = Vec::new();
         let mut datagrams = Vec::new();
         // Two nodes alternate: each gets the messages that the other sent last.

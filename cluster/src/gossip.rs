@@ -19,10 +19,10 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, tim
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{debug, info};
 
-use crate::auth::Seal;
 use crate::failure_detector::FailureDetector;
-use crate::gossip_transport::{GossipTransport, Known};
+use crate::gossip_transport::{Encryption, GossipTransport, Known};
 use crate::node_meta::MetaKey;
+use crate::seal::Seal;
 use crate::{LeaderHint, LiveNode, Network, NodeMeta, Secret, View};
 
 /// Timeout after which chitchat declares a node dead, in mean intervals between heartbeats.
@@ -94,7 +94,7 @@ struct Published {
 }
 
 impl Gossip {
-    /// Starts gossip with the metadata of this node.
+    /// Starts gossip with the metadata of this node. It reads encrypted datagrams, but sends none.
     ///
     /// # Errors
     /// If the address cannot be bound.
@@ -102,6 +102,20 @@ impl Gossip {
         net: Arc<dyn Network>,
         config: GossipConfig,
         node_meta: NodeMeta,
+    ) -> io::Result<Self> {
+        Self::start_with_encryption(net, config, node_meta, || false).await
+    }
+
+    /// As [`Self::start`], but encrypts each datagram for which `is_allowed` returns true, if there is a secret.
+    /// Release 0.1.0 drops such datagrams.
+    ///
+    /// # Errors
+    /// If the address cannot be bound.
+    pub async fn start_with_encryption(
+        net: Arc<dyn Network>,
+        config: GossipConfig,
+        node_meta: NodeMeta,
+        is_allowed: impl Fn() -> bool + Send + Sync + 'static,
     ) -> io::Result<Self> {
         let datagrams = net.bind_udp(config.listen).await?;
         let local_addr = datagrams.local_addr()?;
@@ -116,8 +130,13 @@ impl Gossip {
             .map(|key| (key.name().to_owned(), node_meta.text(key)))
             .collect();
         let seal = Seal::new(config.secret.as_ref(), config.cluster);
+        let encryption = config.secret.is_some().then(|| Encryption {
+            encryptor: seal.encryptor(config.node, config.incarnation_ms),
+            is_allowed: Box::new(is_allowed),
+        });
         let known = Known::default();
-        let transport = GossipTransport::new(datagrams, seal, id.clone(), Arc::clone(&known));
+        let transport =
+            GossipTransport::new(datagrams, seal, encryption, id.clone(), Arc::clone(&known));
         let handle = spawn_chitchat(chitchat_config(&config, id, local_addr), values, &transport)
             .await
             .map_err(io::Error::other)?;
@@ -388,9 +407,12 @@ mod tests {
             seeds,
             // Shorter than in production, to keep the test fast.
             interval: Duration::from_millis(40),
-            secret: None,
+            secret: Secret::parse(b"test").ok(),
         };
-        Gossip::start(Arc::new(SystemNet), config, meta(node)).await.unwrap()
+        // Encryption has the larger overhead.
+        Gossip::start_with_encryption(Arc::new(SystemNet), config, meta(node), || true)
+            .await
+            .unwrap()
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout_at};
 
-use crate::auth::MAGIC;
+use crate::seal::MAGIC;
 use crate::{Datagrams, Network};
 
 /// Time for reading the datagrams that have arrived.

@@ -1,4 +1,4 @@
-//! Gossip transport: sends and receives chitchat's messages as authenticated datagrams. Received messages are
+//! Gossip transport: sends and receives chitchat's messages as sealed datagrams. Received messages are
 //! authenticated and validated before chitchat gets them.
 
 use std::future::Future;
@@ -14,9 +14,9 @@ use parking_lot::Mutex;
 use tracing::{debug, warn};
 
 use crate::Datagrams;
-use crate::auth::Seal;
 use crate::gossip_validation::{PROCESSES_COUNT_MAX, validate};
 use crate::log_limiter::LogLimiter;
+use crate::seal::{Encryptor, Seal};
 
 /// Largest payload of a UDP datagram over IPv4.
 const DATAGRAM_BYTES_MAX: usize = 65_507;
@@ -29,6 +29,13 @@ type Boxed<'a, T> = Pin<Box<dyn Future<Output = anyhow::Result<T>> + Send + 'a>>
 /// chitchat's state, set after it has started.
 pub(crate) type Known = Arc<OnceLock<Arc<tokio::sync::Mutex<Chitchat>>>>;
 
+/// The encryption of sent datagrams.
+pub(crate) struct Encryption {
+    pub(crate) encryptor: Encryptor,
+    /// Returns true if all members can decrypt.
+    pub(crate) is_allowed: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
 /// Passes one bound socket to chitchat.
 pub(crate) struct GossipTransport(Mutex<Option<GossipSocket>>);
 
@@ -36,6 +43,7 @@ pub(crate) struct GossipTransport(Mutex<Option<GossipSocket>>);
 pub(crate) struct GossipSocket {
     datagrams: Box<dyn Datagrams>,
     seal: Seal,
+    encryption: Option<Encryption>,
     own_id: ChitchatId,
     chitchat: Known,
     received: Vec<u8>,
@@ -48,12 +56,14 @@ impl GossipTransport {
     pub(crate) fn new(
         datagrams: Box<dyn Datagrams>,
         seal: Seal,
+        encryption: Option<Encryption>,
         own: ChitchatId,
         known: Known,
     ) -> Self {
         Self(Mutex::new(Some(GossipSocket {
             datagrams,
             seal,
+            encryption,
             own_id: own,
             chitchat: known,
             received: vec![0; DATAGRAM_BYTES_MAX],
@@ -96,7 +106,12 @@ impl Socket for GossipSocket {
         Box::pin(async move {
             self.plain.clear();
             message.serialize(&mut self.plain);
-            self.seal.seal(&self.plain, &mut self.sealed);
+            match self.encryption.as_mut().filter(|it| (it.is_allowed)()) {
+                Some(encryption) => encryption.encryptor.seal(&self.plain, &mut self.sealed),
+                None => self.seal.seal(&self.plain, &mut self.sealed),
+            }
+            // chitchat leaves no room for the seal. But it counts the last block of a delta as uncompressed, so
+            // this is rare, and the next round has another delta.
             if self.sealed.len() > DATAGRAM_BYTES_MAX {
                 if let Some(suppressed) = self.log_limiter.allow() {
                     let bytes = self.sealed.len();
@@ -134,8 +149,8 @@ impl Socket for GossipSocket {
 impl GossipSocket {
     async fn decode(&self, bytes: usize) -> Result<ChitchatMessage, String> {
         let datagram = self.received.get(..bytes).ok_or("datagram too long")?;
-        let mut payload = self.seal.open(datagram).map_err(|error| error.to_string())?;
-        let ids = validate(payload, &self.own_id).map_err(|error| error.to_string())?;
+        let payload = self.seal.open(datagram).map_err(|error| error.to_string())?;
+        let ids = validate(&payload, &self.own_id).map_err(|error| error.to_string())?;
         if let Some(chitchat) = self.chitchat.get() {
             let chitchat = chitchat.lock().await;
             let known = chitchat.node_states();
@@ -144,7 +159,7 @@ impl GossipSocket {
                 return Err("too many node processes in gossip".to_owned());
             }
         }
-        ChitchatMessage::deserialize(&mut payload).map_err(|error| error.to_string())
+        ChitchatMessage::deserialize(&mut &payload[..]).map_err(|error| error.to_string())
     }
 
     fn warn(&self, from: SocketAddr, reason: &str) {

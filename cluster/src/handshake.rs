@@ -3,16 +3,18 @@
 //! The caller sends its hello, the callee its welcome with a proof, the caller its proof, and the callee the
 //! result. At any step the callee may reject the connection with a text instead. Each packet is `magic | wire
 //! version u16 | len u16 | payload`; this and the form of a rejection are the same in all versions.
+//!
+//! The proofs cover all bytes of both hellos, so nobody can remove an offer of TLS. `peer_tls.rs` continues from here.
 
 use std::io;
 
 use bytes::{Buf, BufMut};
 use scatterhoard_ring::{ClusterId, NodeId};
-use scatterhoard_wire::field::{Field, Reader, Writer};
+use scatterhoard_wire::field::{Field, Reader, Trailing, Writer};
 use scatterhoard_wire::layout;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::auth::{Nonce, PROOF_BYTES, Proof, Role, constant_time_eq, proof};
+use crate::auth::{Nonce, PROOF_BYTES, Proof, Role, Statement, is_proof, proof};
 use crate::foreign_port;
 use crate::{BoxStream, ConnectionClass, Secret};
 
@@ -32,6 +34,9 @@ const OTHER_CLUSTER: &str = "cluster ";
 const WELCOME: u8 = 0;
 const REFUSED: u8 = 1;
 
+/// The bit in [`Hello::offers`] for TLS.
+pub(crate) const OFFER_TLS: u8 = 1;
+
 layout! {
     /// Data that one end sends about itself.
     #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +50,8 @@ layout! {
         pub(crate) build: String as ShortText,
         /// Empty: not yet known.
         pub(crate) timers: String as ShortText,
+        /// One bit for each capability of the connection. Unknown bits are ignored; release 0.1.0 ignores all.
+        pub(crate) offers: Option<u8> as Trailing,
     }
 
     /// The caller's request, before its hello.
@@ -56,6 +63,12 @@ layout! {
     }
 
     impl enum ConnectionClass { Control = 0, Bulk = 1 }
+}
+
+impl Hello {
+    pub(crate) fn offers_tls(&self) -> bool {
+        self.offers.is_some_and(|offers| offers & OFFER_TLS != 0)
+    }
 }
 
 /// Reason why there is no connection.
@@ -93,7 +106,8 @@ pub(crate) async fn connect(
     if let Some(reason) = rejection_reason(own, &peer) {
         return Err(HandshakeError::RefusedLocally(reason));
     }
-    if !constant_time_eq(*callee_proof, proof(secret, Role::Callee, &hello, welcome)) {
+    let statement = Statement::Handshake { hello: &hello, welcome };
+    if !is_proof(*callee_proof, secret, Role::Callee, statement) {
         // An empty packet instead of our proof makes the callee reject the connection, so that it logs the
         // reason, too.
         let rejection = async {
@@ -109,7 +123,7 @@ pub(crate) async fn connect(
         let reason = format!("found node {}, expected {}", peer.node, target.node);
         return Err(HandshakeError::RefusedLocally(reason));
     }
-    write_packet(stream, &proof(secret, Role::Caller, &hello, welcome)).await?;
+    write_packet(stream, &proof(secret, Role::Caller, statement)).await?;
     read_response(stream).await?;
     Ok(peer)
 }
@@ -162,14 +176,15 @@ async fn check_caller(
     }
 
     let welcome = own.encode();
-    let callee_proof = proof(secret, Role::Callee, &hello.payload, &welcome);
+    let statement = Statement::Handshake { hello: &hello.payload, welcome: &welcome };
+    let callee_proof = proof(secret, Role::Callee, statement);
     let packet = [&[WELCOME][..], &welcome, &callee_proof].concat();
     write_packet(stream, &packet).await?;
 
     let caller_proof = read_packet(stream).await?;
     let caller_proof =
         Proof::try_from(&caller_proof.payload[..]).map_err(|_| incompatible(SECRETS_DIFFER))?;
-    if !constant_time_eq(caller_proof, proof(secret, Role::Caller, &hello.payload, &welcome)) {
+    if !is_proof(caller_proof, secret, Role::Caller, statement) {
         return Err(incompatible(SECRETS_DIFFER));
     }
     write_packet(stream, &[WELCOME]).await?;
@@ -302,6 +317,7 @@ mod tests {
             nonce: [9; PROOF_BYTES],
             build: "0.1.0".to_owned(),
             timers: String::new(),
+            offers: None,
         }
     }
 

@@ -14,9 +14,11 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{debug, warn};
 
+use crate::auth::Role;
 use crate::connection::{CloseReason, ConnectionHandler, KeepAlive, SizeLimits, run_connection};
 use crate::frame::{Encoder, FrameType, Message};
 use crate::handshake::{self, DialTarget, HandshakeError, Hello};
+use crate::peer_tls::Authenticated;
 use crate::pending::{CallResult, PendingCalls};
 use crate::registry::{LinkKey, Registry};
 use crate::{BoxStream, ConnectionClass, RarelyReady, RpcError};
@@ -259,7 +261,13 @@ impl Outbound {
         let mut stream = connected.map_err(|error| unsent(&error.to_string()))?;
         let own = shared.hello();
         let target = DialTarget { node: self.key.node, class: self.key.class };
-        let handshake = handshake::connect(&mut stream, &own, target, shared.secret.as_ref());
+        let handshake = async {
+            let peer =
+                handshake::connect(&mut stream, &own, target, shared.secret.as_ref()).await?;
+            let (role, addr) = (Role::Caller, self.key.addr);
+            let connection = Authenticated { stream, role, own: &own, peer: &peer, addr };
+            Ok((shared.negotiate_tls(connection).await?, peer))
+        };
         match timeout(limits.handshake_timeout, handshake).await {
             Err(_) => Err(unsent("handshake timed out")),
             Ok(Err(HandshakeError::Io(error))) => Err(unsent(&error.to_string())),
@@ -273,7 +281,7 @@ impl Outbound {
                 }
                 Err(RpcError::Refused(reason))
             }
-            Ok(Ok(peer)) => Ok((stream, peer)),
+            Ok(Ok(connected)) => Ok(connected),
         }
     }
 

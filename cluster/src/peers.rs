@@ -13,11 +13,13 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
+use crate::auth::Role;
 use crate::connection::{KeepAlive, SizeLimits, run_connection};
 use crate::connection_limit::{Admission, ConnectionLimit};
 use crate::handshake::{self, HandshakeError, Hello};
 use crate::inbound::{Inbound, InboundHandler};
 use crate::outbound::Outbound;
+use crate::peer_tls::Authenticated;
 use crate::registry::{LinkKey, Registry};
 use crate::{
     BoxStream, Caller, ConnectionClass, Listener, Network, RpcError, Secret, Service, Target,
@@ -125,6 +127,12 @@ impl Peers {
         let shared = Arc::new(Registry::new(net, identity, limits, shutdown));
         shared.spawn(Arc::clone(&shared).run_keep_alive());
         Self(shared)
+    }
+
+    /// Enables or disables TLS for later connections; it is enabled by default. A connection is encrypted if both
+    /// nodes enable it. No effect without a secret.
+    pub fn set_encryption(&self, is_enabled: bool) {
+        self.0.set_encryption(is_enabled);
     }
 
     /// Sets the cluster that this node created or joined. Connections to other clusters are closed.
@@ -321,9 +329,15 @@ impl Peers {
         addr: SocketAddr,
     ) -> Option<(BoxStream, Hello, ConnectionClass)> {
         let own = self.0.hello();
-        let handshake = handshake::accept(&mut stream, &own, self.0.secret.as_ref());
+        let handshake = async {
+            let (peer, class) =
+                handshake::accept(&mut stream, &own, self.0.secret.as_ref()).await?;
+            let connection =
+                Authenticated { stream, role: Role::Callee, own: &own, peer: &peer, addr };
+            Ok((self.0.negotiate_tls(connection).await?, peer, class))
+        };
         match timeout(self.0.limits.handshake_timeout, handshake).await {
-            Ok(Ok((peer, class))) => return Some((stream, peer, class)),
+            Ok(Ok(accepted)) => return Some(accepted),
             Ok(Err(
                 HandshakeError::RefusedByPeer(reason) | HandshakeError::RefusedLocally(reason),
             )) => {

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use scatterhoard_ring::{ClusterId, NodeId};
@@ -15,13 +15,14 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::connection::{CloseReason, KeepAlive, PING_TICKS, UNRESPONSIVE_TICKS};
-use crate::handshake::Hello;
+use crate::handshake::{HandshakeError, Hello, OFFER_TLS};
 use crate::log_limiter::LogLimiter;
 use crate::outbound::Outbound;
+use crate::peer_tls::{Authenticated, PeerTls};
 use crate::tasks::Tasks;
 use crate::{
-    ConnectionClass, Identity, IncompatibleMember, Network, PeerLimits, RpcError, Secret, Target,
-    Ticker, auth,
+    BoxStream, ConnectionClass, Identity, IncompatibleMember, Network, PeerLimits, RpcError,
+    Secret, Target, Ticker, auth,
 };
 
 /// Maximum number of outbound connections. Each may hold queues; more peers than that indicate an error.
@@ -43,6 +44,9 @@ pub(crate) struct Registry {
     pub(crate) net: Arc<dyn Network>,
     pub(crate) limits: PeerLimits,
     pub(crate) secret: Option<Secret>,
+    /// `None` without a secret, and in a program without TLS.
+    tls: Option<PeerTls>,
+    offers_tls: AtomicBool,
     pub(crate) log_limiter: LogLimiter,
     pub(crate) shutdown: CancellationToken,
     pub(crate) tasks: Tasks,
@@ -92,9 +96,12 @@ impl Registry {
             "a peer must be pinged before it counts as unresponsive"
         );
         assert!(limits.message_bytes_max <= 1 << 30, "lengths on the wire have 32 bits");
+        let tls = identity.secret.clone().and_then(PeerTls::new);
         Self {
             net,
             limits,
+            offers_tls: AtomicBool::new(tls.is_some()),
+            tls,
             secret: identity.secret,
             log_limiter: LogLimiter::default(),
             shutdown,
@@ -132,6 +139,25 @@ impl Registry {
             nonce: auth::nonce(self.secret.as_ref(), self.node, count),
             build: self.build.clone(),
             timers,
+            offers: self.offers_tls.load(Ordering::Relaxed).then_some(OFFER_TLS),
+        }
+    }
+
+    pub(crate) fn set_encryption(&self, is_enabled: bool) {
+        if self.tls.is_some() && self.offers_tls.swap(is_enabled, Ordering::Relaxed) && !is_enabled
+        {
+            warn!("peer connections are not encrypted: this node has --peer-tls no");
+        }
+    }
+
+    /// Returns the stream for the frames of a connection: encrypted, if both ends have offered it.
+    pub(crate) async fn negotiate_tls(
+        &self,
+        connection: Authenticated<'_>,
+    ) -> Result<BoxStream, HandshakeError> {
+        match &self.tls {
+            Some(tls) => tls.negotiate(connection).await,
+            None => Ok(connection.stream),
         }
     }
 

@@ -111,7 +111,7 @@ impl<T: Send + Sync + 'static> SocketBatcher<T> {
         &self.runtime
     }
 
-    /// Returns the stream of a connection. A write may return before its bytes are sent: only `flush` and `shutdown` wait
+    /// Returns the stream of a connection. A write may return before its bytes are sent: only `shutdown` waits
     /// for a client that reads slowly.
     ///
     /// # Errors

@@ -143,3 +143,31 @@ groups:
           description: >-
             They are kept, but not written until they are retried or deleted. For the errors, run: hoard queues
             dead-letters {{ $labels.queue }} --http HOST:8379
+
+      - alert: HoardCertificateExpiresSoon
+        expr: hoard_tls_certificate_expiry_timestamp_seconds - time() > 0 < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}'
+          description: >-
+            Then clients cannot connect, and the node cannot restart. Replace the files of --tls-cert and --tls-key.
+
+      # After the expiry, Prometheus cannot connect either.
+      - alert: HoardCertificateExpired
+        expr: last_over_time(hoard_tls_certificate_expiry_timestamp_seconds[1d]) <= time() and on (job, instance) up
+        labels: {severity: critical}
+        annotations:
+          summary: 'The certificate of {{ $labels.instance }} has expired'
+          description: >-
+            Clients cannot connect. Replace the files of --tls-cert and --tls-key. The node needs no restart.
+
+      - alert: HoardCertificateReloadFails
+        expr: increase(hoard_tls_reload_failures_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot use its TLS files'
+          description: >-
+            It uses the previous ones, and cannot restart. For the file and the cause, search its log for "TLS reload
+            failed" (journalctl -u hoard).

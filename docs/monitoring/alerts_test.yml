@@ -182,3 +182,24 @@ tests:
               description: >-
                 They are kept, but not written until they are retried or deleted. For the errors, run: hoard queues
                 dead-letters likes --http HOST:8379
+
+  # a renews its certificate, with one failed reload. b gets a wrong key. That of c expires after 10 minutes.
+  - name: certificates expire unless they are renewed
+    interval: 1m
+    input_series:
+      - {series: 'hoard_tls_certificate_expiry_timestamp_seconds{job="hoard", instance="a"}', values: '90000x9 7776000x20'}
+      - {series: 'hoard_tls_reload_failures_total{job="hoard", instance="a"}', values: '0x9 1x20'}
+      - {series: 'hoard_tls_certificate_expiry_timestamp_seconds{job="hoard", instance="b"}', values: '90000x30'}
+      - {series: 'hoard_tls_reload_failures_total{job="hoard", instance="b"}', values: '0+6x30'}
+      - {series: 'hoard_tls_certificate_expiry_timestamp_seconds{job="hoard", instance="c"}', values: '600x9 stale'}
+      - {series: 'up{job="hoard", instance="c"}', values: '1x9 0x20'}
+    promql_expr_test:
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing", alertname=~"HoardCertificate.*"})
+        eval_time: 12m
+        exp_samples: &certificate_alerts
+          - {labels: '{alertname="HoardCertificateExpiresSoon", instance="b"}', value: 1}
+          - {labels: '{alertname="HoardCertificateReloadFails", instance="b"}', value: 1}
+          - {labels: '{alertname="HoardCertificateExpired", instance="c"}', value: 1}
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing", alertname=~"HoardCertificate.*"})
+        eval_time: 30m
+        exp_samples: *certificate_alerts

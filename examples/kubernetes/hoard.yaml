@@ -101,6 +101,18 @@ spec:
             # The container's memory is 1.8 times this, and 256 MiB.
             - {name: HOARD_MAXMEMORY, value: 1gb}
             - {name: HOARD_MAXMEMORY_POLICY, value: allkeys-lru}
+            # For users, from the Secret hoard-users:
+            #- {name: HOARD_ACL_FILE, value: /etc/hoard-users/users.acl}
+            # For TLS, from the Secret hoard-tls (certificate.yaml):
+            #- {name: HOARD_TLS, value: required}
+            #- {name: HOARD_TLS_CERT, value: /etc/hoard-tls/tls.crt}
+            #- {name: HOARD_TLS_KEY, value: /etc/hoard-tls/tls.key}
+            # With TLS, for commands such as `kubectl exec hoard-0 -- hoard status`:
+            #- {name: HOARD_CACERT, value: /etc/hoard-tls/ca.crt}
+            # With TLS, cluster clients need names, because the certificate lacks the addresses of pods:
+            #- {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            #- {name: HOARD_ADVERTISE_HOSTNAME, value: "$(HOARD_NAME).hoard-pods.$(NAMESPACE).svc"}
+            #- {name: HOARD_PREFERRED_ENDPOINT_TYPE, value: hostname}
           ports:
             - {name: cluster, containerPort: 6379}
             - {name: any-key, containerPort: 7379}
@@ -134,7 +146,12 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: secret, mountPath: /etc/hoard, readOnly: true}
+            # Not with subPath: such files are never updated.
+            - {name: tls, mountPath: /etc/hoard-tls, readOnly: true}
+            - {name: users, mountPath: /etc/hoard-users, readOnly: true}
       volumes:
+        - {name: tls, secret: {secretName: hoard-tls, optional: true}}
+        - {name: users, secret: {secretName: hoard-users, optional: true}}
         - name: secret
           secret:
             secretName: hoard

@@ -102,16 +102,6 @@ impl RuntimeConfig {
         let ms = self.busy_threshold_ms();
         (ms > 0 && self.busy_threshold_ms.was_set()).then(|| Duration::from_millis(ms))
     }
-
-    /// Returns true if clients have to authenticate.
-    pub(crate) fn has_password(&self) -> bool {
-        self.password.is_required()
-    }
-
-    /// Returns true if this is the password, or if there is none.
-    pub(crate) fn is_password(&self, candidate: &[u8]) -> bool {
-        self.password.accepts(candidate)
-    }
 }
 
 /// Consistency of reads on the any-key port for keys that other nodes lead.
@@ -154,6 +144,43 @@ impl PreferredEndpoint {
             Self::Ip => "ip",
             Self::Hostname => "hostname",
             Self::Unknown => "unknown-endpoint",
+        }
+    }
+}
+
+/// The rule for clients without TLS, or without a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requirement {
+    /// They are served.
+    Optional,
+    /// They are refused.
+    Required,
+}
+
+impl Requirement {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Optional => "optional",
+            Self::Required => "required",
+        }
+    }
+}
+
+/// The field of a client certificate that selects a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TlsClientUser {
+    /// Certificates select no user.
+    Off,
+    /// The common name of the subject.
+    CommonName,
+}
+
+impl TlsClientUser {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::CommonName => "cn",
         }
     }
 }

@@ -24,9 +24,11 @@ mod server;
 mod shared;
 mod start_error;
 mod stats;
+mod tls;
+mod users;
 
 pub use clock::{SystemClock, WallClock};
-pub use config::{AnyKeyReads, Config, PreferredEndpoint};
+pub use config::{AnyKeyReads, Config, PreferredEndpoint, Requirement, TlsClientUser};
 #[cfg(any(test, fuzzing))]
 pub use control::messages::fuzz;
 pub use control::state_file::{StateDir, SystemStateDir};

@@ -60,9 +60,11 @@ use crate::server::context::ServerContext;
 use crate::server::internal::InternalExecutor;
 use crate::server::listener;
 use crate::server::session;
-use crate::server::watch_shard_channels;
+use crate::server::{watch_shard_channels, watch_users};
 use crate::shared::{Shared, VERSION};
 use crate::start_error::StartError;
+use crate::tls::Tls;
+use crate::users::Users;
 
 /// Buffer size of an in-process connection, for each direction.
 const DUPLEX_BUFFER_BYTES: usize = 256 << 10;
@@ -133,7 +135,7 @@ impl Node {
     /// Listens on all ports before the node is a member: peers get answers, clients wait.
     ///
     /// # Errors
-    /// A port is in use, or protected mode forbids the configuration.
+    /// A port is in use, a file with certificates or users is invalid, or protected mode forbids the configuration.
     pub fn listen(
         config: Config,
         environment: Environment,
@@ -154,16 +156,19 @@ impl Node {
         Box::pin(async move {
             check_protected_mode(&config)?;
             let Environment { net, wall, seed, state_dir } = environment;
+            let shutdown = CancellationToken::new();
+            let tls = Tls::start(&config, &wall, &shutdown).await.map_err(StartError::Refused)?;
             let ports = Ports::bind(&config, &*net).await?;
             let (endpoints, chance) =
                 (advertised_endpoints(&config, &ports.bound), Arc::new(Rng::new(seed)));
             let node = chance.node_id();
-            let shutdown = CancellationToken::new();
             let identity = identity_of(&config, node);
             let peers =
                 Peers::new(Arc::clone(&net), identity, limits_of(&config), shutdown.clone());
+            peers.set_encryption(config.peer_tls);
             let (maps, settings) =
                 (ClusterMapWatch::default(), Arc::new(RuntimeConfig::new(&config)));
+            let users = Users::new(&config, maps.clone()).map_err(StartError::Refused)?;
             let groups =
                 MultiRaft::new(peers.clone(), address_resolver(maps.clone()), shutdown.clone());
             groups.set_transfer_rate(settings.transfer_rate());
@@ -176,6 +181,8 @@ impl Node {
                 bound: ports.bound,
                 started: Instant::now(),
                 started_at: wall.now(),
+                tls,
+                users,
                 config,
                 net,
                 wall: Arc::new(SyncedClock::new(wall)),
@@ -189,6 +196,7 @@ impl Node {
                 shutdown,
             });
             let core = connect_layers(shared, groups, state_dir);
+            watch_users(&core);
             core.shared.tasks.spawn(routing_table::serve(Arc::clone(&core.partitions)));
             core.shared.tasks.spawn(pubsub::tasks::serve(Arc::clone(&core.partitions.pubsub)));
             ports.start_servers(&core);
@@ -248,8 +256,7 @@ impl Node {
         let addr = core.shared.bound.listen;
         let client = core.admit_client(addr, addr, Origin::Cluster).ok()?;
         let (client_end, server_end) = tokio::io::duplex(DUPLEX_BUFFER_BYTES);
-        let served =
-            session::serve(Arc::clone(core), client, Box::new(server_end), Origin::Cluster);
+        let served = session::serve(Arc::clone(core), client, Box::new(server_end), None);
         core.shared.tasks.spawn(served);
         Some(Box::new(client_end))
     }
@@ -345,13 +352,17 @@ impl Ports {
     }
 
     fn start_servers(self, core: &Arc<ServerContext>) {
-        let clients = (Arc::clone(core), listener::start_batchers(core));
+        let clients = listener::Acceptor::start(core);
         let service = Arc::new(peer_service::PeerService(Arc::clone(core)));
         let peers = core.shared.peers.clone();
         core.shared.tasks.spawn(async move { peers.serve(self.peer, service).await });
         core.shared.tasks.spawn(listener::serve(clients.clone(), self.listen, Origin::Cluster));
         core.shared.tasks.spawn(listener::serve(clients, self.any_key, Origin::AnyKey));
         core.shared.tasks.spawn(listener::close_idle_clients(Arc::clone(core)));
+        let shared = Arc::clone(&core.shared);
+        core.shared.tasks.spawn(async move {
+            shared.shutdown.run_until_cancelled(shared.tls.watch_files()).await;
+        });
         let commands = Arc::new(InternalExecutor(Arc::clone(core)));
         core.shared.tasks.spawn(http::serve(Arc::clone(&core.admin), commands, self.http));
     }

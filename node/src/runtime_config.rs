@@ -4,18 +4,11 @@
 pub(crate) mod encoding_limits;
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+pub(crate) use scatterhoard_command::acl::HIDDEN;
 use scatterhoard_store::UnknownEventClass;
-
-/// The only user.
-pub(crate) const DEFAULT_USER: &[u8] = b"default";
-
-/// Replaces a password in replies.
-pub(crate) const HIDDEN: &str = "********";
 
 /// The current value of a setting, as its format encodes it.
 pub(crate) struct Live {
@@ -40,38 +33,6 @@ impl Live {
     /// Returns true after `CONFIG SET`, even to the initial value.
     pub(crate) fn was_set(&self) -> bool {
         self.was_set.load(Ordering::Relaxed)
-    }
-}
-
-/// The current password of the only user.
-#[derive(Default)]
-pub(crate) struct Password {
-    text: Mutex<Option<Arc<[u8]>>>,
-    /// True if there is a text. It is read without a lock.
-    is_required: AtomicBool,
-}
-
-impl Password {
-    pub(crate) fn new(text: &str) -> Self {
-        let password = Self::default();
-        password.set(text.as_bytes());
-        password
-    }
-
-    pub(crate) fn is_required(&self) -> bool {
-        self.is_required.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn accepts(&self, candidate: &[u8]) -> bool {
-        let text = self.text.lock().clone();
-        text.is_none_or(|text| constant_time_eq(&text, candidate))
-    }
-
-    /// Changes the password. Empty: no password is required.
-    pub(crate) fn set(&self, text: &[u8]) {
-        let mut stored = self.text.lock();
-        *stored = (!text.is_empty()).then(|| text.into());
-        self.is_required.store(stored.is_some(), Ordering::Relaxed);
     }
 }
 
@@ -128,6 +89,8 @@ pub(crate) enum SettingError {
         "The operating system is not able to handle the specified number of clients, try with {0}"
     )]
     ClientsLimit(usize),
+    #[error("{0}")]
+    Tls(&'static str),
     #[error("protected mode: other machines can reach this node (--protected-mode no allows it)")]
     Unprotected,
 }

@@ -16,18 +16,22 @@ mod job_request;
 pub(crate) mod keyspace;
 pub(crate) mod listener;
 mod local_read;
+mod login;
 mod long_reads;
 mod long_replies;
 mod long_runs;
+mod metadata_change;
 mod plan;
 mod push_turns;
 #[cfg(test)]
 mod recorded;
 pub(crate) mod reply_size;
 pub(crate) mod retry;
+mod script_user;
 pub(crate) mod scripts;
 pub(crate) mod session;
 mod transaction;
 pub(crate) mod wait;
 
 pub(crate) use commands::pubsub::watch_shard_channels;
+pub(crate) use login::watch_users;

@@ -19,10 +19,12 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::clock::SyncedClock;
+use crate::clock::{SyncedClock, WallClock as _};
 use crate::config::{Config, RuntimeConfig};
 use crate::rng::Rng;
 use crate::stats::Stats;
+use crate::tls::Tls;
+use crate::users::{Denied, Users};
 
 /// Program version, as reported to peers and clients.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -46,6 +48,8 @@ pub(crate) struct Shared {
     pub(crate) peers: Peers,
     /// Settings that can change at runtime.
     pub(crate) settings: Arc<RuntimeConfig>,
+    pub(crate) tls: Tls,
+    pub(crate) users: Users,
     pub(crate) stats: Arc<Stats>,
     /// The runtimes for clients and partitions. The first one also runs everything else.
     pub(crate) runtimes: Vec<Handle>,
@@ -73,6 +77,11 @@ impl Shared {
     /// Returns true if all members can read a feature, so that this node may send or propose it.
     pub(crate) fn allows(&self, feature: Feature) -> bool {
         self.cluster_map.newest().is_some_and(|map| map.versions.allows(feature))
+    }
+
+    /// Adds an entry to `ACL LOG`.
+    pub(crate) fn log_denied(&self, denied: &Denied<'_>) {
+        self.users.log.add(denied, self.wall.now(), self.settings.acl_log_count_max() as usize);
     }
 
     /// Sleeps for at most `interval`, and wakes up together with other periodic tasks.

@@ -81,6 +81,7 @@ pub(crate) enum ErrorCode {
     NoGroup,
     BusyGroup,
     Upgrade,
+    NoPerm,
 }
 
 /// The counters for which rates are calculated.
@@ -453,7 +454,7 @@ impl Stats {
 }
 
 impl ErrorCode {
-    pub(crate) const ALL: [Self; 18] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::Err,
         Self::Moved,
         Self::ClusterDown,
@@ -472,6 +473,7 @@ impl ErrorCode {
         Self::NoGroup,
         Self::BusyGroup,
         Self::Upgrade,
+        Self::NoPerm,
     ];
 
     /// The code as it is sent to clients.
@@ -495,6 +497,7 @@ impl ErrorCode {
             Self::NoGroup => "NOGROUP",
             Self::BusyGroup => "BUSYGROUP",
             Self::Upgrade => "UPGRADE",
+            Self::NoPerm => "NOPERM",
         }
     }
 
@@ -508,6 +511,7 @@ impl ErrorCode {
             | Self::NoReplicas
             | Self::Busy
             | Self::Upgrade
+            | Self::NoPerm
             | Self::OutOfMemory => true,
             Self::Err
             | Self::InDoubt

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 /// From the highest layer to the lowest. A module may use those after it.
-const LAYERS: [&str; 19] = [
+const LAYERS: [&str; 21] = [
     "node",
     "server",
     "admin",
@@ -18,6 +18,8 @@ const LAYERS: [&str; 19] = [
     "peer",
     "shared",
     // Single files that any layer may use.
+    "tls",
+    "users",
     "bind",
     "deprecated",
     "start_error",

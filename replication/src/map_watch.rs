@@ -1,6 +1,6 @@
 //! Holds the newest cluster map that this node has received from any source.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use scatterhoard_ring::{ClusterMap, Generation};
@@ -13,6 +13,15 @@ use crate::failpoints::{self, TraceEvent};
 pub struct ClusterMapWatch {
     maps: Arc<watch::Sender<Option<Arc<ClusterMap>>>>,
     promises: Arc<Mutex<Promises>>,
+    listener: Arc<OnceLock<Listener>>,
+}
+
+struct Listener(Box<dyn Fn(&ClusterMap) + Send + Sync>);
+
+impl std::fmt::Debug for Listener {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Listener")
+    }
 }
 
 /// This node's support for recoveries of the controller.
@@ -33,10 +42,21 @@ impl ClusterMapWatch {
                 .is_none_or(|current| current.cluster == map.cluster && current.epoch < map.epoch);
             if is_newer {
                 failpoints::emit(|| TraceEvent::MapAdopted { cluster_map: &map });
+                self.listener.get().inspect(|listener| listener.0(&map));
                 *current = Some(map);
             }
             is_newer
         })
+    }
+
+    /// Sets a function that sees each map before anything else does. It must not use this watch.
+    ///
+    /// # Panics
+    /// If there is one already.
+    pub fn set_listener(&self, listener: impl Fn(&ClusterMap) + Send + Sync + 'static) {
+        let current = self.maps.borrow();
+        current.as_deref().inspect(|map| listener(map));
+        self.listener.set(Listener(Box::new(listener))).expect("a node sets one listener");
     }
 
     /// Records that this node is about to support the recovery of the controller as this generation. Call it before

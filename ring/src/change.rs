@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Child, ClusterMap, ClusterVersion, Epoch, Generation, GroupId, InvariantError, Libraries,
     Member, MemberState, NodeId, Partition, PartitionCount, PartitionId, Placement, RemovedMember,
-    Replica, ReplicaId, SlotRange,
+    Replica, ReplicaId, SlotRange, UserRules,
 };
 
 /// One entry of the controller's log.
@@ -125,6 +125,13 @@ pub enum MapChange {
     CancelReshape {
         /// The attempt.
         attempt: Epoch,
+    },
+    /// Replaces the users, if they have not changed since they were read.
+    SetUsers {
+        /// Epoch of the users that were read.
+        replaces: Epoch,
+        /// See [`UserRules::encoded`].
+        encoded: Vec<u8>,
     },
 }
 
@@ -255,6 +262,12 @@ impl ClusterMap {
                     return Err(ChangeError::Outdated);
                 }
                 next.libraries = Libraries { epoch: next.epoch, sources: sources.clone() };
+            }
+            MapChange::SetUsers { replaces, encoded } => {
+                if *replaces != next.users.epoch {
+                    return Err(ChangeError::Outdated);
+                }
+                next.users = UserRules { epoch: next.epoch, encoded: encoded.clone() };
             }
             MapChange::RequireVersion { version } => next.require_version(*version)?,
             MapChange::ActivateVersion { version } => next.activate_version(*version)?,

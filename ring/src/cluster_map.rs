@@ -49,6 +49,8 @@ pub struct ClusterMap {
     pub controller: Placement,
     /// The function libraries.
     pub libraries: Libraries,
+    /// The users.
+    pub users: UserRules,
     pub(crate) next_replica: ReplicaId,
     /// First slot and id of each partition of the sharded database, in slot order.
     partition_starts: Vec<(Slot, PartitionId)>,
@@ -77,6 +79,20 @@ impl Libraries {
         sources.len() <= Self::COUNT_MAX
             && sources.iter().map(Vec::len).sum::<usize>() <= Self::BYTES_MAX
     }
+}
+
+/// The users of a cluster (`ACL SETUSER`). The controller does not interpret them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserRules {
+    /// Epoch of the last change.
+    pub epoch: Epoch,
+    /// Names, hashes of passwords, and permissions. Empty: only the default user, unchanged.
+    pub encoded: Vec<u8>,
+}
+
+impl UserRules {
+    /// Maximum size of the encoded rules. They are sent with each new cluster map.
+    pub const BYTES_MAX: usize = 256 << 10;
 }
 
 /// Distribution of a database over the cluster.
@@ -344,10 +360,19 @@ impl ClusterMap {
             partitions,
             controller,
             libraries: Libraries::default(),
+            users: UserRules::default(),
             next_replica,
             partition_starts: Vec::new(),
         };
         map.checked()
+    }
+
+    /// Sets the users of a new cluster.
+    ///
+    /// # Errors
+    /// They are too large, or the cluster version has none.
+    pub fn with_users(self, users: UserRules) -> Result<Self, InvariantError> {
+        Self { users, ..self }.checked()
     }
 
     /// Creates the first map of the controller's next generation. The survivor becomes the only controller
@@ -392,6 +417,7 @@ impl ClusterMap {
             partitioning,
             controller,
             libraries,
+            users,
             next_replica,
         } = parts;
         Self {
@@ -405,6 +431,7 @@ impl ClusterMap {
             partitions,
             controller,
             libraries,
+            users,
             next_replica,
             partition_starts: Vec::new(),
         }
@@ -523,6 +550,7 @@ pub(crate) struct Parts {
     pub(crate) partitioning: Option<Partitioning>,
     pub(crate) controller: Placement,
     pub(crate) libraries: Libraries,
+    pub(crate) users: UserRules,
     pub(crate) next_replica: ReplicaId,
 }
 
@@ -580,6 +608,7 @@ mod tests {
             partitions,
             controller,
             libraries,
+            users,
             next_replica,
             ..
         } = single_node_map(3);
@@ -599,6 +628,7 @@ mod tests {
             partitions,
             controller,
             libraries,
+            users,
             next_replica,
         };
         let map = ClusterMap::from_parts(parts).unwrap();

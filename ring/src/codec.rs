@@ -13,7 +13,7 @@ use crate::cluster_map::Parts;
 use crate::{
     ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Epoch, Generation, Libraries,
     MapChange, Member, NodeId, Partition, PartitionId, Partitioning, Placement, RemovedMember,
-    ReplicaId, Versions,
+    ReplicaId, UserRules, Versions,
 };
 
 impl Versioned for ClusterMap {
@@ -70,7 +70,7 @@ impl MapChange {
     }
 }
 
-/// Start of a map that requires more than the first cluster version. Its versions and its partitioning follow, then
+/// Start of a map that requires more than the first cluster version. Its versions, partitioning and users follow, then
 /// the first form, which starts with the cluster id. No cluster has this id, so both forms can stand in any message.
 const VERSIONS_FOLLOW: ClusterId = ClusterId::new(0);
 
@@ -108,6 +108,7 @@ impl EncodedMap {
         cluster: ClusterId,
         versions: Versions,
         partitioning: Option<Partitioning>,
+        users: UserRules,
     ) -> Result<ClusterMap, String> {
         let members = self.members.into_iter().map(|member| (member.node, member)).collect();
         let parts = Parts {
@@ -121,6 +122,7 @@ impl EncodedMap {
             partitioning,
             controller: self.controller,
             libraries: self.libraries,
+            users,
             next_replica: self.next_replica,
         };
         ClusterMap::from_parts(parts).map_err(|error| format!("invalid cluster map: {error}"))
@@ -141,7 +143,7 @@ impl Serialize for ClusterMap {
         if required == ClusterVersion::FIRST {
             (self.cluster, rest).serialize(serializer)
         } else {
-            (VERSIONS_FOLLOW, required, active, &self.partitioning, self.cluster, rest)
+            (VERSIONS_FOLLOW, required, active, &self.partitioning, &self.users, self.cluster, rest)
                 .serialize(serializer)
         }
     }
@@ -150,7 +152,7 @@ impl Serialize for ClusterMap {
 impl<'de> Deserialize<'de> for ClusterMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // The length of the longer form. bincode does not write it, and reads only the elements that are requested.
-        deserializer.deserialize_tuple(6, MapVisitor)
+        deserializer.deserialize_tuple(7, MapVisitor)
     }
 }
 
@@ -167,6 +169,7 @@ impl<'de> Visitor<'de> for MapVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<ClusterMap, A::Error> {
         let mut cluster = next_field(&mut fields)?;
         let (mut versions, mut partitioning) = (Versions::at(ClusterVersion::FIRST), None);
+        let mut users = UserRules::default();
         if cluster == VERSIONS_FOLLOW {
             let required = next_field(&mut fields)?;
             if required <= ClusterVersion::FIRST || ClusterVersion::LATEST < required {
@@ -175,10 +178,11 @@ impl<'de> Visitor<'de> for MapVisitor {
             }
             versions = Versions { required, active: next_field(&mut fields)? };
             partitioning = Some(next_field(&mut fields)?);
+            users = next_field(&mut fields)?;
             cluster = next_field(&mut fields)?;
         }
         let rest: EncodedMap = next_field(&mut fields)?;
-        rest.into_map(cluster, versions, partitioning).map_err(A::Error::custom)
+        rest.into_map(cluster, versions, partitioning, users).map_err(A::Error::custom)
     }
 }
 
@@ -319,7 +323,7 @@ mod tests {
 
         let mut unordered = EncodedMap::from(&example());
         unordered.partitions.swap(0, 1);
-        let decoded = unordered.into_map(map.cluster, map.versions, None);
+        let decoded = unordered.into_map(map.cluster, map.versions, None, UserRules::default());
         assert_eq!(decoded, Err("entries are not ascending".to_owned()));
     }
 

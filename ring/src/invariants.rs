@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster_map::{PARTITIONS_MAX, REPLICAS_MAX};
 use crate::{
-    ClusterMap, ClusterSettings, ClusterVersion, Database, GroupId, Libraries, Member, NodeId,
-    PartitionId, Placement, ReplicaId, Slot, SlotRange, VIRTUAL_NODES_MAX, Versions,
+    ClusterMap, ClusterSettings, ClusterVersion, Database, Feature, GroupId, Libraries, Member,
+    NodeId, PartitionId, Placement, ReplicaId, Slot, SlotRange, UserRules, VIRTUAL_NODES_MAX,
+    Versions,
 };
 
 /// Maximum length of a name, a zone or a version, in bytes: they are part of gossip datagrams and metric
@@ -85,6 +86,9 @@ pub enum InvariantError {
     /// The function libraries exceed their limits.
     #[error("the function libraries are too many or too large")]
     Libraries,
+    /// The users exceed their limit, or the cluster version has none.
+    #[error("the rules of the users are too large, or need a later cluster version")]
+    Users,
     /// A placement is newer than the map.
     #[error("the placement of {0:?} is newer than the cluster map")]
     Epoch(GroupId),
@@ -121,6 +125,11 @@ impl ClusterMap {
         self.check_slots()?;
         self.check_partitioning()?;
         require(Libraries::can_hold(&self.libraries.sources), || InvariantError::Libraries)?;
+        let can_hold_users = match self.versions.allows(Feature::Users) {
+            true => self.users.encoded.len() <= UserRules::BYTES_MAX,
+            false => self.users == UserRules::default(),
+        };
+        require(can_hold_users, || InvariantError::Users)?;
         for (&id, partition) in &self.partitions {
             let is_valid = match id.database().is_sharded() {
                 true => partition.is_open,

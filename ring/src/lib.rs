@@ -19,7 +19,7 @@ mod weight;
 pub use change::{ChangeError, MapChange};
 pub use cluster_map::{
     ClusterMap, ClusterSettings, Endpoints, Libraries, Member, MemberState, PARTITIONS_MAX,
-    Partition, Placement, REPLICAS_MAX, RemovedMember, Replica, Sharding,
+    Partition, Placement, REPLICAS_MAX, RemovedMember, Replica, Sharding, UserRules,
 };
 pub use invariants::{
     HOSTNAME_BYTES_MAX, InvariantError, LABEL_BYTES_MAX, MEMBERS_MAX, is_hostname,

@@ -63,6 +63,10 @@ pub enum Feature {
     Reshapes,
     /// Requests with the forwarded commands of several clients.
     CombinedForwarding,
+    /// Gossip datagrams that are encrypted.
+    EncryptedGossip,
+    /// Users in the cluster map, and scripts that are forwarded with their permissions.
+    Users,
 }
 
 impl Feature {
@@ -77,7 +81,9 @@ impl Feature {
             | Self::PatchedLua
             | Self::TypedOutcomes
             | Self::Reshapes
-            | Self::CombinedForwarding => ClusterVersion(2),
+            | Self::CombinedForwarding
+            | Self::EncryptedGossip
+            | Self::Users => ClusterVersion(2),
         }
     }
 
@@ -93,6 +99,8 @@ impl Feature {
             Self::TypedOutcomes => "a typed outcome of a forwarded command",
             Self::Reshapes => "a change of the number of partitions",
             Self::CombinedForwarding => "a request for several clients",
+            Self::EncryptedGossip => "encrypted gossip",
+            Self::Users => "a change of users",
         }
     }
 }

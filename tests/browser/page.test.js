@@ -82,7 +82,7 @@ describe("the web page", () => {
 
   it("looks up and deletes a key with the token, by keyboard", onNode(2, async (page) => {
     await set("greeting", "hello");
-    await enter(page, "#sign-in input", TOKEN);
+    await enter(page, "#token", TOKEN);
     await shows(page, "#clients tr", /shop.*browser-test/);
     await enter(page, "#lookup input", "greeting");
     await shows(page, "#key", /string.*5 B.*never.*partition \d+ on n\d, n\d, n\d/);
@@ -212,7 +212,7 @@ async function showsHealthy(page, membersCount) {
 }
 
 async function signIn(page, token) {
-  await page.fill("#sign-in input", token);
+  await page.fill("#token", token);
   await page.click("#sign-in button");
 }
 

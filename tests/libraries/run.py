@@ -11,6 +11,7 @@ import json
 import math
 import os
 import signal
+import ssl
 import subprocess
 import sys
 import time
@@ -49,21 +50,30 @@ def wait_until_empty(problems):
 class Cluster:
     """The nodes of `scripts/cluster`."""
 
-    def __init__(self, directory, port):
+    def __init__(self, directory, port, has_tls):
         self.directory, self.port, self.first_kill = directory, port, math.inf
+        self.ca = str(directory.resolve() / "tls/ca.crt") if has_tls else None
 
     def control(self, *words):
         command = [HERE / "../../scripts/cluster", *map(str, words), "--dir", self.directory]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
     def start(self):
-        self.control("up", len(NODES), "--port", self.port)
+        self.control("up", len(NODES), "--port", self.port, *(["--tls"] if self.ca else []))
 
     def stop(self):
         self.control("down")
 
     def urls(self, node):
         port = self.port + node - 1
+        if self.ca:
+            return {
+                # Celery demands the parameter.
+                "REDIS_URL": f"rediss://127.0.0.1:{port + 1000}/1?ssl_cert_reqs=required",
+                "CLUSTER_URL": f"rediss://127.0.0.1:{port}",
+                "SSL_CERT_FILE": self.ca,
+                "NODE_EXTRA_CA_CERTS": self.ca,
+            }
         return {"REDIS_URL": f"redis://127.0.0.1:{port + 1000}/1", "CLUSTER_URL": f"redis://127.0.0.1:{port}"}
 
     def phases(self):
@@ -79,8 +89,9 @@ class Cluster:
             yield f"node {victim} started", NODES
 
     def status(self, node):
-        without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        url = f"http://127.0.0.1:{self.port + 2000 + node - 1}/api/status?cluster"
+        https = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.ca))
+        without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}), https)
+        url = f"{'https' if self.ca else 'http'}://127.0.0.1:{self.port + 2000 + node - 1}/api/status?cluster"
         with without_proxy.open(url, timeout=TIMEOUT_SECONDS) as response:
             return json.load(response)
 
@@ -222,12 +233,15 @@ def main():
     target = parser.add_mutually_exclusive_group(required=True)
     target.add_argument("--port", type=int, help="cluster port of the first node")
     target.add_argument("--url", help="redis://HOST:PORT/DATABASE: an empty database of a running server; no kills")
+    parser.add_argument("--tls", action="store_true", help="nodes require TLS; for the applications python and node")
     parser.add_argument("--out", type=Path, required=True, help="directory for logs and histories")
     parser.add_argument("names", nargs="+", choices=[*COMMANDS, *QUEUES], help="applications and job queues")
     args = parser.parse_args()
+    if args.tls and (args.url or not set(args.names) <= {"python", "node"}):
+        parser.error("--tls needs --port, and supports only python and node")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     try:
-        run(Server(args.out, args.url) if args.url else Cluster(args.out, args.port), args.names)
+        run(Server(args.out, args.url) if args.url else Cluster(args.out, args.port, args.tls), args.names)
     except checks.Failure as failure:
         sys.exit(f"{failure}\nlogs and histories are in {args.out}")
 

@@ -9,6 +9,7 @@
 )]
 
 mod binary;
+pub mod certificates;
 pub mod differential;
 pub mod failover;
 mod node;

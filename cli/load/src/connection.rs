@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use scatterhoard_resp::{Args, Encoder, Protocol, ReplyDecoder, ReplyLimits, Value};
+use scatterhoard_tls::{ClientStream, ClientTls};
 
 use crate::LoadError;
 
@@ -25,7 +26,7 @@ pub struct Session {
 /// A connection with one command in flight.
 pub struct Connection {
     address: SocketAddr,
-    stream: TcpStream,
+    stream: ClientStream<TcpStream>,
 }
 
 impl Connection {
@@ -34,7 +35,19 @@ impl Connection {
     /// # Errors
     /// If the server cannot be reached, or rejects the session.
     pub fn open(address: SocketAddr, session: &Session) -> Result<Self, LoadError> {
-        let stream = connect(address).map_err(|error| LoadError::Connection(address, error))?;
+        Self::open_as(address, &address.to_string(), session, None)
+    }
+
+    /// The same, optionally with TLS. `name` is the `host:port` that was resolved to `address`.
+    pub(crate) fn open_as(
+        address: SocketAddr,
+        name: &str,
+        session: &Session,
+        tls: Option<&ClientTls>,
+    ) -> Result<Self, LoadError> {
+        let stream = connect(address)
+            .and_then(|socket| ClientStream::open(socket, name, tls))
+            .map_err(|error| LoadError::Connection(address, error))?;
         let mut connection = Self { address, stream };
         if let Some(password) = &session.password {
             let mut words = vec![&b"AUTH"[..]];
@@ -52,7 +65,8 @@ impl Connection {
     /// # Errors
     /// [`LoadError::Rejected`] for an error reply. After any other error, the connection must not be used.
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Value, LoadError> {
-        self.stream.write_all(&encode_command(words)).map_err(|error| self.failed(error))?;
+        let written = self.stream.write_all(&encode_command(words));
+        written.and_then(|()| self.stream.flush()).map_err(|error| self.failed(error))?;
         match self.read_reply()? {
             Value::Error(reply) => {
                 let command = String::from_utf8_lossy(words[0]).into_owned();
@@ -62,7 +76,7 @@ impl Connection {
         }
     }
 
-    pub(crate) fn into_stream(self) -> TcpStream {
+    pub(crate) fn into_stream(self) -> ClientStream<TcpStream> {
         self.stream
     }
 

@@ -15,7 +15,7 @@ use crate::link::{Link, Verdict};
 use crate::schedule::{Schedule, Step};
 use crate::topology::{NODES_MAX, NodeIndex};
 use crate::workload::{Request, UNLOCK_SCRIPT};
-use crate::{Command, Connection, KeyNumber, Keys, Load, LoadError, Outcome, Tally, Topology};
+use crate::{Command, KeyNumber, Keys, Load, LoadError, Outcome, Tally, Topology};
 
 /// Timeout without answers from any node, which aborts the run. Longer than a failover should take.
 const STALL_TIMEOUT: Duration = Duration::from_secs(15);
@@ -66,7 +66,7 @@ pub fn run_with_timeout(
     assert!(load.clients > 0 && load.pipeline > 0, "a load needs clients and requests");
     if load.workload.command == Command::Unlock {
         for node in topology.nodes() {
-            let mut connection = Connection::open(*node, topology.session())?;
+            let mut connection = topology.connect(*node)?;
             connection.call(&[b"SCRIPT", b"LOAD", UNLOCK_SCRIPT.as_bytes()])?;
         }
     }
@@ -329,7 +329,7 @@ impl<'a> Engine<'a> {
 
     fn open_link(&mut self, client: usize, node: NodeIndex) -> Result<(), LoadError> {
         let (address, token) = (self.topology.nodes()[node.0], Token(client * NODES_MAX + node.0));
-        let link = Link::connect(address, self.topology.session(), self.poll.registry(), token)?;
+        let link = Link::connect(address, &self.topology, self.poll.registry(), token)?;
         *self.clients[client].link(node) = Some(link);
         Ok(())
     }

@@ -6,15 +6,16 @@ use std::net::SocketAddr;
 
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
+use scatterhoard_tls::ClientStream;
 
 use crate::CollectionCommand;
 use crate::reply::{Reply, Scanner};
 use crate::workload::{Command, KeyNumber, Workload};
-use crate::{Connection, LoadError, Session};
+use crate::{LoadError, Topology};
 
 pub(crate) struct Link {
     address: SocketAddr,
-    stream: TcpStream,
+    stream: ClientStream<TcpStream>,
     out: Vec<u8>,
     out_bytes_sent: usize,
     scanner: Scanner,
@@ -33,14 +34,14 @@ pub(crate) enum Verdict {
 impl Link {
     pub(crate) fn connect(
         address: SocketAddr,
-        session: &Session,
+        topology: &Topology,
         registry: &Registry,
         token: Token,
     ) -> Result<Self, LoadError> {
-        let stream = Connection::open(address, session)?.into_stream();
-        stream.set_nonblocking(true)?;
-        let mut stream = TcpStream::from_std(stream);
-        registry.register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
+        let mut stream = topology.connect(address)?.into_stream();
+        stream.socket().set_nonblocking(true)?;
+        let mut stream = stream.map_socket(TcpStream::from_std);
+        registry.register(stream.socket(), token, Interest::READABLE | Interest::WRITABLE)?;
         Ok(Self {
             address,
             stream,
@@ -70,7 +71,10 @@ impl Link {
         }
         self.out.clear();
         self.out_bytes_sent = 0;
-        Ok(())
+        match self.stream.flush() {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(()),
+            result => result.map_err(|error| LoadError::Connection(self.address, error)),
+        }
     }
 
     /// Reads the available replies, and calls `answered` for each complete request.
@@ -90,7 +94,7 @@ impl Link {
             };
             self.parse(&buffer[..bytes], workload, &mut answered)?;
             // A short read has emptied the socket; new data triggers another event (edge-triggered).
-            if bytes < buffer.len() {
+            if self.stream.is_drained() {
                 return Ok(());
             }
         }

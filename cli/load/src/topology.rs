@@ -1,10 +1,12 @@
 //! Slot map: assignment of keys to nodes.
 
+use std::collections::BTreeMap;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::ops::RangeInclusive;
 
 use scatterhoard_resp::Value;
 use scatterhoard_slots::Slot;
+use scatterhoard_tls::ClientTls;
 
 use crate::{Connection, LoadError, Session};
 
@@ -22,6 +24,9 @@ pub struct Topology {
     /// Empty if every node serves all keys, so that no slots are computed.
     owners: Vec<NodeIndex>,
     session: Session,
+    tls: Option<ClientTls>,
+    /// The `host:port` from which each address was resolved, for the check of its certificate.
+    names: BTreeMap<SocketAddr, String>,
     /// The node that reported the first map. It may own no slots.
     seed: SocketAddr,
 }
@@ -34,7 +39,20 @@ impl Topology {
     #[must_use]
     pub fn any_key(nodes: Vec<SocketAddr>, session: Session) -> Self {
         assert!((1..=NODES_MAX).contains(&nodes.len()), "number of nodes out of range");
-        Self { seed: nodes[0], nodes, owners: Vec::new(), session }
+        Self {
+            seed: nodes[0],
+            nodes,
+            owners: Vec::new(),
+            session,
+            tls: None,
+            names: BTreeMap::new(),
+        }
+    }
+
+    /// Enables or disables TLS for all nodes.
+    #[must_use]
+    pub fn with_tls(self, tls: Option<ClientTls>) -> Self {
+        Self { tls, ..self }
     }
 
     /// Returns the cluster of a server, or only the server if it does not support `CLUSTER SLOTS`.
@@ -42,19 +60,32 @@ impl Topology {
     /// # Errors
     /// If the server cannot be reached or rejects the session, or if a slot has no owner.
     pub fn discover(seed: SocketAddr, session: Session) -> Result<Self, LoadError> {
-        let mut connection = Connection::open(seed, &session)?;
+        Self::discover_with_tls(seed, &seed.to_string(), session, None)
+    }
+
+    /// As [`Self::discover`], optionally with TLS. `name` is the `host:port` that was resolved to `seed`.
+    ///
+    /// # Errors
+    /// As [`Self::discover`].
+    pub fn discover_with_tls(
+        seed: SocketAddr,
+        name: &str,
+        session: Session,
+        tls: Option<ClientTls>,
+    ) -> Result<Self, LoadError> {
+        let mut topology = Self::any_key(vec![seed], session).with_tls(tls);
+        topology.names.insert(seed, name.to_owned());
+        let mut connection = topology.connect(seed)?;
         // Detects a missing password, which must not be mistaken for missing cluster support.
         connection.call(&[b"PING"])?;
         match fetch_slots(&mut connection, seed) {
             Ok(rows) => {
-                let mut topology = Self { nodes: Vec::new(), owners: Vec::new(), session, seed };
+                topology.nodes.clear();
                 topology.update_owners(&rows)?;
                 Ok(topology)
             }
             // Some proxies close the connection after an unknown command.
-            Err(LoadError::Rejected { .. } | LoadError::Connection(..)) => {
-                Ok(Self::any_key(vec![seed], session))
-            }
+            Err(LoadError::Rejected { .. } | LoadError::Connection(..)) => Ok(topology),
             Err(error) => Err(error),
         }
     }
@@ -64,7 +95,10 @@ impl Topology {
     #[must_use]
     pub fn rediscover(&self) -> Self {
         let known = self.nodes.iter().chain([&self.seed]).filter(|_| self.is_cluster());
-        let mut current = known.filter_map(|node| Self::discover(*node, self.session.clone()).ok());
+        let mut current = known.filter_map(|&node| {
+            Self::discover_with_tls(node, &self.name(node), self.session.clone(), self.tls.clone())
+                .ok()
+        });
         current.find(Self::is_cluster).unwrap_or_else(|| self.clone())
     }
 
@@ -86,8 +120,16 @@ impl Topology {
         self.owners.get(usize::from(slot.number())).map(|node| self.nodes[node.0])
     }
 
-    pub(crate) fn session(&self) -> &Session {
-        &self.session
+    /// Opens a connection to a node, with the session and TLS.
+    ///
+    /// # Errors
+    /// As [`Connection::open`].
+    pub fn connect(&self, node: SocketAddr) -> Result<Connection, LoadError> {
+        Connection::open_as(node, &self.name(node), &self.session, self.tls.as_ref())
+    }
+
+    fn name(&self, node: SocketAddr) -> String {
+        self.names.get(&node).cloned().unwrap_or_else(|| node.to_string())
     }
 
     /// Returns the node for a request. In a cluster the key decides, otherwise the client.
@@ -102,7 +144,7 @@ impl Topology {
     /// Updates the map. Returns false, and keeps the old map, if no known node has a complete one.
     pub(crate) fn refresh(&mut self) -> bool {
         self.nodes.clone().into_iter().chain([self.seed]).any(|address| {
-            Connection::open(address, &self.session)
+            self.connect(address)
                 .and_then(|mut connection| fetch_slots(&mut connection, address))
                 .and_then(|rows| self.update_owners(&rows))
                 .is_ok()
@@ -113,7 +155,7 @@ impl Topology {
     pub(crate) fn apply_redirect(&mut self, moved: &str, from: NodeIndex) -> Result<(), LoadError> {
         let (slot, host, port) =
             parse_moved(moved).ok_or_else(|| LoadError::Protocol(moved.into()))?;
-        let node = self.node_index(resolve(host, port, self.nodes[from.0])?)?;
+        let node = self.node_index(resolve(host, port, self.nodes[from.0])?, host)?;
         self.owners[usize::from(slot.number())] = node;
         Ok(())
     }
@@ -124,7 +166,7 @@ impl Topology {
         for row in rows {
             let range =
                 owners.get_mut(row.slots.clone()).ok_or_else(|| invalid("slots out of range"))?;
-            range.fill(Some(self.node_index(row.address)?));
+            range.fill(Some(self.node_index(row.address, &row.host)?));
         }
         let owners: Option<_> = owners.into_iter().collect();
         self.owners =
@@ -132,12 +174,15 @@ impl Topology {
         Ok(())
     }
 
-    fn node_index(&mut self, address: SocketAddr) -> Result<NodeIndex, LoadError> {
+    fn node_index(&mut self, address: SocketAddr, host: &str) -> Result<NodeIndex, LoadError> {
         if let Some(index) = self.nodes.iter().position(|node| *node == address) {
             return Ok(NodeIndex(index));
         }
         if self.nodes.len() == NODES_MAX {
             return Err(LoadError::SlotMap(format!("more than {NODES_MAX} nodes")));
+        }
+        if !host.is_empty() {
+            self.names.entry(address).or_insert_with(|| format!("{host}:{}", address.port()));
         }
         self.nodes.push(address);
         Ok(NodeIndex(self.nodes.len() - 1))
@@ -148,6 +193,7 @@ impl Topology {
 struct Row {
     slots: RangeInclusive<usize>,
     address: SocketAddr,
+    host: String,
 }
 
 fn fetch_slots(connection: &mut Connection, answering: SocketAddr) -> Result<Vec<Row>, LoadError> {
@@ -157,7 +203,7 @@ fn fetch_slots(connection: &mut Connection, answering: SocketAddr) -> Result<Vec
     };
     let read = |row| {
         let (slots, host, port) = parse_row(row).ok_or_else(malformed)?;
-        Ok(Row { slots, address: resolve(host, port, answering)? })
+        Ok(Row { slots, address: resolve(host, port, answering)?, host: host.to_owned() })
     };
     rows.iter().map(read).collect()
 }
@@ -205,8 +251,8 @@ mod tests {
     fn of_two() -> Topology {
         let mut topology = Topology::any_key(vec![node(7001)], Session::default());
         let rows = [
-            Row { slots: 0..=8191, address: node(7001) },
-            Row { slots: 8192..=16383, address: node(7002) },
+            Row { slots: 0..=8191, address: node(7001), host: String::new() },
+            Row { slots: 8192..=16383, address: node(7002), host: String::new() },
         ];
         topology.update_owners(&rows).unwrap();
         topology
@@ -223,7 +269,11 @@ mod tests {
     #[test]
     fn an_incomplete_slot_map_is_rejected() {
         let mut topology = of_two();
-        assert!(topology.update_owners(&[Row { slots: 0..=100, address: node(7003) }]).is_err());
+        assert!(
+            topology
+                .update_owners(&[Row { slots: 0..=100, address: node(7003), host: String::new() }])
+                .is_err()
+        );
         assert_eq!(topology.owners.len(), 16384);
     }
 

@@ -7,20 +7,29 @@ use clap::{Args, ValueEnum};
 use scatterhoard_node::PartitionCount;
 use scatterhoard_node::settings::parse_partition_count;
 
+use super::TlsArgs;
 use crate::address::RemoteAddr;
 use crate::units::HumanDuration;
 
 /// The node to contact.
 #[derive(Args, Clone)]
 pub(crate) struct AdminArgs {
-    /// HTTP address of the node to contact
+    /// HTTP address of the node to contact: HOST:PORT, a port, or a URL with http:// or https://
     #[arg(long, env = "HOARD_HTTP", value_name = "ADDR", default_value = "127.0.0.1:8379")]
     pub(crate) http: HttpAddr,
 
-    /// Admin token of the node (--admin-token-file) or, without one, its password (--requirepass), needed only for
-    /// changes and for data of clients. Use a variable rather than the flag, which other users of the machine can see
+    /// User, for changes and for data of clients [default: default]
+    #[arg(long, env = "HOARD_USER", value_name = "NAME")]
+    pub(crate) user: Option<String>,
+
+    /// Password of --user. Otherwise the admin token of the node (--admin-token-file) or, without one, its password
+    /// (--requirepass). Needed only for changes and for data of clients. Use a variable rather than the flag, which other
+    /// users of the machine can see
     #[arg(long, env = "HOARD_REQUIREPASS", value_name = "PASSWORD", hide_env_values = true)]
     pub(crate) password: Option<String>,
+
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
 }
 
 #[derive(Args)]
@@ -151,25 +160,32 @@ pub(crate) struct LeaveArgs {
     pub(crate) wait: Option<HumanDuration>,
 }
 
-/// The `host:port` of a node's HTTP interface. Also accepts only a port, or a URL with `http://`.
+/// The `host:port` of a node's HTTP interface. Also accepts only a port, or a URL with `http://` or `https://`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HttpAddr(RemoteAddr);
+pub(crate) struct HttpAddr {
+    pub(crate) addr: RemoteAddr,
+    pub(crate) has_tls: bool,
+}
 
 impl FromStr for HttpAddr {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let text = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
+        let after_https = text.strip_prefix("https://");
+        let text =
+            after_https.or(text.strip_prefix("http://")).unwrap_or(text).trim_end_matches('/');
         let parsed = match text.parse::<u16>() {
-            Ok(port) => format!("127.0.0.1:{port}").parse().map(Self),
-            Err(_) => text.parse().map(Self),
+            Ok(port) => format!("127.0.0.1:{port}").parse(),
+            Err(_) => text.parse(),
         };
-        parsed.map_err(|_| "expected HOST:PORT of an HTTP port, such as 10.0.0.5:8379")
+        parsed
+            .map(|addr| Self { addr, has_tls: after_https.is_some() })
+            .map_err(|_| "expected HOST:PORT of an HTTP port, such as 10.0.0.5:8379")
     }
 }
 
 impl fmt::Display for HttpAddr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
+        write!(f, "{}{}", if self.has_tls { "https://" } else { "" }, self.addr)
     }
 }

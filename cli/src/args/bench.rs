@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 
 use clap::{Args, ValueEnum};
 
-use super::BoundedInt;
+use super::{BoundedInt, TlsArgs};
 use crate::units::{ByteSize, HumanDuration};
 
 /// The largest value that Redis accepts.
@@ -15,6 +15,7 @@ const VALUE_SIZE_MAX: ByteSize = ByteSize(512 << 20);
   hoard bench 7001                                  SET and GET, as fast as possible
   hoard bench cache:6379 --command get -P 16        pipelined reads
   hoard bench redis://:PASSWORD@cache:7379/1        with a password, in database 1
+  hoard bench rediss://cache --cacert ca.pem        with TLS
   hoard bench 7001 --rate 20000 --duration 1m       latency at a fixed rate")]
 pub(crate) struct BenchArgs {
     /// Redis port of a server, or of any node of a cluster: HOST:PORT, a port, or a URL
@@ -27,7 +28,7 @@ pub(crate) struct BenchArgs {
     pub(crate) password: Option<String>,
 
     /// User for AUTH
-    #[arg(long, value_name = "NAME", requires = "password")]
+    #[arg(long, env = "HOARD_USER", value_name = "NAME")]
     pub(crate) user: Option<String>,
 
     /// Database to select. In Scatterhoard, databases above 0 need the any-key port [default: 0]
@@ -81,6 +82,9 @@ pub(crate) struct BenchArgs {
     /// Do not delete the keys at the end
     #[arg(long, help_heading = "Data")]
     pub(crate) keep_keys: bool,
+
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
 }
 
 /// A command that `hoard bench` measures.

@@ -2,16 +2,23 @@
 //!
 //! URLs stay text here: clap repeats an invalid or unexpected value in its error, and a URL may contain a password.
 
+use std::path::PathBuf;
+
 use clap::Args;
+
+use super::TlsArgs;
 
 #[derive(Args)]
 #[command(
     after_help = "A URL is redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], HOST:PORT, or a port. \
 For a URL with a password, use the variable: other users of the machine can see flags.
 
+rediss:// enables TLS. --tls, --cacert, --cert, --key and --sni apply only to the target.
+
 Examples:
   hoard import --from redis://old:6379 --to redis://new:7379        all databases
-  hoard import --from redis://old:6379/0 --to redis://new:7379/1    database 0 into database 1"
+  hoard import --from redis://old:6379/0 --to redis://new:7379/1    database 0 into database 1
+  hoard import --from rediss://old --from-cacert old.pem --to rediss://new:7379 --cacert new.pem"
 )]
 pub(crate) struct ImportArgs {
     /// The source: a server, or any node of a cluster. With /DATABASE, only that database is copied
@@ -40,6 +47,25 @@ pub(crate) struct ImportArgs {
     /// Copy keys that have tags, without their tags. HOARD.INVALIDATE TAG does not remove such copies
     #[arg(long)]
     pub(crate) drop_tags: bool,
+
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
+
+    /// As --cacert, for the source
+    #[arg(long, value_name = "FILE", help_heading = "TLS")]
+    pub(crate) from_cacert: Option<PathBuf>,
+
+    /// As --cert, for the source
+    #[arg(long, value_name = "FILE", help_heading = "TLS")]
+    pub(crate) from_cert: Option<PathBuf>,
+
+    /// As --key, for the source
+    #[arg(long, value_name = "FILE", help_heading = "TLS")]
+    pub(crate) from_key: Option<PathBuf>,
+
+    /// As --sni, for the source
+    #[arg(long, value_name = "NAME", help_heading = "TLS")]
+    pub(crate) from_sni: Option<String>,
 
     /// Arguments without a flag, which are rejected
     #[arg(hide = true)]

@@ -15,6 +15,7 @@ mod node_flags;
 mod queues;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod values;
 
 use clap::{Parser, Subcommand};
@@ -29,6 +30,7 @@ pub(crate) use self::import::ImportArgs;
 pub(crate) use self::node::{Layer, NodeArgs};
 pub(crate) use self::node_flags::{NodeSettings, Ports, port_offset};
 pub(crate) use self::queues::{DeadLetterName, QueuesArgs, QueuesCommand, SelectionArgs};
+pub(crate) use self::tls::TlsArgs;
 pub(crate) use self::values::{BoundedInt, LogFilter};
 
 /// A peer-to-peer cache cluster with the Redis protocol and well-defined guarantees.

@@ -1,7 +1,7 @@
 //! The flags of `hoard node`: the declared settings of the node, and those that only this program knows.
 //!
 //! A flag is declared here only if it is not one field of [`Config`]: addresses, which depend on each other, files with
-//! secrets, and the settings of the process. All others are in `node/src/config/table.rs`.
+//! secrets, and the settings of the process; or if it is a path. All others are in `node/src/config/table.rs`.
 
 use std::ffi::OsStr;
 use std::fmt::Display;
@@ -24,6 +24,7 @@ pub(crate) struct NodeSettings {
     pub(crate) config: Config,
     pub(crate) ports: Ports,
     pub(crate) secret_file: Option<PathBuf>,
+    pub(crate) other_secret_file: Option<PathBuf>,
     pub(crate) admin_token_file: Option<PathBuf>,
     pub(crate) state_dir: Option<PathBuf>,
     pub(crate) data_dir: Option<PathBuf>,
@@ -37,6 +38,7 @@ impl Default for NodeSettings {
             config: Config::default(),
             ports: Ports::default(),
             secret_file: None,
+            other_secret_file: None,
             admin_token_file: None,
             state_dir: None,
             data_dir: None,
@@ -97,7 +99,8 @@ pub(super) static FLAGS: LazyLock<Vec<NodeFlag>> = LazyLock::new(|| {
     insert_before("advertise-hostname", listen_flags());
     insert_before("advertise-hostname", advertise_flags());
     insert_before("name", vec![join_flag()]);
-    insert_before("protected-mode", secret_flags());
+    insert_before("peer-tls", secret_flags());
+    insert_before("tls", client_file_flags());
     insert_before("leave-timeout", vec![state_dir_flag()]);
     insert_before("requirepass", vec![data_dir_flag()]);
     all.extend(process_flags());
@@ -270,6 +273,16 @@ fn secret_flags() -> Vec<NodeFlag> {
         ),
         NodeFlag::new(
             Flag {
+                name: "other-secret-file",
+                value: "FILE",
+                section: Section::Cluster,
+                help: "File with a second secret that is also accepted, to change --secret-file node by node",
+            },
+            Some("none"),
+            Target::Path(|it| &mut it.other_secret_file),
+        ),
+        NodeFlag::new(
+            Flag {
                 name: "admin-token-file",
                 value: "FILE",
                 section: Section::Cluster,
@@ -278,6 +291,37 @@ fn secret_flags() -> Vec<NodeFlag> {
             },
             Some("none"),
             Target::Path(|it| &mut it.admin_token_file),
+        ),
+    ]
+}
+
+fn client_file_flags() -> Vec<NodeFlag> {
+    let file = |name, help, default, field| {
+        let flag = Flag { name, value: "FILE", section: Section::Clients, help };
+        NodeFlag::new(flag, Some(default), Target::Path(field))
+    };
+    vec![
+        file(
+            "acl-file",
+            "File with users in the format of Redis, for a new cluster and for ACL LOAD",
+            "none",
+            |it| &mut it.config.acl_file,
+        ),
+        file(
+            "tls-cert",
+            "PEM file with the certificate and its chain: enables TLS on the Redis and HTTP ports. All TLS \
+             files are read again every 10 seconds",
+            "none",
+            |it| &mut it.config.tls_cert,
+        ),
+        file("tls-key", "PEM file with the private key", "the file of --tls-cert", |it| {
+            &mut it.config.tls_key
+        }),
+        file(
+            "tls-client-ca",
+            "PEM file with certificate authorities. A TLS client then needs a certificate from one of them",
+            "none",
+            |it| &mut it.config.tls_client_ca,
         ),
     ]
 }

@@ -6,7 +6,8 @@ use scatterhoard_api::{
 
 use super::snapshot::reports;
 use crate::admin::get_json;
-use crate::args::{AdminArgs, Pane};
+use crate::args::Pane;
+use crate::http_client::HttpClient;
 use crate::moves;
 use crate::numbers::{format_bytes, format_count, format_duration};
 use crate::queues::format_age;
@@ -14,7 +15,7 @@ use crate::status::format_table;
 use crate::terminal::plain_line;
 
 /// Loads a table, and formats it. `now_ms` is the time of the cluster.
-pub(super) fn load(pane: Pane, admin: &AdminArgs, now_ms: u64) -> anyhow::Result<String> {
+pub(super) fn load(pane: Pane, admin: &HttpClient, now_ms: u64) -> anyhow::Result<String> {
     Ok(match pane {
         Pane::Events => events(&get_json::<Vec<_>>(admin, "/api/events")?, now_ms),
         Pane::Partitions => partitions(&get_json(admin, "/api/status?cluster")?),
@@ -60,7 +61,7 @@ fn partitions(status: &Status) -> String {
 }
 
 /// The keys of each database that exists.
-fn keys(admin: &AdminArgs) -> anyhow::Result<String> {
+fn keys(admin: &HttpClient) -> anyhow::Result<String> {
     let status: Status = get_json(admin, "/api/status")?;
     let partitions = status.details.iter().flat_map(|details| &details.partitions);
     let unsharded = partitions.filter_map(|it| it.database);

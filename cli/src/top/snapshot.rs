@@ -3,7 +3,7 @@
 use scatterhoard_api::{self as api, Level, MemberReport, Sample, Statistics, Status};
 
 use crate::admin::get_json;
-use crate::args::AdminArgs;
+use crate::http_client::HttpClient;
 use crate::moves;
 use crate::numbers::{format_bytes, format_count, format_duration};
 use crate::status::compare_names;
@@ -45,7 +45,7 @@ pub(super) struct Member {
 
 impl Snapshot {
     /// Gets the current state.
-    pub(super) fn load(admin: &AdminArgs) -> anyhow::Result<Self> {
+    pub(super) fn load(admin: &HttpClient) -> anyhow::Result<Self> {
         let status: Status = get_json(admin, "/api/status?cluster")?;
         let statistics: Vec<MemberReport<Statistics>> = get_json(admin, "/api/statistics")?;
         let now_ms = reports(&statistics).map(|(_, report)| report.clock_ms).max().unwrap_or(0);

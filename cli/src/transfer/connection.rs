@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use scatterhoard_resp::{Args, Encoder, Protocol, ReplyDecoder, ReplyLimits, Value};
-use scatterhoard_url::{Credentials, Url};
+use scatterhoard_tls::ClientStream;
+use scatterhoard_url::Credentials;
 
+use super::endpoint::Endpoint;
 use super::failure::{Failure, Retries};
 use super::reply::{self, Replies, error_code, temporary_error};
 use crate::address::RemoteAddr;
@@ -58,20 +60,25 @@ pub(super) fn word(number: impl ToString) -> Vec<u8> {
 /// An authenticated connection. It is unusable after a [`Failure`].
 pub(super) struct Connection {
     addr: RemoteAddr,
-    stream: TcpStream,
+    stream: ClientStream<TcpStream>,
 }
 
 impl Connection {
-    /// Connects to the server of the URL, with database 0 selected.
-    pub(super) fn open(url: &Url) -> Result<Self, Failure> {
-        let stream = connect(&url.addr)
+    /// Connects to the server, with database 0 selected.
+    pub(super) fn open(endpoint: &Endpoint) -> Result<Self, Failure> {
+        let url = &endpoint.url;
+        let stream = connect(endpoint)
             .map_err(|error| Failure::Interrupted(format!("cannot connect to {url}: {error}")))?;
         let mut connection = Self { addr: url.addr.clone(), stream };
-        match connection.authenticate(url.credentials.as_ref()) {
+        match connection.authenticate(endpoint) {
             Ok(()) => Ok(connection),
             // No write has been sent.
             Err(Failure::TimedOut(reason) | Failure::Interrupted(reason)) => {
-                Err(Failure::Interrupted(format!("{reason}; is it a Redis port without TLS?")))
+                let hint = match endpoint.tls {
+                    Some(_) => "",
+                    None => "; is it a Redis port? If it requires TLS, use rediss://",
+                };
+                Err(Failure::Interrupted(format!("{reason}{hint}")))
             }
             Err(fatal) => Err(fatal),
         }
@@ -79,7 +86,8 @@ impl Connection {
 
     /// The error of `AUTH` is not shown, because it may repeat the password. Credentials that the server does not need are
     /// no mistake.
-    fn authenticate(&mut self, credentials: Option<&Credentials>) -> Result<(), Failure> {
+    fn authenticate(&mut self, endpoint: &Endpoint) -> Result<(), Failure> {
+        let credentials = endpoint.url.credentials.as_ref();
         let has_code = |replies: &[Value], code| matches!(replies, [Value::Error(text)] if error_code(text) == code);
         let mut is_rejected = false;
         if let Some(Credentials { user, password }) = credentials {
@@ -88,13 +96,25 @@ impl Connection {
                 self.send(&Pipeline::of(&words.into_iter().flatten().collect::<Vec<_>>()))?;
             is_rejected = has_code(&replies, "WRONGPASS");
         }
-        if !is_rejected && !has_code(&self.send(&Pipeline::of(&[b"PING"]))?, "NOAUTH") {
-            return Ok(());
+        if !is_rejected {
+            let ping = Pipeline::of(&[b"PING"]);
+            let replies = self.send(&ping)?;
+            if let [Value::Error(text)] = &replies[..]
+                && error_code(text) == "ERR"
+                && self.send(&ping).is_err()
+            {
+                // It has refused the connection, for example because it requires TLS.
+                return Err(Failure::Interrupted(format!("{} replied: {text}", self.addr)));
+            }
+            if !has_code(&replies, "NOAUTH") {
+                return Ok(());
+            }
         }
         let addr = &self.addr;
+        let scheme = if endpoint.tls.is_some() { "rediss" } else { "redis" };
         Err(Failure::Fatal(match credentials {
             Some(_) => anyhow!("{addr} rejected the user or the password"),
-            None => anyhow!("{addr} needs a password: write redis://:PASSWORD@{addr}"),
+            None => anyhow!("{addr} needs a password: write {scheme}://:PASSWORD@{addr}"),
         }))
     }
 
@@ -121,22 +141,7 @@ impl Connection {
 
     /// Sends the commands once, and returns a reply for each.
     pub(super) fn send(&mut self, pipeline: &Pipeline) -> Result<Vec<Value>, Failure> {
-        let mut stream = &self.stream;
-        let replies = if pipeline.bytes() <= BUFFERED_BYTES_MAX {
-            stream
-                .write_all(&pipeline.requests)
-                .and_then(|()| self.receive(pipeline.commands_count))
-        } else {
-            // A server may stop reading until its replies are read.
-            std::thread::scope(|scope| {
-                // If this fails, replies are missing, which is reported.
-                scope.spawn(move || stream.write_all(&pipeline.requests));
-                self.receive(pipeline.commands_count).inspect_err(|_| {
-                    let _already_closed = self.stream.shutdown(Shutdown::Both);
-                })
-            })
-        };
-        replies.map_err(|error| match error.kind() {
+        self.exchange(pipeline).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => Failure::TimedOut(format!(
                 "no answer from {} for {} s",
                 self.addr,
@@ -146,7 +151,25 @@ impl Connection {
         })
     }
 
-    fn receive(&self, count: usize) -> io::Result<Vec<Value>> {
+    fn exchange(&mut self, pipeline: &Pipeline) -> io::Result<Vec<Value>> {
+        if pipeline.bytes() <= BUFFERED_BYTES_MAX {
+            self.stream.write_all(&pipeline.requests)?;
+            self.stream.flush()?;
+            return self.receive(pipeline.commands_count);
+        }
+        let mut socket = self.stream.socket().try_clone()?;
+        let encoded = self.stream.encode(&pipeline.requests)?;
+        // A server may stop reading until its replies are read.
+        std::thread::scope(|scope| {
+            // If this fails, replies are missing, which is reported.
+            scope.spawn(move || socket.write_all(&encoded));
+            self.receive(pipeline.commands_count).inspect_err(|_| {
+                let _already_closed = self.stream.socket().shutdown(Shutdown::Both);
+            })
+        })
+    }
+
+    fn receive(&mut self, count: usize) -> io::Result<Vec<Value>> {
         let (mut replies, mut decoder) = (Vec::with_capacity(count), ReplyDecoder::new(LIMITS));
         let (mut received, mut start, mut chunk) = (Vec::new(), 0, vec![0; READ_BYTES]);
         while replies.len() < count {
@@ -158,7 +181,7 @@ impl Connection {
                 continue;
             }
             received.drain(..std::mem::take(&mut start));
-            match (&self.stream).read(&mut chunk) {
+            match self.stream.read(&mut chunk) {
                 Ok(0) => return Err(io::Error::other("closed by the server")),
                 Ok(length) => received.extend_from_slice(&chunk[..length]),
                 // This process was suspended and resumed.
@@ -171,13 +194,16 @@ impl Connection {
 }
 
 /// Tries each address of the host.
-fn connect(addr: &RemoteAddr) -> io::Result<TcpStream> {
+fn connect(endpoint: &Endpoint) -> io::Result<ClientStream<TcpStream>> {
+    let addr = endpoint.to_string();
     let mut result = Err(io::Error::other("the name has no address"));
-    for resolved in addr.to_string().to_socket_addrs()? {
+    for resolved in addr.to_socket_addrs()? {
         result = result.or_else(|_| TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT));
     }
     let stream = result?;
     stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+    stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
+    let mut stream = ClientStream::open(stream, &addr, endpoint.tls.as_ref())?;
+    stream.socket().set_read_timeout(Some(REPLY_TIMEOUT))?;
     Ok(stream)
 }

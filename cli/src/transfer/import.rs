@@ -9,6 +9,7 @@ use scatterhoard_slots::Database;
 use scatterhoard_url::Url;
 
 use super::connection::Connection;
+use super::endpoint::Endpoint;
 use super::report::{Omission, Report, counted, quoted, warn};
 use super::server_info::ServerInfo;
 use super::sink::Sink;
@@ -37,6 +38,8 @@ pub(crate) fn run(args: &ImportArgs) -> anyhow::Result<ExitCode> {
     let tagged_keys =
         if args.drop_tags { TaggedKeys::CopyWithoutTags } else { TaggedKeys::LeaveOut };
     let (from_database, to_database) = (from.database, to[0].database);
+    let from = Endpoint::source(from, args).context("--from")?;
+    let to = Endpoint::targets(to, args).context("--to")?;
     let mut source = Source::open(from, tagged_keys).context("--from")?;
     let mut sink = open_sink(&to, &mut source)?;
     let inventory = source.inventory().context("--from")?;
@@ -79,8 +82,8 @@ fn parse_urls(args: &ImportArgs) -> anyhow::Result<(Url, Vec<Url>)> {
 
 /// Checks that all nodes are any-key ports of one cluster, which is not the source. A collection that is copied onto itself
 /// would be deleted before it is read.
-fn open_sink(nodes: &[Url], source: &mut Source) -> anyhow::Result<Sink> {
-    let connections = nodes.iter().map(|url| connect_to_target(url, source).context("--to"));
+fn open_sink(nodes: &[Endpoint], source: &mut Source) -> anyhow::Result<Sink> {
+    let connections = nodes.iter().map(|node| connect_to_target(node, source).context("--to"));
     let mut others = connections.collect::<anyhow::Result<Vec<_>>>()?;
     let mut sink = Sink::new(nodes.to_vec(), others.remove(0)).context("--to")?;
     // A proxy does not tell what is behind it.
@@ -90,28 +93,28 @@ fn open_sink(nodes: &[Url], source: &mut Source) -> anyhow::Result<Sink> {
     }
     sink.with_marker(|key| {
         ensure!(!source.has_key(key)?, "--from and --to are nodes of the same cluster");
-        for (connection, url) in others.iter_mut().zip(&nodes[1..]) {
+        for (connection, node) in others.iter_mut().zip(&nodes[1..]) {
             let has_key = connection.query_one(&[b"EXISTS", key])? == Value::Integer(1);
-            ensure!(has_key, "--to: {url} and {} are not in the same cluster", nodes[0]);
+            ensure!(has_key, "--to: {node} and {} are not in the same cluster", nodes[0]);
         }
         Ok(())
     })?;
     Ok(sink)
 }
 
-fn connect_to_target(url: &Url, source: &Source) -> anyhow::Result<Connection> {
-    let mut connection = Connection::open(url)?;
+fn connect_to_target(node: &Endpoint, source: &Source) -> anyhow::Result<Connection> {
+    let mut connection = Connection::open(node)?;
     let info = ServerInfo::read(&mut connection)?;
     if info.run_id().is_some() && info.run_id() == source.info.run_id() {
-        bail!("{url} is the same server as --from");
+        bail!("{node} is the same server as --from");
     }
     ensure!(
         info.is_scatterhoard(),
-        "{url} is not a node of Scatterhoard; are --from and --to swapped?"
+        "{node} is not a node of Scatterhoard; are --from and --to swapped?"
     );
     ensure!(
         !info.is_cluster(),
-        "{url} is a cluster port; use the any-key port of the node, by default 1000 higher"
+        "{node} is a cluster port; use the any-key port of the node, by default 1000 higher"
     );
     Ok(connection)
 }

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use scatterhoard_resp::Value;
-use scatterhoard_url::Url;
 
 use self::expected::ExpectedKeys;
 pub(super) use self::upload::Upload;
 use super::connection::{Connection, Pipeline, word};
+use super::endpoint::Endpoint;
 use super::failure::{Failure, KeyFailure, Retries};
 use super::record::{Content, Library, Record};
 use super::reply::{self, BadReply, Fields, error_code, temporary_error};
@@ -37,7 +37,7 @@ const VALKEY_RDB_VERSION_MIN: u16 = 80;
 
 pub(super) struct Sink {
     /// Nodes of the cluster. The first one is in use.
-    nodes: Vec<Url>,
+    nodes: Vec<Endpoint>,
     connection: Option<Connection>,
     failures_count: u32,
     database: u32,
@@ -49,7 +49,7 @@ pub(super) struct Sink {
 
 impl Sink {
     /// `connection` leads to the first of the nodes.
-    pub(super) fn new(nodes: Vec<Url>, mut connection: Connection) -> anyhow::Result<Self> {
+    pub(super) fn new(nodes: Vec<Endpoint>, mut connection: Connection) -> anyhow::Result<Self> {
         const SETTING: &str = "proto-max-bulk-len";
         let settings = connection.query_one(&[b"CONFIG", b"GET", SETTING.as_bytes()])?;
         let value_bytes_max = reply::text(Fields::new(settings)?.take(SETTING))?.parse()?;

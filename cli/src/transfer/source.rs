@@ -15,11 +15,11 @@ use std::hash::{BuildHasher, RandomState};
 use anyhow::{Context as _, anyhow, bail};
 use scatterhoard_resp::Value;
 use scatterhoard_slots::{Database, Slot};
-use scatterhoard_url::Url;
 
 use self::keys::{Dialect, KeyReader};
 use self::shards::{ShardMap, Slots};
 use super::connection::{Connection, Pipeline, word};
+use super::endpoint::Endpoint;
 use super::failure::{Failure, KeyFailure, Retries};
 use super::record::Library;
 use super::reply::{self, BadReply, Fields};
@@ -40,7 +40,7 @@ pub(super) enum TaggedKeys {
 }
 
 pub(super) struct Source {
-    url: Url,
+    seed: Endpoint,
     pub(super) info: ServerInfo,
     dialect: Dialect,
     /// True for the releases of Scatterhoard with `HOARD.INSPECT`. They also have databases and queues.
@@ -84,15 +84,15 @@ impl KeySet {
 }
 
 impl Source {
-    pub(super) fn open(url: Url, tagged_keys: TaggedKeys) -> anyhow::Result<Self> {
-        let mut connection = Connection::open(&url)?;
+    pub(super) fn open(seed: Endpoint, tagged_keys: TaggedKeys) -> anyhow::Result<Self> {
+        let mut connection = Connection::open(&seed)?;
         let info = ServerInfo::read(&mut connection)?;
         if info.is_sentinel() {
-            bail!("{url} is a Sentinel; use the address of the primary");
+            bail!("{seed} is a Sentinel; use the address of the primary");
         }
         let has_inspect = info.is_scatterhoard()
             && !reply::is_unknown_command(&connection.query_one(&[b"HOARD.INSPECT", b"key"])?);
-        if let Some(database @ 1..) = url.database {
+        if let Some(database @ 1..) = seed.url.database {
             connection.select(database)?;
         }
         let dialect = Dialect {
@@ -100,12 +100,12 @@ impl Source {
             has_soft_deadlines: info.is_scatterhoard(),
             checks_tags: has_inspect && tagged_keys == TaggedKeys::LeaveOut,
         };
-        Ok(Self { known_nodes: vec![url.addr.clone()], url, info, dialect, has_inspect })
+        Ok(Self { known_nodes: vec![seed.url.addr.clone()], seed, info, dialect, has_inspect })
     }
 
     /// Warns of data whose existence the source does not reveal.
     pub(super) fn warn_of_hidden_data(&self, tagged_keys: TaggedKeys) {
-        if self.has_inspect && self.info.is_cluster() && self.url.database.is_none() {
+        if self.has_inspect && self.info.is_cluster() && self.seed.url.database.is_none() {
             warn(
                 "a cluster port has only the sharded database 0; to copy the other databases, \
                  use the any-key port in --from",
@@ -121,7 +121,7 @@ impl Source {
 
     /// `None` if the user may not ask for it.
     pub(super) fn time_ms(&self) -> anyhow::Result<Option<u64>> {
-        Ok(reply::time_ms(Connection::open(&self.url)?.query_one(&[b"TIME"])?).ok())
+        Ok(reply::time_ms(Connection::open(&self.seed)?.query_one(&[b"TIME"])?).ok())
     }
 
     /// Returns true if database 0 has this key.
@@ -300,11 +300,11 @@ impl Source {
     /// The nodes that own slots.
     fn shards(&mut self) -> Result<Vec<(RemoteAddr, Slots)>, Failure> {
         if !self.info.is_cluster() {
-            return Ok(vec![(self.url.addr.clone(), Slots::all())]);
+            return Ok(vec![(self.seed.url.addr.clone(), Slots::all())]);
         }
         let read = |addr| ShardMap::read(&mut self.connect(addr)?, addr);
-        let mut map = read(&self.url.addr);
-        for addr in self.known_nodes.iter().filter(|&addr| *addr != self.url.addr) {
+        let mut map = read(&self.seed.url.addr);
+        for addr in self.known_nodes.iter().filter(|&addr| *addr != self.seed.url.addr) {
             map = map.or_else(|failure| read(addr).map_err(|_| failure));
         }
         let ShardMap { shards, nodes, .. } = map?;
@@ -313,7 +313,7 @@ impl Source {
     }
 
     fn connect(&self, addr: &RemoteAddr) -> Result<Connection, Failure> {
-        let mut connection = Connection::open(&Url { addr: addr.clone(), ..self.url.clone() })?;
+        let mut connection = Connection::open(&self.seed.at(addr))?;
         if !self.info.is_cluster()
             && ServerInfo::read(&mut connection)?.run_id() != self.info.run_id()
         {

@@ -373,6 +373,7 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
             inflight: InflightReads::new(),
             cooldowns: Cooldowns::new(),
             tag_index: TagIndex::new(),
+            denial_warning: std::sync::Once::new(),
             abandoned: AbandonedLookups::new(),
             prefix,
             weigher: self.weigher.or(self.default_weigher),

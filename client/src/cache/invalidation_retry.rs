@@ -4,7 +4,7 @@
 //! until it expires. **Guarantee**: an invalidation is resent until the level confirms it, as long as the
 //! process runs, and for at least a minute after its cache was dropped. Until then this process does not
 //! serve the old value of an invalidated key (with an invalidated tag it may). Invalidations are lost if the
-//! process ends or if they exceed the limit, which is logged.
+//! process ends, or if they exceed the limit or the permissions of the user, which is logged.
 //!
 //! A late invalidation is harmless: it only causes one more load of a newer value.
 
@@ -143,6 +143,10 @@ impl PendingInvalidations {
                     Ok(()) => {
                         self.confirm(target, Some(*number));
                         has_progress = true;
+                    }
+                    Err(error) if error.is_permission_denied() => {
+                        tracing::warn!(%error, "invalidation not permitted, and not retried");
+                        self.confirm(target, Some(*number));
                     }
                     Err(error) => {
                         tracing::debug!(%error, "invalidation retry failed");

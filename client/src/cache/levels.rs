@@ -4,7 +4,7 @@
 //! Without one, the near level has the only copy, and [`InflightReads`] replaces the load tokens of the
 //! cluster: a change of a key in this process invalidates its running loads.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -57,6 +57,8 @@ pub(crate) struct Levels<K: Key, V> {
     pub(crate) jitter: Jitter,
     /// Prevents calls from waiting for an unavailable cluster level.
     pub(crate) breaker: Breaker,
+    /// Logs the first `NOPERM`. A read with a loader does not return it.
+    pub(crate) denial_warning: Once,
     /// Lookups that timed out but may have been granted load leases.
     pub(crate) abandoned: AbandonedLookups,
     pub(crate) events: Events<K>,
@@ -118,6 +120,12 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
             return Err(Error::NotDone(reason.to_owned()));
         }
         let result = call.await;
+        if let Err(error) = &result
+            && error.is_permission_denied()
+        {
+            let cache = self.name.as_str();
+            self.denial_warning.call_once(|| tracing::warn!(cache, %error, "permission missing"));
+        }
         match &result {
             Err(error @ (Error::NotDone(_) | Error::InDoubt(_))) => {
                 if self.breaker.record_failure(Clock::new().now()) {
@@ -254,6 +262,7 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         let removed = self.write_cluster(cluster.level.remove(&name)).await;
         match &removed {
             Ok(_) | Err(Error::BadReply(_)) => self.pending.remove_key(&name),
+            Err(error) if error.is_permission_denied() => {}
             Err(_) => self.pending.add(&cluster.level, vec![Target::Key(name)]),
         }
         self.invalidate_near(key);
@@ -271,7 +280,9 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         tags: &[Bytes],
     ) -> Result<(), Error> {
         let result = self.write_cluster(cluster.level.invalidate_tags(tags)).await;
-        if !matches!(result, Ok(()) | Err(Error::BadReply(_))) {
+        if !matches!(result, Ok(()) | Err(Error::BadReply(_)))
+            && !result.as_ref().is_err_and(Error::is_permission_denied)
+        {
             self.pending.add(&cluster.level, tags.iter().cloned().map(Target::Tag).collect());
         }
         result

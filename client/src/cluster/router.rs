@@ -82,8 +82,10 @@ pub(super) async fn maintain_slot_map(router: Arc<Router>, ended: CancellationTo
                         warn!(%error, "no cluster node reachable");
                     }
                     // Requests return this error themselves.
-                    sleep(RETRY_DELAY).await;
-                    router.refresh_needed.notify_one();
+                    if !error.is_permission_denied() {
+                        sleep(RETRY_DELAY).await;
+                        router.refresh_needed.notify_one();
+                    }
                 }
             }
         }
@@ -385,6 +387,8 @@ impl Router {
                     *self.slot_map.write() = slot_map;
                     return Ok(());
                 }
+                // A refusal explains more than a node that is down.
+                Err(_) if matches!(last_error, Error::Refused { .. }) => {}
                 Err(error) => last_error = error,
             }
         }
@@ -404,7 +408,7 @@ impl Router {
             }
             SendOutcome::Answered(reply, _) => SlotMap::from_slots_reply(node, &reply),
             SendOutcome::NotSent(reason) | SendOutcome::InDoubt(reason) => {
-                Err(Error::NotDone(reason))
+                Err(self.connection(node).login_refusal().unwrap_or(Error::NotDone(reason)))
             }
         }
     }

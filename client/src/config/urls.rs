@@ -5,7 +5,7 @@ use scatterhoard_url::{Url, UrlError};
 use crate::{Config, Error};
 
 impl Config {
-    /// Replaces each URL with its `host:port`, and moves its credentials into their fields.
+    /// Replaces each URL with its `host:port`, and moves its credentials and its scheme into their fields.
     pub(crate) fn without_urls(mut self) -> Result<Self, Error> {
         for (number, address) in (1..).zip(&mut self.addresses) {
             // The text may contain a password, so errors have its position.
@@ -20,6 +20,12 @@ impl Config {
                 return Err(invalid(&format!(
                     "the URL selects database {database}, but this client uses only database 0"
                 )));
+            }
+            if url.has_tls {
+                #[cfg(feature = "tls")]
+                self.tls.get_or_insert_default();
+                #[cfg(not(feature = "tls"))]
+                return Err(invalid("TLS (rediss://) needs the feature `tls` of this crate"));
             }
             if let Some(credentials) = &url.credentials {
                 credentials
@@ -56,7 +62,6 @@ mod tests {
     fn no_part_of_a_url_is_ignored_and_no_password_is_shown() {
         for (address, reason) in [
             ("redis://:s3cret@a:1/2", "selects database 2"),
-            ("rediss://:s3cret@a:1", "TLS"),
             ("redis://a:1?password=s3cret", "options"),
             ("redis://:s3cret2@a:1", "another password"),
             ("redis://:s3cret%ff@a:1", "UTF-8"),

@@ -9,7 +9,7 @@ use crate::RemoteAddr;
 
 const DEFAULT_PORT: u16 = 6379;
 
-/// `[redis://][[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`, or only a port.
+/// `[redis[s]://][[USER]:PASSWORD@]HOST[:PORT][/DATABASE]`, or only a port.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Url {
     /// Host and port.
@@ -18,6 +18,8 @@ pub struct Url {
     pub credentials: Option<Credentials>,
     /// The number after the `/`.
     pub database: Option<u32>,
+    /// True for `rediss://` and `valkeys://`.
+    pub has_tls: bool,
 }
 
 /// The arguments of `AUTH`.
@@ -32,13 +34,8 @@ pub struct Credentials {
 /// Reason why a text is not a valid URL.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum UrlError {
-    /// The scheme asks for TLS.
-    #[error(
-        "TLS (rediss://) is not supported; use a port without TLS, or a tunnel such as stunnel"
-    )]
-    Tls,
     /// The scheme is unknown.
-    #[error("only URLs that start with redis:// or valkey:// are supported")]
+    #[error("only URLs that start with redis://, rediss://, valkey:// or valkeys:// are supported")]
     Scheme,
     /// The URL has a query.
     #[error("options after ? are not supported; write redis://USER:PASSWORD@HOST:PORT/DATABASE")]
@@ -89,7 +86,13 @@ impl FromStr for Url {
     type Err = UrlError;
 
     fn from_str(text: &str) -> Result<Self, UrlError> {
-        let rest = strip_scheme(text.trim())?;
+        let text = text.trim();
+        let (scheme, rest) = text.split_once("://").unwrap_or(("redis", text));
+        let has_tls = match scheme.to_ascii_lowercase().as_str() {
+            "redis" | "valkey" => false,
+            "rediss" | "valkeys" => true,
+            _ => return Err(UrlError::Scheme),
+        };
         // The last `@`, because people paste passwords with `@`, `/` and `?` without encoding them.
         let (credentials, location) = rest.rsplit_once('@').unwrap_or(("", rest));
         if location.contains('?') || ["?password=", "&password="].iter().any(|it| rest.contains(it))
@@ -101,22 +104,18 @@ impl FromStr for Url {
             "" => None,
             number => Some(number.parse().map_err(|_| UrlError::Database)?),
         };
-        Ok(Self { addr: parse_addr(addr)?, credentials: parse_credentials(credentials), database })
+        Ok(Self {
+            addr: parse_addr(addr)?,
+            credentials: parse_credentials(credentials),
+            database,
+            has_tls,
+        })
     }
 }
 
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.addr.fmt(f)
-    }
-}
-
-fn strip_scheme(text: &str) -> Result<&str, UrlError> {
-    let Some((scheme, rest)) = text.split_once("://") else { return Ok(text) };
-    match scheme.to_ascii_lowercase().as_str() {
-        "redis" | "valkey" => Ok(rest),
-        "rediss" | "valkeys" => Err(UrlError::Tls),
-        _ => Err(UrlError::Scheme),
     }
 }
 
@@ -157,12 +156,14 @@ mod tests {
             (":7379/1", "127.0.0.1:7379", "", "", Some(1)),
             ("redis://:pw@a:1", "a:1", "", "pw", None),
             ("redis://pw@a:1", "a:1", "", "pw", None),
+            ("rediss://u:pw@a", "a:6379", "u", "pw", None),
             ("redis://:@a:1", "a:1", "", "", None),
             ("redis://u%3a:p%40%2F+w@a:1/2", "a:1", "u:", "p@/+w", Some(2)),
             ("redis://u:p@s/s:w?#50%off@a:1", "a:1", "u", "p@s/s:w?#50%off", None),
         ] {
             let url: Url = text.parse().unwrap();
             assert_eq!((url.to_string().as_str(), url.database), (addr, database), "{text}");
+            assert_eq!(url.has_tls, text.starts_with("rediss"));
             let found = url.credentials.map(|it| (it.user.unwrap_or_default(), it.password));
             assert_eq!(found, (!password.is_empty()).then(|| (user.into(), password.into())));
         }
@@ -171,7 +172,6 @@ mod tests {
     #[test]
     fn an_invalid_url_names_its_mistake() {
         for (text, error) in [
-            ("rediss://:pw@a", UrlError::Tls),
             ("unix:///run/redis.sock", UrlError::Scheme),
             ("redis://a?db=1", UrlError::Options),
             ("redis://a?password=p@w", UrlError::Options),

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
+#[cfg(feature = "tls")]
+use scatterhoard_client::TlsConfig;
 
 /// Writes pending operations of a Scatterhoard cluster to a database, each exactly once.
 ///
@@ -11,7 +13,7 @@ use clap::{Args, Parser, Subcommand};
 /// The program creates its tables in the database: scatterhoard_batches, scatterhoard_replays, scatterhoard_migrations.
 ///
 /// It runs until it gets SIGTERM or SIGINT. Then it finishes the current transactions. It exits with 0 if successful, with 2
-/// on an invalid command line, and with 1 on any other error.
+/// on an invalid command line, and with 1 on any other error, such as a missing permission of its user.
 #[derive(Debug, Parser)]
 #[command(name = "hoard-writer", version, max_term_width = 100)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -63,7 +65,10 @@ pub(crate) struct WorkArgs {
     /// Cluster ports of one or more nodes, as HOST:PORT or as a URL like that of redis-cli. The others are discovered
     #[arg(long, value_name = "ADDRESS", num_args = 1.., required = true, value_delimiter = ',')]
     pub(crate) nodes: Vec<String>,
-    /// Password of the cluster
+    /// User of the cluster. It needs the rules +cluster|slots +hoard.pending ~QUEUE:*
+    #[arg(long, value_name = "NAME", env = "HOARD_WRITER_USER")]
+    pub(crate) user: Option<String>,
+    /// Password of that user, or of the cluster
     #[arg(long, env = "HOARD_WRITER_PASSWORD", hide_env_values = true)]
     pub(crate) password: Option<String>,
     /// Names of the queues
@@ -81,6 +86,45 @@ pub(crate) struct WorkArgs {
     /// Milliseconds between two batches of a part of a queue, in which operations are merged
     #[arg(long, value_name = "MS", default_value = "1000", value_parser = milliseconds)]
     pub(crate) period: Duration,
+    #[cfg(feature = "tls")]
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
+}
+
+// The values are texts, because clap rejects an empty variable as a path.
+#[cfg(feature = "tls")]
+#[derive(Debug, Args)]
+#[command(next_help_heading = "TLS to the cluster")]
+pub(crate) struct TlsArgs {
+    /// Connect with TLS. A URL with rediss:// and the following flags imply it
+    #[arg(long)]
+    tls: bool,
+    /// PEM file with the CAs to trust [default: those of the system]
+    #[arg(long, value_name = "FILE", env = "HOARD_WRITER_CACERT")]
+    cacert: Option<String>,
+    /// PEM file with a client certificate. It is read again for each connection
+    #[arg(long, value_name = "FILE", env = "HOARD_WRITER_CERT")]
+    cert: Option<String>,
+    /// PEM file with the key of that certificate [default: the same file]
+    #[arg(long, value_name = "FILE", env = "HOARD_WRITER_KEY")]
+    key: Option<String>,
+    /// Name in the certificates of the nodes [default: the hosts of --nodes]
+    #[arg(long, value_name = "NAME", env = "HOARD_WRITER_SNI")]
+    sni: Option<String>,
+}
+
+#[cfg(feature = "tls")]
+impl TlsArgs {
+    /// `None` if no flag asks for TLS. An empty variable counts as unset.
+    pub(crate) fn into_config(self) -> Option<TlsConfig> {
+        let given = |text: Option<String>| text.filter(|text| !text.is_empty());
+        let mut config = TlsConfig::default();
+        config.ca_file = given(self.cacert).map(PathBuf::from);
+        config.cert_file = given(self.cert).map(PathBuf::from);
+        config.key_file = given(self.key).map(PathBuf::from);
+        config.server_name = given(self.sni);
+        (self.tls || config != TlsConfig::default()).then_some(config)
+    }
 }
 
 #[derive(Debug, Args)]

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::{CommandFactory as _, Parser as _};
+use futures_util::future::select_all;
 use scatterhoard_client::{Cluster, Config};
 use scatterhoard_writes::{Reason, Replay, ReplayEvent, SqlSink, SqlTable, Worker, Writes};
 use serde::Deserialize;
@@ -71,7 +72,13 @@ async fn work(args: WorkArgs) -> anyhow::Result<()> {
         None => AllowFile::default(),
     };
     let mut config = Config::new(args.nodes);
-    config.password = args.password;
+    config.user = args.user.filter(|user| !user.is_empty());
+    // A user without a password still needs to log in.
+    config.password = args.password.or_else(|| config.user.is_some().then(String::new));
+    #[cfg(feature = "tls")]
+    {
+        config.tls = args.tls.into_config();
+    }
     let cluster = Cluster::connect_with(config).await.context("cannot connect to the cluster")?;
     let sink = connect(args.database).await?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -89,16 +96,20 @@ async fn work(args: WorkArgs) -> anyhow::Result<()> {
         workers.push((queue, worker.period(args.period).start()));
         info!(queue, "started");
     }
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
-    }
+    let denials = workers.iter().map(|(_, worker)| Box::pin(worker.permission_denied()));
+    let result = tokio::select! {
+        _ = terminate.recv() => Ok(()),
+        _ = interrupt.recv() => Ok(()),
+        (error, index, _) = select_all(denials) => {
+            Err(anyhow!("{error}; the user needs +hoard.pending ~{}:*", args.queue[index]))
+        }
+    };
     let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
     for (queue, worker) in workers {
         let report = worker.shutdown(deadline).await;
         info!(queue, ?report, "stopped");
     }
-    Ok(())
+    result
 }
 
 async fn replay(args: ReplayArgs) -> anyhow::Result<()> {

@@ -8,9 +8,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use scatterhoard_client::Error;
 use scatterhoard_metrics::Series;
 use scatterhoard_pending::{Batch, BucketNumber, WorkerId};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SetOnce};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -66,6 +67,8 @@ pub struct Worker {
     unflushed_count: Arc<AtomicUsize>,
     stop: CancellationToken,
     report: Arc<Mutex<WorkerReport>>,
+    /// The first `NOPERM` of the cluster.
+    denial: Arc<SetOnce<Error>>,
 }
 
 /// Error of [`Worker::flush_and_shutdown`]: the worker has stopped before everything was written. Nothing is lost: the
@@ -127,6 +130,8 @@ struct Shared<S> {
     /// Permits for work on a bucket. Without one, leases are not renewed, so other workers get them.
     permits: Semaphore,
     report: Arc<Mutex<WorkerReport>>,
+    /// The first `NOPERM` of the cluster.
+    denial: Arc<SetOnce<Error>>,
     /// Buckets whose last step failed.
     failing_count: AtomicUsize,
 }
@@ -150,6 +155,12 @@ impl Worker {
     #[must_use]
     pub fn report(&self) -> WorkerReport {
         *self.report.lock()
+    }
+
+    /// Waits until the cluster refuses a request because its user lacks a permission, and returns the error. The worker
+    /// keeps running, and writes again when the rules allow it.
+    pub async fn permission_denied(&self) -> Error {
+        self.denial.wait().await.clone()
     }
 
     /// Finishes the current batches and releases all leases. Pending operations remain in the cluster, for other workers:
@@ -245,6 +256,7 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
             rows_max: self.rows_max,
             permits: Semaphore::new(self.concurrency),
             report: Arc::clone(&report),
+            denial: Arc::default(),
             failing_count: AtomicUsize::new(0),
         });
         let (flush, stop) = (CancellationToken::new(), CancellationToken::new());
@@ -258,7 +270,8 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
             let worker = BucketWorker::new(Arc::clone(&shared), bucket, rank);
             tasks.spawn(work(worker, flush.clone(), stop.clone(), Arc::clone(&unflushed_count)));
         }
-        Worker { tasks: Mutex::new(tasks), flush, unflushed_count, stop, report }
+        let denial = Arc::clone(&shared.denial);
+        Worker { tasks: Mutex::new(tasks), flush, unflushed_count, stop, report, denial }
     }
 }
 

@@ -17,7 +17,7 @@ const LOCAL: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Add
 /// Timeout; far longer than any step needs.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn meta(name: &str) -> NodeMeta {
+pub(crate) fn meta(name: &str) -> NodeMeta {
     NodeMeta {
         name: name.to_owned(),
         zone: "z".to_owned(),
@@ -31,7 +31,7 @@ fn meta(name: &str) -> NodeMeta {
     }
 }
 
-fn config(node: u64, seeds: &[SocketAddr]) -> GossipConfig {
+pub(crate) fn config(node: u64, seeds: &[SocketAddr]) -> GossipConfig {
     GossipConfig {
         cluster: ClusterId::new(1),
         node: NodeId::new(node),

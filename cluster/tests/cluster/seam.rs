@@ -25,7 +25,9 @@ type Datagram = (Vec<u8>, SocketAddr);
 
 /// An in-memory network. Connecting to an address without a listener hangs, as in a network partition.
 #[derive(Clone, Default)]
-struct Memory {
+pub(crate) struct Memory {
+    /// Capacity of each direction of a connection. `None`: 64 KiB.
+    buffer_bytes: Option<usize>,
     listeners: Arc<Mutex<BTreeMap<SocketAddr, mpsc::UnboundedSender<Accepted>>>>,
     sockets: Arc<Mutex<BTreeMap<SocketAddr, mpsc::UnboundedSender<Datagram>>>>,
 }
@@ -38,6 +40,12 @@ struct MemorySocket {
     arrived: tokio::sync::Mutex<mpsc::UnboundedReceiver<Datagram>>,
 }
 
+impl Memory {
+    pub(crate) fn with_buffers(bytes: usize) -> Self {
+        Self { buffer_bytes: Some(bytes), ..Self::default() }
+    }
+}
+
 impl Network for Memory {
     fn bind_tcp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         let (sender, accepted) = mpsc::unbounded_channel();
@@ -47,7 +55,7 @@ impl Network for Memory {
 
     fn connect(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>> {
         async move {
-            let (near, far) = tokio::io::duplex(64 * 1024);
+            let (near, far) = tokio::io::duplex(self.buffer_bytes.unwrap_or(64 * 1024));
             let listener = self.listeners.lock().get(&addr).cloned();
             match listener {
                 Some(listener) => listener.send(Ok((Box::new(far), addr))).unwrap(),
@@ -111,7 +119,7 @@ impl Datagrams for MemorySocket {
     }
 }
 
-struct Echo;
+pub(crate) struct Echo;
 
 impl Service for Echo {
     fn handle(&self, _caller: Caller, _kind: u8, body: Bytes, reply: Responder) {
@@ -119,7 +127,7 @@ impl Service for Echo {
     }
 }
 
-fn addr(port: u16) -> SocketAddr {
+pub(crate) fn addr(port: u16) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, 1], port))
 }
 

@@ -3,16 +3,14 @@
 //! The format is that of Redis 7.0: entries of ten elements, and in RESP3 sets and maps where Redis has them.
 
 use scatterhoard_resp::{Args, Encoder};
-use scatterhoard_store::UnixMillis;
 
 use crate::{
-    Command, CommandError, CommandFilter, CommandQuery, CommandSpec,
+    CommandError, CommandFilter, CommandQuery, CommandSpec,
     arguments::{Argument, ArgumentKind, KeySpec, LastKey, arguments_of, is_key, key_specs},
     commands, encode_error,
     lookup::{find_full, resolve_name},
-    number,
-    optional_keys::{Access, OptionalKey, optional_key_specs, optional_keys},
-    parse,
+    named_keys::keys_by_spec,
+    optional_keys::{Access, OptionalKey, optional_key_specs},
     spec::{AclCategory, Deprecated, Flag},
 };
 
@@ -286,86 +284,16 @@ fn write_keys_and_flags(out: &mut Encoder<'_>, words: &[&[u8]]) {
         Err(error) => return encode_error(out, &error),
     };
     out.array(keys.len());
-    for (key, mut access) in keys {
-        if access.contains(&"variable_flags") {
-            access = reduced_access(words).unwrap_or(access);
-        }
+    for (key, access) in keys {
         out.array(2);
         out.bulk(key);
         write_words(out, access.iter().copied().filter(|&word| word != "variable_flags"));
     }
 }
 
-/// The type of access of a command, if its arguments allow less than its row in the table.
-fn reduced_access(words: &[&[u8]]) -> Option<Access> {
-    if words[0].eq_ignore_ascii_case(b"set") {
-        let has =
-            |option: &str| words[3..].iter().any(|it| it.eq_ignore_ascii_case(option.as_bytes()));
-        let compares = ["IFEQ", "IFNE", "IFDEQ", "IFDNE"].into_iter().any(has);
-        return (!has("GET")).then_some(if compares {
-            &["RW", "update"]
-        } else {
-            &["OW", "update"]
-        });
-    }
-    if words[0].eq_ignore_ascii_case(b"delex") {
-        return (words.len() == 2).then_some(&["RM", "delete"]);
-    }
-    let command = parse(Args::from(words), UnixMillis::default());
-    matches!(command, Ok(Command::Read(_))).then_some(&["RO", "access"])
-}
-
 fn keys_in<'a>(words: &[&'a [u8]]) -> Result<Vec<(&'a [u8], Access)>, CommandError> {
     let spec = resolve_name(Args::from(words)).ok_or(CommandError::GetKeysUnknown)?;
-    keys_by_spec(spec, words)
-}
-
-fn keys_by_spec<'a>(
-    spec: &CommandSpec,
-    words: &[&'a [u8]],
-) -> Result<Vec<(&'a [u8], Access)>, CommandError> {
-    if spec.access.iter().all(|access| access.contains(&"not_key")) {
-        return Err(CommandError::GetKeysNone);
-    }
-    if !spec.accepts(words.len()) {
-        return Err(CommandError::GetKeysArity);
-    }
-    let mut found = Vec::new();
-    for keys in key_specs(spec) {
-        let end = match keys.last {
-            LastKey::At(last @ 0..) => keys.first + 1 + last as usize,
-            LastKey::At(last) => words.len() + 1 - last.unsigned_abs() as usize,
-            LastKey::Counted => match counted_end(&keys, words) {
-                Some(end) => end,
-                None if spec.flags.has(Flag::NoMandatoryKeys) => continue,
-                None => return Err(CommandError::GetKeysCount),
-            },
-            LastKey::HalfAfter(keyword) => {
-                let half =
-                    half_after(keyword, &words[keys.first..]).ok_or(CommandError::GetKeysCount)?;
-                found.extend(half.iter().map(|&key| (key, keys.access)));
-                continue;
-            }
-        };
-        found.extend(
-            words[keys.first..end].iter().step_by(keys.step).map(|&key| (key, keys.access)),
-        );
-    }
-    found.extend(optional_keys(spec, words));
-    Ok(found)
-}
-
-/// The first half of the words after a keyword. `None` if there are none.
-fn half_after<'w, 'a>(keyword: &str, words: &'w [&'a [u8]]) -> Option<&'w [&'a [u8]]> {
-    let at = words.iter().position(|word| word.eq_ignore_ascii_case(keyword.as_bytes()))?;
-    let rest = &words[at + 1..];
-    Some(&rest[..rest.len() / 2]).filter(|keys| !keys.is_empty())
-}
-
-/// The index after the last counted key. `None` if there are no keys, or fewer than announced.
-fn counted_end(keys: &KeySpec, words: &[&[u8]]) -> Option<usize> {
-    let count = usize::try_from(number::int32(words[keys.first - 1]).ok()?).ok()?;
-    Some(keys.first + count.checked_sub(1)? * keys.step + 1).filter(|&end| end <= words.len())
+    keys_by_spec(spec, &key_specs(spec), words)
 }
 
 fn write_names(out: &mut Encoder<'_>, filter: &CommandFilter<'_>) {
@@ -415,7 +343,7 @@ mod tests {
         for (count, keys) in [("0", ""), ("1", "a"), ("2", "ab"), ("3", ""), ("-1", ""), ("x", "")]
         {
             let words = ["eval_ro", "script", count, "a", "b"].map(str::as_bytes);
-            let found = keys_by_spec(&spec, &words).unwrap();
+            let found = keys_by_spec(&spec, &key_specs(&spec), &words).unwrap();
             assert!(found.into_iter().flat_map(|(key, _)| key).eq(keys.as_bytes()), "{count}");
         }
     }

@@ -39,6 +39,9 @@ pub enum CommandError {
     /// An invalid use of scripts or functions: the whole text, with its code.
     #[error("{0}")]
     Scripting(String),
+    /// The user may not run the command: the whole text, with its code. Returned by the caller.
+    #[error("{0}")]
+    Denied(String),
     /// A script or function has run for too long, with `SCRIPT` or `FUNCTION`. Returned by the caller.
     #[error("BUSY Redis is busy running a script. You can only call {0} KILL.")]
     Busy(&'static str),

@@ -92,6 +92,7 @@ impl Partition {
     }
 
     fn run(&mut self, args: Args<'_>) {
+        crate::acl::fuzz::check_keys(args);
         let known = resolve(args);
         match parse(args, self.now) {
             Ok(command) => {

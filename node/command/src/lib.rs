@@ -13,6 +13,7 @@
 //!
 //! To add a command, see `src/table.rs`.
 
+pub mod acl;
 mod arguments;
 mod atomic;
 mod client;
@@ -27,6 +28,7 @@ mod hoard;
 mod keys;
 mod lookup;
 mod monitor;
+mod named_keys;
 mod number;
 mod optional_keys;
 mod owned;

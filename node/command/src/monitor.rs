@@ -61,7 +61,7 @@ pub(crate) fn is_secret(spec: &CommandSpec, args: Args<'_>, index: usize) -> boo
         "config|set" => {
             index > 2 && (is(index - 1, b"requirepass") || is(index - 1, b"masterauth"))
         }
-        "acl|setuser" => index > 2,
+        "acl|setuser" | "acl|dryrun" => index > 2,
         _ => false,
     }
 }

@@ -45,8 +45,8 @@ pub enum ServerCommand<'a> {
     Help(&'static CommandSpec),
 }
 
-/// A query of users.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A command for users.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AclCommand<'a> {
     /// `ACL WHOAMI`
     WhoAmI,
@@ -56,6 +56,20 @@ pub enum AclCommand<'a> {
     List,
     /// `ACL GETUSER name`: a map, or nil.
     GetUser(&'a [u8]),
+    /// `ACL SETUSER name rule…`
+    SetUser(&'a [u8], Vec<&'a [u8]>),
+    /// `ACL DELUSER name…`: the number of deleted users.
+    DeleteUsers(Vec<&'a [u8]>),
+    /// `ACL LOAD`
+    Load,
+    /// `ACL DRYRUN name command…`: `+OK`, or the reason for a denial.
+    DryRun(&'a [u8], Vec<&'a [u8]>),
+    /// `ACL LOG [count]`: at most this many entries, newest first.
+    Log(usize),
+    /// `ACL LOG RESET`
+    ResetLog,
+    /// `ACL GENPASS [bits]`: this many random hexadecimal digits, from 1 to 1,024.
+    GeneratePassword(usize),
 }
 
 /// A command for the configuration.

@@ -326,7 +326,7 @@ impl CommandSpec {
         self.categories().any(|it| it.name().as_bytes()[1..].eq_ignore_ascii_case(name))
     }
 
-    fn is_in(&self, category: AclCategory) -> bool {
+    pub(crate) fn is_in(&self, category: AclCategory) -> bool {
         let follows_from_flags = match category {
             // As in Redis, the permission to read does not include read-only scripts.
             AclCategory::Read => {

@@ -21,6 +21,11 @@ pub trait Host {
 
     /// Returns true if the command exists, for `redis.acl_check_cmd`. `args` is not empty.
     fn has_command(&self, args: Args<'_>) -> bool;
+
+    /// Returns true if the user may run a command that exists, for `redis.acl_check_cmd`.
+    fn allows(&self, _: Args<'_>) -> bool {
+        true
+    }
 }
 
 /// The host of the top level of a library. It has no commands and no log.

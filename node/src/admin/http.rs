@@ -6,6 +6,7 @@ mod keys;
 mod live;
 mod parameters;
 mod partitions;
+mod permissions;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -27,7 +28,8 @@ use scatterhoard_ring::{MemberState, NodeId};
 use serde::Serialize;
 use tracing::{debug, warn};
 
-use access::Denied;
+use access::{Caller, Denied};
+use permissions::Permissions;
 
 use crate::admin::context::{AdminContext, CommandExecutor};
 use crate::admin::inspect;
@@ -44,6 +46,7 @@ use crate::control::messages::InspectRequest;
 use crate::control::recovery;
 use crate::control::upgrade::{self, UpgradeError};
 use crate::deprecated;
+use crate::tls;
 
 /// Maximum number of connections. Scrapers and load balancers need a handful. Above it, the oldest connection
 /// of the address that has the most is closed, so that health checks always get a response.
@@ -106,10 +109,18 @@ async fn handle_connection(
     stream: BoxStream,
     from: SocketAddr,
 ) {
+    let Ok(Ok(accepted)) =
+        tokio::time::timeout(HEADER_TIMEOUT, core.shared.tls.accept(stream, from)).await
+    else {
+        return;
+    };
+    let tls::Connection { stream, is_encrypted, user } = accepted;
+    let caller = Arc::new(Caller { from, is_encrypted, user });
     let service = service_fn(move |request| {
-        let (core, commands) = (Arc::clone(&core), Arc::clone(&commands));
+        let (core, commands, caller) =
+            (Arc::clone(&core), Arc::clone(&commands), Arc::clone(&caller));
         deprecated::with_old_routes(request, async move |request| {
-            respond(&core, &*commands, from, request).await
+            respond(&core, &*commands, &caller, request).await
         })
     });
     let served = hyper::server::conn::http1::Builder::new()
@@ -128,22 +139,30 @@ async fn handle_connection(
 async fn respond(
     core: &Arc<AdminContext>,
     commands: &dyn CommandExecutor,
-    from: SocketAddr,
+    caller: &Caller,
     mut request: Request<Incoming>,
 ) -> Response<Body> {
     let operation = Operation::find(request.method(), request.uri().path());
-    let is_private = operation.is_ok_and(Operation::is_private);
-    if let Err(reason) = access::check(core, from, &request, is_private).await {
-        return denied_response(core, from, &reason);
-    }
+    let user = match access::check(core, caller, &request, operation.ok()).await {
+        Ok(user) => user,
+        Err(reason) => return denied_response(core, caller.from, &reason),
+    };
+    let permissions =
+        Permissions { core, commands, from: caller.from, user, has_denied: false.into() };
     match operation {
         Ok(operation) => {
             let query = request.uri().query().unwrap_or_default();
             let checked = parameters::check_query(operation, query);
-            match checked.and(parameters::check_body(operation, request.body_mut()).await) {
-                Ok(()) => handle_request(core, commands, operation, request).await,
+            let checked = permissions.check_operation(operation, query).and(checked);
+            let checked = checked.and(parameters::check_body(operation, request.body_mut()).await);
+            let mut response = match checked {
+                Ok(()) => handle_request(core, &permissions, operation, request).await,
                 Err(reason) => text_response(StatusCode::BAD_REQUEST, format!("{reason}\n")),
+            };
+            if permissions.has_denied.into_inner() {
+                *response.status_mut() = StatusCode::FORBIDDEN;
             }
+            response
         }
         Err(status) => {
             let reason = status.canonical_reason().unwrap_or_default().to_lowercase();
@@ -268,6 +287,10 @@ fn denied_response(core: &AdminContext, from: SocketAddr, reason: &Denied) -> Re
                 warn!(addr = %from, reason, suppressed, "HTTP request denied");
             }
             text_response(StatusCode::FORBIDDEN, format!("{reason}\n"))
+        }
+        Denied::Plain => text_response(StatusCode::UPGRADE_REQUIRED, format!("{reason}\n")),
+        Denied::UsersUnknown => {
+            text_response(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"))
         }
         Denied::Password => {
             let mut response = text_response(StatusCode::UNAUTHORIZED, format!("{reason}\n"));

@@ -298,6 +298,10 @@ fn stats(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("expired_time_cap_reached_count", 0);
     lines.put("evicted_keys", stats.evicted_count());
     lines.put("acl_access_denied_auth", core.auth_throttle.failed_count());
+    let [commands, keys, channels] = core.shared.users.log.denied_counts().map(|(_, count)| count);
+    lines.put("acl_access_denied_cmd", commands);
+    lines.put("acl_access_denied_key", keys);
+    lines.put("acl_access_denied_channel", channels);
     lines.put("evicted_clients", clients.evicted_count);
     lines.put("keyspace_hits", stats.hits());
     lines.put("keyspace_misses", stats.misses());

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::{Display, Write as _};
+use std::sync::atomic::Ordering;
 
 use scatterhoard_pending::Statistics;
 use scatterhoard_replication::ReplicaLag;
@@ -56,6 +57,7 @@ pub(crate) fn text(core: &AdminContext) -> String {
     let alive_count = core.partitions.views.borrow().alive.len();
     page.gauge("hoard_members_alive", "Members that are alive according to gossip.", alive_count);
     clients(&mut page, core);
+    security(&mut page, core);
     page.counter("hoard_commands_processed_total", "Commands.", stats.commands_count());
     page.counter("hoard_keyspace_hits_total", "Reads of existing keys.", stats.hits());
     page.counter("hoard_keyspace_misses_total", "Reads of missing keys.", stats.misses());
@@ -128,6 +130,33 @@ fn slots(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
         own.stored,
     );
     page.gauge("hoard_weight", "Value of --weight.", core.shared.config.weight);
+}
+
+/// TLS and users.
+fn security(page: &mut MetricsPage, core: &AdminContext) {
+    let (name, counters) =
+        ("hoard_tls_certificate_expiry_timestamp_seconds", &core.shared.tls.counters);
+    page.family(name, "gauge", "Unix time at which the certificate in use expires.");
+    if let Some(seconds) = core.shared.tls.expiry_seconds() {
+        page.labelled(name, &[], seconds);
+    }
+    for (name, help, counter) in [
+        ("hoard_tls_handshakes_total", "Completed handshakes.", &counters.handshakes),
+        ("hoard_tls_handshake_failures_total", "Failed handshakes.", &counters.handshake_failures),
+        ("hoard_tls_reload_failures_total", "Failed reloads of files.", &counters.reload_failures),
+        ("hoard_tls_plain_refusals_total", "Refused plain clients.", &counters.plain_refusals),
+    ] {
+        page.counter(name, help, counter.load(Ordering::Relaxed));
+    }
+    page.gauge(
+        "hoard_tls_plain_clients",
+        "Redis clients without TLS, on a node with a certificate.",
+        counters.plain_clients.load(Ordering::Relaxed),
+    );
+    page.family("hoard_acl_denied_total", "counter", "Requests that the rules of users denied.");
+    for (reason, count) in core.shared.users.log.denied_counts() {
+        page.labelled("hoard_acl_denied_total", &[("reason", reason)], count);
+    }
 }
 
 /// The copies of replicas that this node is sending.

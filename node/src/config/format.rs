@@ -8,10 +8,10 @@ use std::time::Duration;
 use scatterhoard_ring::{PARTITIONS_MAX, PartitionCount, Weight};
 use scatterhoard_store::{EventFilter, Policy};
 
-use super::Config;
 use super::memory_size::MemorySize;
 use super::setting::TextKind;
 use super::units::{self, ByteSize, HumanDuration, Seconds};
+use super::{Config, Requirement};
 use crate::runtime_config::{HIDDEN, SettingError, parse_bytes, parse_integer};
 
 /// The text of a value in a flag, a variable or a file.
@@ -401,6 +401,26 @@ impl<T: Copy> Format for OneOf<T> {
 
     fn show(&self, value: &T) -> String {
         self.1(*value).to_owned()
+    }
+}
+
+/// `optional` or `required`. `None`, if it is not given, means `required` where the setting applies.
+pub(super) struct RequiredByDefault;
+
+impl Format for RequiredByDefault {
+    type Value = Option<Requirement>;
+
+    /// Also accepts `yes`, the word of Redis for `required`.
+    fn parse(&self, text: &str) -> Result<Self::Value, String> {
+        if YesNo.parse(text) == Ok(true) {
+            return Ok(Some(Requirement::Required));
+        }
+        let names = OneOf(&[Requirement::Optional, Requirement::Required], Requirement::name);
+        names.parse(&text.to_ascii_lowercase()).map(Some)
+    }
+
+    fn show(&self, value: &Self::Value) -> String {
+        value.unwrap_or(Requirement::Required).name().to_owned()
     }
 }
 

@@ -197,7 +197,6 @@ macro_rules! declare_settings {
         /// The current values of the settings that `CONFIG SET` changes. Changes are lost when the process ends.
         pub(crate) struct RuntimeConfig {
             $(pub(super) $field: Live,)*
-            pub(crate) password: Password,
         }
 
         impl RuntimeConfig {
@@ -208,7 +207,6 @@ macro_rules! declare_settings {
                         let initial: fn(&Config) -> $type = $initial;
                         Live::new($format.encode(initial(config)))
                     },)*
-                    password: Password::new(config.requirepass.as_deref().unwrap_or_default()),
                 }
             }
 

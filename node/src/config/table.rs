@@ -16,6 +16,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use scatterhoard_cluster::Secret;
@@ -26,11 +27,12 @@ use scatterhoard_store::{EventFilter, Policy, Trim};
 
 use super::format::{
     ByteRate, Count, EventClasses, EvictionPolicy, Factor, Format, LiveFormat, MemoryLimit, OneOf,
-    Partitions, SecretText, Size, Text, TextOr, Time, WholeSeconds, YesMeans, YesNo,
+    Partitions, RequiredByDefault, SecretText, Size, Text, TextOr, Time, WholeSeconds, YesMeans,
+    YesNo,
 };
 use super::setting::{self, Flag, Parameter, Section, Setter, Setting, declare_settings};
-use super::{AnyKeyReads, PreferredEndpoint};
-use crate::runtime_config::{Live, Password};
+use super::{AnyKeyReads, PreferredEndpoint, Requirement, TlsClientUser};
+use crate::runtime_config::Live;
 
 const REPLICAS: RangeInclusive<u8> = 1..=7;
 
@@ -153,6 +155,15 @@ declare_settings! {
         },
         /// Shared secret that authenticates peers and gossip.
         secret: Option<Secret> = None,
+        /// Encrypts the connections to other nodes, if there is a `secret`.
+        peer_tls: bool = true => {
+            format: YesNo,
+            flag: Flag {
+                name: "peer-tls", value: "yes|no", section: Section::Cluster,
+                help: "yes or no: with --secret-file, encrypt the connections to other nodes. This needs no \
+                       certificates",
+            },
+        },
         /// Token for HTTP requests that change something or return data of clients. Without it they need `requirepass`.
         admin_token: Option<String> = None,
         /// Rejects a configuration that allows unauthenticated access from other machines: `requirepass` is
@@ -315,6 +326,49 @@ declare_settings! {
                        file rather than the flag, which other users of the machine can see",
             },
         },
+        /// File with users in the format of Redis, for a new cluster and for `ACL LOAD`.
+        acl_file: Option<PathBuf> = None,
+        /// PEM file with the certificate and its chain. Enables TLS on the Redis and HTTP ports.
+        tls_cert: Option<PathBuf> = None,
+        /// PEM file with the private key. `None`: it is in `tls_cert`.
+        tls_key: Option<PathBuf> = None,
+        /// PEM file with the authorities that issue the certificates of clients.
+        tls_client_ca: Option<PathBuf> = None,
+        /// Initial rule for plain clients. `None`: TLS is required if there is a `tls_cert`.
+        tls: Option<Requirement> = None => {
+            format: RequiredByDefault,
+            flag: Flag {
+                name: "tls", value: "optional|required", section: Section::Clients,
+                help: "With --tls-cert: optional also serves plain clients on the same ports, required \
+                       refuses them. /health and /ready never need TLS",
+            },
+            reject: |it| {
+                let is_wanted = it.tls.is_some() || it.tls_key.is_some() || it.tls_client_ca.is_some();
+                (is_wanted && it.tls_cert.is_none())
+                    .then(|| "needs --tls-cert, and so do --tls-key and --tls-client-ca".to_owned())
+            },
+        },
+        /// Rule for TLS clients without a certificate. `None`: one is required if there is a `tls_client_ca`.
+        tls_auth_clients: Option<Requirement> = None => {
+            format: RequiredByDefault,
+            flag: Flag {
+                name: "tls-auth-clients", value: "optional|required", section: Section::Clients,
+                help: "With --tls-client-ca: optional also accepts TLS clients without a certificate",
+            },
+            reject: |it| (it.tls_auth_clients.is_some() && it.tls_client_ca.is_none())
+                .then(|| "needs --tls-client-ca".to_owned()),
+        },
+        /// The field of a client certificate that selects a user.
+        tls_client_user: TlsClientUser = TlsClientUser::Off => {
+            format: OneOf(&[TlsClientUser::CommonName, TlsClientUser::Off], TlsClientUser::name),
+            flag: Flag {
+                name: "tls-client-user", value: "cn|off", section: Section::Clients,
+                help: "With cn, a client is logged in without a password as the user that the common name of \
+                       its certificate names",
+            },
+            reject: |it| (it.tls_client_user != TlsClientUser::Off && it.tls_client_ca.is_none())
+                .then(|| "needs --tls-client-ca".to_owned()),
+        },
         /// Maximum number of clients, for both Redis ports together.
         clients_max: usize = 10_000 => {
             format: Count(1..=1_000_000),
@@ -410,6 +464,11 @@ declare_settings! {
         slow_count_max: u64 = 128 => {
             format: Count(0..=100_000),
             config_set: ["slowlog-max-len"],
+        },
+        /// Maximum number of entries in `ACL LOG`.
+        acl_log_count_max: u64 = 128 => {
+            format: Count(0..=10_000),
+            config_set: ["acllog-max-len"],
         },
         /// Threshold for latency events in milliseconds; 0: not monitored.
         latency_threshold_ms: u64 = 0 => {

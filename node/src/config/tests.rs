@@ -98,19 +98,6 @@ fn a_script_blocks_the_whole_node_only_after_its_threshold_was_set() {
 }
 
 #[test]
-fn without_a_password_every_password_is_accepted() {
-    let live = RuntimeConfig::new(&Config::default());
-    assert!(!live.has_password() && live.is_password(b"x"));
-    live.password.set(b"secret");
-    assert!(live.has_password() && live.is_password(b"secret"));
-    for wrong in ["", "secre", "secret1", "Secret"] {
-        assert!(!live.is_password(wrong.as_bytes()), "{wrong}");
-    }
-    live.password.set(b"");
-    assert!(!live.has_password());
-}
-
-#[test]
 fn every_default_is_valid_and_every_help_is_complete() {
     for setting in SETTINGS {
         assert_eq!(setting.check(&Config::default()), Ok(()));

@@ -363,6 +363,7 @@ async fn create_cluster(
     let generation = Generation::new(1);
     let epoch = Epoch { generation, index: 0 };
     let map = first_map(config, cluster, settings, own_member(core), epoch)
+        .and_then(|map| map.with_users(core.shared.users.seed.clone()))
         .map_err(|error| StartError::Refused(error.to_string()))?;
     let map = Arc::new(map);
     info!(%cluster, partitions = %map.partitioning.count, "cluster created");
@@ -480,7 +481,12 @@ async fn start_membership(
         secret: core.shared.config.secret.clone(),
     };
     core.shared.cluster_map.adopt(Arc::clone(map));
-    let start = || Gossip::start(Arc::clone(&core.shared.net), config.clone(), core.node_meta());
+    let start = || {
+        let (net, maps) = (Arc::clone(&core.shared.net), core.shared.cluster_map.subscribe());
+        Gossip::start_with_encryption(net, config.clone(), core.node_meta(), move || {
+            maps.borrow().as_ref().is_some_and(|map| map.versions.allows(Feature::EncryptedGossip))
+        })
+    };
     let gossip = bind::bind(core.shared.config.peer, start).await?;
     let mut views = gossip.views();
     *core.gossip.lock() = Some(gossip);

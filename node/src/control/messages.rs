@@ -216,6 +216,11 @@ pub(crate) enum MetadataAction {
     RequireVersion(ClusterVersion),
     /// Sets the intended number of partitions. Sent only if the cluster version has reshapes.
     SetPartitionCount(PartitionCount),
+    /// Replaces the users of this epoch. Sent only if the cluster version has users.
+    SetUsers {
+        replaces: Epoch,
+        encoded: Vec<u8>,
+    },
 }
 
 /// Answer to a [`MetadataRequest`].

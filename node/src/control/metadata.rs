@@ -1,4 +1,4 @@
-//! Metadata that commands of clients depend on: the unsharded databases that exist, and function libraries. Both
+//! Metadata that commands of clients depend on: the unsharded databases that exist, function libraries and users. All
 //! are in the cluster map, so the requests go to the controller's leader.
 
 use std::sync::Arc;
@@ -161,6 +161,7 @@ async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(
         MetadataAction::SetLibraries { replaces, sources } => {
             MapChange::SetLibraries { replaces, sources }
         }
+        MetadataAction::SetUsers { replaces, encoded } => MapChange::SetUsers { replaces, encoded },
         MetadataAction::RequireVersion(version) => MapChange::RequireVersion { version },
         MetadataAction::SetPartitionCount(count) => MapChange::SetPartitionCount { count },
     };

@@ -105,7 +105,7 @@ pub(crate) struct Subscriber {
     has_frames: AtomicBool,
     /// Bytes that the session has taken, but not yet written.
     sending_bytes: AtomicUsize,
-    must_check_slots: AtomicBool,
+    must_check: AtomicBool,
     session: AtomicWaker,
 }
 
@@ -131,7 +131,7 @@ impl Subscriber {
             queue: Mutex::default(),
             has_frames: AtomicBool::new(false),
             sending_bytes: AtomicUsize::new(0),
-            must_check_slots: AtomicBool::new(false),
+            must_check: AtomicBool::new(false),
             session: AtomicWaker::new(),
         }
     }
@@ -247,25 +247,30 @@ impl Subscriber {
     /// Makes the session check that this node leads the slots of its shard channels, if it has to.
     pub(crate) fn request_slots_check(&self) {
         if self.scope == Scope::Node && self.count(TopicKind::Shard) > 0 {
-            self.must_check_slots.store(true, Ordering::Release);
-            self.session.wake();
+            self.request_check();
         }
     }
 
-    pub(crate) fn must_check_slots(&self) -> bool {
-        self.must_check_slots.load(Ordering::Acquire)
+    /// Makes the session check its subscriptions before it sends more messages.
+    pub(crate) fn request_check(&self) {
+        self.must_check.store(true, Ordering::Release);
+        self.session.wake();
     }
 
-    /// Returns true once after [`Self::request_slots_check`].
-    pub(crate) fn take_slots_check(&self) -> bool {
-        self.must_check_slots.swap(false, Ordering::AcqRel)
+    pub(crate) fn must_check(&self) -> bool {
+        self.must_check.load(Ordering::Acquire)
     }
 
-    /// Waits for messages or for a request to check slots. Only for the client's own session.
+    /// Returns true once after [`Self::request_check`].
+    pub(crate) fn take_check(&self) -> bool {
+        self.must_check.swap(false, Ordering::AcqRel)
+    }
+
+    /// Waits for messages or for a request to check. Only for the client's own session.
     pub(crate) async fn wait_for_work(&self) {
         poll_fn(|cx| {
             self.session.register(cx.waker());
-            let has_work = self.has_frames.load(Ordering::Acquire) || self.must_check_slots();
+            let has_work = self.has_frames.load(Ordering::Acquire) || self.must_check();
             if has_work { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;

@@ -19,7 +19,7 @@ mod ticket;
 use std::sync::Arc;
 use std::time::Duration;
 
-use scatterhoard_command::{BlockTimeout, Command, UnblockMode};
+use scatterhoard_command::{BlockTimeout, Command, UnblockMode, encode_error};
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, Epoch};
 use scatterhoard_store::{
@@ -39,6 +39,7 @@ use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::partition::wait_queue::{RENEWAL_INTERVAL, Stage, Turn};
+use crate::users::Context;
 
 /// A client keeps waiting for this time while it finds no leader. Then it gets `CLUSTERDOWN`, and can try another node.
 const LEADERLESS_TIME_MAX: Duration = Duration::from_secs(5);
@@ -266,6 +267,10 @@ impl Blocking<'_> {
         let executor = RetryingExecutor::new(&self.core, self.origin, self.protocol);
         let executor = executor.with_database(self.database).with_requester(self.requester);
         let mut reply = Vec::new();
+        if let Err(error) = self.client.authorize_again(&self.core, args, Context::TopLevel) {
+            encode_error(&mut Encoder::new(&mut reply, self.protocol), &error);
+            return (Outcome::Done(ReplyKind::Error(ErrorKind::Other)), reply);
+        }
         (executor.serve_command(args, self.command.clone(), &mut reply).await, reply)
     }
 

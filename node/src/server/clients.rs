@@ -32,6 +32,7 @@ use crate::invalidation::tracking::{Outbox, TrackingClient, TrackingMode};
 use crate::origin::Origin;
 use crate::pubsub::{Monitors, Scope, Subscriber};
 use crate::server::buffer::BufferBudget;
+use crate::server::login::Login;
 use crate::server::push_turns::PushTurns;
 use crate::server::transaction::Transaction;
 use crate::stats::Stats;
@@ -85,6 +86,7 @@ pub(crate) struct Client {
     pub(crate) connected: Instant,
     /// Cancelled to close the session immediately.
     pub(crate) killed: CancellationToken,
+    pub(super) login: Login,
     details: Mutex<ClientInfo>,
     /// Number of the current or last command, as returned by [`Stats::number`]; [`NO_COMMAND`] before the
     /// first.
@@ -197,6 +199,7 @@ impl Clients {
             connected: Instant::now(),
             subscriber: Arc::new(Subscriber::new(id, scope, killed.clone())),
             killed,
+            login: Login::default(),
             details: Mutex::default(),
             last_command: AtomicU16::new(NO_COMMAND),
             last_active_ms: AtomicU64::new(0),
@@ -473,6 +476,11 @@ impl Client {
         *self.tracker.lock() = tracker;
     }
 
+    /// Returns true after `CLIENT TRACKING ON BCAST`.
+    pub(super) fn tracks_all_keys(&self) -> bool {
+        self.tracker.lock().as_ref().is_some_and(|it| matches!(it.mode, TrackingMode::Broadcast(_)))
+    }
+
     /// Returns true if the client has a subscription.
     pub(crate) fn is_subscribed(&self) -> bool {
         self.outbox.is_subscribed()
@@ -542,12 +550,13 @@ impl Client {
         let redirect = tracker.as_ref().map_or(-1, |tracker| tracker.redirect_id());
         let (flags, omem) = (self.flags(tracker.as_deref()), self.subscriber.output_bytes());
         let [sub, psub, ssub] = TopicKind::ALL.map(|kind| self.subscriber.count(kind));
+        let user = String::from_utf8_lossy(&self.login.user().name).into_owned();
         let mut line = String::with_capacity(384);
         write!(
             line,
             "id={} addr={} laddr={} fd=-1 name={name} age={age} idle={} flags={flags} db={database} sub={sub} \
              psub={psub} ssub={ssub} multi={multi} watch={watch} qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 \
-             obl=0 oll=0 omem={omem} tot-mem=0 events=r cmd={command} user=default redir={redirect} resp={} \
+             obl=0 oll=0 omem={omem} tot-mem=0 events=r cmd={command} user={user} redir={redirect} resp={} \
              lib-name={library} lib-ver={library_version} tot-net-in={} tot-net-out={} tot-cmds={}",
             self.id,
             self.addr,
@@ -564,14 +573,13 @@ impl Client {
 
     /// Flag letters, in the order of Redis; `N` if no flag is set.
     fn flags(&self, tracker: Option<&TrackingClient>) -> String {
-        let broadcasts = |it: &TrackingClient| matches!(it.mode, TrackingMode::Broadcast(_));
         let flags = [
             ('O', self.is_monitor()),
             ('P', self.is_subscribed()),
             ('b', self.is_blocked()),
             ('t', tracker.is_some()),
             ('R', tracker.is_some_and(TrackingClient::is_broken)),
-            ('B', tracker.is_some_and(broadcasts)),
+            ('B', self.tracks_all_keys()),
             ('e', self.no_evict.load(Ordering::Relaxed)),
         ];
         let set: String = flags.iter().filter(|(_, is)| *is).map(|(letter, _)| letter).collect();

@@ -2,7 +2,9 @@
 //! a single slot.
 //!
 //! Commands on keys use only [`ConnectionState::check_allowed`], [`ConnectionState::count_call`] and the
-//! reply mode: no lock, no allocation and no clock. A batch of commands is timed as a whole, and its time is
+//! reply mode: no lock, no allocation and no clock, unless the user is restricted.
+//!
+//! A batch of commands is timed as a whole, and its time is
 //! divided evenly among them. Only commands that are served alone and may take long are timed individually.
 
 mod acl;
@@ -43,6 +45,7 @@ use crate::server::clients::{BatchStats, Client};
 use crate::server::context::ServerContext;
 use crate::server::keyspace;
 use crate::stats::ErrorCode;
+use crate::users::Context;
 
 /// Maximum number of different commands that are counted separately in a batch. A batch with more is counted
 /// in parts.
@@ -106,16 +109,15 @@ enum SuppressedReplies {
 
 impl ConnectionState {
     pub(super) fn new(core: Arc<ServerContext>, client: Arc<Client>, origin: Origin) -> Self {
-        let authenticated = !core.shared.settings.has_password();
         let value_bytes_max = core.shared.value_bytes_max();
         let near = client::uses_near_cache(&core, origin);
-        Self {
+        let mut state = Self {
             core,
             client,
             origin,
             protocol: Protocol::Resp2,
             value_bytes_max,
-            authenticated,
+            authenticated: false,
             has_failed_auth: false,
             suppressed: SuppressedReplies::None,
             tracker: None,
@@ -131,7 +133,9 @@ impl ConnectionState {
             requests: 0..0,
             last_request_at: 0,
             slow_requests: Vec::new(),
-        }
+        };
+        state.log_out();
+        state
     }
 
     /// Limits for the client's requests. They are higher after authentication.
@@ -191,13 +195,22 @@ impl ConnectionState {
     }
 
     /// Returns an error if the client may not use this command.
-    pub(super) fn check_allowed(&self, spec: &'static CommandSpec) -> Result<(), CommandError> {
+    pub(super) fn check_allowed(
+        &self,
+        spec: &'static CommandSpec,
+        args: Args<'_>,
+    ) -> Result<(), CommandError> {
         if self.subscribed && self.protocol == Protocol::Resp2 && !spec.is_allowed_when_subscribed()
         {
             return Err(CommandError::Subscribed(spec.name));
         }
         if !(self.authenticated || spec.is_allowed_before_auth() || self.is_authorized()) {
             return Err(CommandError::NoAuth);
+        }
+        if !self.client.login.is_unrestricted() {
+            let context =
+                if self.transaction.is_open { Context::Transaction } else { Context::TopLevel };
+            self.client.authorize(&self.core, (spec, args), context)?;
         }
         if self.core.long_runs.has_any()
             && let Some(threshold) = self.core.shared.settings.node_busy_threshold()
@@ -359,7 +372,7 @@ impl ConnectionState {
     }
 
     fn is_authorized(&self) -> bool {
-        self.authenticated || !self.core.shared.settings.has_password()
+        self.authenticated || self.core.shared.users.is_open()
     }
 
     fn put_error(&self, out: &mut Encoder<'_>, error: &CommandError) {

@@ -97,7 +97,7 @@ impl ServerContext {
         local: SocketAddr,
         origin: Origin,
     ) -> Result<Arc<Client>, TooMany> {
-        self.clients.admit(addr, local, origin, self.shared.settings.has_password())
+        self.clients.admit(addr, local, origin, !self.shared.users.is_open())
     }
 
     /// The known route to the node that serves a slot.

@@ -27,6 +27,7 @@ use super::errors::{ErrorReply, put_error_reply};
 use super::job_request::{Body, JobRequest};
 use super::local_read::Room;
 use super::reply_size::evaluated_bytes_max;
+use super::script_user::ScriptUser;
 use crate::invalidation::tracking::{Requester, TrackingId};
 use crate::origin::Origin;
 use crate::outcome::{ErrorKind, ReplyKind};
@@ -280,6 +281,7 @@ struct Evaluator<'e> {
     core: &'e ServerContext,
     partition: &'e Partition,
     origin: Origin,
+    user: Option<&'e ScriptUser>,
     /// The client, if it tracks the keys that it reads.
     reader: Option<TrackingId>,
     has_tracked_keys: bool,
@@ -306,6 +308,7 @@ struct Evaluator<'e> {
 }
 
 impl<'e> Evaluator<'e> {
+    /// For the first request without a result.
     fn new(job: &'e Evaluation, draft: &'e mut Draft, term: u64, place: Place) -> Self {
         let deadline = match place {
             Place::Inline { until } => until,
@@ -315,6 +318,7 @@ impl<'e> Evaluator<'e> {
             core: &job.core,
             partition: &job.partition,
             origin: job.caller.origin,
+            user: job.requests[job.results.len()].user.as_ref(),
             reader: job.caller.requester.reader,
             has_tracked_keys: false,
             start: draft.size(),

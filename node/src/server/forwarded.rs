@@ -19,6 +19,7 @@ use tokio::time::{Instant, sleep_until};
 use super::batch::{Batch, BatchRequest, Queued};
 use super::forwarding::continued;
 use super::job_request::JobRequest;
+use super::script_user::ScriptUser;
 use crate::origin::Origin;
 use crate::outcome::Outcome;
 use crate::peer::forward::message::{CancelRequest, ForwardRequest, ForwardResponse, OutcomeForm};
@@ -106,15 +107,9 @@ async fn execute(
     (protocol, deadline): (Protocol, Instant),
     body: &[u8],
 ) -> Vec<Bytes> {
-    // No limit here: the size of the message was limited already.
-    let mut decoder = Decoder::new(Limits {
-        // The payload of `RESTORE` is a little longer than its value.
-        bulk_bytes_max: core.shared.value_bytes_max() + 64,
-        request_bytes_max: usize::MAX,
-        ..Limits::DEFAULT
-    });
+    let mut decoder = decoder(core);
     let mut replies = ForwardedReplies::new(core);
-    let (mut at, mut prefetched) = (0, 0);
+    let (mut at, mut prefetched, mut user) = (0, 0, None);
     batch.begin(protocol);
     while let Ok(Decoded::Request(request)) = decoder.decode(&body[at..]) {
         let range = at..at + request.bytes_consumed();
@@ -123,15 +118,20 @@ async fn execute(
         }
         at = range.end;
         let args = request.args();
-        let Ok(command) = scatterhoard_command::parse(args, batch.wall()) else { break };
+        let Ok(command) = scatterhoard_command::parse(args, batch.wall()) else {
+            user = Box::pin(ScriptUser::decode(core, args, deadline)).await;
+            if user.is_some() { continue } else { break }
+        };
         let atomic = match &command {
-            Command::Atomic(atomic) => match JobRequest::of_atomic(core, args, atomic).await {
-                Ok(request) => Some(request),
-                Err(error) => {
-                    batch.put_rejection(range, &error);
-                    break;
+            Command::Atomic(atomic) => {
+                match JobRequest::of_atomic(core, (args, atomic), user.take()).await {
+                    Ok(request) => Some(request),
+                    Err(error) => {
+                        batch.put_rejection(range, &error);
+                        break;
+                    }
                 }
-            },
+            }
             _ => None,
         };
         let request =
@@ -155,6 +155,16 @@ async fn execute(
     }
     replies.finish(&mut batch, body, protocol).await;
     replies.response.into_parts()
+}
+
+/// A decoder without a limit for requests: the size of their message was limited already.
+fn decoder(core: &ServerContext) -> Decoder {
+    Decoder::new(Limits {
+        // The payload of `RESTORE` is a little longer than its value.
+        bulk_bytes_max: core.shared.value_bytes_max() + 64,
+        request_bytes_max: usize::MAX,
+        ..Limits::DEFAULT
+    })
 }
 
 struct ForwardedReplies {

@@ -15,9 +15,9 @@ use tokio::time::Instant;
 
 use super::context::ServerContext;
 use super::errors::{ErrorReply, put_error_reply};
+use super::metadata_change;
 use super::scripts::with_engine;
 use crate::control::messages::MetadataAction;
-use crate::control::metadata::{self, MetadataError};
 use crate::origin::Origin;
 
 /// Maximum time to compile a new library and to run its top level, as in Redis.
@@ -76,6 +76,12 @@ enum FunctionError {
     /// No effect.
     Compilation(CommandError),
     Cluster(ErrorReply),
+}
+
+impl From<ErrorReply> for FunctionError {
+    fn from(error: ErrorReply) -> Self {
+        Self::Cluster(error)
+    }
 }
 
 /// Serves the command of a client.
@@ -228,29 +234,16 @@ async fn change(
     core: &ServerContext,
     edit: impl Fn(&mut Vec<Arc<Library>>) -> Result<(), String>,
 ) -> Result<(), FunctionError> {
-    let deadline = Instant::now() + core.shared.config.write_timeout;
-    while Instant::now() < deadline
-        && let Some(map) = metadata::current_map(&core.control, deadline).await
-    {
+    let edit = &edit;
+    let plan = |map: Arc<ClusterMap>| async move {
         let mut libraries = compiled(core, Some(Arc::clone(&map))).await.libraries.clone();
         edit(&mut libraries).map_err(FunctionError::Invalid)?;
         let sources: Vec<_> = libraries.iter().map(|library| library.source().to_vec()).collect();
         check_size(&sources)?;
-        if sources != map.libraries.sources {
-            let action = MetadataAction::SetLibraries { replaces: map.libraries.epoch, sources };
-            match metadata::request(&core.control, &action, deadline).await {
-                Ok(()) => {}
-                Err(MetadataError::Conflict) => continue,
-                Err(MetadataError::NotDone) => break,
-                Err(MetadataError::InDoubt) => {
-                    return Err(FunctionError::Cluster(ErrorReply::InDoubt));
-                }
-            }
-        }
-        metadata::distribute_map(&core.control).await;
-        return Ok(());
-    }
-    Err(FunctionError::Cluster(ErrorReply::ClusterDown))
+        let (has_changed, replaces) = (sources != map.libraries.sources, map.libraries.epoch);
+        Ok(has_changed.then_some(MetadataAction::SetLibraries { replaces, sources }))
+    };
+    metadata_change::commit(core, plan).await
 }
 
 fn put_words(reply: &mut Encoder<'_>, words: &[&str]) {

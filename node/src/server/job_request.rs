@@ -17,6 +17,7 @@ use super::batch::Effect;
 use super::buffer::BudgetShare;
 use super::context::ServerContext;
 use super::errors::ErrorReply;
+use super::script_user::ScriptUser;
 use crate::clock::WallClock as _;
 
 /// Number of commands of a transaction that are parsed in about a millisecond. Other tasks run in between.
@@ -27,6 +28,8 @@ pub(crate) struct JobRequest {
     /// Set if the request came as `HOARD.ROUTE`.
     pub(super) routing: Option<Routing>,
     pub(super) body: Body,
+    /// `None`: its scripts have all permissions.
+    pub(super) user: Option<ScriptUser>,
     /// Counts the commands of a transaction that has arrived whole. A session counts those that it has queued.
     _share: Option<BudgetShare>,
 }
@@ -65,22 +68,22 @@ impl WatchedKey {
 }
 
 impl JobRequest {
-    pub(super) fn new(body: Body) -> Arc<Self> {
-        Arc::new(Self { routing: None, body, _share: None })
+    pub(super) fn new(body: Body, user: Option<ScriptUser>) -> Arc<Self> {
+        Arc::new(Self { routing: None, body, user, _share: None })
     }
 
     /// Copies a request that was parsed as this command. Other tasks run while a large one is copied.
     pub(super) async fn of_atomic(
         core: &ServerContext,
-        args: Args<'_>,
-        command: &AtomicCommand<'_>,
+        (args, command): (Args<'_>, &AtomicCommand<'_>),
+        user: Option<ScriptUser>,
     ) -> Result<Arc<Self>, ErrorReply> {
         let bytes = args.iter().map(<[u8]>::len).sum();
         if bytes >= PREFAULT_BYTES_MIN {
             Box::pin(core.clients.buffers.prefault(bytes)).await;
         }
         let AtomicCommand::Routed { slot, scripts, command: words } = command else {
-            return Self::copy(core, args, Some(command)).await.map(Arc::new);
+            return Ok(Arc::new(Self { user, ..Self::copy(core, args, Some(command)).await? }));
         };
         let args = Args::from(words);
         let inner = match parse(args, core.shared.wall.now()) {
@@ -89,7 +92,7 @@ impl JobRequest {
         };
         let scripts = scripts.iter().map(|source| source.to_vec()).collect();
         let routing = Some(Routing { slot: *slot, scripts });
-        Ok(Arc::new(Self { routing, ..Self::copy(core, args, inner.as_ref()).await? }))
+        Ok(Arc::new(Self { routing, user, ..Self::copy(core, args, inner.as_ref()).await? }))
     }
 
     /// `command` is `None` if the request is no script or transaction.
@@ -104,7 +107,7 @@ impl JobRequest {
                 Some(AtomicCommand::Script(call)) => OwnedCommand::of_script(args, call),
                 Some(_) | None => OwnedCommand::parse(args, now),
             });
-            return Ok(Self { routing: None, body, _share: None });
+            return Ok(Self { routing: None, body, user: None, _share: None });
         };
         // A parsed command is many times larger than a short request.
         let mut share = BudgetShare::new(&core.clients.buffers);
@@ -122,13 +125,14 @@ impl JobRequest {
         Ok(Self {
             routing: None,
             body: Body::Transaction { watched, commands },
+            user: None,
             _share: Some(share),
         })
     }
 
     /// Copies a command with keys.
     pub(super) fn of_command(args: Args<'_>, now: UnixMillis) -> Arc<Self> {
-        Self::new(Body::Command(OwnedCommand::parse(args, now)))
+        Self::new(Body::Command(OwnedCommand::parse(args, now)), None)
     }
 
     /// The words and the command, if the request is nothing else.
@@ -203,6 +207,7 @@ impl JobRequest {
         if let Some(Routing { slot, scripts }) = &self.routing {
             return self.encode_routed(*slot, scripts.iter().map(Vec::as_slice), out);
         }
+        self.encode_user(out);
         out.array(self.words_count());
         self.encode_body(out);
     }
@@ -214,11 +219,20 @@ impl JobRequest {
         scripts: impl ExactSizeIterator<Item = &'s [u8]>,
         out: &mut Encoder<'_>,
     ) {
+        self.encode_user(out);
         out.array(3 + scripts.len() + self.words_count());
         out.bulk(b"HOARD.ROUTE");
         out.bulk(slot.to_string().as_bytes());
         encode_counted(scripts.len(), scripts, out);
         self.encode_body(out);
+    }
+
+    fn encode_user(&self, out: &mut Encoder<'_>) {
+        if let Some(user) = &self.user
+            && self.programs().next().is_some()
+        {
+            user.encode(out);
+        }
     }
 
     fn encode_body(&self, out: &mut Encoder<'_>) {
@@ -265,7 +279,7 @@ mod tests {
             let Ok(Command::Atomic(command)) = parse(args, UnixMillis::default()) else {
                 panic!("{line} is atomic");
             };
-            let parsed = JobRequest::of_atomic(&node.core, args, &command).await.unwrap();
+            let parsed = JobRequest::of_atomic(&node.core, (args, &command), None).await.unwrap();
             let mut encoded = Vec::new();
             parsed.encode(&mut Encoder::new(&mut encoded, Protocol::Resp2));
             assert_eq!(encoded, request(&words), "{line}");
@@ -280,7 +294,7 @@ mod tests {
         let command =
             AtomicCommand::Exec { watched: Vec::new(), commands: vec![Vec::new(); 100_000] };
         let words = [&b"HOARD.EXEC"[..]];
-        let copy = || JobRequest::of_atomic(&node.core, Args::from(&words), &command);
+        let copy = || JobRequest::of_atomic(&node.core, (Args::from(&words), &command), None);
         let mut others = BudgetShare::new(&node.core.clients.buffers);
         others.resize(SHARED_BYTES_MAX - 150_000 * OwnedCommand::EMPTY_BYTES).unwrap();
         let first = copy().await.unwrap();

@@ -1,10 +1,15 @@
 //! Listeners of the client ports, and the timeout of idle clients.
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use scatterhoard_cluster::{Accepted, Listener, LogLimiter, SocketBatcher};
-use scatterhoard_resp::{Encoder, Protocol};
+use parking_lot::Mutex;
+use scatterhoard_cluster::{
+    Accepted, BoxStream, ConnectionLimit, EvictionQueue, Listener, LogLimiter, SocketBatcher,
+};
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 use tracing::warn;
@@ -15,6 +20,13 @@ use crate::server::batch::prefetch_for_clients;
 use crate::server::clients::Client;
 use crate::server::context::ServerContext;
 use crate::server::session;
+use crate::tls::{Connection, close_with};
+
+const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
+const TLS_REQUIRED: &[u8] = b"-ERR this port requires TLS: use rediss:// or redis-cli --tls\r\n";
+
+/// Maximum number of rejected clients that wait for a handshake. They use descriptors beyond the limit of clients.
+const TLS_REJECTIONS_MAX: usize = 16;
 
 /// Time for sending the error to a rejected client.
 const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,26 +34,126 @@ const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between two searches for idle clients.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A batcher for each thread that serves clients.
-pub(crate) type Batchers = Arc<[SocketBatcher<Arc<Client>>]>;
+/// The state that both client ports share.
+pub(crate) struct Acceptor {
+    core: Arc<ServerContext>,
+    /// One for each thread that serves clients.
+    batchers: Vec<SocketBatcher<Arc<Client>>>,
+    /// Clients that need TLS, and have not completed a handshake. At the limit of clients, new ones replace them.
+    handshaking: Mutex<EvictionQueue<Arc<Client>>>,
+    rejections: Arc<ConnectionLimit>,
+    plain_log_limiter: LogLimiter,
+}
 
-pub(crate) fn start_batchers(core: &Arc<ServerContext>) -> Batchers {
-    let start = |runtime| {
-        let (owner, shutdown) = (Arc::clone(core), core.shared.shutdown.clone());
-        SocketBatcher::start((runtime, &core.shared.tasks), shutdown, move |received| {
-            prefetch_for_clients(&owner, received);
+impl Acceptor {
+    pub(crate) fn start(core: &Arc<ServerContext>) -> Arc<Self> {
+        let start = |runtime| {
+            let (owner, shutdown) = (Arc::clone(core), core.shared.shutdown.clone());
+            SocketBatcher::start((runtime, &core.shared.tasks), shutdown, move |received| {
+                prefetch_for_clients(&owner, received);
+            })
+        };
+        Arc::new(Self {
+            core: Arc::clone(core),
+            batchers: core.shared.runtimes.iter().cloned().map(start).collect(),
+            handshaking: Mutex::default(),
+            rejections: ConnectionLimit::new(TLS_REJECTIONS_MAX),
+            plain_log_limiter: LogLimiter::default(),
         })
-    };
-    core.shared.runtimes.iter().cloned().map(start).collect()
+    }
+
+    /// Returns `None` if there are too many clients.
+    fn admit(&self, addr: SocketAddr, origin: Origin) -> Option<Arc<Client>> {
+        let local = match origin {
+            Origin::AnyKey => self.core.shared.bound.any_key,
+            Origin::Cluster | Origin::Peer => self.core.shared.bound.listen,
+        };
+        let admit = || self.core.admit_client(addr, local, origin).ok();
+        admit().or_else(|| {
+            let evicted = self.handshaking.lock().evict()?;
+            evicted.killed.cancel();
+            self.core.clients.remove(evicted.id);
+            admit()
+        })
+    }
+
+    /// The task ends by the client's own token, which is cancelled together with the node's.
+    fn spawn_session(self: &Arc<Self>, client: Arc<Client>, accepted: Accepted) -> io::Result<()> {
+        let (core, tasks) = (&self.core, &self.core.shared.tasks);
+        let batcher = &self.batchers[client.id as usize % self.batchers.len()];
+        let stream = batcher.adopt(accepted, Arc::clone(&client));
+        let stream = stream.inspect_err(|_| core.clients.remove(client.id))?;
+        if core.shared.tls.is_required() {
+            self.handshaking.lock().insert(client.addr.ip(), client.id, Arc::clone(&client));
+        }
+        if core.shared.tls.is_enabled() {
+            batcher.runtime().spawn(tasks.track(Arc::clone(self).serve_with_tls(client, stream)));
+        } else {
+            let session = session::serve(Arc::clone(core), client, stream, None);
+            batcher.runtime().spawn(tasks.track(session));
+        }
+        Ok(())
+    }
+
+    async fn serve_with_tls(self: Arc<Self>, client: Arc<Client>, stream: BoxStream) {
+        let negotiated =
+            client.killed.run_until_cancelled(self.negotiate(stream, client.addr)).await;
+        self.handshaking.lock().remove(client.addr.ip(), client.id);
+        let Some(Connection { stream, is_encrypted, user }) = negotiated.flatten() else {
+            return self.core.clients.remove(client.id);
+        };
+        let plain_clients = &self.core.shared.tls.counters.plain_clients;
+        plain_clients.fetch_add(u64::from(!is_encrypted), Ordering::Relaxed);
+        Box::pin(session::serve(Arc::clone(&self.core), client, stream, user)).await;
+        plain_clients.fetch_sub(u64::from(!is_encrypted), Ordering::Relaxed);
+    }
+
+    /// Returns `None` if the handshake has failed, or a plain client was refused.
+    async fn negotiate(&self, stream: BoxStream, addr: SocketAddr) -> Option<Connection> {
+        let tls = &self.core.shared.tls;
+        let connection = tls.accept(stream, addr).await.ok()?;
+        if connection.is_encrypted || !tls.is_required() {
+            return Some(connection);
+        }
+        tls.counters.plain_refusals.fetch_add(1, Ordering::Relaxed);
+        if let Some(suppressed) = self.plain_log_limiter.allow() {
+            warn!(client = %addr, suppressed, "client refused: it does not use TLS");
+        }
+        close_with(connection.stream, TLS_REQUIRED).await;
+        None
+    }
+
+    /// Sends the error about too many clients. A TLS client can read it only after a handshake.
+    async fn reject(self: Arc<Self>, accepted: Accepted, addr: SocketAddr) {
+        let Ok(mut stream) = accepted.into_stream() else { return };
+        let tls = &self.core.shared.tls;
+        let _ignored = tokio::time::timeout(REJECT_TIMEOUT, async {
+            if !tls.is_enabled() {
+                stream.write_all(TOO_MANY_CLIENTS).await?;
+                return stream.shutdown().await;
+            }
+            let admission = self.rejections.admit(addr.ip());
+            let rejection = async {
+                close_with(tls.accept(stream, addr).await?.stream, TOO_MANY_CLIENTS).await;
+                Ok(())
+            };
+            tokio::select! {
+                biased;
+                () = admission.evicted() => Ok(()),
+                result = rejection => result,
+            }
+        })
+        .await;
+    }
 }
 
 /// Accepts clients until shutdown, and gives them to the threads in turn.
 pub(crate) async fn serve(
-    (core, batchers): (Arc<ServerContext>, Batchers),
+    acceptor: Arc<Acceptor>,
     mut listener: Box<dyn Listener>,
     origin: Origin,
 ) {
-    let log_limiter = LogLimiter::default();
+    let (core, log_limiter) = (&acceptor.core, LogLimiter::default());
     let keepalive = || core.shared.settings.tcp_keepalive();
     loop {
         let accepted = tokio::select! {
@@ -59,27 +171,14 @@ pub(crate) async fn serve(
                 continue;
             }
         };
-        let local = match origin {
-            Origin::AnyKey => core.shared.bound.any_key,
-            Origin::Cluster | Origin::Peer => core.shared.bound.listen,
-        };
-        let Ok(client) = core.admit_client(addr, local, origin) else {
-            core.shared.tasks.spawn(reject_client(connection));
+        let Some(client) = acceptor.admit(addr, origin) else {
+            core.shared.tasks.spawn(Arc::clone(&acceptor).reject(connection, addr));
             continue;
         };
-        let batcher = &batchers[client.id as usize % batchers.len()];
-        match batcher.adopt(connection, Arc::clone(&client)) {
-            Ok(stream) => {
-                // Ends by the client's own token, which is cancelled together with the node's.
-                let session = session::serve(Arc::clone(&core), client, stream, origin);
-                batcher.runtime().spawn(core.shared.tasks.track(session));
-            }
-            Err(error) => {
-                core.clients.remove(client.id);
-                if let Some(suppressed) = log_limiter.allow() {
-                    warn!(%error, suppressed, "client accept failed");
-                }
-            }
+        if let Err(error) = acceptor.spawn_session(client, connection)
+            && let Some(suppressed) = log_limiter.allow()
+        {
+            warn!(%error, suppressed, "client accept failed");
         }
     }
 }
@@ -101,15 +200,4 @@ pub(crate) async fn close_idle_clients(core: Arc<ServerContext>) {
                 .for_each(|it| it.killed.cancel());
         }
     }
-}
-
-async fn reject_client(connection: Accepted) {
-    let Ok(mut stream) = connection.into_stream() else { return };
-    let mut out = Vec::new();
-    Encoder::new(&mut out, Protocol::Resp2).error("ERR", "max number of clients reached");
-    let _ignored = tokio::time::timeout(REJECT_TIMEOUT, async {
-        stream.write_all(&out).await?;
-        stream.shutdown().await
-    })
-    .await;
 }

@@ -1,7 +1,8 @@
-//! Limits the sessions that send pushes in one turn of the event loop.
+//! Limits the sessions that send pushes, or close their connections, in one turn of the event loop.
 //!
 //! One message wakes all its subscribers. If thousands of them were in the run queue, each task that a heartbeat passes
-//! would wait for all their writes, and partitions would lose their leaders.
+//! would wait for all their writes, and partitions would lose their leaders. The same holds when thousands of
+//! clients disconnect at once.
 
 use tokio::sync::Semaphore;
 

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_command::Command;
+use scatterhoard_command::{AtomicCommand, Command};
 use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
 use scatterhoard_store::{LeaseToken, Lookup, LookupMode, Read, Write, encode_step};
@@ -244,7 +244,11 @@ impl RetryingExecutor {
         out: &mut Vec<u8>,
     ) -> Outcome {
         if let Command::Atomic(atomic) = &command {
-            return match JobRequest::of_atomic(&self.core, args, atomic).await {
+            // Scripts come as a `JobRequest`, which has their user.
+            if !matches!(atomic, AtomicCommand::Watch { .. }) {
+                return Outcome::NotDone;
+            }
+            return match JobRequest::of_atomic(&self.core, (args, atomic), None).await {
                 Ok(request) => self.serve_atomic(request, out).await,
                 Err(error) => self.put_outcome(OpOutcome::Refused(error), out).await,
             };

@@ -2,6 +2,7 @@
 
 mod atomic;
 mod blocking;
+mod recheck;
 mod transactions;
 
 use std::future::poll_fn;
@@ -25,7 +26,6 @@ use super::batch::{Batch, BatchRequest, Queued};
 use super::buffer::{self, BudgetShare};
 use super::commands::ConnectionState;
 use super::wait;
-use crate::origin::Origin;
 use crate::server::clients::Client;
 use crate::server::context::ServerContext;
 
@@ -54,13 +54,14 @@ pub(super) enum NextAction {
     Close,
 }
 
-/// Serves a client until it disconnects, violates the protocol, or is killed.
+/// Serves a client until it disconnects, violates the protocol, or is killed. `user` is the name in its certificate.
 pub(crate) async fn serve(
     core: Arc<ServerContext>,
     client: Arc<Client>,
     stream: BoxStream,
-    origin: Origin,
+    user: Option<Vec<u8>>,
 ) {
+    let origin = client.origin;
     let mut session = Session {
         control: ConnectionState::new(Arc::clone(&core), Arc::clone(&client), origin),
         batch: Batch::new(&core, origin),
@@ -74,10 +75,15 @@ pub(crate) async fn serve(
     tokio::select! {
         biased;
         () = RarelyReady::new(killed) => {}
-        () = session.run() => {}
+        () = session.run(user) => {}
     }
     session.control.close();
     core.clients.remove(client.id);
+    if client.killed.is_cancelled() {
+        // Only the socket waits: other clients may need the memory of this one.
+        let _stream = session.into_stream();
+        core.clients.push_turns.wait().await;
+    }
 }
 
 struct Session {
@@ -94,7 +100,12 @@ struct Session {
 }
 
 impl Session {
-    async fn run(&mut self) {
+    async fn run(&mut self, user: Option<Vec<u8>>) {
+        if let Some(name) = user
+            && !Box::pin(self.control.log_in_by_certificate(&name)).await
+        {
+            return;
+        }
         let mut decoder = Decoder::new(self.control.limits());
         let (mut buffer, mut read_at) = (Vec::new(), None);
         loop {
@@ -142,8 +153,8 @@ impl Session {
                     }
                 };
                 match read {
-                    Ok(0) => return self.close().await,
-                    Err(_) => return,
+                    // With TLS, a client that only closes its side causes an error.
+                    Ok(0) | Err(_) => return self.close().await,
                     Ok(count) => read_at = Some(self.control.begin_batch(count)),
                 }
                 break;
@@ -151,8 +162,13 @@ impl Session {
         }
     }
 
+    fn into_stream(self) -> BoxStream {
+        self.stream
+    }
+
     /// Sends the last replies, and closes the connection.
     async fn close(&mut self) {
+        self.control.core().clients.push_turns.wait().await;
         let _ignored = Box::pin(tokio::time::timeout(WRITE_TIMEOUT, self.stream.shutdown())).await;
     }
 
@@ -281,9 +297,9 @@ impl Session {
             }
         };
         if self.control.must_pause(&command)
-            && Box::pin(self.pause(&command, buffer)).await.is_err()
+            && let Some(next) = Box::pin(self.pause((args, &command), range.clone(), buffer)).await
         {
-            return NextAction::Close;
+            return next;
         }
         if let Command::Transaction(command) = command {
             return Box::pin(self.serve_transaction(command, range, buffer)).await;
@@ -315,16 +331,6 @@ impl Session {
         self.drop_suppressed(before);
         self.begin_batch();
         next
-    }
-
-    /// Sends the earlier replies, and waits until a command may run.
-    async fn pause(&mut self, command: &Command<'_>, buffer: &[u8]) -> std::io::Result<()> {
-        self.control.publish_command();
-        self.finish_batch(buffer).await;
-        self.flush().await?;
-        self.control.pause(command).await;
-        self.begin_batch();
-        Ok(())
     }
 
     /// Finishes the batch, and adds a command to the next one. Returns false if it has to be served alone.
@@ -362,14 +368,20 @@ impl Session {
         self.control.publish_command();
         let before = self.out.len();
         let next = match command {
+            // It has waited for the earlier commands.
+            _ if self.put_denial(args) => NextAction::Continue,
             Command::Lease(LeaseCommand::Wait { key, timeout_ms }) => {
                 let requester = self.batch.requester();
                 let waits = wait::Wait { key, timeout: Duration::from_millis(timeout_ms) };
                 let executor = || self.control.retrying_executor().with_requester(requester);
                 self.control.client().set_blocked(true);
                 waits.serve(self.control.core(), executor, &mut self.out).await;
-                self.control.client().set_blocked(false);
                 self.control.count_error_reply(&self.out[before..]);
+                let reply = before..self.out.len();
+                if self.put_denial(args) {
+                    self.out.drain(reply);
+                }
+                self.control.client().set_blocked(false);
                 NextAction::Continue
             }
             Command::Read(_)
@@ -410,7 +422,7 @@ impl Session {
         range: Range<usize>,
     ) -> Result<&'static CommandSpec, CommandError> {
         let allowed =
-            resolve(args).and_then(|spec| self.control.check_allowed(spec).map(|()| spec));
+            resolve(args).and_then(|spec| self.control.check_allowed(spec, args).map(|()| spec));
         let spec = allowed.inspect_err(|_| self.control.count_rejected(args))?;
         self.control.count_call(spec, range);
         self.control.feed_monitors(spec, args);
@@ -574,7 +586,8 @@ fn poll_write_all(
         }
     }
     if end == out.len() {
-        return Poll::Ready(Ok(()));
+        // TLS keeps the bytes that a full socket has not taken.
+        return Pin::new(stream).poll_flush(cx);
     }
     // Its first poll schedules this task after the next turn of the event loop.
     let _pending = pin!(tokio::task::yield_now()).poll(cx);

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use scatterhoard_command::acl::User;
 use scatterhoard_command::{
     AtomicCommand, Command, CommandError, OwnedCommand, ServerCommand, SessionCommand,
 };
@@ -15,6 +16,7 @@ use scatterhoard_store::Overlay;
 
 use super::evaluation::check_keyspace_command;
 use super::job_request::{Body, JobRequest, WatchedKey};
+use super::script_user::ScriptUser;
 
 /// Maximum number of words in a transaction, with room for those that are added when it is forwarded.
 const WORDS_COUNT_MAX: usize = Limits::DEFAULT.args_count_max - 4096;
@@ -36,6 +38,8 @@ const AFTER_LOCAL_CHANGE: CommandError = CommandError::Unsupported(
 pub(super) struct Transaction {
     /// True between `MULTI` and its end.
     pub(super) is_open: bool,
+    /// The user and its rules at `MULTI`.
+    pub(super) user: Option<Arc<User>>,
     /// A command was rejected: `EXEC` fails.
     pub(super) is_aborted: bool,
     /// A `WATCH` has failed, and the client may have sent the transaction already: `EXEC` returns nil.
@@ -206,10 +210,11 @@ impl Transaction {
     }
 
     /// Takes the request for the leader; `None` if it has nothing to do.
-    pub(super) fn take_request(&mut self) -> Option<Arc<JobRequest>> {
+    pub(super) fn take_request(&mut self, user: Option<ScriptUser>) -> Option<Arc<JobRequest>> {
         let (watched, commands) =
             (std::mem::take(&mut self.watched), std::mem::take(&mut self.commands));
-        (self.words_count > 0).then(|| JobRequest::new(Body::Transaction { watched, commands }))
+        (self.words_count > 0)
+            .then(|| JobRequest::new(Body::Transaction { watched, commands }, user))
     }
 }
 

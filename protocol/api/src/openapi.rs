@@ -118,9 +118,9 @@ fn security_schemes() -> Value {
         "basic": {
             "type": "http",
             "scheme": "basic",
-            "description": "User `default`, and the token of `--admin-token-file` or, without one, the password of `--requirepass`.",
+            "description": "User `default`, and the token of `--admin-token-file` or, without one, its password. Or another user and its password.",
         },
-        "bearer": { "type": "http", "scheme": "bearer", "description": "The same token or password." },
+        "bearer": { "type": "http", "scheme": "bearer", "description": "The token, or the password of the user `default`." },
     })
 }
 

@@ -32,6 +32,7 @@ pub fn preview(map: &ClusterMap, reports: &LeaderReports, observed: &Observed) -
         Simulation { map: map.clone(), reports: reports.clone(), observed: observed.clone() };
     // Each change copies the map, and these can be most of it.
     let sources = std::mem::take(&mut copy.map.libraries.sources);
+    let users = std::mem::take(&mut copy.map.users);
     copy.reports.retain(|&group, _| map.placement(group).is_some());
     map.groups().for_each(|(group, ..)| copy.settle(group));
     let (ring, mut changes) = (OnceCell::new(), Vec::new());
@@ -47,7 +48,7 @@ pub fn preview(map: &ClusterMap, reports: &LeaderReports, observed: &Observed) -
         }
         changes.push(change);
     };
-    copy.map.libraries.sources = sources;
+    (copy.map.libraries.sources, copy.map.users) = (sources, users);
     Preview { changes, map: copy.map, is_complete }
 }
 

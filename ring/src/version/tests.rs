@@ -121,7 +121,10 @@ fn a_map_has_its_first_form_until_a_version_is_required() {
     let first_form = map.encode();
     assert_eq!(first_form[..2], [2, 7], "the version of the encoding, and the cluster id");
     map.versions.required = SECOND;
-    assert_eq!(map.encode(), [&[2, 0, 2, 1, 1, 2, 64, 0, 0, 2], &first_form[1..]].concat());
+    assert_eq!(
+        map.encode(),
+        [&[2, 0, 2, 1, 1, 2, 64, 0, 0, 2, 0, 0, 0], &first_form[1..]].concat()
+    );
     assert_eq!(ClusterMap::decode(&map.encode()), Ok(map));
 
     let with_versions = |required, active| {

@@ -6,6 +6,7 @@
     reason = "a benchmark outside the cluster: real sockets, real time"
 )]
 
+mod certificate;
 mod etcd;
 mod floor;
 mod measure;

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use anyhow::Context;
 use rustix::thread::{CpuSet, sched_getaffinity};
-use scatterhoard_load::{Command, KeyOrder, Load, Pacing, StopWhen, Topology, Workload};
+use scatterhoard_load::{
+    Command, Control, KeyOrder, Load, Outcome, Pacing, StopWhen, Topology, Workload,
+};
 
 use crate::process::CpuPin;
 use crate::report::{Case, Metric, Row, Sample};
-use crate::system::{Launcher, System};
+use crate::system::{Launcher, System, check_outcome};
 
 /// Settings of a run.
 pub(crate) struct Setup {
@@ -124,10 +126,34 @@ pub(crate) fn measure_load_at(
     let before = system.usage()?;
     let outcome = pin.run(run)?;
     let cpu = system.usage()?.cpu.checked_sub(before.cpu).context("a server thread has exited")?;
+    Ok(sample_of(&load, &outcome, cpu.as_secs_f64() / outcome.requests as f64))
+}
+
+/// The same, without the CPU time for new connections: it counts from the first progress report of the generator.
+pub(crate) fn measure_load_when_connected(
+    system: &System,
+    topology: &Topology,
+    load: &Load,
+    pin: CpuPin,
+) -> anyhow::Result<Sample> {
+    let mut start = None;
+    let outcome = pin.run(|| {
+        check_outcome(scatterhoard_load::run(load, topology, |tally| {
+            start.get_or_insert_with(|| (tally.outcome().requests, system.usage()));
+            Control::Continue
+        })?)
+    })?;
+    let start = start.filter(|(requests, _)| *requests < outcome.requests);
+    let (requests, before) = start.context("the round was too short")?;
+    let cpu = system.usage()?.cpu.checked_sub(before?.cpu).context("a server thread has exited")?;
+    Ok(sample_of(load, &outcome, cpu.as_secs_f64() / (outcome.requests - requests) as f64))
+}
+
+fn sample_of(load: &Load, outcome: &Outcome, cpu_seconds_per_request: f64) -> Sample {
     let us_per_request = |seconds: f64| seconds * 1e6 / outcome.requests as f64;
     let mut sample = Sample::from([
         (Metric::RequestsPerSecond, outcome.requests_per_second),
-        (Metric::ServerCpuUs, us_per_request(cpu.as_secs_f64())),
+        (Metric::ServerCpuUs, cpu_seconds_per_request * 1e6),
         (Metric::P50Us, outcome.p50_us),
         (Metric::P99Us, outcome.p99_us),
     ]);
@@ -138,7 +164,7 @@ pub(crate) fn measure_load_at(
         Pacing::OpenLoop(_) => sample
             .extend([(Metric::P999Us, outcome.p999_us), (Metric::Unsent, outcome.unsent as f64)]),
     }
-    Ok(sample)
+    sample
 }
 
 /// Prints the current step: overwrites the previous one on a terminal, and prints a separate line otherwise.

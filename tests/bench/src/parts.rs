@@ -7,6 +7,7 @@ mod large_value;
 mod long_commands;
 mod reshape;
 mod throughput;
+mod tls;
 
 use scatterhoard_load::Command;
 
@@ -34,6 +35,7 @@ pub(crate) enum Part {
     Memory,
     Scripts,
     Collections,
+    Tls,
 }
 
 impl Part {
@@ -56,6 +58,7 @@ impl Part {
             Self::Memory => ("Memory", footprint::memory),
             Self::Scripts => ("Scripts", throughput::scripts),
             Self::Collections => ("Collections", collections::run),
+            Self::Tls => ("TLS", tls::run),
         };
         print_progress(&format!("{title}: preparing"));
         let mut section = Section { part: self, title, note: String::new(), cases: Vec::new() };

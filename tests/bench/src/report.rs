@@ -71,7 +71,7 @@ pub(crate) struct Row {
     rounds: Vec<Sample>,
 }
 
-/// Results of one round. All samples of a section have the same metrics.
+/// Results of one round. All samples of a case have the same metrics.
 pub(crate) type Sample = BTreeMap<Metric, f64>;
 
 /// A measured quantity, in the order of the columns.
@@ -96,6 +96,9 @@ pub(crate) enum Metric {
     CommandMs,
     AcknowledgedWrites,
     LostWrites,
+    ReconnectMs,
+    FailedAttempts,
+    Elections,
 }
 
 impl Metric {
@@ -120,6 +123,9 @@ impl Metric {
             Self::CommandMs => ("command ms", 0),
             Self::AcknowledgedWrites => ("acknowledged writes", 0),
             Self::LostWrites => ("lost", 0),
+            Self::ReconnectMs => ("all connected ms", 0),
+            Self::FailedAttempts => ("failed attempts", 0),
+            Self::Elections => ("elections", 0),
         }
     }
 
@@ -184,12 +190,13 @@ impl HostInfo {
 
 impl Section {
     fn markdown(&self) -> String {
-        let first = self.cases.iter().flat_map(|case| &case.rows).take(1);
-        let headings = first.flat_map(|row| row.median.keys()).map(|metric| metric.column().0);
-        let mut table =
-            vec![["case", "server"].into_iter().chain(headings).map(String::from).collect()];
-        table.extend(self.cases.iter().flat_map(Case::table_rows));
-        format!("\n## {}\n\n{}\n\n{}", self.title, self.note, format_table(&table))
+        let tables = self.cases.chunk_by(|a, b| a.headings().eq(b.headings())).map(|cases| {
+            let headings = ["case", "server"].into_iter().chain(cases[0].headings());
+            let mut table = vec![headings.map(String::from).collect()];
+            table.extend(cases.iter().flat_map(Case::table_rows));
+            format_table(&table)
+        });
+        format!("\n## {}\n\n{}\n\n{}", self.title, self.note, tables.collect::<Vec<_>>().join("\n"))
     }
 }
 
@@ -213,6 +220,10 @@ impl Case {
             }
         }
         Self { title, rows }
+    }
+
+    fn headings(&self) -> impl Iterator<Item = &str> {
+        self.rows.iter().take(1).flat_map(|row| row.median.keys()).map(|metric| metric.column().0)
     }
 
     fn table_rows(&self) -> Vec<Vec<String>> {

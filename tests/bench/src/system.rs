@@ -16,6 +16,7 @@ use anyhow::{Context, ensure};
 use scatterhoard_load::{Command, Connection, Control, Load, Outcome, Session, Topology};
 use scatterhoard_resp::Value;
 
+use crate::certificate::Certificate;
 use crate::process::{CpuPin, Server, Usage};
 use crate::{etcd, floor};
 
@@ -34,6 +35,9 @@ const PORTS_COUNT: u16 = 300;
 const ANY_KEY_OFFSET: u16 = 1000;
 const HTTP_OFFSET: u16 = 2000;
 const PEER_OFFSET: u16 = 10_000;
+
+/// Distance from the port of Redis to its port with TLS.
+const REDIS_TLS_OFFSET: u16 = ANY_KEY_OFFSET;
 
 /// The server programs. A missing one is not measured.
 pub(crate) struct Programs {
@@ -88,7 +92,8 @@ impl Launcher {
         self.hoard_cluster_with(&["--partitions", "1"])
     }
 
-    fn hoard_cluster_with(&self, flags: &[&str]) -> anyhow::Result<Option<System>> {
+    /// Three Scatterhoard nodes with these flags.
+    pub(crate) fn hoard_cluster_with(&self, flags: &[&str]) -> anyhow::Result<Option<System>> {
         let nodes = self.addresses(NODES)?;
         let peers: Vec<_> =
             nodes.iter().map(|node| shift(*node, PEER_OFFSET).to_string()).collect();
@@ -134,6 +139,25 @@ impl Launcher {
     /// One server of Valkey, and one of Redis.
     pub(crate) fn single_peers(&self, pin: CpuPin) -> anyhow::Result<Vec<System>> {
         self.programs.peers().map(|peer| self.standalone(peer, pin)).collect()
+    }
+
+    /// The same, with a second port that has TLS.
+    pub(crate) fn tls_peers(
+        &self,
+        pin: CpuPin,
+        certificate: &Certificate,
+    ) -> anyhow::Result<Vec<System>> {
+        let start = |(name, program)| {
+            let system = self.start(name, Kind::Standalone, self.addresses(1)?, |_, node| {
+                let mut command = redis_command(program, node, pin)?;
+                command.args(["--tls-port", &shift(node, REDIS_TLS_OFFSET).port().to_string()]);
+                command.args(["--tls-cert-file", &certificate.cert_file]);
+                command.args(["--tls-key-file", &certificate.key_file, "--tls-auth-clients", "no"]);
+                Ok(command)
+            });
+            system.with_context(|| format!("{} must be built with TLS", program.display()))
+        };
+        self.programs.peers().map(start).collect()
     }
 
     fn standalone(&self, (name, program): (&str, &Path), pin: CpuPin) -> anyhow::Result<System> {
@@ -305,6 +329,16 @@ impl System {
 
     pub(crate) fn any_key_address_of(&self, node: SocketAddr) -> SocketAddr {
         shift(node, if self.kind == Kind::Hoard { ANY_KEY_OFFSET } else { 0 })
+    }
+
+    /// The address at which the first server accepts TLS, if it has a certificate.
+    pub(crate) fn tls_address(&self) -> SocketAddr {
+        shift(self.nodes[0], if self.kind == Kind::Hoard { 0 } else { REDIS_TLS_OFFSET })
+    }
+
+    /// The metrics of all Scatterhoard nodes, one after the other.
+    pub(crate) fn metrics(&self) -> anyhow::Result<String> {
+        self.nodes.iter().map(|node| http_get(shift(*node, HTTP_OFFSET), "/metrics")).collect()
     }
 
     /// Returns a function that runs a load once. The queries for its target are already done, so that their cost

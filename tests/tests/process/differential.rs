@@ -6,6 +6,7 @@
 mod collections;
 mod grammar;
 mod strings;
+mod users;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

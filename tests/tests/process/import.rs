@@ -71,12 +71,7 @@ fn a_user_without_dump_gets_the_same_copy_and_its_password_is_never_printed() {
             1,
             "rejected the user or the password",
         ),
-        (
-            format!("rediss://reader:s3cret@{from}"),
-            "--replace",
-            2,
-            "TLS (rediss://) is not supported",
-        ),
+        (format!("rediss://reader:s3cret@{from}"), "--replace", 1, "without TLS"),
         ("redis://reader:s3cret".to_owned(), "--replace", 2, "invalid --from"),
         (format!("{from}"), "redis://:s3cret@127.0.0.1:1", 2, "each URL needs --from or --to"),
     ] {

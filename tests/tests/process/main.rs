@@ -21,6 +21,8 @@ mod clients;
 #[cfg(feature = "full")]
 mod deprecated;
 mod differential;
+#[cfg(feature = "full")]
+mod encrypted_peers;
 mod failover;
 #[cfg(feature = "full")]
 mod http_api;
@@ -61,10 +63,16 @@ mod reshapes;
 #[cfg(feature = "full")]
 mod security;
 #[cfg(feature = "full")]
+mod tls;
+#[cfg(feature = "full")]
+mod tls_clients;
+#[cfg(feature = "full")]
 mod tracking;
 #[cfg(feature = "full")]
 mod transactions;
 #[cfg(feature = "full")]
 mod upgrade;
+#[cfg(feature = "full")]
+mod users;
 #[cfg(feature = "full")]
 mod write_behind;

@@ -19,6 +19,8 @@ use scatterhoard_tests::process::tool;
 use scatterhoard_tests::process::workload::Workload;
 use scatterhoard_tests::process::{Cluster, hoard_path, http_get, release_path, wait_until};
 
+use crate::encrypted_peers::SecretFile;
+
 /// Timeout for a cluster on a busy machine to recover by itself.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -53,8 +55,9 @@ fn a_cluster_is_upgraded_under_load_with_a_kill_and_a_rollback() {
 }
 
 fn upgrade_under_load(nodes_count: usize) {
-    let old = old_binary();
-    let mut cluster = Cluster::of_binary(&old, nodes_count, &["--min-replicas", "1"]);
+    let (old, secret) = (old_binary(), SecretFile::new("upgrade"));
+    let flags = ["--min-replicas", "1", "--secret-file", secret.path()];
+    let mut cluster = Cluster::of_binary(&old, nodes_count, &flags);
     let (created, data) = (cluster.status(0)["cluster"].clone(), write_data(&cluster, 0));
     let workload = Workload::new(nodes_count as u64);
     let (listens, any_keys) = (cluster.listen_addrs(), cluster.any_key_addrs());
@@ -77,6 +80,7 @@ fn upgrade_under_load(nodes_count: usize) {
         };
         assert!(cluster.stop(0).success());
         step(&mut cluster, 0, hoard_path());
+        assert!(cluster.log(0).contains("peer connection is not encrypted"));
         let refused = cluster.hoard(0, "upgrade");
         assert_eq!(refused.status, Some(1));
         assert!(refused.stderr.contains("install the new release there first"), "{refused:?}");
@@ -94,6 +98,8 @@ fn upgrade_under_load(nodes_count: usize) {
         step(&mut cluster, 0, &old);
         assert!(cluster.stop(0).success());
         step(&mut cluster, 0, hoard_path());
+        // The earlier release logs this for encrypted gossip.
+        assert!((0..nodes_count).all(|node| !cluster.log(node).contains("gossip version")));
         complete_upgrade(&cluster, 0);
 
         let last = nodes_count - 1;
@@ -103,19 +109,24 @@ fn upgrade_under_load(nodes_count: usize) {
         assert!(cluster.log(last).contains("a rollback is not possible"), "{}", cluster.log(last));
         step(&mut cluster, last, hoard_path());
     });
-    assert_eq!(workload.read_all(&listens), [""; 0], "unread keys");
+    assert_no_write_is_lost(&workload, &listens);
+
+    let mut client = cluster.client();
+    client.execute_with_retries(&[b"HOARD.INVALIDATE", b"TAG", b"red"]);
+    assert_eq!(client.execute_with_retries(&[b"GET", b"tagged"]), Value::Bulk(None));
+}
+
+/// Checks the history of a workload that has stopped.
+pub(crate) fn assert_no_write_is_lost(workload: &Workload, listens: &[SocketAddr]) {
+    assert_eq!(workload.read_all(listens), [""; 0], "unread keys");
     assert_eq!(workload.invalid_replies(), [""; 0]);
     let history = workload.recorder().history();
-    println!("{nodes_count} nodes: {:?}", summarize(&history));
+    println!("{} nodes: {:?}", listens.len(), summarize(&history));
     let lost = lost_writes(&history);
     assert!(lost.lost.is_empty(), "acknowledged writes are gone: {:?}", lost.lost);
     assert!(lost.checked > 100, "too few writes were read back: {}", lost.checked);
     let verdict = linear::check(&history);
     assert!(verdict.is_linearizable(), "{verdict}");
-
-    let mut client = cluster.client();
-    client.execute_with_retries(&[b"HOARD.INVALIDATE", b"TAG", b"red"]);
-    assert_eq!(client.execute_with_retries(&[b"GET", b"tagged"]), Value::Bulk(None));
 }
 
 #[test]

@@ -34,5 +34,6 @@ mod transactions;
 mod transfers;
 #[cfg(feature = "full")]
 mod upgrades;
+mod users;
 #[cfg(feature = "full")]
 mod write_behind;

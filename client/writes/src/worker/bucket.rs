@@ -127,6 +127,11 @@ impl<S: TransactionalSink> BucketWorker<S> {
             warn!(bucket = self.bucket, %error, "a batch was not written; it will be repeated");
         }
         self.shared.count_failure();
+        if let BucketError::Cluster(error) = &error
+            && error.is_permission_denied()
+        {
+            let _not_the_first = self.shared.denial.set(error.clone());
+        }
         if let BucketError::Timeout(_) = error {
             self.timeout_factor = (self.timeout_factor * 2).min(TIMEOUT_FACTOR_MAX);
             // Reports it now: the next step waits for a permit, behind other calls that hang.

@@ -15,11 +15,9 @@ pub(crate) fn unsupported_subcommand(command: &CommandSpec, word: &[u8]) -> Opti
         ("cluster", b"count-failure-reports") => {
             "Scatterhoard keeps no failure reports; use `hoard status`"
         }
-        ("acl", b"setuser" | b"deluser" | b"load" | b"save" | b"dryrun") => {
-            "Scatterhoard has one user, `default`, with all permissions; set its password with --requirepass"
+        ("acl", b"save") => {
+            "ACL SAVE is not supported: all nodes have the users; ACL LIST prints the lines for --acl-file"
         }
-        ("acl", b"log") => "ACL LOG is not supported; INFO stats counts failed authentications",
-        ("acl", b"genpass") => "ACL GENPASS is not supported; use `openssl rand -hex 32`",
         ("module", b"load" | b"loadex" | b"unload") => {
             "Scatterhoard cannot load modules; use FUNCTION LOAD, or the built-in BF.* commands"
         }

@@ -54,7 +54,7 @@ fn what_does_not_fit_here_names_the_way() {
 
 #[test]
 fn no_unsupported_command_of_redis_7_2_is_unknown() {
-    let names = "acl|deluser acl|dryrun acl|genpass acl|load acl|log acl|save acl|setuser bgrewriteaof bgsave \
+    let names = "acl|save bgrewriteaof bgsave \
         cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|count-failure-reports cluster|delslots \
         cluster|delslotsrange cluster|flushslots cluster|replicate cluster|reset cluster|saveconfig \
         cluster|set-config-epoch cluster|setslot failover lolwut migrate module|load module|loadex module|unload \

@@ -113,7 +113,8 @@ fn check_command(stack: &mut Stack<'_>) -> Result<Return> {
     if stack.budget().host.with(|host| host.has_command(Args::from(&args))) != Some(true) {
         return Err(fail(stack, "Invalid command passed to redis.acl_check_cmd()"));
     }
-    one(stack.push_boolean(true))
+    let is_allowed = stack.budget().host.with(|host| host.allows(Args::from(&args))) == Some(true);
+    one(stack.push_boolean(is_allowed))
 }
 
 const WRONG_ARGUMENTS: &[u8] = b"ERR wrong number or type of arguments";

@@ -8,20 +8,25 @@
 //! - A request that changes something must have a header that browsers add to cross-site requests only with
 //!   permission, which a node never gives.
 //!
-//! Requests that change something, or that return data of clients, need the admin token or, if there is none, the
-//! password. It is sent as `Authorization: Basic` with the user `default`, or as `Authorization: Bearer`.
+//! Requests that change something, or that return data of clients, need the admin token or a user, whose
+//! [permissions](super::permissions) then apply. The token replaces the password of the user `default`. Both are sent as
+//! `Authorization: Basic`, or for that user as `Authorization: Bearer`.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, ORIGIN};
 use hyper::http::uri::Authority;
 use hyper::{Request, Uri};
+use scatterhoard_api::Operation;
+use scatterhoard_command::acl::{DEFAULT_USER, PasswordHash, User};
 
+use super::permissions::{has_commands, log_denied};
 use crate::admin::auth_throttle::Attempt;
 use crate::admin::context::AdminContext;
-use crate::runtime_config::{DEFAULT_USER, constant_time_eq};
+use crate::runtime_config::constant_time_eq;
 
 /// Required header of requests that change something; its value is `1`.
 const CHANGE_HEADER: &str = "x-hoard";
@@ -42,24 +47,68 @@ pub(super) enum Denied {
     ChangeHeader,
     #[error(
         "this request needs the token of --admin-token-file or, without one, the password of --requirepass, as \
-         \"Authorization: Basic\" with the user default, or as \"Authorization: Bearer\""
+         \"Authorization: Basic\" with the user default, or as \"Authorization: Bearer\"; or another user and its password"
     )]
     Password,
+    #[error("this node requires TLS: use https://")]
+    Plain,
+    #[error("CLUSTERDOWN this node has not joined its cluster yet, and knows no users")]
+    UsersUnknown,
 }
 
-/// Rejects requests that are not allowed. May wait before the password check: see
-/// [`crate::admin::auth_throttle`]. `is_private`: also reading needs the password.
+/// The client of a connection.
+pub(super) struct Caller {
+    pub(super) from: SocketAddr,
+    pub(super) is_encrypted: bool,
+    /// The user that its certificate names.
+    pub(super) user: Option<Vec<u8>>,
+}
+
+/// Rejects requests that are not allowed, and returns the user whose permissions apply, if any. May wait before the
+/// password check: see [`crate::admin::auth_throttle`].
 pub(super) async fn check<B>(
     core: &AdminContext,
-    from: SocketAddr,
+    caller: &Caller,
     request: &Request<B>,
-    is_private: bool,
-) -> Result<(), Denied> {
-    check_source(request, core.shared.config.advertise_name.as_deref())?;
-    if is_private || !request.method().is_safe() {
-        return check_password(core, from, request).await;
+    operation: Option<Operation>,
+) -> Result<Option<Arc<User>>, Denied> {
+    let is_probe = matches!(operation, Some(Operation::Health | Operation::Ready));
+    if !caller.is_encrypted && !is_probe && core.shared.tls.is_required() {
+        return Err(Denied::Plain);
     }
-    Ok(())
+    check_source(request, core.shared.config.advertise_name.as_deref())?;
+    if request.method().is_safe() && !operation.is_some_and(Operation::is_private) {
+        return Ok(None);
+    }
+    let credentials = credentials(request.headers());
+    // Commands would wait for the first map, which may have another default user.
+    let needs_map = operation.is_some_and(has_commands)
+        || credentials.as_ref().is_some_and(|it| it.0 != DEFAULT_USER);
+    if needs_map && !core.shared.users.wait_until_known().await {
+        return Err(Denied::UsersUnknown);
+    }
+    // `--acl-file` may disable the default user, and the others do not exist before the cluster does.
+    let users = &core.shared.users;
+    if operation == Some(Operation::Bootstrap)
+        && users.epoch().is_none()
+        && core.shared.config.admin_token.is_none()
+    {
+        return check_requirepass(core, caller, credentials).await.map(|()| None);
+    }
+    authenticate(core, caller, credentials).await
+}
+
+async fn check_requirepass(
+    core: &AdminContext,
+    caller: &Caller,
+    credentials: Option<(Vec<u8>, Vec<u8>)>,
+) -> Result<(), Denied> {
+    let Some(expected) = core.shared.users.requirepass() else { return Ok(()) };
+    let (_, password) = credentials.ok_or(Denied::Password)?;
+    let attempt = Attempt { from: caller.from, password: &password, failed_before: false };
+    let is_correct =
+        core.auth_throttle.check(attempt, || PasswordHash::of(&password) == expected).await;
+    is_correct.then_some(()).ok_or(Denied::Password)
 }
 
 /// Rejects requests that a web page may have caused. `name` is the advertised host name of the node.
@@ -86,26 +135,37 @@ fn check_source<B>(request: &Request<B>, name: Option<&str>) -> Result<(), Denie
     Ok(())
 }
 
-/// Rejects a request without the admin token or, if there is none, without the password.
-async fn check_password<B>(
+/// Returns the user; `None` for the admin token.
+async fn authenticate(
     core: &AdminContext,
-    from: SocketAddr,
-    request: &Request<B>,
-) -> Result<(), Denied> {
-    let token = core.shared.config.admin_token.as_deref();
-    if token.is_none() && !core.shared.settings.has_password() {
-        return Ok(());
-    }
-    let (user, password) = credentials(request.headers()).ok_or(Denied::Password)?;
-    let attempt = Attempt { from, password: &password, failed_before: false };
-    let is_correct = || {
-        user == DEFAULT_USER
-            && match token {
-                Some(token) => constant_time_eq(token.as_bytes(), &password),
-                None => core.shared.settings.is_password(&password),
-            }
+    caller: &Caller,
+    credentials: Option<(Vec<u8>, Vec<u8>)>,
+) -> Result<Option<Arc<User>>, Denied> {
+    let (users, token) = (&core.shared.users, core.shared.config.admin_token.as_deref());
+    let table = users.table();
+    let open = Some(table.default_user()).filter(|it| it.is_open() && token.is_none());
+    // A node that needs no password ignores other credentials, such as those for a proxy.
+    let credentials = credentials
+        .filter(|(name, _)| open.is_none() || name != DEFAULT_USER && table.get(name).is_some());
+    let Some((name, password)) = credentials else {
+        let certified =
+            caller.user.as_deref().filter(|&name| token.is_none() || name != DEFAULT_USER);
+        let certified = certified.and_then(|name| table.get(name)).filter(|it| it.is_enabled);
+        return certified.or(open).cloned().map(Some).ok_or(Denied::Password);
     };
-    if core.auth_throttle.check(attempt, is_correct).await { Ok(()) } else { Err(Denied::Password) }
+    let find = || match token.filter(|_| name == DEFAULT_USER) {
+        Some(token) if constant_time_eq(token.as_bytes(), &password) => Ok(None),
+        Some(_) => Err(Denied::Password),
+        None => {
+            users.authenticate(&name, PasswordHash::of(&password)).map(Some).ok_or(Denied::Password)
+        }
+    };
+    let attempt = Attempt { from: caller.from, password: &password, failed_before: false };
+    if !core.auth_throttle.check(attempt, || find().is_ok()).await {
+        log_denied(core, caller.from, &name, None);
+        return Err(Denied::Password);
+    }
+    find()
 }
 
 /// Returns true if no web page can have this `host` or `host:port` as its own.

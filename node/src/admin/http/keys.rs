@@ -195,7 +195,7 @@ fn no_such_key() -> Response {
 }
 
 /// The first parameter with this name. Unlike [`super::query_value`], it may have any bytes.
-fn query_bytes(query: &str, name: &str) -> Option<Vec<u8>> {
+pub(super) fn query_bytes(query: &str, name: &str) -> Option<Vec<u8>> {
     let decode = |text: &str| percent_decode(text.replace('+', " ").as_bytes()).collect::<Vec<_>>();
     let mut pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
     pairs.find(|(found, _)| decode(found) == name.as_bytes()).map(|(_, value)| decode(value))

@@ -1,49 +1,235 @@
-//! `ACL …`: describes the only user, who has all permissions.
-//!
-//! Redis returns the SHA-256 of the password. It is hidden here, because a weak password can be found from it.
+//! `ACL …`. Users are in the cluster map, so a change applies to the whole cluster, on either port.
 
-use scatterhoard_command::AclCommand;
-use scatterhoard_resp::Encoder;
+use std::fmt::Write as _;
+use std::sync::Arc;
+
+use ring::rand::{SecureRandom as _, SystemRandom};
+use scatterhoard_command::acl::{DEFAULT_USER, Selector, User, UserError, UserTable};
+use scatterhoard_command::{AclCommand, resolve_name};
+use scatterhoard_resp::{Args, Encoder};
+use scatterhoard_ring::{ClusterMap, Feature};
+use tracing::info;
 
 use super::ConnectionState;
-use crate::runtime_config::{DEFAULT_USER, HIDDEN};
+use crate::clock::WallClock as _;
+use crate::control::messages::MetadataAction;
+use crate::partition::long_work::off_loop;
+use crate::runtime_config::SettingError;
+use crate::server::errors::{ErrorReply, put_error_reply};
+use crate::server::metadata_change;
+use crate::server::session::NextAction;
+use crate::users;
 
-impl ConnectionState {
-    pub(super) fn serve_acl(&self, command: AclCommand<'_>, reply: &mut Encoder<'_>) {
-        let has_password = self.core.shared.settings.has_password();
-        let (flags, passwords): (&[&str], &[&str]) = match has_password {
-            true => (&["on", "sanitize-payload"], &[HIDDEN]),
-            false => (&["on", "nopass", "sanitize-payload"], &[]),
-        };
-        match command {
-            AclCommand::WhoAmI => reply.bulk(DEFAULT_USER),
-            AclCommand::Users => {
-                reply.array(1);
-                reply.bulk(DEFAULT_USER);
-            }
-            AclCommand::List => {
-                let (user, flags) = (DEFAULT_USER.escape_ascii(), flags.join(" "));
-                let passwords: String = passwords.iter().map(|it| format!(" #{it}")).collect();
-                reply.array(1);
-                reply.bulk(format!("user {user} {flags}{passwords} ~* &* +@all").as_bytes());
-            }
-            AclCommand::GetUser(DEFAULT_USER) => {
-                reply.map(6);
-                reply.bulk(b"flags");
-                reply.set(flags.len());
-                put_words(reply, flags);
-                reply.bulk(b"passwords");
-                reply.array(passwords.len());
-                put_words(reply, passwords);
-                put_words(reply, &["commands", "+@all", "keys", "~*", "channels", "&*"]);
-                reply.bulk(b"selectors");
-                reply.array(0);
-            }
-            AclCommand::GetUser(_) => reply.null(),
-        }
+const NO_FILE: &str = "This Redis instance is not configured to use an ACL file. Start the node with --acl-file, or use ACL SETUSER";
+
+/// A file is empty after a failed write, and would enable the default user.
+const NO_USERS: &str =
+    "the file of --acl-file defines no users; nothing was changed. ACL DELUSER deletes users";
+
+/// Reason why a command failed.
+pub(super) enum AclError {
+    /// No effect. The text has no error code.
+    Invalid(String),
+    Cluster(ErrorReply),
+}
+
+impl From<ErrorReply> for AclError {
+    fn from(error: ErrorReply) -> Self {
+        Self::Cluster(error)
     }
 }
 
-fn put_words(reply: &mut Encoder<'_>, words: &[&str]) {
-    words.iter().for_each(|word| reply.bulk(word.as_bytes()));
+impl From<UserError> for AclError {
+    fn from(error: UserError) -> Self {
+        Self::Invalid(error.to_string())
+    }
+}
+
+impl ConnectionState {
+    pub(super) async fn serve_acl(
+        &self,
+        command: AclCommand<'_>,
+        reply: &mut Encoder<'_>,
+    ) -> NextAction {
+        if let Err(error) = self.execute_acl(command, reply).await {
+            self.put_acl_error(reply, &error);
+        }
+        if self.client.login.end_change() { NextAction::Close } else { NextAction::Continue }
+    }
+
+    pub(super) fn put_acl_error(&self, reply: &mut Encoder<'_>, error: &AclError) {
+        match error {
+            AclError::Invalid(text) => self.put_error_text(reply, text),
+            AclError::Cluster(error) => put_error_reply(reply, error),
+        }
+    }
+
+    async fn execute_acl(
+        &self,
+        command: AclCommand<'_>,
+        reply: &mut Encoder<'_>,
+    ) -> Result<(), AclError> {
+        let users = &self.core.shared.users;
+        let (table, requirepass) = (users.table(), users.requirepass());
+        match command {
+            AclCommand::WhoAmI => reply.bulk(&self.client.login.user().name),
+            AclCommand::Users => put_array(reply, table.iter().map(|user| &user.name)),
+            AclCommand::List => put_array(reply, table.iter().map(|user| user.line())),
+            AclCommand::GetUser(name) => match table.get(name) {
+                Some(user) => put_user(reply, user),
+                None => reply.null(),
+            },
+            AclCommand::SetUser(name, rules) => {
+                self.change_users(|table| table.set(name, &rules, requirepass)).await?;
+                reply.ok();
+            }
+            AclCommand::DeleteUsers(names) => {
+                let mut count = 0;
+                self.change_users(|table| {
+                    self.client.login.begin_change();
+                    table.delete(&names).map(|it| count = it)
+                })
+                .await?;
+                reply.integer(count as i64);
+            }
+            AclCommand::Load => self.load_users().await.map(|()| reply.ok())?,
+            AclCommand::DryRun(name, words) => {
+                dry_run(&table, name, Args::from(&words), reply).map_err(AclError::Invalid)?
+            }
+            AclCommand::Log(count) => users.log.put(reply, count, self.core.shared.wall.now()),
+            AclCommand::ResetLog => {
+                users.log.clear();
+                reply.ok();
+            }
+            AclCommand::GeneratePassword(length) => reply.bulk(random_digits(length)?.as_bytes()),
+        }
+        Ok(())
+    }
+
+    async fn load_users(&self) -> Result<(), AclError> {
+        let path = self
+            .core
+            .shared
+            .config
+            .acl_file
+            .clone()
+            .ok_or_else(|| AclError::Invalid(NO_FILE.to_owned()))?;
+        let requirepass = self.core.shared.users.requirepass();
+        let loaded = off_loop(move || users::read_file(&path, requirepass))
+            .await
+            .map_err(AclError::Invalid)?;
+        if loaded == UserTable::default() {
+            return Err(AclError::Invalid(NO_USERS.to_owned()));
+        }
+        self.change_users(|table| {
+            self.client.login.begin_change();
+            table.clone_from(&loaded);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Makes this the only password of the default user on all nodes. Empty: it needs none.
+    pub(super) async fn set_default_password(&self, password: &[u8]) -> Result<(), AclError> {
+        let rule = if password.is_empty() { b"nopass".to_vec() } else { [b">", password].concat() };
+        self.change_users(|table| table.set(DEFAULT_USER, &[b"resetpass", &rule], None)).await
+    }
+
+    async fn change_users(
+        &self,
+        mut edit: impl FnMut(&mut UserTable) -> Result<(), UserError>,
+    ) -> Result<(), AclError> {
+        let shared = &self.core.shared;
+        let (by, was_known) = (self.client.login.user(), shared.users.epoch().is_some());
+        let mut plan = |map: Arc<ClusterMap>| {
+            // The command was checked with the provisional user.
+            if !was_known {
+                return Err(ErrorReply::ClusterDown.into());
+            }
+            if !map.versions.allows(Feature::Users) {
+                return Err(ErrorReply::NeedsUpgrade(Feature::Users).into());
+            }
+            let before = UserTable::decode(&map.users.encoded);
+            let mut table = before.clone();
+            edit(&mut table)?;
+            if shared.users.is_protected
+                && table.default_user().is_open()
+                && !before.default_user().is_open()
+            {
+                return Err(AclError::Invalid(format!(
+                    "the default user needs a password in {}",
+                    SettingError::Unprotected
+                )));
+            }
+            table.assign_ids(&before, shared.rng.next_u64());
+            let action =
+                MetadataAction::SetUsers { replaces: map.users.epoch, encoded: table.encode()? };
+            Ok((table != before).then_some(action))
+        };
+        Box::pin(metadata_change::commit(&self.core, |map| std::future::ready(plan(map)))).await?;
+        info!(client = %self.client.addr, user = %by.name.escape_ascii(), "users changed");
+        Ok(())
+    }
+}
+
+fn dry_run(
+    table: &UserTable,
+    name: &[u8],
+    args: Args<'_>,
+    reply: &mut Encoder<'_>,
+) -> Result<(), String> {
+    let missing = |kind, name: &[u8]| {
+        format!("{kind} '{}' not found", String::from_utf8_lossy(&name[..name.len().min(128)]))
+    };
+    let user = table.get(name).ok_or_else(|| missing("User", name))?;
+    let spec = resolve_name(args).ok_or_else(|| missing("Command", &args[0]))?;
+    if !spec.accepts(args.len()) {
+        return Err(format!("wrong number of arguments for '{}' command", spec.name));
+    }
+    match user.check(spec, args) {
+        Ok(()) => reply.ok(),
+        Err(denial) => reply.bulk(denial.explanation(name).as_bytes()),
+    }
+    Ok(())
+}
+
+/// Not from the generator of the node, whose seed has only 64 bits.
+fn random_digits(length: usize) -> Result<String, AclError> {
+    let (mut bytes, mut text) = (vec![0; length], String::new());
+    SystemRandom::new()
+        .fill(&mut bytes)
+        .map_err(|_| AclError::Invalid("the system has no random numbers".to_owned()))?;
+    bytes
+        .iter()
+        .for_each(|byte| write!(text, "{:x}", byte % 16).expect("a String accepts all writes"));
+    Ok(text)
+}
+
+fn put_user(reply: &mut Encoder<'_>, user: &User) {
+    let ((first, others), flags) = (user.selectors(), user.flags());
+    reply.map(6);
+    reply.bulk(b"flags");
+    reply.set(flags.len());
+    flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
+    reply.bulk(b"passwords");
+    put_array(reply, user.passwords.texts().iter());
+    put_fields(reply, first);
+    reply.bulk(b"selectors");
+    reply.array(others.len());
+    for selector in others {
+        reply.map(3);
+        put_fields(reply, selector);
+    }
+}
+
+fn put_fields(reply: &mut Encoder<'_>, selector: &Selector) {
+    for (name, rules) in selector.fields() {
+        reply.bulk(name.as_bytes());
+        reply.bulk(&rules.join(&b' '));
+    }
+}
+
+fn put_array(reply: &mut Encoder<'_>, texts: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
+    reply.array(texts.len());
+    texts.for_each(|text| reply.bulk(text.as_ref()));
 }

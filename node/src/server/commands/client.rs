@@ -12,7 +12,6 @@ use tokio::time::Instant;
 use super::{ConnectionState, SuppressedReplies};
 use crate::config::AnyKeyReads;
 use crate::origin::Origin;
-use crate::runtime_config::DEFAULT_USER;
 use crate::server::clients::Client;
 use crate::server::clients::Signal;
 use crate::server::context::ServerContext;
@@ -199,7 +198,7 @@ impl ConnectionState {
         reply: &mut Encoder<'_>,
     ) -> NextAction {
         let unknown = filters.iter().find_map(|filter| match filter {
-            ClientMatch::User(user) if *user != DEFAULT_USER => {
+            ClientMatch::User(user) if self.core.shared.users.table().get(user).is_none() => {
                 Some(CommandError::no_such_user(user))
             }
             ClientMatch::User(_)
@@ -242,7 +241,7 @@ fn matches_all(client: &Client, filters: &[ClientMatch<'_>]) -> bool {
         ClientMatch::LocalAddress(addr) => client.local.to_string().as_bytes() == *addr,
         ClientMatch::Kind(kind) => is_of_kind(client, *kind),
         ClientMatch::MaxAge(secs) => client.connected.elapsed().as_secs() >= *secs,
-        ClientMatch::User(user) => *user == DEFAULT_USER,
+        ClientMatch::User(user) => *user == client.login.user().name,
     })
 }
 

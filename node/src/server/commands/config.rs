@@ -4,6 +4,7 @@
 //! server, in the cluster map, or nowhere, because they only describe this server in the terms of Redis.
 
 use scatterhoard_api::EventKind;
+use scatterhoard_command::acl::HIDDEN;
 use scatterhoard_command::{CommandError, ConfigCommand, Glob};
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Database;
@@ -12,13 +13,11 @@ use super::ConnectionState;
 use crate::clock::WallClock as _;
 use crate::config::{self, Setter};
 use crate::origin::Origin;
-use crate::runtime_config::{
-    HIDDEN, SettingError, encoding_limits, parse_integer, parse_output_limit,
-};
+use crate::runtime_config::{SettingError, encoding_limits, parse_integer, parse_output_limit};
 use crate::server::context::ServerContext;
 
 /// Stores a value that has been checked.
-type Change = Box<dyn FnOnce(&mut ConnectionState)>;
+type Change = Box<dyn FnOnce(&mut ConnectionState) + Send>;
 
 /// A setting that `CONFIG SET` passes to the part of the server that holds it.
 struct Delegated {
@@ -27,7 +26,7 @@ struct Delegated {
     parse: fn(&ServerContext, &[u8]) -> Result<Change, SettingError>,
 }
 
-static DELEGATED: [Delegated; 5] = [
+static DELEGATED: [Delegated; 6] = [
     Delegated {
         name: "client-output-buffer-limit",
         get: |core| core.partitions.pubsub.output_limit().to_string(),
@@ -65,14 +64,21 @@ static DELEGATED: [Delegated; 5] = [
     },
     Delegated {
         name: "requirepass",
-        get: |core| if core.shared.settings.has_password() { HIDDEN } else { "" }.to_owned(),
+        get: |core| if core.shared.users.requirepass().is_some() { HIDDEN } else { "" }.to_owned(),
         parse: |core, text| {
-            let (config, password) = (&core.shared.config, text.to_vec());
-            let is_reachable = config.client_address_beyond_loopback().is_some();
-            if password.is_empty() && config.protected_mode && is_reachable {
+            let password = text.to_vec();
+            if password.is_empty() && core.shared.users.is_protected {
                 return Err(SettingError::Unprotected);
             }
-            Ok(Box::new(move |state| state.core.shared.settings.password.set(&password)))
+            Ok(Box::new(move |state| state.core.shared.users.set_requirepass(&password)))
+        },
+    },
+    Delegated {
+        name: "tls",
+        get: |core| core.shared.tls.mode_name().to_owned(),
+        parse: |core, text| {
+            let mode = core.shared.tls.parse_mode(text).map_err(SettingError::Tls)?;
+            Ok(Box::new(move |state| state.core.shared.tls.set_mode(mode)))
         },
     },
     Delegated {
@@ -86,7 +92,11 @@ static DELEGATED: [Delegated; 5] = [
 ];
 
 impl ConnectionState {
-    pub(super) fn serve_config(&mut self, command: ConfigCommand<'_>, reply: &mut Encoder<'_>) {
+    pub(super) async fn serve_config(
+        &mut self,
+        command: ConfigCommand<'_>,
+        reply: &mut Encoder<'_>,
+    ) {
         match command {
             ConfigCommand::Get { patterns } => {
                 let mut settings = settings(&self.core, self.origin);
@@ -99,6 +109,13 @@ impl ConnectionState {
             }
             ConfigCommand::Set { settings } => match self.parse_settings(&settings) {
                 Ok(parsed) => {
+                    if let Some((_, password)) =
+                        settings.iter().find(|it| it.0.eq_ignore_ascii_case(b"requirepass"))
+                        && self.core.shared.users.has_shared_default_passwords()
+                        && let Err(error) = self.set_default_password(password).await
+                    {
+                        return self.put_acl_error(reply, &error);
+                    }
                     parsed.into_iter().for_each(|change| change(self));
                     self.record_change(&settings);
                     let rate = self.core.shared.settings.transfer_rate();

@@ -1,8 +1,11 @@
 //! Commands about the connection itself.
 
+use std::sync::Arc;
+
+use scatterhoard_command::acl::{DEFAULT_USER, PasswordHash};
 use scatterhoard_command::{Credentials, Hello, SessionCommand};
 use scatterhoard_resp::{Encoder, Protocol};
-use scatterhoard_ring::Database;
+use scatterhoard_ring::{Database, UserRules};
 use scatterhoard_script::REDIS_VERSION;
 use tokio::time::Instant;
 
@@ -10,11 +13,11 @@ use super::client::uses_near_cache;
 use super::{ConnectionState, SuppressedReplies};
 use crate::admin::auth_throttle::Attempt;
 use crate::origin::Origin;
-use crate::runtime_config::DEFAULT_USER;
 use crate::server::context::ServerContext;
 use crate::server::session::NextAction;
 use crate::server::transaction::Transaction;
 use crate::stats::ErrorCode;
+use crate::users::Context;
 
 /// Reason why an authentication failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +25,8 @@ enum AuthError {
     WrongPassword,
     /// Only a password was sent, and none is required: probably a configuration error.
     NoPasswordSet,
+    /// The node has no map yet.
+    UsersUnknown,
 }
 
 impl ConnectionState {
@@ -30,6 +35,10 @@ impl ConnectionState {
         command: SessionCommand<'_>,
         out: &mut Vec<u8>,
     ) -> NextAction {
+        // Some of these commands send the queued messages, or change the user.
+        if self.client.subscriber.must_check() && !self.keep_if_allowed().await {
+            return NextAction::Close;
+        }
         let mut reply = Encoder::new(out, self.protocol);
         match command {
             SessionCommand::Ping { message } => self.ping(message, &mut reply),
@@ -146,36 +155,59 @@ impl ConnectionState {
     }
 
     async fn authenticate(&mut self, credentials: &Credentials<'_>) -> Result<(), AuthError> {
-        let settings = &self.core.shared.settings;
+        let (users, start) = (&self.core.shared.users, Instant::now());
         let &Credentials { user, password } = credentials;
-        let is_user = user.is_none_or(|user| user == DEFAULT_USER);
-        let is_correct = if settings.has_password() {
-            let start = Instant::now();
-            let from = self.client.addr;
-            let attempt = Attempt { from, password, failed_before: self.has_failed_auth };
-            let is_correct = || is_user && settings.is_password(password);
-            let is_correct = self.core.admin.auth_throttle.check(attempt, is_correct).await;
-            // The throttling delay does not count as time of the command.
-            self.began += start.elapsed();
-            is_correct
-        } else if user.is_none() {
+        if user.is_none() && users.is_open() {
             return Err(AuthError::NoPasswordSet);
-        } else {
-            is_user
-        };
+        }
+        let name = user.unwrap_or(DEFAULT_USER);
+        if name != DEFAULT_USER && !users.wait_until_known().await {
+            return Err(AuthError::UsersUnknown);
+        }
+        let attempt =
+            Attempt { from: self.client.addr, password, failed_before: self.has_failed_auth };
+        // No rule can contain a longer one, and its hash would delay other clients.
+        let hash = PasswordHash::of(&password[..password.len().min(UserRules::BYTES_MAX)]);
+        let log_in = || self.client.login.change_to(|| users.authenticate(name, hash));
+        let is_correct = self.core.admin.auth_throttle.check(attempt, log_in).await;
+        // The throttling delay does not count as time of the command.
+        self.began += start.elapsed();
         if !is_correct {
             self.has_failed_auth = true;
+            self.client.log_denied(&self.core, name, None, Context::TopLevel);
             return Err(AuthError::WrongPassword);
         }
-        self.set_authenticated(true);
+        self.set_authenticated();
         Ok(())
     }
 
-    fn set_authenticated(&mut self, is: bool) {
-        if self.authenticated != is {
-            self.authenticated = is;
-            self.core.clients.set_authenticated(&self.client, is);
+    /// Changes to the default user, which may need authentication.
+    pub(super) fn log_out(&mut self) {
+        let users = &self.core.shared.users;
+        self.client.login.change_to(|| Some(Arc::clone(users.table().default_user())));
+        self.authenticated = users.is_open();
+        self.core.clients.set_authenticated(&self.client, self.authenticated);
+    }
+
+    /// Changes to the user that a client certificate names, if it exists and is enabled. Returns false if the users are not
+    /// known yet.
+    pub(in crate::server) async fn log_in_by_certificate(&mut self, name: &[u8]) -> bool {
+        let users = &self.core.shared.users;
+        let is_known = users.wait_until_known().await;
+        if is_known
+            && self
+                .client
+                .login
+                .change_to(|| users.table().get(name).filter(|it| it.is_enabled).cloned())
+        {
+            self.set_authenticated();
         }
+        is_known
+    }
+
+    fn set_authenticated(&mut self) {
+        self.authenticated = true;
+        self.core.clients.set_authenticated(&self.client, true);
     }
 
     fn put_auth_error(&self, reply: &mut Encoder<'_>, error: AuthError) {
@@ -183,6 +215,13 @@ impl ConnectionState {
             AuthError::WrongPassword => {
                 self.core.shared.stats.count_error(ErrorCode::WrongPass);
                 reply.error("WRONGPASS", "invalid username-password pair or user is disabled.");
+            }
+            AuthError::UsersUnknown => {
+                self.core.shared.stats.count_error(ErrorCode::ClusterDown);
+                reply.error(
+                    "CLUSTERDOWN",
+                    "this node has not joined its cluster yet, and knows no users",
+                );
             }
             AuthError::NoPasswordSet => {
                 self.core.shared.stats.count_error(ErrorCode::Err);
@@ -201,7 +240,7 @@ impl ConnectionState {
         if self.suppressed != SuppressedReplies::This {
             self.suppressed = SuppressedReplies::None;
         }
-        self.set_authenticated(!self.core.shared.settings.has_password());
+        self.log_out();
         self.client.update_details(|details| details.name.clear());
         self.client.set_no_evict(false);
         self.disable_tracking();

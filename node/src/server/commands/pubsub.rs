@@ -230,16 +230,17 @@ impl ConnectionState {
 
     /// Returns true if [`Self::sync_subscriptions`] must be called before replies are sent.
     pub(in crate::server) fn must_sync_subscriptions(&self) -> bool {
-        self.subscriptions.unconfirmed.is_some() || self.client.subscriber.must_check_slots()
+        self.subscriptions.unconfirmed.is_some() || self.client.subscriber.must_check()
     }
 
     /// Waits until the peers know the changes of this connection. Ends the subscriptions to shard channels
-    /// whose slots this node no longer serves.
+    /// whose slots this node no longer serves, and closes the connection if its user has lost a channel.
     pub(in crate::server) async fn sync_subscriptions(&mut self, out: &mut Vec<u8>) {
         if let Some(version) = self.subscriptions.unconfirmed {
             self.core.partitions.pubsub.confirm(version).await;
         }
-        if self.client.subscriber.take_slots_check() {
+        let must_check = self.client.subscriber.take_check();
+        if must_check && self.keep_if_allowed().await && self.scope() == Scope::Node {
             for name in self.subscriptions.names[TopicKind::Shard as usize].clone() {
                 if !self.leads(&name) {
                     self.remove_subscription(TopicKind::Shard, &name, out).await;
@@ -251,6 +252,22 @@ impl ConnectionState {
             self.subscriptions.kept_pushes = Vec::new();
         }
         self.subscriptions.unconfirmed = None;
+    }
+
+    /// Drops the queued messages, closes the connection and returns false if its user has lost one of its channels.
+    pub(super) async fn keep_if_allowed(&self) -> bool {
+        let user = self.client.login.user();
+        for (kind, names) in TopicKind::ALL.into_iter().zip(&self.subscriptions.names) {
+            for name in names {
+                if !user.may_receive(kind, name) {
+                    self.client.subscriber.close();
+                    self.core.clients.remove(self.client.id);
+                    return false;
+                }
+                consume_budget().await;
+            }
+        }
+        true
     }
 
     pub(super) fn scope(&self) -> Scope {

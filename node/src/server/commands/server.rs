@@ -43,7 +43,7 @@ impl ConnectionState {
                 Box::pin(functions::serve(&self.core, self.origin, command, &mut reply)).await;
                 self.count_error_reply(&out[start..]);
             }
-            ServerCommand::Config(command) => self.serve_config(command, &mut reply),
+            ServerCommand::Config(command) => self.serve_config(command, &mut reply).await,
             ServerCommand::Command(query) => write_query(&mut reply, &query),
             ServerCommand::Cluster(command) => return self.serve_cluster(command, out).await,
             ServerCommand::DebugSleep { duration_ms } => {
@@ -62,7 +62,9 @@ impl ConnectionState {
             }
             ServerCommand::LastSave => reply.integer(info::last_save_secs(&self.core.admin) as i64),
             ServerCommand::Modules => reply.array(0),
-            ServerCommand::Acl(command) => self.serve_acl(command, &mut reply),
+            ServerCommand::Acl(command) => {
+                return Box::pin(self.serve_acl(command, &mut reply)).await;
+            }
             ServerCommand::Help(topic) => write_help(&mut reply, topic),
         }
         NextAction::Continue

@@ -202,6 +202,12 @@ impl ScriptHost<'_, '_> {
                 "Wrong number of args calling Redis command from script"
             }
             Some(spec) if !spec.is_allowed_in_scripts() => NOT_ALLOWED,
+            Some(spec)
+                if let Some(Err(error)) =
+                    self.evaluator.user.map(|it| it.authorize(self.evaluator.core, spec, args)) =>
+            {
+                return Err(error);
+            }
             Some(spec) if spec.is_write() && self.is_read_only => READ_ONLY,
             Some(_) if args.iter().any(|word| word.len() > self.evaluator.value_bytes_max) => {
                 return Err(CommandError::TooLong);
@@ -266,5 +272,11 @@ impl Host for ScriptHost<'_, '_> {
 
     fn has_command(&self, args: Args<'_>) -> bool {
         resolve_name(args).is_some()
+    }
+
+    fn allows(&self, args: Args<'_>) -> bool {
+        self.evaluator
+            .user
+            .is_none_or(|it| resolve(args).is_ok_and(|spec| it.user.check(spec, args).is_ok()))
     }
 }

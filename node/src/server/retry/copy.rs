@@ -47,7 +47,7 @@ impl RetryingExecutor {
             .map(|name| OwnedCommand::parse(Args::from(&[name, from]), now));
         let body = Body::Transaction { watched: Vec::new(), commands: commands.into() };
         let mut read = Vec::new();
-        self.serve_atomic(JobRequest::new(body), &mut read).await;
+        self.serve_atomic(JobRequest::new(body, None), &mut read).await;
         let Some(Value::Array(replies)) = decode_reply(&read) else { return Err(read) };
         let (payload, deadline) = match &replies[..] {
             [Value::Bulk(payload), Value::Integer(deadline)] => {

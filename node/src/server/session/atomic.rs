@@ -10,6 +10,7 @@ use scatterhoard_resp::Args;
 use super::Session;
 use crate::server::batch::{BatchRequest, Queued};
 use crate::server::job_request::JobRequest;
+use crate::server::script_user::ScriptUser;
 
 impl Session {
     /// Serves a script, or one of the commands with which nodes send transactions.
@@ -23,7 +24,8 @@ impl Session {
             // Earlier writes do not wait for its copy.
             self.finish_batch(buffer).await;
         }
-        let request = JobRequest::of_atomic(self.control.core(), args, command).await;
+        let user = ScriptUser::of(self.control.core(), self.control.client());
+        let request = JobRequest::of_atomic(self.control.core(), (args, command), user).await;
         if range.len() >= PREFAULT_BYTES_MIN {
             self.begin_batch();
         }

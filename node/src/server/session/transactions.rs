@@ -1,6 +1,7 @@
 //! `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH` of a session.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use scatterhoard_command::{
     AtomicCommand, Command, CommandError, CommandSpec, CrossSlot, OwnedCommand, ScriptCommand,
@@ -15,7 +16,9 @@ use crate::origin::Origin;
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::server::context::Route;
 use crate::server::errors::ErrorReply;
+use crate::server::script_user::ScriptUser;
 use crate::server::transaction::Transaction;
+use crate::users::Context;
 
 impl Session {
     /// Replies to an unknown or forbidden command, or one with a wrong number of arguments.
@@ -23,7 +26,9 @@ impl Session {
         let transaction = &mut self.control.transaction;
         match error {
             CommandError::ExecArity => *transaction = Transaction::default(),
-            CommandError::Busy(_) if args[0].eq_ignore_ascii_case(b"exec") => {
+            CommandError::Busy(_) | CommandError::Denied(_)
+                if args[0].eq_ignore_ascii_case(b"exec") =>
+            {
                 *transaction = Transaction::default();
                 let text = format!("EXECABORT Transaction discarded because of: {error}");
                 return self.batch.put_error(range, &CommandError::Scripting(text));
@@ -109,6 +114,7 @@ impl Session {
             (TransactionCommand::Discard, false) => Err(CommandError::WithoutMulti("DISCARD")),
             (TransactionCommand::Multi, false) => {
                 transaction.is_open = true;
+                self.control.transaction.user = Some(self.control.client().login.user());
                 Ok(())
             }
             (TransactionCommand::Discard | TransactionCommand::Unwatch, _) => {
@@ -181,9 +187,16 @@ impl Session {
             });
             return NextAction::Continue;
         }
+        let user = ScriptUser::of(self.control.core(), self.control.client());
+        if user.is_some()
+            && let Err(error) = self.authorize_queued(&transaction)
+        {
+            self.reject(Args::from(&[&b"EXEC"[..]]), range, &error);
+            return NextAction::Continue;
+        }
         let selected = self.batch.resolve(self.control.database());
         let (request, database) =
-            (transaction.take_request(), transaction.database.unwrap_or(selected));
+            (transaction.take_request(user), transaction.database.unwrap_or(selected));
         if transaction.local_commands.is_empty()
             && database == selected
             && let Some(request) = &request
@@ -214,6 +227,20 @@ impl Session {
         self.drop_suppressed(before);
         self.begin_batch();
         next
+    }
+
+    /// Checks the commands again if the rules have changed since `MULTI`. One denial discards all of them.
+    fn authorize_queued(&self, transaction: &Transaction) -> Result<(), CommandError> {
+        let (core, client, mut result) = (self.control.core(), self.control.client(), Ok(()));
+        if !transaction.user.as_ref().is_some_and(|it| Arc::ptr_eq(it, &client.login.user())) {
+            self.control.publish_command();
+            transaction.for_each_command(|args| {
+                if result.is_ok() {
+                    result = client.authorize_again(core, args, Context::Transaction);
+                }
+            });
+        }
+        result
     }
 
     /// Executes the commands for the session, and merges their replies with the array from the leader, if it had a part.

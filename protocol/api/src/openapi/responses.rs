@@ -47,7 +47,7 @@ pub(super) fn of(operation: Operation, schemas: &mut SchemaGenerator) -> Value {
 pub(super) fn shared() -> Value {
     json!({
         "Unauthorized": text("The node has an admin token or a password, and the request does not contain it."),
-        "Forbidden": text("The request may come from a web page: the header `X-Hoard: 1` is missing, or `Origin` or `Host` are not those of the node."),
+        "Forbidden": text("The request may come from a web page: the header `X-Hoard: 1` is missing, or `Origin` or `Host` are not those of the node. Or the user lacks a permission."),
         "InDoubt": text("The outcome is unknown (`INDOUBT`): the change may have been made, or be made later."),
         "Unavailable": text("A partition has no leader (`CLUSTERDOWN`) or too few replicas (`NOREPLICAS`). The request can be repeated."),
     })

@@ -1,0 +1,51 @@
+//! The servers of a transfer. Source and target have separate credentials and settings of TLS.
+
+use std::fmt;
+
+use scatterhoard_tls::{ClientTls, SettingNames, TlsConfigError};
+use scatterhoard_url::Url;
+
+use crate::address::RemoteAddr;
+use crate::args::{ImportArgs, TlsArgs};
+
+const SOURCE_FLAGS: SettingNames =
+    SettingNames { ca_file: "--from-cacert", cert_file: "--from-cert", server_name: "--from-sni" };
+
+/// A server, and the way to connect to it. It is displayed as its address.
+#[derive(Clone)]
+pub(super) struct Endpoint {
+    pub(super) url: Url,
+    pub(super) tls: Option<ClientTls>,
+}
+
+impl Endpoint {
+    pub(super) fn source(url: Url, args: &ImportArgs) -> Result<Self, TlsConfigError> {
+        let flags = TlsArgs {
+            tls: url.has_tls,
+            cacert: args.from_cacert.clone(),
+            cert: args.from_cert.clone(),
+            key: args.from_key.clone(),
+            sni: args.from_sni.clone(),
+        };
+        Ok(Self { tls: flags.load(&[url.to_string()], &SOURCE_FLAGS)?, url })
+    }
+
+    /// One URL with TLS enables it for all.
+    pub(super) fn targets(urls: Vec<Url>, args: &ImportArgs) -> Result<Vec<Self>, TlsConfigError> {
+        let seeds: Vec<_> = urls.iter().map(Url::to_string).collect();
+        let flags = args.tls.with_scheme(urls.iter().any(|url| url.has_tls));
+        let tls = flags.load(&seeds, &SettingNames::FLAGS)?;
+        Ok(urls.into_iter().map(|url| Self { url, tls: tls.clone() }).collect())
+    }
+
+    /// Another node of the same cluster.
+    pub(super) fn at(&self, addr: &RemoteAddr) -> Self {
+        Self { url: Url { addr: addr.clone(), ..self.url.clone() }, tls: self.tls.clone() }
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.url.fmt(f)
+    }
+}
