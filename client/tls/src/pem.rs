@@ -84,9 +84,25 @@ pub const HAS_PROVIDER: bool = cfg!(feature = "ring");
 pub fn provider() -> Arc<CryptoProvider> {
     #[cfg(feature = "ring")]
     #[expect(deprecated, reason = "ring has no post-quantum key exchange, but is far smaller")]
-    return Arc::new(rustls::crypto::ring::default_provider());
+    {
+        use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+        // rustls offers P-384 first, which costs more than all the rest of a handshake.
+        let kx_groups = vec![X25519, SECP256R1, SECP384R1];
+        Arc::new(CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() })
+    }
     #[cfg(not(feature = "ring"))]
     panic!("TLS needs the feature `ring` of scatterhoard-tls")
+}
+
+/// As [`provider`], without the key exchange P-384. A server of rustls would ask every client for it, whatever the order.
+///
+/// # Panics
+/// Without [`HAS_PROVIDER`].
+#[must_use]
+pub fn server_provider() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(provider());
+    provider.kx_groups.retain(|group| group.name() != rustls::NamedGroup::secp384r1);
+    Arc::new(provider)
 }
 
 /// Reads the certificates of a file, in their order. Other blocks, and text between blocks, are ignored.

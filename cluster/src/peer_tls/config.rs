@@ -14,7 +14,7 @@ use rustls::version::TLS13;
 use rustls::{
     ClientConfig, DigitallySignedStruct, Error, PeerIncompatible, ServerConfig, SignatureScheme,
 };
-use scatterhoard_tls::provider;
+use scatterhoard_tls::{provider, server_provider};
 
 pub(super) fn client() -> ClientConfig {
     let provider = provider();
@@ -37,7 +37,7 @@ pub(super) fn server() -> ServerConfig {
     let private = provider().key_provider.load_private_key(pair).expect("ring reads its own keys");
     let public = private.public_key().expect("a pair has a public key").to_vec();
     let key = Arc::new(CertifiedKey::new(vec![public.into()], private));
-    let mut config = ServerConfig::builder_with_provider(provider())
+    let mut config = ServerConfig::builder_with_provider(server_provider())
         .with_protocol_versions(&[&TLS13])
         .expect("ring supports TLS 1.3")
         .with_no_client_auth()

@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::{RootCertStore, ServerConfig};
-use scatterhoard_tls::{Certificate, provider, read_identity_at, read_roots};
+use scatterhoard_tls::{Certificate, read_identity_at, read_roots, server_provider};
 use tracing::{info, warn};
 
 use crate::clock::WallClock;
@@ -111,13 +111,14 @@ impl Files {
         let (identity, certificate) = read_identity_at(&self.cert, &self.key, now)?;
         let roots = self.client_ca.as_deref().map_or(Ok(RootCertStore::empty()), read_roots)?;
         let (chain, authorities) = (identity.cert.clone(), roots.roots.clone());
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), server_provider());
         let verifier = match (&self.client_ca, self.auth_clients) {
             (None, _) => WebPkiClientVerifier::no_client_auth(),
             (Some(_), Requirement::Optional) => verifier.allow_unauthenticated().build()?,
             (Some(_), Requirement::Required) => verifier.build()?,
         };
-        let mut config = ServerConfig::builder_with_provider(provider())
+        let mut config = ServerConfig::builder_with_provider(server_provider())
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));

@@ -118,6 +118,16 @@ fn tls_1_2_and_1_3_are_supported_and_failed_handshakes_are_counted() {
 }
 
 #[test]
+fn a_client_that_also_supports_p_384_is_not_asked_for_it() {
+    let authority = Authority::new();
+    let cluster = single_node(&authority, &[]);
+    let mut stream = connect(cluster.ports(0).any_key(), &authority.ca());
+    assert_eq!(call(&mut stream, "PING").unwrap(), "+PONG");
+    let group = stream.get_ref().conn.negotiated_key_exchange_group();
+    assert_eq!(group.map(|it| it.name()), Some(rustls::NamedGroup::X25519));
+}
+
+#[test]
 fn a_slow_reader_gets_the_end_of_large_replies() {
     let authority = Authority::new();
     let cluster = single_node(&authority, &[]);
