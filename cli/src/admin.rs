@@ -25,6 +25,9 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for a query that a node has to compute, possibly after those of other clients.
 const COMPUTATION_TIMEOUT: Duration = Duration::from_mins(4);
 
+/// Time for the recoveries after `--accept-damage`, before the remaining ones are reported.
+const RECOVERY_WAIT: Duration = Duration::from_secs(15);
+
 /// Interval between two checks if a cluster is ready.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -130,16 +133,26 @@ pub(crate) fn leave(args: &LeaveArgs) -> anyhow::Result<ExitCode> {
 /// `hoard recover`.
 pub(crate) fn recover(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
     let client = &HttpClient::new(&args.admin)?;
-    for node in &args.ended {
+    let ended = args.ended.iter().map(|node| {
         let query =
             form_urlencoded::Serializer::new(String::new()).append_pair("node", node).finish();
-        let response = post(client, &format!("/api/node-ended?{query}"))?;
+        format!("/api/node-ended?{query}")
+    });
+    for path in ended.chain(args.accept_damage.then(|| "/api/accept-damage".to_owned())) {
+        let response = post(client, &path)?;
         if !(200..300).contains(&response.status) {
             return response_error(client, &response);
         }
         print_text(&response.text);
     }
-    let response = get(client, "/api/lost-groups")?;
+    let mut response = get(client, "/api/lost-groups")?;
+    // Shorter for `--ended`, which is often given for one node after the other.
+    let deadline = Instant::now() + RECOVERY_WAIT / if args.accept_damage { 1 } else { 3 };
+    let has_decided = args.accept_damage || !args.ended.is_empty();
+    while has_decided && !response.text.is_empty() && Instant::now() < deadline {
+        progress::pause(5 * READY_POLL_INTERVAL);
+        response = get(client, "/api/lost-groups")?;
+    }
     match (response.status, response.text.is_empty()) {
         (200, true) => {
             print_text("every partition and the controller have a quorum\n");

@@ -12,16 +12,23 @@ use tracing::warn;
 /// cluster needs a higher limit.
 const RESERVED_COUNT: usize = 256;
 
+/// Further descriptors for a data folder: two for each of 30 replicas, and the small files.
+const DATA_FILES_COUNT: usize = 64;
+
+fn reserved_count(config: &Config) -> usize {
+    RESERVED_COUNT + if config.data_dir.is_some() { DATA_FILES_COUNT } else { 0 }
+}
+
 /// Reason why no clients can be served.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FdLimitError {
     #[error("cannot read the limit on open files: {0}")]
     Unknown(#[from] io::Error),
     #[error(
-        "this process may open only {limit} files, and a node needs {RESERVED_COUNT} in addition to client \
+        "this process may open only {limit} files, and a node needs {reserved} in addition to client \
          connections: raise the limit (ulimit -Hn)"
     )]
-    TooFew { limit: usize },
+    TooFew { limit: usize, reserved: usize },
 }
 
 /// Raises the soft limit on open files to the hard one, and lowers the maximum number of clients to what that
@@ -31,8 +38,8 @@ pub(crate) fn apply_fd_limit(config: Config) -> Result<Config, FdLimitError> {
     let raised = rlimit::increase_nofile_limit(u64::MAX);
     let limit = raised.or_else(|_| Resource::NOFILE.get_soft())?;
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let requested = config.clients_max;
-    let config = limit_clients(limit, config).ok_or(FdLimitError::TooFew { limit })?;
+    let (requested, reserved) = (config.clients_max, reserved_count(&config));
+    let config = limit_clients(limit, config).ok_or(FdLimitError::TooFew { limit, reserved })?;
     if config.clients_max < requested {
         warn!(
             requested,
@@ -47,7 +54,7 @@ pub(crate) fn apply_fd_limit(config: Config) -> Result<Config, FdLimitError> {
 /// The configuration with the number of clients reduced to the available descriptors; `None` if there are
 /// none.
 fn limit_clients(limit: usize, config: Config) -> Option<Config> {
-    let clients_limit = limit.checked_sub(RESERVED_COUNT).filter(|&count| count > 0)?;
+    let clients_limit = limit.checked_sub(reserved_count(&config)).filter(|&count| count > 0)?;
     let clients_max = config.clients_max.min(clients_limit);
     Some(Config { clients_max, clients_limit, ..config })
 }

@@ -9,6 +9,8 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use scatterhoard_tls::{ClientTls, SettingNames};
+use ureq::config::ConfigBuilder;
+use ureq::typestate::AgentScope;
 use ureq::{Agent, RequestBuilder};
 
 use crate::address::RemoteAddr;
@@ -66,6 +68,23 @@ impl HttpClient {
         self.read(self.authorize(self.agent(timeout).get(self.url(path))).call())
     }
 
+    /// Starts a response of any size and duration. The inner error is one with another status than 200.
+    pub(crate) fn download(
+        &self,
+        path: &str,
+        silence_max: Duration,
+    ) -> anyhow::Result<Result<ureq::http::Response<ureq::Body>, HttpResponse>> {
+        let limit = Some(silence_max);
+        let config = Agent::config_builder()
+            .timeout_connect(limit)
+            .timeout_per_read(limit)
+            .timeout_per_write(limit);
+        match self.authorize(self.agent_with(config).get(self.url(path))).call() {
+            Ok(response) if response.status() == 200 => Ok(Ok(response)),
+            other => self.read(other).map(Err),
+        }
+    }
+
     pub(crate) fn post(&self, path: &str, timeout: Duration) -> anyhow::Result<HttpResponse> {
         let request = self.authorize(self.agent(timeout).post(self.url(path)));
         self.read(request.header("X-Hoard", "1").send_empty())
@@ -84,8 +103,11 @@ impl HttpClient {
     }
 
     fn agent(&self, timeout: Duration) -> Agent {
-        let config = Agent::config_builder()
-            .timeout_global(Some(timeout))
+        self.agent_with(Agent::config_builder().timeout_global(Some(timeout)))
+    }
+
+    fn agent_with(&self, timeouts: ConfigBuilder<AgentScope>) -> Agent {
+        let config = timeouts
             .http_status_as_error(false)
             // Connect directly: a web proxy usually cannot reach the nodes.
             .proxy(None)

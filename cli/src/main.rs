@@ -7,17 +7,22 @@ mod address;
 mod admin;
 mod allocator;
 mod args;
+mod backup;
 mod balancing;
 mod bench;
+mod check;
 mod deprecated;
+mod export;
 mod fd_limit;
 #[cfg(test)]
 mod fuzz;
 mod generated;
 mod http_client;
+mod large_file;
 mod moves;
 mod node;
 mod numbers;
+mod persistence;
 mod progress;
 mod queues;
 mod redis_connection;
@@ -76,7 +81,12 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Rebalance(args) => balancing::rebalance(&args),
         Command::Recover(args) => admin::recover(&args),
         Command::Queues(args) => queues::run(&args),
+        Command::Persistence(args) => persistence::run(&args),
+        Command::Check(args) => check::run(&args.dir),
+        Command::Backup(args) => backup::create(&args),
+        Command::Restore(args) => backup::restore(&args),
         Command::Import(args) => transfer::import(&args),
+        Command::Export(args) => export::run(&args),
         Command::Bootstrap(args) => admin::create_cluster(&args),
         Command::Upgrade(args) => admin::upgrade(&args),
         Command::Completions(args) => Ok(generated::print_completions(args.shell)),

@@ -2,10 +2,9 @@
 
 use std::io::IsTerminal;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context;
 use scatterhoard_node::{Config, Environment, Node, Secret, StartError, StateDir, SystemStateDir};
@@ -79,18 +78,13 @@ async fn serve(
     others: Vec<Handle>,
 ) -> anyhow::Result<ExitCode> {
     let mut stop = Stop::new().context("cannot listen for signals")?;
+    // With a handler, a write beyond `ulimit -f` fails, and does not end the process.
+    let _file_too_large = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()));
     let leave_timeout = config.leave_timeout;
     let loopback = config.peer.ip().is_loopback();
     let join_flags = join_flags(&config);
     let scheme = if config.tls_cert.is_some() { "https" } else { "http" };
-    if let Some(warning) = config.secret.as_ref().and_then(Secret::warning) {
-        warn!("{warning}");
-    }
-    if state_dir.is_none() && !config.exclusive_name {
-        warn!(
-            "no directory for the state file (--state-dir): after a restart this node may not find its cluster"
-        );
-    }
+    warn_of_settings(&config, state_dir.as_deref());
     let state_dir = state_dir.map(|dir| Arc::new(SystemStateDir::new(dir)) as Arc<dyn StateDir>);
     let listening =
         Node::listen_on(config, Environment { state_dir, ..Environment::system() }, others);
@@ -122,8 +116,8 @@ async fn serve(
     print_text(&start_message(&node, loopback, scheme, &join_flags));
     tokio::select! {
         biased;
-        signal = stop.next_signal() => leave(&node, signal, leave_timeout, &mut stop).await,
-        () = node.leave_requested() => leave(&node, "requested", leave_timeout, &mut stop).await,
+        signal = stop.next_signal() => leave(&node, signal, node.stop(leave_timeout), &mut stop).await,
+        () = node.leave_requested() => leave(&node, "requested", node.leave(leave_timeout), &mut stop).await,
         () = node.stopped() => {
             warn!("no longer a member of the cluster; restart this node to join again");
             node.shutdown().await;
@@ -132,16 +126,27 @@ async fn serve(
     }
 }
 
-/// Hands over leaderships and data, then stops. A further signal stops it immediately.
+fn warn_of_settings(config: &Config, state_dir: Option<&Path>) {
+    if let Some(warning) = config.secret.as_ref().and_then(Secret::warning) {
+        warn!("{warning}");
+    }
+    if state_dir.is_none() && !config.exclusive_name && config.data_dir.is_none() {
+        warn!(
+            "no directory for the state file (--state-dir): after a restart this node may not find its cluster"
+        );
+    }
+}
+
+/// Hands over leaderships, and data that is not to stay here, then stops. A further signal stops it immediately.
 async fn leave(
     node: &Node,
     reason: &'static str,
-    timeout: Duration,
+    handover: impl Future<Output = ()>,
     stop: &mut Stop,
 ) -> anyhow::Result<ExitCode> {
-    info!(reason, ?timeout, "leaving; a second signal stops the process immediately");
+    info!(reason, "leaving; a second signal stops the process immediately");
     let leaving = async {
-        node.leave(timeout).await;
+        handover.await;
         node.shutdown().await;
     };
     tokio::select! {
@@ -150,7 +155,10 @@ async fn leave(
             warn!(signal, "stopped before the handover was complete");
             Ok(ExitCode::FAILURE)
         }
-        () = leaving => Ok(ExitCode::SUCCESS),
+        () = leaving => match node.save_error() {
+            Some(error) => Err(error).context("the last changes are not saved on this node"),
+            None => Ok(ExitCode::SUCCESS),
+        },
     }
 }
 
@@ -217,6 +225,7 @@ fn join_flags(config: &Config) -> String {
     let flags = [
         (config.secret.is_some(), " --secret-file FILE"),
         (config.requirepass.is_some(), " --requirepass PASSWORD"),
+        (config.data_dir.is_some(), " --data-dir DIR"),
         (config.acl_file.is_some(), " --acl-file FILE"),
         (config.tls_cert.is_some(), " --tls-cert FILE"),
         (config.tls_key.is_some(), " --tls-key FILE"),

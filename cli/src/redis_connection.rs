@@ -25,7 +25,7 @@ impl RedisConnection {
     /// Connects to the node, and authenticates. Asks its HTTP interface for the address.
     pub(crate) fn open(admin: &AdminArgs) -> anyhow::Result<Self> {
         let client = HttpClient::new(admin)?;
-        let addr = any_key_addr(&client)?;
+        let (node, addr) = any_key_addr(&client)?;
         let no_answer = || format!("no answer from the Redis port {addr}");
         let stream = TcpStream::connect_timeout(&addr, TIMEOUT).with_context(no_answer)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
@@ -40,6 +40,13 @@ impl RedisConnection {
         let login =
             || format!("cannot log in at the Redis port {addr} (see --user and --password)");
         connection.call(&hello).with_context(login)?;
+        // Behind a tunnel, the address may belong to another cluster. A user without `INFO` cannot check that.
+        if let Ok(Value::Bulk(info) | Value::Verbatim { text: info, .. }) =
+            connection.call(&[b"INFO", b"server"])
+            && !String::from_utf8_lossy(&info).contains(&node)
+        {
+            bail!("from this machine, {addr} is not the Redis port of the node at {client}");
+        }
         Ok(connection)
     }
 
@@ -66,10 +73,11 @@ impl RedisConnection {
     }
 }
 
-fn any_key_addr(client: &HttpClient) -> anyhow::Result<SocketAddr> {
+/// The id of the node, and its address.
+fn any_key_addr(client: &HttpClient) -> anyhow::Result<(String, SocketAddr)> {
     let status = admin::get_status(client, "/api/status")?;
     let mut members = status.details.iter().flat_map(|details| &details.members);
     let own = members.find(|member| member.node == status.node);
     let addr = own.and_then(|member| member.any_key.parse().ok());
-    addr.context("this node is not a member of a cluster yet")
+    Ok((status.node, addr.context("this node is not a member of a cluster yet")?))
 }

@@ -55,11 +55,6 @@ pub(crate) enum SettingsError {
     /// A setting is out of its bounds, or contradicts another. The text begins with its flag.
     #[error("{0}")]
     Invalid(String),
-    #[error(
-        "--data-dir {}: not supported; keys are kept in memory only",
-        path.display()
-    )]
-    DataDir { path: PathBuf },
 }
 
 impl SettingsError {
@@ -74,8 +69,7 @@ impl SettingsError {
             | Self::PortOutOfRange { .. }
             | Self::AdvertiseMissing { .. }
             | Self::AdvertiseUnspecified { .. }
-            | Self::Invalid(_)
-            | Self::DataDir { .. } => true,
+            | Self::Invalid(_) => true,
         }
     }
 }
@@ -150,10 +144,8 @@ pub(crate) fn parse(text: &str) -> Result<Layer, FileError> {
 
 /// The node configuration for these settings. Reads the secret file, and resolves the advertised host name.
 pub(crate) fn config(settings: NodeSettings) -> Result<Config, SettingsError> {
-    if let Some(path) = settings.data_dir {
-        return Err(SettingsError::DataDir { path });
-    }
     let mut config = settings.config;
+    config.check_persistence().map_err(SettingsError::Invalid)?;
     SETTINGS.iter().try_for_each(|it| it.check(&config)).map_err(SettingsError::Invalid)?;
     set_listen_addresses(&mut config, &settings.ports)?;
     set_advertised_addresses(&mut config, settings.ports)?;

@@ -6,15 +6,15 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use scatterhoard_api::{
-    ClusterStatus, FailedReplica, LaggingFollower, Level, LostGroup, Member, MemberState,
-    Partition, Status,
+    ClusterStatus, DataFolder, FailedReplica, LaggingFollower, Level, LostGroup, Member,
+    MemberState, Partition, Status,
 };
 
 use crate::admin;
 use crate::args::StatusArgs;
 use crate::http_client::HttpClient;
 use crate::numbers::format_share;
-use crate::{balancing, moves, print_text, terminal};
+use crate::{balancing, moves, persistence, print_text, terminal};
 
 /// Prints the cluster status and its problems. Exits with 0 if the node answered, even if there are problems.
 pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
@@ -28,6 +28,10 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let mut overview = parse(&response.text).with_context(|| client.to_string())?;
+    if !overview.data_folders.is_empty() {
+        overview = parse(&admin::get(client, "/api/status?cluster")?.text)
+            .with_context(|| client.to_string())?;
+    }
     overview.query_leaders(|http| {
         let response = admin::get(&client.for_member(http)?, "/api/status").ok()?;
         parse(&response.text).ok()
@@ -37,14 +41,21 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn parse(response: &str) -> anyhow::Result<Overview> {
-    let Status { cluster, name, not_ready, details, .. } =
+    let Status { cluster, name, not_ready, details, data_folders, .. } =
         admin::decode(response, terminal::make_plain)?;
     let Some((id, mut cluster)) = cluster.zip(details) else {
-        let reason = not_ready.first().map_or("not a member of a cluster yet", String::as_str);
-        anyhow::bail!("this node is {reason}");
+        return Err(not_member(&not_ready));
     };
     cluster.members.sort_by(|a, b| compare_names(&a.name, &b.name));
-    Ok(Overview { id, name, cluster })
+    Ok(Overview { id, name, cluster, data_folders })
+}
+
+/// The error for a node that is not a member, from its reasons.
+pub(crate) fn not_member(reasons: &[String]) -> anyhow::Error {
+    match reasons {
+        [] => anyhow::anyhow!("this node is not a member of a cluster yet"),
+        reasons => anyhow::anyhow!("this node is {}", reasons.join("; ")),
+    }
 }
 
 /// The status of a node that is a member.
@@ -54,6 +65,7 @@ struct Overview {
     /// Name of the node.
     name: String,
     cluster: ClusterStatus,
+    data_folders: Vec<DataFolder>,
 }
 
 impl Overview {
@@ -111,8 +123,10 @@ impl Overview {
             format_names(&self.cluster.controller.voters)
         );
         page.extend(self.cluster.partitioning.as_ref().map(balancing::describe));
+        page.extend(self.cluster.persistence.as_ref().map(persistence::describe));
         page.push('\n');
         page += &self.render_members();
+        page += &persistence::table(&self.data_folders);
         page.push('\n');
         page += &format_table(
             &["PARTITION", "SLOTS", "LEADER", "VOTERS", "JOINING", "KEYS", "TERM", "NOTE"],
@@ -188,6 +202,7 @@ impl Overview {
             }
             lines.push('\n');
         }
+        lines += &persistence::problems(&self.data_folders);
         lines.extend(self.cluster.partitioning.as_ref().and_then(balancing::ids_warning));
         if self.cluster.summary.level != Level::Ok {
             let _infallible = writeln!(lines, "{}", self.cluster.summary.text);

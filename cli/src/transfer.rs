@@ -1,19 +1,26 @@
 //! Transfer of keys into a cluster: `hoard import`.
 //!
 //! A source reads keys, and passes them to the [`sink`] in the forms of [`record`]. The sink knows nothing about their
-//! origin, and writes them with ordinary commands, so the nodes of the target may have any release. The only source is
-//! a running server ([`source`]). Each key that the source has from the start to the end is either written or listed
-//! in the [`report`]; otherwise the transfer fails.
+//! origin, and writes them with ordinary commands, so the nodes of the target may have any release. Sources are a running
+//! server ([`source`]), the files of one ([`mod@file`]), and backups. Each key that the source has from the start to the end is
+//! either written or listed in the [`report`]; otherwise the transfer fails.
 
-mod connection;
-mod endpoint;
-mod failure;
+pub(crate) mod connection;
+pub(crate) mod endpoint;
+pub(crate) mod failure;
+mod file;
 mod import;
-mod record;
-mod reply;
-mod report;
-mod server_info;
+mod key_writer;
+mod parts;
+pub(crate) mod record;
+pub(crate) mod reply;
+pub(crate) mod report;
+mod routes;
+pub(crate) mod server_info;
 mod sink;
 mod source;
+mod target;
 
 pub(crate) use self::import::run as import;
+pub(crate) use self::key_writer::{KeyWriter, Route};
+pub(crate) use self::target::{CopyPlan, Target, parse_targets};

@@ -87,7 +87,7 @@ fn a_mistake_is_one_line_and_exits_with_2() {
     assert_error(&["node", "--no-such-flag"], &[], 2, "--no-such-flag");
     assert_error(&["nod"], &[], 2, "a similar subcommand exists: 'node'");
     assert_error(&["node"], &[("HOARD_REPLICAS", "many")], 2, "--replicas");
-    assert_error(&["node", "--data-dir", "/tmp"], &[], 2, "memory only");
+    assert_error(&["node", "--fsync", "always"], &[], 2, "needs --data-dir");
     for setting in [["--listen", "10.0.0.5:7001"], ["--protected-mode", "maybe"]] {
         assert_error(
             &["node", "--state-dir", "/tmp", setting[0], setting[1]],

@@ -116,6 +116,12 @@ impl EmbeddedNode {
         self.node.leave(timeout).await;
         self.node.shutdown().await;
     }
+
+    /// Stops a node that will return. With persistence, its data stays in its folder. Without, it [leaves](Self::leave).
+    pub async fn stop(self, timeout: Duration) {
+        self.node.stop(timeout).await;
+        self.node.shutdown().await;
+    }
 }
 
 /// Connects to this node inside the process, and to other nodes with another connector.

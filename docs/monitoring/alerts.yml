@@ -11,7 +11,7 @@ groups:
         annotations:
           summary: No node of {{ $labels.job }} answers
           description: >-
-            Clients cannot connect. Keys are in memory only: if all processes have terminated, all keys are lost. Start
+            Clients cannot connect. Without persistence, all keys are lost if all processes have terminated. Start
             the nodes with the same settings as before (systemctl start hoard), and look at their logs (journalctl -u
             hoard).
 
@@ -45,6 +45,18 @@ groups:
           description: >-
             Writes that need memory fail with OOM, reads work. Add a node, or raise maxmemory on the nodes that are full
             (redis-cli CONFIG SET maxmemory 8gb). To see which, run: hoard status --http {{ $labels.instance }}
+
+      - alert: HoardDisksRejectWrites
+        expr: >-
+          hoard_disk_rejecting_partitions > 0
+          or sum without (error) (rate(hoard_errors_total{error="MISCONF"}[5m])) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} rejects writes: disks are full, slow or faulty'
+          description: >-
+            Writes fail with MISCONF, reads work. For the nodes, the files and the remedy, run: hoard status --http
+            {{ $labels.instance }}
 
       - alert: HoardClientsRejected
         expr: rate(hoard_clients_rejected_total[5m]) > 0
@@ -103,6 +115,54 @@ groups:
             At 100 %, writes fail, because the policy is noeviction. It has {{ $value | humanize1024 }}B of keys and
             values. Add a node, or raise maxmemory.
 
+      - alert: HoardDiskNearlyFull
+        expr: hoard_disk_free_bytes < 0.15 * hoard_disk_size_bytes or hoard_disk_full == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} is nearly full'
+          description: >-
+            Writes fail when most disks of a partition have no room for a new file. Free some space, or enlarge the
+            disk. For the sizes, run: hoard status --http {{ $labels.instance }}
+
+      - alert: HoardDiskSlow
+        expr: histogram_quantile(0.99, rate(hoard_disk_sync_duration_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Syncs at {{ $labels.instance }} take up to {{ $value | humanizeDuration }}'
+          description: >-
+            In the mode always, writes wait for them. Look for other users of the disk, or use a faster one.
+
+      - alert: HoardDiskBehind
+        expr: >-
+          hoard_disk_lag_seconds > 2 and ignoring (mode) hoard_persistence_mode{mode=~"always|everysec"} == 1
+          or hoard_disk_lag_seconds > 1800
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The files of {{ $labels.instance }} are {{ $value | humanizeDuration }} behind'
+          description: >-
+            If other nodes fall behind too, writes fail or, in the mode snapshot, a power cut loses more of them. For
+            the cause, run: hoard status --http {{ $labels.instance }}
+
+      - alert: HoardDiskErrors
+        expr: increase(hoard_disk_errors_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: 'Operations on the data folder of {{ $labels.instance }} have failed'
+          description: >-
+            The node retries with new files. For the file and the cause, run: hoard status --http {{ $labels.instance }}
+
+      - alert: HoardFilesDamaged
+        expr: max_over_time(hoard_disk_damaged_files[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has found damaged data files'
+          description: >-
+            Check its disk. Intact copies of other nodes replace the files. To see if a partition has none, run: hoard
+            recover --http {{ $labels.instance }}
+
       - alert: HoardNodeSlow
         expr: hoard_slow == 1
         for: 10m
@@ -122,7 +182,7 @@ groups:
           summary: '{{ $labels.instance }} recovered partitions that had lost their majority'
           description: >-
             Acknowledged writes that only the failed nodes had are lost, and clients may read older values. For the
-            partitions and the time, search the log of this node for "recovered" (journalctl -u hoard).
+            partitions and the time, search the log of this node for "recover" (journalctl -u hoard).
 
       - alert: HoardDatabaseWritesDelayed
         expr: max by (job, queue) (hoard_queue_oldest_seconds) > 300

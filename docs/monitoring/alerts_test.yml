@@ -203,3 +203,40 @@ tests:
       - expr: sum by (alertname, instance) (ALERTS{alertstate="firing", alertname=~"HoardCertificate.*"})
         eval_time: 30m
         exp_samples: *certificate_alerts
+
+  # a is healthy in the mode snapshot. b has every fault. c only forwards writes.
+  - name: disks that are full, slow or faulty
+    interval: 1m
+    input_series:
+      - {series: 'hoard_persistence_mode{job="hoard", instance="a", mode="everysec"}', values: '0x20'}
+      - {series: 'hoard_disk_lag_seconds{job="hoard", instance="a"}', values: '50x20'}
+      - {series: 'hoard_disk_free_bytes{job="hoard", instance="a"}', values: '50x20'}
+      - {series: 'hoard_disk_size_bytes{job="hoard", instance="a"}', values: '100x20'}
+      - {series: 'hoard_disk_errors_total{job="hoard", instance="a"}', values: '3+0x20'}
+      - {series: 'hoard_disk_damaged_files{job="hoard", instance="a"}', values: '0 0x19'}
+      - {series: 'hoard_disk_rejecting_partitions{job="hoard", instance="a"}', values: '0x20'}
+      - {series: 'hoard_disk_sync_duration_seconds_bucket{job="hoard", instance="a", le="0.25"}', values: '0+60x20'}
+      - {series: 'hoard_disk_sync_duration_seconds_bucket{job="hoard", instance="a", le="1"}', values: '0+60x20'}
+      - {series: 'hoard_disk_sync_duration_seconds_bucket{job="hoard", instance="a", le="+Inf"}', values: '0+60x20'}
+      - {series: 'hoard_persistence_mode{job="hoard", instance="b", mode="everysec"}', values: '1x20'}
+      - {series: 'hoard_disk_lag_seconds{job="hoard", instance="b"}', values: '50x20'}
+      - {series: 'hoard_disk_free_bytes{job="hoard", instance="b"}', values: '10x20'}
+      - {series: 'hoard_disk_size_bytes{job="hoard", instance="b"}', values: '100x20'}
+      - {series: 'hoard_disk_errors_total{job="hoard", instance="b"}', values: '3+1x20'}
+      - {series: 'hoard_disk_damaged_files{job="hoard", instance="b"}', values: '1 0x19'}
+      - {series: 'hoard_disk_rejecting_partitions{job="hoard", instance="b"}', values: '1x20'}
+      - {series: 'hoard_disk_sync_duration_seconds_bucket{job="hoard", instance="b", le="0.25"}', values: '0+30x20'}
+      - {series: 'hoard_disk_sync_duration_seconds_bucket{job="hoard", instance="b", le="1"}', values: '0+60x20'}
+      - {series: 'hoard_disk_sync_duration_seconds_bucket{job="hoard", instance="b", le="+Inf"}', values: '0+60x20'}
+      - {series: 'hoard_errors_total{job="hoard", instance="c", error="MISCONF"}', values: '0+9x20'}
+    promql_expr_test:
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HoardDisksRejectWrites", instance="c"}', value: 1}
+          - {labels: '{alertname="HoardDisksRejectWrites", instance="b"}', value: 1}
+          - {labels: '{alertname="HoardDiskNearlyFull", instance="b"}', value: 1}
+          - {labels: '{alertname="HoardDiskSlow", instance="b"}', value: 1}
+          - {labels: '{alertname="HoardDiskBehind", instance="b"}', value: 1}
+          - {labels: '{alertname="HoardDiskErrors", instance="b"}', value: 1}
+          - {labels: '{alertname="HoardFilesDamaged", instance="b"}', value: 1}

@@ -69,6 +69,7 @@ spec:
         runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:
         - maxSkew: 1
@@ -96,6 +97,7 @@ spec:
             - name: HOARD_REQUIREPASS
               valueFrom: {secretKeyRef: {name: hoard, key: password}}
             - {name: HOARD_SECRET_FILE, value: /etc/hoard/peers}
+            - {name: HOARD_DATA_DIR, value: /var/lib/hoard/data}
             - {name: HOARD_LEAVE_TIMEOUT, value: 50s}
             - {name: HOARD_MIN_REPLICAS, value: "2"}
             # The container's memory is 1.8 times this, and 256 MiB.
@@ -145,6 +147,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           volumeMounts:
+            - {name: data, mountPath: /var/lib/hoard}
             - {name: secret, mountPath: /etc/hoard, readOnly: true}
             # Not with subPath: such files are never updated.
             - {name: tls, mountPath: /etc/hoard-tls, readOnly: true}
@@ -156,3 +159,10 @@ spec:
           secret:
             secretName: hoard
             items: [{key: peers, path: peers}]
+  # An existing StatefulSet cannot get this by `kubectl apply`: see docs/kubernetes.md.
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        # At least three times HOARD_MAXMEMORY, and 1 GiB.
+        resources: {requests: {storage: 5Gi}}

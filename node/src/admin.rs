@@ -15,6 +15,7 @@ pub(crate) mod inspect;
 pub(crate) mod metrics;
 pub(crate) mod monitor;
 mod partitioning;
+mod persistence;
 mod preview;
 pub(crate) mod readiness;
 mod risks;

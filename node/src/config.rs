@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use scatterhoard_ring::{ClusterSettings, PartitionCount};
+use scatterhoard_ring::{ClusterSettings, PartitionCount, PersistenceMode};
 use scatterhoard_store::Policy;
 
 pub use self::format::parse_partition_count;
@@ -64,6 +64,20 @@ impl Config {
     pub fn replace_after_bounds() -> RangeInclusive<Duration> {
         let minimum = ClusterSettings::default().election_ms_max;
         Duration::from_millis(minimum.into())..=Duration::from_millis(u32::MAX.into())
+    }
+
+    /// Checks that `fsync` promises nothing without a `data_dir`.
+    ///
+    /// # Errors
+    /// A text that begins with the flag.
+    pub fn check_persistence(&self) -> Result<(), String> {
+        match (self.fsync, &self.data_dir) {
+            (_, Some(path)) if path.as_os_str().is_empty() => Err("--data-dir is empty".to_owned()),
+            (Some(mode), None) if mode != PersistenceMode::Off => {
+                Err(format!("--fsync {mode} needs --data-dir"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// An address that protected mode forbids: reachable from other machines without a password or secret.

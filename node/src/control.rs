@@ -4,6 +4,7 @@
 pub(crate) mod announcer;
 pub(crate) mod bootstrap;
 pub(crate) mod clock_sync;
+pub(crate) mod cold_start;
 pub(crate) mod context;
 pub(crate) mod controller;
 pub(crate) mod controller_client;
@@ -16,6 +17,7 @@ pub(crate) mod membership;
 pub(crate) mod memory_usage;
 pub(crate) mod messages;
 pub(crate) mod metadata;
+pub(crate) mod persistence_mode;
 #[cfg(test)]
 mod recorded;
 pub(crate) mod recovery;

@@ -24,6 +24,7 @@ mod server;
 mod shared;
 mod start_error;
 mod stats;
+pub mod storage;
 mod tls;
 mod users;
 
@@ -34,7 +35,7 @@ pub use control::messages::fuzz;
 pub use control::state_file::{StateDir, SystemStateDir};
 pub use node::{Addresses, Environment, Node};
 pub use scatterhoard_cluster::{Secret, SecretError};
-pub use scatterhoard_ring::{ClusterVersion, PartitionCount, Sharding, Weight};
+pub use scatterhoard_ring::{ClusterVersion, PartitionCount, PersistenceMode, Sharding, Weight};
 pub use start_error::StartError;
 
 /// The settings as text, for programs that read a [`Config`] from flags or files.

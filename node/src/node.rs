@@ -29,6 +29,7 @@ use crate::clock::{SyncedClock, SystemClock, WallClock};
 use crate::config::{Config, RuntimeConfig};
 use crate::control::announcer;
 use crate::control::clock_sync;
+use crate::control::cold_start;
 use crate::control::context::ControlContext;
 use crate::control::controller;
 use crate::control::failed_replicas;
@@ -36,6 +37,7 @@ use crate::control::health;
 use crate::control::maintenance;
 use crate::control::membership;
 use crate::control::membership::LeaveProgress;
+use crate::control::persistence_mode;
 use crate::control::recovery;
 use crate::control::reshape;
 use crate::control::state_file;
@@ -48,8 +50,10 @@ use crate::invalidation::tracking;
 use crate::invalidation::tracking::Tracking;
 use crate::origin::Origin;
 use crate::partition::context::PartitionContext;
+use crate::partition::copies;
 use crate::partition::eviction;
 use crate::partition::listener::{NewReplica, ReplicaListener};
+use crate::partition::persistence;
 use crate::partition::replicas;
 use crate::partition::routing_table;
 use crate::partition::sweeper;
@@ -63,11 +67,15 @@ use crate::server::session;
 use crate::server::{watch_shard_channels, watch_users};
 use crate::shared::{Shared, VERSION};
 use crate::start_error::StartError;
+use crate::storage::{Disk, FileError, Storage, SystemDisk};
 use crate::tls::Tls;
 use crate::users::Users;
 
 /// Buffer size of an in-process connection, for each direction.
 const DUPLEX_BUFFER_BYTES: usize = 256 << 10;
+
+/// Maximum time for which a node that stops refuses leaderships.
+const RELEASE_MAX: Duration = Duration::from_secs(60);
 
 /// External dependencies of a node: those of the operating system, or of a simulation.
 pub struct Environment {
@@ -135,7 +143,8 @@ impl Node {
     /// Listens on all ports before the node is a member: peers get answers, clients wait.
     ///
     /// # Errors
-    /// A port is in use, a file with certificates or users is invalid, or protected mode forbids the configuration.
+    /// A port is in use, a file with certificates or users is invalid, the data folder cannot be used, or protected mode
+    /// forbids the configuration.
     pub fn listen(
         config: Config,
         environment: Environment,
@@ -151,7 +160,25 @@ impl Node {
     pub fn listen_on(
         config: Config,
         environment: Environment,
+        runtimes: Vec<Handle>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        if let Err(reason) = config.check_persistence() {
+            return Box::pin(async { Err(StartError::Refused(reason)) });
+        }
+        let disk =
+            config.data_dir.clone().map(|path| Arc::new(SystemDisk::new(path)) as Arc<dyn Disk>);
+        Self::listen_with_disk(config, environment, runtimes, disk)
+    }
+
+    /// As [`Self::listen_on`], with this disk instead of the folder [`Config::data_dir`].
+    ///
+    /// # Errors
+    /// As [`Self::listen`].
+    pub fn listen_with_disk(
+        config: Config,
+        environment: Environment,
         mut runtimes: Vec<Handle>,
+        disk: Option<Arc<dyn Disk>>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             check_protected_mode(&config)?;
@@ -181,6 +208,7 @@ impl Node {
                 bound: ports.bound,
                 started: Instant::now(),
                 started_at: wall.now(),
+                storage: open_storage(disk, (node, &config), (&groups, &maps)).await?,
                 tls,
                 users,
                 config,
@@ -210,8 +238,15 @@ impl Node {
     /// The cluster rejected the node.
     pub fn join_or_create(&self) -> BoxFuture<'_, Result<(), StartError>> {
         Box::pin(async move {
-            membership::join_or_create(&self.core.control).await?;
             let core = &self.core;
+            if core.shared.storage.is_some() {
+                Box::pin(cold_start::start_with_folder(&core.control)).await?;
+                core.shared.tasks.spawn(persistence::serve(Arc::clone(&core.partitions)));
+                core.shared.tasks.spawn(copies::serve(Arc::clone(&core.partitions)));
+                core.shared.tasks.spawn(persistence_mode::serve(Arc::clone(&core.control)));
+            } else {
+                membership::join_or_create(&core.control).await?;
+            }
             if core.shared.exclusive_name().is_none() {
                 core.shared.tasks.spawn(state_file::serve(Arc::clone(&core.control)));
             }
@@ -282,9 +317,16 @@ impl Node {
         Box::pin(async move {
             let LeaveProgress { remaining, reduced } =
                 membership::leave(&self.core.control, timeout).await;
+            let needs_no_folder = copies::delete_obsolete(&self.core.partitions).await;
             self.core.partitions.groups_closed.cancel();
             self.core.partitions.groups.close_all().await;
-            recovery::broadcast_ended(&self.core.control, self.core.shared.node).await;
+            if needs_no_folder {
+                recovery::broadcast_ended(&self.core.control, self.core.shared.node).await;
+            } else {
+                warn!(
+                    "the data folder may still be needed; keep it unless other nodes remain, and are ready"
+                );
+            }
             let partitions = |groups: &[GroupId]| {
                 let partitions = groups.iter().filter(|group| **group != GroupId::Controller);
                 partitions.map(|group| format!("{group}")).collect::<Vec<_>>().join(", ")
@@ -304,8 +346,32 @@ impl Node {
         })
     }
 
-    /// Stops without handing over replicas: data without replicas on other nodes is lost. Takes up to two seconds, since
-    /// gossip tells the other nodes first.
+    /// Prepares a [shutdown](Self::shutdown) after which this node may return. With persistence, it hands over only its
+    /// leaderships: if all nodes stop, the last one would otherwise get all data. Without, it [leaves](Self::leave).
+    pub fn stop(&self, timeout: Duration) -> BoxFuture<'_, ()> {
+        if !self.core.shared.is_persistent() {
+            return self.leave(timeout);
+        }
+        Box::pin(async move {
+            health::release_leaderships(&self.core.control, timeout.min(RELEASE_MAX));
+            let _late =
+                tokio::time::timeout(timeout, membership::transfer_leaderships(&self.core.control))
+                    .await;
+            self.core.partitions.groups_closed.cancel();
+            self.core.partitions.groups.close_all().await;
+            info!("stopped; the data folder is kept");
+        })
+    }
+
+    /// After a shutdown: the reason why the data folder lacks the last changes, if it does.
+    #[must_use]
+    pub fn save_error(&self) -> Option<FileError> {
+        let statistics = self.core.shared.storage.as_ref()?.folder.statistics();
+        statistics.last_error.filter(|_| statistics.has_lost_changes)
+    }
+
+    /// Stops without handing over replicas: without persistence, data without replicas on other nodes is lost. Takes up
+    /// to two seconds, since gossip tells the other nodes first, and the time to complete the files.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.core.shared.shutdown.cancel();
@@ -317,6 +383,7 @@ impl Node {
             };
             tokio::join!(self.core.partitions.groups.close_all(), stop_gossip);
             self.core.shared.tasks.wait().await;
+            persistence::close(&self.core.partitions).await;
             self.core.shared.peers.wait_stopped().await;
         })
     }
@@ -401,6 +468,22 @@ fn connect_layers(
     let registry = Arc::<Clients>::clone(&clients);
     let admin = Arc::new(AdminContext::new(control, registry));
     Arc::new(ServerContext::new(admin, clients))
+}
+
+/// Opens the data folder, and adopts its map: its users apply from the first connection on.
+async fn open_storage(
+    disk: Option<Arc<dyn Disk>>,
+    (node, config): (NodeId, &Config),
+    (groups, maps): (&MultiRaft, &ClusterMapWatch),
+) -> Result<Option<Storage>, StartError> {
+    let Some(disk) = disk else { return Ok(None) };
+    let storage = Storage::open(disk, node, config.cluster_version_max).await;
+    let storage = storage.map_err(|error| StartError::Refused(format!("--data-dir: {error}")))?;
+    groups.set_folder(Arc::clone(&storage.folder));
+    if let Some(map) = storage.folder.map().filter(|map| map.persistence.is_on()) {
+        maps.adopt(map);
+    }
+    Ok(Some(storage))
 }
 
 fn check_protected_mode(config: &Config) -> Result<(), StartError> {

@@ -1,12 +1,14 @@
 //! One replica of a partition on this node: its Raft group, its store, and the queue of writes for its log.
 
 pub(crate) mod context;
+pub(crate) mod copies;
 pub(crate) mod draft;
 pub(crate) mod eviction;
 pub(crate) mod job;
 pub(crate) mod listener;
 pub(crate) mod long_work;
 pub(crate) mod memory;
+pub(crate) mod persistence;
 pub(crate) mod proposer;
 pub(crate) mod queues;
 mod reads;
@@ -27,6 +29,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use scatterhoard_replication::copy::DiskProblem;
 use scatterhoard_replication::{LeaderLease, RaftReplica, ReadError};
 use scatterhoard_ring::{Epoch, PartitionId, ReplicaId, Slot, SlotRange};
 use scatterhoard_store::{
@@ -427,6 +430,12 @@ impl Partition {
     /// node is full.
     pub(crate) fn is_full(&self) -> bool {
         self.memory.pressure().is_full || self.group.is_any_follower_full()
+    }
+
+    /// The reason why disks cannot take a write. One that needs no memory may free space.
+    #[inline]
+    pub(crate) fn disk_problem(&self, needs_memory: impl FnOnce() -> bool) -> Option<DiskProblem> {
+        self.group.disk_problem().filter(|&it| it == DiskProblem::Behind || needs_memory())
     }
 
     /// The step of a write for the log.

@@ -8,6 +8,7 @@ pub(crate) mod commands;
 pub(crate) mod context;
 pub(crate) mod errors;
 mod evaluation;
+pub(crate) mod export;
 pub(crate) mod forwarded;
 pub(crate) mod forwarding;
 mod functions;
@@ -21,6 +22,7 @@ mod long_reads;
 mod long_replies;
 mod long_runs;
 mod metadata_change;
+pub(crate) mod persistence;
 mod plan;
 mod push_turns;
 #[cfg(test)]

@@ -23,6 +23,7 @@ use crate::clock::{SyncedClock, WallClock as _};
 use crate::config::{Config, RuntimeConfig};
 use crate::rng::Rng;
 use crate::stats::Stats;
+use crate::storage::Storage;
 use crate::tls::Tls;
 use crate::users::{Denied, Users};
 
@@ -48,6 +49,8 @@ pub(crate) struct Shared {
     pub(crate) peers: Peers,
     /// Settings that can change at runtime.
     pub(crate) settings: Arc<RuntimeConfig>,
+    /// Set if this node has a data folder.
+    pub(crate) storage: Option<Storage>,
     pub(crate) tls: Tls,
     pub(crate) users: Users,
     pub(crate) stats: Arc<Stats>,
@@ -71,12 +74,24 @@ impl Shared {
             version_max: cluster_version_max.min(ClusterVersion::LATEST),
             is_manual: auto_upgrade_after.is_none(),
             weight,
+            has_data_dir: self.storage.is_some(),
         }
     }
 
     /// Returns true if all members can read a feature, so that this node may send or propose it.
     pub(crate) fn allows(&self, feature: Feature) -> bool {
         self.cluster_map.newest().is_some_and(|map| map.versions.allows(feature))
+    }
+
+    /// Returns true if the replicas of the cluster write files.
+    pub(crate) fn is_persistent(&self) -> bool {
+        self.cluster_map.newest().is_some_and(|map| map.persistence.is_on())
+    }
+
+    /// Returns true if the cluster has admitted this process. One with a data folder has its last map before that.
+    pub(crate) fn is_admitted(&self) -> bool {
+        let is_starting = self.storage.as_ref().is_some_and(|it| !it.joined.is_cancelled());
+        !is_starting && self.cluster_map.newest().is_some()
     }
 
     /// Adds an entry to `ACL LOG`.

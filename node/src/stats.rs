@@ -82,6 +82,7 @@ pub(crate) enum ErrorCode {
     BusyGroup,
     Upgrade,
     NoPerm,
+    Misconf,
 }
 
 /// The counters for which rates are calculated.
@@ -454,7 +455,7 @@ impl Stats {
 }
 
 impl ErrorCode {
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::Err,
         Self::Moved,
         Self::ClusterDown,
@@ -474,6 +475,7 @@ impl ErrorCode {
         Self::BusyGroup,
         Self::Upgrade,
         Self::NoPerm,
+        Self::Misconf,
     ];
 
     /// The code as it is sent to clients.
@@ -498,6 +500,7 @@ impl ErrorCode {
             Self::BusyGroup => "BUSYGROUP",
             Self::Upgrade => "UPGRADE",
             Self::NoPerm => "NOPERM",
+            Self::Misconf => "MISCONF",
         }
     }
 
@@ -512,6 +515,7 @@ impl ErrorCode {
             | Self::Busy
             | Self::Upgrade
             | Self::NoPerm
+            | Self::Misconf
             | Self::OutOfMemory => true,
             Self::Err
             | Self::InDoubt

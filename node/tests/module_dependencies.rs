@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 /// From the highest layer to the lowest. A module may use those after it.
-const LAYERS: [&str; 21] = [
+const LAYERS: [&str; 22] = [
     "node",
     "server",
     "admin",
@@ -18,6 +18,7 @@ const LAYERS: [&str; 21] = [
     "peer",
     "shared",
     // Single files that any layer may use.
+    "storage",
     "tls",
     "users",
     "bind",

@@ -9,6 +9,7 @@ use bytes::BytesMut;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError};
 use openraft_rt::MpscReceiver;
 use scatterhoard_cluster::{RarelyReady, Responder, Tasks};
+use scatterhoard_ring::PersistenceMode;
 use tokio::time::Instant;
 
 use crate::codec;
@@ -72,6 +73,7 @@ async fn handle_append(group: &RaftReplica, Append { request, reply, .. }: Appen
             drop(reply);
         });
     }
+    let is_uncommitted = last > request.leader_commit;
     let Ok(response) = group.raft().append_entries(request).await else { return };
     if response.is_conflict() && before.is_none() {
         // An append from the start of the log cannot conflict, so this case has no valid response.
@@ -84,9 +86,24 @@ async fn handle_append(group: &RaftReplica, Append { request, reply, .. }: Appen
     if let Some(entry) = applied_by_leader.filter(|_| result.is_ok()) {
         group.apply_lag.lock().observe(term, entry.index, applied, now);
     }
-    let mut out = BytesMut::with_capacity(32);
+    let mut out = BytesMut::with_capacity(72);
     codec::encode_append_result(&mut out, &result);
     let (pressure, applied) = (group.state_machine().pressure(), group.applied_index());
     PressureReport { pressure, applied_index: applied }.encode(&mut out);
-    reply.send(out.freeze());
+    if !group.durability.is_on() {
+        return reply.send(out.freeze());
+    }
+    let durability = Arc::clone(&group.durability);
+    let syncs_each = durability.persistence().enforced == PersistenceMode::Always;
+    if !(syncs_each && is_uncommitted && result.is_ok() && durability.report().is_appending) {
+        durability.report().encode(&mut out);
+        return reply.send(out.freeze());
+    }
+    // Heartbeats pass meanwhile, and report a later sync.
+    let timeout = group.spec().timers.heartbeat();
+    group.executor.spawn(tasks.track(async move {
+        let _late = tokio::time::timeout(timeout, durability.wait_synced(last)).await;
+        durability.report().encode(&mut out);
+        reply.send(out.freeze());
+    }));
 }

@@ -253,7 +253,7 @@ pub(crate) fn decode_vote(input: &mut Bytes) -> Parsed<Vote> {
     Ok(Vote { leader_id, committed: input.try_get_u8()? != 0 })
 }
 
-fn encode_entry(out: &mut BytesMut, entry: &LogEntry) {
+pub(crate) fn encode_entry(out: &mut BytesMut, entry: &LogEntry) {
     encode_log_id(out, entry.log_id);
     match &entry.payload {
         EntryPayload::Blank => out.put_u8(0),
@@ -269,7 +269,7 @@ fn encode_entry(out: &mut BytesMut, entry: &LogEntry) {
     }
 }
 
-fn decode_entry(input: &mut Bytes) -> Parsed<LogEntry> {
+pub(crate) fn decode_entry(input: &mut Bytes) -> Parsed<LogEntry> {
     let log_id = decode_log_id(input)?;
     let payload = match input.try_get_u8()? {
         0 => EntryPayload::Blank,
@@ -333,14 +333,14 @@ pub(crate) fn decode_epoch(input: &mut Bytes) -> Parsed<Epoch> {
     Ok(Epoch { generation, index: input.try_get_u64()? })
 }
 
-fn encode_log_id_option(out: &mut BytesMut, log_id: Option<LogId>) {
+pub(crate) fn encode_log_id_option(out: &mut BytesMut, log_id: Option<LogId>) {
     out.put_u8(log_id.is_some().into());
     if let Some(log_id) = log_id {
         encode_log_id(out, log_id);
     }
 }
 
-fn decode_log_id_option(input: &mut Bytes) -> Parsed<Option<LogId>> {
+pub(crate) fn decode_log_id_option(input: &mut Bytes) -> Parsed<Option<LogId>> {
     Ok(if input.try_get_u8()? == 0 { None } else { Some(decode_log_id(input)?) })
 }
 

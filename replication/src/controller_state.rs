@@ -1,10 +1,12 @@
 //! The controller's state machine: applies changes from its log to the cluster map.
 
+use std::io::Read;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use scatterhoard_ring::{ChangeError, ClusterMap, MapChange};
 
+use crate::copy::{Content, FileReader, FormatError};
 use crate::failpoints::{self, TraceEvent};
 use crate::map_watch::ClusterMapWatch;
 use crate::raft::ApplyResult;
@@ -43,6 +45,33 @@ impl ControllerStateMachine {
 }
 
 impl ControllerStateMachine {
+    /// The map in the first `bytes` of a controller's file, with all entries applied. `None` unless it follows from the
+    /// committed map `known`: the file may have entries that a later leader has replaced.
+    pub fn read_map(
+        file: FileReader<impl Read>,
+        bytes: u64,
+        known: &ClusterMap,
+    ) -> (Option<Arc<ClusterMap>>, Option<FormatError>) {
+        let controller = Self::empty(ClusterMapWatch::default());
+        let (mut received, mut follows) =
+            (ReceivedState { controller, state: ControllerState::default() }, false);
+        let (_, error) = file.read(bytes, &mut |content| {
+            match content {
+                Content::Piece(index, piece) => received.install_piece(index, piece)?,
+                Content::SnapshotEntry(index, it) | Content::Entry(index, it) => {
+                    received.install_entry(index, it)?
+                }
+                Content::SnapshotEnd(_) => {}
+            }
+            let is_committed = matches!(content, Content::Piece(..));
+            let map = received.state.cluster_map.as_deref();
+            follows |=
+                map.is_some_and(|map| map == known || is_committed && map.epoch > known.epoch);
+            Ok(())
+        });
+        (received.state.cluster_map.filter(|_| follows), error)
+    }
+
     /// Returns false for the result of an entry that may not be committed. A recovery applies such entries, too.
     ///
     /// They must not replace a map that the lost controller has committed instead. Nor may they finish a reshape: it may
@@ -102,6 +131,10 @@ impl StateMachine for ControllerStateMachine {
             out.extend_from_slice(&map.encode());
         }
         None
+    }
+
+    fn newest_index(&self) -> u64 {
+        self.state.lock().applied_index
     }
 
     fn begin_install(self: Arc<Self>, missing: MissingPart) -> Box<dyn SnapshotInstaller> {

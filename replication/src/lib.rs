@@ -6,6 +6,7 @@ mod apply_lag;
 mod codec;
 mod compaction;
 mod controller_state;
+pub mod copy;
 pub mod failpoints;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
@@ -40,7 +41,7 @@ pub use raft::ApplyResult;
 pub use reconfiguration::CommittedMembership;
 pub use replica::{
     CommittedMembers, Leader, LeaderState, ProposeError, RaftReplica, ReadError, ReplicaLag,
-    ReplicaSpec,
+    ReplicaSpec, ReplicaStart,
 };
 pub use state_machine::{Corrupt, MissingPart, SnapshotInstaller, StateMachine};
 pub use timers::RaftTimers;

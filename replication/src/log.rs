@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::future::poll_fn;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -13,10 +13,14 @@ use openraft::entry::EntryPayload;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use parking_lot::Mutex;
-use scatterhoard_ring::ReplicaId;
+use scatterhoard_ring::{LogPosition, ReplicaId};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::copy::Interrupted;
+use crate::copy::tap::Tap;
 use crate::raft::{LogEntry, LogId, Payload, Types, Vote};
+use crate::replica::position;
 
 /// Maximum size of the entries in one message to a follower. A single larger entry is sent alone.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
@@ -28,9 +32,13 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(25);
 /// Memory of an entry in addition to its payload. Measured on the allocation, rounded up.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
 
-/// A handle to the log; cheap to clone. openraft reads and writes the log through clones.
+/// Maximum number of appends that wait for a sync. Further ones replace the last, since each stands for all before it.
+const UNSYNCED_COUNT_MAX: usize = 64;
+
+/// A handle to the log; cheap to clone. openraft reads and writes the log through clones. Each tap has a weak
+/// reference to the second field.
 #[derive(Clone, Default)]
-pub(crate) struct Log(Arc<Mutex<Inner>>);
+pub(crate) struct Log(Arc<Mutex<Inner>>, Arc<()>);
 
 #[derive(Default)]
 struct Inner {
@@ -48,6 +56,10 @@ struct Inner {
     released_index: u64,
     /// Tasks that wait for entries to be released.
     release_waiters: Vec<Waker>,
+    taps: Vec<Weak<Tap>>,
+    /// The local replica, if the entries that it appends as a leader count only when they are synced.
+    syncing_leader: Option<ReplicaId>,
+    unsynced: VecDeque<(LogId, IOFlushed<Types>)>,
 }
 
 /// Keeps the entries after an index for a follower, until its snapshot makes progress or times out.
@@ -70,7 +82,7 @@ pub(crate) struct LogSize {
 impl Log {
     /// An empty log whose first entry follows this one.
     pub(crate) fn starting_after(purged: Option<LogId>) -> Self {
-        Self(Arc::new(Mutex::new(Inner { purged, ..Inner::default() })))
+        Self(Arc::new(Mutex::new(Inner { purged, ..Inner::default() })), Arc::default())
     }
 
     pub(crate) fn size(&self) -> LogSize {
@@ -128,6 +140,42 @@ impl Log {
         };
         self.hold(target, purged);
         purged
+    }
+
+    /// A queue with all entries after this one, now and later. `None` if the log does not have them.
+    pub(crate) fn tap(&self, after: Option<LogId>, changed: Arc<Notify>) -> Option<Arc<Tap>> {
+        let mut inner = self.0.lock();
+        if !inner.continues(after) || inner.released_index > after.map_or(0, |it| it.index) {
+            return None;
+        }
+        let tap = Arc::new(Tap::new(changed, Arc::downgrade(&self.1)));
+        let start = inner.offset(after.map_or(0, |it| it.index + 1));
+        inner.entries.iter().skip(start).for_each(|entry| tap.push(entry));
+        inner.taps.retain(|tap| tap.strong_count() > 0);
+        inner.taps.push(Arc::downgrade(&tap));
+        Some(tap)
+    }
+
+    /// Returns true while a tap exists. Takes no lock.
+    #[inline]
+    pub(crate) fn is_tapped(&self) -> bool {
+        Arc::weak_count(&self.1) > 0
+    }
+
+    /// Sets whether the appends of this leader wait for [`Self::record_synced`].
+    pub(crate) fn wait_for_sync(&self, leader: Option<ReplicaId>) {
+        self.0.lock().syncing_leader = leader;
+        self.record_synced(None);
+    }
+
+    /// Completes the appends up to this end of the file.
+    pub(crate) fn record_synced(&self, end: Option<LogPosition>) {
+        let mut inner = self.0.lock();
+        let is_done = |id| inner.syncing_leader.is_none() || Some(position(id)) <= end;
+        let count = inner.unsynced.partition_point(|&(id, _)| is_done(id));
+        let last = inner.unsynced.drain(..count).next_back();
+        drop(inner);
+        last.into_iter().for_each(|(_, callback)| callback.io_completed(Ok(())));
     }
 
     /// A token to keep while a snapshot is sent.
@@ -221,6 +269,13 @@ impl Inner {
         self.released_index = self.released_index.max(index);
     }
 
+    /// Returns true if the log has this entry, or begins directly after it.
+    fn continues(&self, entry: Option<LogId>) -> bool {
+        let has =
+            |id: LogId| self.entries.get(self.offset(id.index)).is_some_and(|it| it.log_id == id);
+        self.purged == entry || entry.is_some_and(has)
+    }
+
     fn first_index(&self) -> u64 {
         self.entries.front().map_or(0, |entry| entry.log_id.index)
     }
@@ -248,7 +303,7 @@ impl Inner {
     }
 }
 
-fn entry_bytes(entry: &LogEntry) -> usize {
+pub(crate) fn entry_bytes(entry: &LogEntry) -> usize {
     let payload = match &entry.payload {
         EntryPayload::Blank => 0,
         EntryPayload::Normal(payload) => payload.0.len(),
@@ -320,9 +375,19 @@ impl RaftLogStorage<Types> for Log {
                     );
                 }
                 inner.bytes += entry_bytes(&entry);
+                inner.taps.retain(|tap| tap.upgrade().inspect(|tap| tap.push(&entry)).is_some());
                 inner.entries.push_back(entry);
             }
             inner.append_waiters.drain(..).for_each(Waker::wake);
+            // The vote excludes its entries from an earlier term, which it gets back as a follower.
+            if let Some(leader) = inner.syncing_leader
+                && let Some(last) = inner.last_log_id().filter(|it| it.leader_id.node_id == leader)
+                && inner.vote.is_some_and(|vote| vote.leader_id == last.leader_id)
+            {
+                inner.unsynced.truncate(UNSYNCED_COUNT_MAX - 1);
+                inner.unsynced.push_back((last, callback));
+                return Ok(());
+            }
         }
         callback.io_completed(Ok(()));
         Ok(())
@@ -342,6 +407,14 @@ impl RaftLogStorage<Types> for Log {
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         let mut inner = self.0.lock();
+        if !inner.continues(Some(log_id)) {
+            // A snapshot has replaced the log.
+            inner
+                .taps
+                .drain(..)
+                .filter_map(|it| it.upgrade())
+                .for_each(|it| it.end(Interrupted::Replaced));
+        }
         while let Some(entry) = inner.entries.front() {
             if entry.log_id.index > log_id.index {
                 break;

@@ -49,6 +49,15 @@ impl ClusterMapWatch {
         })
     }
 
+    /// Stores the first map after a cold start, in which the cluster may have a new id.
+    pub fn restart(&self, map: Arc<ClusterMap>) {
+        self.maps.send_if_modified(|current| {
+            current.iter_mut().for_each(|it| Arc::make_mut(it).cluster = map.cluster);
+            false
+        });
+        self.adopt(map);
+    }
+
     /// Sets a function that sees each map before anything else does. It must not use this watch.
     ///
     /// # Panics

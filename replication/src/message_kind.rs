@@ -29,6 +29,8 @@ pub(crate) enum RaftMessageKind {
     Measure = 0x1a,
     /// Sent only by release 5078941: padding, with which a follower measures its link. The response is empty.
     Sample = 0x1b,
+    /// As `Membership`, but answered only when a file has the log up to that membership, and up to a given entry.
+    Sync = 0x1c,
 }
 
 impl RaftMessageKind {
@@ -37,7 +39,7 @@ impl RaftMessageKind {
     }
 
     pub(crate) fn from_number(number: u8) -> Option<Self> {
-        const ALL: [RaftMessageKind; 12] = [
+        const ALL: [RaftMessageKind; 13] = [
             RaftMessageKind::Append,
             RaftMessageKind::Vote,
             RaftMessageKind::PreVote,
@@ -50,6 +52,7 @@ impl RaftMessageKind {
             RaftMessageKind::MarkedAppend,
             RaftMessageKind::Measure,
             RaftMessageKind::Sample,
+            RaftMessageKind::Sync,
         ];
         ALL.into_iter().find(|kind| kind.number() == number)
     }

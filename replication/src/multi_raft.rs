@@ -1,14 +1,14 @@
 //! Manages all replicas of this process and receives their Raft messages.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use scatterhoard_cluster::{Caller, Peers, Responder, Tasks};
-use scatterhoard_ring::{GroupId, NodeId, Origin, ReplicaId};
+use scatterhoard_ring::{GroupId, NodeId, ReplicaId, SlotRange};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -18,6 +18,7 @@ use tracing::{debug, info, warn};
 use crate::append_inbox::{Append, AppendInbox};
 use crate::codec::{self, Header, Malformed};
 use crate::compaction;
+use crate::copy::{FileStart, Folder, writer};
 use crate::leader_health::NodeHealth;
 use crate::map_watch::ClusterMapWatch;
 use crate::message_kind::RaftMessageKind;
@@ -25,9 +26,9 @@ use crate::messages::{
     SnapshotClose, SnapshotOpen, SnapshotOpened, SnapshotPiece, SnapshotSequence,
 };
 use crate::network::{AddressResolver, RaftTransport};
-use crate::raft::{Snapshot, SnapshotMeta, Vote};
+use crate::raft::{LogId, Snapshot, SnapshotMeta, Vote};
 use crate::reconfiguration::{self, CommittedMembership};
-use crate::replica::{RaftReplica, ReplicaSpec};
+use crate::replica::{RaftReplica, ReplicaSpec, ReplicaStart};
 use crate::runtime::Executor;
 use crate::snapshot_receiver::{IncomingSnapshot, SnapshotReceiver};
 use crate::state_machine::{Corrupt, MissingPart, SnapshotHandle, SnapshotInstaller, StateMachine};
@@ -50,6 +51,9 @@ struct Inner {
     slow_nodes: watch::Sender<BTreeSet<NodeId>>,
     /// The runtimes for partitions, in the order of their next use.
     runtimes: Mutex<VecDeque<Handle>>,
+    folder: OnceLock<Arc<Folder>>,
+    /// Cancelled by `close_all`.
+    closed: CancellationToken,
     tasks: Tasks,
     shutdown: CancellationToken,
 }
@@ -72,6 +76,8 @@ impl MultiRaft {
             snapshot_receiver: SnapshotReceiver::default(),
             slow_nodes: watch::Sender::default(),
             runtimes: Mutex::default(),
+            folder: OnceLock::new(),
+            closed: CancellationToken::new(),
             tasks: Tasks::default(),
             shutdown,
         }))
@@ -89,18 +95,18 @@ impl MultiRaft {
         state_machine: Arc<dyn StateMachine>,
         maps: &'s ClusterMapWatch,
     ) -> BoxFuture<'s, Arc<RaftReplica>> {
-        self.open_with_origin(spec, state_machine, maps, None)
+        let start = ReplicaStart { slots: SlotRange::ALL, origin: None, file: FileStart::Snapshot };
+        self.open_with(spec, state_machine, maps, start)
     }
 
-    /// As [`Self::open`]. With an origin, the replica is a first voter of a reshaped partition, and its state machine
-    /// *must* have the data of the parents.
+    /// As [`Self::open`], for a partition.
     #[must_use]
-    pub fn open_with_origin<'s>(
+    pub fn open_with<'s>(
         &'s self,
         spec: ReplicaSpec,
         state_machine: Arc<dyn StateMachine>,
         maps: &'s ClusterMapWatch,
-        origin: Option<&'s Origin>,
+        ReplicaStart { slots, origin, file }: ReplicaStart<'s>,
     ) -> BoxFuture<'s, Arc<RaftReplica>> {
         Box::pin(async move {
             let stop_token = self.0.shutdown.child_token();
@@ -114,6 +120,14 @@ impl MultiRaft {
                 stop_token,
             )
             .await;
+            if let Some(folder) = self.0.folder.get() {
+                let writer = writer::start(
+                    Arc::clone(&group),
+                    (Arc::clone(folder), maps.clone()),
+                    (slots, file),
+                );
+                group.runtime().spawn(self.0.tasks.track(writer));
+            }
             self.0.tasks.spawn(Arc::clone(&group).track_leadership());
             self.0.tasks.spawn(Arc::clone(&group).control_elections());
             self.0.tasks.spawn(Arc::clone(&group).send_heartbeats());
@@ -123,11 +137,20 @@ impl MultiRaft {
                 .spawn(reconfiguration::run_reconfiguration(Arc::clone(&group), maps.subscribe()));
             let replica = RunningReplica { replica: Arc::clone(&group), state_machine };
             self.0.replicas.write().insert(spec.replica, replica);
+            if self.0.closed.is_cancelled() {
+                // `close_all` has missed it, and waits for its tasks.
+                self.stop(spec.replica).await;
+            }
             if origin.is_some_and(|origin| origin.leader.id == spec.replica) {
                 self.0.tasks.spawn(Arc::clone(&group).start_first_election());
             }
             group
         })
+    }
+
+    /// Sets the folder for the files of the replicas that are opened from now on. Only the first call has an effect.
+    pub fn set_folder(&self, folder: Arc<Folder>) {
+        self.0.folder.get_or_init(|| folder);
     }
 
     /// Sets the runtimes that get the next replicas of partitions in turn. Otherwise a replica runs where it is opened.
@@ -171,6 +194,11 @@ impl MultiRaft {
 
     /// Stops and removes a replica.
     pub async fn close(&self, replica: ReplicaId) {
+        self.0.replicas.read().get(&replica).inspect(|it| it.replica.durability.discard());
+        self.stop(replica).await;
+    }
+
+    async fn stop(&self, replica: ReplicaId) {
         let removed = self.0.replicas.write().remove(&replica);
         self.0.snapshot_receiver.discard(replica);
         self.0.inboxes.lock().retain(|(_, to), _| *to != replica);
@@ -185,15 +213,17 @@ impl MultiRaft {
     /// # Errors
     /// The log has an invalid entry. All entries before it were applied.
     pub async fn close_and_apply_log(&self, group: &RaftReplica) -> Result<(), Corrupt> {
+        group.durability.discard();
         self.close(group.spec().replica).await;
         group.apply_remaining_log().await
     }
 
-    /// Stops all replicas.
+    /// Stops all replicas, and completes their files.
     pub async fn close_all(&self) {
+        self.0.closed.cancel();
         let replicas: Vec<_> = self.0.replicas.read().keys().copied().collect();
         for replica in replicas {
-            self.close(replica).await;
+            self.stop(replica).await;
         }
         self.0.tasks.wait().await;
     }
@@ -237,6 +267,24 @@ impl MultiRaft {
         let mut response =
             self.0.transport.request_membership(node, spec.header(target)).await.ok()?;
         CommittedMembership::decode(&mut response).ok()
+    }
+
+    /// As [`Self::fetch_membership`], also from a local replica, and only if that has the membership in its file.
+    pub async fn fetch_saved_membership(
+        &self,
+        node: NodeId,
+        spec: &ReplicaSpec,
+        target: ReplicaId,
+    ) -> Option<CommittedMembership> {
+        let header = spec.header(target);
+        if node == spec.node {
+            let local = self.find_target(RaftMessageKind::Sync, &header)?;
+            return reconfiguration::saved_membership(&local.replica, None).await;
+        }
+        CommittedMembership::decode(
+            &mut self.0.transport.request_sync((node, header), None).await.ok()?,
+        )
+        .ok()
     }
 
     fn find_target(&self, kind: RaftMessageKind, header: &Header) -> Option<RunningReplica> {
@@ -305,6 +353,10 @@ impl MultiRaft {
                 reply.send(Bytes::from_static(&[0]));
             }
             RaftMessageKind::Sample => reply.send(Bytes::new()),
+            RaftMessageKind::Sync => {
+                let entry = codec::decode_log_id_option(&mut body)?;
+                self.0.tasks.spawn(reply_when_synced(group, entry, reply));
+            }
             RaftMessageKind::Membership => {
                 let mut out = BytesMut::new();
                 reconfiguration::committed_membership(&group).encode(&mut out);
@@ -352,7 +404,7 @@ impl MultiRaft {
             self.0.snapshot_receiver.receive_message(replica, session, number, |install| {
                 match piece {
                     Some(SnapshotPiece { index, bytes }) => install.install_piece(index, bytes)?,
-                    None => install_entries(install, body.clone())?,
+                    None => install_entries(&group, install, body.clone())?,
                 }
                 backlog = install.backlog();
                 Ok(())
@@ -399,6 +451,7 @@ async fn install_snapshot(
 ) {
     let IncomingSnapshot { vote, installer, .. } = incoming;
     let index = meta.last_log_id.map(|last| last.index);
+    group.durability.record_received(index.unwrap_or(0));
     let snapshot = Snapshot { meta, snapshot: SnapshotHandle::Received(installer) };
     if let Ok(installed) = group.raft().install_full_snapshot(vote, snapshot).await {
         info!(group = %group.spec().group, index, "snapshot installed");
@@ -408,10 +461,23 @@ async fn install_snapshot(
     }
 }
 
-fn install_entries(install: &mut dyn SnapshotInstaller, mut body: Bytes) -> Result<(), Corrupt> {
+async fn reply_when_synced(group: Arc<RaftReplica>, entry: Option<LogId>, reply: Responder) {
+    if let Some(membership) = reconfiguration::saved_membership(&group, entry).await {
+        let mut out = BytesMut::new();
+        membership.encode(&mut out);
+        reply.send(out.freeze());
+    }
+}
+
+fn install_entries(
+    group: &RaftReplica,
+    install: &mut dyn SnapshotInstaller,
+    mut body: Bytes,
+) -> Result<(), Corrupt> {
     while body.has_remaining() {
         let payload = codec::decode_payload(&mut body);
         let (index, payload) = payload.map_err(|_| Corrupt("log entries of a snapshot"))?;
+        group.durability.record_received(index);
         install.install_entry(index, &payload)?;
     }
     Ok(())

@@ -27,12 +27,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use crate::codec::{self, Header};
+use crate::copy::durability::{DiskReport, Durability};
 use crate::leader_health::{NodeHealth, Symptoms, marks_appends};
 use crate::lease::AtomicLease;
 use crate::log::Log;
 use crate::message_kind::RaftMessageKind;
 use crate::pressure::{self, PressureReport};
-use crate::raft::{LogEntry, ReplicaNode, Snapshot, Types, Vote};
+use crate::raft::{LogEntry, LogId, ReplicaNode, Snapshot, Types, Vote};
 use crate::snapshot;
 use crate::state_machine::SnapshotHandle;
 use crate::transfer_progress::Transfers;
@@ -88,6 +89,7 @@ pub(crate) struct RaftClients {
     pub(crate) symptoms: watch::Receiver<Symptoms>,
     /// Memory that followers' nodes lack.
     pub(crate) pressure: pressure::FollowerPressure,
+    pub(crate) durability: Arc<Durability>,
 }
 
 /// Sends messages from the local replica to one other replica.
@@ -98,6 +100,7 @@ pub(crate) struct RaftClient {
     lease: Arc<AtomicLease>,
     symptoms: watch::Receiver<Symptoms>,
     pressure: pressure::FollowerPressure,
+    durability: Arc<Durability>,
     node: NodeId,
 }
 
@@ -112,6 +115,7 @@ impl RaftNetworkFactory<Types> for RaftClients {
             lease: Arc::clone(&self.lease),
             symptoms: self.symptoms.clone(),
             pressure: self.pressure.clone(),
+            durability: Arc::clone(&self.durability),
             node: target_node.node,
         }
     }
@@ -137,6 +141,18 @@ impl RaftTransport {
         let mut body = BytesMut::new();
         header.encode(&mut body);
         self.call(node, ConnectionClass::Control, RaftMessageKind::Membership, body.freeze())
+    }
+
+    /// Sends [`RaftMessageKind::Sync`].
+    pub(crate) fn request_sync(
+        &self,
+        (node, header): (NodeId, Header),
+        entry: Option<LogId>,
+    ) -> impl Future<Output = Result<Bytes, RpcError>> + Send + use<> {
+        let mut body = BytesMut::new();
+        header.encode(&mut body);
+        codec::encode_log_id_option(&mut body, entry);
+        self.call(node, ConnectionClass::Control, RaftMessageKind::Sync, body.freeze())
     }
 
     /// Queues a message at once. The returned future waits for the response.
@@ -249,6 +265,21 @@ impl RaftClient {
         let result = codec::decode_append_result(&mut reply).map_err(|error| malformed(&error))?;
         let report = PressureReport::decode(&mut reply).map_err(|error| malformed(&error))?;
         self.pressure.record_report(self.header.target, report);
+        if !self.durability.is_on() {
+            return Ok(result);
+        }
+        let (durability, follower) = (&self.durability, self.header.target);
+        // It is absent until the follower has a map with persistence.
+        durability.record_report(follower, DiskReport::decode(&mut reply).unwrap_or_default());
+        // Entries of earlier leaders are committed only by a later one.
+        if let Ok(Some(matched)) = result
+            && matched.leader_id == request.vote.leader_id
+            && !durability.may_count(follower, matched)
+            && !Box::pin(durability.wait_until_counted(follower, matched)).await
+        {
+            let error = AnyError::error("the follower has not synced the entries");
+            return Err(RPCError::Network(NetworkError::new(&error)));
+        }
         Ok(result)
     }
 }
@@ -458,7 +489,14 @@ mod tests {
         let pressure = pressure::FollowerPressure::default();
         let (log, node) = (Log::default(), NodeId::new(2));
         let lease = Arc::new(AtomicLease::new(Instant::now()));
+        let group = crate::failpoints::GroupIncarnation {
+            group: scatterhoard_ring::GroupId::Controller,
+            generation: Default::default(),
+        };
+        let state = crate::ControllerStateMachine::empty(Default::default());
+        let applier = crate::state_machine::Applier::new(group, ReplicaId::default(), state, None);
         RaftClient {
+            durability: Arc::new(Durability::new(applier)),
             transport: link,
             header,
             log,

@@ -26,6 +26,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval between checks while the membership matches the placement.
 const CHECK_INTERVAL_SETTLED: Duration = Duration::from_millis(500);
 
+/// Time for which a request waits for a file. The next request continues to wait.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum lag, in entries, of a learner that counts as caught up. It receives them with the next message,
 /// and under load a learner is never completely up to date.
 const LAG_ENTRIES_MAX: u64 = 64;
@@ -42,7 +44,7 @@ struct GroupView {
     committed: bool,
     /// The epoch of the placement that the membership implements.
     epoch: Epoch,
-    /// The last index that each replica has acknowledged.
+    /// The last index that each replica has acknowledged. A learner is left out until it has its file.
     matched: BTreeMap<ReplicaId, u64>,
     last_index: u64,
     /// Other voters that should not lead: slow, silent, or on probation.
@@ -305,6 +307,7 @@ fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Op
         unfit: BTreeSet::new(),
         draining: draining.map(|(&id, _)| id).collect(),
     };
+    view.matched.retain(|id, _| view.voters.contains(id) || group.durability.may_vote(*id));
     let others = view.voters.iter().filter(|&&voter| voter != view.local_replica);
     let caught_up = others.map(|&voter| (voter, view.is_caught_up(voter))).collect();
     group.health.followers().observe(Instant::now(), &caught_up);
@@ -403,6 +406,18 @@ impl CommittedMembership {
     pub fn proves_removed(&self, replica: ReplicaId, epoch: Epoch) -> bool {
         self.epoch >= epoch && !self.replicas.contains(&replica)
     }
+}
+
+/// As [`committed_membership`], when the replica's file has it and this entry. `None` if that takes long.
+pub(crate) async fn saved_membership(
+    group: &RaftReplica,
+    entry: Option<LogId>,
+) -> Option<CommittedMembership> {
+    let membership = committed_membership(group);
+    let logged = *group.raft().metrics().borrow_watched().committed_membership_config.log_id();
+    let synced = tokio::time::timeout(SYNC_TIMEOUT, group.durability.sync(entry.max(logged)));
+    group.stop_token().run_until_cancelled(synced).await?.ok()?;
+    group.durability.report().synced.map(|_| membership)
 }
 
 /// The committed membership of the Raft group, as known to this replica.

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use scatterhoard_cluster::Ticker;
 use scatterhoard_ring::{
     ClusterId, Configuration, Epoch, Generation, GroupId, LeaderReport, LogPosition, NodeId,
-    Origin, ReplicaId, ReplicaInfo,
+    Origin, ReplicaId, ReplicaInfo, SlotRange,
 };
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -25,6 +25,8 @@ use tracing::warn;
 
 use crate::apply_lag::ApplyLag;
 use crate::codec::Header;
+use crate::copy::FileStart;
+use crate::copy::durability::Durability;
 use crate::failpoints::{self, GroupIncarnation, TraceEvent};
 use crate::leader_health::LeaderHealth;
 use crate::lease::{AtomicLease, LeaderLease};
@@ -82,6 +84,16 @@ impl ReplicaSpec {
     pub const fn incarnation(&self) -> GroupIncarnation {
         GroupIncarnation { group: self.group, generation: self.generation }
     }
+}
+
+/// The source of a replica's initial state.
+pub struct ReplicaStart<'a> {
+    /// The slots of its partition; all for the controller.
+    pub slots: SlotRange,
+    /// Set for a first voter of a reshaped partition. Its state machine *must* have the data of the parents.
+    pub origin: Option<&'a Origin>,
+    /// The source of its first file.
+    pub file: FileStart,
 }
 
 /// The leader of a Raft group, as seen by one replica.
@@ -161,6 +173,7 @@ pub struct RaftReplica {
     pub(crate) executor: Executor,
     state_machine: Arc<dyn StateMachine>,
     log: Log,
+    pub(crate) durability: Arc<Durability>,
     pub(crate) ticker: Ticker,
     pressure: pressure::FollowerPressure,
     lease: Arc<AtomicLease>,
@@ -207,7 +220,11 @@ impl RaftReplica {
         let ticker = transport.peers.ticker();
         let lease = Arc::new(AtomicLease::new(Instant::now()));
         let health = LeaderHealth::new(slow_nodes, Instant::now());
+        let (incarnation, replica) = (spec.incarnation(), spec.replica);
+        let applier = Applier::new(incarnation, replica, Arc::clone(&state_machine), initial);
+        let durability = Arc::new(Durability::new(applier.clone()));
         let senders = RaftClients {
+            durability: Arc::clone(&durability),
             transport: transport.clone(),
             header: spec.header(ReplicaId::default()),
             log: log.clone(),
@@ -215,12 +232,10 @@ impl RaftReplica {
             symptoms: health.symptoms(),
             pressure: pressure.clone(),
         };
-        let (incarnation, replica) = (spec.incarnation(), spec.replica);
         failpoints::emit(|| TraceEvent::Opened { group: incarnation, replica });
         if let Some(origin) = origin {
             failpoints::emit(|| TraceEvent::OpenedChild { group: incarnation, replica, origin });
         }
-        let applier = Applier::new(incarnation, replica, Arc::clone(&state_machine), initial);
         let config = raft::config(spec.timers);
         let raft = executor
             .scope(Raft::new(spec.replica, config, senders, log.clone(), applier))
@@ -232,6 +247,7 @@ impl RaftReplica {
             executor,
             state_machine,
             log,
+            durability,
             ticker,
             pressure,
             lease,
@@ -273,6 +289,8 @@ impl RaftReplica {
             warn!(group = %self.spec.group, %error, "Raft group bootstrap rejected");
             return;
         }
+        // After a failure, other nodes must get the data. Writes are rejected until a majority has its files.
+        self.stop_token.run_until_cancelled(self.durability.try_sync(self.log.last_log_id())).await;
         let mut leadership = self.leadership.subscribe();
         // Drop the guard at once: it blocks every update of the leadership.
         tokio::select! {
@@ -444,7 +462,9 @@ impl RaftReplica {
         let newest = metrics.membership_config.membership();
         let alone = newest.voter_ids().eq([self.spec.replica]);
         let has_quorum = alone || metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < recent);
-        (metrics.state == ServerState::Leader && has_quorum).then(|| LeaderReport {
+        // Until the first file is complete, the folders of former members are still needed.
+        let is_unsaved = self.is_bootstrapping() && self.durability.is_on();
+        (metrics.state == ServerState::Leader && has_quorum && !is_unsaved).then(|| LeaderReport {
             generation: self.spec.generation,
             term: metrics.current_term,
             leader: self.spec.replica,
@@ -488,11 +508,7 @@ impl RaftReplica {
             generation: self.spec.generation,
             replica: self.spec.replica,
             votes: !self.stop_token.is_cancelled(),
-            position: self.log.last_log_id().map(|last| LogPosition {
-                term: last.leader_id.term,
-                leader: last.leader_id.node_id,
-                index: last.index,
-            }),
+            position: self.log.last_log_id().map(position),
             configurations,
             is_partial: self.state_machine.installed_index() > metrics.last_log_index.unwrap_or(0),
         }
@@ -553,10 +569,10 @@ impl RaftReplica {
         self.pressure.record_eviction(self.log.last_log_id().map_or(0, |last| last.index));
     }
 
-    /// Returns true while this replica sends a snapshot.
+    /// Returns true while this replica sends a snapshot, or a file of the group needs one that no entry breaks.
     #[must_use]
     pub fn is_sending_snapshot(&self) -> bool {
-        self.log.has_snapshot_senders()
+        self.log.has_snapshot_senders() || self.durability.defers_cross_slot_entries()
     }
 
     /// Memory size of the log.
@@ -588,6 +604,7 @@ impl RaftReplica {
             if self.raft.shutdown().await.is_err() {
                 warn!(group = %self.spec.group, "Raft core had already failed");
             }
+            self.durability.closed.cancel();
         })
     }
 
@@ -625,7 +642,11 @@ impl RaftReplica {
     }
 }
 
-fn configuration(membership: &raft::Membership) -> Configuration {
+pub(crate) fn position(entry: raft::LogId) -> LogPosition {
+    LogPosition { term: entry.leader_id.term, leader: entry.leader_id.node_id, index: entry.index }
+}
+
+pub(crate) fn configuration(membership: &raft::Membership) -> Configuration {
     let half = |voters: &BTreeSet<ReplicaId>| {
         let node_of = |id| membership.get_node(&id).map(|replica_node| (id, replica_node.node));
         voters.iter().copied().filter_map(node_of).collect()

@@ -111,7 +111,7 @@ pub(crate) async fn send_snapshot(
     codec::decode_vote(&mut reply).map_err(|error| malformed(&error))
 }
 
-async fn wait_for_whole_entry(source: &Applier) {
+pub(crate) async fn wait_for_whole_entry(source: &Applier) {
     while source.state_machine().delays_snapshots() {
         tokio::time::sleep(DELAY_INTERVAL).await;
     }
@@ -125,12 +125,12 @@ fn is_move(header: &Header, meta: &SnapshotMeta) -> bool {
 }
 
 /// The pause after a piece that took `work` to make, while this many snapshots are being sent.
-fn pause_after(work: Duration, transfers_count: usize) -> Duration {
+pub(crate) fn pause_after(work: Duration, transfers_count: usize) -> Duration {
     let divisor = u32::try_from(transfers_count * THREAD_SHARE_DIVISOR).unwrap_or(u32::MAX);
     work.saturating_mul(divisor.saturating_sub(1)).min(PAUSE_MAX)
 }
 
-fn index_of(meta: &SnapshotMeta) -> u64 {
+pub(crate) fn index_of(meta: &SnapshotMeta) -> u64 {
     meta.last_log_id.map_or(0, |last| last.index)
 }
 

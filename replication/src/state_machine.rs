@@ -117,6 +117,17 @@ pub trait StateMachine: Send + Sync + 'static {
         0
     }
 
+    /// The newest entry that any part of the state contains, if the parts can differ.
+    fn newest_index(&self) -> u64 {
+        0
+    }
+
+    /// Returns true if this entry cannot be applied between the pieces of a snapshot.
+    fn breaks_snapshots(&self, payload: &[u8]) -> bool {
+        let _ = payload;
+        false
+    }
+
     /// The memory that this replica's node lacks. It is reported to the leader.
     fn pressure(&self) -> MemoryPressure {
         MemoryPressure::default()
@@ -209,6 +220,10 @@ impl Applier {
 
     pub(crate) fn state_machine(&self) -> &dyn StateMachine {
         &*self.state_machine
+    }
+
+    pub(crate) fn applied(&self) -> Option<LogId> {
+        self.state.lock().applied
     }
 
     /// The last applied entry and the membership at that index. The state machine may be one entry ahead.

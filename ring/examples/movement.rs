@@ -224,6 +224,7 @@ fn member(number: u64, zones: u64) -> Member {
     let port = 7000 + u16::try_from(number).expect("node numbers are small");
     let at = |offset: u16| SocketAddr::from(([127, 0, 0, 1], port + offset));
     let build = Build {
+        has_data_dir: false,
         release: env!("CARGO_PKG_VERSION"),
         version_max: ClusterVersion::LATEST,
         is_manual: false,

@@ -7,13 +7,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Child, ClusterMap, ClusterVersion, Epoch, Generation, GroupId, InvariantError, Libraries,
-    Member, MemberState, NodeId, Partition, PartitionCount, PartitionId, Placement, RemovedMember,
-    Replica, ReplicaId, SlotRange, UserRules,
+    Member, MemberState, NodeId, Partition, PartitionCount, PartitionId, PersistenceMode,
+    Placement, RemovedMember, Replica, ReplicaId, SlotRange, UserRules,
 };
 
 /// One entry of the controller's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(clippy::large_enum_variant, reason = "changes are rare and not stored in bulk")]
 pub enum MapChange {
     /// Adds a node with the metadata that it reports. With `replaces`, removes the old process and replaces
     /// each of its replicas with a new one on the new node.
@@ -133,6 +132,25 @@ pub enum MapChange {
         /// See [`UserRules::encoded`].
         encoded: Vec<u8>,
     },
+    /// As [`Self::AddMember`], while persistence is on.
+    AddMemberWithFolder {
+        /// The new member.
+        member: Member,
+        /// The previous, terminated process of the same node.
+        replaces: Option<NodeId>,
+        /// Terminated processes whose data folder the new member has.
+        inherits: Vec<NodeId>,
+    },
+    /// Sets the mode of persistence. All members need a data folder.
+    SetPersistence {
+        /// The mode.
+        mode: PersistenceMode,
+    },
+    /// Takes the next step towards the mode. The files of all replicas must have followed the last one.
+    AdvancePersistence {
+        /// Epoch of the last step.
+        changed: Epoch,
+    },
 }
 
 /// Reason why a change was rejected. The map is unchanged, including its epoch. Every controller replica
@@ -234,7 +252,12 @@ impl ClusterMap {
         let mut next = self.clone();
         next.epoch.index = index;
         match change {
-            MapChange::AddMember { member, replaces } => next.add_member(member, *replaces)?,
+            MapChange::AddMember { member, replaces } => next.add_member(member, *replaces, &[])?,
+            MapChange::AddMemberWithFolder { member, replaces, inherits } => {
+                next.add_member(member, *replaces, inherits)?
+            }
+            MapChange::SetPersistence { mode } => next.set_persistence(*mode)?,
+            MapChange::AdvancePersistence { changed } => next.advance_persistence(*changed)?,
             MapChange::MarkLeaving { node } => next.mark_leaving(*node)?,
             MapChange::RemoveMember { node } => next.remove_member(*node)?,
             MapChange::ForgetRemoved { node } => {
@@ -284,13 +307,19 @@ impl ClusterMap {
         Ok(())
     }
 
-    fn add_member(&mut self, member: &Member, replaces: Option<NodeId>) -> Result<(), ChangeError> {
+    pub(crate) fn add_member(
+        &mut self,
+        member: &Member,
+        replaces: Option<NodeId>,
+        inherits: &[NodeId],
+    ) -> Result<(), ChangeError> {
         if self.members.contains_key(&member.node) {
             return Err(ChangeError::AlreadyMember(member.node));
         }
         self.check_version_of(member)?;
+        let mut replaced = None;
         if let Some(old) = replaces {
-            self.members.remove(&old).ok_or(ChangeError::NotMember(old))?;
+            replaced = Some(self.members.remove(&old).ok_or(ChangeError::NotMember(old))?);
             self.replace_node(old, member.node);
         }
         if let Some(other) = self.member_named(&member.name) {
@@ -298,6 +327,10 @@ impl ClusterMap {
         }
         let admitted = self.epoch;
         self.members.insert(member.node, Member { admitted, ..member.clone() });
+        if self.persistence.is_on() {
+            self.record_folders(replaced, inherits);
+            return Ok(());
+        }
         // The new member has shown that it is bound to its address, so any earlier process there has
         // terminated.
         self.removed_members.retain(|_, absent| absent.peer != member.endpoints.peer);

@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::change::allocate_replica_id;
 use crate::codec::socket_addr;
 use crate::{
     ClusterId, Database, Epoch, Generation, GroupId, InvariantError, NodeId, PartitionId,
-    Partitioning, ReplicaId, Slot, SlotRange, Versions,
+    Partitioning, Persistence, ReplicaId, Slot, SlotRange, Versions,
 };
 
 /// Maximum number of partitions. Idle groups cost heartbeats, and every replication round has a fixed cost,
@@ -38,7 +39,8 @@ pub struct ClusterMap {
     /// All nodes that the controller admitted and did not remove.
     pub members: BTreeMap<NodeId, Member>,
     /// Removed members that may still be running, with data or a vote that a group depends on. A former
-    /// member that is in neither list has terminated, or no group depends on it.
+    /// member that is in neither list has terminated, or no group depends on it. With persistence, terminated
+    /// ones stay while their data folder may be needed.
     pub removed_members: BTreeMap<NodeId, RemovedMember>,
     /// The partitions of all databases. Each slot of a database is in exactly one of them; ids need not be in
     /// slot order.
@@ -51,6 +53,8 @@ pub struct ClusterMap {
     pub libraries: Libraries,
     /// The users.
     pub users: UserRules,
+    /// The use of data folders.
+    pub persistence: Persistence,
     pub(crate) next_replica: ReplicaId,
     /// First slot and id of each partition of the sharded database, in slot order.
     partition_starts: Vec<(Slot, PartitionId)>,
@@ -361,6 +365,7 @@ impl ClusterMap {
             controller,
             libraries: Libraries::default(),
             users: UserRules::default(),
+            persistence: Persistence::default(),
             next_replica,
             partition_starts: Vec::new(),
         };
@@ -387,21 +392,28 @@ impl ClusterMap {
         if !self.members.contains_key(&survivor) {
             return Err(InvariantError::UnknownNode(GroupId::Controller));
         }
+        self.begin_generation(index)?.with_sole_controller(survivor)
+    }
+
+    /// This map in the controller's next generation, without a change of any placement.
+    pub(crate) fn begin_generation(&self, index: u64) -> Result<Self, InvariantError> {
         let generation = self.epoch.generation.number().checked_add(1);
         let generation = generation.ok_or(InvariantError::Generation(GroupId::Controller))?;
         let epoch = Epoch { generation: Generation::new(generation), index };
         // The ids allocated in the lost tail of the old log are unknown, so each generation has its own
         // range.
         let start = u64::from(generation - 1) << 32;
-        let id = self.next_replica.max(ReplicaId::new(start));
-        let controller = Placement {
-            leader: None,
-            ..Placement::single_replica(Replica { id, node: survivor }, epoch)
-        };
-        let next_replica = ReplicaId::new(id.number() + 1);
-        let mut map = Self { epoch, controller, next_replica, ..self.clone() };
+        let next_replica = self.next_replica.max(ReplicaId::new(start));
+        let mut map = Self { epoch, next_replica, ..self.clone() };
         map.partitioning.reshapes.clear();
-        map.checked()
+        Ok(map)
+    }
+
+    pub(crate) fn with_sole_controller(mut self, node: NodeId) -> Result<Self, InvariantError> {
+        let replica = Replica { id: allocate_replica_id(&mut self.next_replica), node };
+        self.controller =
+            Placement { leader: None, ..Placement::single_replica(replica, self.epoch) };
+        self.checked()
     }
 
     /// Creates a map from its parts.
@@ -418,6 +430,7 @@ impl ClusterMap {
             controller,
             libraries,
             users,
+            persistence,
             next_replica,
         } = parts;
         Self {
@@ -432,6 +445,7 @@ impl ClusterMap {
             controller,
             libraries,
             users,
+            persistence,
             next_replica,
             partition_starts: Vec::new(),
         }
@@ -551,6 +565,7 @@ pub(crate) struct Parts {
     pub(crate) controller: Placement,
     pub(crate) libraries: Libraries,
     pub(crate) users: UserRules,
+    pub(crate) persistence: Persistence,
     pub(crate) next_replica: ReplicaId,
 }
 
@@ -609,6 +624,7 @@ mod tests {
             controller,
             libraries,
             users,
+            persistence,
             next_replica,
             ..
         } = single_node_map(3);
@@ -629,6 +645,7 @@ mod tests {
             controller,
             libraries,
             users,
+            persistence,
             next_replica,
         };
         let map = ClusterMap::from_parts(parts).unwrap();

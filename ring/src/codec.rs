@@ -12,8 +12,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::cluster_map::Parts;
 use crate::{
     ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Epoch, Generation, Libraries,
-    MapChange, Member, NodeId, Partition, PartitionId, Partitioning, Placement, RemovedMember,
-    ReplicaId, UserRules, Versions,
+    MapChange, Member, NodeId, Partition, PartitionId, Partitioning, Persistence, Placement,
+    RemovedMember, ReplicaId, UserRules, Versions,
 };
 
 impl Versioned for ClusterMap {
@@ -70,7 +70,7 @@ impl MapChange {
     }
 }
 
-/// Start of a map that requires more than the first cluster version. Its versions, partitioning and users follow, then
+/// Start of a map that requires more than the first cluster version. Its versions and later fields follow, then
 /// the first form, which starts with the cluster id. No cluster has this id, so both forms can stand in any message.
 const VERSIONS_FOLLOW: ClusterId = ClusterId::new(0);
 
@@ -108,7 +108,7 @@ impl EncodedMap {
         cluster: ClusterId,
         versions: Versions,
         partitioning: Option<Partitioning>,
-        users: UserRules,
+        (users, persistence): (UserRules, Persistence),
     ) -> Result<ClusterMap, String> {
         let members = self.members.into_iter().map(|member| (member.node, member)).collect();
         let parts = Parts {
@@ -123,6 +123,7 @@ impl EncodedMap {
             controller: self.controller,
             libraries: self.libraries,
             users,
+            persistence,
             next_replica: self.next_replica,
         };
         ClusterMap::from_parts(parts).map_err(|error| format!("invalid cluster map: {error}"))
@@ -143,7 +144,8 @@ impl Serialize for ClusterMap {
         if required == ClusterVersion::FIRST {
             (self.cluster, rest).serialize(serializer)
         } else {
-            (VERSIONS_FOLLOW, required, active, &self.partitioning, &self.users, self.cluster, rest)
+            let settings = (&self.users, self.persistence);
+            (VERSIONS_FOLLOW, required, active, &self.partitioning, settings, self.cluster, rest)
                 .serialize(serializer)
         }
     }
@@ -169,7 +171,7 @@ impl<'de> Visitor<'de> for MapVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<ClusterMap, A::Error> {
         let mut cluster = next_field(&mut fields)?;
         let (mut versions, mut partitioning) = (Versions::at(ClusterVersion::FIRST), None);
-        let mut users = UserRules::default();
+        let mut settings = Default::default();
         if cluster == VERSIONS_FOLLOW {
             let required = next_field(&mut fields)?;
             if required <= ClusterVersion::FIRST || ClusterVersion::LATEST < required {
@@ -178,11 +180,11 @@ impl<'de> Visitor<'de> for MapVisitor {
             }
             versions = Versions { required, active: next_field(&mut fields)? };
             partitioning = Some(next_field(&mut fields)?);
-            users = next_field(&mut fields)?;
+            settings = next_field(&mut fields)?;
             cluster = next_field(&mut fields)?;
         }
         let rest: EncodedMap = next_field(&mut fields)?;
-        rest.into_map(cluster, versions, partitioning, users).map_err(A::Error::custom)
+        rest.into_map(cluster, versions, partitioning, settings).map_err(A::Error::custom)
     }
 }
 
@@ -323,7 +325,7 @@ mod tests {
 
         let mut unordered = EncodedMap::from(&example());
         unordered.partitions.swap(0, 1);
-        let decoded = unordered.into_map(map.cluster, map.versions, None, UserRules::default());
+        let decoded = unordered.into_map(map.cluster, map.versions, None, Default::default());
         assert_eq!(decoded, Err("entries are not ascending".to_owned()));
     }
 

@@ -52,7 +52,7 @@ pub fn tables(input: &[u8]) {
                 let replicas_by_node = BTreeMap::from([(NodeId::new(1), infos.0)]);
                 check_quorum_status(
                     &map,
-                    &ClusterReplicaInfo { replicas_by_node, terminated: BTreeSet::new() },
+                    &ClusterReplicaInfo { replicas_by_node, ..ClusterReplicaInfo::default() },
                 );
             }
         }

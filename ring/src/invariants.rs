@@ -89,6 +89,9 @@ pub enum InvariantError {
     /// The users exceed their limit, or the cluster version has none.
     #[error("the rules of the users are too large, or need a later cluster version")]
     Users,
+    /// Persistence is on, and the member with this name has no data folder.
+    #[error("persistence needs --data-dir on every node, and {0} has none")]
+    NoDataDir(String),
     /// A placement is newer than the map.
     #[error("the placement of {0:?} is newer than the cluster map")]
     Epoch(GroupId),
@@ -124,6 +127,7 @@ impl ClusterMap {
         self.check_removed_members()?;
         self.check_slots()?;
         self.check_partitioning()?;
+        self.check_persistence()?;
         require(Libraries::can_hold(&self.libraries.sources), || InvariantError::Libraries)?;
         let can_hold_users = match self.versions.allows(Feature::Users) {
             true => self.users.encoded.len() <= UserRules::BYTES_MAX,

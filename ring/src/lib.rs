@@ -4,11 +4,13 @@
 mod change;
 mod cluster_map;
 pub mod codec;
+mod copies;
 #[cfg(test)]
 mod fixture;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod invariants;
+mod persistence;
 mod plan;
 mod preference;
 mod quorum_loss;
@@ -21,9 +23,11 @@ pub use cluster_map::{
     ClusterMap, ClusterSettings, Endpoints, Libraries, Member, MemberState, PARTITIONS_MAX,
     Partition, Placement, REPLICAS_MAX, RemovedMember, Replica, Sharding, UserRules,
 };
+pub use copies::{CopyInfo, FolderInfo, Folders, best_copies};
 pub use invariants::{
     HOSTNAME_BYTES_MAX, InvariantError, LABEL_BYTES_MAX, MEMBERS_MAX, is_hostname,
 };
+pub use persistence::{ColdStart, Persistence, PersistenceMode};
 pub use plan::{
     LeaderReport, LeaderReports, Observed, Preview, controller_voters_count, known_to_all, plan,
     preview,

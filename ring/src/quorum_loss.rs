@@ -1,14 +1,15 @@
 //! Detection of permanent quorum loss, and choice of the replica to recover from.
 //!
 //! A timeout alone is never a loss. The quorum of a group is lost only if every node that may have a vote in
-//! it has either sent its replica information or has provably terminated. Data is in memory only, so a
-//! terminated process can never be part of a quorum again.
+//! it has either sent its replica information or has provably terminated. Votes are in memory only, so a
+//! terminated process can never be part of a quorum again. [`crate::copies`] adds the rules for its files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterMap, Epoch, Generation, GroupId, NodeId, Replica, ReplicaId};
+use crate::copies::GroupCopies;
+use crate::{ClusterMap, Epoch, Folders, Generation, GroupId, NodeId, Replica, ReplicaId};
 
 /// Information of one replica about its group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +60,8 @@ pub struct ClusterReplicaInfo {
     pub replicas_by_node: BTreeMap<NodeId, Vec<ReplicaInfo>>,
     /// Nodes that have provably terminated, in addition to those known from the map.
     pub terminated: BTreeSet<NodeId>,
+    /// The data folders, if persistence is on.
+    pub folders: Folders,
 }
 
 /// Quorum status of a group without a leader.
@@ -71,6 +74,11 @@ pub enum QuorumStatus {
         /// Nodes that did not answer and are not known to have terminated; or the node with the most advanced
         /// data, if it answered but was removed from the cluster.
         missing: BTreeSet<NodeId>,
+    },
+    /// A quorum can never form again, and damaged files may have had writes that no intact copy has.
+    Damaged {
+        /// The node and the description of each.
+        files: Vec<(NodeId, String)>,
     },
     /// A quorum can never form again.
     Lost {
@@ -111,8 +119,12 @@ pub fn quorum_status(
         let known = map.members.contains_key(node) || map.removed_members.contains_key(node);
         evidence.terminated.contains(node) || is_old && !known
     };
-    let mut missing = nodes;
+    let mut missing = nodes.clone();
     missing.retain(|node| !evidence.replicas_by_node.contains_key(node) && !has_ended(node));
+    if map.persistence.is_on() {
+        let copies = GroupCopies::new((map, evidence), group, &reports.reports)?;
+        return Some(copies.status(&nodes, missing));
+    }
     if !missing.is_empty() {
         return Some(QuorumStatus::Unknown { missing });
     }
@@ -268,7 +280,11 @@ mod tests {
     }
 
     fn evidence<const N: usize>(info: [(NodeId, Vec<ReplicaInfo>); N]) -> ClusterReplicaInfo {
-        ClusterReplicaInfo { replicas_by_node: info.into(), terminated: BTreeSet::new() }
+        ClusterReplicaInfo {
+            folders: Folders::default(),
+            replicas_by_node: info.into(),
+            terminated: BTreeSet::new(),
+        }
     }
 
     fn status_of(map: &ClusterMap, evidence: &ClusterReplicaInfo) -> QuorumStatus {

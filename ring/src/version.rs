@@ -67,6 +67,8 @@ pub enum Feature {
     EncryptedGossip,
     /// Users in the cluster map, and scripts that are forwarded with their permissions.
     Users,
+    /// Data folders, backups and exports.
+    Persistence,
 }
 
 impl Feature {
@@ -83,7 +85,8 @@ impl Feature {
             | Self::Reshapes
             | Self::CombinedForwarding
             | Self::EncryptedGossip
-            | Self::Users => ClusterVersion(2),
+            | Self::Users
+            | Self::Persistence => ClusterVersion(2),
         }
     }
 
@@ -101,6 +104,7 @@ impl Feature {
             Self::CombinedForwarding => "a request for several clients",
             Self::EncryptedGossip => "encrypted gossip",
             Self::Users => "a change of users",
+            Self::Persistence => "persistence, a backup or an export",
         }
     }
 }
@@ -128,7 +132,7 @@ impl Versions {
     }
 }
 
-/// The program of a member, as [`Member::version`] states it: `0.1.1+v1-2`, or `0.1.1+v1-2.manual.w150`.
+/// The program of a member, as [`Member::version`] states it: `0.1.1+v1-2`, or `0.1.1+v1-2.manual.w150.disk`.
 ///
 /// It is a text because controllers of release 0.1.0 store that unchanged. Changes of the cluster map depend on its
 /// meaning, so later releases may only add words, separated by dots.
@@ -142,6 +146,8 @@ pub struct Build<'a> {
     pub is_manual: bool,
     /// The weight of the member.
     pub weight: Weight,
+    /// True if the member has a data folder.
+    pub has_data_dir: bool,
 }
 
 impl<'a> Build<'a> {
@@ -154,7 +160,8 @@ impl<'a> Build<'a> {
         let version_max = ClusterVersion(number.unwrap_or(0)).max(ClusterVersion::FIRST);
         let weight = |word: &str| Weight::from_hundredths(word.strip_prefix('w')?.parse().ok()?);
         let weight = words.clone().find_map(weight).unwrap_or_default();
-        Self { release, version_max, is_manual: words.any(|word| word == "manual"), weight }
+        let has = |flag| words.clone().any(|word| word == flag);
+        Self { release, version_max, is_manual: has("manual"), weight, has_data_dir: has("disk") }
     }
 }
 
@@ -165,7 +172,7 @@ impl fmt::Display for Build<'_> {
         if self.weight != Weight::DEFAULT {
             write!(f, ".w{}", self.weight.hundredths())?;
         }
-        Ok(())
+        f.write_str(if self.has_data_dir { ".disk" } else { "" })
     }
 }
 

@@ -17,7 +17,7 @@ const NODES_COUNT_MAX = 4;
 
 export class Cluster {
   /** Starts three nodes, with their files in `dir`. They stop when this process exits. */
-  static async start(dir) {
+  static async start(dir, ...options) {
     const cluster = new Cluster(join(dir, "cluster"), await freePort());
     const tokenFile = join(dir, "token");
     await writeFile(tokenFile, TOKEN, { mode: 0o600 });
@@ -25,7 +25,7 @@ export class Cluster {
     for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"]) process.on(signal, () => process.exit(1));
     // A failed node must stay a member, however long the screenshots take.
     const flags = ["--admin-token-file", tokenFile, "--replace-after", "1h", "--zone", "rack-1"];
-    await cluster.run("up", 3, "--port", cluster.port, "--", ...flags);
+    await cluster.run("up", 3, "--port", cluster.port, ...options, "--", ...flags);
     return cluster;
   }
 

@@ -1,7 +1,7 @@
 // Tests of the web page with a real cluster: `scripts/test browser`. They share the cluster, and run in this order.
 
 import assert from "node:assert/strict";
-import { mkdir, rm } from "node:fs/promises";
+import { mkdir, rename, rm } from "node:fs/promises";
 import { after, before, describe, it } from "node:test";
 
 import { LOCALE, OUT, TIME_ZONE, checkAppearance, launch, shows, withPage } from "./browser.js";
@@ -53,6 +53,22 @@ describe("the web page", () => {
     await page.keyboard.press("Enter");
     await shows(page, "#ring", "3 partitions");
   }));
+
+  it("shows the data folders of all members, their faults, and a start that waits", async () => {
+    await mkdir(`${OUT}/stored`);
+    const stored = await Cluster.start(`${OUT}/stored`, "--data");
+    await withPage(browser, stored.url(1), async (page) => {
+      await shows(page, "#persistence", "Persistence: everysec");
+      await shows(page, "#folders tr", /n3ok.*3\/data/);
+      await rename(`${stored.dir}/3/data`, `${stored.dir}/3/moved`);
+      await shows(page, "#folders .problem", "3/data");
+      await shows(page, "#summary", "The data folder of n3 needs attention");
+      await checkAppearance(page, "disk-fault");
+      await stored.run("down");
+      await stored.run("start", 1);
+      await shows(page, "#summary", /n1 is not a member.*waits for/);
+    }).finally(() => stored.run("down"));
+  });
 
   it("shows the busiest slot of the cluster first", onNode(3, async (page) => {
     const send = await cluster.client();

@@ -9,15 +9,17 @@
 //! The processes of a cluster have their own runtimes (`process.rs`). A runtime can be suspended as a whole
 //! while its clock continues, at any time or at a failpoint, and its clock can run too fast or too slowly.
 //! Processes access the network through their hosts (`kernel.rs`). In every simulation, invariants are
-//! checked at each event (`invariants.rs`).
+//! checked at each event (`invariants.rs`). A host may have a disk (`disk.rs`).
 //!
 //! Not simulated: TCP retransmission, and multiple threads.
 
+mod appenders;
 mod application;
 mod byzantine_peer;
 mod client;
 mod clock;
 mod cluster;
+mod disk;
 pub mod getrandom;
 mod host;
 mod invariants;
@@ -33,10 +35,12 @@ mod talk;
 mod trace;
 mod transaction_transport;
 
+pub use appenders::Appenders;
 pub use application::{App, AppContext};
 pub use client::{Client, CommandResult, Port};
 pub use clock::SimClock;
-pub use cluster::{Cluster, ClusterBuilder, Reshaper, Task};
+pub use cluster::{Cluster, ClusterBuilder, Outage, Reshaper, Task};
+pub use disk::{DiskFault, SimDisk};
 pub use host::ProcessState;
 pub use invariants::Coverage;
 pub use net::TurmoilNet;

@@ -1,11 +1,12 @@
 //! Arguments of the commands that query or change a cluster.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
-use scatterhoard_node::PartitionCount;
 use scatterhoard_node::settings::parse_partition_count;
+use scatterhoard_node::{PartitionCount, PersistenceMode};
 
 use super::TlsArgs;
 use crate::address::RemoteAddr;
@@ -131,9 +132,39 @@ pub(crate) struct RecoverArgs {
     pub(crate) admin: AdminArgs,
 
     /// Name of a node whose process has terminated and will not return with its data, as shown by `hoard
-    /// status`. If this is wrong, data that only this node has is lost. May be given several times
+    /// status`. If this is wrong, data that only this node has is lost. With persistence, this also gives up its data
+    /// folder, unless another running process has it. May be given several times
     #[arg(long, value_name = "NAME")]
     pub(crate) ended: Vec<String>,
+
+    /// Continue with the intact parts of damaged data files. Writes that no other file has are lost
+    #[arg(long)]
+    pub(crate) accept_damage: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct PersistenceArgs {
+    /// The new mode: always, everysec, snapshot or off [default: show the current one]
+    #[arg(value_name = "MODE")]
+    pub(crate) mode: Option<PersistenceMode>,
+
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+
+    /// Maximum time to wait until the promise of the mode holds [default: no limit]
+    #[arg(long, value_name = "TIME", requires = "mode")]
+    pub(crate) wait: Option<HumanDuration>,
+
+    /// Confirm that the mode off deletes the data files of all members
+    #[arg(long, requires = "mode")]
+    pub(crate) yes: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct CheckArgs {
+    /// The --data-dir of a node, or the folder of a backup
+    #[arg(value_name = "DIR")]
+    pub(crate) dir: PathBuf,
 }
 
 #[derive(Args)]

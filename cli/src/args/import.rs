@@ -18,12 +18,19 @@ rediss:// enables TLS. --tls, --cacert, --cert, --key and --sni apply only to th
 Examples:
   hoard import --from redis://old:6379 --to redis://new:7379        all databases
   hoard import --from redis://old:6379/0 --to redis://new:7379/1    database 0 into database 1
+  hoard import --from dump.rdb --to redis://new:7379                a dump
+  hoard import --from ./appendonlydir --to redis://new:7379         append-only files
   hoard import --from rediss://old --from-cacert old.pem --to rediss://new:7379 --cacert new.pem"
 )]
 pub(crate) struct ImportArgs {
-    /// The source: a server, or any node of a cluster. With /DATABASE, only that database is copied
-    #[arg(long, env = "HOARD_IMPORT_FROM", value_name = "URL", hide_env_values = true)]
+    /// The source: a server, or any node of a cluster. With /DATABASE, only that database is copied. Or the path
+    /// of an RDB file, an append-only file, or a folder with their manifest; - is standard input
+    #[arg(long, env = "HOARD_IMPORT_FROM", value_name = "URL|FILE", hide_env_values = true)]
     pub(crate) from: String,
+
+    /// Copy only this database of the source
+    #[arg(long, value_name = "NUMBER")]
+    pub(crate) from_database: Option<u32>,
 
     /// The target: the any-key port of a node. With /DATABASE, the keys go into that database. Repeat the flag with other
     /// nodes of the cluster, to continue with them if this one fails
@@ -40,9 +47,13 @@ pub(crate) struct ImportArgs {
     #[arg(long)]
     pub(crate) replace: bool,
 
-    /// Exit with 0 although unsupported data was left out, such as the types of modules. It is still listed
+    /// Leave out unsupported data, such as the types of modules, and exit with 0. It is still listed
     #[arg(long)]
     pub(crate) skip_unsupported: bool,
+
+    /// Accept an append-only file that ends within a command or a transaction, and ignore that end
+    #[arg(long)]
+    pub(crate) allow_truncated: bool,
 
     /// Copy keys that have tags, without their tags. HOARD.INVALIDATE TAG does not remove such copies
     #[arg(long)]

@@ -7,7 +7,9 @@
 //! it.
 
 mod admin;
+mod backup;
 mod bench;
+mod export;
 mod generated;
 mod import;
 mod node;
@@ -21,10 +23,12 @@ mod values;
 use clap::{Parser, Subcommand};
 
 pub(crate) use self::admin::{
-    AdminArgs, DrainArgs, HttpAddr, LeaveArgs, Pane, PartitionsArgs, ReadyArgs, RebalanceArgs,
-    RecoverArgs, StatusArgs, TopArgs,
+    AdminArgs, CheckArgs, DrainArgs, HttpAddr, LeaveArgs, Pane, PartitionsArgs, PersistenceArgs,
+    ReadyArgs, RebalanceArgs, RecoverArgs, StatusArgs, TopArgs,
 };
+pub(crate) use self::backup::{BackupArgs, RestoreArgs};
 pub(crate) use self::bench::{BenchArgs, BenchCommand};
+pub(crate) use self::export::{ExportArgs, ExportFormat};
 pub(crate) use self::generated::{CompletionsArgs, ManArgs};
 pub(crate) use self::import::ImportArgs;
 pub(crate) use self::node::{Layer, NodeArgs};
@@ -64,7 +68,7 @@ pub(crate) enum Command {
     /// cluster instead.
     ///
     /// On SIGTERM or SIGINT (Ctrl-C), the node leaves: it hands over its leaderships and data, then stops. A
-    /// second signal stops it immediately.
+    /// second signal stops it immediately. With persistence, it hands over only its leaderships, and keeps its files.
     Node(Box<NodeArgs>),
     /// Show the members, the partitions and any problems
     ///
@@ -97,7 +101,7 @@ pub(crate) enum Command {
     Drain(DrainArgs),
     /// Stop the contacted node after it has handed over its data
     ///
-    /// The same as SIGTERM: its leaderships and replicas move to other nodes; then its process stops, at the latest
+    /// As SIGTERM without persistence: its leaderships and replicas move to other nodes; then its process stops, at the latest
     /// after its --leave-timeout. To remove several nodes at once, use `hoard drain`.
     Leave(LeaveArgs),
     /// Show or change the number of partitions
@@ -120,20 +124,51 @@ pub(crate) enum Command {
     /// replica once the missing nodes have been restarted at their addresses. If they cannot be restarted,
     /// report them with --ended.
     ///
-    /// Without --ended, nothing is changed.
+    /// With persistence, it also waits for their data folders, and for a decision about damaged files.
+    ///
+    /// Without --ended or --accept-damage, nothing is changed.
     Recover(RecoverArgs),
     /// Show queues of pending database writes, and handle the rows that a database rejected
     ///
     /// For each queue: the rows and operations that wait for a worker, their memory, the age of the oldest one, the
     /// rejected rows (dead letters), and the last error of a worker.
     Queues(QueuesArgs),
-    /// Copy the keys and functions of a running Redis, Valkey or Scatterhoard into a cluster
+    /// Show or change which writes survive a stop of all nodes
+    ///
+    /// always: all acknowledged writes. everysec: all but those of the last 2 s. snapshot: those before the last
+    /// snapshot or clean stop. off: none; this deletes the data files of all members.
+    ///
+    /// All members need a --data-dir. The cluster serves clients during a change. Waits until the promise of the mode
+    /// holds, and exits with 1 if it does not within --wait.
+    Persistence(PersistenceArgs),
+    /// Verify a data folder or a backup, without starting a node
+    ///
+    /// Reads all files and compares their checksums. Changes nothing. Exits with 1 if a file is damaged or missing.
+    Check(CheckArgs),
+
+    /// Save the keys, functions and users of a running cluster in a folder
+    ///
+    /// Reads each partition from the HTTP port of its leader, while clients continue. The backup has every write that was
+    /// acknowledged before its start. It continues after a node has failed, and never overwrites another backup.
+    Backup(BackupArgs),
+
+    /// Load a backup into a running cluster of any size
+    ///
+    /// Verifies all files first: a damaged or incomplete backup changes nothing. Writes through the any-key port, so
+    /// --password is that of a user, not the admin token. Pending database writes are listed, but not restored.
+    Restore(RestoreArgs),
+    /// Copy the keys and functions of a running server, an RDB file or append-only files into a cluster
     ///
     /// Copies all databases with their deadlines, and of a cluster all shards. The source is only read. Stop its writers
     /// first: later changes are not copied.
     ///
     /// Lists everything that was left out, and then exits with 1.
     Import(ImportArgs),
+    /// Write all databases and functions into an RDB file, which Redis and Valkey load
+    ///
+    /// Each key is consistent, but different keys are read at different times. The file has no tags and no pending
+    /// writes.
+    Export(ExportArgs),
     /// Let a waiting node create a cluster without the nodes that do not answer
     ///
     /// A node with known addresses creates a cluster only after all of them have answered that they know of

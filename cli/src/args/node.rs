@@ -40,12 +40,11 @@ impl Layer {
     /// Makes the paths relative to this directory.
     pub(crate) fn resolve_paths(&mut self, directory: &Path) {
         let paths = FLAGS.iter().filter(|it| matches!(it.target, Target::Path(_)));
-        // `--data-dir` is only quoted in its error.
-        for name in paths.map(|it| it.spec.name).filter(|name| *name != "data-dir") {
+        for name in paths.map(|it| it.spec.name) {
             // A path that exists from the working directory keeps the meaning that it has in release 0.1.0.
-            for path in
-                self.0.get_mut(name).into_iter().flatten().filter(|it| !Path::new(it).exists())
-            {
+            // That has no data folder, which must not depend on the working directory.
+            let is_relative = |it: &&mut OsString| name == "data-dir" || !Path::new(it).exists();
+            for path in self.0.get_mut(name).into_iter().flatten().filter(is_relative) {
                 *path = directory.join(&*path).into();
             }
         }

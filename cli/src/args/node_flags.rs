@@ -27,7 +27,6 @@ pub(crate) struct NodeSettings {
     pub(crate) other_secret_file: Option<PathBuf>,
     pub(crate) admin_token_file: Option<PathBuf>,
     pub(crate) state_dir: Option<PathBuf>,
-    pub(crate) data_dir: Option<PathBuf>,
     pub(crate) threads: usize,
     pub(crate) log: LogFilter,
 }
@@ -41,7 +40,6 @@ impl Default for NodeSettings {
             other_secret_file: None,
             admin_token_file: None,
             state_dir: None,
-            data_dir: None,
             threads: 1,
             log: LogFilter::default(),
         }
@@ -102,7 +100,7 @@ pub(super) static FLAGS: LazyLock<Vec<NodeFlag>> = LazyLock::new(|| {
     insert_before("peer-tls", secret_flags());
     insert_before("tls", client_file_flags());
     insert_before("leave-timeout", vec![state_dir_flag()]);
-    insert_before("requirepass", vec![data_dir_flag()]);
+    insert_before("fsync", vec![data_dir_flag()]);
     all.extend(process_flags());
     all
 });
@@ -346,11 +344,11 @@ fn data_dir_flag() -> NodeFlag {
             name: "data-dir",
             value: "DIR",
             section: Section::Memory,
-            help: "Not supported in this release: keys are stored in memory, in several replicas. Setting \
-                   a directory is an error, so that nobody relies on it",
+            help: "Directory for the data of this node, so that it survives a stop of all nodes. Without one, \
+                   keys are only in memory, in several replicas",
         },
         None,
-        Target::Path(|it| &mut it.data_dir),
+        Target::Path(|it| &mut it.config.data_dir),
     )
 }
 

@@ -6,7 +6,7 @@ use crate::settings::tests::refused_line;
 use crate::units::ByteSize;
 
 /// Flags of `hoard node` that must keep their names.
-const NODE_FLAGS: [&str; 47] = [
+const NODE_FLAGS: [&str; 48] = [
     "--listen",
     "--any-key",
     "--http",
@@ -22,6 +22,7 @@ const NODE_FLAGS: [&str; 47] = [
     "--exclusive-name",
     "--zone",
     "--data-dir",
+    "--fsync",
     "--state-dir",
     "--maxmemory",
     "--maxmemory-policy",

@@ -251,10 +251,7 @@ fn a_secret_is_read_from_its_file_and_an_empty_one_is_refused() {
 fn invalid_settings_are_rejected() {
     let check =
         |flags: &str, message: &str| assert_eq!(refused(flags, None), (message.to_owned(), true));
-    check(
-        "--data-dir /var/lib/hoard",
-        "--data-dir /var/lib/hoard: not supported; keys are kept in memory only",
-    );
+    check("--fsync always", "--fsync always needs --data-dir");
     check("--min-replicas 4", "--min-replicas 4 is more than --replicas 3");
     check("--max-value 1b", "--max-value 1 is not between 1kb and 512mb");
     check("--max-value 1gb", "--max-value 1gb is not between 1kb and 512mb");
@@ -364,7 +361,11 @@ fn the_state_directory_has_a_default() {
 fn the_settings_file_of_the_package_is_valid() {
     let file = include_str!("../../../packaging/hoard.toml");
     let shipped = settings("", Some(file)).unwrap().config;
-    let default = Config { leave_timeout: shipped.leave_timeout, ..Config::default() };
+    let default = Config {
+        leave_timeout: shipped.leave_timeout,
+        data_dir: Some("/var/lib/hoard/data".into()),
+        ..Config::default()
+    };
     assert_eq!(format!("{shipped:?}"), format!("{default:?}"));
     let service = include_str!("../../../packaging/hoard.service");
     assert!(service.contains("\nTimeoutStopSec=5min\n"));

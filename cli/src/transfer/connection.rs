@@ -26,46 +26,46 @@ const LIMITS: ReplyLimits =
 
 /// Commands that are sent together.
 #[derive(Default)]
-pub(super) struct Pipeline {
+pub(crate) struct Pipeline {
     requests: Vec<u8>,
     commands_count: usize,
 }
 
 impl Pipeline {
-    pub(super) fn of(words: &[&[u8]]) -> Self {
+    pub(crate) fn of(words: &[&[u8]]) -> Self {
         let mut pipeline = Self::default();
         pipeline.push(words);
         pipeline
     }
 
-    pub(super) fn push(&mut self, words: &[&[u8]]) {
+    pub(crate) fn push(&mut self, words: &[&[u8]]) {
         Encoder::new(&mut self.requests, Protocol::Resp2).request(Args::from(words));
         self.commands_count += 1;
     }
 
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.requests.len()
     }
 
-    pub(super) fn commands_count(&self) -> usize {
+    pub(crate) fn commands_count(&self) -> usize {
         self.commands_count
     }
 }
 
 /// A number as an argument.
-pub(super) fn word(number: impl ToString) -> Vec<u8> {
+pub(crate) fn word(number: impl ToString) -> Vec<u8> {
     number.to_string().into_bytes()
 }
 
 /// An authenticated connection. It is unusable after a [`Failure`].
-pub(super) struct Connection {
+pub(crate) struct Connection {
     addr: RemoteAddr,
     stream: ClientStream<TcpStream>,
 }
 
 impl Connection {
     /// Connects to the server, with database 0 selected.
-    pub(super) fn open(endpoint: &Endpoint) -> Result<Self, Failure> {
+    pub(crate) fn open(endpoint: &Endpoint) -> Result<Self, Failure> {
         let url = &endpoint.url;
         let stream = connect(endpoint)
             .map_err(|error| Failure::Interrupted(format!("cannot connect to {url}: {error}")))?;
@@ -118,7 +118,7 @@ impl Connection {
         }))
     }
 
-    pub(super) fn select(&mut self, database: u32) -> Result<(), Failure> {
+    pub(crate) fn select(&mut self, database: u32) -> Result<(), Failure> {
         let reply = reply::success(self.query_one(&[b"SELECT", &word(database)])?);
         let context =
             |error| anyhow!("cannot select database {database} of {}: {error}", self.addr);
@@ -126,7 +126,7 @@ impl Connection {
     }
 
     /// Sends commands that can be repeated, until none of them has a temporary error.
-    pub(super) fn query(&mut self, pipeline: &Pipeline) -> Result<Replies, Failure> {
+    pub(crate) fn query(&mut self, pipeline: &Pipeline) -> Result<Replies, Failure> {
         let mut retries = Retries::default();
         loop {
             let replies = self.send(pipeline)?;
@@ -135,12 +135,12 @@ impl Connection {
         }
     }
 
-    pub(super) fn query_one(&mut self, words: &[&[u8]]) -> Result<Value, Failure> {
+    pub(crate) fn query_one(&mut self, words: &[&[u8]]) -> Result<Value, Failure> {
         Ok(self.query(&Pipeline::of(words))?.take())
     }
 
     /// Sends the commands once, and returns a reply for each.
-    pub(super) fn send(&mut self, pipeline: &Pipeline) -> Result<Vec<Value>, Failure> {
+    pub(crate) fn send(&mut self, pipeline: &Pipeline) -> Result<Vec<Value>, Failure> {
         self.exchange(pipeline).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => Failure::TimedOut(format!(
                 "no answer from {} for {} s",

@@ -13,13 +13,13 @@ const SOURCE_FLAGS: SettingNames =
 
 /// A server, and the way to connect to it. It is displayed as its address.
 #[derive(Clone)]
-pub(super) struct Endpoint {
-    pub(super) url: Url,
-    pub(super) tls: Option<ClientTls>,
+pub(crate) struct Endpoint {
+    pub(crate) url: Url,
+    pub(crate) tls: Option<ClientTls>,
 }
 
 impl Endpoint {
-    pub(super) fn source(url: Url, args: &ImportArgs) -> Result<Self, TlsConfigError> {
+    pub(crate) fn source(url: Url, args: &ImportArgs) -> Result<Self, TlsConfigError> {
         let flags = TlsArgs {
             tls: url.has_tls,
             cacert: args.from_cacert.clone(),
@@ -31,15 +31,15 @@ impl Endpoint {
     }
 
     /// One URL with TLS enables it for all.
-    pub(super) fn targets(urls: Vec<Url>, args: &ImportArgs) -> Result<Vec<Self>, TlsConfigError> {
+    pub(crate) fn targets(urls: Vec<Url>, flags: &TlsArgs) -> Result<Vec<Self>, TlsConfigError> {
         let seeds: Vec<_> = urls.iter().map(Url::to_string).collect();
-        let flags = args.tls.with_scheme(urls.iter().any(|url| url.has_tls));
+        let flags = flags.with_scheme(urls.iter().any(|url| url.has_tls));
         let tls = flags.load(&seeds, &SettingNames::FLAGS)?;
         Ok(urls.into_iter().map(|url| Self { url, tls: tls.clone() }).collect())
     }
 
     /// Another node of the same cluster.
-    pub(super) fn at(&self, addr: &RemoteAddr) -> Self {
+    pub(crate) fn at(&self, addr: &RemoteAddr) -> Self {
         Self { url: Url { addr: addr.clone(), ..self.url.clone() }, tls: self.tls.clone() }
     }
 }

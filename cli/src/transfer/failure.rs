@@ -17,7 +17,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A failure of a server or of the connection to it. Any of the commands that were sent may have been executed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// A later attempt may succeed.
     #[error("{0}")]
     Interrupted(String),
@@ -31,7 +31,7 @@ pub(super) enum Failure {
 
 /// The reason why one key was not copied.
 #[derive(Debug)]
-pub(super) enum KeyFailure {
+pub(crate) enum KeyFailure {
     /// It has expired or was deleted in the source.
     Gone,
     /// Another shard of the source has it now.
@@ -69,19 +69,19 @@ impl From<BadReply> for KeyFailure {
 
 /// The failed attempts of one operation.
 #[derive(Default)]
-pub(super) struct Retries {
+pub(crate) struct Retries {
     first_failed_at: Option<Instant>,
     failures_count: u32,
 }
 
 impl Retries {
     /// Returns true until the first call of [`Self::wait`].
-    pub(super) fn is_first_failure(&self) -> bool {
+    pub(crate) fn is_first_failure(&self) -> bool {
         self.failures_count == 0
     }
 
     /// Pauses before the next attempt, or returns the reason of the failure if there have been enough.
-    pub(super) fn wait(&mut self, reason: &str) -> anyhow::Result<()> {
+    pub(crate) fn wait(&mut self, reason: &str) -> anyhow::Result<()> {
         let elapsed = self.first_failed_at.get_or_insert_with(Instant::now).elapsed();
         self.failures_count += 1;
         if elapsed > RETRY_TIME && self.failures_count >= ATTEMPTS_COUNT_MIN {

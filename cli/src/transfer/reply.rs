@@ -6,7 +6,7 @@ use super::report::printable;
 
 /// A reply that does not have the expected type.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum BadReply {
+pub(crate) enum BadReply {
     #[error("{}", printable(.0.as_bytes()))]
     Error(String),
     #[error("a reply in an unknown format")]
@@ -14,17 +14,17 @@ pub(super) enum BadReply {
 }
 
 /// The first word of an error, such as `MOVED`.
-pub(super) fn error_code(text: &str) -> &str {
+pub(crate) fn error_code(text: &str) -> &str {
     text.split_once(' ').map_or(text, |(code, _)| code)
 }
 
 /// Returns true if the server lacks the command. Redis has no error code for that.
-pub(super) fn is_unknown_command(reply: &Value) -> bool {
+pub(crate) fn is_unknown_command(reply: &Value) -> bool {
     matches!(reply, Value::Error(text) if text.starts_with("ERR unknown command"))
 }
 
 /// The first error of a server that cannot serve a command at present, such as one without a leader.
-pub(super) fn temporary_error(replies: &[Value]) -> Option<String> {
+pub(crate) fn temporary_error(replies: &[Value]) -> Option<String> {
     const CODES: [&str; 7] =
         ["CLUSTERDOWN", "INDOUBT", "NOREPLICAS", "TRYAGAIN", "LOADING", "BUSY", "MASTERDOWN"];
     replies.iter().find_map(|reply| match reply {
@@ -34,14 +34,14 @@ pub(super) fn temporary_error(replies: &[Value]) -> Option<String> {
 }
 
 /// Any reply except an error.
-pub(super) fn success(reply: Value) -> Result<Value, BadReply> {
+pub(crate) fn success(reply: Value) -> Result<Value, BadReply> {
     match reply {
         Value::Error(text) => Err(BadReply::Error(text)),
         reply => Ok(reply),
     }
 }
 
-pub(super) fn bytes(reply: Value) -> Result<Vec<u8>, BadReply> {
+pub(crate) fn bytes(reply: Value) -> Result<Vec<u8>, BadReply> {
     match success(reply)? {
         Value::Bulk(bytes) => Ok(bytes),
         Value::Simple(text) => Ok(text.into_bytes()),
@@ -49,12 +49,12 @@ pub(super) fn bytes(reply: Value) -> Result<Vec<u8>, BadReply> {
     }
 }
 
-pub(super) fn text(reply: Value) -> Result<String, BadReply> {
+pub(crate) fn text(reply: Value) -> Result<String, BadReply> {
     bytes(reply).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// `None` for a negative integer or null, which mean "unknown" or "never".
-pub(super) fn optional_number(reply: Value) -> Result<Option<u64>, BadReply> {
+pub(crate) fn optional_number(reply: Value) -> Result<Option<u64>, BadReply> {
     match success(reply)? {
         Value::Integer(number) => Ok(number.try_into().ok()),
         Value::Null => Ok(None),
@@ -62,11 +62,11 @@ pub(super) fn optional_number(reply: Value) -> Result<Option<u64>, BadReply> {
     }
 }
 
-pub(super) fn number(reply: Value) -> Result<u64, BadReply> {
+pub(crate) fn number(reply: Value) -> Result<u64, BadReply> {
     optional_number(reply)?.ok_or(BadReply::Unexpected)
 }
 
-pub(super) fn array(reply: Value) -> Result<Vec<Value>, BadReply> {
+pub(crate) fn array(reply: Value) -> Result<Vec<Value>, BadReply> {
     match success(reply)? {
         Value::Array(values) => Ok(values),
         _ => Err(BadReply::Unexpected),
@@ -74,39 +74,39 @@ pub(super) fn array(reply: Value) -> Result<Vec<Value>, BadReply> {
 }
 
 /// The first elements of an array. Later versions of a server may append others.
-pub(super) fn tuple<const COUNT: usize>(reply: Value) -> Result<[Value; COUNT], BadReply> {
+pub(crate) fn tuple<const COUNT: usize>(reply: Value) -> Result<[Value; COUNT], BadReply> {
     let mut values = array(reply)?;
     values.truncate(COUNT);
     values.try_into().map_err(|_| BadReply::Unexpected)
 }
 
-pub(super) fn strings(reply: Value) -> Result<Vec<Vec<u8>>, BadReply> {
+pub(crate) fn strings(reply: Value) -> Result<Vec<Vec<u8>>, BadReply> {
     array(reply)?.into_iter().map(bytes).collect()
 }
 
 /// The elements of a flat list of pairs.
-pub(super) fn pairs<T>(values: Vec<T>) -> impl Iterator<Item = (T, T)> {
+pub(crate) fn pairs<T>(values: Vec<T>) -> impl Iterator<Item = (T, T)> {
     let mut values = values.into_iter();
     std::iter::from_fn(move || values.next().zip(values.next()))
 }
 
 /// The reply to `TIME`, in Unix milliseconds.
-pub(super) fn time_ms(reply: Value) -> Result<u64, BadReply> {
+pub(crate) fn time_ms(reply: Value) -> Result<u64, BadReply> {
     let parse = |part| text(part)?.parse::<u64>().map_err(|_| BadReply::Unexpected);
     let [seconds, micros] = tuple(reply)?;
     Ok(parse(seconds)?.saturating_mul(1000).saturating_add(parse(micros)? / 1000))
 }
 
 /// A map: an array of names and values.
-pub(super) struct Fields(Vec<(Value, Value)>);
+pub(crate) struct Fields(Vec<(Value, Value)>);
 
 impl Fields {
-    pub(super) fn new(reply: Value) -> Result<Self, BadReply> {
+    pub(crate) fn new(reply: Value) -> Result<Self, BadReply> {
         Ok(Self(pairs(array(reply)?).collect()))
     }
 
     /// Removes the value of a field. Null if there is none.
-    pub(super) fn take(&mut self, name: &str) -> Value {
+    pub(crate) fn take(&mut self, name: &str) -> Value {
         let is_name = |it: &Value| match it {
             Value::Bulk(bytes) => bytes == name.as_bytes(),
             Value::Simple(text) => text == name,
@@ -118,14 +118,14 @@ impl Fields {
 }
 
 /// The replies to a pipeline, in the order of its commands.
-pub(super) struct Replies(std::vec::IntoIter<Value>);
+pub(crate) struct Replies(std::vec::IntoIter<Value>);
 
 impl Replies {
-    pub(super) fn new(replies: Vec<Value>) -> Self {
+    pub(crate) fn new(replies: Vec<Value>) -> Self {
         Self(replies.into_iter())
     }
 
-    pub(super) fn take(&mut self) -> Value {
+    pub(crate) fn take(&mut self) -> Value {
         self.0.next().expect("each command has a reply")
     }
 }

@@ -13,24 +13,24 @@ const TICK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The kind of reason why something was left out.
 #[derive(Clone, Copy)]
-pub(super) enum Omission {
+pub(crate) enum Omission {
     /// `--skip-unsupported` accepts it.
     Unsupported,
     Rejected,
 }
 
-pub(super) struct Report {
+pub(crate) struct Report {
     bar: ProgressBar,
     /// Copied keys by their database in the source.
     keys_counts: BTreeMap<u32, u64>,
     libraries_count: u64,
-    pub(super) unsupported_count: u64,
-    pub(super) rejected_count: u64,
+    pub(crate) unsupported_count: u64,
+    pub(crate) rejected_count: u64,
 }
 
 impl Report {
     /// Starts the progress bar.
-    pub(super) fn new(expected_keys_count: u64) -> Self {
+    pub(crate) fn new(expected_keys_count: u64) -> Self {
         let bar =
             progress::bar("copying {wide_bar} {human_pos} of {human_len} keys, {elapsed}{msg}");
         bar.set_length(expected_keys_count);
@@ -39,25 +39,25 @@ impl Report {
         Self { bar, keys_counts, libraries_count: 0, unsupported_count: 0, rejected_count: 0 }
     }
 
-    pub(super) fn count_key(&mut self, database: u32) {
+    pub(crate) fn count_key(&mut self, database: u32) {
         *self.keys_counts.entry(database).or_default() += 1;
         self.advance();
     }
 
-    pub(super) fn count_library(&mut self) {
+    pub(crate) fn count_library(&mut self) {
         self.libraries_count += 1;
     }
 
     /// Shows the progress within a large key.
-    pub(super) fn show_elements(&self, read_count: u64, count: u64) {
+    pub(crate) fn show_elements(&self, read_count: u64, count: u64) {
         self.bar.set_message(format!(", element {read_count} of {count}"));
     }
 
-    pub(super) fn hide_elements(&self) {
+    pub(crate) fn hide_elements(&self) {
         self.bar.set_message("");
     }
 
-    pub(super) fn leave_out_key(
+    pub(crate) fn leave_out_key(
         &mut self,
         database: u32,
         key: &[u8],
@@ -69,7 +69,7 @@ impl Report {
     }
 
     /// Prints the line at once: there may be millions.
-    pub(super) fn leave_out(&mut self, what: &str, kind: Omission, reason: &str) {
+    pub(crate) fn leave_out(&mut self, what: &str, kind: Omission, reason: &str) {
         match kind {
             Omission::Unsupported => self.unsupported_count += 1,
             Omission::Rejected => self.rejected_count += 1,
@@ -86,7 +86,7 @@ impl Report {
     }
 
     /// Removes the bar, and prints the counts.
-    pub(super) fn finish(&self) {
+    pub(crate) fn finish(&self) {
         self.bar.finish_and_clear();
         let mut text =
             format!("copied {}", counted(self.keys_counts.values().sum(), "key", "keys"));
@@ -103,21 +103,21 @@ impl Report {
 }
 
 /// Prints a fact that does not make the transfer fail.
-pub(super) fn warn(text: &str) {
+pub(crate) fn warn(text: &str) {
     eprintln!("hoard: warning: {text}");
 }
 
-pub(super) fn counted(count: u64, one: &str, several: &str) -> String {
+pub(crate) fn counted(count: u64, one: &str, several: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { several })
 }
 
 /// A name as `redis-cli` reads it.
-pub(super) fn quoted(name: &[u8]) -> String {
+pub(crate) fn quoted(name: &[u8]) -> String {
     format!("\"{}\"", printable(name).replace('"', "\\\""))
 }
 
 /// Bytes from a server as one line that a terminal does not interpret. Printable characters stay as they are.
-pub(super) fn printable(bytes: &[u8]) -> String {
+pub(crate) fn printable(bytes: &[u8]) -> String {
     let mut text = String::new();
     let escape = |text: &mut String, bytes: &[u8]| {
         for byte in bytes {

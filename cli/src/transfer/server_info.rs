@@ -11,10 +11,10 @@ use super::record::Library;
 use super::reply::{self, BadReply, Fields};
 
 /// The fields of `INFO`.
-pub(super) struct ServerInfo(BTreeMap<String, String>);
+pub(crate) struct ServerInfo(BTreeMap<String, String>);
 
 impl ServerInfo {
-    pub(super) fn read(connection: &mut Connection) -> Result<Self, Failure> {
+    pub(crate) fn read(connection: &mut Connection) -> Result<Self, Failure> {
         let text = reply::text(connection.query_one(&[b"INFO"])?).context("INFO failed")?;
         let fields = text.lines().filter_map(|line| line.split_once(':'));
         Ok(Self(fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()))
@@ -25,31 +25,31 @@ impl ServerInfo {
     }
 
     /// Identifies the process. Proxies may have none.
-    pub(super) fn run_id(&self) -> Option<&str> {
+    pub(crate) fn run_id(&self) -> Option<&str> {
         self.0.get("run_id").map(String::as_str)
     }
 
-    pub(super) fn is_scatterhoard(&self) -> bool {
+    pub(crate) fn is_scatterhoard(&self) -> bool {
         self.field("server_name") == "scatterhoard"
     }
 
     /// Returns true for a port that serves only the slots of its node.
-    pub(super) fn is_cluster(&self) -> bool {
+    pub(crate) fn is_cluster(&self) -> bool {
         self.field("cluster_enabled") == "1"
     }
 
-    pub(super) fn is_sentinel(&self) -> bool {
+    pub(crate) fn is_sentinel(&self) -> bool {
         self.0.contains_key("sentinel_masters")
     }
 
     /// Returns true if the server has `PEXPIRETIME`, which came with Redis 7.
-    pub(super) fn has_expire_time(&self) -> bool {
+    pub(crate) fn has_expire_time(&self) -> bool {
         let major = self.field("redis_version").split('.').next();
         major.and_then(|major| major.parse::<u32>().ok()).is_some_and(|major| major >= 7)
     }
 
     /// The number of keys in each database that has some.
-    pub(super) fn keyspace(&self) -> impl Iterator<Item = (u32, u64)> {
+    pub(crate) fn keyspace(&self) -> impl Iterator<Item = (u32, u64)> {
         self.0.iter().filter_map(|(name, value)| {
             let count = value.split(',').find_map(|part| part.strip_prefix("keys="))?;
             Some((name.strip_prefix("db")?.parse().ok()?, count.parse().ok()?))
@@ -58,10 +58,10 @@ impl ServerInfo {
 }
 
 /// The command that [`libraries`] needs.
-pub(super) const LIST_LIBRARIES: &[&[u8]] = &[b"FUNCTION", b"LIST", b"WITHCODE"];
+pub(crate) const LIST_LIBRARIES: &[&[u8]] = &[b"FUNCTION", b"LIST", b"WITHCODE"];
 
 /// The function libraries in the reply to [`LIST_LIBRARIES`]. A server without that command has none.
-pub(super) fn libraries(reply: Value) -> Result<Vec<Library>, BadReply> {
+pub(crate) fn libraries(reply: Value) -> Result<Vec<Library>, BadReply> {
     if reply::is_unknown_command(&reply) {
         return Ok(Vec::new());
     }

@@ -16,7 +16,7 @@ use anyhow::{Context as _, anyhow, bail};
 use scatterhoard_resp::Value;
 
 use self::expected::ExpectedKeys;
-pub(super) use self::upload::Upload;
+pub(crate) use self::upload::Upload;
 use super::connection::{Connection, Pipeline, word};
 use super::endpoint::Endpoint;
 use super::failure::{Failure, KeyFailure, Retries};
@@ -45,6 +45,8 @@ pub(super) struct Sink {
     expected: BTreeMap<u32, ExpectedKeys>,
     /// Number of keys that were sent more than once.
     pub(super) resent_count: u64,
+    /// True if the nodes are cluster ports. A redirected key is then sent again, to the named node.
+    pub(super) follows_redirects: bool,
 }
 
 impl Sink {
@@ -61,6 +63,7 @@ impl Sink {
             value_bytes_max,
             expected: BTreeMap::new(),
             resent_count: 0,
+            follows_redirects: false,
         })
     }
 
@@ -220,6 +223,12 @@ impl Sink {
                 push(&[b"RESTORE", key, deadline.unwrap_or(b"0"), payload, b"REPLACE", b"ABSTTL"])
             }
             (Content::Payload(_), _) => Err("its encoding is unknown".to_owned()),
+            (Content::Commands(commands), _) => {
+                let commands: Vec<Vec<&[u8]>> =
+                    commands.iter().map(|it| it.iter().map(Vec::as_slice).collect()).collect();
+                commands.iter().try_for_each(|words| self.check_size(words))?;
+                commands.iter().try_for_each(|words| push(words))
+            }
         }
     }
 
@@ -237,6 +246,9 @@ impl Sink {
 
     /// The outcome of the commands for one key. The outer error is the reason to send them again, the inner one a rejection.
     fn outcome(&self, replies: &[Value]) -> Result<Result<(), String>, String> {
+        if let Some(node) = self.redirect(replies) {
+            return Err(format!("a key was redirected to {node}"));
+        }
         if let Some(error) = temporary_error(replies) {
             return Err(format!("{} replied: {error}", self.nodes[0]));
         }
@@ -247,8 +259,19 @@ impl Sink {
         Ok(error.map_or(Ok(()), |error| Err(rejection(error))))
     }
 
+    fn redirect(&self, replies: &[Value]) -> Option<Endpoint> {
+        replies.iter().find_map(|reply| match reply {
+            Value::Error(text) if self.follows_redirects && error_code(text) == "MOVED" => {
+                let (host, port) = text.rsplit(' ').next()?.rsplit_once(':')?;
+                let addr = format!("{host}:{port}").parse().or(format!("[{host}]:{port}").parse());
+                Some(self.nodes[0].at(&addr.ok()?))
+            }
+            _ => None,
+        })
+    }
+
     /// Sends a command that can be repeated, until its outcome is known.
-    fn call(&mut self, words: &[&[u8]]) -> anyhow::Result<Value> {
+    pub(super) fn call(&mut self, words: &[&[u8]]) -> anyhow::Result<Value> {
         let (pipeline, mut retries) = (Pipeline::of(words), Retries::default());
         loop {
             let replies = split_interruption(self.send(&pipeline))?;
@@ -271,6 +294,11 @@ impl Sink {
             return Err(
                 anyhow!("the target is full (OOM): raise its --maxmemory, or add nodes").into()
             );
+        }
+        if let Some(node) = self.redirect(&replies) {
+            self.nodes.retain(|it| it.url.addr != node.url.addr);
+            self.nodes.insert(self.nodes.len().min(1), node);
+            return Ok(replies);
         }
         self.failures_count = temporary_error(&replies).map_or(0, |_| self.failures_count + 1);
         self.connection = (self.failures_count < NODE_FAILURES_COUNT_MAX).then_some(connection);

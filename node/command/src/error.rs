@@ -168,6 +168,12 @@ pub enum CommandError {
     /// An unknown or incomplete option of `XCLAIM`, printable.
     #[error("ERR Unrecognized XCLAIM option '{0}'")]
     ClaimOption(String),
+    /// An unknown option of `REPLCONF`, printable.
+    #[error("ERR Unrecognized REPLCONF option: {0}")]
+    SyncOption(String),
+    /// `HOARD.RESTORE` with bytes that are no Bloom filter.
+    #[error("ERR the value of FILTER is not a valid Bloom filter")]
+    RestoreFilter,
     /// This operation on sorted sets has a `numkeys` below 1.
     #[error("ERR at least 1 input key is needed for '{0}' command")]
     NoInputKeys(&'static str),

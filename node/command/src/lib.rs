@@ -33,6 +33,7 @@ mod number;
 mod optional_keys;
 mod owned;
 mod parse;
+mod persistence;
 mod pubsub;
 mod reply;
 mod server;
@@ -63,6 +64,9 @@ pub use lookup::{resolve, resolve_name};
 pub use monitor::{MonitorHead, write_monitor_line};
 pub use owned::OwnedCommand;
 pub use parse::{BlockTimeout, first_stream_id_index, parse};
+pub use persistence::{
+    DiskWait, ExportCommand, ExportContent, ExportOptions, SaveCommand, SyncOption,
+};
 pub use pubsub::{ChannelKind, PubSubQuery, TopicKind};
 pub use reply::{encode_error, encode_reply};
 pub use scatterhoard_store::Glob;

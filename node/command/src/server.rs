@@ -1,6 +1,9 @@
 //! Commands for a node or the cluster.
 
-use crate::{ClusterCommand, CommandSpec, FunctionCommand, Glob, ScriptCommand};
+use crate::{
+    ClusterCommand, CommandSpec, DiskWait, ExportCommand, FunctionCommand, Glob, SaveCommand,
+    ScriptCommand,
+};
 
 /// A command for the node or the cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,8 +38,14 @@ pub enum ServerCommand<'a> {
     Time,
     /// `ROLE`: `master`, the replication offset, and no replicas.
     Role,
-    /// `LASTSAVE`: the start of the node, in seconds since the Unix epoch.
+    /// `LASTSAVE`: the last save or the start of the node, in seconds since the Unix epoch.
     LastSave,
+    /// `SAVE`, `BGSAVE` and `BGREWRITEAOF`
+    Save(SaveCommand),
+    /// `WAITAOF` with a number above 0: how many leaders and followers have the earlier writes on disk.
+    WaitForDisks(DiskWait),
+    /// `SYNC`, `REPLCONF` and `HOARD.EXPORT`
+    Export(ExportCommand),
     /// `MODULE LIST`: an empty array.
     Modules,
     /// `ACL …`, except `ACL CAT`, which is a query of the command table.

@@ -50,7 +50,7 @@ pub enum SessionCommand<'a> {
         /// Milliseconds: `[0, 2^63)`. 0 means no timeout.
         timeout_ms: u64,
     },
-    /// `WAITAOF 0 replicas milliseconds`: two zeros, because no node writes files.
+    /// `WAITAOF 0 0 milliseconds`: as [`ServerCommand::WaitForDisks`](crate::ServerCommand::WaitForDisks), without a wait.
     WaitForFiles,
     /// `SUBSCRIBE`, `PSUBSCRIBE` and `SSUBSCRIBE`
     Subscribe {

@@ -101,6 +101,8 @@ named! {
         AllowBusy "allow_busy",
         /// Rejected while a replica loads its data.
         NoAsyncLoading "no_async_loading",
+        /// Not allowed in transactions.
+        NoMulti "no_multi",
     }
 }
 

@@ -46,8 +46,8 @@ use crate::{
     parse::{
         acl, bitmaps, client, cluster, command, compare, config, connection, debug, dump, filters,
         generic, geo, hash_expiry, hashes, hoard, hyperloglog, latency, lists, memory, module,
-        object, pubsub, queues, scripting, server, sets, slowlog, sort, sorted_ranges, sorted_sets,
-        stream_groups, streams, strings, transactions,
+        object, persistence, pubsub, queues, restore, scripting, server, sets, slowlog, sort,
+        sorted_ranges, sorted_sets, stream_groups, streams, strings, transactions,
     },
 };
 
@@ -138,6 +138,7 @@ const GROUPS: &[&[CommandSpec]] = &[
     pubsub::COMMANDS,
     cluster::COMMANDS,
     server::COMMANDS,
+    persistence::COMMANDS,
     command::COMMANDS,
     config::COMMANDS,
     debug::COMMANDS,
@@ -147,6 +148,7 @@ const GROUPS: &[&[CommandSpec]] = &[
     acl::COMMANDS,
     module::COMMANDS,
     hoard::COMMANDS,
+    restore::COMMANDS,
     queues::COMMANDS,
     filters::COMMANDS,
 ];

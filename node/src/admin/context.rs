@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use scatterhoard_api as api;
 use scatterhoard_cluster::LogLimiter;
 use scatterhoard_resp::Value;
-use scatterhoard_ring::Database;
+use scatterhoard_ring::{ClusterMap, Database};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 
@@ -134,5 +134,10 @@ impl AdminContext {
             ring_turn: Arc::default(),
             client_registry,
         }
+    }
+
+    /// The cluster map, once this node is admitted. Before that, it may have an outdated one from its data folder.
+    pub(super) fn member_map(&self) -> Option<Arc<ClusterMap>> {
+        self.shared.is_admitted().then(|| self.shared.cluster_map.newest()).flatten()
     }
 }

@@ -2,11 +2,14 @@
 //! node and the cluster.
 
 mod access;
+mod backup;
 mod keys;
+mod limits;
 mod live;
 mod parameters;
 mod partitions;
 mod permissions;
+mod persistence;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -26,9 +29,11 @@ use scatterhoard_api::{DOCUMENT, Operation};
 use scatterhoard_cluster::{BoxStream, ConnectionLimit, Listener};
 use scatterhoard_ring::{MemberState, NodeId};
 use serde::Serialize;
+use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
 use access::{Caller, Denied};
+use limits::{FILES_COUNT_MAX, Limits};
 use permissions::Permissions;
 
 use crate::admin::context::{AdminContext, CommandExecutor};
@@ -61,9 +66,6 @@ const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time for which a node can release its leaderships.
 const RELEASE_MINUTES_MAX: u64 = 24 * 60;
 
-/// Maximum duration of a connection.
-const CONNECTION_TIMEOUT: Duration = Duration::from_secs(300);
-
 /// The web page.
 const PAGE: &str = include_str!("http/page.html");
 
@@ -77,6 +79,7 @@ pub(crate) async fn serve(
     mut listener: Box<dyn Listener>,
 ) {
     let limit = ConnectionLimit::new(CONNECTIONS_COUNT_MAX);
+    let file_permits = Arc::new(Semaphore::new(FILES_COUNT_MAX));
     loop {
         let accepted = tokio::select! {
             biased;
@@ -88,13 +91,15 @@ pub(crate) async fn serve(
             continue;
         };
         let admission = limit.admit(from.ip());
+        let limits = Limits::new(Arc::clone(&file_permits));
         let (core, commands) = (Arc::clone(&core), Arc::clone(&commands));
         core.shared.tasks.clone().spawn(async move {
             let shutdown = core.shared.shutdown.clone();
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => {}
-                _late = tokio::time::timeout(CONNECTION_TIMEOUT, handle_connection(core, commands, stream, from)) => {}
+                () = handle_connection(core, commands, stream, from, &limits) => {}
+                () = limits.expired() => {}
                 () = admission.evicted() => {}
             }
         });
@@ -108,6 +113,7 @@ async fn handle_connection(
     commands: Arc<dyn CommandExecutor>,
     stream: BoxStream,
     from: SocketAddr,
+    limits: &Limits,
 ) {
     let Ok(Ok(accepted)) =
         tokio::time::timeout(HEADER_TIMEOUT, core.shared.tls.accept(stream, from)).await
@@ -119,8 +125,9 @@ async fn handle_connection(
     let service = service_fn(move |request| {
         let (core, commands, caller) =
             (Arc::clone(&core), Arc::clone(&commands), Arc::clone(&caller));
+        let limits = limits.clone();
         deprecated::with_old_routes(request, async move |request| {
-            respond(&core, &*commands, &caller, request).await
+            respond(&core, &*commands, &caller, &limits, request).await
         })
     });
     let served = hyper::server::conn::http1::Builder::new()
@@ -140,6 +147,7 @@ async fn respond(
     core: &Arc<AdminContext>,
     commands: &dyn CommandExecutor,
     caller: &Caller,
+    limits: &Limits,
     mut request: Request<Incoming>,
 ) -> Response<Body> {
     let operation = Operation::find(request.method(), request.uri().path());
@@ -156,7 +164,7 @@ async fn respond(
             let checked = permissions.check_operation(operation, query).and(checked);
             let checked = checked.and(parameters::check_body(operation, request.body_mut()).await);
             let mut response = match checked {
-                Ok(()) => handle_request(core, &permissions, operation, request).await,
+                Ok(()) => handle_request(core, &permissions, limits, operation, request).await,
                 Err(reason) => text_response(StatusCode::BAD_REQUEST, format!("{reason}\n")),
             };
             if permissions.has_denied.into_inner() {
@@ -180,6 +188,7 @@ async fn respond(
 async fn handle_request(
     core: &Arc<AdminContext>,
     commands: &dyn CommandExecutor,
+    limits: &Limits,
     operation: Operation,
     request: Request<Incoming>,
 ) -> Response<Body> {
@@ -190,7 +199,9 @@ async fn handle_request(
         Operation::Page => typed_response(StatusCode::OK, "text/html; charset=utf-8", PAGE),
         Operation::Document => typed_response(StatusCode::OK, "application/json", DOCUMENT),
         Operation::Health => text_response(StatusCode::OK, "ok\n".to_owned()),
-        Operation::Ready if query_value(query, "cluster").is_some() => cluster_ready(core, query),
+        Operation::Ready if query_value(query, "cluster").is_some() => {
+            cluster_ready(core, query).await
+        }
         Operation::Ready => readiness_response(&readiness::not_ready(core)),
         Operation::Metrics => {
             let text = deprecated::with_old_metrics(metrics::text(core));
@@ -206,10 +217,7 @@ async fn handle_request(
         Operation::SlowCommands => inspect(InspectRequest::SlowCommands).await,
         Operation::Clients => inspect(InspectRequest::Clients).await,
         Operation::Live => response(StatusCode::OK, "text/event-stream", live::body(core)),
-        Operation::Leave => {
-            core.control.leave_requested.cancel();
-            text_response(StatusCode::ACCEPTED, "leaving\n".to_owned())
-        }
+        Operation::Leave => leave(core),
         Operation::Drain => match query_value(query, "node") {
             Some(name) => drain_node(core, &name).await,
             None => missing_node_response(),
@@ -232,7 +240,10 @@ async fn handle_request(
         Operation::ReleaseLeaderships => release_leaderships(core, query),
         Operation::SetPartitions => partitions::set_count(core, query).await,
         Operation::Preview => partitions::preview(core, query).await,
+        Operation::SetPersistence => persistence::set_mode(core, query).await,
+        Operation::AcceptDamage => persistence::accept_damage(core),
         Operation::Ring => partitions::ring(core).await,
+        Operation::Backup => backup::respond(core, limits, query).await,
     }
 }
 
@@ -243,9 +254,12 @@ async fn history_response(core: &Arc<AdminContext>, query: &str) -> Response<Bod
     json_response(&inspect::collect(core, &InspectRequest::History { after_ms }).await)
 }
 
-fn cluster_ready(core: &AdminContext, query: &str) -> Response<Body> {
+async fn cluster_ready(core: &Arc<AdminContext>, query: &str) -> Response<Body> {
     match members_named(core, query_values(query, "except")) {
-        Ok(excepted) => readiness_response(&status::not_ready(core, &excepted)),
+        Ok(excepted) => match &status::not_ready(core, &excepted)[..] {
+            [] => readiness_response(&persistence::missing_voters(core, &excepted).await),
+            reasons => readiness_response(reasons),
+        },
         Err(name) => text_response(StatusCode::NOT_FOUND, format!("no member named {name}\n")),
     }
 }
@@ -310,8 +324,16 @@ fn readiness_response(reasons: &[String]) -> Response<Body> {
     }
 }
 
+fn leave(core: &AdminContext) -> Response<Body> {
+    if let Some(text) = persistence::restart_text(core) {
+        return text_response(StatusCode::SERVICE_UNAVAILABLE, text);
+    }
+    core.control.leave_requested.cancel();
+    text_response(StatusCode::ACCEPTED, "leaving\n".to_owned())
+}
+
 async fn drain_node(core: &Arc<AdminContext>, name: &str) -> Response<Body> {
-    let Some(map) = core.shared.cluster_map.newest() else {
+    let Some(map) = core.member_map() else {
         return text_response(StatusCode::SERVICE_UNAVAILABLE, "not a member yet\n".to_owned());
     };
     let Some(member) = map.member_named(name) else {
@@ -330,6 +352,9 @@ async fn drain_node(core: &Arc<AdminContext>, name: &str) -> Response<Body> {
 
 /// Requests that this node creates a cluster without waiting for other nodes. Responds when it is a member.
 async fn create_cluster(core: &AdminContext) -> Response<Body> {
+    if let Some(text) = persistence::restart_text(core) {
+        return text_response(StatusCode::CONFLICT, format!("no cluster created: {text}"));
+    }
     let mut maps = core.shared.cluster_map.subscribe();
     if maps.borrow_and_update().is_some() {
         return text_response(StatusCode::CONFLICT, "a member of a cluster already\n".to_owned());
@@ -370,7 +395,7 @@ async fn create_cluster(core: &AdminContext) -> Response<Body> {
 }
 
 async fn upgrade_cluster(core: &Arc<AdminContext>) -> Response<Body> {
-    let (status, text) = match core.shared.cluster_map.newest() {
+    let (status, text) = match core.member_map() {
         None => (StatusCode::SERVICE_UNAVAILABLE, core.control.bootstrap.not_member_text()),
         Some(_) => match upgrade::request(&core.control).await {
             Ok(map) => (StatusCode::OK, versions::status(core, &map).text),
@@ -414,7 +439,7 @@ fn members_named<'a>(
     core: &AdminContext,
     names: impl Iterator<Item = Cow<'a, str>>,
 ) -> Result<BTreeSet<NodeId>, Cow<'a, str>> {
-    let Some(map) = core.shared.cluster_map.newest() else { return Ok(BTreeSet::new()) };
+    let Some(map) = core.member_map() else { return Ok(BTreeSet::new()) };
     let members = names.map(|name| map.member_named(&name).map(|it| it.node).ok_or(name));
     members.collect()
 }

@@ -1,7 +1,9 @@
 //! `INFO`: the sections and fields of Redis, with CR LF line ends.
 //!
 //! Contains the fields that clients, exporters and dashboards read. Fields of missing features (such as
-//! files) are 0 if tools expect them, and omitted otherwise.
+//! forks) are 0 if tools expect them, and omitted otherwise.
+
+mod persistence;
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -31,7 +33,7 @@ const SECTIONS: [Section; 13] = [
     Section { name: "Server", by_default: true, write: server },
     Section { name: "Clients", by_default: true, write: clients },
     Section { name: "Memory", by_default: true, write: memory },
-    Section { name: "Persistence", by_default: true, write: persistence },
+    Section { name: "Persistence", by_default: true, write: persistence::write },
     Section { name: "Stats", by_default: true, write: stats },
     Section { name: "Replication", by_default: true, write: replication },
     Section { name: "CPU", by_default: true, write: cpu },
@@ -243,38 +245,6 @@ fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("mem_near_copies", memory.near_bytes);
     lines.put("mem_not_freed_yet", memory.garbage_bytes);
     lines.put("lazyfree_pending_objects", 0);
-}
-
-/// The start of the node in Unix seconds, as in a Redis server that has never saved.
-pub(crate) fn last_save_secs(core: &AdminContext) -> u64 {
-    core.shared.started_at.millis() / 1000
-}
-
-/// Number of write commands that clients and scripts on this node have executed without an error.
-fn writes_count(core: &AdminContext) -> u64 {
-    let is_write =
-        |name| scatterhoard_command::commands().any(|it| it.is_write() && it.name == name);
-    let writes = core.shared.stats.commands().into_iter().filter(|count| is_write(count.name));
-    writes.map(|count| (count.calls + count.script_calls).saturating_sub(count.failed)).sum()
-}
-
-/// There are no files: nothing is loaded or saved.
-fn persistence(core: &AdminContext, _: Origin, lines: &mut Lines) {
-    lines.put("loading", 0);
-    lines.put("async_loading", 0);
-    lines.put("rdb_changes_since_last_save", writes_count(core));
-    lines.put("rdb_bgsave_in_progress", 0);
-    lines.put("rdb_last_save_time", last_save_secs(core));
-    lines.put("rdb_last_bgsave_status", "ok");
-    lines.put("rdb_last_bgsave_time_sec", -1);
-    lines.put("rdb_current_bgsave_time_sec", -1);
-    lines.put("aof_enabled", 0);
-    lines.put("aof_rewrite_in_progress", 0);
-    lines.put("aof_rewrite_scheduled", 0);
-    lines.put("aof_last_rewrite_time_sec", -1);
-    lines.put("aof_current_rewrite_time_sec", -1);
-    lines.put("aof_last_bgrewrite_status", "ok");
-    lines.put("aof_last_write_status", "ok");
 }
 
 fn stats(core: &AdminContext, _: Origin, lines: &mut Lines) {

@@ -70,7 +70,7 @@ pub(crate) async fn collect(
         tokio::time::sleep_until(*next).await;
         *next = Instant::now() + COLLECTION_INTERVAL_MIN;
     }
-    let Some(map) = core.shared.cluster_map.newest() else { return Vec::new() };
+    let Some(map) = core.member_map() else { return Vec::new() };
     let body = Bytes::from(encode(request));
     let reports = map.members.values().map(async |member| {
         let report = if member.node == core.shared.node {
@@ -88,16 +88,23 @@ pub(crate) async fn collect(
 /// `copies` has the size of each copy in progress.
 pub(crate) async fn complete_status(core: &Arc<AdminContext>) -> Status {
     let reports = collect(core, &InspectRequest::Partitions).await;
-    let mut status = status::local(core);
+    let folders = reports.iter().flat_map(partition_reports).filter_map(|report| match report {
+        PartitionReport::Folder { data_folder } => Some(data_folder),
+        PartitionReport::Copying { .. } | PartitionReport::Led(_) => None,
+    });
+    let mut status = status::with_folders(core, folders.collect());
     add_partition_reports(&mut status, &reports);
     status
+}
+
+fn partition_reports(report: &MemberReport<Value>) -> Vec<PartitionReport> {
+    report.report().and_then(|it| Vec::deserialize(it).ok()).unwrap_or_default()
 }
 
 fn add_partition_reports(status: &mut Status, reports: &[MemberReport<Value>]) {
     let copies = status.copies.insert(Vec::new());
     for report in reports {
-        let partitions = report.report().and_then(|it| Vec::deserialize(it).ok());
-        for partition in partitions.into_iter().flatten() {
+        for partition in partition_reports(report) {
             match partition {
                 PartitionReport::Copying { id, copied_bytes } => copies.push(ReplicaCopy {
                     partition: id,
@@ -110,7 +117,7 @@ fn add_partition_reports(status: &mut Status, reports: &[MemberReport<Value>]) {
                         *known = *led;
                     }
                 }
-                PartitionReport::Led(None) => {}
+                PartitionReport::Led(None) | PartitionReport::Folder { .. } => {}
             }
         }
     }

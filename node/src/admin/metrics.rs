@@ -3,6 +3,8 @@
 //! Names, types and labels are stable: alert rules and dashboards of users depend on them. They are documented in
 //! `docs/monitoring/metrics.md`, which a test compares with a running node.
 
+mod disk;
+
 use std::collections::BTreeSet;
 use std::fmt::{Display, Write as _};
 use std::sync::atomic::Ordering;
@@ -28,7 +30,7 @@ use crate::stats::{CommandCount, ErrorCode, bucket_usec_max};
 /// All metric families.
 pub(crate) fn text(core: &AdminContext) -> String {
     let mut page = MetricsPage(String::with_capacity(8 * 1024));
-    let map = core.shared.cluster_map.newest();
+    let map = core.member_map();
     let stats = &core.shared.stats;
     page.family("hoard_build_info", "gauge", "Build of this node.");
     page.labelled("hoard_build_info", &[("version", VERSION), ("name", &core.shared.name)], 1);
@@ -80,6 +82,7 @@ pub(crate) fn text(core: &AdminContext) -> String {
         core.partitions.replicas.failed().len(),
     );
     memory(&mut page, core);
+    disk::write(&mut page, core);
     pending_writes(&mut page, core);
     commands(&mut page, core);
     errors(&mut page, core);
@@ -389,7 +392,7 @@ fn followers(page: &mut MetricsPage, core: &AdminContext) {
             |lag| lag.lag_time.as_secs_f64(),
         ),
     ];
-    let (routes, map) = (core.partitions.routing.load(), core.shared.cluster_map.newest());
+    let (routes, map) = (core.partitions.routing.load(), core.member_map());
     let name_of = |node| Some(map.as_ref()?.members.get(&node)?.name.as_str());
     for (name, help, value) in families {
         page.family(name, "gauge", help);

@@ -20,7 +20,7 @@ pub(super) const INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) async fn serve(core: Arc<AdminContext>) {
     loop {
         let (now, wall) = (Instant::now(), core.shared.wall.now());
-        if let Some(map) = core.shared.cluster_map.newest() {
+        if let Some(map) = core.member_map() {
             readiness::observe(&core, &map);
             core.events.observe(observe(&core, &map), wall);
             core.events.observe_summary(&status::summary(&core, &map), wall);

@@ -30,7 +30,7 @@ pub(super) async fn compute(
     let turn = Arc::clone(&core.preview_turn).lock_owned().await;
     let status = inspect::complete_status(core).await;
     // Nothing is awaited after the status, so it has the partitions of this map.
-    let known = core.shared.cluster_map.newest().zip(status.details);
+    let known = core.member_map().zip(status.details);
     let (map, details) = known.ok_or_else(|| core.control.bootstrap.not_member_text())?;
     let (observed, rate) = (observe(core, &map), core.shared.settings.transfer_rate());
     off_loop(move || {

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::admin::availability::Availability;
 use crate::admin::context::AdminContext;
+use crate::admin::persistence;
 use crate::admin::status;
 use crate::control::controller_client;
 
@@ -51,13 +52,13 @@ pub(super) fn stalled_text(id: &PartitionId) -> String {
 
 /// Reasons why this node cannot serve clients; empty if it can.
 pub(crate) fn not_ready(core: &AdminContext) -> Vec<String> {
-    let Some(map) = core.shared.cluster_map.newest() else {
-        return vec![core.control.bootstrap.not_member_text()];
+    let Some(map) = core.member_map() else {
+        return not_member(core);
     };
     let Some(member) = map.members.get(&core.shared.node) else {
         return vec!["this node is no longer a member of the cluster".to_owned()];
     };
-    let mut reasons = Vec::new();
+    let mut reasons = persistence::loads(core);
     if core.control.leaving.load(Ordering::SeqCst) || member.state == MemberState::Leaving {
         reasons.push("this node is leaving".to_owned());
     }
@@ -72,8 +73,17 @@ pub(crate) fn not_ready(core: &AdminContext) -> Vec<String> {
     reasons.extend(status::too_few_members(&map));
     let Availability { leaderless, stalled, .. } = observe(core, &map);
     reasons.extend(leaderless.iter().map(|id| format!("partition {id} has no known leader")));
+    if map.persistence.is_on() && !leaderless.is_empty() {
+        let lost = core.control.recovery.lost_groups().pop_first();
+        reasons.extend(lost.map(|(group, reason)| format!("{group} {reason}")));
+    }
     reasons.extend(stalled.iter().map(stalled_text));
     reasons
+}
+
+/// The reason why this node is not a member yet, and the progress of its start.
+pub(super) fn not_member(core: &AdminContext) -> Vec<String> {
+    [vec![core.control.bootstrap.not_member_text()], persistence::loads(core)].concat()
 }
 
 fn reaches_controller(core: &AdminContext) -> bool {

@@ -22,7 +22,7 @@ pub(crate) async fn scale(
     target: usize,
     is_dry_run: bool,
 ) -> Result<Scaling, String> {
-    let map = core.shared.cluster_map.newest().ok_or("not a member yet")?;
+    let map = core.member_map().ok_or("not a member yet")?;
     check_members_count(&map, target)?;
     let now_ms = core.shared.wall.now().millis();
     // Without those that have only released their leaderships.

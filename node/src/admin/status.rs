@@ -1,21 +1,26 @@
 //! Status of this node and the cluster, for operators.
 
+mod completeness;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use scatterhoard_api as api;
-use scatterhoard_replication::{CommittedMembers, RaftReplica};
+use scatterhoard_replication::RaftReplica;
 use scatterhoard_ring::{
-    ClusterMap, GroupId, LeaderReport, Member, MemberState, NodeId, PartitionId, Placement,
-    controller_voters_count,
+    ClusterMap, Feature, GroupId, LeaderReport, Member, MemberState, NodeId, PartitionId,
+    PersistenceMode, Placement,
 };
 use scatterhoard_store::UnixMillis;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use self::completeness::leaving_members;
+pub(crate) use self::completeness::{has_quorum, not_ready, too_few_members};
 use crate::admin::availability::Availability;
 use crate::admin::balance;
 use crate::admin::context::AdminContext;
 use crate::admin::partitioning;
+use crate::admin::persistence;
 use crate::admin::readiness;
 use crate::admin::risks;
 use crate::admin::summary::{Facts, Summary};
@@ -25,256 +30,45 @@ use crate::control::health;
 use crate::partition::memory;
 use crate::partition::replicas::LocalReplica;
 
-/// Reasons why the cluster is not ready, as seen by this node; empty if it is ready. See
-/// [`readiness::not_ready`] for the readiness of this node to serve clients.
-///
-/// The cluster is ready if this node is a member, there are enough members for writes, every partition has a
-/// leader, all its planned voters and no old ones, and the members lead their shares. The moment of a reshape
-/// does not count.
-///
-/// Members in `ignored` are skipped: they may be disconnected, and still lack replicas that others substitute.
-pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<String> {
-    let Some(map) = core.shared.cluster_map.newest() else {
-        return vec![core.control.bootstrap.not_member_text()];
-    };
-    if !map.members.contains_key(&core.shared.node) {
-        return vec!["this node is not in the cluster map".to_owned()];
-    }
-    let mut reasons = failed_replicas(core, &map);
-    if !core.shared.wall.is_synced() {
-        reasons.push(
-            "the clock of this node is not synchronized yet, so it opens no partition".to_owned(),
-        );
-    }
-    let active = map.members.values().filter(|member| member.state == MemberState::Active);
-    let active_count = active.clone().count();
-    let required = usize::from(map.settings.replicas).min(active_count);
-    reasons.extend(too_few_members(&map));
-    reasons.extend(controller_problem(core, &map, active_count, ignored));
-    // Slow members do not lead. Unless they are a minority, leaders stay where they are.
-    let slow = health::slow_members(&core.control);
-    let is_healthy = |node| !slow.contains_key(&node) && !ignored.contains(&node);
-    let healthy = active.filter(|member| is_healthy(member.node));
-    let healthy = healthy.map(|member| member.node).collect();
-    let availability = readiness::observe(core, &map);
-    for (&id, partition) in &map.partitions {
-        let is_running = !availability.starting.contains(&id);
-        reasons.extend(is_running.then(|| leader_problem(core, &map, id, partition)).flatten());
-        reasons.extend(placement_problems(&map, id, partition, required));
-        reasons.extend(is_running.then(|| partition_mismatch(core, &map, id, ignored)).flatten());
-    }
-    reasons.extend(availability.stalled.iter().map(readiness::stalled_text));
-    // The information about other nodes is as old as their last message. A connection closes when its process
-    // ends, long before gossip detects this. And if a node ends without any contact with this one, it may
-    // have made decisions that no other node knows.
-    for member in map.members.values() {
-        let is_connected = || {
-            core.shared.peers.is_connected(member.node)
-                && core.control.recovery.has_seen(member.node)
-        };
-        if member.node != core.shared.node && !ignored.contains(&member.node) && !is_connected() {
-            reasons.push(format!("{} is not connected", member.name));
-        }
-    }
-    for (group, reason) in core.control.recovery.lost_groups() {
-        reasons.push(format!("{group} has lost its quorum and {reason}"));
-    }
-    reasons.extend(balance::count_problem(&map));
-    reasons.extend(balance::leaders_problem(&map, &leaders(core, &map, &availability), &healthy));
-    reasons
-}
-
-/// Reason why writes are rejected, if there are too few nodes for them. A leaving node counts while it has
-/// replicas.
-pub(crate) fn too_few_members(map: &ClusterMap) -> Option<String> {
-    let serving = map.members.values().filter(|member| match member.state {
-        MemberState::Active => true,
-        MemberState::Leaving => map.replicas_on(member.node).next().is_some(),
-    });
-    let (count, needed) = (serving.count(), usize::from(map.settings.replicas_min));
-    (count < needed).then(|| {
-        format!("writes are refused: {count} of the {needed} nodes that --min-replicas asks for")
-    })
-}
-
-/// A problem with the replicas of the controller, if there is one: the loss of one more voter may be one too
-/// many.
-fn controller_problem(
-    core: &AdminContext,
-    map: &ClusterMap,
-    active_count: usize,
-    ignored: &BTreeSet<NodeId>,
-) -> Option<String> {
-    let (placed, required) = (map.controller.replicas.len(), controller_voters_count(active_count));
-    if placed < required {
-        return Some(format!("the controller is placed on {placed} nodes of {required}"));
-    }
-    map.controller.replica_on(core.shared.node)?;
-    let Some(group) = core.partitions.replicas.controller() else {
-        return Some("the controller replica is not open on this node yet".to_owned());
-    };
-    let mismatch = membership_mismatch(core, &group.members(), &map.controller, ignored)?;
-    Some(format!("the controller has {mismatch}"))
-}
-
-/// Difference between a group's placement and its membership, as a replica here knows it.
-fn membership_mismatch(
-    core: &AdminContext,
-    members: &CommittedMembers,
-    placement: &Placement,
-    ignored: &BTreeSet<NodeId>,
-) -> Option<String> {
-    let planned: BTreeSet<_> = placement.ids().collect();
-    let is_running = |node| node == core.shared.node || core.shared.peers.is_connected(node);
-    (!is_fully_replicated(members, placement, ignored, is_running)).then(|| {
-        let voters = members.voters.intersection(&planned).count();
-        if voters < planned.len() && members.voters.len() >= planned.len() {
-            return "a replica that is moving to another node".to_owned();
-        }
-        format!("{voters} voters of {}", planned.len())
-    })
-}
-
-/// Returns true if the group has exactly its planned replicas.
-///
-/// The nodes in `ignored` may still lack theirs, but only while other running replicas vote instead of them: with
-/// fewer voters, the loss of one more could stop the group.
-fn is_fully_replicated(
-    members: &CommittedMembers,
-    placement: &Placement,
-    ignored: &BTreeSet<NodeId>,
-    is_running: impl Fn(NodeId) -> bool,
-) -> bool {
-    let planned: BTreeSet<_> = placement.ids().collect();
-    let (missing, substitutes) = (&planned - &members.voters, &members.voters - &planned);
-    let may_be_missing = |&id| placement.node_of(id).is_some_and(|node| ignored.contains(&node));
-    let can_substitute = |id| {
-        members.nodes.get(id).is_some_and(|&node| !ignored.contains(&node) && is_running(node))
-    };
-    missing.len() == substitutes.len()
-        && missing.iter().all(may_be_missing)
-        && substitutes.iter().all(can_substitute)
-        && members.learners.is_subset(&planned)
-}
-
-/// A problem with the leader of a partition, if there is one.
-fn leader_problem(
-    core: &AdminContext,
-    map: &ClusterMap,
-    id: PartitionId,
-    partition: &scatterhoard_ring::Partition,
-) -> Option<String> {
-    match core.partitions.routing.load().leader_of(GroupId::Partition(id)) {
-        Some(node) if node == core.shared.node && !has_quorum(core, id) => {
-            Some(format!("partition {id} has a leader on this node, but no quorum"))
-        }
-        Some(node) => {
-            // A node that is slow, or has released its leaderships, gets none.
-            let is_expected = |planned: &NodeId| {
-                *planned != node && !health::slow_members(&core.control).contains_key(planned)
-            };
-            let successor = partition.placement.leader_node().filter(is_expected)?;
-            let successor = map.members.get(&successor).map_or("nobody", |it| &it.name);
-            Some(format!("the leadership of partition {id} is being transferred to {successor}"))
-        }
-        None => Some(format!("partition {id} has no known leader")),
-    }
-}
-
-/// Problems with the planned replicas of a partition.
-fn placement_problems(
-    map: &ClusterMap,
-    id: PartitionId,
-    partition: &scatterhoard_ring::Partition,
-    required: usize,
-) -> Vec<String> {
-    let mut reasons = Vec::new();
-    let placed = partition.placement.replicas.len();
-    if placed < required {
-        reasons.push(format!("partition {id} is placed on {placed} nodes of {required}"));
-    }
-    for name in leaving_members(map, &partition.placement) {
-        reasons.push(format!(
-            "{name} is leaving, and no other node has room for its replica of partition {id}"
-        ));
-    }
-    reasons
-}
-
-/// The leaving members that keep their replica, because no other member can take it over.
-fn leaving_members(map: &ClusterMap, placement: &Placement) -> Vec<String> {
-    let members = placement.nodes().filter_map(|node| map.members.get(&node));
-    let leaving = members.filter(|member| member.state == MemberState::Leaving);
-    leaving.map(|member| member.name.clone()).collect()
-}
-
-/// Failed replicas here that the cluster map still contains.
-fn failed_replicas(core: &AdminContext, map: &ClusterMap) -> Vec<String> {
-    let failed = core.partitions.replicas.failed().into_iter();
-    let assigned = failed.filter(|local| {
-        let spec = local.group.spec();
-        map.replicas_on(core.shared.node).any(|(_, _, replica)| replica == spec.replica)
-    });
-    assigned
-        .map(|local| {
-            format!(
-                "the Raft core of the replica of {} on this node failed",
-                local.group.spec().group
-            )
-        })
-        .collect()
-}
-
-/// Returns true if the leading replica here has had recent contact with a quorum.
-pub(crate) fn has_quorum(core: &AdminContext, id: PartitionId) -> bool {
-    let routes = core.partitions.routing.load();
-    routes.local(id).is_some_and(|partition| partition.group.leader_report().is_some())
-}
-
-/// Difference between the cluster map and a partition's membership, as a replica here knows it.
-fn partition_mismatch(
-    core: &AdminContext,
-    map: &ClusterMap,
-    id: PartitionId,
-    ignored: &BTreeSet<NodeId>,
-) -> Option<String> {
-    let placement = &map.partitions.get(&id)?.placement;
-    let routes = core.partitions.routing.load();
-    let members = match routes.local(id) {
-        Some(partition) => partition.group.members(),
-        None => {
-            let missing = placement.replica_on(core.shared.node).is_some();
-            return missing.then(|| format!("partition {id} is not open on this node yet"));
-        }
-    };
-    membership_mismatch(core, &members, placement, ignored)
-        .map(|mismatch| format!("partition {id} has {mismatch}"))
-}
-
 /// The status as this node sees it, for `hoard status` and other programs.
 pub(crate) fn local(core: &AdminContext) -> api::Status {
-    let map = core.shared.cluster_map.newest();
+    with_folders(core, Vec::new())
+}
+
+/// As [`local`], with the data folders that members have reported.
+pub(super) fn with_folders(core: &AdminContext, mut folders: Vec<api::DataFolder>) -> api::Status {
+    if folders.is_empty() {
+        folders.extend(persistence::own_folder(core));
+    }
+    folders.sort_by_cached_key(|it| (it.member.len(), it.member.clone()));
+    let map = core.member_map();
     let reasons = match map {
         Some(_) => not_ready(core, &BTreeSet::new()),
-        None => vec![core.control.bootstrap.not_member_text()],
+        None => readiness::not_member(core),
     };
     api::Status {
         cluster: map.as_ref().map(|map| map.cluster.to_string()),
         node: core.shared.node.to_string(),
         name: core.shared.name.clone(),
-        details: map.map(|map| cluster_status(core, &map, &reasons)),
+        details: map.map(|map| cluster_status(core, &map, &reasons, &folders)),
+        data_folders: folders,
         not_ready: reasons,
         copies: None,
     }
 }
 
 /// `reasons` are those from [`not_ready`].
-fn cluster_status(core: &AdminContext, map: &ClusterMap, reasons: &[String]) -> api::ClusterStatus {
+fn cluster_status(
+    core: &AdminContext,
+    map: &ClusterMap,
+    reasons: &[String],
+    folders: &[api::DataFolder],
+) -> api::ClusterStatus {
     let name_of = |node: NodeId| map.members.get(&node).map(|member| member.name.clone());
     let routes = core.partitions.routing.load();
     let availability = readiness::observe(core, map);
     let leaders = leaders(core, map, &availability);
-    let facts = facts(core, map, &availability, reasons.to_vec());
+    let facts = facts(core, map, &availability, reasons.to_vec(), folders);
     let Summary { level, text, command } = facts.summary();
     let since_ms = core.events.level_since().map(UnixMillis::millis);
     let lost_groups = core.control.recovery.lost_groups().into_iter();
@@ -291,6 +85,7 @@ fn cluster_status(core: &AdminContext, map: &ClusterMap, reasons: &[String]) -> 
         epoch: map.epoch.to_string(),
         version: crate::shared::VERSION.to_owned(),
         cluster_version: Some(versions::status(core, map)),
+        persistence: Some(persistence::status(core, map, folders)),
         wall_clock_ms: core.shared.wall.reading(Instant::now()).own.millis(),
         summary: api::Summary { level, text, command, since_ms },
         missing_replicas: Some(facts.missing_replicas),
@@ -314,7 +109,8 @@ fn cluster_status(core: &AdminContext, map: &ClusterMap, reasons: &[String]) -> 
 
 /// The state of the cluster in one sentence.
 pub(crate) fn summary(core: &AdminContext, map: &ClusterMap) -> Summary {
-    facts(core, map, &readiness::observe(core, map), not_ready(core, &BTreeSet::new())).summary()
+    let (reasons, folder) = (not_ready(core, &BTreeSet::new()), persistence::own_folder(core));
+    facts(core, map, &readiness::observe(core, map), reasons, folder.as_slice()).summary()
 }
 
 /// The known leaders. That of a starting partition is the planned one, until it is elected.
@@ -347,6 +143,7 @@ fn facts(
     map: &ClusterMap,
     availability: &Availability,
     not_ready: Vec<String>,
+    folders: &[api::DataFolder],
 ) -> Facts {
     let (view, slow) =
         (core.partitions.views.borrow().clone(), health::slow_members(&core.control));
@@ -386,6 +183,8 @@ fn facts(
         slow_members: names(&|member| slow.get(&member.node).is_some_and(|&since| since <= now_ms)),
         leaving_members: names(&|member| member.state == MemberState::Leaving),
         not_ready,
+        is_persistent: map.persistence.promised != PersistenceMode::Off,
+        folders: folders.to_vec(),
     }
 }
 
@@ -458,7 +257,7 @@ fn lagging_followers(map: &ClusterMap, group: &RaftReplica) -> Vec<api::LaggingF
 
 /// The largest amount of memory that a partition here lacks for another replica.
 pub(crate) fn memory_missing(core: &AdminContext) -> u64 {
-    let Some(map) = core.shared.cluster_map.newest() else { return 0 };
+    let Some(map) = core.member_map() else { return 0 };
     let view = core.partitions.views.borrow().clone();
     let missing = core
         .partitions
@@ -479,13 +278,15 @@ pub(crate) fn memory_missing(core: &AdminContext) -> u64 {
 pub(crate) enum PartitionReport {
     /// The member is copying it, and has received this much.
     Copying { id: u16, copied_bytes: u64 },
+    /// The folder with the files of all its partitions. Release 5078941 cannot read this.
+    Folder { data_folder: api::DataFolder },
     /// The member leads it. `None` if the cluster map does not have it.
     Led(Option<Box<api::Partition>>),
 }
 
-/// The partitions that this node leads, and those that it is copying.
+/// The partitions that this node leads, those that it is copying, and its data folder.
 pub(crate) fn partition_reports(core: &AdminContext) -> Vec<PartitionReport> {
-    let Some(map) = core.shared.cluster_map.newest() else { return Vec::new() };
+    let Some(map) = core.member_map() else { return Vec::new() };
     let routes = core.partitions.routing.load();
     let led = routes.all_led().into_iter();
     let led = led.map(|it| partition(core, &map, it.id, Some(core.shared.node)).map(Box::new));
@@ -493,7 +294,10 @@ pub(crate) fn partition_reports(core: &AdminContext) -> Vec<PartitionReport> {
     let copies = routes.all_local().filter(|it| is_copying(&it.group)).map(|it| {
         PartitionReport::Copying { id: it.id.number(), copied_bytes: it.store.lock().bytes() }
     });
-    led.map(PartitionReport::Led).chain(copies).collect()
+    let folder =
+        persistence::own_folder(core).filter(|_| map.versions.allows(Feature::Persistence));
+    let folder = folder.map(|data_folder| PartitionReport::Folder { data_folder });
+    led.map(PartitionReport::Led).chain(copies).chain(folder).collect()
 }
 
 fn partition(
@@ -551,45 +355,4 @@ fn partition(
         missing_bytes: bytes.and_then(|bytes| memory::missing_bytes(&view, map, &nodes, bytes)),
         unknown: api::UnknownFields::new(),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use scatterhoard_ring::{Epoch, Replica, ReplicaId};
-
-    use super::*;
-
-    /// Checks a group that is planned on the nodes 1, 2 and 5. Node 4 is not running. Each replica has the number
-    /// of its node.
-    fn is_complete(voters: &[u64], learners: &[u64], ignored: &[u64]) -> bool {
-        let replica =
-            |&number: &u64| Replica { id: ReplicaId::new(number), node: NodeId::new(number) };
-        let ids = |numbers: &[u64]| numbers.iter().map(|it| replica(it).id).collect();
-        let members = CommittedMembers {
-            voters: ids(voters),
-            learners: ids(learners),
-            nodes: voters
-                .iter()
-                .chain(learners)
-                .map(|it| (replica(it).id, replica(it).node))
-                .collect(),
-            epoch: Epoch::default(),
-        };
-        let replicas = [1, 2, 5].iter().map(replica).collect();
-        let placement = Placement { replicas, leader: None, epoch: Epoch::default() };
-        let ignored = ignored.iter().copied().map(NodeId::new).collect();
-        is_fully_replicated(&members, &placement, &ignored, |node| node != NodeId::new(4))
-    }
-
-    #[test]
-    fn an_ignored_replica_may_be_missing_only_while_another_one_votes() {
-        assert!(is_complete(&[1, 2, 5], &[], &[]));
-        assert!(is_complete(&[1, 2, 3], &[5], &[5]));
-        assert!(!is_complete(&[1, 2, 3], &[5], &[]), "5 is waited for");
-        assert!(!is_complete(&[1, 2], &[5], &[5]), "the loss of 1 or 2 would stop the group");
-        assert!(!is_complete(&[1, 2, 4], &[5], &[5]), "4 is not running");
-        assert!(!is_complete(&[1, 2, 3], &[5], &[3, 5]), "3 may be cut off");
-        assert!(!is_complete(&[1, 3, 5], &[2], &[5]), "2 lacks data");
-        assert!(!is_complete(&[1, 2, 3, 5], &[], &[]), "3 is a surplus replica");
-    }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use scatterhoard_api::Level;
+use scatterhoard_api::{DataFolder, Level};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Summary {
@@ -40,6 +40,9 @@ pub(super) struct Facts {
     pub(super) missing_bytes: u64,
     pub(super) slow_members: Vec<String>,
     pub(super) leaving_members: Vec<String>,
+    pub(super) is_persistent: bool,
+    /// The data folders whose state is known.
+    pub(super) folders: Vec<DataFolder>,
     /// All other reasons why the cluster is not ready.
     pub(super) not_ready: Vec<String>,
 }
@@ -60,6 +63,9 @@ impl Facts {
             count => format!("All {count} members are healthy"),
         };
         let text = match self.replicas {
+            1 if self.is_persistent => {
+                format!("{members}. There are no replicas: data is lost if a disk fails.")
+            }
             1 => format!("{members}. There are no replicas: data is lost if a node fails."),
             count => {
                 format!("{members}, and each partition has {count} replicas. {}", self.tolerance())
@@ -83,8 +89,17 @@ impl Facts {
                 0 => String::new(),
                 count => format!(", and {count} more"),
             };
-            let text = format!("A majority of the replicas is lost: {first}{others}.");
+            let state = if self.is_persistent { "absent" } else { "lost" };
+            let text = format!("A majority of the replicas is {state}: {first}{others}.");
             return Some((text, "hoard recover"));
+        }
+        if let Some((member, load)) =
+            self.folders.iter().find_map(|it| Some((&it.member, it.loading.as_ref()?)))
+        {
+            return Some((
+                format!("Some requests wait: {member} is {load}."),
+                "hoard ready --wait 10m",
+            ));
         }
         if self.leaderless_count > 0 {
             let (count, all) = (self.leaderless_count, self.partitions_count);
@@ -101,6 +116,14 @@ impl Facts {
         }
         if let Some(reason) = &self.too_few_members {
             return Some((format!("All {reason}."), "hoard node --join ADDRESS"));
+        }
+        let rejecting: usize = self.folders.iter().map(|it| it.rejecting.len()).sum();
+        if rejecting > 0 {
+            let all = self.partitions_count;
+            let text = format!(
+                "Writes to {rejecting} of {all} partitions fail: their disks are full, slow or faulty."
+            );
+            return Some((text, "hoard status"));
         }
         let full = match self.full_count {
             0 => return None,
@@ -121,6 +144,12 @@ impl Facts {
                 "All requests are served, but {failed} {does} not respond. {}",
                 self.tolerance()
             );
+            return Some((text, Some("hoard status")));
+        }
+        if let Some(DataFolder { member, .. }) =
+            self.folders.iter().find(|it| !it.problems.is_empty())
+        {
+            let text = format!("The data folder of {member} needs attention.");
             return Some((text, Some("hoard status")));
         }
         if self.missing_bytes > 0 {
@@ -217,6 +246,25 @@ mod tests {
         };
         let text = "All requests are served, but the queue likes has a write that has waited 2 min for its database.";
         check(&stalled, Level::Warning, text, Some("hoard queues"));
+    }
+
+    #[test]
+    fn a_faulty_disk_is_critical_once_writes_fail() {
+        let folder = DataFolder {
+            member: "n2".to_owned(),
+            problems: vec!["full".to_owned()],
+            ..DataFolder::default()
+        };
+        let mut facts = Facts { folders: vec![folder], ..facts() };
+        check(
+            &facts,
+            Level::Warning,
+            "The data folder of n2 needs attention.",
+            Some("hoard status"),
+        );
+        facts.folders[0].rejecting = vec![0, 5];
+        let text = "Writes to 2 of 8 partitions fail: their disks are full, slow or faulty.";
+        check(&facts, Level::Critical, text, Some("hoard status"));
     }
 
     #[test]

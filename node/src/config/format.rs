@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
-use scatterhoard_ring::{PARTITIONS_MAX, PartitionCount, Weight};
+use scatterhoard_ring::{PARTITIONS_MAX, PartitionCount, PersistenceMode, Weight};
 use scatterhoard_store::{EventFilter, Policy};
 
 use super::memory_size::MemorySize;
@@ -421,6 +421,21 @@ impl Format for RequiredByDefault {
 
     fn show(&self, value: &Self::Value) -> String {
         value.unwrap_or(Requirement::Required).name().to_owned()
+    }
+}
+
+/// A mode of persistence. `None`, if it is not given, means `everysec` for a node with a data folder.
+pub(super) struct Fsync;
+
+impl Format for Fsync {
+    type Value = Option<PersistenceMode>;
+
+    fn parse(&self, text: &str) -> Result<Self::Value, String> {
+        text.parse().map(Some)
+    }
+
+    fn show(&self, value: &Self::Value) -> String {
+        value.unwrap_or(PersistenceMode::EverySecond).to_string()
     }
 }
 

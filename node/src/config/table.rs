@@ -21,14 +21,14 @@ use std::time::Duration;
 
 use scatterhoard_cluster::Secret;
 use scatterhoard_ring::{
-    ClusterVersion, Sharding, VIRTUAL_NODES_DEFAULT, VIRTUAL_NODES_MAX, Weight,
+    ClusterVersion, PersistenceMode, Sharding, VIRTUAL_NODES_DEFAULT, VIRTUAL_NODES_MAX, Weight,
 };
 use scatterhoard_store::{EventFilter, Policy, Trim};
 
 use super::format::{
-    ByteRate, Count, EventClasses, EvictionPolicy, Factor, Format, LiveFormat, MemoryLimit, OneOf,
-    Partitions, RequiredByDefault, SecretText, Size, Text, TextOr, Time, WholeSeconds, YesMeans,
-    YesNo,
+    ByteRate, Count, EventClasses, EvictionPolicy, Factor, Format, Fsync, LiveFormat, MemoryLimit,
+    OneOf, Partitions, RequiredByDefault, SecretText, Size, Text, TextOr, Time, WholeSeconds,
+    YesMeans, YesNo,
 };
 use super::setting::{self, Flag, Parameter, Section, Setter, Setting, declare_settings};
 use super::{AnyKeyReads, PreferredEndpoint, Requirement, TlsClientUser};
@@ -317,6 +317,18 @@ declare_settings! {
         /// Size of a replica's log at which it is compacted, in bytes. A larger log lets a follower be away
         /// longer without a snapshot, but reduces the memory for keys.
         log_bytes_max: usize = 2 << 20,
+        /// The folder for the data of this node. `None`: it is only in memory.
+        data_dir: Option<PathBuf> = None,
+        /// For a new cluster with a `data_dir`: the mode of persistence. `None`: `everysec`.
+        fsync: Option<PersistenceMode> = None => {
+            format: Fsync,
+            flag: Flag {
+                name: "fsync", value: "MODE", section: Section::Memory,
+                help: "For a new cluster with --data-dir, the writes that survive a power cut: always (all), \
+                       everysec (all but the last 2 s), snapshot (those up to a snapshot each minute) or off. \
+                       `hoard persistence` changes it later",
+            },
+        },
         /// Password of the default user, if one is required. Also protects HTTP requests that change something.
         requirepass: Option<String> = None => {
             format: SecretText,

@@ -4,15 +4,17 @@
 use std::sync::Arc;
 
 use scatterhoard_cluster::Target;
-use scatterhoard_ring::{ChangeError, ClusterMap, MapChange, Member, NodeId};
+use scatterhoard_ring::{ChangeError, ClusterMap, MapChange, Member, NodeId, RemovedMember};
 use scatterhoard_wire::{decode, encode};
 use tokio::time::Instant;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
 use crate::control::membership::{REQUEST_TIMEOUT, discover_request};
 use crate::control::messages::{DiscoverRequest, DiscoverResponse, JoinRequest, JoinResponse};
+use crate::control::metadata;
+use crate::control::recovery::folders;
 use crate::peer::kind::RequestKind;
 
 /// Answers a discovery request with the cluster of this node, and records the sender.
@@ -25,7 +27,7 @@ pub(crate) fn handle_discover(
         None => core.bootstrap.handle_request(core.shared.endpoints.peer, request),
         Some(_) => core.bootstrap.phase(),
     };
-    if map.is_some() && request.cluster.is_none() {
+    if map.is_some() && (request.cluster.is_none() || !core.shared.is_admitted()) {
         core.recovery.record_searching(request.addr);
     }
     DiscoverResponse {
@@ -56,12 +58,22 @@ pub(crate) async fn handle_join(core: &Arc<ControlContext>, request: JoinRequest
         Ok(exclusive_name) => exclusive_name.as_ref() == Some(&member.name),
         Err(reason) => return JoinResponse::Retry(reason),
     };
-    let replaces = match replaced_member(core, &map, &member, is_name_exclusive) {
-        Ok(replaces) => replaces,
+    let (name, node) = (member.name.clone(), member.node);
+    let replaces = replaced_member(core, &map, &member, is_name_exclusive);
+    let change = match map.persistence.is_on() {
+        true => admission_with_folder(core, &map, member, replaces).await,
+        false => replaces.map(|replaces| MapChange::AddMember { member, replaces }),
+    };
+    let change = match change {
+        Ok(change) => change,
         Err(response) => return response,
     };
-    info!(name = %member.name, node = %member.node, ?replaces, "join request received");
-    match controller_client::propose(core, &MapChange::AddMember { member, replaces }).await {
+    if let MapChange::AddMember { replaces, .. } | MapChange::AddMemberWithFolder { replaces, .. } =
+        &change
+    {
+        info!(%name, %node, ?replaces, "join request received");
+    }
+    match controller_client::propose(core, &change).await {
         Ok(Ok(map)) => admitted(&map),
         Ok(Err(ChangeError::AlreadyMember(_))) => {
             core.shared.cluster_map.newest().map_or(JoinResponse::NoLeader, |map| admitted(&map))
@@ -70,6 +82,67 @@ pub(crate) async fn handle_join(core: &Arc<ControlContext>, request: JoinRequest
         Ok(Err(error)) => JoinResponse::Retry(error.to_string()),
         Err(error) => JoinResponse::Retry(error.to_string()),
     }
+}
+
+/// The change that admits a node while persistence is on. `replaces` is the result of [`replaced_member`].
+async fn admission_with_folder(
+    core: &Arc<ControlContext>,
+    map: &ClusterMap,
+    member: Member,
+    replaces: Result<Option<NodeId>, JoinResponse>,
+) -> Result<MapChange, JoinResponse> {
+    if !member.build().has_data_dir {
+        let mode = map.persistence.mode;
+        return Err(JoinResponse::Refused(format!(
+            "the cluster has persistence ({mode}): start this node with --data-dir"
+        )));
+    }
+    let answer = folders::query(core, member.endpoints.peer)
+        .await
+        .ok()
+        .filter(|it| it.info.node == member.node);
+    let Some((folder, answer)) = answer.and_then(|mut it| Some((it.folder.take()?, it))) else {
+        return Err(JoinResponse::Retry("no answer about the data folder".to_owned()));
+    };
+    let current = metadata::current_map(core, Instant::now() + REQUEST_TIMEOUT)
+        .await
+        .ok_or(JoinResponse::NoLeader)?;
+    if answer.cluster == Some(map.cluster) && answer.info.epoch > current.epoch {
+        return Err(JoinResponse::Refused(format!(
+            "the data folder {} is newer than the cluster, which was started without it; stop all nodes and start them \
+             with their newest folders, or start this one with an empty folder",
+            answer.path
+        )));
+    }
+    folders::merge_decisions(core, map, &answer);
+    let ended = core.recovery.ended();
+    let moved = folder
+        .processes
+        .iter()
+        .copied()
+        .find(|it| ended.contains(it) && map.members.contains_key(it));
+    let replaces = match (replaces, moved) {
+        (Ok(None) | Err(_), Some(old)) => Some(old),
+        (replaces, _) => replaces?,
+    };
+    if replaces.is_some_and(|old| !folder.processes.contains(&old)) {
+        warn!(
+            member.name,
+            answer.path,
+            "a node has returned with an empty, older or other data folder; it gets its data from the others"
+        );
+    }
+    let has_ended = |node: &NodeId| {
+        let is_same = |it: &RemovedMember| {
+            it.peer == member.endpoints.peer
+                || answer.info.exclusive_name.as_ref() == Some(&it.name)
+        };
+        Some(*node) == replaces
+            || ended.contains(node)
+            || map.removed_members.get(node).is_some_and(is_same)
+    };
+    let inherits = folder.processes.into_iter().filter(has_ended).collect();
+    Ok(MapChange::AddMemberWithFolder { member, replaces, inherits })
 }
 
 fn admitted(map: &ClusterMap) -> JoinResponse {

@@ -19,6 +19,7 @@ use crate::control::memory_usage::MemoryUsage;
 use crate::control::recovery;
 use crate::invalidation::listener::subscribers_of;
 use crate::partition::Partition;
+use crate::partition::copies;
 use crate::partition::proposer;
 use crate::peer::kind::RequestKind;
 
@@ -98,7 +99,8 @@ fn may_stop(core: &ControlContext, is_removal_logged: &mut bool) -> bool {
             "removed from the cluster; stopping once no Raft group needs a replica on this node"
         );
     }
-    replicas_count == 0
+    let map = core.shared.cluster_map.newest();
+    replicas_count == 0 && map.is_none_or(|map| copies::files(&core.partitions, &map).is_empty())
 }
 
 fn needs_expiry(partition: &Partition) -> bool {

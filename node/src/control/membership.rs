@@ -21,7 +21,7 @@ use scatterhoard_cluster::{
 use scatterhoard_replication::ControllerStateMachine;
 use scatterhoard_ring::{
     ClusterId, ClusterMap, ClusterSettings, Epoch, Feature, Generation, GroupId, InvariantError,
-    Member, MemberState, NodeId, PartitionCount,
+    Member, MemberState, NodeId, PartitionCount, PersistenceMode,
 };
 use scatterhoard_wire::{decode, encode};
 use tokio::time::Instant;
@@ -42,7 +42,7 @@ use crate::peer::kind::RequestKind;
 use crate::start_error::StartError;
 
 /// Pause between rounds of requests.
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Timeout of one request. Unreachable hosts are detected after this time.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -359,11 +359,14 @@ async fn create_cluster(
         any_key_database_0: config.any_key_database_0,
         ..ClusterSettings::default()
     };
+    let mode =
+        core.shared.storage.as_ref().map(|_| config.fsync.unwrap_or(PersistenceMode::EverySecond));
     let cluster = core.shared.rng.cluster_id();
     let generation = Generation::new(1);
     let epoch = Epoch { generation, index: 0 };
     let map = first_map(config, cluster, settings, own_member(core), epoch)
         .and_then(|map| map.with_users(core.shared.users.seed.clone()))
+        .and_then(|map| map.with_persistence(mode.unwrap_or_default()))
         .map_err(|error| StartError::Refused(error.to_string()))?;
     let map = Arc::new(map);
     info!(%cluster, partitions = %map.partitioning.count, "cluster created");
@@ -402,7 +405,7 @@ fn first_map(
 }
 
 /// Requests membership. Returns a reason to wait if the request failed temporarily.
-async fn join(
+pub(super) async fn join(
     core: &Arc<ControlContext>,
     cluster: ClusterId,
     first: SocketAddr,
@@ -447,7 +450,10 @@ async fn join(
 
 /// Checks that this node can work with the settings of a cluster. Must precede the join request: a member that stops
 /// at once would get replicas, and count as a failed node.
-fn check_settings(core: &ControlContext, settings: &ClusterSettings) -> Result<(), StartError> {
+pub(super) fn check_settings(
+    core: &ControlContext,
+    settings: &ClusterSettings,
+) -> Result<(), StartError> {
     if settings.value_bytes_max as usize > core.shared.config.value_bytes_max {
         return Err(StartError::Refused(format!(
             "the cluster allows values of {} bytes, more than this node accepts from its peers: \
@@ -460,7 +466,7 @@ fn check_settings(core: &ControlContext, settings: &ClusterSettings) -> Result<(
 
 /// Common steps after a node creates or joins a cluster: set the cluster id, start gossip, adopt the cluster
 /// map.
-async fn start_membership(
+pub(super) async fn start_membership(
     core: &Arc<ControlContext>,
     map: &Arc<ClusterMap>,
 ) -> Result<(), StartError> {
@@ -480,6 +486,14 @@ async fn start_membership(
         interval: GossipConfig::INTERVAL,
         secret: core.shared.config.secret.clone(),
     };
+    if let Some(storage) = &core.shared.storage {
+        storage
+            .folder
+            .save_map(Arc::clone(map))
+            .await
+            .map_err(|it| StartError::Refused(it.to_string()))?;
+        storage.joined.cancel();
+    }
     core.shared.cluster_map.adopt(Arc::clone(map));
     let start = || {
         let (net, maps) = (Arc::clone(&core.shared.net), core.shared.cluster_map.subscribe());
@@ -505,7 +519,7 @@ async fn start_membership(
     Ok(())
 }
 
-fn own_member(core: &ControlContext) -> Member {
+pub(super) fn own_member(core: &ControlContext) -> Member {
     Member {
         node: core.shared.node,
         name: core.shared.name.clone(),
@@ -561,13 +575,17 @@ pub(crate) async fn leave(core: &Arc<ControlContext>, timeout: Duration) -> Leav
         let _changed = tokio::time::timeout(RETRY_INTERVAL, maps.changed()).await;
     }
     let remaining = local_groups(core);
-    // All at once: a transfer to an unresponsive node takes until its timeout.
+    transfer_leaderships(core).await;
+    let reduced = dropped.into_iter().filter(|group| !remaining.contains(group)).collect();
+    LeaveProgress { remaining, reduced }
+}
+
+/// Transfers all leaderships at once: a transfer to an unresponsive node takes until its timeout.
+pub(crate) async fn transfer_leaderships(core: &ControlContext) {
     let mut led = core.partitions.replicas.all();
     led.retain(|replica| replica.group.is_leader());
     let transfers: Vec<_> = led.iter().map(|it| it.group.transfer_leadership(None)).collect();
     join_all(transfers).await;
-    let reduced = dropped.into_iter().filter(|group| !remaining.contains(group)).collect();
-    LeaveProgress { remaining, reduced }
 }
 
 fn local_groups(core: &ControlContext) -> Vec<GroupId> {

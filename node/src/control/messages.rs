@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use scatterhoard_ring::{
     ClusterId, ClusterMap, ClusterVersion, Epoch, GroupId, LABEL_BYTES_MAX, LeaderReport, Member,
-    NodeId, PartitionCount, PartitionId, ReplicaId, ReplicaInfo,
+    NodeId, PartitionCount, PartitionId, PersistenceMode, ReplicaId, ReplicaInfo,
 };
 use scatterhoard_wire::{Versioned, socket_addr};
 use serde::de::Error as _;
@@ -221,6 +221,8 @@ pub(crate) enum MetadataAction {
         replaces: Epoch,
         encoded: Vec<u8>,
     },
+    /// Sets the mode of persistence. Sent only if the cluster version has it.
+    SetPersistence(PersistenceMode),
 }
 
 /// Answer to a [`MetadataRequest`].

@@ -162,10 +162,12 @@ async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(
             MapChange::SetLibraries { replaces, sources }
         }
         MetadataAction::SetUsers { replaces, encoded } => MapChange::SetUsers { replaces, encoded },
+        MetadataAction::SetPersistence(mode) => MapChange::SetPersistence { mode },
         MetadataAction::RequireVersion(version) => MapChange::RequireVersion { version },
         MetadataAction::SetPartitionCount(count) => MapChange::SetPartitionCount { count },
     };
-    let is_setting = matches!(change, MapChange::SetPartitionCount { .. });
+    let is_setting =
+        matches!(change, MapChange::SetPartitionCount { .. } | MapChange::SetPersistence { .. });
     match controller_client::propose(core, &change).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(ChangeError::Unchanged)) if is_setting => Ok(()),

@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use scatterhoard_cluster::{ConnectionClass, Target};
 use scatterhoard_ring::{
-    ClusterMap, Epoch, Generation, GroupId, MapChange, MemberState, NodeId, PartitionId,
+    ClusterMap, Epoch, Folders, Generation, GroupId, MapChange, MemberState, NodeId, PartitionId,
     QuorumStatus, quorum_status,
 };
 use scatterhoard_wire::encode;
@@ -33,6 +33,8 @@ use collect::{CollectError, ReplicaInfoCollection};
 
 pub(crate) mod ballot;
 pub(crate) mod collect;
+pub(crate) mod folders;
+pub(crate) mod saved_ballot;
 
 /// Interval between checks for lost groups.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -69,6 +71,8 @@ pub(crate) struct Recovery {
     reported_epoch: Mutex<Epoch>,
     /// Nodes that have ended, as they or an operator reported.
     reported_ended: Mutex<BTreeSet<NodeId>>,
+    /// Nodes that have ended, as an operator confirmed, and whose data folder another process has. It is still waited for.
+    moved: Mutex<BTreeSet<NodeId>>,
     /// Reason why each lost group is not yet recovered.
     lost_groups: Mutex<BTreeMap<GroupId, String>>,
     /// Peer addresses of nodes that search for a cluster, and the time of their last request. They may
@@ -115,6 +119,11 @@ impl Recovery {
 
     fn reported_ended(&self) -> BTreeSet<NodeId> {
         self.reported_ended.lock().clone()
+    }
+
+    /// All nodes that are known to have ended because of a report.
+    pub(super) fn ended(&self) -> BTreeSet<NodeId> {
+        &self.reported_ended() | &self.moved.lock()
     }
 
     fn record_loss(&self, group: GroupId, reason: String) {
@@ -267,7 +276,7 @@ fn voters_match_map(core: &ControlContext, map: &ClusterMap) -> bool {
     })
 }
 
-async fn propose(core: &Arc<ControlContext>, change: &MapChange) {
+pub(super) async fn propose(core: &Arc<ControlContext>, change: &MapChange) {
     info!(?change, "proposing a change of the cluster map");
     match controller_client::propose(core, change).await {
         Ok(Ok(_)) => {}
@@ -277,7 +286,7 @@ async fn propose(core: &Arc<ControlContext>, change: &MapChange) {
 }
 
 /// Recovers partitions with a permanently lost quorum, as the controller's leader.
-async fn recover_partitions(core: &Arc<ControlContext>, lost: &BTreeSet<GroupId>) {
+pub(super) async fn recover_partitions(core: &Arc<ControlContext>, lost: &BTreeSet<GroupId>) {
     let Ok(collection) = ReplicaInfoCollection::collect(core).await else { return };
     let map = &collection.cluster_map;
     let known = core.leader_reports.known_members(map);
@@ -288,7 +297,10 @@ async fn recover_partitions(core: &Arc<ControlContext>, lost: &BTreeSet<GroupId>
                 core.recovery.lost_groups.lock().remove(&group);
             }
             Some(QuorumStatus::Unknown { missing }) => {
-                core.recovery.record_loss(group, missing_nodes_reason(map, &missing));
+                core.recovery.record_loss(group, missing_nodes_reason(&collection, &missing));
+            }
+            Some(QuorumStatus::Damaged { files }) => {
+                core.recovery.record_loss(group, collection.damage_reason(&files))
             }
             Some(QuorumStatus::Lost { survivor }) => {
                 let Some(generation) = next_generation(map.generation(group)) else { continue };
@@ -296,11 +308,19 @@ async fn recover_partitions(core: &Arc<ControlContext>, lost: &BTreeSet<GroupId>
                 else {
                     continue;
                 };
-                error!(
-                    %partition, %node, with_data = survivor.is_some(),
-                    "quorum permanently lost, recovering the partition; \
-                     data that only the lost nodes had is lost"
-                );
+                if survivor.is_some() && collection.keeps_promise() {
+                    info!(%partition, %node, "recovering the partition from its best copy");
+                } else {
+                    // Without persistence, the survivor counts it.
+                    if map.persistence.is_on() {
+                        core.shared.stats.count_recovered_group();
+                    }
+                    error!(
+                        %partition, %node, with_data = survivor.is_some(),
+                        "quorum permanently lost, recovering the partition; \
+                         data that only the lost nodes had is lost"
+                    );
+                }
                 let change = MapChange::RecoverPartition { partition, generation, survivor: node };
                 propose(core, &change).await;
             }
@@ -342,10 +362,16 @@ async fn recover_controller(core: &Arc<ControlContext>) {
         }
     };
     let map = &collection.cluster_map;
+    if map.persistence.is_on() {
+        if let Err(reason) = Box::pin(saved_ballot::recover_as_member(core, &collection)).await {
+            core.recovery.record_loss(group, reason);
+        }
+        return;
+    }
     let survivor = match quorum_status(map, group, &collection.replica_info) {
-        None | Some(QuorumStatus::Available) => return,
+        None | Some(QuorumStatus::Available | QuorumStatus::Damaged { .. }) => return,
         Some(QuorumStatus::Unknown { missing }) => {
-            return core.recovery.record_loss(group, missing_nodes_reason(map, &missing));
+            return core.recovery.record_loss(group, missing_nodes_reason(&collection, &missing));
         }
         Some(QuorumStatus::Lost { survivor }) => survivor,
     };
@@ -385,7 +411,11 @@ fn unknown_epoch_reason(core: &ControlContext, member: NodeId, epoch: Epoch) -> 
     format!("waits for a node that has cluster map {epoch}; {name} has only received its epoch")
 }
 
-fn missing_nodes_reason(map: &ClusterMap, missing: &BTreeSet<NodeId>) -> String {
+fn missing_nodes_reason(collection: &ReplicaInfoCollection, missing: &BTreeSet<NodeId>) -> String {
+    let map = &collection.cluster_map;
+    if map.persistence.is_on() {
+        return collection.missing_folders_reason(missing);
+    }
     let names: Vec<_> = missing.iter().map(|&node| node_name(map, node)).collect();
     format!("waits for {}", names.join(", "))
 }
@@ -421,7 +451,8 @@ pub(crate) async fn collect_lost_groups(
     let lost_groups = map.groups().filter_map(|(group, ..)| {
         let reason = match quorum_status(map, group, &collection.replica_info)? {
             QuorumStatus::Available => return None,
-            QuorumStatus::Unknown { missing } => missing_nodes_reason(map, &missing),
+            QuorumStatus::Unknown { missing } => missing_nodes_reason(&collection, &missing),
+            QuorumStatus::Damaged { files } => collection.damage_reason(&files),
             QuorumStatus::Lost { .. } => {
                 let known = core.recovery.lost_groups().remove(&group);
                 let known = known.filter(|_| group == GroupId::Controller);
@@ -434,7 +465,7 @@ pub(crate) async fn collect_lost_groups(
 }
 
 /// Records an operator's confirmation that the node with this name or id has ended, and reports it to all
-/// members.
+/// members. This gives up its data folder, unless another process has that now.
 ///
 /// # Errors
 /// There is no such node, or it is alive.
@@ -445,19 +476,37 @@ pub(crate) async fn confirm_ended(
     let map = core.shared.cluster_map.newest().ok_or("not a member of a cluster yet")?;
     let members = map.members.iter().map(|(&node, it)| (node, &it.name));
     let removed = map.removed_members.iter().map(|(&node, it)| (node, &it.name));
-    let found = members.chain(removed).find(|(node, it)| *it == name || node.to_string() == name);
-    let (node, _) = found.ok_or_else(|| format!("no node has the name {name}"))?;
-    let view = core.partitions.views.borrow().clone();
-    if node == core.shared.node
-        || view.alive.contains_key(&node)
-        || core.shared.peers.is_connected(node)
-    {
-        return Err(format!("{name} is alive"));
+    let found = members.chain(removed).filter(|(node, it)| *it == name || node.to_string() == name);
+    let mut found = Vec::from_iter(found.map(|(node, _)| node));
+    if found.is_empty() {
+        return Err(format!("no node has the name {name}"));
     }
-    warn!(%node, name, "operator confirmed that the node has ended");
-    record_ended(core, node);
-    broadcast_ended(core, node).await;
-    Ok(node)
+    let view = core.partitions.views.borrow().clone();
+    let is_alive = |node| {
+        node == core.shared.node
+            || view.alive.contains_key(&node)
+            || core.shared.peers.is_connected(node)
+    };
+    let mut folders = Folders::default();
+    if map.persistence.is_on() {
+        // A node that has returned without its folder has the name, too.
+        let collection = ReplicaInfoCollection::collect(core).await;
+        folders = collection.map_err(|_| "nodes are starting; retry")?.replica_info.folders;
+        found.retain(|&node| !folders.by_node.contains_key(&node));
+    } else {
+        found.truncate(1);
+    }
+    found.retain(|&node| !is_alive(node));
+    for &node in &found {
+        warn!(%node, name, "operator confirmed that the node has ended");
+        if folders.has_folder_of(node) {
+            core.recovery.moved.lock().insert(node);
+        } else {
+            record_ended(core, node);
+            broadcast_ended(core, node).await;
+        }
+    }
+    found.first().copied().ok_or_else(|| format!("{name} is alive"))
 }
 
 /// Reports to all members that a node has ended: its process will never vote again.

@@ -19,7 +19,7 @@ use crate::control::maintenance;
 use crate::control::messages::NodeEndedRequest;
 use crate::control::metadata;
 use crate::control::recovery;
-use crate::control::recovery::{ballot, collect};
+use crate::control::recovery::{ballot, collect, folders, saved_ballot};
 use crate::control::reshape;
 use crate::invalidation::near_cache;
 use crate::partition::eviction::demand;
@@ -28,9 +28,11 @@ use crate::peer::kind::RequestKind;
 use crate::pubsub;
 use crate::server::blocking;
 use crate::server::context::ServerContext;
+use crate::server::export;
 use crate::server::forwarded;
 use crate::server::forwarding;
 use crate::server::keyspace;
+use crate::server::persistence;
 use crate::server::scripts;
 
 /// Passes messages from peers to their handlers.
@@ -107,6 +109,18 @@ impl PeerService {
                 let promise = |request| ballot::handle_request(&core.control, &request);
                 acknowledge(reply, decode(kind, &body).and_then(promise));
             }
+            RequestKind::Folder => {
+                let handle = |request| encode(&folders::handle_request(&core.control, &request));
+                respond(reply, decode(kind, &body).map(handle));
+            }
+            RequestKind::SavedPromise => self.respond_later(reply, async move {
+                saved_ballot::handle_request(&core.control, &decode(kind, &body)?).await?;
+                Ok(Vec::new())
+            }),
+            RequestKind::Export => export::handle_request(&core, from, &body, reply),
+            RequestKind::Disk => self.respond_later(reply, async move {
+                Ok(persistence::handle_request(&core, decode(kind, &body)?).await)
+            }),
             RequestKind::RecoverController => core.control.recovery.recovery_requested.notify_one(),
             RequestKind::Inspect => {
                 let inspect =

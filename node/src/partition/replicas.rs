@@ -11,8 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use scatterhoard_replication::copy::FileStart;
 use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
-use scatterhoard_replication::{ControllerStateMachine, RaftReplica, RaftTimers, ReplicaSpec};
+use scatterhoard_replication::{
+    ControllerStateMachine, RaftReplica, RaftTimers, ReplicaSpec, ReplicaStart,
+};
 use scatterhoard_ring::{
     ClusterMap, Generation, GroupId, MemberState, Origin, PartitionId, ReplicaId,
 };
@@ -21,10 +24,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{error, info};
 
-use crate::clock::PartitionClock;
+use crate::clock::{PartitionClock, WallClock as _};
 use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
+use crate::partition::copies;
 use crate::partition::listener::NewReplica;
+use crate::partition::persistence::CEILING_AHEAD;
 use crate::partition::proposer;
 use crate::partition::reshape;
 use crate::partition::routing_table;
@@ -58,9 +63,9 @@ pub(crate) struct LocalReplica {
 pub(crate) enum InitialData<'a> {
     Empty,
     /// That of an earlier generation.
-    Recovered(Store),
+    Recovered(Store, FileStart),
     /// That of the parents, for a first voter of a reshaped partition.
-    Child(Store, &'a Origin),
+    Child(Store, &'a Origin, FileStart),
 }
 
 impl Replicas {
@@ -99,7 +104,7 @@ impl Replicas {
         best.map(|(_, local)| local.clone())
     }
 
-    fn get(&self, replica: ReplicaId) -> Option<LocalReplica> {
+    pub(super) fn get(&self, replica: ReplicaId) -> Option<LocalReplica> {
         self.open.lock().get(&replica).cloned()
     }
 
@@ -224,31 +229,78 @@ pub(crate) async fn open_controller(
 /// is any.
 async fn recover_partition(
     core: &Arc<PartitionContext>,
-    map: &ClusterMap,
+    map: &Arc<ClusterMap>,
     id: PartitionId,
     generation: Generation,
     replica: ReplicaId,
 ) {
-    let recovered = match core.replicas.previous_replica(id, generation) {
-        Some(previous) => take_store(core, &previous).await,
-        None => None,
-    };
-    let keys = recovered.as_ref().map_or(0, Store::keys_count);
-    error!(partition = %id, %generation, %replica, keys, "partition recovered from the local copy after quorum loss");
-    let data = recovered.map_or(InitialData::Empty, InitialData::Recovered);
-    let opened = open_partition(core, map, id, generation, replica, data).await;
-    let (Some(partition), Some(placement)) = (opened, map.placement(GroupId::Partition(id))) else {
+    let parts = copies::best_files(core, map, GroupId::Partition(id), generation);
+    if parts.is_empty() {
+        let recovered = match core.replicas.previous_replica(id, generation) {
+            Some(previous) => take_store(core, &previous).await,
+            None => None,
+        };
+        let keys = recovered.as_ref().map_or(0, Store::keys_count);
+        if map.persistence.is_on() {
+            info!(partition = %id, %generation, %replica, keys, "partition recovered from the local replica");
+        } else {
+            error!(partition = %id, %generation, %replica, keys, "partition recovered from the local copy after quorum loss");
+        }
+        let data = recovered
+            .map_or(InitialData::Empty, |it| InitialData::Recovered(it, FileStart::Snapshot));
+        return start_generation(core, map, (id, replica), data, Instant::now()).await;
+    }
+    core.replicas.opened.lock().insert(replica);
+    let (core, map, decided_at) = (Arc::clone(core), Arc::clone(map), Instant::now());
+    core.shared.tasks.clone().spawn(async move {
+        for damage in parts.iter().filter_map(|(file, _)| file.damage.as_ref()) {
+            error!(partition = %id, %damage, "loading the part of a file before its damage");
+        }
+        let (store, base) = tokio::select! {
+            biased;
+            () = core.shared.shutdown.cancelled() => return,
+            () = core.groups_closed.cancelled() => return,
+            loaded = copies::load(&core, (id, map.partitions[&id].slots), parts) => loaded,
+        };
+        info!(partition = %id, %generation, %replica, keys = store.keys_count(), "partition loaded from its files");
+        let data = InitialData::Recovered(store, base.map_or(FileStart::Snapshot, FileStart::Recovered));
+        start_generation(&core, &map, (id, replica), data, decided_at).await;
+    });
+}
+
+/// Opens the initial replica of a recovered partition, and bootstraps it when the previous generation is over.
+async fn start_generation(
+    core: &Arc<PartitionContext>,
+    map: &ClusterMap,
+    (id, replica): (PartitionId, ReplicaId),
+    data: InitialData<'_>,
+    decided_at: Instant,
+) {
+    let (generation, epoch) = (map.partitions[&id].generation, map.partitions[&id].placement.epoch);
+    let Some(partition) = open_partition(core, map, id, generation, replica, data).await else {
         return;
     };
-    core.shared.stats.count_recovered_group();
-    let epoch = placement.epoch;
+    if !map.persistence.is_on() {
+        core.shared.stats.count_recovered_group();
+    }
     // A leader of the previous generation may still have a lease. It was granted before the quorum was lost
-    // and lasts no longer than this.
+    // and lasts no longer than this. The leader of a single node has ended before this process began.
     let lease = Duration::from_millis(map.settings.election_ms_max.into());
+    let is_alone = map.persistence.is_on() && map.members.len() + map.removed_members.len() == 1;
+    let lease_end = if is_alone { core.shared.started } else { decided_at } + lease;
+    // Leaders begin at this time in any case. Waiting for it keeps deadlines exact, unless the clock was set back.
+    let ahead_ms = map.persistence.time_ms_min.saturating_sub(core.shared.wall.now().millis());
+    let ceiling = Instant::now() + Duration::from_millis(ahead_ms).min(CEILING_AHEAD);
+    let shutdown = core.shared.shutdown.clone();
     core.shared.tasks.spawn(async move {
-        tokio::time::sleep(lease).await;
-        failpoints::failpoint(Failpoint::BeforeBootstrap).await;
-        partition.group.bootstrap(epoch).await;
+        if shutdown
+            .run_until_cancelled(tokio::time::sleep_until(lease_end.max(ceiling)))
+            .await
+            .is_some()
+        {
+            failpoints::failpoint(Failpoint::BeforeBootstrap).await;
+            partition.group.bootstrap(epoch).await;
+        }
     });
 }
 
@@ -290,10 +342,10 @@ pub(crate) async fn open_partition(
     let slots = map.partitions.get(&id)?.slots;
     let seed = map.settings.hash_seed;
     let value_bytes_max = map.settings.value_bytes_max as usize;
-    let (store, origin) = match data {
-        InitialData::Empty => (Store::new(slots, seed, value_bytes_max), None),
-        InitialData::Recovered(store) => (store, None),
-        InitialData::Child(store, origin) => (store, Some(origin)),
+    let (store, origin, file) = match data {
+        InitialData::Empty => (Store::new(slots, seed, value_bytes_max), None, FileStart::Snapshot),
+        InitialData::Recovered(store, file) => (store, None, file),
+        InitialData::Child(store, origin, file) => (store, Some(origin), file),
     };
     let store = Arc::new(Mutex::new(store));
     let clock = Arc::new(PartitionClock::new(Instant::now(), UnixMillis::new(0)));
@@ -324,24 +376,22 @@ pub(crate) async fn open_partition(
         replica,
         state: &state,
     });
-    let group = core
-        .groups
-        .open_with_origin(spec, state_machine.clone(), &core.shared.cluster_map, origin)
-        .await;
+    let (maps, start) = (&core.shared.cluster_map, ReplicaStart { slots, origin, file });
+    let group = core.groups.open_with(spec, state_machine.clone(), maps, start).await;
     let replicas_min = usize::from(map.settings.replicas_min);
     let (partition, queue) = Partition::new(slots, Arc::clone(&group), state_machine, replicas_min);
     let proposing = proposer::serve(Arc::clone(core), Arc::clone(&partition), queue);
     group.runtime().spawn(core.shared.tasks.track(proposing));
     info!(partition = %id, %replica, "replica opened");
     add_replica(core, LocalReplica { group, partition: Some(Arc::clone(&partition)) });
-    if origin.is_some() {
+    if origin.is_some() || map.persistence.is_on() {
         // It may have got expired keys, or garbage.
         core.sweeper.wake();
     }
     Some(partition)
 }
 
-fn spec_of(
+pub(super) fn spec_of(
     core: &PartitionContext,
     map: &ClusterMap,
     group: GroupId,
@@ -439,8 +489,7 @@ async fn is_obsolete(core: &PartitionContext, map: &ClusterMap, spec: &ReplicaSp
 /// Returns true if the Raft group's generation has the intended number of voters. Until then, the data of the
 /// previous generation may be needed again.
 async fn has_enough_voters(core: &PartitionContext, map: &ClusterMap, spec: &ReplicaSpec) -> bool {
-    let active = map.members.values().filter(|it| it.state == MemberState::Active).count();
-    let required = usize::from(map.settings.replicas).min(active).max(1);
+    let required = intended_voters_count(map);
     let Some(placement) = map.placement(spec.group) else { return false };
     for replica in &placement.replicas {
         let voters_count = match core.replicas.get(replica.id) {
@@ -455,6 +504,11 @@ async fn has_enough_voters(core: &PartitionContext, map: &ClusterMap, spec: &Rep
         }
     }
     false
+}
+
+pub(super) fn intended_voters_count(map: &ClusterMap) -> usize {
+    let active = map.members.values().filter(|it| it.state == MemberState::Active).count();
+    usize::from(map.settings.replicas).min(active).max(1)
 }
 
 /// Closes a replica that is proven to be obsolete, and frees its data.

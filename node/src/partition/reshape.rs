@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use scatterhoard_replication::copy::FileStart;
 use scatterhoard_replication::failpoints::{self, Failpoint};
 use scatterhoard_ring::{ClusterMap, Epoch, Origin, PartitionId, Placement, SlotRange};
 use scatterhoard_store::Store;
@@ -69,7 +70,10 @@ pub(super) async fn replace_parents(core: &Arc<PartitionContext>, map: &ClusterM
         let Some((replica, child)) = replica.zip(map.partitions.get(&id)) else { continue };
         // Without the data, the replica is opened empty like any other, and gets a snapshot.
         let Some(store) = take_slots(child.slots, origin, &parents) else { continue };
-        let (keys, data) = (store.keys_count(), InitialData::Child(store, origin));
+        let file = FileStart::Parents(
+            origin.parents.iter().map(|id| Arc::clone(&parents[id].group)).collect(),
+        );
+        let (keys, data) = (store.keys_count(), InitialData::Child(store, origin, file));
         replicas::open_partition(core, map, id, origin.generation, replica, data).await;
         info!(partition = %id, slots = %child.slots, parents = ?origin.parents, keys, "partition reshaped");
     }

@@ -11,7 +11,9 @@ use scatterhoard_replication::{
     StateMachine,
 };
 use scatterhoard_ring::PartitionId;
-use scatterhoard_store::{self as store, EventFilter, LogEntry, Rehearsal, Reply, Store};
+use scatterhoard_store::{
+    self as store, EventFilter, LogEntry, Rehearsal, Reply, Store, UnixMillis,
+};
 use tokio::time::Instant;
 
 use crate::clock::{PartitionClock, WallClock};
@@ -170,6 +172,10 @@ impl StateMachine for PartitionStateMachine {
         let start = if store.may_expire_by(now_max) { now_max } else { now };
         self.clock.start(Instant::now(), start.max(store.stamp()));
         drop(store);
+        let time_ms_min = self.cluster_map.newest().map_or(0, |map| map.persistence.time_ms_min);
+        if time_ms_min >= start.millis() {
+            self.clock.start(Instant::now(), UnixMillis::new(time_ms_min).plus(1));
+        }
         self.listener.leadership_gained(term);
     }
 
@@ -208,6 +214,14 @@ impl StateMachine for PartitionStateMachine {
 
     fn installed_index(&self) -> u64 {
         self.installed_index.load(Ordering::Relaxed)
+    }
+
+    fn newest_index(&self) -> u64 {
+        self.store.lock().newest_index()
+    }
+
+    fn breaks_snapshots(&self, payload: &[u8]) -> bool {
+        LogEntry::parse(payload).is_ok_and(|it| it.has_derivation())
     }
 
     fn pressure(&self) -> MemoryPressure {

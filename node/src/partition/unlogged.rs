@@ -2,7 +2,7 @@
 //!
 //! The mode is checked while the store is locked, and ends before another replica is added. That replica starts from
 //! a snapshot, which needs the same lock, so it gets all these writes. The log is still used while a tracking client
-//! or a near cache listens, and to invalidate tags: they depend on log indexes.
+//! or a near cache listens, and to invalidate tags: they depend on log indexes. Files and backups need it, too.
 
 use scatterhoard_replication::failpoints::{self, TraceEvent};
 use scatterhoard_ring::Slot;
@@ -28,7 +28,7 @@ impl Partition {
         write: &Write<'_>,
         (fence, now): (Option<&Fence>, Instant),
     ) -> Option<Reply<'static>> {
-        self.group.sole_after()?;
+        self.group.sole_after().filter(|_| !self.group.needs_log())?;
         // Before the store is locked: a change of the leadership takes these locks in this order.
         let is_expected =
             |it| self.forwarded_writes(it, Vec::new()).expects(self.group.leader_term());
@@ -67,12 +67,16 @@ impl Partition {
     }
 
     fn may_skip_log(&self, store: &Store) -> bool {
-        self.is_sole_replica(store) && !self.listener.is_active() && !store.is_between_slices()
+        self.is_sole_replica(store)
+            && !self.listener.is_active()
+            && !store.is_between_slices()
+            && !self.group.needs_log()
     }
 
     fn change<T>(&self, store: &mut Store, change: impl FnOnce(&mut Store) -> T) -> T {
         store.record_events(self.state_machine.pubsub.event_filter());
         let result = change(store);
+        self.group.record_unlogged_write();
         self.state_machine.finish_change(store);
         failpoints::emit(|| TraceEvent::Acknowledged { group: self.group.spec().incarnation() });
         result

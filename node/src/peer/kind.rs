@@ -79,6 +79,14 @@ request_kinds! {
     Evict = 0x41,
     /// Reports the seal of a partition that is being reshaped.
     Seal = 0x42,
+    /// As `ReplicaInfo`, with the content of the data folder. Sent while persistence is on.
+    Folder = 0x43,
+    /// As `Promise`, for a promise that is saved. Sent while persistence is on.
+    SavedPromise = 0x44,
+    /// Requests the next piece of some keys in the RDB format.
+    Export = 0x48,
+    /// Starts or polls a save, or asks how far logs are on disk.
+    Disk = 0x49,
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ mod acl;
 mod client;
 mod cluster;
 mod config;
+mod export;
 mod handshake;
 mod monitor;
 pub(super) mod pubsub;
@@ -33,7 +34,7 @@ use scatterhoard_resp::{Args, AuthState, Encoder, Limits, Protocol};
 use scatterhoard_ring::Database;
 use tokio::time::Instant;
 
-pub(super) use self::server::{put_file_counts, put_time, serve_memory};
+pub(super) use self::server::{put_time, serve_memory};
 pub(super) use self::slowlog::serve_slow_log;
 use super::retry;
 use super::session::NextAction;
@@ -85,6 +86,7 @@ pub(super) struct ConnectionState {
     /// Position of the last of them.
     last_request_at: usize,
     slow_requests: Vec<slowlog::SlowRequests>,
+    export: export::ExportState,
 }
 
 /// Calls of one command in one batch.
@@ -133,6 +135,7 @@ impl ConnectionState {
             requests: 0..0,
             last_request_at: 0,
             slow_requests: Vec::new(),
+            export: export::ExportState::default(),
         };
         state.log_out();
         state

@@ -9,12 +9,14 @@ use tokio::time::Instant;
 
 use super::clients::{Client, Clients, TooMany};
 use super::errors::ErrorReply;
+use super::export::Exports;
 use super::forwarded::ForwardedRequests;
 use super::forwarding::combined::OpenRequests;
 use super::forwarding::continued::ContinuedRequests;
 use super::functions::FunctionCache;
 use super::long_reads::LongReads;
 use super::long_runs::LongRuns;
+use super::persistence::saves::Saves;
 use super::scripts::ScriptCache;
 use crate::admin::cluster_view::endpoint_of;
 use crate::admin::context::AdminContext;
@@ -42,6 +44,8 @@ pub(crate) struct ServerContext {
     pub(crate) continued: ContinuedRequests,
     pub(super) long_reads: LongReads,
     pub(super) long_runs: LongRuns,
+    pub(super) exports: Exports,
+    pub(super) saves: Saves,
 }
 
 /// The route of a slot.
@@ -75,6 +79,8 @@ impl ServerContext {
             continued: ContinuedRequests::default(),
             long_reads: LongReads::default(),
             long_runs: LongRuns::default(),
+            exports: Exports::default(),
+            saves: Saves::default(),
         }
     }
 

@@ -3,6 +3,7 @@
 //! Clear outcomes (`docs/guarantees.md`) depend on the first word: clients automatically retry after MOVED,
 //! TRYAGAIN and CLUSTERDOWN, so these are returned only for commands that certainly had no effect.
 
+use scatterhoard_replication::copy::DiskProblem;
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Feature, Slot};
 
@@ -28,6 +29,8 @@ pub(crate) enum ErrorReply {
     TooFewReplicas,
     /// Memory is full and nothing may be evicted. No effect.
     OutOfMemory,
+    /// Too few disks of the partition could take the write. No effect.
+    Disk(DiskProblem),
     /// The cluster version does not allow the feature yet. No effect.
     NeedsUpgrade(Feature),
     /// The node has gained or lost slots since the scan began. No effect. The same command must not be
@@ -48,7 +51,7 @@ impl ErrorReply {
             Self::Moved { .. } => ErrorKind::Moved,
             Self::ClusterDown => ErrorKind::Unavailable,
             Self::Busy => ErrorKind::Busy,
-            Self::TooFewReplicas => ErrorKind::TooFewReplicas,
+            Self::TooFewReplicas | Self::Disk(_) => ErrorKind::TooFewReplicas,
             Self::OutOfMemory => ErrorKind::OutOfMemory,
             Self::InDoubt => ErrorKind::InDoubt,
             Self::CrossSlot
@@ -77,6 +80,16 @@ pub(crate) fn put_error_reply(out: &mut Encoder<'_>, error: &ErrorReply) {
         }
         ErrorReply::TooFewReplicas => {
             out.error("NOREPLICAS", "Not enough good replicas to write.");
+        }
+        ErrorReply::Disk(problem) => {
+            let cause = match problem {
+                DiskProblem::Behind => "fail or are too slow, so writes are rejected",
+                DiskProblem::LowOnSpace => "are nearly full, so only deletions are accepted",
+            };
+            out.error(
+                "MISCONF",
+                format_args!("the disks of this partition {cause}. See `hoard status`"),
+            );
         }
         ErrorReply::OutOfMemory => {
             out.error("OOM", "command not allowed when used memory > 'maxmemory'.");

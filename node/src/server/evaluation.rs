@@ -487,6 +487,9 @@ impl<'e> Evaluator<'e> {
         if self.partition.has_too_few_replicas() {
             return Some(ErrorReply::TooFewReplicas);
         }
+        if let Some(problem) = self.partition.disk_problem(|| needs_memory) {
+            return Some(ErrorReply::Disk(problem));
+        }
         (needs_memory && self.partition.is_full()).then_some(ErrorReply::OutOfMemory)
     }
 }

@@ -21,6 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use scatterhoard_cluster::Responder;
 use scatterhoard_command::{Invalidate, KeyspaceCommand};
+use scatterhoard_replication::copy::DiskProblem;
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, Slot, SlotRange};
 use scatterhoard_store::Cursor;
@@ -145,6 +146,8 @@ enum KeyspaceError {
     NotDone,
     /// No effect: it has too few replicas for writes.
     TooFewReplicas,
+    /// No effect: its disks fail or are too slow.
+    DisksBehind,
     /// Cancelled at its deadline; a change was not proposed. No effect, and it is not retried.
     Cancelled,
     /// No effect: there is no leader, and none is expected soon.
@@ -322,6 +325,9 @@ fn put_keyspace_error(
         | KeyspaceError::OtherLeader => (ErrorReply::ClusterDown, ErrorCode::ClusterDown),
         KeyspaceError::Moved => (ErrorReply::ScanOutdated, ErrorCode::Err),
         KeyspaceError::TooFewReplicas => (ErrorReply::TooFewReplicas, ErrorCode::NoReplicas),
+        KeyspaceError::DisksBehind => {
+            (ErrorReply::Disk(DiskProblem::Behind), ErrorCode::from_text("MISCONF"))
+        }
         KeyspaceError::InDoubt => (ErrorReply::InDoubt, ErrorCode::InDoubt),
     };
     core.shared.stats.count_error(code);

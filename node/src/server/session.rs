@@ -2,8 +2,11 @@
 
 mod atomic;
 mod blocking;
+mod disk_wait;
 mod recheck;
+mod sync;
 mod transactions;
+mod waits;
 
 use std::future::poll_fn;
 use std::io::ErrorKind;
@@ -14,9 +17,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use scatterhoard_cluster::{BoxStream, PREFAULT_BYTES_MIN, RarelyReady};
-use scatterhoard_command::{
-    Command, CommandError, CommandSpec, LeaseCommand, SessionCommand, resolve,
-};
+use scatterhoard_command::{Command, CommandError, CommandSpec, LeaseCommand, resolve};
 use scatterhoard_resp::{Args, AuthState, Decoded, Decoder, Encoder, Limits};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
@@ -320,14 +321,14 @@ impl Session {
         }
         // Commands that must not run concurrently with others: they wait for all earlier commands, and later
         // commands wait for them.
-        if may_block(&command) && self.flush().await.is_err() {
+        if waits::may_block(&command) && self.flush().await.is_err() {
             // Earlier replies are sent first, so that they do not wait for this command.
             return NextAction::Close;
         }
         // The command may read the slow log.
         self.control.log_slow_commands(buffer);
         let before = self.out.len();
-        let next = Box::pin(self.serve_alone(args, command)).await;
+        let next = Box::pin(self.serve_or_wait(args, command)).await;
         self.drop_suppressed(before);
         self.begin_batch();
         next
@@ -549,25 +550,6 @@ fn is_http(args: Args<'_>) -> bool {
         word.eq_ignore_ascii_case(b"post")
             || word.get(..HOST.len()).is_some_and(|word| word.eq_ignore_ascii_case(HOST))
     })
-}
-
-/// Returns true if a command may block, so that earlier replies have to be sent first.
-fn may_block(command: &Command<'_>) -> bool {
-    match command {
-        Command::Lease(LeaseCommand::Wait { .. }) | Command::Session(SessionCommand::Auth(_)) => {
-            true
-        }
-        Command::Session(SessionCommand::Hello(hello)) => hello.credentials.is_some(),
-        Command::Lease(LeaseCommand::Get { .. })
-        | Command::Read(_)
-        | Command::Write(_)
-        | Command::Atomic(_)
-        | Command::Transaction(_)
-        | Command::Database(_)
-        | Command::Keyspace(_)
-        | Command::Session(_)
-        | Command::Server(_) => false,
-    }
 }
 
 /// Writes the rest of `out`, without the first `written` bytes. Other tasks run between the slices of a large

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use scatterhoard_command::acl::User;
 use scatterhoard_command::{
-    AtomicCommand, Command, CommandError, OwnedCommand, ServerCommand, SessionCommand,
+    AtomicCommand, Command, CommandError, ExportCommand, OwnedCommand, SaveCommand, ServerCommand,
+    SessionCommand,
 };
 use scatterhoard_resp::{Args, Limits};
 use scatterhoard_ring::Database;
@@ -141,9 +142,15 @@ impl Transaction {
             | Command::Atomic(AtomicCommand::Script(_)) => {
                 self.use_database(database).map(|()| Executor::Leader)
             }
-            Command::Lease(_) | Command::Atomic(_) | Command::Session(SessionCommand::Monitor) => {
-                Err(CommandError::NotInTransaction)
-            }
+            Command::Lease(_)
+            | Command::Atomic(_)
+            | Command::Session(SessionCommand::Monitor)
+            | Command::Server(
+                ServerCommand::Save(SaveCommand::Save)
+                | ServerCommand::Export(
+                    ExportCommand::Sync | ExportCommand::Begin(_) | ExportCommand::Next,
+                ),
+            ) => Err(CommandError::NotInTransaction),
             Command::Keyspace(command) => match check_keyspace_command(command, database) {
                 Ok(()) => self.use_database(database).map(|()| Executor::Leader),
                 Err(error) => self.exclude_keys(error),

@@ -67,6 +67,16 @@ fn decode<'a>(key: &[u8], encoded: &'a [u8]) -> Result<Write<'a>, CorruptEntry> 
     }
 }
 
+impl LogEntry<'_> {
+    /// Returns true if a step is derived, so that the entry cannot be applied to slots of different ages.
+    #[must_use]
+    pub fn has_derivation(&self) -> bool {
+        self.frames().filter(|frame| frame.class() == StepClass::Image).any(|frame| {
+            matches!(frame.decode(), Ok(LoggedStep::Write(it)) if matches!(it.write.derivation(), Ok(Some(_))))
+        })
+    }
+}
+
 impl Store {
     /// Checks that each derived value that its slot needs has its sources. It must precede the first step: after the error,
     /// a snapshot starts again, and the store is still used.

@@ -7,6 +7,8 @@
 //! Compressed strings are read, but not written: compression of a large value would delay heartbeats.
 
 mod convert;
+pub mod export;
+pub mod replay;
 
 use std::borrow::Cow;
 
@@ -16,6 +18,7 @@ pub use self::convert::{convert, unknown_type};
 use crate::access::Access;
 use crate::codec::FieldReader;
 use crate::collection::rdb::Elements;
+pub use crate::collection::rdb::compact::{CompactReader, Format as CompactFormat};
 use crate::collection::replies::stored_bytes_max;
 use crate::limits::Limits;
 use crate::number::parse_integer;
@@ -151,7 +154,8 @@ fn encode(kind: u8, strings: &[&[u8]]) -> Vec<u8> {
 }
 
 /// Appends the version and the checksum.
-pub(crate) fn seal(mut out: Vec<u8>, version: u16) -> Vec<u8> {
+#[must_use]
+pub fn seal(mut out: Vec<u8>, version: u16) -> Vec<u8> {
     out.extend(version.to_le_bytes());
     out.extend(CHECKSUM.checksum(&out).to_le_bytes());
     out

@@ -25,6 +25,18 @@ impl Tag {
     pub fn from_name(name: &[u8]) -> Self {
         Self(xxh3_64(name))
     }
+
+    /// The tag with this [hash](Self::hash).
+    #[must_use]
+    pub const fn from_hash(hash: u64) -> Self {
+        Self(hash)
+    }
+
+    /// The hash of its name. It is the same in all clusters.
+    #[must_use]
+    pub const fn hash(self) -> u64 {
+        self.0
+    }
 }
 
 /// For each tag, the index of the last log entry that invalidated it.
@@ -50,18 +62,26 @@ impl EntryMetaBuf {
     /// `written` is the index of the log entry that wrote the value. Tags beyond [`TAGS_COUNT_MAX`] are
     /// dropped: the decoders of requests and of the log reject them.
     pub(crate) fn new(soft: Option<UnixMillis>, written: u64, tags: &[&[u8]]) -> Self {
+        Self::with_tags(soft, written, tags.iter().map(|name| Tag::from_name(name)))
+    }
+
+    pub(crate) fn with_tags(
+        soft: Option<UnixMillis>,
+        written: u64,
+        tags: impl ExactSizeIterator<Item = Tag>,
+    ) -> Self {
         let mut entry_meta = Self { bytes: [0; BYTES_MAX], len: 0 };
-        if soft.is_none() && tags.is_empty() {
+        if soft.is_none() && tags.len() == 0 {
             return entry_meta;
         }
-        let tags = &tags[..tags.len().min(TAGS_COUNT_MAX)];
+        let tags = tags.take(TAGS_COUNT_MAX);
         entry_meta.push(&[if soft.is_some() { HAS_SOFT } else { 0 } | tags.len() as u8]);
         if let Some(soft) = soft {
             entry_meta.push(&soft.millis().to_le_bytes());
         }
-        if !tags.is_empty() {
+        if tags.len() > 0 {
             entry_meta.push(&written.to_le_bytes());
-            tags.iter().for_each(|tag| entry_meta.push(&Tag::from_name(tag).0.to_le_bytes()));
+            tags.for_each(|tag| entry_meta.push(&tag.0.to_le_bytes()));
         }
         entry_meta
     }

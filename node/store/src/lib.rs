@@ -48,6 +48,7 @@ mod rehearsal;
 mod removals;
 mod reply;
 mod reshape;
+mod restore;
 mod scan;
 mod slices;
 mod slot_meta;
@@ -55,6 +56,7 @@ mod slot_table;
 mod snapshot;
 mod step_class;
 mod store;
+mod stored;
 mod time;
 mod types;
 mod unlogged;
@@ -106,11 +108,13 @@ pub use receipts::{Receipt, RecordedReplies, RecordedReply, RequestId};
 pub use rehearsal::{Rehearsal, Rehearsed};
 pub use removals::{Removal, RemovalCause};
 pub use reply::{OpError, Reply, reply_bytes};
+pub use restore::{KeyAttributes, RestoredValue};
 pub use scan::{Cursor, Page};
 pub use slices::{MANY_KEYS_COUNT, SLICE_KEYS_COUNT};
 pub use slot_table::Usage;
 pub use snapshot::{CorruptSnapshot, SnapshotInstall};
 pub use store::Store;
+pub use stored::{StoredCollection, StoredElements, StoredField, StoredKey, StoredValue};
 pub use time::UnixMillis;
 pub use types::bitmap::bitfield::{BitField, FieldOp, FieldOverflow, FieldType};
 pub use types::bitmap::{BitOperator, BitRange, BitUnit};
@@ -131,6 +135,7 @@ pub use types::stream::op::{
     Claim, ClaimOptions, Delivery, DeliveryTime, GroupCursor, GroupWrite, NewStreamId,
     PendingRange, StreamCursor, StreamRead, StreamWrite, Trim, TrimThreshold,
 };
+pub use types::stream::stored::{StoredDelivery, StoredGroup, StoredStream};
 pub use types::string::lcs::LcsForm;
 pub use value_type::ValueType;
 pub use visits::visits_count;

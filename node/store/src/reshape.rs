@@ -21,32 +21,49 @@ impl Store {
     /// all of them, and have applied their seals. The cost does not depend on the number of keys.
     #[must_use]
     pub fn from_parents(slots: SlotRange, start_index: u64, parents: &mut [&mut Self]) -> Self {
-        let mut child = Self::new(slots, parents[0].seed, parents[0].value_bytes_max);
-        let (mut last, mut moved_count) = (0, 0);
-        for parent in parents {
-            // Otherwise slots would skip the first entries, and invalidations of tags would miss values.
-            assert!(
-                parent.applied_index < start_index,
-                "a child's log continues those of its parents"
-            );
-            parent.close_all_cursors();
-            parent.revision += 1;
-            parent.has_lost_slots = true;
-            child.stamp = child.stamp.max(parent.stamp);
-            last = last.max(parent.versions.last);
-            for slot in parent.range.intersection(slots).into_iter().flat_map(SlotRange::iter) {
-                let (from, to) =
-                    parent.slot_index(slot).zip(child.slot_index(slot)).expect("both have it");
-                let empty = SlotTable::new(child.seed);
-                let table = parent.update_slot(from, |table| std::mem::replace(table, empty));
-                child.update_slot(to, |empty| *empty = table);
-                moved_count += 1;
-            }
+        // Otherwise slots would skip the first entries, and invalidations of tags would miss values.
+        assert!(
+            parents.iter().all(|parent| parent.applied_index < start_index),
+            "a child's log continues those of its parents"
+        );
+        let shared = parents.iter().filter_map(|parent| parent.range.intersection(slots));
+        assert_eq!(
+            shared.map(SlotRange::len).sum::<u16>(),
+            slots.len(),
+            "each slot of a child is in one parent"
+        );
+        let child = Self::new(slots, parents[0].seed, parents[0].value_bytes_max);
+        parents
+            .iter_mut()
+            .fold(child, |child, parent| child.with_slots_of(parent, slots, start_index))
+    }
+
+    /// Takes those of `slots` that both stores have, and continues the time and the versions of both. The log begins
+    /// after `start_index`.
+    #[must_use]
+    pub fn with_slots_of(mut self, parent: &mut Self, slots: SlotRange, start_index: u64) -> Self {
+        parent.close_all_cursors();
+        parent.revision += 1;
+        parent.has_lost_slots = true;
+        self.stamp = self.stamp.max(parent.stamp);
+        for slot in slots.iter() {
+            let Some((from, to)) = parent.slot_index(slot).zip(self.slot_index(slot)) else {
+                continue;
+            };
+            let empty = SlotTable::new(self.seed);
+            let table = parent.update_slot(from, |table| std::mem::replace(table, empty));
+            self.update_slot(to, |empty| *empty = table);
         }
-        assert_eq!(moved_count, slots.len(), "each slot of a child is in one parent");
-        child.applied_index = start_index;
-        child.versions = Versions { last, index: start_index };
-        child
+        self.applied_index = start_index;
+        self.versions =
+            Versions { last: self.versions.last.max(parent.versions.last), index: start_index };
+        self
+    }
+
+    /// The newest entry whose effect any slot contains. It may not be applied to all of them yet.
+    #[must_use]
+    pub fn newest_index(&self) -> u64 {
+        self.slots.iter().map(|table| table.applied_index).max().unwrap_or(0)
     }
 }
 

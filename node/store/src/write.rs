@@ -1,6 +1,8 @@
 //! The writes of a store: for each one its declaration with its encoding, its [description](crate::description), and
 //! the function that executes it. Writes to collections have these in the modules of their types.
 
+use scatterhoard_ring::Feature;
+
 use crate::description::{Changed, ValueUse, WriteDescription, write_description};
 use crate::events::{PFADD, SET};
 use crate::op::check_tags;
@@ -10,8 +12,9 @@ use crate::work::Cost;
 use crate::writer::Writer;
 use crate::{
     BitField, BitOperator, CollectionWrite, Content, CorruptEntry, EntryOptions, ExpireCondition,
-    Expiry, FieldOp, FilterArity, FilterLayout, InitialAccess, LeaseToken, LongDouble, LookupMode,
-    MultiKeyWrite, OpError, ReplaceCause, Reply, SetCondition, SetReply,
+    Expiry, FieldOp, FilterArity, FilterLayout, InitialAccess, KeyAttributes, LeaseToken,
+    LongDouble, LookupMode, MultiKeyWrite, OpError, ReplaceCause, Reply, RestoredValue,
+    SetCondition, SetReply,
 };
 
 logged_steps! {
@@ -85,6 +88,8 @@ logged_steps! {
         } = 19 in Short,
         /// `HOARD.TAG`: replaces the tags of a value of any type. Returns `Int(1)` if the key exists, else `Int(0)`.
         SetTags { key: &'a [u8], tags: Vec<&'a [u8]> where check_tags } = 43 in Short,
+        /// `HOARD.RESTORE`: replaces the value, the deadlines and the tags of a key. Returns `Ok`.
+        RestoreWithAttributes { key: &'a [u8], value: RestoredValue<'a>, attributes: KeyAttributes } = 44 in Moving,
         /// Second step of `HOARD.GET … LEASE`, after a read without a reply. Returns [`crate::Lookup::reply`] if
         /// there is one now. Otherwise it grants the caller a load lease for `lease_ms` milliseconds and returns
         /// `["load", token, millis]`, or with a stale value `["stale", value, token, lives-for-ms]`. The proposer
@@ -236,6 +241,12 @@ impl<'a> Write<'a> {
                 keys: One(key), value: Examined, memory: Needed,
                 changed: UnlessEmpty, events: Own, cost: Short, version: First,
             },
+            Self::RestoreWithAttributes { key, value, .. } => write_description! {
+                keys: One(key), value: Examined, memory: Needed,
+                changed: Always, events: Computed(('g', "restore")),
+                cost: if let RestoredValue::Dump(payload) = value { Restored(payload) } else { Short },
+                version: Needs(Feature::Persistence),
+            },
             Self::AcquireLease { key, .. } => write_description! {
                 keys: Leased(key), value: Returned, memory: Needed,
                 changed: Never, events: Own, cost: Short, version: First,
@@ -269,6 +280,7 @@ impl<'a> Write<'a> {
 impl Writer<'_> {
     /// # Errors
     /// An encoded part of the write is invalid.
+    #[expect(clippy::too_many_lines, reason = "one short arm per command")]
     pub(crate) fn write(&mut self, write: &Write<'_>) -> Result<Reply<'static>, CorruptEntry> {
         let outcome = match write {
             Write::Set { key, value, expiry, when, reply } => {
@@ -315,6 +327,9 @@ impl Writer<'_> {
             }
             Write::ReleaseLease { key, token } => Ok(self.release_lease(key, *token)),
             Write::SetTags { key, tags } => Ok(self.set_tags(key, tags)),
+            Write::RestoreWithAttributes { key, value, attributes } => {
+                self.restore_with_attributes(key, *value, attributes)
+            }
             Write::ReserveFilter { key, layout } => self.reserve_filter(key, *layout),
             Write::AddToFilter { key, items, arity } => self.add_to_filter(key, items, *arity),
             Write::Collection { key, op } => self.write_collection(key, op),

@@ -6,14 +6,17 @@
 //! The doc comments of the types, their fields and the operations are the descriptions in `openapi.json`. After a change,
 //! run `cargo run -p scatterhoard-api --example openapi`.
 
+mod backup;
 mod balancing;
 mod keys;
 #[cfg(feature = "openapi")]
 pub mod openapi;
 mod operations;
+mod persistence;
 mod reports;
 mod status;
 
+pub use backup::{BackupPartition, BackupPlan, ESTIMATED_BYTES_HEADER};
 pub use balancing::{
     Change, MemberPreview, Partitioning, Preview, Reshape, Ring, RingMember, RingPartition, Step,
     StepKind, Transfer,
@@ -22,6 +25,7 @@ pub use keys::{
     Invalidation, Key, KeyType, Queue, Queues, Removal, RemovalCause, StoredKey, TopKey, TopKeys,
 };
 pub use operations::{DOCUMENT, Operation, Parameter};
+pub use persistence::{DataFolder, PersistenceStatus};
 pub use reports::{
     Client, Event, EventKind, Events, LiveUpdate, MemberReport, Outcome, Sample, SlotUsage,
     SlowCommand, Statistics,

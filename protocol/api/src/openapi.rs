@@ -89,12 +89,15 @@ fn parameter(parameter: Parameter) -> Value {
         P::Database => {
             json!({ "schema": { "type": "string", "pattern": "^([0-9]|1[0-5]|sharded)$", "default": "0" } })
         }
-        P::AfterMs => json!({ "schema": integer(0) }),
+        P::AfterMs | P::Partition => json!({ "schema": integer(0) }),
         P::TtlMs => json!({ "schema": integer(1) }),
         P::Nodes => json!({ "schema": integer(1), "required": true }),
         P::Count => json!({ "schema": bounded(1, 1000, 20) }),
         P::Minutes => json!({ "schema": bounded(0, 1440, 10) }),
         P::PartitionCount => json!({ "schema": partitions, "required": true }),
+        P::Mode => {
+            json!({ "schema": { "type": "string", "enum": ["always", "everysec", "snapshot", "off"] }, "required": true })
+        }
         P::AssumedPartitions => json!({ "schema": partitions }),
     };
     described["name"] = parameter.name().into();

@@ -40,7 +40,8 @@ pub enum Operation {
     Leave,
     /// Another node hands over its data and leaves the cluster.
     Drain,
-    /// Confirms that the process of a member has terminated, so that partitions can recover without its replicas.
+    /// Confirms that the process of a member has terminated, so that partitions can recover without its replicas. Also gives
+    /// up its data folder, unless another running process has it.
     NodeEnded,
     /// Lets a waiting node create a cluster without the nodes that do not answer.
     Bootstrap,
@@ -72,6 +73,12 @@ pub enum Operation {
     Preview,
     /// The consistent-hash ring: the positions of virtual nodes and partitions.
     Ring,
+    /// The plan of a backup or, with `partition`, the data file of a partition that this node leads.
+    Backup,
+    /// Sets the mode of persistence for the cluster. `off` deletes the data files of all members.
+    SetPersistence,
+    /// Lets the recoveries of the next minute use damaged data files. The writes after the damage are lost.
+    AcceptDamage,
 }
 
 /// A parameter in the query of a request.
@@ -114,6 +121,10 @@ pub enum Parameter {
     PartitionCount,
     /// Assumes this intended number of partitions: `auto`, or 1 to 1024.
     AssumedPartitions,
+    /// Id of a partition in the plan.
+    Partition,
+    /// The mode of persistence.
+    Mode,
 }
 
 impl Parameter {
@@ -134,12 +145,14 @@ impl Parameter {
             Self::DryRun => "dry_run",
             Self::Minutes => "minutes",
             Self::AssumedPartitions => "partitions",
+            Self::Partition => "partition",
+            Self::Mode => "mode",
         }
     }
 }
 
 /// Method and path of each operation.
-pub(crate) const OPERATIONS: [(Method, &str, Operation); 30] = [
+pub(crate) const OPERATIONS: [(Method, &str, Operation); 33] = [
     (Method::GET, "/", Operation::Page),
     (Method::GET, "/api/openapi.json", Operation::Document),
     (Method::GET, "/health", Operation::Health),
@@ -170,6 +183,9 @@ pub(crate) const OPERATIONS: [(Method, &str, Operation); 30] = [
     (Method::POST, "/api/partitions", Operation::SetPartitions),
     (Method::GET, "/api/rebalance", Operation::Preview),
     (Method::GET, "/api/ring", Operation::Ring),
+    (Method::GET, "/api/backup", Operation::Backup),
+    (Method::POST, "/api/persistence", Operation::SetPersistence),
+    (Method::POST, "/api/accept-damage", Operation::AcceptDamage),
 ];
 
 impl Operation {
@@ -210,6 +226,8 @@ impl Operation {
             Self::ReleaseLeaderships => &[P::Minutes],
             Self::SetPartitions => &[P::PartitionCount],
             Self::Preview => &[P::AssumedPartitions],
+            Self::Backup => &[P::Partition],
+            Self::SetPersistence => &[P::Mode],
             Self::Page
             | Self::Document
             | Self::Health
@@ -224,15 +242,18 @@ impl Operation {
             | Self::Leave
             | Self::Bootstrap
             | Self::Ring
+            | Self::AcceptDamage
             | Self::Upgrade => &[],
         }
     }
 
-    /// Returns true if it rejects unknown parameters, because it changes something, previews a change or names a database.
+    /// Returns true if it rejects unknown parameters, because it changes something, previews a change or selects data.
     /// The others ignore them, since probes and scrapers add some.
     pub fn is_strict(self) -> bool {
         let changes = OPERATIONS.iter().any(|(method, _, it)| *it == self && !method.is_safe());
-        changes || self == Self::Preview || self.parameters().contains(&Parameter::Database)
+        changes
+            || matches!(self, Self::Preview | Self::Backup)
+            || self.parameters().contains(&Parameter::Database)
     }
 
     /// Returns true if the response contains data of clients, which needs the admin token or the password.
@@ -243,6 +264,7 @@ impl Operation {
             | Self::Key
             | Self::TopKeys
             | Self::Queues
+            | Self::Backup
             | Self::Value => true,
             Self::Page
             | Self::Document
@@ -267,6 +289,8 @@ impl Operation {
             | Self::ReleaseLeaderships
             | Self::SetPartitions
             | Self::Preview
+            | Self::SetPersistence
+            | Self::AcceptDamage
             | Self::Ring => false,
         }
     }

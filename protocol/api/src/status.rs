@@ -3,7 +3,7 @@
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{Partitioning, Transfer, UnknownFields};
+use crate::{DataFolder, Partitioning, PersistenceStatus, Transfer, UnknownFields};
 
 /// Status of the cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -22,6 +22,9 @@ pub struct Status {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "Vec<ReplicaCopy>"))]
     pub copies: Option<Vec<ReplicaCopy>>,
+    /// The data folder of this node; with `?cluster`, those of all members that answer. Missing if there is none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data_folders: Vec<DataFolder>,
     /// `None` until the node is a member.
     #[serde(flatten, deserialize_with = "if_member")]
     pub details: Option<ClusterStatus>,
@@ -46,6 +49,10 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "VersionStatus"))]
     pub cluster_version: Option<VersionStatus>,
+    /// Missing in release 5078941.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "PersistenceStatus"))]
+    pub persistence: Option<PersistenceStatus>,
     /// Time by the clock of the node that answers.
     pub wall_clock_ms: u64,
     /// The health of the cluster.
@@ -246,7 +253,8 @@ pub struct Partition {
     pub slots: [u16; 2],
     /// The unsharded database that the partition stores; null for the sharded database 0.
     pub database: Option<u8>,
-    /// 1, until the group or one that it was split or merged from is created again after the loss of its quorum.
+    /// 1, until the group or one that it was split or merged from is created again after the loss of its quorum, or
+    /// after a restart of all nodes.
     pub generation: u32,
     /// Name of the leader, if one is known.
     pub leader: Option<String>,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
 use scatterhoard_ring::{Origin, Placement, ReplicaId};
@@ -37,7 +37,7 @@ pub(crate) fn initial_state(origin: &Origin) -> SnapshotMeta {
 
 impl RaftReplica {
     /// Waits until this replica leads exactly the planned voters, and all of them respond and have its log up to its
-    /// present end. Returns false if that is not so by the deadline.
+    /// present end, also in their files if these get entries. Returns false if that is not so by the deadline.
     #[must_use]
     pub fn wait_for_all_voters<'a>(
         &'a self,
@@ -64,7 +64,22 @@ impl RaftReplica {
             let mut metrics = self.raft.metrics();
             let waited = tokio::time::timeout_at(deadline, metrics.wait_until(have_log)).await;
             waited.is_ok_and(|metrics| metrics.is_ok())
+                && tokio::time::timeout_at(deadline, self.sync_voters(placement, end)).await
+                    == Ok(true)
         })
+    }
+
+    /// With the seals in all files, each node can stand for the children after a power cut.
+    async fn sync_voters(&self, placement: &Placement, end: Option<LogId>) -> bool {
+        if !self.durability.persistence().mode.has_log() {
+            return true;
+        }
+        let others = placement.replicas.iter().filter(|it| it.id != self.spec.replica);
+        let requests = join_all(
+            others.map(|it| self.transport.request_sync((it.node, self.spec.header(it.id)), end)),
+        );
+        self.durability.sync(end).await;
+        requests.await.iter().all(Result::is_ok)
     }
 
     /// Starts the first election of a child, and repeats it until a majority has opened its replicas. If that takes

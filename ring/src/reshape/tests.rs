@@ -164,7 +164,11 @@ fn a_replica_of_a_parent_counts_as_a_copy_of_its_children() {
         let answers = late.iter().map(|&number| (node(number), vec![parent.clone()]));
         let replicas_by_node = answers.chain([(node(4), Vec::new())]).collect();
         let terminated = terminated.iter().copied().map(node).collect();
-        quorum_status(&map, partition(2), &ClusterReplicaInfo { replicas_by_node, terminated })
+        quorum_status(
+            &map,
+            partition(2),
+            &ClusterReplicaInfo { replicas_by_node, terminated, ..Default::default() },
+        )
     };
     assert_eq!(status(&[2, 3], &[1]), Some(QuorumStatus::Available));
     assert_eq!(status(&[3], &[1, 2]), Some(QuorumStatus::Lost { survivor: Some(node(3)) }));

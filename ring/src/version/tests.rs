@@ -30,7 +30,11 @@ fn a_build_states_its_versions() {
     let check = |text, release, number, is_manual| {
         let version_max = ClusterVersion::new(number);
         let weight = Weight::DEFAULT;
-        assert_eq!(Build::parse(text), Build { release, version_max, is_manual, weight }, "{text}");
+        assert_eq!(
+            Build::parse(text),
+            Build { release, version_max, is_manual, weight, has_data_dir: false },
+            "{text}"
+        );
     };
     let weighted = Build::parse("0.1.1+v1-2.manual.w150");
     assert_eq!((weighted.weight.hundredths(), weighted.is_manual), (150, true));
@@ -123,7 +127,7 @@ fn a_map_has_its_first_form_until_a_version_is_required() {
     map.versions.required = SECOND;
     assert_eq!(
         map.encode(),
-        [&[2, 0, 2, 1, 1, 2, 64, 0, 0, 2, 0, 0, 0], &first_form[1..]].concat()
+        [&[2, 0, 2, 1, 1, 2, 64, 0, 0, 2, 0, 0, 0][..], &[0; 8], &first_form[1..]].concat()
     );
     assert_eq!(ClusterMap::decode(&map.encode()), Ok(map));
 

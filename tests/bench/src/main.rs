@@ -42,6 +42,9 @@ struct Args {
     /// Directory for temporary data and logs. On tmpfs, etcd does not wait for a disk.
     #[arg(long, default_value = "/dev/shm")]
     work: PathBuf,
+    /// The same for the part persistence, on the disk to measure.
+    #[arg(long, default_value = "/var/tmp")]
+    disk: PathBuf,
     /// Path of the report. Its extension is replaced by .md, .json and .svg.
     #[arg(long)]
     out: PathBuf,
@@ -90,14 +93,18 @@ fn run(args: Args) -> anyhow::Result<()> {
         sections: Vec::new(),
         failures: Vec::new(),
     };
-    let setup = Setup {
-        launcher: Launcher::new(programs, args.work, args.port),
+    let mut setup = Setup {
+        launcher: Launcher::new(programs, args.work.clone(), args.port),
         pins: Pins::detect()?,
         rounds: args.rounds,
         divisor: if args.quick { 10 } else { 1 },
     };
-    let usual = Part::value_variants().iter().filter(|&&part| part != Part::LongCommands);
+    let usual = Part::value_variants()
+        .iter()
+        .filter(|part| ![Part::LongCommands, Part::Persistence].contains(part));
     for part in if args.only.is_empty() { usual.copied().collect() } else { args.only } {
+        let needs_disk = part == Part::Persistence || Part::ON_DISK.contains(&part);
+        setup.launcher.work_dir.clone_from(if needs_disk { &args.disk } else { &args.work });
         if let Err(error) = part.run(&setup, &mut report.sections) {
             report.failures.push(format!("{part:?}: {error:#}"));
         }

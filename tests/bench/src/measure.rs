@@ -149,7 +149,7 @@ pub(crate) fn measure_load_when_connected(
     Ok(sample_of(load, &outcome, cpu.as_secs_f64() / (outcome.requests - requests) as f64))
 }
 
-fn sample_of(load: &Load, outcome: &Outcome, cpu_seconds_per_request: f64) -> Sample {
+pub(crate) fn sample_of(load: &Load, outcome: &Outcome, cpu_seconds_per_request: f64) -> Sample {
     let us_per_request = |seconds: f64| seconds * 1e6 / outcome.requests as f64;
     let mut sample = Sample::from([
         (Metric::RequestsPerSecond, outcome.requests_per_second),

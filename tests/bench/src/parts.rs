@@ -5,6 +5,7 @@ mod failover;
 mod footprint;
 mod large_value;
 mod long_commands;
+mod persistence;
 mod reshape;
 mod throughput;
 mod tls;
@@ -36,9 +37,25 @@ pub(crate) enum Part {
     Scripts,
     Collections,
     Tls,
+    /// All of the following.
+    Persistence,
+    DiskAlways,
+    DiskOneNode,
+    DiskThreeNodes,
+    DiskStart,
+    DiskRewrite,
 }
 
 impl Part {
+    /// The rows of [`Self::Persistence`].
+    pub(crate) const ON_DISK: [Self; 5] = [
+        Self::DiskAlways,
+        Self::DiskOneNode,
+        Self::DiskThreeNodes,
+        Self::DiskStart,
+        Self::DiskRewrite,
+    ];
+
     /// Measures this part. After an error, the report keeps the completed cases.
     pub(crate) fn run(self, setup: &Setup, sections: &mut Vec<Section>) -> anyhow::Result<()> {
         type Measure = fn(&Setup, &mut Section) -> anyhow::Result<()>;
@@ -59,6 +76,14 @@ impl Part {
             Self::Scripts => ("Scripts", throughput::scripts),
             Self::Collections => ("Collections", collections::run),
             Self::Tls => ("TLS", tls::run),
+            Self::Persistence => {
+                return Self::ON_DISK.map(|part| part.run(setup, sections)).into_iter().collect();
+            }
+            Self::DiskAlways => ("Three nodes, always", persistence::always),
+            Self::DiskOneNode => ("One node, everysec", persistence::one_node),
+            Self::DiskThreeNodes => ("Three nodes, everysec", persistence::three_nodes),
+            Self::DiskStart => ("Start from files", persistence::start),
+            Self::DiskRewrite => ("Rewrite and backup", persistence::rewrite),
         };
         print_progress(&format!("{title}: preparing"));
         let mut section = Section { part: self, title, note: String::new(), cases: Vec::new() };

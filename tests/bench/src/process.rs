@@ -119,6 +119,21 @@ impl Server {
     pub(crate) fn usage(&self) -> anyhow::Result<Usage> {
         read_usage(self.child.id())
     }
+
+    /// CPU time including threads and children that have ended, in steps of 10 ms. proc(5): fields 14 to 17 of `stat`.
+    pub(crate) fn total_cpu(&self) -> anyhow::Result<Duration> {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
+        let fields = stat.rsplit_once(')').context("invalid stat")?.1.split_whitespace();
+        let ticks: u64 = fields.skip(11).take(4).map(str::parse::<u64>).sum::<Result<_, _>>()?;
+        Ok(Duration::from_millis(10 * ticks))
+    }
+
+    /// The highest resident memory since the last call.
+    pub(crate) fn take_peak_bytes(&self) -> anyhow::Result<u64> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
+        fs::write(format!("/proc/{}/clear_refs", self.child.id()), "5")?;
+        Ok(field(&status, "VmHWM:").context("a server has exited")? * 1024)
+    }
 }
 
 impl Drop for Server {

@@ -99,6 +99,8 @@ pub(crate) enum Metric {
     ReconnectMs,
     FailedAttempts,
     Elections,
+    StartMs,
+    ExtraMemoryPercent,
 }
 
 impl Metric {
@@ -126,6 +128,8 @@ impl Metric {
             Self::ReconnectMs => ("all connected ms", 0),
             Self::FailedAttempts => ("failed attempts", 0),
             Self::Elections => ("elections", 0),
+            Self::StartMs => ("start ms", 0),
+            Self::ExtraMemoryPercent => ("additional memory %", 1),
         }
     }
 

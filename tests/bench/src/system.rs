@@ -67,7 +67,7 @@ impl Programs {
 /// Starts systems, and waits until they are ready. Returns `None` for a system without a program.
 pub(crate) struct Launcher {
     programs: Programs,
-    work_dir: PathBuf,
+    pub(crate) work_dir: PathBuf,
     first_port: u16,
     next_offset: Cell<u16>,
 }
@@ -134,6 +134,15 @@ impl Launcher {
     /// One Valkey server; Redis if Valkey is missing.
     pub(crate) fn valkey(&self, pin: CpuPin) -> anyhow::Result<System> {
         self.standalone(self.programs.valkey_or_redis(), pin)
+    }
+
+    /// One Redis server with these flags.
+    pub(crate) fn redis_with(&self, flags: &[&str]) -> anyhow::Result<System> {
+        self.start("Redis", Kind::Standalone, self.addresses(1)?, |_, node| {
+            let mut command = redis_command(&self.programs.redis, node, CpuPin::Anywhere)?;
+            command.args(flags);
+            Ok(command)
+        })
     }
 
     /// One server of Valkey, and one of Redis.

@@ -37,10 +37,14 @@ pub struct ChaosArgs {
     pub seed: Option<u64>,
 
     /// Only these faults: kill, crash, pause, cut, island, one-way, loss, delay, reorder, bandwidth, clock,
-    /// memory, descriptors, leave, restart-all, join, slow, memory-limit, expiry, reshape [default: all that
-    /// this machine supports]
+    /// memory, descriptors, leave, restart-all, join, slow, memory-limit, expiry, reshape; kill-all and disk-full, which
+    /// imply --data [default: all that this machine supports]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub faults: Vec<FaultKind>,
+
+    /// Give the nodes data folders in the mode always, and add the faults kill-all and disk-full
+    #[arg(long)]
+    pub data: bool,
 
     /// Number of initial nodes, 3 to 9
     #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u8).range(3..=9))]
@@ -92,7 +96,8 @@ impl ChaosArgs {
     pub fn run(&self, invocation: &Invocation) -> anyhow::Result<ExitCode> {
         let nodes_count = self.nodes.into();
         let (program, version) = (invocation.program.clone(), invocation.version.clone());
-        let target = Hoard { program, version, nodes_count, memory_mib: self.memory };
+        let has_data = self.data || self.faults.iter().any(|kind| kind.needs_data());
+        let target = Hoard { program, has_data, version, nodes_count, memory_mib: self.memory };
         self.run_on(&target, nodes_count, invocation)
     }
 
@@ -123,7 +128,8 @@ impl ChaosArgs {
     fn run_options(&self, invocation: &Invocation) -> RunOptions {
         let seed = self.seed.unwrap_or_else(random_seed);
         let explicit = !self.faults.is_empty();
-        let kinds = if explicit { self.faults.clone() } else { FaultKind::ALL.to_vec() };
+        let usual = FaultKind::ALL.into_iter().filter(|kind| self.data || !kind.needs_data());
+        let kinds = if explicit { self.faults.clone() } else { usual.collect() };
         let out = || PathBuf::from(format!("{}{seed}", invocation.out));
         RunOptions {
             seed,
@@ -145,6 +151,9 @@ impl ChaosArgs {
         if !self.faults.is_empty() {
             let names: Vec<&str> = self.faults.iter().map(|kind| kind.name()).collect();
             words += &format!(" --faults {}", names.join(","));
+        }
+        if self.data {
+            words += " --data";
         }
         if self.nodes != 3 {
             words += &format!(" --nodes {}", self.nodes);
@@ -263,7 +272,7 @@ mod tests {
     fn the_replay_command_repeats_all_options() {
         for line in [
             "--seed 7 --minutes 2",
-            "--seed 7 --minutes 2 --outage-max 2.5",
+            "--seed 7 --minutes 2 --data --outage-max 2.5",
             "--seed 8 --minutes 0.5 --faults kill,one-way --nodes 5 --memory 64 --slow-node --loopback",
         ] {
             let args = parse(line).unwrap();
@@ -289,6 +298,8 @@ mod tests {
             out: "run-".to_owned(),
         };
         let options = parse("--seed 7").unwrap().run_options(&invocation);
+        assert_eq!(options.kinds, FaultKind::ALL[..20]);
+        let options = parse("--seed 7 --data").unwrap().run_options(&invocation);
         assert_eq!(
             (options.kinds.as_slice(), options.kinds_explicit),
             (FaultKind::ALL.as_slice(), false)

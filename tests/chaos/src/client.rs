@@ -30,8 +30,16 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 const REDIRECTS_MAX: usize = 8;
 
 /// Error codes that guarantee that a command was not executed and will not be.
-const NOT_EXECUTED_ERRORS: [&str; 7] =
-    ["CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS", "OOM", "LOADING", "MASTERDOWN", "READONLY"];
+const NOT_EXECUTED_ERRORS: [&str; 8] = [
+    "CLUSTERDOWN",
+    "TRYAGAIN",
+    "NOREPLICAS",
+    "MISCONF",
+    "OOM",
+    "LOADING",
+    "MASTERDOWN",
+    "READONLY",
+];
 
 /// Error of a node that has reached its client limit. The node sends it before it reads anything.
 const TOO_MANY_CLIENTS: &str = "ERR max number of clients reached";

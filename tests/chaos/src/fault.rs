@@ -48,6 +48,10 @@ pub enum FaultKind {
     Expiry,
     /// Partitions split and merge.
     Reshape,
+    /// All nodes are killed at once, and started again in any order.
+    KillAll,
+    /// The disk of one node, or those of all, are full.
+    DiskFull,
 }
 
 /// Target of a fault.
@@ -61,7 +65,7 @@ pub enum FaultTarget {
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 22] = [
         Self::Kill,
         Self::Crash,
         Self::Pause,
@@ -82,7 +86,15 @@ impl FaultKind {
         Self::MemoryLimit,
         Self::Expiry,
         Self::Reshape,
+        Self::KillAll,
+        Self::DiskFull,
     ];
+
+    /// Returns true if the fault needs nodes with data folders.
+    #[must_use]
+    pub const fn needs_data(self) -> bool {
+        matches!(self, Self::KillAll | Self::DiskFull)
+    }
 
     /// Returns true if the fault needs nodes with their own network namespaces.
     #[must_use]
@@ -107,6 +119,8 @@ impl FaultKind {
             | Self::Slow
             | Self::MemoryLimit
             | Self::Expiry
+            | Self::KillAll
+            | Self::DiskFull
             | Self::Reshape => false,
         }
     }
@@ -135,6 +149,8 @@ impl FaultKind {
             | Self::Descriptors
             | Self::Leave
             | Self::RestartAll
+            | Self::KillAll
+            | Self::DiskFull
             | Self::Join => FaultTarget::Nodes,
         }
     }
@@ -163,6 +179,8 @@ impl FaultKind {
             Self::MemoryLimit => "memory-limit",
             Self::Expiry => "expiry",
             Self::Reshape => "reshape",
+            Self::KillAll => "kill-all",
+            Self::DiskFull => "disk-full",
         }
     }
 }
@@ -245,6 +263,10 @@ pub enum Action {
     WriteExpiringKeys(u32),
     /// Requests this number of partitions; `None`: as many as the nodes need.
     SetPartitions(Option<u16>),
+    /// Uses up the free space of the node's disk.
+    FillDisk(usize),
+    /// Frees that space.
+    FreeDisk(usize),
 }
 
 /// Network conditions of a whole network.

@@ -241,6 +241,7 @@ mod tests {
     #[test]
     fn a_report_is_recorded_with_the_time_of_its_request() {
         let target = Hoard {
+            has_data: false,
             program: PathBuf::new(),
             version: String::new(),
             nodes_count: 1,

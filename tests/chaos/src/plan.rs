@@ -39,6 +39,8 @@ pub struct FaultPlan {
     nodes_count: usize,
     /// Number of nodes that get faults: the first ones.
     targets_count: usize,
+    /// The kind of the last fault.
+    last: Option<FaultKind>,
     rng: StdRng,
 }
 
@@ -59,7 +61,7 @@ impl FaultPlan {
         kinds.dedup();
         let weights = kinds.iter().map(|&kind| (kind, rng.random_range(WEIGHTS))).collect();
         kinds.shuffle(&mut rng);
-        Self { pending: kinds, weights, nodes_count, targets_count: nodes_count, rng }
+        Self { pending: kinds, weights, nodes_count, targets_count: nodes_count, last: None, rng }
     }
 
     /// Excludes the last node from faults that target a single node.
@@ -82,7 +84,9 @@ impl FaultPlan {
 
     /// Returns the pause before the next fault.
     pub fn gap_ms(&mut self) -> u64 {
-        self.rng.random_range(200..2000)
+        // After a fault that can stop all clients, they need time to complete enough operations.
+        let rest_ms = if self.last.is_some_and(FaultKind::needs_data) { 5000 } else { 0 };
+        rest_ms + self.rng.random_range(200..2000)
     }
 
     /// Returns the next fault; `None` if there are no kinds for this target.
@@ -91,6 +95,7 @@ impl FaultPlan {
             Some(kind) => kind,
             None => self.draw_kind()?,
         };
+        self.last = Some(kind);
         Some(self.create_fault(kind))
     }
 
@@ -129,6 +134,8 @@ impl FaultPlan {
             FaultKind::MemoryLimit => self.memory_limit(),
             FaultKind::Expiry => self.expiry(),
             FaultKind::Reshape => self.reshape(),
+            FaultKind::KillAll => self.kill_all(),
+            FaultKind::DiskFull => self.disk_full(node),
         };
         Fault { kind, nodes, detail, actions }
     }
@@ -142,6 +149,33 @@ impl FaultPlan {
             Action::Start(node),
         ];
         (vec![node], format!("n{node} killed, down for {}", seconds(down_ms)), actions)
+    }
+
+    fn kill_all(&mut self) -> FaultParts {
+        let mut order: Vec<usize> = (1..=self.nodes_count).collect();
+        let mut actions = vec![Action::AwaitReplication];
+        order.shuffle(&mut self.rng);
+        actions.extend(order.iter().copied().map(Action::Kill));
+        order.shuffle(&mut self.rng);
+        for &node in &order {
+            actions.extend([
+                Action::Wait(self.downtime_ms() / self.nodes_count as u64),
+                Action::Start(node),
+            ]);
+        }
+        (order, "all nodes killed at once".to_owned(), actions)
+    }
+
+    fn disk_full(&mut self, node: usize) -> FaultParts {
+        let (nodes, owner) = match self.rng.random_bool(0.5) {
+            true => (Vec::from_iter(1..=self.nodes_count), "each node".to_owned()),
+            false => (vec![node], format!("n{node}")),
+        };
+        let (mut actions, ms) = (vec![Action::AwaitReplication], self.fault_ms());
+        actions.extend(nodes.iter().copied().map(Action::FillDisk));
+        actions.push(Action::Wait(ms));
+        actions.extend(nodes.iter().copied().map(Action::FreeDisk));
+        (nodes, format!("the disk of {owner} is full for {}", seconds(ms)), actions)
     }
 
     fn crash(&mut self, node: usize) -> FaultParts {
@@ -460,6 +494,7 @@ mod tests {
             for action in &fault.actions {
                 match action {
                     Action::AwaitReplication => replicated = true,
+                    Action::Kill(_) if fault.kind == FaultKind::KillAll => assert!(replicated),
                     Action::Kill(_) | Action::Terminate(_) | Action::LimitAddressSpace(_) => {
                         assert!(std::mem::take(&mut replicated), "{fault:?}");
                     }
@@ -479,6 +514,8 @@ mod tests {
                     | Action::Throttle(..)
                     | Action::Unthrottle(_)
                     | Action::LimitMemory(_)
+                    | Action::FillDisk(_)
+                    | Action::FreeDisk(_)
                     | Action::SetPartitions(_)
                     | Action::WriteExpiringKeys(_) => {}
                 }
@@ -501,6 +538,7 @@ mod tests {
                     | Action::Unthrottle(_)
                     | Action::LimitMemory(100)
                     | Action::SetPartitions(None)
+                    | Action::FreeDisk(_)
                     // These keys expire by themselves.
                     | Action::Wait(_)
             );

@@ -25,7 +25,7 @@ use crate::run_result::{FaultCoverage, Outage, PortStats, RunResult};
 use crate::stop_guard::StopGuard;
 use crate::target::hoard::EVICTED;
 use crate::target::{NodeAddr, Target};
-use crate::testbed::{Testbed, TestbedConfig};
+use crate::testbed::{SmallDisk, Testbed, TestbedConfig};
 use crate::workload::{LastWrites, Mix, PROBE_TIMEOUTS, Workload};
 use crate::{availability, filler, report, throughput, transactions, verdict};
 use nemesis::{InjectionLog, Nemesis};
@@ -51,6 +51,9 @@ const KEY_ROTATION: Duration = Duration::from_secs(5);
 /// operations in a long run: as many as can be checked in a minute.
 const PAUSE_MS_MAX: u64 = 12;
 const OPERATIONS_MAX: u64 = 400_000;
+
+/// Size of a disk that is to be filled, in addition to four times the memory limit.
+const DISK_MIB_MIN: u64 = 1024;
 
 /// CPU share of a permanently slow node, in percent of a core.
 const SLOW_PERCENT: u8 = 5;
@@ -119,15 +122,7 @@ pub fn run(
         progress::print_line(&format!("{why}; faults that require them are skipped"));
     }
     let faketime = host_info::faketime_path();
-    let unsupported_reason = |kind: FaultKind| {
-        target.unsupported_reason(kind).or_else(|| match kind {
-            FaultKind::Clock if faketime.is_none() => {
-                Some("libfaketime is not installed (Debian: libfaketime)".to_owned())
-            }
-            _ if kind.needs_network() => no_network.clone(),
-            _ => None,
-        })
-    };
+    let unsupported_reason = |kind| unsupported_reason(target, kind, no_network.as_deref());
     let supported: Vec<FaultKind> =
         options.kinds.iter().copied().filter(|&kind| unsupported_reason(kind).is_none()).collect();
     let mut testbed = Testbed::new(TestbedConfig {
@@ -135,9 +130,12 @@ pub fn run(
         nodes_count: options.nodes_count,
         dir: options.dir.join("nodes"),
         client_device: clients.ok(),
-        faketime: faketime.clone().filter(|_| supported.contains(&FaultKind::Clock)),
+        faketime: faketime.filter(|_| supported.contains(&FaultKind::Clock)),
         seed: options.seed,
     })?;
+    if supported.contains(&FaultKind::DiskFull) {
+        testbed.mount_disks(DISK_MIB_MIN + 4 * options.memory_mib)?;
+    }
     testbed.create_cluster()?;
     let began = host_info::now_rfc3339();
     let (injection_log, history, partitions) =
@@ -171,6 +169,21 @@ pub fn run(
     campaign.add_transactions(&injection_log.transactions);
     let (transactions, probe_log) = (injection_log.transactions.history, injection_log.probe_log);
     Ok(RunOutput { result: campaign, history, transactions, probe_log })
+}
+
+/// Reason why a kind of fault is not possible with this target, or on this machine.
+fn unsupported_reason(
+    target: &dyn Target,
+    kind: FaultKind,
+    no_network: Option<&str>,
+) -> Option<String> {
+    target.unsupported_reason(kind).or_else(|| match kind {
+        FaultKind::Clock if host_info::faketime_path().is_none() => {
+            Some("libfaketime is not installed (Debian: libfaketime)".to_owned())
+        }
+        FaultKind::DiskFull => SmallDisk::mount(1).err().map(|error| format!("{error:#}")),
+        _ => no_network.filter(|_| kind.needs_network()).map(str::to_owned),
+    })
 }
 
 /// Number of occurrences of each planned kind of fault.

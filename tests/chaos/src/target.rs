@@ -86,6 +86,14 @@ pub struct NodeAddr {
     pub home: PathBuf,
 }
 
+impl NodeAddr {
+    /// The data folder of the node, if it uses one.
+    #[must_use]
+    pub fn data_dir(&self) -> PathBuf {
+        self.home.join("data")
+    }
+}
+
 /// Status that a node reports about itself and its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeReport {

@@ -3,6 +3,7 @@
 //! It executes actions immediately, and has no plan of its own. All processes are killed when the thread that
 //! created the testbed ends, for any reason.
 
+mod disk;
 mod host;
 mod throttle;
 
@@ -20,6 +21,7 @@ use crate::net::switch::{PacketStats, Switch, address};
 use crate::ports::{PortBlock, Ports};
 use crate::target::{NodeAddr, Target};
 
+pub use disk::SmallDisk;
 pub use host::ExitReason;
 use host::Host;
 
@@ -27,6 +29,8 @@ use host::Host;
 pub struct Testbed<'a> {
     target: &'a dyn Target,
     hosts: Vec<Host>,
+    /// One for each host, or none.
+    disks: Vec<SmallDisk>,
     bootstrap_nodes: Vec<NodeAddr>,
     network: Option<Arc<Switch>>,
     /// Reserves the ports on loopback.
@@ -73,15 +77,40 @@ impl<'a> Testbed<'a> {
                 Some(block) => block.ports(number - 1),
                 None => Ports::for_ip(address(number).into()),
             };
-            hosts.push(Host::new(NodeAddr { number, name, ports, home }, faketime.clone()));
+            let node = NodeAddr { number, name, ports, home };
+            // An earlier run may have left one.
+            let _absent = fs::remove_dir_all(node.data_dir());
+            hosts.push(Host::new(node, faketime.clone()));
         }
         let bootstrap_nodes =
             hosts.iter().take(nodes_count).map(|host| host.node.clone()).collect();
-        let mut testbed = Self { target, hosts, bootstrap_nodes, network, _block: block };
+        let mut testbed =
+            Self { target, hosts, disks: Vec::new(), bootstrap_nodes, network, _block: block };
         for number in 1..=hosts_count {
             testbed.boot(number)?;
         }
         Ok(testbed)
+    }
+
+    /// Puts the data folder of each node on a disk of this size, before they start.
+    ///
+    /// # Errors
+    /// A disk could not be mounted.
+    pub fn mount_disks(&mut self, size_mib: u64) -> anyhow::Result<()> {
+        for host in &self.hosts {
+            let disk = SmallDisk::mount(size_mib)?;
+            disk.link(&host.node.data_dir())?;
+            self.disks.push(disk);
+        }
+        Ok(())
+    }
+
+    /// The disk of a node.
+    ///
+    /// # Errors
+    /// No disks were mounted.
+    pub fn disk(&mut self, node: usize) -> anyhow::Result<&mut SmallDisk> {
+        self.disks.get_mut(node - 1).context("nodes share the disk of the host")
     }
 
     /// Sites of the bootstrap nodes.

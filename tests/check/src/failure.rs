@@ -18,6 +18,8 @@ pub enum Failure {
     Staleness,
     /// A database has missing, repeated or reordered operations.
     WriteBehind,
+    /// An outage has lost more than the mode of persistence permits.
+    Durability,
     /// The cluster makes no progress.
     Liveness,
     /// No verdict: the history is too hard to check, or a planned event has not occurred.

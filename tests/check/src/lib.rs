@@ -2,6 +2,7 @@
 //!
 //! Pure: independent of clusters, simulated or real, and does not read a clock.
 
+pub mod durability;
 pub mod failure;
 pub mod history;
 pub mod linear;

@@ -409,9 +409,8 @@ fn now() -> u64 {
 fn parse_outcome(action: &Action, reply: Value) -> CommandResult {
     let Value::Error(text) = reply else { return CommandResult::Done(parse_answer(action, reply)) };
     match text.split(' ').next().unwrap_or_default() {
-        "MOVED" | "CLUSTERDOWN" | "TRYAGAIN" | "NOREPLICAS" | "OOM" | "CROSSSLOT" => {
-            CommandResult::Refused(text)
-        }
+        "MOVED" | "CLUSTERDOWN" | "TRYAGAIN" | "NOREPLICAS" | "OOM" | "CROSSSLOT" | "MISCONF"
+        | "LOADING" => CommandResult::Refused(text),
         "INDOUBT" => CommandResult::InDoubt(text),
         "ERR"
             if ["not an integer", "overflow", "no such key"].iter().any(|it| text.contains(it)) =>

@@ -3,6 +3,7 @@
 mod bootstrap;
 mod builder;
 mod cores;
+mod disks;
 mod pause_points;
 mod pods;
 mod reshapes;
@@ -39,6 +40,8 @@ use super::process::{self, Process};
 use super::status::{self, PartitionStatus, Status};
 use super::trace::Trace;
 pub use builder::ClusterBuilder;
+pub use disks::Outage;
+use disks::PlannedOutage;
 use pause_points::ArmedPause;
 pub(super) use pods::Names;
 pub use reshapes::Reshaper;
@@ -83,6 +86,7 @@ pub struct Cluster {
     events: Vec<String>,
     invariants: Invariants,
     armed_pause: Option<ArmedPause>,
+    planned_outage: Option<PlannedOutage>,
     turn_work_max: usize,
     /// Determines the order in which processes run.
     rng: StdRng,
@@ -194,12 +198,15 @@ impl Cluster {
     // Faults of hosts and links.
 
     /// Simulates a power failure of a node's host: data that it has already sent is lost, and its connections
-    /// are not closed.
+    /// are not closed. Its disk loses a random part of everything that is not synced.
     pub fn crash(&mut self, node: usize) {
         self.record_event(format!("crash n{node}"));
         let host = Rc::clone(self.host(node));
         self.links.switch_off(&self.sim, host.ip);
         host.kill();
+        if host.disk().is_some_and(|disk| disk.lose_power()) {
+            self.count("power cuts with unsynced writes");
+        }
         self.sim.crash(host.ip);
         self.sim.bounce(host.ip);
     }
@@ -418,7 +425,7 @@ impl Cluster {
             }
             self.wait(Duration::from_millis(200));
         }
-        panic!("{Liveness} not settled after {TIMEOUT:?}: {missing}");
+        panic!("{Liveness} not settled after {TIMEOUT:?}: {missing}{}", self.describe_waits());
     }
 
     /// Returns true if [`Self::wait_stable`] would return at once.
@@ -436,8 +443,9 @@ impl Cluster {
         while !condition(self) {
             if self.elapsed() >= by {
                 panic!(
-                    "{Liveness} not within {TIMEOUT:?}: {what}; unsettled: {:?}",
-                    self.unstable_reason()
+                    "{Liveness} not within {TIMEOUT:?}: {what}; unsettled: {:?}{}",
+                    self.unstable_reason(),
+                    self.describe_waits()
                 );
             }
             self.wait(Duration::from_millis(100));
@@ -740,6 +748,14 @@ impl Cluster {
         std::mem::take(&mut self.turn_work_max)
     }
 
+    /// Formats the state of every process, with its reasons for not being ready.
+    fn describe_waits(&mut self) -> String {
+        let nodes = self.nodes().into_iter();
+        let line =
+            |it| format!("\nn{it}: {:?} {}", self.process_state(it), self.unready_reasons(it));
+        nodes.map(line).collect()
+    }
+
     fn step(&mut self) {
         set_elapsed(self.sim.elapsed());
         if let Err(error) = self.sim.step() {
@@ -753,6 +769,7 @@ impl Cluster {
             self.turn_work_max = self.turn_work_max.max(visits_count() - before);
         }
         self.app_hosts.iter().for_each(|host| host.step(TICK));
+        self.step_outage();
         self.step_pauses();
         self.invariants.assert_no_violation();
     }

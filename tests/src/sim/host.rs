@@ -14,6 +14,7 @@ use tracing::info;
 use super::client::Port;
 use super::clock::SimClock;
 use super::cluster::Names;
+use super::disk::{FOLDER, SimDisk};
 use super::invariants::Invariants;
 use super::kernel::{self, DatagramFaults, HostNet, Syscall};
 use super::process::{Channels, Process};
@@ -38,7 +39,7 @@ pub enum ProcessState {
     Refused(String),
     /// Ended: the cluster removed it.
     Removed,
-    /// Ended: it has left.
+    /// Ended: it has left, or stopped on request.
     Left,
 }
 
@@ -51,6 +52,7 @@ pub(super) struct Host {
     pub(super) datagram_faults: Rc<DatagramFaults>,
     /// Files that outlive the host's processes.
     pub(super) state_dir: Arc<SimStateDir>,
+    disk: RefCell<Option<SimDisk>>,
     /// Names for the host's resolver.
     names: Names,
     seed: u64,
@@ -64,6 +66,7 @@ pub(super) struct Host {
     process: RefCell<Option<Process<ProcessState>>>,
     process_state: Arc<Mutex<ProcessState>>,
     leave: RefCell<Arc<Notify>>,
+    stop: RefCell<Arc<Notify>>,
 }
 
 impl Host {
@@ -93,6 +96,7 @@ impl Host {
             clock: Arc::default(),
             datagram_faults: Rc::default(),
             state_dir: Arc::default(),
+            disk: RefCell::new(config.data_dir.is_some().then(|| SimDisk::new(seed))),
             names,
             seed,
             config: RefCell::new(config),
@@ -103,6 +107,7 @@ impl Host {
             process: RefCell::default(),
             process_state: Arc::new(Mutex::new(ProcessState::Joining)),
             leave: RefCell::default(),
+            stop: RefCell::default(),
         })
     }
 
@@ -128,10 +133,26 @@ impl Host {
         self.leave.borrow().notify_one();
     }
 
+    /// Sends `SIGTERM` to the process.
+    pub(super) fn request_stop(&self) {
+        self.stop.borrow().notify_one();
+    }
+
+    pub(super) fn disk(&self) -> Option<SimDisk> {
+        self.disk.borrow().clone()
+    }
+
+    /// Changes the disk of the next process.
+    pub(super) fn mount(&self, disk: Option<SimDisk>) {
+        self.configure(|config| config.data_dir = disk.is_some().then(|| FOLDER.into()));
+        self.disk.replace(disk);
+    }
+
     /// Kills the process. Data that it has already sent is still delivered if the host has power.
     pub(super) fn kill(&self) {
         self.start_requested.set(false);
         self.process.take();
+        self.disk().inspect(|disk| disk.release(self.number));
         *self.process_state.lock() = ProcessState::None;
     }
 
@@ -204,10 +225,18 @@ impl Host {
             (Arc::new(HostNet::new(calls, self.names.clone())), Arc::clone(&self.clock));
         let state_dir = Arc::clone(&self.state_dir) as Arc<dyn StateDir>;
         let environment = Environment { net, wall, seed, state_dir: Some(state_dir) };
-        let leave = Arc::new(Notify::new());
+        let (leave, stop) = (Arc::default(), Arc::default());
+        self.stop.replace(Arc::clone(&stop));
         self.leave.replace(Arc::clone(&leave));
-        let lines = Channels { leave, process_state: Arc::clone(&self.process_state) };
+        let lines = Channels { leave, stop, process_state: Arc::clone(&self.process_state) };
         let config = self.config.borrow().clone();
-        Some(Process::start_node(self.number, config, environment, lines, self.clock_rate.get()))
+        Some(Process::start_node(
+            self.number,
+            config,
+            environment,
+            self.disk(),
+            lines,
+            self.clock_rate.get(),
+        ))
     }
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use scatterhoard_node::storage::Disk;
 use scatterhoard_node::{Config, Environment, Node};
 use scatterhoard_replication::failpoints::Failpoint;
 use tokio::runtime::{Builder, RngSeed, Runtime, UnhandledPanic};
@@ -19,6 +20,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::info;
 
+use super::disk::SimDisk;
 use super::host::ProcessState;
 
 /// Maximum lag of a clock that catches up step by step. Beyond it, the clock jumps.
@@ -68,6 +70,7 @@ pub(super) fn suspend_at(at: Failpoint) -> Option<Pin<Box<dyn Future<Output = ()
 #[derive(Clone, Debug)]
 pub(super) struct Channels {
     pub(super) leave: Arc<Notify>,
+    pub(super) stop: Arc<Notify>,
     pub(super) process_state: Arc<Mutex<ProcessState>>,
 }
 
@@ -93,11 +96,12 @@ impl Process<ProcessState> {
         host: usize,
         config: Config,
         environment: Environment,
+        disk: Option<SimDisk>,
         lines: Channels,
         pace: f64,
     ) -> Self {
         let seed = environment.seed;
-        Self::start(host, seed, pace, run_node(config, environment, lines))
+        Self::start(host, seed, pace, run_node(config, environment, disk, lines))
     }
 }
 
@@ -231,12 +235,22 @@ pub(super) fn disarm_failpoint(host: usize) {
 }
 
 /// Main function of a node's process: the same as that of the binary, without the command line.
-async fn run_node(config: Config, environment: Environment, lines: Channels) -> ProcessState {
+async fn run_node(
+    config: Config,
+    environment: Environment,
+    disk: Option<SimDisk>,
+    lines: Channels,
+) -> ProcessState {
     let timeout: Duration = config.leave_timeout;
-    let node = match Node::start(config, environment).await {
+    let disk = disk.map(|disk| Arc::new(disk) as Arc<dyn Disk>);
+    let node = match Node::listen_with_disk(config, environment, Vec::new(), disk).await {
         Ok(node) => node,
         Err(error) => return ProcessState::Refused(error.to_string()),
     };
+    if let Err(error) = node.join_or_create().await {
+        node.shutdown().await;
+        return ProcessState::Refused(error.to_string());
+    }
     info!(node = %node.id(), "a member");
     *lines.process_state.lock() = ProcessState::Member;
     let requests = async {
@@ -249,6 +263,10 @@ async fn run_node(config: Config, environment: Environment, lines: Channels) -> 
     let ended = tokio::select! {
         biased;
         () = node.stopped() => ProcessState::Removed,
+        () = lines.stop.notified() => {
+            node.stop(timeout).await;
+            ProcessState::Left
+        }
         () = requests => {
             node.leave(timeout).await;
             ProcessState::Left

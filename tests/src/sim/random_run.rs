@@ -4,6 +4,7 @@
 //! Faults stay within the product's guarantees: a host may lose its memory only while every voter of every
 //! group is alive. All other faults occur without this condition, and concurrently.
 
+mod disks;
 mod load;
 mod schedule;
 mod transactions;
@@ -23,6 +24,7 @@ use super::Coverage;
 use super::client::{CommandResult, Port};
 use super::cluster::{Cluster, Reshaper};
 use super::host::ProcessState;
+pub use disks::run_with_disks;
 use load::{LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
 use scatterhoard_check::history::{Action, Answer, Operation, Outcome};
 use scatterhoard_check::linear::Rules;
@@ -109,7 +111,10 @@ impl RandomRunResult {
 #[must_use]
 pub fn run_random(seed: u64) -> RandomRunResult {
     let mut rng = StdRng::seed_from_u64(seed);
-    let plan = Plan::draw(&mut rng, seed);
+    run_plan(Plan::draw(&mut rng, seed), rng, seed)
+}
+
+fn run_plan(plan: Plan, mut rng: StdRng, seed: u64) -> RandomRunResult {
     let cluster = plan.create_cluster(CLIENTS_COUNT + 1, seed, &mut rng);
     let shared = WorkloadState::new(&plan);
     let mut run =
@@ -140,7 +145,10 @@ pub fn run_random(seed: u64) -> RandomRunResult {
     if run.plan.starts_with_one {
         run.isolate_bootstrap_node();
     }
-    run.inject_faults();
+    match run.plan.persistence {
+        Some(mode) => run.inject_faults_with_disks(mode),
+        None => run.inject_faults(),
+    }
     run.repair_all();
     run.shared.phase.set(Phase::Stopped);
     for client in &running {
@@ -156,8 +164,7 @@ pub fn run_random(seed: u64) -> RandomRunResult {
 }
 
 impl RandomRun {
-    /// Executes the faults of the plan.
-    fn inject_faults(&mut self) {
+    fn begin_pauses_and_reshapes(&mut self) {
         if let Some(point) = self.plan.pause_point {
             let seed = self.rng.random();
             self.cluster.arm_pauses(point, seed);
@@ -166,6 +173,11 @@ impl RandomRun {
             self.reshaper = Some(self.cluster.reshape_continuously(seed, RESHAPE_PAUSE_MAX));
             pause_point.into_iter().for_each(|point| self.cluster.arm_pauses(point, seed));
         }
+    }
+
+    /// Executes the faults of the plan.
+    fn inject_faults(&mut self) {
+        self.begin_pauses_and_reshapes();
         for fault in self.plan.faults.clone() {
             self.change_memory_limit();
             self.inject_fault(fault);

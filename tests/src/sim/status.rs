@@ -69,6 +69,12 @@ pub(super) async fn post(node: IpAddr, path: &str) -> bool {
     matches!(timeout(CHANGE_TIMEOUT, response).await, Ok(Ok(page)) if page.starts_with("HTTP/1.1 200"))
 }
 
+/// The whole response to a request; empty if there is none.
+pub(super) async fn response(node: IpAddr, method: &str, path: &str) -> String {
+    let response = send_request(SocketAddr::new(node, HTTP), method, path);
+    timeout(CHANGE_TIMEOUT, response).await.ok().and_then(Result::ok).unwrap_or_default()
+}
+
 /// Returns true if a node reports that it can serve clients.
 pub(super) async fn is_ready(node: IpAddr) -> bool {
     let response = timeout(TIMEOUT, get(SocketAddr::new(node, HTTP), "/ready")).await;

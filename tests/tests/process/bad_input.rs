@@ -374,7 +374,7 @@ fn invalid_command_lines_and_files_get_a_specific_error() {
     check(&["--listen", "nowhere"], &["--listen", "nowhere"]);
     check(&["--join", "no port"], &["--join", "no port"]);
     check(&["--maxmemory-policy", "forget"], &["forget", "allkeys-lru"]);
-    check(&["--data-dir", dir.to_str().unwrap()], &["--data-dir", "memory only"]);
+    check(&["--fsync", "always"], &["--fsync", "needs --data-dir"]);
     check(&["--secret-file", "/no/such/file"], &["/no/such/file"]);
     check(&["--secret-file", &file("empty", "")], &["empty"]);
     check(&["--config", "/no/such/file"], &["/no/such/file"]);

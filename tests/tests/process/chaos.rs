@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
+use scatterhoard_chaos::testbed::SmallDisk;
 use scatterhoard_tests::process::tool::{ToolOutput, run};
 use scatterhoard_tests::process::{hoard_chaos_path, hoard_path};
 
@@ -53,6 +54,19 @@ fn a_campaign_ends_with_a_verdict_and_a_report() {
     let report = fs::read_to_string(out.0.join("report.html")).unwrap();
     assert!(report.contains("scripts/chaos --seed 5"), "{report:.2000}");
     assert!(!out.0.join("nodes").exists(), "what nodes logged is kept only if something is wrong");
+}
+
+#[test]
+fn no_write_is_lost_when_all_nodes_are_killed_or_disks_are_full() {
+    let faults = if SmallDisk::mount(1).is_ok() { "kill-all,disk-full" } else { "kill-all" };
+    let words = format!("--seed 1 --minutes 0.25 --memory 0 --faults {faults}");
+    let output = Out::new("data").run_chaos(&words).stdout;
+    for line in ["lost writes: 0", "linearizable", "violations of strict serializability: 0"] {
+        assert!(output.lines().any(|it| it == line), "{line}: {output}");
+    }
+    // These faults stop all clients, so a short run on a busy machine may lack some kinds of operations.
+    let is_tolerated = |line: &str| line.contains("not tested") && !line.contains("planned fault");
+    assert!(output.lines().filter(|it| it.starts_with("complaint:")).all(is_tolerated), "{output}");
 }
 
 #[test]

@@ -94,6 +94,37 @@ fn each_node_reports_the_whole_cluster_as_documented() {
 }
 
 #[test]
+fn persistence_is_changed_and_reported_also_before_a_node_is_admitted() {
+    let root = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::at_ip(Ipv4Addr::LOCALHOST.into(), 2, |node, _| {
+        vec![format!("--data-dir={}/{node}", root.path().display())]
+    });
+    let addr = cluster.ports(0).http();
+    let post = |path| http_request(addr, "POST", path, "").unwrap().status;
+    let set = |mode| run(hoard_path(), ["persistence", mode, "--http", &addr.to_string()]);
+    assert_eq!(post("/api/persistence?mode=sometimes"), 400);
+    assert!(set("off").stderr.contains("--yes"));
+    assert!(set("always").expect_success().contains("Persistence: always"));
+    check_responses(addr);
+    wait_until("the other folder is shown", TIMEOUT, || {
+        cluster.hoard(0, "status").stdout.contains(&format!("{}/1", root.path().display()))
+    });
+    let metrics = http_get(addr, "/metrics").unwrap().body;
+    assert!(metrics.contains("hoard_persistence_mode{mode=\"always\"} 1"), "{metrics}");
+
+    (0..2).for_each(|node| cluster.kill(node));
+    cluster.start(0);
+    wait_until("it waits for the other folder", TIMEOUT, || {
+        http_get(addr, "/ready").is_ok_and(|it| it.status == 503 && it.body.contains("waits for"))
+    });
+    let status = get(addr, "/api/status?cluster");
+    assert!(status["members"].is_null() && status["data_folders"][0].is_object(), "{status:#}");
+    assert_eq!(http_get(addr, "/metrics").unwrap().status, 200);
+    let changes = ["/api/bootstrap", "/api/leave", "/api/upgrade", "/api/persistence?mode=off"];
+    assert_eq!(changes.map(post), [409, 503, 503, 503]);
+}
+
+#[test]
 fn keys_are_described_changed_and_invalidated() {
     let cluster = Cluster::new(3);
     let addr = cluster.ports(0).http();
@@ -284,6 +315,7 @@ fn every_documented_operation_is_protected_and_has_a_documented_response() {
                 "drain" | "node-ended" => "node=nobody",
                 "scale" => "nodes=3",
                 "partitions" => "count=2",
+                "persistence" => "mode=off",
                 _ => "",
             };
             (format!("{} {path}?{query}", method.to_uppercase()), operation)

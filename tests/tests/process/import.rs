@@ -1,6 +1,7 @@
 //! `hoard import`, with real servers as its sources.
 
-mod contents;
+pub(crate) mod contents;
+mod files;
 
 use std::net::SocketAddr;
 use std::path::Path;

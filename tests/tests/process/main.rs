@@ -5,6 +5,8 @@ mod addresses;
 #[cfg(feature = "full")]
 mod admission;
 #[cfg(feature = "full")]
+mod backup;
+#[cfg(feature = "full")]
 mod bad_input;
 #[cfg(feature = "full")]
 mod balancing;
@@ -23,6 +25,8 @@ mod deprecated;
 mod differential;
 #[cfg(feature = "full")]
 mod encrypted_peers;
+#[cfg(feature = "full")]
+mod export;
 mod failover;
 #[cfg(feature = "full")]
 mod http_api;
@@ -46,6 +50,8 @@ mod monitoring;
 mod near;
 #[cfg(feature = "full")]
 mod peer;
+#[cfg(feature = "full")]
+mod persistence;
 #[cfg(feature = "full")]
 mod pods;
 #[cfg(feature = "full")]

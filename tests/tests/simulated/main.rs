@@ -19,6 +19,7 @@ mod memory;
 mod near;
 mod pauses;
 mod pending;
+mod persistence;
 #[cfg(feature = "full")]
 mod pods;
 mod pubsub;

@@ -28,14 +28,14 @@ fn request(cluster: &mut Cluster, nodes: &[usize], bucket: &str, request: &Reque
     panic!("no reply: {}", cluster.describe());
 }
 
-struct Producer {
+pub(super) struct Producer {
     bucket: String,
     id: ProducerId,
     sequence: u64,
 }
 
 impl Producer {
-    fn register(cluster: &mut Cluster, nodes: &[usize], bucket: &str) -> Self {
+    pub(super) fn register(cluster: &mut Cluster, nodes: &[usize], bucket: &str) -> Self {
         match request(cluster, nodes, bucket, &Request::Register) {
             Reply::Registered(id) => Self { bucket: bucket.to_owned(), id, sequence: 0 },
             other => panic!("{other:?}"),
@@ -53,7 +53,12 @@ impl Producer {
         Request::Write { producer: self.id, sequence: self.sequence, operations }
     }
 
-    fn like(&mut self, cluster: &mut Cluster, nodes: &[usize], posts: std::ops::Range<i64>) {
+    pub(super) fn like(
+        &mut self,
+        cluster: &mut Cluster,
+        nodes: &[usize],
+        posts: std::ops::Range<i64>,
+    ) {
         let like = self.next_like(posts);
         match request(cluster, nodes, &self.bucket, &like) {
             Reply::Written(outcomes) => assert!(outcomes.all_accepted(), "{outcomes:?}"),
@@ -63,7 +68,7 @@ impl Producer {
 }
 
 /// Takes the next batch and confirms it. Returns the sum of its additions.
-fn write_batch(cluster: &mut Cluster, nodes: &[usize], bucket: &str) -> i64 {
+pub(super) fn write_batch(cluster: &mut Cluster, nodes: &[usize], bucket: &str) -> i64 {
     let take = Request::Take {
         worker: WorkerId(1),
         lease_ms: 60_000,

@@ -174,9 +174,14 @@ fn coverage_counts_are_parsed_as_written() {
 /// The first test above runs this in separate processes.
 #[test]
 fn the_run_of_one_seed_passes() {
+    check_run(random_run::run_random);
+}
+
+/// Executes the run of the selected seed, and checks its history.
+pub(super) fn check_run(run: fn(u64) -> random_run::RandomRunResult) {
     let seed = single_seed();
     getrandom::run_seeded(seed, move || {
-        let result = random_run::run_random(seed);
+        let result = run(seed);
         let done = |outcome: &Outcome| matches!(outcome, Outcome::Done { .. });
         let done_count = result.history.iter().filter(|it| done(&it.outcome)).count();
         let count = result.history.len();

@@ -6,7 +6,7 @@ use super::Sink;
 use super::stream::StreamWriter;
 use crate::transfer::connection::{Pipeline, word};
 use crate::transfer::failure::{Failure, KeyFailure};
-use crate::transfer::record::{HashField, Part};
+use crate::transfer::record::{HashField, Part, StreamState};
 
 /// A command ends after this many elements, or with the element that reaches this size.
 const COMMAND_ELEMENTS_MAX: usize = 1000;
@@ -15,12 +15,13 @@ const COMMAND_BYTES: usize = 256 << 10;
 const PIPELINE_COMMANDS_COUNT: usize = 1000;
 const PIPELINE_BYTES: usize = 256 << 10;
 
-pub(in crate::transfer) struct Upload<'a> {
+pub(crate) struct Upload<'a> {
     commands: Commands<'a>,
     stream: Option<StreamWriter>,
     /// The command that returns the number of elements, after the first part.
     length_command: Option<&'static [u8]>,
     has_field_deadlines: bool,
+    last_command: Option<Vec<Vec<u8>>>,
 }
 
 /// Sends the commands for one key, in pipelines.
@@ -46,7 +47,13 @@ impl<'a> Upload<'a> {
             adding: Vec::new(),
             elements_count: 0,
         };
-        Self { commands, stream: None, length_command: None, has_field_deadlines: false }
+        Self {
+            commands,
+            stream: None,
+            length_command: None,
+            has_field_deadlines: false,
+            last_command: None,
+        }
     }
 
     /// Returns true if the key may have been changed.
@@ -54,7 +61,7 @@ impl<'a> Upload<'a> {
         self.commands.has_sent
     }
 
-    pub(in crate::transfer) fn put(&mut self, part: Part) -> Result<(), KeyFailure> {
+    pub(crate) fn put(&mut self, part: Part) -> Result<(), KeyFailure> {
         self.length_command = Some(match part {
             Part::List(_) => b"LLEN",
             Part::Set(_) => b"SCARD",
@@ -87,6 +94,41 @@ impl<'a> Upload<'a> {
         }
     }
 
+    /// Sets a command that is sent when the collection is complete, before its deadline.
+    pub(crate) fn end_with(&mut self, words: Vec<Vec<u8>>) {
+        self.last_command = Some(words);
+    }
+
+    /// Instead of [`Part::StreamState`]. `groups` is the payload of a stream with only the groups. If it is small, it creates
+    /// them, so that consumers keep their idle times.
+    pub(in crate::transfer) fn begin_stream(
+        &mut self,
+        mut state: StreamState,
+        groups: &[u8],
+    ) -> Result<(), KeyFailure> {
+        let key = self.commands.key;
+        if groups.len() <= COMMAND_BYTES.min(self.commands.sink.value_bytes_max) {
+            self.commands.push(&[b"RESTORE", key, b"0", groups, b"REPLACE"])?;
+            // For a payload of Redis 5, the target derives this counter from the entries.
+            for group in state.groups.drain(..) {
+                let (id, read) = (
+                    word(group.last_delivered_id),
+                    group.entries_read.map_or_else(|| word(-1), word),
+                );
+                self.commands.push(&[
+                    b"XGROUP",
+                    b"SETID",
+                    key,
+                    &group.name,
+                    &id,
+                    b"ENTRIESREAD",
+                    &read,
+                ])?;
+            }
+        }
+        self.put(Part::StreamState(state))
+    }
+
     fn put_fields(&mut self, fields: &[HashField]) -> Result<(), KeyFailure> {
         let lasting = fields.iter().filter(|field| field.deadline_ms.is_none());
         self.commands.push_elements(b"HSET", lasting.map(|it| [&it.name[..], &it.value]))?;
@@ -117,6 +159,9 @@ impl<'a> Upload<'a> {
                     "a collection in the target was changed or evicted while it was written";
                 return Err(KeyFailure::Target(Failure::Interrupted(reason.to_owned())));
             }
+        }
+        if let Some(words) = &self.last_command {
+            commands.push(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
         }
         if let Some(deadline_ms) = deadline_ms {
             commands.push(&[b"PEXPIREAT", key, &word(deadline_ms)])?;

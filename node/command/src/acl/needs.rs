@@ -134,7 +134,7 @@ pub(super) fn needs_of<'a>(spec: &'static CommandSpec, args: Args<'a>) -> Vec<Ne
         "psubscribe" => rest.map(Need::ChannelPattern).collect(),
         "hoard.exec" | "hoard.route" => vec![Need::Everything],
         "hoard.invalidate" => vec![Need::AllKeys(WRITE)],
-        "hoard.topkeys" | "hoard.queues" => vec![Need::AllKeys(READ)],
+        "hoard.topkeys" | "hoard.queues" | "hoard.export" | "sync" => vec![Need::AllKeys(READ)],
         // A load lease delays other clients, and a change of a bucket returns its rows.
         "hoard.get" | "hoard.pending" if args.len() > 2 => {
             rest.take(1).map(|key| Need::Key(key, READ | WRITE)).collect()

@@ -216,7 +216,8 @@ impl User {
     }
 
     /// The rules that create this user. Each selector is one word.
-    pub(super) fn words(&self) -> Vec<Vec<u8>> {
+    #[must_use]
+    pub fn words(&self) -> Vec<Vec<u8>> {
         let (first, others) = self.selectors();
         let mut words: Vec<_> = self.flags().into_iter().map(Vec::from).collect();
         words.extend(self.passwords.texts().iter().map(|hash| format!("#{hash}").into_bytes()));

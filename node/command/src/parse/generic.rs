@@ -9,8 +9,8 @@ use super::{
     is_option, keyspace, read, session, table, write,
 };
 use crate::{
-    Command, CommandError, DatabaseCommand, Glob, KeyspaceCommand, Scan, ScanKind, SessionCommand,
-    number,
+    Command, CommandError, DatabaseCommand, DiskWait, Glob, KeyspaceCommand, Scan, ScanKind,
+    ServerCommand, SessionCommand, number,
 };
 
 table! { Generic;
@@ -55,7 +55,7 @@ table! { Generic;
         "3.0.0" "Waits until replicas have the writes of this connection; the timeout is in milliseconds"
         tips request_policy:all_shards response_policy:agg_min;
     waitaof "numlocal numreplicas timeout" [@Connection]
-        "7.2.0" "Returns how many nodes have the writes of this connection in a file: none"
+        "7.2.0" "Waits until nodes have the writes of this connection on disk; the timeout is in milliseconds"
         tips request_policy:all_shards response_policy:agg_min;
 }
 
@@ -82,19 +82,13 @@ parsers! { request;
 }
 
 fn waitaof(request: Request<'_>) -> Parsed<'_> {
-    let local_count = request.integer(1)?;
-    if !(0..=1).contains(&local_count) {
-        return Err(CommandError::Argument("value is out of range, value must between 0 and 1"));
-    }
-    if request.integer(2)? < 0 {
-        return Err(CommandError::Argument("value is out of range, must be positive"));
-    }
-    request.timeout_ms(3)?;
-    match local_count {
-        0 => session(SessionCommand::WaitForFiles),
-        _ => Err(CommandError::Argument(
-            "WAITAOF cannot be used when numlocal is set but appendonly is disabled.",
-        )),
+    let needs_leader = super::persistence::zero_or_one(request.integer(1)?)?;
+    let followers_count = u64::try_from(request.integer(2)?)
+        .map_err(|_| CommandError::Argument("value is out of range, must be positive"))?;
+    let wait = DiskWait { needs_leader, followers_count, timeout_ms: request.timeout_ms(3)? };
+    match needs_leader || followers_count > 0 {
+        true => super::server(ServerCommand::WaitForDisks(wait)),
+        false => session(SessionCommand::WaitForFiles),
     }
 }
 

@@ -6,7 +6,8 @@ use scatterhoard_store::{
 };
 
 use super::{
-    Options, Parsed, Request, expiry::TimeUnit, is_option, keyspace, read, session, table, write,
+    Options, Parsed, Request, expiry::TimeUnit, is_option, keyspace, persistence::export, read,
+    session, table, write,
 };
 use crate::{
     Command, CommandError, Invalidate, KeyspaceCommand, LeaseCommand, SessionCommand, number,
@@ -36,6 +37,8 @@ table! { Module "hoard.";
     topkeys "[count]" [Readonly @Keyspace @Dangerous]
         "1.0.0" "Returns the largest and the most used keys" complexity "O(n) in the number of all keys"
         tips nondeterministic_output request_policy:all_shards;
+    export "BEGIN [VERSION version] [SKIP]|NEXT" [Admin NoScript NoMulti] "1.0.0" "Returns an RDB file, piece by piece"
+        complexity "O(n) in the number of all keys" tips nondeterministic_output;
     probe [Fast] "1.0.0" "Confirms which partitions this node leads, after all earlier invalidations"
         complexity "O(n) in the number of partitions" tips nondeterministic_output;
 }

@@ -18,7 +18,7 @@ table! { Server;
         tips nondeterministic_output request_policy:all_shards response_policy:special;
     time [Loading Stale Fast] "2.6.0" "Returns the time of this node" tips nondeterministic_output;
     role [NoScript Loading Stale Fast @Admin @Dangerous] "2.8.12" "Returns the role of this node: master";
-    lastsave [Loading Stale Fast @Admin @Dangerous] "1.0.0" "Returns the time when this node started"
+    lastsave [Loading Stale Fast @Admin @Dangerous] "1.0.0" "Returns the time of the last save"
         tips nondeterministic_output;
     monitor [Admin NoScript Loading Stale] "1.0.0" "Streams the commands that this node receives";
 }

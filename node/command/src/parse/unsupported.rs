@@ -36,16 +36,12 @@ pub(crate) fn unsupported_command(name: &[u8]) -> Option<CommandError> {
 const ALTERNATIVES: &[(&str, &str)] = &[
     ("replicaof slaveof", "Scatterhoard places replicas automatically; use `hoard node --join`"),
     (
-        "sync psync replconf",
-        "Scatterhoard replicates only between its own nodes; copy keys with SCAN, DUMP and RESTORE",
+        "psync",
+        "Scatterhoard replicates only between its own nodes; `hoard export` and `redis-cli --rdb` write an RDB file",
     ),
     (
         "migrate restore-asking",
         "Scatterhoard moves slots automatically; use `hoard drain`, or DUMP and RESTORE for another server",
-    ),
-    (
-        "save bgsave bgrewriteaof",
-        "Scatterhoard keeps replicas in memory and writes no files; export keys with SCAN and DUMP",
     ),
     ("failover", "Scatterhoard elects leaders automatically; use `hoard drain` to empty a node"),
     ("shutdown", "SHUTDOWN is not supported; use `hoard leave`, or send SIGTERM to the node"),

@@ -54,11 +54,11 @@ fn what_does_not_fit_here_names_the_way() {
 
 #[test]
 fn no_unsupported_command_of_redis_7_2_is_unknown() {
-    let names = "acl|save bgrewriteaof bgsave \
+    let names = "acl|save \
         cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|count-failure-reports cluster|delslots \
         cluster|delslotsrange cluster|flushslots cluster|replicate cluster|reset cluster|saveconfig \
         cluster|set-config-epoch cluster|setslot failover lolwut migrate module|load module|loadex module|unload \
-        pfdebug pfselftest psync replconf replicaof restore-asking save shutdown slaveof sync";
+        pfdebug pfselftest psync replicaof restore-asking shutdown slaveof";
     for name in names.split(' ') {
         let words: Vec<_> = name.split('|').map(word).collect();
         let parsed = parse(Args::from(&words), NOW);
@@ -70,10 +70,10 @@ fn no_unsupported_command_of_redis_7_2_is_unknown() {
 fn texts_of_later_versions() {
     check("waitaof 2 0 0", "ERR value is out of range, value must between 0 and 1");
     check("waitaof 0 -1 0", "ERR value is out of range, must be positive");
-    check(
-        "waitaof 1 0 0",
-        "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.",
-    );
+    check("bgsave now", "ERR syntax error");
+    check("replconf capa", "ERR syntax error");
+    check("replconf capa eof x 1", "ERR Unrecognized REPLCONF option: x");
+    check("hoard.export begin version 9", "ERR the RDB version must be 10, 12, 14 or 80");
     check("client setinfo lib-foo x", "ERR Unrecognized option 'lib-foo'");
     check(
         "client setinfo lib-name a␠b",

@@ -88,7 +88,7 @@ fn count_parameter(query: &str, name: &str) -> Result<Option<PartitionCount>, Fa
 
 fn known_map(core: &AdminContext) -> Result<Arc<ClusterMap>, Failure> {
     let not_member = || (StatusCode::SERVICE_UNAVAILABLE, core.control.bootstrap.not_member_text());
-    core.shared.cluster_map.newest().ok_or_else(not_member)
+    core.member_map().ok_or_else(not_member)
 }
 
 /// Checks that the cluster can change to this number of partitions.

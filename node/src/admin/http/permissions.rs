@@ -44,6 +44,12 @@ impl Permissions<'_> {
             _ if has_commands(operation) => Ok(()),
             Operation::SlowCommands => self.check_command(&[b"SLOWLOG", b"GET"]),
             Operation::Clients => self.check_command(&[b"CLIENT", b"LIST"]),
+            // It has all keys, and the hashes of all passwords.
+            Operation::Backup => {
+                self.check(User::check_admin)?;
+                self.check_command(&[b"SYNC"])?;
+                self.check_command(&[b"ACL", b"LIST"])
+            }
             _ => self.check(User::check_admin),
         }
     }

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use scatterhoard_cluster::Target;
 use scatterhoard_replication::ControllerStateMachine;
-use scatterhoard_ring::{Generation, NodeId};
+use scatterhoard_ring::{ClusterMap, Generation, NodeId};
 use scatterhoard_wire::encode;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -28,7 +28,7 @@ use crate::partition::replicas;
 use crate::peer::kind::RequestKind;
 
 /// Timeout of a request for a promise.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A ballot for one generation. Of two ballots for the same generation, the higher one wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -52,7 +52,7 @@ struct Promise {
 impl PromiseState {
     /// The next ballot of this node for a generation. `None`: this node is already creating it, or has
     /// promised a later generation.
-    fn next_ballot(&self, generation: Generation, node: NodeId) -> Option<Ballot> {
+    pub(super) fn next_ballot(&self, generation: Generation, node: NodeId) -> Option<Ballot> {
         let mut promise = self.0.lock();
         let highest = promise.highest;
         if promise.is_creating && highest.generation >= generation {
@@ -75,6 +75,15 @@ impl PromiseState {
         true
     }
 
+    pub(super) fn highest(&self) -> Ballot {
+        self.0.lock().highest
+    }
+
+    /// Makes the next ballot of this node higher than one that another node has promised.
+    pub(super) fn observe(&self, ballot: Ballot) {
+        self.promise(ballot);
+    }
+
     /// The node that may have created this generation, or a later one, with the promise of this node.
     pub(super) fn given(&self, generation: Generation) -> Option<NodeId> {
         let highest = self.0.lock().highest;
@@ -82,14 +91,14 @@ impl PromiseState {
     }
 
     /// Records that nothing was created under this ballot.
-    fn abandon(&self, ballot: Ballot) {
+    pub(super) fn abandon(&self, ballot: Ballot) {
         let mut promise = self.0.lock();
         promise.is_creating &= promise.highest != ballot;
     }
 
     /// Begins to create the generation, unless this node has promised a higher ballot. After this, it gives
     /// no promise for the same generation.
-    fn begin(&self, ballot: Ballot) -> bool {
+    pub(super) fn begin(&self, ballot: Ballot) -> bool {
         let mut promise = self.0.lock();
         promise.is_creating = promise.highest == ballot;
         promise.is_creating
@@ -145,12 +154,20 @@ async fn create_generation(core: &Arc<ControlContext>) -> bool {
             return false;
         }
     };
-    let (generation, epoch) = (new_map.epoch.generation, new_map.epoch);
+    let generation = new_map.epoch.generation;
     error!(
         %generation, from = %map.epoch,
         "controller quorum permanently lost, recovering from this node's cluster map; changes that only the lost nodes had are lost"
     );
-    let Some(replica) = new_map.controller.ids().next() else { return false };
+    start_generation(core, new_map).await;
+    core.shared.stats.count_recovered_group();
+    true
+}
+
+/// Starts the controller from the first map of its generation.
+pub(crate) async fn start_generation(core: &Arc<ControlContext>, new_map: Arc<ClusterMap>) {
+    let (generation, epoch) = (new_map.epoch.generation, new_map.epoch);
+    let replica = new_map.controller.replicas[0].id;
     let machine = ControllerStateMachine::with_cluster_map(
         Arc::clone(&new_map),
         core.shared.cluster_map.clone(),
@@ -160,9 +177,7 @@ async fn create_generation(core: &Arc<ControlContext>) -> bool {
     // Adopted only now, because other tasks then open the replicas in the cluster map that are not open yet.
     core.shared.cluster_map.adopt(Arc::clone(&new_map));
     group.bootstrap(epoch).await;
-    core.shared.stats.count_recovered_group();
     controller_client::broadcast_map(core, &new_map);
-    true
 }
 
 /// Gives a promise if that is possible.

@@ -13,13 +13,14 @@ use scatterhoard_ring::{ClusterMap, ClusterReplicaInfo, Epoch, GroupId, NodeId};
 use scatterhoard_wire::decode;
 use tokio::time::Instant;
 
+use super::folders::{self, Answers};
 use crate::control::context::ControlContext;
 use crate::control::maintenance;
 use crate::control::messages::{LastSeen, ReplicaInfoResponse};
 use crate::peer::kind::RequestKind;
 
 /// Timeout of a request.
-const TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Replica information from all nodes that answered.
 pub(crate) struct ReplicaInfoCollection {
@@ -34,11 +35,13 @@ pub(crate) struct ReplicaInfoCollection {
     /// Names are exclusive, so that `--join` includes all nodes, and all of them have answered. None of them
     /// has a newer cluster map.
     pub(super) is_complete: bool,
+    /// With persistence: the answers of all nodes, including this one.
+    pub(crate) answers: Answers,
 }
 
 /// Reason why no decision is possible yet.
 pub(crate) enum CollectError {
-    /// A newer cluster map had to be fetched first, or there is none yet.
+    /// A newer cluster map had to be fetched first, there is none yet, or a node still verifies its files.
     Fetched,
     /// A node has received the epoch of a newer cluster map, but no node that answered has this map. The
     /// nodes with the map may hold any data.
@@ -57,6 +60,18 @@ impl ReplicaInfoCollection {
     /// Another node knows a newer cluster map, or this node has none.
     pub(crate) async fn collect(core: &Arc<ControlContext>) -> Result<Self, CollectError> {
         let map = core.shared.cluster_map.newest().ok_or(CollectError::Fetched)?;
+        if map.persistence.is_on() {
+            let (replica_info, answers) = Box::pin(folders::collect(core, &map)).await?;
+            let (uptime, last_seen) = Default::default();
+            return Ok(Self {
+                cluster_map: map,
+                replica_info,
+                uptime,
+                last_seen,
+                is_complete: false,
+                answers,
+            });
+        }
         let reported_ended = core.recovery.reported_ended();
         let (responses, is_complete) = query_others(core, &map).await;
         // If a member was reported as ended, epochs from its replacement are ignored: the newer cluster map
@@ -79,6 +94,7 @@ impl ReplicaInfoCollection {
             uptime: BTreeMap::new(),
             last_seen: BTreeMap::new(),
             is_complete,
+            answers: Answers::default(),
         };
         collection.replica_info.terminated = reported_ended;
         collection.add_response(handle_request(core));
@@ -174,7 +190,7 @@ async fn query_others(
 }
 
 /// Earlier processes that had the exclusive name of the answering node.
-fn former_processes(
+pub(super) fn former_processes(
     map: &ClusterMap,
     response: &ReplicaInfoResponse,
 ) -> impl Iterator<Item = NodeId> {

@@ -38,6 +38,9 @@ pub(crate) fn rejection_reason(
     if partition.has_too_few_replicas() {
         return Some(ErrorReply::TooFewReplicas);
     }
+    if let Some(problem) = partition.disk_problem(|| write.needs_memory()) {
+        return Some(ErrorReply::Disk(problem));
+    }
     if write.needs_memory() && partition.is_full() {
         return Some(ErrorReply::OutOfMemory);
     }

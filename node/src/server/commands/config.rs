@@ -6,8 +6,9 @@
 use scatterhoard_api::EventKind;
 use scatterhoard_command::acl::HIDDEN;
 use scatterhoard_command::{CommandError, ConfigCommand, Glob};
+use scatterhoard_replication::copy::SNAPSHOT_PAUSE_MIN;
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::Database;
+use scatterhoard_ring::{Database, PersistenceMode};
 
 use super::ConnectionState;
 use crate::clock::WallClock as _;
@@ -15,6 +16,7 @@ use crate::config::{self, Setter};
 use crate::origin::Origin;
 use crate::runtime_config::{SettingError, encoding_limits, parse_integer, parse_output_limit};
 use crate::server::context::ServerContext;
+use crate::server::persistence;
 
 /// Stores a value that has been checked.
 type Change = Box<dyn FnOnce(&mut ConnectionState) + Send>;
@@ -101,6 +103,9 @@ impl ConnectionState {
             ConfigCommand::Get { patterns } => {
                 let mut settings = settings(&self.core, self.origin);
                 settings.retain(|(name, _)| matches_any(name, &patterns));
+                if self.core.shared.config.data_dir.is_none() {
+                    settings.retain(|(name, _)| !["appendfsync", "dir"].contains(name));
+                }
                 reply.map(settings.len());
                 for (name, value) in &settings {
                     reply.bulk(name.as_bytes());
@@ -210,9 +215,10 @@ fn matches_any(name: &str, patterns: &[Glob<'_>]) -> bool {
 /// Reason why a setting cannot be changed. The default text is that of Redis.
 fn immutable_reason(name: &str) -> &'static str {
     match name {
-        "save" | "appendonly" => {
-            "not supported: nothing is written to disk; replicas are on other nodes"
+        "save" | "appendonly" | "appendfsync" => {
+            "persistence is a setting of the cluster: use `hoard persistence MODE`, on nodes with --data-dir"
         }
+        "dir" => "a node gets its folder from --data-dir; see also `hoard persistence`",
         _ => "can't set immutable config",
     }
 }
@@ -221,6 +227,7 @@ fn immutable_reason(name: &str) -> &'static str {
 fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, String)> {
     let (config, live) = (&core.shared.config, &core.shared.settings);
     let mut all = descriptions(core, origin);
+    all.extend(disk_settings(core));
     all.extend(config::parameters().map(|(name, it)| (name, (it.get)(config, live))));
     all.extend(DELEGATED.iter().map(|it| (it.name, (it.get)(core))));
     all.sort_by_key(|&(name, _)| sort_key(name));
@@ -241,6 +248,23 @@ fn sort_key(name: &str) -> (&str, bool) {
     (follows, true)
 }
 
+/// The mode of persistence in the terms of Redis.
+fn disk_settings(core: &ServerContext) -> [(&'static str, String); 4] {
+    let (append_only, fsync, save) = match persistence::mode(core) {
+        PersistenceMode::Off => ("no", "no", String::new()),
+        PersistenceMode::Snapshot => ("no", "no", format!("{} 1", SNAPSHOT_PAUSE_MIN.as_secs())),
+        PersistenceMode::EverySecond => ("yes", "everysec", String::new()),
+        PersistenceMode::Always => ("yes", "always", String::new()),
+    };
+    let dir = core.shared.config.data_dir.as_deref().and_then(|it| std::path::absolute(it).ok());
+    [
+        ("appendfsync", fsync.to_owned()),
+        ("appendonly", append_only.to_owned()),
+        ("dir", dir.unwrap_or_default().display().to_string()),
+        ("save", save),
+    ]
+}
+
 /// The settings that cannot be changed, and that depend on the port or the cluster, or are constant.
 fn descriptions(core: &ServerContext, origin: Origin) -> Vec<(&'static str, String)> {
     let listen = match origin {
@@ -252,7 +276,6 @@ fn descriptions(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Stri
     let timers = map.as_ref().map(|map| map.settings).unwrap_or_default();
     vec![
         ("any-key-database-0", timers.any_key_database_0.name().to_owned()),
-        ("appendonly", "no".to_owned()),
         ("bind", listen.ip().to_string()),
         ("cluster-allow-reads-when-down", "no".to_owned()),
         ("cluster-announce-ip", advertised.ip().to_string()),
@@ -266,6 +289,5 @@ fn descriptions(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Stri
         ("min-replicas-to-write", timers.replicas_min.saturating_sub(1).to_string()),
         ("port", listen.port().to_string()),
         ("proto-max-bulk-len", core.shared.value_bytes_max().to_string()),
-        ("save", String::new()),
     ]
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use scatterhoard_command::acl::{DEFAULT_USER, PasswordHash};
-use scatterhoard_command::{Credentials, Hello, SessionCommand};
+use scatterhoard_command::{Credentials, DiskWait, Hello, SessionCommand};
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_ring::{Database, UserRules};
 use scatterhoard_script::REDIS_VERSION;
@@ -14,6 +14,7 @@ use super::{ConnectionState, SuppressedReplies};
 use crate::admin::auth_throttle::Attempt;
 use crate::origin::Origin;
 use crate::server::context::ServerContext;
+use crate::server::persistence::disk_wait;
 use crate::server::session::NextAction;
 use crate::server::transaction::Transaction;
 use crate::stats::ErrorCode;
@@ -70,7 +71,10 @@ impl ConnectionState {
             SessionCommand::Wait { .. } => {
                 reply.integer(acked_replicas_min(&self.core, self.origin))
             }
-            SessionCommand::WaitForFiles => super::put_file_counts(&mut reply),
+            SessionCommand::WaitForFiles => {
+                disk_wait::serve_at_once(&self.core, self.origin, DiskWait::default(), &mut reply)
+                    .await
+            }
             SessionCommand::Probe => self.probe(out),
             SessionCommand::Subscribe { kind, names } => self.subscribe(kind, &names, out).await,
             SessionCommand::Unsubscribe { kind, names } => {
@@ -248,6 +252,7 @@ impl ConnectionState {
         self.stop_monitor(out).await;
         self.reset_subscriptions(out).await;
         self.transaction = Transaction::default();
+        self.export = super::export::ExportState::default();
         self.select(Database::ZERO);
         self.set_protocol(Protocol::Resp2);
         Encoder::new(out, self.protocol).simple("RESET");

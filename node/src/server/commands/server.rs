@@ -11,6 +11,7 @@ use crate::admin::info;
 use crate::clock::WallClock as _;
 use crate::control::memory_usage::MemoryUsage;
 use crate::server::context::ServerContext;
+use crate::server::persistence::{disk_wait, saves};
 use crate::server::session::NextAction;
 use crate::server::{functions, keyspace, scripts};
 
@@ -26,7 +27,8 @@ impl ConnectionState {
         let mut reply = Encoder::new(out, self.protocol);
         match command {
             ServerCommand::Info { sections } => {
-                let mut text = info::text(&self.core.admin, self.origin, &sections);
+                let text = info::text(&self.core.admin, self.origin, &sections);
+                let mut text = saves::amend_info(&self.core, text);
                 if info::has_keyspace(&sections) {
                     let sizes = keyspace::database_sizes(&self.core, self.origin).await;
                     text = info::put_keyspace(text, &sizes);
@@ -60,7 +62,17 @@ impl ConnectionState {
                 reply.integer(info::replication_offset(&self.core.admin) as i64);
                 reply.array(0);
             }
-            ServerCommand::LastSave => reply.integer(info::last_save_secs(&self.core.admin) as i64),
+            ServerCommand::LastSave => reply.integer(saves::last_save_secs(&self.core) as i64),
+            ServerCommand::Save(command) => {
+                match saves::serve(&self.core, self.origin, command).await {
+                    Ok(text) => reply.simple(text),
+                    Err(text) => self.put_error_text(&mut reply, &text),
+                }
+            }
+            ServerCommand::WaitForDisks(wait) => {
+                disk_wait::serve_at_once(&self.core, self.origin, wait, &mut reply).await
+            }
+            ServerCommand::Export(command) => self.serve_export(command, &mut reply).await,
             ServerCommand::Modules => reply.array(0),
             ServerCommand::Acl(command) => {
                 return Box::pin(self.serve_acl(command, &mut reply)).await;
@@ -115,11 +127,4 @@ pub(in crate::server) fn put_time(reply: &mut Encoder<'_>, now: UnixMillis) {
     reply.array(2);
     reply.bulk((now.millis() / 1000).to_string().as_bytes());
     reply.bulk((now.millis() % 1000 * 1000).to_string().as_bytes());
-}
-
-/// The reply to `WAITAOF`: neither this node nor a replica has a write in a file.
-pub(in crate::server) fn put_file_counts(reply: &mut Encoder<'_>) {
-    reply.array(2);
-    reply.integer(0);
-    reply.integer(0);
 }

@@ -1,7 +1,7 @@
 //! Single commands inside scripts and transactions.
 
 use scatterhoard_command::{
-    Command, CommandError, Glob, KeyspaceCommand, PubSubQuery, ScanKind, ServerCommand,
+    Command, CommandError, DiskWait, Glob, KeyspaceCommand, PubSubQuery, ScanKind, ServerCommand,
     SessionCommand, TopicKind, encode_error, encode_reply, keys_of_read, keys_of_write, write_help,
     write_query,
 };
@@ -16,10 +16,12 @@ use crate::origin::Origin;
 use crate::outcome::ReplyKind;
 use crate::pubsub::{Name, Scope};
 use crate::server::batch::{rewritten, upgrade_error};
-use crate::server::commands::{put_file_counts, put_time, serve_memory, serve_slow_log};
+use crate::server::commands::{put_time, serve_memory, serve_slow_log};
 use crate::server::errors::put_error_reply;
 use crate::server::keyspace::put_page;
 use crate::server::local_read::{LocalRead, NotServed, View};
+use crate::server::persistence::disk_wait::{self, DiskCounts};
+use crate::server::persistence::saves;
 
 /// Number of keys that are examined while the store is locked.
 const PAGE_KEYS_COUNT: usize = 2048;
@@ -71,7 +73,11 @@ impl Evaluator<'_> {
                 put_time(out, self.partition.clock.running_at(Instant::now()))
             }
             Command::Server(ServerCommand::LastSave) => {
-                out.integer(info::last_save_secs(&self.core.admin) as i64)
+                out.integer(saves::last_save_secs(self.core) as i64)
+            }
+            // The writes of this script are not even in the log yet.
+            Command::Server(ServerCommand::WaitForDisks(wait)) => {
+                disk_wait::put_reply(self.core, *wait, DiskCounts::default(), out)
             }
             Command::Server(ServerCommand::Info { sections }) => {
                 out.verbatim(&info::text(&self.core.admin, self.origin, sections));
@@ -175,7 +181,9 @@ impl Evaluator<'_> {
             SessionCommand::Wait { .. } => {
                 out.integer((self.partition.group.voters_count() / 2) as i64)
             }
-            SessionCommand::WaitForFiles => put_file_counts(out),
+            SessionCommand::WaitForFiles => {
+                disk_wait::put_reply(self.core, DiskWait::default(), DiskCounts::default(), out)
+            }
             SessionCommand::Publish { kind, channel, message } => {
                 let receivers_count = self.core.partitions.pubsub.receivers_count(kind, channel);
                 out.integer(i64::try_from(receivers_count).unwrap_or(i64::MAX));

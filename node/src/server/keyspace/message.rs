@@ -81,6 +81,8 @@ enum Response<'a> {
     Queues(Vec<(&'a str, ByteString<'a>)>),
     Fields(Fields),
     TopKeys(TopKeys),
+    /// Sent only with persistence, so all members can read it.
+    DisksBehind,
 }
 
 impl Versioned for Response<'_> {}
@@ -213,6 +215,7 @@ pub(super) fn encode_response(result: &Result<KeyspaceReply, KeyspaceError>) -> 
             | KeyspaceError::Moved,
         ) => Response::NotDone,
         Err(KeyspaceError::TooFewReplicas) => Response::TooFewReplicas,
+        Err(KeyspaceError::DisksBehind) => Response::DisksBehind,
         Err(KeyspaceError::InDoubt) => Response::InDoubt,
         Err(KeyspaceError::Cancelled) => Response::Cancelled,
     };
@@ -269,6 +272,7 @@ pub(super) fn decode_response(
         }
         (Response::NotDone, _) => Err(KeyspaceError::NotDone),
         (Response::TooFewReplicas, _) => Err(KeyspaceError::TooFewReplicas),
+        (Response::DisksBehind, _) => Err(KeyspaceError::DisksBehind),
         (Response::InDoubt, _) => Err(KeyspaceError::InDoubt),
         (Response::Cancelled, _) => Err(KeyspaceError::Cancelled),
         (
@@ -355,6 +359,7 @@ mod tests {
             (&top, Ok(KeyspaceReply::TopKeys(TopKeys::default()))),
             (&count, Err(KeyspaceError::NotDone)),
             (&flush, Err(KeyspaceError::TooFewReplicas)),
+            (&flush, Err(KeyspaceError::DisksBehind)),
             (&flush, Err(KeyspaceError::InDoubt)),
             (&flush, Err(KeyspaceError::Cancelled)),
         ];

@@ -250,6 +250,9 @@ async fn change(
     if partition.has_too_few_replicas() {
         return Err(KeyspaceError::TooFewReplicas);
     }
+    if partition.disk_problem(|| false).is_some() {
+        return Err(KeyspaceError::DisksBehind);
+    }
     match partition.submit(steps, (steps_count, 0), Source::default()).outcome_by(deadline).await {
         Ok(replies) => Ok(replies),
         Err(WriteError::NotDone) => Err(KeyspaceError::NotDone),

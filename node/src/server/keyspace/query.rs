@@ -6,7 +6,7 @@
 use futures_util::stream::{self, StreamExt};
 use scatterhoard_cluster::{ConnectionClass, RpcError, Target};
 use scatterhoard_ring::{
-    ClusterMap, DatabaseSlot, Endpoints, GroupId, NodeId, PartitionId, Slot, SlotRange,
+    ClusterMap, Database, DatabaseSlot, Endpoints, GroupId, NodeId, PartitionId, Slot, SlotRange,
 };
 use tokio::time::Instant;
 
@@ -16,6 +16,7 @@ use super::{
 };
 use crate::admin::readiness;
 use crate::origin::Origin;
+use crate::partition::persistence;
 use crate::peer::forward;
 use crate::peer::kind::RequestKind;
 use crate::server::context::Route;
@@ -58,6 +59,10 @@ impl KeyspaceClient {
     pub(super) fn ranges(&self) -> Result<Vec<SlotRange>, KeyspaceError> {
         match self.origin {
             Origin::Cluster | Origin::Peer => {
+                // Otherwise a flush would succeed, and the keys would return a moment later.
+                if persistence::is_loading(&self.core.partitions, Database::is_sharded) {
+                    return Err(KeyspaceError::NotDone);
+                }
                 let led = self.core.partitions.routing.load().led_shards();
                 Ok(led.iter().map(|partition| partition.slots).collect())
             }

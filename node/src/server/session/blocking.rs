@@ -15,7 +15,7 @@ use crate::server::blocking::Blocking;
 
 /// Maximum size of the requests that are read while the client is blocked. After that, a closed connection is not
 /// noticed before the command ends.
-const READ_AHEAD_BYTES_MAX: usize = 16 << 20;
+pub(super) const READ_AHEAD_BYTES_MAX: usize = 16 << 20;
 
 impl Session {
     /// Serves a blocking command, after all earlier ones. A connection that is closed during the wait cancels it.

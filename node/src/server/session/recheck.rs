@@ -28,7 +28,7 @@ impl Session {
         Some(NextAction::Continue)
     }
 
-    fn authorize_again(&self, args: Args<'_>) -> Result<(), CommandError> {
+    pub(super) fn authorize_again(&self, args: Args<'_>) -> Result<(), CommandError> {
         self.control.client().authorize_again(self.control.core(), args, users::Context::TopLevel)
     }
 

@@ -284,5 +284,5 @@ impl Session {
 fn is_forbidden_in_transaction(args: Args<'_>) -> bool {
     let is_named =
         |name: &str| args.get(0).is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
-    ["save", "shutdown", "sync", "psync"].into_iter().any(is_named)
+    ["shutdown", "psync"].into_iter().any(is_named)
 }

@@ -24,8 +24,8 @@ use crate::types::{hash, list};
 use crate::writer::Writer;
 use crate::{OpError, ValueType};
 
-const TYPE_LIST: u8 = 1;
-const TYPE_SET: u8 = 2;
+pub(crate) const TYPE_LIST: u8 = 1;
+pub(crate) const TYPE_SET: u8 = 2;
 pub(crate) const TYPE_HASH: u8 = 4;
 pub(crate) const TYPE_SORTED_SET: u8 = 5;
 pub(crate) const TYPE_EXPIRING_HASH: u8 = 24;

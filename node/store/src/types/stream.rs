@@ -14,6 +14,7 @@ mod layout;
 pub(crate) mod op;
 pub(crate) mod rdb;
 mod replies;
+pub(crate) mod stored;
 
 use self::id::StreamId;
 use self::layout::{Key, Stream};

@@ -190,6 +190,7 @@ impl Model {
             | Write::Fill { .. }
             | Write::ReleaseLease { .. }
             | Write::SetTags { .. }
+            | Write::RestoreWithAttributes { .. }
             | Write::ReserveFilter { .. }
             | Write::AddToFilter { .. }
             | Write::UpdatePending { .. } => {

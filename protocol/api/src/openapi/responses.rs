@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::{reference, schema_of};
 use crate::{
-    Client, Events, Invalidation, Key, MemberReport, Operation, Preview, Queues, Ring, Sample,
-    Scaling, SlowCommand, Statistics, Status, TopKeys,
+    BackupPlan, Client, Events, Invalidation, Key, MemberReport, Operation, Preview, Queues, Ring,
+    Sample, Scaling, SlowCommand, Statistics, Status, TopKeys,
 };
 
 type Reports<T> = Vec<MemberReport<T>>;
@@ -18,6 +18,7 @@ enum Response {
     TextAs(&'static str, &'static str),
     Bytes(&'static str),
     Json(&'static str, fn(&mut SchemaGenerator) -> Schema),
+    JsonOrBytes(&'static str, fn(&mut SchemaGenerator) -> Schema),
     /// The name of a response in [`shared`].
     Shared(&'static str),
 }
@@ -36,6 +37,12 @@ pub(super) fn of(operation: Operation, schemas: &mut SchemaGenerator) -> Value {
             Response::Json(description, schema) => {
                 body(description, "application/json", json!({ "schema": schema(schemas) }))
             }
+            Response::JsonOrBytes(description, schema) => {
+                let mut both =
+                    body(description, "application/json", json!({ "schema": schema(schemas) }));
+                both["content"]["application/octet-stream"] = json!({});
+                both
+            }
             Response::Shared(name) => reference("responses", name),
         };
         (status.to_string(), described)
@@ -49,7 +56,7 @@ pub(super) fn shared() -> Value {
         "Unauthorized": text("The node has an admin token or a password, and the request does not contain it."),
         "Forbidden": text("The request may come from a web page: the header `X-Hoard: 1` is missing, or `Origin` or `Host` are not those of the node. Or the user lacks a permission."),
         "InDoubt": text("The outcome is unknown (`INDOUBT`): the change may have been made, or be made later."),
-        "Unavailable": text("A partition has no leader (`CLUSTERDOWN`) or too few replicas (`NOREPLICAS`). The request can be repeated."),
+        "Unavailable": text("A partition has no leader (`CLUSTERDOWN`), too few replicas (`NOREPLICAS`) or too few working disks (`MISCONF`). The request can be repeated."),
     })
 }
 
@@ -66,7 +73,7 @@ fn body(description: &str, kind: &str, content: Value) -> Value {
     reason = "one table, so that the compiler finds a missing operation"
 )]
 fn table(operation: Operation) -> &'static [(u16, Response)] {
-    use Response::{Bytes, Json, Shared, Text, TextAs};
+    use Response::{Bytes, Json, JsonOrBytes, Shared, Text, TextAs};
     match operation {
         Operation::Page => &[(200, TextAs("The page.", "text/html"))],
         Operation::Document => {
@@ -128,6 +135,7 @@ fn table(operation: Operation) -> &'static [(u16, Response)] {
         Operation::Leave => &[
             (202, Text("Started. `/api/status` shows the progress.")),
             (400, Text("The request has a parameter or a body.")),
+            (503, Text("The node still starts from its data folder. No effect.")),
         ],
         Operation::Drain => &[
             (202, Text("Started.")),
@@ -148,7 +156,7 @@ fn table(operation: Operation) -> &'static [(u16, Response)] {
             (
                 409,
                 Text(
-                    "The node is a member of a cluster already, has joined one, or is refused by another node.",
+                    "The node is a member of a cluster already, has joined one, has one in its data folder, or is refused by another node.",
                 ),
             ),
         ],
@@ -239,6 +247,34 @@ fn table(operation: Operation) -> &'static [(u16, Response)] {
             (400, Text("A parameter is unknown or invalid.")),
             (409, Text("The reason why the cluster cannot change to `partitions`.")),
             (503, Text("The node is not a member yet.")),
+        ],
+        Operation::Backup => &[
+            (
+                200,
+                JsonOrBytes(
+                    "The plan, or the file. If the file is interrupted, the connection closes before its end.",
+                    schema_of::<BackupPlan>,
+                ),
+            ),
+            (400, Text("A parameter is unknown or invalid.")),
+            (403, Shared("Forbidden")),
+            (
+                503,
+                Text(
+                    "The node does not lead the partition, sends too many files, or cannot reach the controller. Get a new plan, and try again.",
+                ),
+            ),
+        ],
+        Operation::SetPersistence => &[
+            (202, Text("Recorded. `persistence` in `/api/status?cluster` shows the progress.")),
+            (400, Text("`mode` is missing or invalid.")),
+            (409, Text("A member lacks `--data-dir`, or `hoard upgrade` is needed. No effect.")),
+            (503, Text("The reason why the request is not confirmed; it can be repeated.")),
+        ],
+        Operation::AcceptDamage => &[
+            (202, Text("Recorded.")),
+            (400, Text("The request has a parameter or a body.")),
+            (409, Text("The node has no data folder.")),
         ],
         Operation::Ring => &[
             (200, Json("The ring.", schema_of::<Ring>)),

@@ -154,6 +154,9 @@ fn common_args(chaos: &ChaosArgs) -> Vec<OsString> {
     words.extend(["--nodes".to_owned(), chaos.nodes.to_string()]);
     words.extend(["--memory".to_owned(), chaos.memory.to_string()]);
     words.extend(["--outage-max".to_owned(), chaos.outage_max.to_string()]);
+    if chaos.data {
+        words.push("--data".to_owned());
+    }
     if chaos.slow_node {
         words.push("--slow-node".to_owned());
     }

@@ -38,10 +38,11 @@ impl Impairment {
             Action::Kill(node)
             | Action::Terminate(node)
             | Action::LimitAddressSpace(node)
+            | Action::FillDisk(node)
             | Action::Disconnect(node) => {
                 self.record_memory_loss(*node, now_ms);
             }
-            Action::Start(_) => self.recovering_since = Some(now),
+            Action::Start(_) | Action::FreeDisk(_) => self.recovering_since = Some(now),
             Action::SetConditions(conditions) => {
                 let conditions = conditions.clone();
                 self.disturbances.push(Disturbance { from: now_ms, until: None, conditions });

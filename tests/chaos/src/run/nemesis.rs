@@ -278,6 +278,8 @@ impl<'a, 'b> Nemesis<'a, 'b> {
             | Action::Throttle(..)
             | Action::Unthrottle(_)
             | Action::LimitMemory(_)
+            | Action::FillDisk(_)
+            | Action::FreeDisk(_)
             | Action::SetPartitions(_)
             | Action::WriteExpiringKeys(_) => return None,
         };
@@ -316,6 +318,8 @@ impl<'a, 'b> Nemesis<'a, 'b> {
             Action::UnlimitAddressSpace(node) => testbed.unlimit_address_space(*node),
             Action::LimitFiles(node) => testbed.limit_files(*node),
             Action::UnlimitFiles(node) => testbed.unlimit_files(*node),
+            Action::FillDisk(node) => testbed.disk(*node)?.fill(),
+            Action::FreeDisk(node) => testbed.disk(*node)?.free(),
             Action::Throttle(node, percent) => self.set_cpu_limit(*node, Some(*percent)),
             Action::Unthrottle(node) => self.set_cpu_limit(*node, None),
             Action::LimitMemory(percent) => {
@@ -365,6 +369,8 @@ impl<'a, 'b> Nemesis<'a, 'b> {
                 | FaultKind::Join
                 | FaultKind::Slow
                 | FaultKind::MemoryLimit
+                | FaultKind::KillAll
+                | FaultKind::DiskFull
                 | FaultKind::Reshape
                 | FaultKind::Expiry => true,
             };

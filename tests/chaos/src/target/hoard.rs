@@ -20,7 +20,7 @@ const REPLACE_AFTER: &str = "3s";
 pub(super) const POLICY: &str = "volatile-lru";
 
 /// Display names of counted events, with the log text that identifies each.
-const LOG_EVENTS: [(&str, &str); 9] = [
+const LOG_EVENTS: [(&str, &str); 10] = [
     (
         "members removed by the controller",
         "proposing a change of the cluster map change=RemoveMember",
@@ -33,6 +33,7 @@ const LOG_EVENTS: [(&str, &str); 9] = [
     ("wrong wall clocks detected", "this node's wall clock is wrong"),
     ("replicas that started from reshaped partitions", ": partition reshaped"),
     ("partitions recovered", "partition recovered from the local copy after quorum loss"),
+    ("partitions started from data folders", "recovering the partition from its best copy"),
 ];
 
 /// Display names of the counters for evictions and expiries.
@@ -40,12 +41,13 @@ pub const EVICTED: &str = "keys evicted";
 pub(super) const EXPIRED: &str = "keys expired";
 
 /// Display names of the nodes' own counters, with the name of each metric.
-const METRICS: [(&str, &str); 5] = [
+const METRICS: [(&str, &str); 6] = [
     (EVICTED, "hoard_evicted_keys_total"),
     (EXPIRED, "hoard_expired_keys_total"),
     ("leader leases lost during a read", "hoard_leases_lost_total"),
     ("reads confirmed by a quorum, without a leader lease", "hoard_reads_confirmed_total"),
     ("INDOUBT replies of nodes", "hoard_errors_total{error=\"INDOUBT\"}"),
+    ("failed operations on disks", "hoard_disk_errors_total"),
 ];
 
 /// Log texts that only occur after an internal error.
@@ -70,6 +72,8 @@ pub struct Hoard {
     pub nodes_count: usize,
     /// The memory limit of each node in MiB; 0: none.
     pub memory_mib: u64,
+    /// True if nodes have data folders. Their mode is `always`: the others may lose acknowledged writes.
+    pub has_data: bool,
 }
 
 /// The required fields of a node's status.
@@ -149,6 +153,9 @@ impl Target for Hoard {
             words.extend([flag.into(), value.into()]);
         }
         words.extend(["--state-dir".into(), addr.home.clone().into()]);
+        if self.has_data {
+            words.extend(["--data-dir".into(), addr.data_dir().into(), "--fsync=always".into()]);
+        }
         if bootstrap_nodes.len() > 1 || addr.number > bootstrap_nodes.len() {
             words.extend(["--join".into(), join.join(",").into()]);
         }
@@ -236,6 +243,9 @@ impl Target for Hoard {
             | FaultKind::Slow
             | FaultKind::Reshape
             | FaultKind::Expiry => None,
+            FaultKind::KillAll | FaultKind::DiskFull => {
+                (!self.has_data).then(|| "nodes have no data folders".to_owned())
+            }
             FaultKind::MemoryLimit => {
                 (self.memory_mib == 0).then(|| "nodes have no memory limit".to_owned())
             }
@@ -287,7 +297,7 @@ mod tests {
                        hoard_errors_total{error=\"MOVED\"} 9\nhoard_errors_total{error=\"INDOUBT\"} 4\n";
         let found = parse_counters(metrics).unwrap();
         let counts: Vec<u64> = found.counts.iter().map(|&(_, count)| count).collect();
-        assert_eq!((found.uptime_s, counts), (7, vec![0, 0, 1, 3, 4]));
+        assert_eq!((found.uptime_s, counts), (7, vec![0, 0, 1, 3, 4, 0]));
         assert_eq!(parse_counters("hoard_uptime_seconds 0\n").unwrap().counts[4].1, 0);
         assert_eq!(parse_counters("not found"), None);
     }

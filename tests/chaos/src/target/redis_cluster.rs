@@ -252,6 +252,9 @@ impl Target for RedisCluster {
             | FaultKind::Descriptors
             | FaultKind::Slow
             | FaultKind::Expiry => None,
+            FaultKind::KillAll | FaultKind::DiskFull => {
+                Some("Redis is tested without files".to_owned())
+            }
             FaultKind::Reshape => {
                 Some("Redis Cluster has no partitions that split or merge".to_owned())
             }

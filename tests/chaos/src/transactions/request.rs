@@ -17,13 +17,14 @@ end
 return results";
 
 /// Beginnings of the errors which guarantee that a request has no effect.
-const REFUSALS: [&str; 7] = [
+const REFUSALS: [&str; 8] = [
     "CLUSTERDOWN",
     "EXECABORT",
     "NOSCRIPT",
     "OOM",
     "BUSY",
     "NOREPLICAS",
+    "MISCONF",
     "ERR max number of clients",
 ];
 

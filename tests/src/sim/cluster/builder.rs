@@ -6,11 +6,13 @@ use std::time::{Duration, SystemTime};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use scatterhoard_node::{AnyKeyReads, ClusterVersion, Config};
+use scatterhoard_ring::PersistenceMode;
 use scatterhoard_store::Policy;
 use turmoil::Sim;
 
 use super::{Cluster, LATENCY_MAX, LATENCY_MIN, Names, TEST_CLIENT_HOST, TICK, pods};
 use crate::sim::client::Port;
+use crate::sim::disk::FOLDER;
 use crate::sim::getrandom;
 use crate::sim::host::PEER;
 use crate::sim::invariants::Invariants;
@@ -125,6 +127,13 @@ impl ClusterBuilder {
         self
     }
 
+    /// Gives each node a disk, and the cluster this mode. By default there are no disks.
+    #[must_use]
+    pub fn persistence(mut self, mode: PersistenceMode) -> Self {
+        (self.config.data_dir, self.config.fsync) = (Some(FOLDER.into()), Some(mode));
+        self
+    }
+
     /// Number of client hosts, in addition to the test's own.
     #[must_use]
     pub fn clients(mut self, count: usize) -> Self {
@@ -165,6 +174,7 @@ impl ClusterBuilder {
             events: Vec::new(),
             invariants: Invariants::begin(),
             armed_pause: None,
+            planned_outage: None,
             turn_work_max: 0,
             rng: StdRng::seed_from_u64(seed),
             killed_cores_count: 0,

@@ -9,6 +9,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_replication::failpoints::Failpoint;
+use scatterhoard_ring::PersistenceMode;
 use scatterhoard_store::Policy;
 
 use super::load::{LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
@@ -205,6 +206,8 @@ pub(super) struct Plan {
     /// If true, the run starts with one node, and the others join while that one renews its leases late.
     pub(super) starts_with_one: bool,
     pub(super) nodes_count: usize,
+    /// `None`: the nodes have no disks.
+    pub(super) persistence: Option<PersistenceMode>,
     partitions: u16,
     replicas: u8,
     replicas_min: u8,
@@ -246,6 +249,7 @@ impl Plan {
             wrong_clock_node: rng.random_range(1..=count),
             starts_with_one: grows,
             nodes_count: count,
+            persistence: None,
             partitions: rng.random_range(1..4),
             replicas: 3,
             replicas_min: if grows { 1 } else { rng.random_range(1..=2) },
@@ -259,6 +263,13 @@ impl Plan {
     /// during a crash loop must not accept writes while it has only one replica.
     pub(super) fn for_transactions(self) -> Self {
         Self { load: Load::Light, starts_with_one: false, replicas_min: 2, ..self }
+    }
+
+    /// Adds disks. Their faults follow each of the others, so fewer remain. No key is evicted or flushed.
+    pub(super) fn with_disks(mut self, mode: PersistenceMode) -> Self {
+        self.faults.truncate(3);
+        let load = if self.load.has_collections() { self.load } else { Load::Light };
+        Self { persistence: Some(mode), load, ..self }
     }
 
     /// Creates the cluster.
@@ -280,6 +291,9 @@ impl Plan {
             let is_ample = policy == Policy::NoEviction;
             builder =
                 builder.maxmemory(if is_ample { LIMIT_BYTES_AMPLE } else { LIMIT_BYTES }, policy);
+        }
+        if let Some(mode) = self.persistence {
+            builder = builder.persistence(mode);
         }
         let mut cluster = builder.build(seed);
         if self.clocks_drift {

@@ -12,17 +12,17 @@ use super::TIMEOUT;
 const PIPELINE_COUNT: usize = 100;
 
 /// A connection whose commands must succeed.
-pub(super) struct Server(Connection);
+pub(crate) struct Server(Connection);
 
 impl Server {
-    pub(super) fn open(addr: SocketAddr, database: u8) -> Self {
+    pub(crate) fn open(addr: SocketAddr, database: u8) -> Self {
         let mut server = Self(Connection::open(addr, TIMEOUT).expect("the server runs"));
         server.run(&format!("SELECT {database}"));
         server
     }
 
     /// Repeats a command that had no effect because a leader was missing.
-    pub(super) fn call(&mut self, words: &[&[u8]]) -> Value {
+    pub(crate) fn call(&mut self, words: &[&[u8]]) -> Value {
         let mut reply = Value::ok();
         wait_until("a leader", TIMEOUT, || {
             reply = self.0.call(words).expect("the server answers");
@@ -32,17 +32,17 @@ impl Server {
         reply
     }
 
-    pub(super) fn run(&mut self, line: &str) -> Value {
+    pub(crate) fn run(&mut self, line: &str) -> Value {
         self.call(&words(line))
     }
 
-    pub(super) fn number(&mut self, line: &str) -> i64 {
+    pub(crate) fn number(&mut self, line: &str) -> i64 {
         let Value::Integer(number) = self.run(line) else { panic!("{line}: not a number") };
         number
     }
 
     /// Runs a command for each number from 1 to `count`.
-    pub(super) fn run_each(&mut self, count: usize, line: impl Fn(usize) -> String) {
+    pub(crate) fn run_each(&mut self, count: usize, line: impl Fn(usize) -> String) {
         let commands: Vec<_> = (1..=count).map(|i| encode_command(&words(&line(i)))).collect();
         for commands in commands.chunks(PIPELINE_COUNT) {
             self.0.send_raw(&commands.concat()).expect("the server reads");
@@ -120,7 +120,7 @@ fn words(line: &str) -> Vec<&[u8]> {
     line.split_whitespace().map(str::as_bytes).collect()
 }
 
-pub(super) fn text(value: &Value) -> String {
+pub(crate) fn text(value: &Value) -> String {
     match value {
         Value::Simple(text) => text.clone(),
         Value::Bulk(Some(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
@@ -142,7 +142,7 @@ fn fields(map: Vec<Value>, names: &[&str]) -> Vec<Value> {
 
 /// Checks that a database of the target has exactly the keys of the sources.
 #[track_caller]
-pub(super) fn assert_same(sources: &[SocketAddr], target: SocketAddr, database: u8) {
+pub(crate) fn assert_same(sources: &[SocketAddr], target: SocketAddr, database: u8) {
     let contents = |&addr: &SocketAddr| Server::open(addr, database).contents();
     let expected: BTreeMap<_, _> = sources.iter().flat_map(contents).collect();
     let found = contents(&target);
@@ -156,7 +156,7 @@ pub(super) fn assert_same(sources: &[SocketAddr], target: SocketAddr, database: 
 }
 
 /// Writes more keys than one `SCAN` returns, and a small and a large collection of each type.
-pub(super) fn fill(server: &mut Server) {
+pub(crate) fn fill(server: &mut Server) {
     server.run_each(1200, |i| format!("SET key{i} {i}"));
     server.call(&[b"SET", b"", b""]);
     server.call(&[b"SET", b"\xff\r\n\0", &[0xfe; 500_000], b"PXAT", b"4000000000000"]);

@@ -17,16 +17,19 @@ const END: u8 = 0xff;
 const UNKNOWN_COUNT: u16 = u16::MAX;
 const INVALID: CorruptEntry = CorruptEntry("invalid compact encoding");
 
+/// A compact encoding.
 #[derive(Clone, Copy)]
-pub(crate) enum Format {
+pub enum Format {
+    /// A set of integers.
     Intset,
     /// Until Redis 6.2.
     Ziplist,
+    /// From Redis 7.0, and in all streams.
     Listpack,
 }
 
-/// The remaining elements of an encoded string.
-pub(crate) struct CompactReader<'a> {
+/// The remaining elements of an encoded string. Each method fails if the string is invalid.
+pub struct CompactReader<'a> {
     format: Format,
     fields: FieldReader<'a>,
     /// Size of a number of an intset.
@@ -35,7 +38,8 @@ pub(crate) struct CompactReader<'a> {
 }
 
 impl<'a> CompactReader<'a> {
-    pub(crate) fn new(format: Format, bytes: &'a [u8]) -> Result<Self, CorruptEntry> {
+    /// Reads the header.
+    pub fn new(format: Format, bytes: &'a [u8]) -> Result<Self, CorruptEntry> {
         let mut fields = FieldReader(bytes);
         let size = u32::from_le_bytes(fields.fixed()?) as usize;
         if let Format::Intset = format {
@@ -58,7 +62,7 @@ impl<'a> CompactReader<'a> {
     }
 
     /// The next element, unless all were read. A number is returned as text.
-    pub(crate) fn read(&mut self) -> Result<Option<Cow<'a, [u8]>>, CorruptEntry> {
+    pub fn read(&mut self) -> Result<Option<Cow<'a, [u8]>>, CorruptEntry> {
         if self.fields.0.is_empty() {
             return if self.count.unwrap_or(0) == 0 { Ok(None) } else { Err(INVALID) };
         }
@@ -71,7 +75,7 @@ impl<'a> CompactReader<'a> {
     }
 
     /// The next element, which must exist.
-    pub(crate) fn require(&mut self) -> Result<Cow<'a, [u8]>, CorruptEntry> {
+    pub fn require(&mut self) -> Result<Cow<'a, [u8]>, CorruptEntry> {
         self.read()?.ok_or(INVALID)
     }
 

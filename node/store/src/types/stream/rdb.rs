@@ -12,6 +12,8 @@
 //! little-endian `u64`. An entry with the same names as its node has only values.
 
 mod decode;
+mod export;
+pub(crate) mod replay;
 
 pub(crate) use self::decode::StreamRecords;
 use super::NODE_ENTRIES_COUNT;

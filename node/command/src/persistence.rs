@@ -1,0 +1,76 @@
+//! Commands that write data to disks, or send it to the client as an RDB file.
+
+use scatterhoard_store::dump::export::RdbVersion;
+
+/// A command for the files of the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SaveCommand {
+    /// `SAVE`: `+OK` when the new files are complete.
+    Save,
+    /// `BGSAVE`: fails during another save.
+    Background,
+    /// `BGSAVE SCHEDULE`: starts after another save.
+    Scheduled,
+    /// `BGREWRITEAOF`
+    Rewrite,
+}
+
+/// `WAITAOF numlocal numreplicas timeout`. The default waits for nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DiskWait {
+    /// True if the leader must have the writes on its disk.
+    pub needs_leader: bool,
+    /// Number of followers that must have them on theirs.
+    pub followers_count: u64,
+    /// Milliseconds: `[0, 2^63)`. 0 means no timeout.
+    pub timeout_ms: u64,
+}
+
+/// A command for an RDB file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ExportCommand {
+    /// `REPLCONF option value…`: `+OK`. Options without an effect are omitted.
+    Configure(Vec<SyncOption>),
+    /// `REPLCONF ACK` and `GETACK`, which have no reply.
+    Acknowledge,
+    /// `SYNC`: the file, then the connection closes.
+    Sync,
+    /// `HOARD.EXPORT BEGIN`: `+OK`.
+    Begin(ExportOptions),
+    /// `HOARD.EXPORT NEXT`: a map with the next bytes of the file.
+    Next,
+}
+
+/// An option of `REPLCONF` for a later `SYNC`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncOption {
+    /// `listening-port`: the client is a server.
+    ListeningPort,
+    /// `rdb-only`: true if the client expects no commands after the file.
+    FileOnly(bool),
+    /// `rdb-filter-only`
+    Content(ExportContent),
+}
+
+/// The parts of the data in a file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ExportContent {
+    /// Keys and functions.
+    #[default]
+    All,
+    /// No keys.
+    Functions,
+    /// An empty file.
+    Nothing,
+}
+
+/// The options of `HOARD.EXPORT BEGIN`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExportOptions {
+    /// `None`: the lowest one that holds the data, among those that both Redis and Valkey load.
+    pub version: Option<RdbVersion>,
+    /// Values that the file cannot hold are listed, instead of ending the export.
+    pub skips_unsupported: bool,
+}

@@ -1,0 +1,69 @@
+//! Metrics of persistence and of the data folder.
+
+use scatterhoard_replication::copy::{DiskStatistics, SYNC_BUCKETS};
+use scatterhoard_ring::PersistenceMode;
+
+use super::MetricsPage;
+use crate::admin::context::AdminContext;
+use crate::admin::persistence::{lag, loaded_bytes};
+use crate::partition::persistence;
+
+pub(super) fn write(page: &mut MetricsPage, core: &AdminContext) {
+    let status = persistence::status(&core.partitions);
+    let (name, disk) = ("hoard_persistence_mode", &status.statistics);
+    page.family(name, "gauge", "1 for the mode whose promise holds.");
+    for mode in PersistenceMode::ALL {
+        page.labelled(
+            name,
+            &[("mode", mode.name())],
+            u8::from(mode == status.persistence.promised),
+        );
+    }
+    let (read, total) = loaded_bytes(&status.loading);
+    let damaged_count =
+        status.damaged.len() + status.loading.iter().filter(|it| it.failure.is_some()).count();
+    page.gauge("hoard_disk_used_bytes", "Size of the data files.", status.bytes);
+    page.gauge("hoard_disk_loading_bytes", "Bytes that loads have not read yet.", total - read);
+    page.gauge(
+        "hoard_disk_lag_seconds",
+        "Age of the oldest change that is not synced.",
+        lag(&status).as_secs_f64(),
+    );
+    page.gauge("hoard_disk_damaged_files", "Damaged files that are not replaced.", damaged_count);
+    page.gauge(
+        "hoard_disk_rejecting_partitions",
+        "Led partitions that reject writes because of their disks.",
+        status.rejecting.len(),
+    );
+    page.counter("hoard_disk_written_bytes_total", "Bytes written to files.", disk.written_bytes);
+    page.counter("hoard_disk_snapshots_total", "Snapshots written.", disk.snapshots_count);
+    page.counter("hoard_disk_errors_total", "Failed operations on files.", disk.errors_count);
+    space(page, disk);
+    syncs(page, disk);
+}
+
+fn space(page: &mut MetricsPage, disk: &DiskStatistics) {
+    let (free, total) = disk.space.as_ref().map(|it| (it.free_bytes, it.total_bytes)).unzip();
+    for (name, help, bytes) in [
+        ("hoard_disk_free_bytes", "Free space of the data folder's file system.", free),
+        ("hoard_disk_size_bytes", "Size of that file system.", total),
+    ] {
+        page.family(name, "gauge", help);
+        if let Some(bytes) = bytes {
+            page.labelled(name, &[], bytes);
+        }
+    }
+    page.gauge("hoard_disk_full", "1 without room for a new file.", u8::from(disk.is_low_on_space));
+}
+
+fn syncs(page: &mut MetricsPage, disk: &DiskStatistics) {
+    let name = "hoard_disk_sync_duration_seconds";
+    let [bucket, sum, count] = ["bucket", "sum", "count"].map(|part| format!("{name}_{part}"));
+    page.family(name, "histogram", "Duration of the syncs of data files.");
+    for (usec, count) in SYNC_BUCKETS.into_iter().zip(disk.sync_counts) {
+        page.labelled(&bucket, &[("le", &(usec as f64 / 1e6).to_string())], count);
+    }
+    page.labelled(&bucket, &[("le", "+Inf")], disk.syncs_count);
+    page.labelled(&sum, &[], disk.sync_time.as_secs_f64());
+    page.labelled(&count, &[], disk.syncs_count);
+}

@@ -1,0 +1,330 @@
+//! The start of a node with a data folder. If that has a map, the node never creates a cluster: it joins its own, or
+//! recovers the controller with the other folders. Partitions are then recovered as after any quorum loss.
+//!
+//! A folder does not prove that its process has ended, with one exception: the only member of a cluster starts at any
+//! address. It takes a new cluster id then. Otherwise an old copy of its folder could create a generation that the
+//! members of a cluster that has grown since would adopt.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use scatterhoard_ring::{ClusterId, ClusterMap, ColdStart, GroupId, Member, NodeId};
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use crate::control::clock_sync;
+use crate::control::context::ControlContext;
+use crate::control::membership::{self, RETRY_INTERVAL};
+use crate::control::recovery::collect::ReplicaInfoCollection;
+use crate::control::recovery::{self, ballot, saved_ballot};
+use crate::control::state_file;
+use crate::partition::copies;
+use crate::start_error::StartError;
+use crate::storage::Storage;
+
+/// The result of one round: `None` if this node is a member, or else the reason to wait.
+type Round = Result<Option<String>, StartError>;
+
+/// Verifies the folder, and makes this node a member.
+///
+/// # Errors
+/// The folder cannot be used for this cluster, or the cluster has refused the node.
+pub(crate) async fn start_with_folder(core: &Arc<ControlContext>) -> Result<(), StartError> {
+    let Some(storage) = &core.shared.storage else { return Ok(()) };
+    core.bootstrap.set_wait_reason("it verifies its data files");
+    storage.verify().await.map_err(|error| StartError::Refused(format!("--data-dir: {error}")))?;
+    match storage.folder.map().filter(|map| map.persistence.is_on()) {
+        Some(saved) => Restart::new(core, storage, &saved).await.run().await?,
+        None => membership::join_or_create(core).await?,
+    }
+    let persistence =
+        core.shared.cluster_map.newest().map(|map| map.persistence).unwrap_or_default();
+    let (mode, path) = (persistence.mode, storage.folder.path(""));
+    match core.shared.config.fsync {
+        Some(own) if own != mode => {
+            warn!(%mode, "--fsync applies only to a new cluster; run `hoard persistence {own}`")
+        }
+        None if !persistence.is_on() => {
+            warn!(
+                "persistence is off; run `hoard persistence everysec` when all nodes have a --data-dir"
+            );
+        }
+        _ => info!(%mode, path = %path.display(), "data folder in use"),
+    }
+    Ok(())
+}
+
+/// The start from a folder with a map.
+struct Restart<'a> {
+    core: &'a Arc<ControlContext>,
+    storage: &'a Storage,
+    /// The earlier processes of the folder.
+    former: BTreeSet<NodeId>,
+    /// The members in the state file, which may be newer than the folder.
+    remembered: BTreeSet<SocketAddr>,
+}
+
+impl<'a> Restart<'a> {
+    async fn new(core: &'a Arc<ControlContext>, storage: &'a Storage, saved: &ClusterMap) -> Self {
+        let mut former = storage.folder.processes();
+        former.remove(&core.shared.node);
+        let remembered = state_file::load(core).await.filter(|it| it.cluster == saved.cluster);
+        let this = Self {
+            core,
+            storage,
+            former,
+            remembered: remembered.map(|it| it.members).unwrap_or_default(),
+        };
+        let owner = saved.members.values().find(|it| this.former.contains(&it.node));
+        if this.is_alone_in(saved) {
+            copies::preload(&core.partitions, saved);
+        } else if let Some(owner) = owner.filter(|it| it.name != core.shared.name) {
+            warn!(path = %this.path(), owner.name, "the data folder is that of another node; its files still count. Check the mounts if that is not intended");
+        }
+        this
+    }
+
+    fn path(&self) -> String {
+        self.storage.folder.path("").display().to_string()
+    }
+
+    fn is_alone_in(&self, map: &ClusterMap) -> bool {
+        map.removed_members.is_empty()
+            && map.members.len() == 1
+            && map.members.keys().all(|it| self.former.contains(it))
+    }
+
+    async fn run(&self) -> Result<(), StartError> {
+        let (core, mut logged) = (self.core, String::new());
+        let contact_deadline = core.shared.started + core.shared.config.contact_timeout;
+        loop {
+            self.remembered.iter().for_each(|&addr| core.recovery.record_searching(addr));
+            let has_waited = Instant::now() >= contact_deadline;
+            let Some(reason) = Box::pin(self.round(has_waited)).await? else { return Ok(()) };
+            core.bootstrap.set_wait_reason(&reason);
+            if has_waited && reason != logged {
+                warn!(reason, "waiting to start from the data folder");
+                logged = reason;
+            }
+            let next = Instant::now() + RETRY_INTERVAL;
+            let pause = tokio::time::sleep_until(if has_waited {
+                next
+            } else {
+                next.min(contact_deadline)
+            });
+            core.shared.shutdown.run_until_cancelled(pause).await.ok_or(StartError::Stopped)?;
+        }
+    }
+
+    /// `has_waited`: members that miss this node have had the time to contact it.
+    async fn round(&self, has_waited: bool) -> Round {
+        let core = self.core;
+        let Some(map) = core.shared.cluster_map.newest() else { return Err(StartError::Stopped) };
+        membership::check_settings(core, &map.settings)?;
+        if !map.persistence.is_on() {
+            return self.join_without_persistence(&map).await;
+        }
+        let Ok(collection) = ReplicaInfoCollection::collect(core).await else {
+            return Ok(Some(
+                "it compares its data folder with those of the other nodes".to_owned(),
+            ));
+        };
+        self.check_folder(&collection)
+            .map_err(|it| StartError::Refused(format!("--data-dir: {}: {it}", self.path())))?;
+        let others = || {
+            collection.answers.of(map.cluster).filter(|(_, it)| it.info.node != core.shared.node)
+        };
+        if others().next().is_none() {
+            match saved_ballot::map_with_file(core).await {
+                Ok(map) if self.is_alone_in(&map) => {
+                    return self.start_alone(&collection, &map, has_waited).await;
+                }
+                Ok(_) => {}
+                Err(reason) => return Ok(Some(reason)),
+            }
+        }
+        self.storage.preloaded.lock().clear();
+        let mut reason = "another node starts the cluster".to_owned();
+        let members =
+            Vec::from_iter(others().filter(|(_, it)| it.is_admitted).map(|(addr, _)| addr));
+        if !members.is_empty() {
+            let addr = members[core.shared.rng.next_u64() as usize % members.len()];
+            let Some(refusal) = membership::join(core, map.cluster, addr).await? else {
+                self.report_older_folder(&map);
+                return Ok(None);
+            };
+            reason = refusal;
+        }
+        let ballot = match saved_ballot::elect(core, &collection).await {
+            Ok(Some(ballot)) => ballot,
+            Ok(None) => return Ok(Some(reason)),
+            Err(reason) => return Ok(Some(format!("the cluster {reason}"))),
+        };
+        let ended = &collection.replica_info.terminated;
+        let make = |map: &ClusterMap| self.first_map(&collection, map, (map.cluster, ended));
+        match saved_ballot::save_first_map(core, ballot, make).await {
+            Ok(map) => self.start(map, &others().map(|(addr, _)| addr).collect()).await,
+            Err(reason) => Ok(Some(reason)),
+        }
+    }
+
+    /// The cluster has turned persistence off while this node was away.
+    async fn join_without_persistence(&self, map: &ClusterMap) -> Round {
+        self.storage.preloaded.lock().clear();
+        for addr in map.members.values().map(|it| it.endpoints.peer) {
+            if addr != self.core.shared.endpoints.peer
+                && membership::join(self.core, map.cluster, addr).await?.is_none()
+            {
+                return Ok(None);
+            }
+        }
+        Ok(Some(format!(
+            "persistence was turned off, and no member admits it; if all have stopped, delete {}",
+            self.path()
+        )))
+    }
+
+    /// Checks that no answer forbids the use of the folder.
+    fn check_folder(&self, collection: &ReplicaInfoCollection) -> Result<(), String> {
+        let (map, answers) = (&collection.cluster_map, &collection.answers);
+        let has_company =
+            answers.of(map.cluster).any(|(_, it)| it.info.node != self.core.shared.node);
+        for (addr, answer) in &answers.by_address {
+            if self.former.contains(&answer.info.node) {
+                return Err(format!(
+                    "this is a copy of the folder of the running node {addr}; start this node with an empty one"
+                ));
+            }
+            if answer
+                .turned_off
+                .is_some_and(|(cluster, epoch)| cluster == map.cluster && epoch > map.epoch)
+            {
+                return Err(format!(
+                    "its data is void, because {addr} has seen persistence turned off since; delete it"
+                ));
+            }
+            let is_target =
+                answer.is_admitted && !has_company && answers.join_list.resolved.contains(addr);
+            if let Some(other) = answer.cluster.filter(|&it| it != map.cluster && is_target) {
+                return Err(format!(
+                    "it belongs to cluster {}, but {addr} in --join is in cluster {other}; correct --join or \
+                     --data-dir, or start the node with the wrong cluster again with an empty folder",
+                    map.cluster
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn report_older_folder(&self, before: &ClusterMap) {
+        let shared = &self.core.shared;
+        if before
+            .member_named(&shared.name)
+            .is_some_and(|it| it.node != shared.node && !self.former.contains(&it.node))
+        {
+            warn!(path = %self.path(), "this node has last used a newer or other data folder; it gets its data from the other nodes. Check the mounts");
+        }
+    }
+
+    async fn start_alone(
+        &self,
+        collection: &ReplicaInfoCollection,
+        map: &ClusterMap,
+        has_waited: bool,
+    ) -> Round {
+        let (core, answers) = (self.core, &collection.answers);
+        let silent =
+            answers.join_list.resolved.iter().filter(|it| !answers.by_address.contains_key(it));
+        let silent = Vec::from_iter(
+            silent.map(ToString::to_string).chain(answers.join_list.unresolved.clone()),
+        );
+        let files = copies::files(&core.partitions, map)
+            .into_iter()
+            .filter(|it| it.header.group == GroupId::Controller);
+        let current = files.filter(|it| it.header.generation == map.epoch.generation);
+        let damaged =
+            Vec::from_iter(current.filter_map(|it| Some((core.shared.node, it.info().damage?))));
+        if let Some((addr, refusal)) =
+            answers.refusals.iter().find(|it| answers.join_list.resolved.contains(it.0))
+        {
+            return Ok(Some(format!("refused by {addr}: {refusal}")));
+        } else if !silent.is_empty() {
+            return Ok(Some(format!(
+                "no answer from {}; to start alone, remove them from --join",
+                silent.join(", ")
+            )));
+        } else if !damaged.is_empty() && !self.storage.accepts_damage() {
+            return Ok(Some(format!("it {}", collection.damage_reason(&damaged))));
+        } else if !has_waited {
+            return Ok(Some("members of its cluster may contact it".to_owned()));
+        }
+        if !self.remembered.is_empty() {
+            warn!(path = %self.path(), members = ?self.remembered, "the data folder may be old: this address last had other members. Starting alone, as a new cluster");
+        }
+        let first = self.first_map(collection, map, (core.shared.rng.cluster_id(), &self.former));
+        let first = Arc::new(first.map_err(StartError::Refused)?);
+        self.storage
+            .folder
+            .save_map(Arc::clone(&first))
+            .await
+            .map_err(|it| StartError::Refused(it.to_string()))?;
+        self.start(Arc::clone(&first), &BTreeSet::new()).await?;
+        recovery::recover_partitions(
+            core,
+            &first.partitions.keys().map(|&id| GroupId::Partition(id)).collect(),
+        )
+        .await;
+        Ok(None)
+    }
+
+    /// The first map of the next generation, in which this process replaces one of those that have ended.
+    fn first_map(
+        &self,
+        collection: &ReplicaInfoCollection,
+        map: &ClusterMap,
+        (cluster, ended): (ClusterId, &BTreeSet<NodeId>),
+    ) -> Result<ClusterMap, String> {
+        let member = membership::own_member(self.core);
+        let is_exclusive = self.core.shared.exclusive_name().is_some();
+        // The map in a file can have members of which the collection knew nothing.
+        let likeness = |it: &Member| {
+            let (has_name, has_address) =
+                (it.name == member.name, it.endpoints.peer == member.endpoints.peer);
+            let has_ended = ended.contains(&it.node) || has_address || has_name && is_exclusive;
+            [has_name, has_address, self.former.contains(&it.node)]
+                .map(|is_like| is_like && has_ended)
+        };
+        let replaced = map
+            .members
+            .values()
+            .filter(|it| likeness(it) != [false; 3])
+            .max_by_key(|it| likeness(it));
+        let replaces = replaced.map(|it| it.node);
+        let inherits = self
+            .former
+            .iter()
+            .copied()
+            .filter(|it| ended.contains(it) || Some(*it) == replaces)
+            .collect();
+        let ceilings = collection.answers.of(map.cluster).map(|(_, it)| it.time_ceiling_ms);
+        let start = ColdStart {
+            member,
+            replaces,
+            inherits,
+            cluster,
+            time_ceiling_ms: ceilings.max().unwrap_or(0),
+        };
+        map.cold_start(&start)
+            .map_err(|error| format!("this node cannot start its cluster: {error}"))
+    }
+
+    async fn start(&self, map: Arc<ClusterMap>, others: &BTreeSet<SocketAddr>) -> Round {
+        info!(cluster = %map.cluster, generation = %map.epoch.generation, "starting the cluster from its data folders");
+        clock_sync::set_initial_time(self.core, others).await;
+        self.core.shared.cluster_map.restart(Arc::clone(&map));
+        membership::start_membership(self.core, &map).await?;
+        ballot::start_generation(self.core, map).await;
+        Ok(None)
+    }
+}

@@ -1,0 +1,81 @@
+//! Messages of an export between nodes: a request for each piece of a page.
+
+use bytes::Bytes;
+use scatterhoard_ring::{Database, DatabaseSlot, Slot};
+use scatterhoard_store::Cursor;
+use scatterhoard_wire::field::{Counted, Optional, Rest};
+use scatterhoard_wire::layout;
+
+const VERSION: u8 = 1;
+
+layout! {
+    #[derive(Clone, Copy)]
+    pub(super) struct PieceRequest (version VERSION) {
+        /// Identifies one attempt to read the page.
+        pub(super) nonce: u64,
+        /// The first request has 0. A gap or a repetition ends the attempt.
+        pub(super) number: u64,
+        pub(super) page: PageRequest,
+    }
+
+    /// Names slots and no partition, so it stays valid after a reshape.
+    #[derive(Clone, Copy)]
+    pub(super) struct PageRequest {
+        pub(super) database: Database,
+        pub(super) cursor: u64,
+        /// The page has no keys after this slot.
+        pub(super) last: Slot,
+        /// The RDB version.
+        pub(super) version: u8,
+        pub(super) is_survey: bool,
+    }
+
+    /// The response. An empty one means that the leader is still working.
+    #[derive(Default)]
+    pub(super) struct Piece {
+        pub(super) end: Option<PageEnd> as Optional,
+        pub(super) bytes: Bytes as Rest,
+    }
+
+    pub(super) struct PageEnd {
+        /// The cursor of the next page.
+        pub(super) next: Option<u64> as Optional,
+        /// Includes the unsupported keys.
+        pub(super) keys_count: u32,
+        pub(super) tagged_count: u32,
+        pub(super) has_streams: bool,
+        /// A sentence for each key that is left out.
+        pub(super) unsupported: Vec<Bytes> as Counted<u32>,
+    }
+}
+
+impl PageRequest {
+    /// The slot whose leader has the page.
+    pub(super) fn start(&self) -> DatabaseSlot {
+        let slot = Cursor::new(self.cursor).slot().unwrap_or(self.last);
+        DatabaseSlot { database: self.database, slot }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use scatterhoard_wire::field::Field as _;
+
+    use super::*;
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        let (database, last) = (Database::ZERO, Slot::new(5).unwrap());
+        let page = PageRequest { database, cursor: 4, last, version: 10, is_survey: true };
+        let request = PieceRequest { nonce: 2, number: 3, page }.encode();
+        assert_eq!(
+            &request[..],
+            b"\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\0\x04\0\x05\x0a\x01"
+        );
+        let unsupported = vec![Bytes::from("k")];
+        let end =
+            PageEnd { next: None, keys_count: 2, tagged_count: 3, has_streams: true, unsupported };
+        let piece = Piece { end: Some(end), bytes: "rest".into() }.encode();
+        assert_eq!(&piece[..], b"\x01\0\0\0\0\x02\0\0\0\x03\x01\0\0\0\x01\0\0\0\x01krest");
+    }
+}

@@ -1,0 +1,166 @@
+//! Pages of an export. The leader copies a page under its lease, and another thread encodes it as its pieces are read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use scatterhoard_cluster::{ConnectionClass, Responder, Target};
+use scatterhoard_ring::{Database, Feature, NodeId};
+use scatterhoard_store::Cursor;
+use scatterhoard_store::dump::export::{Cancelled, ExportPage, Pass, RdbVersion};
+use scatterhoard_wire::field::Field as _;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+
+use super::message::{PageEnd, PageRequest, Piece, PieceRequest};
+use super::{ExportError, KEEP_ALIVE_INTERVAL, READER_TIMEOUT};
+use crate::partition::long_work::off_loop;
+use crate::peer::kind::RequestKind;
+use crate::server::context::{Route, ServerContext};
+
+/// Each holds a thread, until its reader times out if that has gone. Further requests are retried.
+const SERVED_PAGES_COUNT_MAX: usize = 32;
+
+/// Time for a majority to confirm a leader that has no lease.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time for a read, a keep-alive interval, and the transfer of a piece.
+const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A key may be as long as a value.
+const SHOWN_KEY_BYTES_MAX: usize = 128;
+
+/// The number of a requested piece, and its receiver.
+type Poll = (u64, Responder);
+
+/// The pages that other nodes are reading, by their sender and nonce.
+#[derive(Default)]
+pub(super) struct ServedPages(Mutex<BTreeMap<(NodeId, u64), mpsc::Sender<Poll>>>);
+
+/// One attempt to read a page.
+pub(super) enum PageReader {
+    Local(mpsc::Receiver<Piece>),
+    Remote(Target, PieceRequest),
+}
+
+impl PageReader {
+    /// `None`: the page has no leader now.
+    pub(super) async fn open(
+        core: &ServerContext,
+        page: PageRequest,
+    ) -> Result<Option<Self>, ExportError> {
+        match core.route_to_forward(page.start()) {
+            Route::Local(_) => Ok(Self::open_local(core, page).await),
+            Route::Remote { .. } if !core.shared.allows(Feature::Persistence) => {
+                Err(ExportError::NeedsUpgrade)
+            }
+            Route::Remote { node, endpoints } => {
+                let request = PieceRequest { nonce: core.shared.rng.next_u64(), number: 0, page };
+                Ok(Some(Self::Remote(Target { node, addr: endpoints.peer }, request)))
+            }
+            Route::Electing | Route::Down | Route::Absent => Ok(None),
+        }
+    }
+
+    async fn open_local(core: &ServerContext, request: PageRequest) -> Option<Self> {
+        let Route::Local(partition) = core.route(request.start()) else { return None };
+        let version = RdbVersion::from_number(request.version)?;
+        let pass = if request.is_survey { Pass::Survey } else { Pass::Write };
+        let read = partition.read(Instant::now() + READ_TIMEOUT, |store, now| {
+            store.export_page(Cursor::new(request.cursor), request.last, pass, partition.time(now))
+        });
+        let page = read.await?;
+        let (pieces, receiver) = mpsc::channel(1);
+        core.shared.tasks.spawn(off_loop(move || {
+            let _noticed_by_the_reader = encode(&page, request.database, version, &pieces);
+        }));
+        Some(Self::Local(receiver))
+    }
+
+    /// `None`: the attempt has failed.
+    pub(super) async fn next(&mut self, core: &ServerContext) -> Option<Piece> {
+        match self {
+            Self::Local(pieces) => {
+                timeout(KEEP_ALIVE_INTERVAL, pieces.recv()).await.unwrap_or(Some(Piece::default()))
+            }
+            Self::Remote(target, request) => {
+                let (kind, body) = (RequestKind::Export.number(), request.encode());
+                request.number += 1;
+                let deadline = Instant::now() + PIECE_TIMEOUT;
+                let call =
+                    core.shared.peers.call(*target, ConnectionClass::Bulk, kind, body, deadline);
+                Piece::decode(&call.await.ok()?)
+            }
+        }
+    }
+}
+
+/// Blocks while the reader is behind.
+fn encode(
+    page: &ExportPage,
+    database: Database,
+    version: RdbVersion,
+    pieces: &mpsc::Sender<Piece>,
+) -> Result<(), Cancelled> {
+    let send = |bytes, end| pieces.blocking_send(Piece { end, bytes }).map_err(|_| Cancelled);
+    let encoded = page.encode(version, &mut |bytes| send(Bytes::copy_from_slice(bytes), None))?;
+    let sentences = encoded.unsupported.iter().map(|(key, reason)| {
+        let shown = key[..key.len().min(SHOWN_KEY_BYTES_MAX)].escape_ascii();
+        let more = if key.len() > SHOWN_KEY_BYTES_MAX { "..." } else { "" };
+        Bytes::from(format!("the key \"{shown}\"{more} in database {} {reason}", database.index()))
+    });
+    let end = PageEnd {
+        next: page.next.map(Cursor::number),
+        keys_count: page.keys_count as u32,
+        tagged_count: page.tagged_count as u32,
+        has_streams: page.has_streams,
+        unsupported: sentences.collect(),
+    };
+    // After a large string, the buffer is much larger than its content.
+    send(Bytes::copy_from_slice(&encoded.rest), Some(end))
+}
+
+/// Handles another node's request for a piece.
+pub(crate) fn handle_request(
+    core: &Arc<ServerContext>,
+    from: NodeId,
+    body: &Bytes,
+    reply: Responder,
+) {
+    let Some(PieceRequest { nonce, number, page }) = PieceRequest::decode(body) else {
+        return reply.refuse("malformed export request");
+    };
+    let (key, mut pages) = ((from, nonce), core.exports.pages.0.lock());
+    if number == 0 && pages.len() < SERVED_PAGES_COUNT_MAX && !pages.contains_key(&key) {
+        let ((sender, polls), core) = (mpsc::channel(1), Arc::clone(core));
+        pages.insert(key, sender);
+        core.shared.tasks.clone().spawn(async move {
+            core.shared.shutdown.run_until_cancelled(serve(&core, page, polls)).await;
+            core.exports.pages.0.lock().remove(&key);
+        });
+    }
+    match pages.get(&key).and_then(|polls| polls.try_reserve().ok()) {
+        Some(room) => room.send((number, reply)),
+        None => reply.refuse("unknown page, or too many pages"),
+    }
+}
+
+async fn serve(core: &ServerContext, page: PageRequest, mut polls: mpsc::Receiver<Poll>) {
+    let (mut reader, mut expected) = (PageReader::open_local(core, page).await, 0);
+    while let Ok(Some((number, reply))) =
+        timeout(READER_TIMEOUT + PIECE_TIMEOUT, polls.recv()).await
+    {
+        let piece = match &mut reader {
+            Some(reader) if number == expected => reader.next(core).await,
+            Some(_) | None => None,
+        };
+        let Some(piece) = piece else { return reply.refuse("this node cannot serve the page") };
+        reply.send(piece.encode());
+        if piece.end.is_some() {
+            return;
+        }
+        expected += 1;
+    }
+}

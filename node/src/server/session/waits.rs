@@ -1,0 +1,54 @@
+//! Commands that are served alone, and may keep their connection waiting.
+
+use scatterhoard_command::{
+    Command, ExportCommand, LeaseCommand, SaveCommand, ServerCommand, SessionCommand,
+};
+use scatterhoard_resp::Args;
+
+use super::{NextAction, Session};
+
+impl Session {
+    /// As [`Self::serve_alone`], outside of a transaction: the command may use the socket.
+    pub(super) async fn serve_or_wait(
+        &mut self,
+        args: Args<'_>,
+        command: Command<'_>,
+    ) -> NextAction {
+        let wait = match command {
+            Command::Server(ServerCommand::WaitForDisks(wait)) => Some(wait),
+            Command::Server(ServerCommand::Export(ExportCommand::Sync)) => None,
+            command => return self.serve_alone(args, command).await,
+        };
+        self.control.publish_command();
+        let next = match wait {
+            _ if self.put_denial(args) => NextAction::Continue,
+            Some(wait) => Box::pin(self.serve_disk_wait(wait)).await,
+            None => Box::pin(self.serve_sync(args)).await,
+        };
+        self.control.count_call_error(args, &self.out);
+        next
+    }
+}
+
+/// Returns true if a command may block, so that earlier replies have to be sent first.
+pub(super) fn may_block(command: &Command<'_>) -> bool {
+    match command {
+        Command::Lease(LeaseCommand::Wait { .. })
+        | Command::Session(SessionCommand::Auth(_))
+        | Command::Server(
+            ServerCommand::WaitForDisks(_)
+            | ServerCommand::Save(SaveCommand::Save)
+            | ServerCommand::Export(ExportCommand::Sync),
+        ) => true,
+        Command::Session(SessionCommand::Hello(hello)) => hello.credentials.is_some(),
+        Command::Lease(LeaseCommand::Get { .. })
+        | Command::Read(_)
+        | Command::Write(_)
+        | Command::Atomic(_)
+        | Command::Transaction(_)
+        | Command::Database(_)
+        | Command::Keyspace(_)
+        | Command::Session(_)
+        | Command::Server(_) => false,
+    }
+}

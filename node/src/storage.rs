@@ -1,0 +1,91 @@
+//! Data files outside of Raft: the folder of this node, and the readers for partitions and backups.
+
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
+mod load;
+pub(crate) mod status;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use scatterhoard_replication::copy::{BasePart, Folder};
+pub use scatterhoard_replication::copy::{
+    Disk, DiskFile, DiskSpace, FileError, FileHeader, FileSummary, FormatError, InspectedFile,
+    Inspection, SystemDisk, inspect,
+};
+use scatterhoard_ring::{ClusterVersion, NodeId, PartitionId};
+use scatterhoard_store::Store;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+pub(crate) use self::load::{Loader, Parts, loaded_bytes};
+pub use self::load::{read_store, verify};
+use self::status::Loading;
+
+/// Time for which an operator's acceptance of damage holds. Later damage needs another decision.
+const ACCEPTED_FOR: Duration = Duration::from_secs(60);
+
+/// A partition that is being loaded, with its sources.
+pub(crate) type Preloaded = (Vec<BasePart>, AbortOnDropHandle<Result<Store, FileError>>);
+
+/// The data folder of this node.
+pub(crate) struct Storage {
+    pub(crate) folder: Arc<Folder>,
+    pub(crate) loading: Loading,
+    /// Loads that have begun before their recovery was decided.
+    pub(crate) preloaded: Mutex<BTreeMap<PartitionId, Preloaded>>,
+    /// Cancelled when this process has become a member.
+    pub(crate) joined: CancellationToken,
+    /// True during a save that a client has requested.
+    pub(crate) is_saving: AtomicBool,
+    /// The end of the last such save, in Unix milliseconds.
+    pub(crate) saved_ms: AtomicU64,
+    damage_accepted_at: Mutex<Option<Instant>>,
+}
+
+impl Storage {
+    /// Opens the folder for a process that supports the cluster versions up to this one.
+    pub(crate) async fn open(
+        disk: Arc<dyn Disk>,
+        node: NodeId,
+        version_max: ClusterVersion,
+    ) -> Result<Self, FileError> {
+        let folder = Folder::open(disk, node).await?;
+        if let Some(required) =
+            folder.map().map(|it| it.versions.required).filter(|&it| it > version_max)
+        {
+            let problem =
+                format!("its cluster requires cluster version {required}; install a later release");
+            return Err(FileError { path: folder.path(""), problem });
+        }
+        Ok(Self {
+            folder,
+            loading: Loading::default(),
+            preloaded: Mutex::default(),
+            joined: CancellationToken::new(),
+            is_saving: false.into(),
+            saved_ms: 0.into(),
+            damage_accepted_at: Mutex::default(),
+        })
+    }
+
+    /// Verifies the data files, and shows the progress.
+    pub(crate) async fn verify(&self) -> Result<(), FileError> {
+        self.loading
+            .track(None, self.folder.bytes(), |read_bytes| self.folder.verify(read_bytes))
+            .await
+    }
+
+    /// Records that an operator accepts the loss of everything after the damage in a file.
+    pub(crate) fn accept_damage(&self) {
+        *self.damage_accepted_at.lock() = Some(Instant::now());
+    }
+
+    pub(crate) fn accepts_damage(&self) -> bool {
+        self.damage_accepted_at.lock().is_some_and(|at| at.elapsed() < ACCEPTED_FOR)
+    }
+}

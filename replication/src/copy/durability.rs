@@ -1,0 +1,435 @@
+//! The progress of the files of a Raft group, and its effect on the leader.
+//!
+//! Each response to an append reports the follower's file. In the mode `always`, the leader counts an acknowledgement
+//! towards a commit, also its own, only when the entries are synced. An acknowledgement of committed entries needs no
+//! sync, so a follower with a slow or failed disk stays up to date in memory, and answers heartbeats.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
+use scatterhoard_ring::{Epoch, GroupId, LogPosition, Persistence, PersistenceMode, ReplicaId};
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use crate::codec::Parsed;
+use crate::raft::LogId;
+use crate::replica::{RaftReplica, position};
+use crate::state_machine::Applier;
+
+/// Interval between two calls of [`RaftReplica::check_disks`].
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Writes are rejected at this lag. Two intervals may be added to it, and the promise is two seconds.
+const LAG_MAX: Duration = Duration::from_millis(1700);
+/// Interval between checks of an acknowledgement that does not count yet, and their number before the append is repeated.
+const HELD_INTERVAL: Duration = Duration::from_millis(5);
+const HELD_COUNT_MAX: usize = 100;
+
+/// Reason why a leader rejects writes. It concerns so many voters that the others are no majority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskProblem {
+    /// Their disks fail, or are too slow for the promise of the mode.
+    Behind,
+    /// Their disks are nearly full. Deletions are still accepted.
+    LowOnSpace,
+}
+
+/// The state of a replica's file, for operators.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FileProgress {
+    /// True if it has the file that the mode requires.
+    pub has_file: bool,
+    /// True while a new file is written.
+    pub is_writing_snapshot: bool,
+    /// True from a failed write until a new file is complete.
+    pub has_failed: bool,
+    /// The age of the oldest change that is not synced.
+    pub lag: Duration,
+    /// The entries and unlogged writes that are not synced.
+    pub unsaved_count: u64,
+    /// The end of the last snapshot.
+    pub snapshot_at: Option<Instant>,
+}
+
+/// The state of a replica's file, for its leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DiskReport {
+    /// The end of the log in a complete and synced file.
+    pub(crate) synced: Option<LogPosition>,
+    /// That file gets the later entries.
+    pub(crate) is_appending: bool,
+    pub(crate) has_failed: bool,
+    pub(crate) is_low_on_space: bool,
+    /// An entry has broken a snapshot, and the next attempt is in progress.
+    pub(crate) defers_cross_slot_entries: bool,
+}
+
+impl DiskReport {
+    pub(crate) fn encode(self, out: &mut BytesMut) {
+        let Self { synced, is_appending, has_failed, is_low_on_space, defers_cross_slot_entries } =
+            self;
+        let flags = [
+            synced.is_some(),
+            is_appending,
+            has_failed,
+            is_low_on_space,
+            defers_cross_slot_entries,
+        ];
+        out.put_u8(flags.into_iter().rev().fold(0, |all, flag| all << 1 | u8::from(flag)));
+        let LogPosition { term, leader, index } = synced.unwrap_or_default();
+        [term, leader.number(), index].into_iter().for_each(|number| out.put_u64(number));
+    }
+
+    pub(crate) fn decode(input: &mut Bytes) -> Parsed<Self> {
+        let flags = input.try_get_u8()?;
+        let [is_synced, is_appending, has_failed, is_low_on_space, defers_cross_slot_entries] =
+            std::array::from_fn(|bit| flags >> bit & 1 != 0);
+        let (term, leader) = (input.try_get_u64()?, ReplicaId::new(input.try_get_u64()?));
+        let synced = is_synced.then_some(LogPosition { term, leader, index: input.try_get_u64()? });
+        Ok(Self { synced, is_appending, has_failed, is_low_on_space, defers_cross_slot_entries })
+    }
+
+    fn has_file(self, mode: PersistenceMode) -> bool {
+        if mode.has_log() { self.is_appending } else { self.synced.is_some() }
+    }
+
+    /// Returns true if the file has the log of this entry's leader, up to the entry. That of a later leader may lack it.
+    fn contains(self, entry: LogPosition) -> bool {
+        self.synced
+            .is_some_and(|end| (end.term, end.leader) == (entry.term, entry.leader) && end >= entry)
+    }
+}
+
+/// State that a replica, its senders and the writer of its files share.
+pub(crate) struct Durability {
+    pub(crate) applier: Applier,
+    pub(super) own: watch::Sender<DiskReport>,
+    pub(super) state: Mutex<State>,
+    /// Copies of parts of `state`, for the paths of writes.
+    is_on: AtomicBool,
+    has_problem: AtomicBool,
+    /// Writes without a log entry that no file has.
+    pub(super) unlogged_count: AtomicU64,
+    received_index: AtomicU64,
+    is_discarded: AtomicBool,
+    /// Wakes the task that appends entries.
+    pub(super) appended: Arc<Notify>,
+    /// Wakes the task that writes new files.
+    pub(super) requested: Notify,
+    /// Cancelled when the log gets no more entries, and when the writer has ended after that.
+    pub(crate) closed: CancellationToken,
+    pub(super) finished: CancellationToken,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    /// That of the newest map, for this group.
+    pub(super) persistence: Persistence,
+    /// The end of the log when that has changed.
+    changed_at: Option<LogPosition>,
+    /// Somebody waits until the log is synced up to here.
+    pub(super) wanted: Option<LogPosition>,
+    /// Callers that wait for a new snapshot.
+    pub(super) saves: Vec<oneshot::Sender<Result<(), String>>>,
+    /// The number of the file that has the whole log of a closed replica.
+    pub(super) final_file: Option<u64>,
+    pub(super) is_writing_snapshot: bool,
+    pub(super) snapshot_at: Option<Instant>,
+    followers: BTreeMap<ReplicaId, (DiskReport, Instant)>,
+    /// Recent ends of the log. Only the first is older than [`LAG_MAX`].
+    samples: VecDeque<(Instant, Option<LogPosition>)>,
+    /// The oldest sample that is not synced here.
+    unsynced: Option<(Instant, Option<LogPosition>)>,
+    problem: Option<DiskProblem>,
+}
+
+impl Durability {
+    pub(crate) fn new(applier: Applier) -> Self {
+        Self {
+            applier,
+            own: watch::Sender::default(),
+            state: Mutex::default(),
+            is_on: false.into(),
+            has_problem: false.into(),
+            unlogged_count: 0.into(),
+            received_index: 0.into(),
+            is_discarded: false.into(),
+            appended: Arc::default(),
+            requested: Notify::new(),
+            closed: CancellationToken::new(),
+            finished: CancellationToken::new(),
+        }
+    }
+
+    pub(crate) fn is_on(&self) -> bool {
+        self.is_on.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn persistence(&self) -> Persistence {
+        self.state.lock().persistence
+    }
+
+    pub(crate) fn report(&self) -> DiskReport {
+        *self.own.borrow()
+    }
+
+    /// Must precede each change of the state by a received snapshot, with the index of that part.
+    pub(crate) fn record_received(&self, index: u64) {
+        self.received_index.fetch_max(index, Ordering::SeqCst);
+    }
+
+    pub(super) fn received_index(&self) -> u64 {
+        self.received_index.load(Ordering::SeqCst)
+    }
+
+    /// Records that the state is about to be moved or freed.
+    pub(crate) fn discard(&self) {
+        self.is_discarded.store(true, Ordering::SeqCst);
+    }
+
+    pub(super) fn is_discarded(&self) -> bool {
+        self.is_discarded.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn record_report(&self, follower: ReplicaId, report: DiskReport) {
+        let followers = &mut self.state.lock().followers;
+        // Responses on two connections can overtake each other.
+        let before = followers
+            .get(&follower)
+            .and_then(|(it, _)| it.synced)
+            .filter(|_| report.synced.is_some());
+        followers.insert(
+            follower,
+            (DiskReport { synced: report.synced.max(before), ..report }, Instant::now()),
+        );
+    }
+
+    /// Returns true if a follower's acknowledgement of this entry, which this leader has appended, may count.
+    pub(crate) fn may_count(&self, follower: ReplicaId, entry: LogId) -> bool {
+        let state = self.state.lock();
+        state.persistence.enforced != PersistenceMode::Always
+            || state.followers.get(&follower).is_some_and(|(it, _)| it.contains(position(entry)))
+            || self.applier.applied() >= Some(entry)
+    }
+
+    /// Waits for [`Self::may_count`] for a limited time. Responses to heartbeats bring the next reports.
+    pub(crate) async fn wait_until_counted(&self, follower: ReplicaId, entry: LogId) -> bool {
+        for _ in 0..HELD_COUNT_MAX {
+            tokio::time::sleep(HELD_INTERVAL).await;
+            if self.may_count(follower, entry) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns true if a learner may become a voter. Otherwise a majority could be in memory only.
+    pub(crate) fn may_vote(&self, learner: ReplicaId) -> bool {
+        let State { persistence, followers, .. } = &*self.state.lock();
+        !persistence.is_on()
+            || followers.get(&learner).is_some_and(|(it, _)| it.has_file(persistence.mode))
+    }
+
+    pub(crate) fn defers_cross_slot_entries(&self) -> bool {
+        let defers = |(it, at): &(DiskReport, Instant)| {
+            it.defers_cross_slot_entries && at.elapsed() < LAG_MAX
+        };
+        self.is_on()
+            && (self.report().defers_cross_slot_entries
+                || self.state.lock().followers.values().any(defers))
+    }
+
+    /// Waits until a file has the log up to this entry, or persistence is off.
+    pub(crate) async fn wait_synced(&self, entry: Option<LogId>) {
+        let mut reports = self.own.subscribe();
+        let _is_open =
+            reports.wait_for(|it| it.synced >= entry.map(position) || !self.is_on()).await;
+    }
+
+    /// As [`Self::sync`], but also returns if the disk fails.
+    pub(crate) async fn try_sync(&self, entry: Option<LogId>) {
+        let mut reports = self.own.subscribe();
+        tokio::select! {
+            biased;
+            () = self.sync(entry) => {}
+            _ = reports.wait_for(|it| it.has_failed) => {}
+        }
+    }
+
+    /// As [`Self::wait_synced`], and syncs at once. In the mode `snapshot`, that writes a new file.
+    pub(crate) async fn sync(&self, entry: Option<LogId>) {
+        {
+            let mut state = self.state.lock();
+            state.wanted = state.wanted.max(entry.map(position));
+        }
+        self.appended.notify_one();
+        self.requested.notify_one();
+        self.wait_synced(entry).await;
+    }
+}
+
+impl RaftReplica {
+    /// Adopts the persistence of a map. The controller syncs each entry in every mode.
+    pub(super) fn set_persistence(&self, mut new: Persistence) {
+        if self.spec().group == GroupId::Controller {
+            let modes = [&mut new.mode, &mut new.enforced].into_iter();
+            modes
+                .filter(|it| **it != PersistenceMode::Off)
+                .for_each(|it| *it = PersistenceMode::Always);
+        }
+        let durability = &self.durability;
+        let mut state = durability.state.lock();
+        let old = std::mem::replace(&mut state.persistence, new);
+        if old == new {
+            return;
+        }
+        self.log().wait_for_sync(
+            (new.enforced == PersistenceMode::Always).then_some(self.spec().replica),
+        );
+        state.changed_at = self.log().last_log_id().map(position);
+        durability.is_on.store(new.is_on(), Ordering::SeqCst);
+        if !new.is_on() || old.since != new.since {
+            *state = State { persistence: new, changed_at: state.changed_at, ..State::default() };
+            durability.has_problem.store(false, Ordering::SeqCst);
+            drop(state);
+            durability.own.send_replace(DiskReport::default());
+        }
+        durability.appended.notify_one();
+        durability.requested.notify_one();
+    }
+
+    /// Measures the lag of the files, and decides whether this replica would accept writes as the leader.
+    pub(super) fn check_disks(&self, now: Instant) {
+        let membership = Arc::clone(&self.raft().metrics().borrow_watched().membership_config);
+        let (membership, own) = (membership.membership(), self.durability.report());
+        let has_unlogged = self.durability.unlogged_count.load(Ordering::Relaxed) > 0;
+        let State { persistence, followers, samples, unsynced, problem, .. } =
+            &mut *self.durability.state.lock();
+        followers.retain(|id, _| membership.get_node(id).is_some());
+        samples.push_back((now, self.log().last_log_id().map(position)));
+        while samples.get(1).is_some_and(|&(at, _)| now - at >= LAG_MAX) {
+            samples.pop_front();
+        }
+        *unsynced =
+            unsynced.iter().chain(&*samples).copied().find(|it| has_unlogged || it.1 > own.synced);
+
+        let due = samples.front().filter(|&&(at, _)| now - at >= LAG_MAX).and_then(|it| it.1);
+        let report_of = |id: &ReplicaId| match *id == self.spec().replica {
+            true => own,
+            false => followers.get(id).map(|it| it.0).unwrap_or_default(),
+        };
+        let has_majority = |is_good: &dyn Fn(DiskReport) -> bool| {
+            let is_enough = |half: &BTreeSet<_>| {
+                2 * half.iter().filter(|it| is_good(report_of(it))).count() > half.len()
+            };
+            membership.get_joint_config().iter().all(is_enough)
+        };
+        let is_current = |it: DiskReport| match persistence.enforced.has_log() {
+            true => it.synced >= due && (it.is_appending || !it.has_failed),
+            false => !it.has_failed,
+        };
+        let new = if persistence.enforced == PersistenceMode::Off || !self.is_leader() {
+            None
+        } else if !has_majority(&is_current) {
+            Some(DiskProblem::Behind)
+        } else {
+            (!has_majority(&|it| !it.is_low_on_space)).then_some(DiskProblem::LowOnSpace)
+        };
+        self.durability.has_problem.store(new.is_some(), Ordering::SeqCst);
+        let group = self.spec().group;
+        match (std::mem::replace(problem, new), new) {
+            _ if group == GroupId::Controller => {}
+            (None, Some(problem)) => {
+                warn!(%group, ?problem, "too few disks take the writes; rejecting them")
+            }
+            (Some(_), None) => info!(%group, "writes are no longer rejected because of disks"),
+            (None, None) | (Some(_), Some(_)) => {}
+        }
+    }
+
+    /// The reason why this leader must reject writes.
+    #[must_use]
+    #[inline]
+    pub fn disk_problem(&self) -> Option<DiskProblem> {
+        let has_problem = self.durability.has_problem.load(Ordering::Relaxed);
+        if has_problem { self.durability.state.lock().problem } else { None }
+    }
+
+    /// Returns true while a file or a backup needs all writes as entries. Call it while the state is locked.
+    #[must_use]
+    #[inline]
+    pub fn needs_log(&self) -> bool {
+        self.log().is_tapped()
+            || self.durability.is_on() && self.durability.persistence().mode.has_log()
+    }
+
+    /// Records a change of the locked state without an entry.
+    #[inline]
+    pub fn record_unlogged_write(&self) {
+        let count = &self.durability.unlogged_count;
+        count.store(count.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+    }
+
+    /// On a leader: whether its own file has the log up to an applied entry, and the number of followers whose files do.
+    #[must_use]
+    pub fn synced_counts(&self, index: u64) -> (bool, usize) {
+        let term = self.leader_term().filter(|_| self.durability.persistence().mode.has_log());
+        let Some(term) = term else { return (false, 0) };
+        let entry = LogPosition { term, leader: self.spec().replica, index };
+        let own = self.durability.report();
+        let followers = &self.durability.state.lock().followers;
+        (
+            own.is_appending && own.contains(entry),
+            followers.values().filter(|(it, _)| it.contains(entry)).count(),
+        )
+    }
+
+    /// Returns true if this replica has followed a step of [`Persistence`], and its file has all earlier entries.
+    #[must_use]
+    pub fn has_followed(&self, changed: Epoch) -> bool {
+        let own = self.durability.report();
+        let State { persistence, changed_at, .. } = *self.durability.state.lock();
+        let is_synced = own.has_file(persistence.mode)
+            && (!persistence.mode.has_log() || own.synced >= changed_at);
+        persistence.changed == changed && (is_synced || self.log().last_log_id().is_none())
+    }
+
+    /// The state of this replica's file.
+    #[must_use]
+    pub fn file_progress(&self) -> FileProgress {
+        let own = self.durability.report();
+        let last_index = self.log().last_log_id().map_or(0, |last| last.index);
+        let state = self.durability.state.lock();
+        FileProgress {
+            has_file: own.has_file(state.persistence.mode),
+            is_writing_snapshot: state.is_writing_snapshot,
+            has_failed: own.has_failed,
+            lag: state.unsynced.map(|(at, _)| at.elapsed()).unwrap_or_default(),
+            unsaved_count: last_index.saturating_sub(own.synced.unwrap_or_default().index)
+                + self.durability.unlogged_count.load(Ordering::Relaxed),
+            snapshot_at: state.snapshot_at,
+        }
+    }
+
+    /// Requests a new file with the state from now or later. The future returns the reason of a failure.
+    pub fn save(&self) -> impl Future<Output = Result<(), String>> + Send + use<> {
+        let (sender, result) = oneshot::channel();
+        self.durability.state.lock().saves.push(sender);
+        self.durability.requested.notify_one();
+        let finished = self.durability.finished.clone();
+        async move {
+            match finished.run_until_cancelled(result).await {
+                Some(result) => {
+                    result.unwrap_or_else(|_| Err("the mode of persistence has changed".to_owned()))
+                }
+                None => Err("a partition has moved meanwhile".to_owned()),
+            }
+        }
+    }
+}

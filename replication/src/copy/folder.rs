@@ -1,0 +1,577 @@
+//! The data folder of a running node: its list of files, and the order in which they are added and deleted.
+//!
+//! - A map is saved before a file is created or deleted because of it. Otherwise a restarted node would have neither
+//!   the data nor the address of its successor.
+//! - A file is synced and renamed, and the folder synced, before it is listed. Only then may it replace another.
+//! - A file leaves the list before it is deleted, and stays while a file, a writer or a loader refers to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind, Read};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use scatterhoard_ring::codec::encode;
+use scatterhoard_ring::{ClusterMap, CopyInfo, GroupId, NodeId, ReplicaId, ReplicaInfo, SlotRange};
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::Instant;
+use tracing::{debug, error, warn};
+
+use super::inspection::{InspectedFile, Inspection, file_number};
+use super::node_file::{self, FileError, MAP_FILE, NEW_SUFFIX, NODE_FILE, NodeFile, SavedPromises};
+use super::statistics::Counted;
+use super::{BasePart, Disk, DiskSpace, DiskStatistics, FileHeader, FileSummary};
+
+/// Number of the latest processes that a folder remembers, in addition to those in its map and its promises.
+const PROCESSES_COUNT: usize = 64;
+/// Space that stays free for deletions and for the controller, or a tenth of a smaller disk.
+const RESERVE_BYTES_MAX: u64 = 256 << 20;
+/// A process that was just killed may hold the lock for this long.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Minimum interval between two errors in the log. A failed disk fails every attempt.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A data file. It is not deleted while a reference to it exists.
+#[derive(Debug)]
+pub struct DataFile {
+    /// Its number in the folder.
+    pub number: u64,
+    /// Its name.
+    pub name: String,
+    /// Its header.
+    pub header: FileHeader,
+    /// Set if it has lost data that was synced.
+    pub damage: Option<FileError>,
+    /// The files that the header refers to, as far as they exist.
+    pub bases: Vec<Arc<Self>>,
+    /// The synced part.
+    pub(super) summary: Mutex<FileSummary>,
+    is_obsolete: AtomicBool,
+    /// Its writer still withdraws it if a write fails.
+    is_provisional: AtomicBool,
+    /// Somebody else has deleted it.
+    is_gone: AtomicBool,
+}
+
+impl DataFile {
+    /// The synced length.
+    pub fn bytes(&self) -> u64 {
+        self.summary.lock().bytes
+    }
+
+    /// A reference to these slots of the synced part.
+    pub fn part(&self, slots: SlotRange) -> BasePart {
+        BasePart { file: self.number, bytes: self.bytes(), slots }
+    }
+
+    /// The description for a recovery.
+    pub fn info(&self) -> CopyInfo {
+        let FileHeader { group, generation, replica, node, slots, .. } = self.header;
+        let FileSummary { position, configuration, is_complete, .. } = self.summary.lock().clone();
+        let (configurations, is_partial) = (vec![configuration], !is_complete);
+        let mut replica = ReplicaInfo {
+            group,
+            generation,
+            replica,
+            votes: false,
+            position,
+            configurations,
+            is_partial,
+        };
+        let mut damage = self.damage.as_ref().map(ToString::to_string);
+        if damage.is_none() && self.is_gone() {
+            (replica.position, damage) = (None, Some(format!("{}: deleted", self.name)));
+        }
+        CopyInfo { replica, slots, node, file: Some(self.number), damage }
+    }
+
+    /// Returns true if it is intact, and stays until a better file has replaced it.
+    pub fn is_reliable(&self) -> bool {
+        !self.is_provisional.load(Ordering::SeqCst) && self.damage.is_none() && !self.is_gone()
+    }
+
+    /// Records that other files have replaced this one.
+    pub fn set_obsolete(&self) {
+        self.is_obsolete.store(true, Ordering::SeqCst);
+    }
+
+    fn is_obsolete(&self) -> bool {
+        self.is_obsolete.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn is_gone(&self) -> bool {
+        self.is_gone.load(Ordering::SeqCst) || self.bases.iter().any(|base| base.is_gone())
+    }
+}
+
+/// A locked data folder.
+pub struct Folder {
+    pub(super) disk: Arc<dyn Disk>,
+    /// Never held during an access to the disk.
+    state: Mutex<State>,
+    /// The content of the file `node`. Held by the thread that writes a small file.
+    saved: Mutex<Option<NodeFile>>,
+    pub(super) statistics: Mutex<DiskStatistics>,
+    /// Permits one rewrite at a time, so that the disk needs room for only one more file.
+    pub(super) rewrites: Semaphore,
+    previous_time_ceiling_ms: u64,
+}
+
+#[derive(Default)]
+struct State {
+    /// Its list of files is that of the last process.
+    node: NodeFile,
+    map: Option<Arc<ClusterMap>>,
+    /// Set until the data files are verified.
+    unverified: Option<Inspection>,
+    files: BTreeMap<u64, Arc<DataFile>>,
+    last_number: u64,
+    /// The names of files to delete, which are in no list.
+    garbage: Vec<String>,
+    error_logged_at: Option<Instant>,
+}
+
+impl State {
+    fn add_file(&mut self, number: u64, file: InspectedFile) -> Arc<DataFile> {
+        let InspectedFile { name, header, summary, damage } = file;
+        let bases =
+            header.base_parts().iter().filter_map(|it| self.files.get(&it.file).cloned()).collect();
+        let (summary, is_obsolete, is_gone) = (Mutex::new(summary), false.into(), false.into());
+        let file = Arc::new(DataFile {
+            number,
+            name,
+            header,
+            damage,
+            bases,
+            summary,
+            is_obsolete,
+            is_provisional: self.unverified.is_none().into(),
+            is_gone,
+        });
+        self.files.insert(number, Arc::clone(&file));
+        file
+    }
+
+    fn node_file(&self) -> NodeFile {
+        let mut node = self.node.clone();
+        if self.unverified.is_none() {
+            // A damaged file keeps its length, so that the next start finds the damage again.
+            let listed_bytes = |number| self.node.files.get(number).map_or(0, |it| it.1);
+            let files = self.files.iter();
+            let listed =
+                files.map(|(n, it)| (*n, (it.header.clone(), it.bytes().max(listed_bytes(n)))));
+            node.files = listed.collect();
+        }
+        node
+    }
+}
+
+fn reserve_bytes(space: DiskSpace) -> u64 {
+    RESERVE_BYTES_MAX.min(space.total_bytes / 10)
+}
+
+async fn run_on<T: Send + 'static>(
+    disk: &dyn Disk,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    let (sender, result) = oneshot::channel();
+    disk.run(Box::new(|| drop(sender.send(work())))).await;
+    result.await.expect("the work has run")
+}
+
+async fn lock(disk: &Arc<dyn Disk>) -> Result<(), FileError> {
+    let deadline = Instant::now() + LOCK_TIMEOUT;
+    loop {
+        let locked = Arc::clone(disk);
+        match run_on(&**disk, move || locked.lock()).await {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+            result => return result.map_err(|error| FileError::io(&**disk, "", &error)),
+        }
+        if Instant::now() >= deadline {
+            let problem =
+                "another process uses this folder; stop it, or give each node its own --data-dir";
+            return Err(FileError::new(&**disk, "", problem));
+        }
+        tokio::time::sleep(LOCK_TIMEOUT / 20).await;
+    }
+}
+
+impl Folder {
+    /// Locks a folder, and records this process in it. [`Self::verify`] must follow.
+    ///
+    /// # Errors
+    /// It is in use, cannot be written, or its small files are invalid.
+    pub async fn open(disk: Arc<dyn Disk>, process: NodeId) -> Result<Arc<Self>, FileError> {
+        lock(&disk).await?;
+        run_on(&*Arc::clone(&disk), move || {
+            let mut found = Inspection::of_small_files(&*disk)?;
+            found.check_foreign_files(&*disk)?;
+            let (mut node, map) = (found.node.clone(), found.map.take().map(Arc::new));
+            let recent =
+                node.processes.split_off(node.processes.len().saturating_sub(PROCESSES_COUNT));
+            node.processes.retain(|it| {
+                map.as_ref().is_some_and(|map| map.lists(*it))
+                    || node.promises.candidates.contains_key(it)
+            });
+            node.processes.extend(recent.into_iter().chain([process]));
+            let numbers = found.names.iter().filter_map(|name| file_number(name));
+            let last_number = numbers.chain(node.files.keys().copied()).max().unwrap_or(0);
+            let is_unfinished =
+                |name: &&String| name.ends_with(NEW_SUFFIX) && file_number(name).is_some();
+            let garbage = found.names.iter().filter(is_unfinished).cloned().collect();
+            let (needs_repair, unverified) = (!found.warnings.is_empty(), Some(found));
+            let folder = Self {
+                disk,
+                previous_time_ceiling_ms: node.time_ceiling_ms,
+                state: Mutex::new(State {
+                    node,
+                    map,
+                    unverified,
+                    last_number,
+                    garbage,
+                    ..State::default()
+                }),
+                saved: Mutex::default(),
+                statistics: Mutex::default(),
+                rewrites: Semaphore::new(1),
+            };
+            folder.remove_garbage()?;
+            folder.write_node_file()?;
+            if needs_repair {
+                folder.write_map(None)?;
+            }
+            Ok(Arc::new(folder))
+        })
+        .await
+    }
+
+    /// Syncs and verifies the data files. Adds their sizes to `read_bytes` meanwhile.
+    ///
+    /// # Errors
+    /// A file cannot be synced, or is from a later release.
+    pub async fn verify(self: &Arc<Self>, read_bytes: Arc<AtomicU64>) -> Result<(), FileError> {
+        self.run(move |this| {
+            let Some(mut found) = this.state.lock().unverified.clone() else { return Ok(()) };
+            found.add_data_files(&*this.disk, &read_bytes)?;
+            found.warnings.iter().for_each(|warning| warn!(%warning, "defect in the data folder"));
+            for file in found.files.values() {
+                if let Some(damage) = &file.damage {
+                    error!(%damage, "damaged data file; intact copies on other nodes replace it, if there are enough");
+                } else {
+                    this.named(&file.name, this.disk.sync_file(&file.name))?;
+                }
+            }
+            {
+                let mut state = this.state.lock();
+                found.files.into_iter().for_each(|(number, file)| drop(state.add_file(number, file)));
+                state.unverified = None;
+            }
+            // Files from before persistence was turned off must be gone before this node has another cluster.
+            while this.remove_obsolete()? {}
+            Ok(())
+        })
+        .await
+    }
+
+    /// Runs blocking work on the disk's threads.
+    pub async fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> T {
+        let this = Arc::clone(self);
+        run_on(&*self.disk, move || work(&this)).await
+    }
+
+    /// As [`Self::run`], and records a failure.
+    pub(super) async fn change<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<T, FileError> + Send + 'static,
+    ) -> Result<T, FileError> {
+        self.run(work).await.inspect_err(|error| self.record_error(error))
+    }
+
+    pub(super) fn record_error(&self, error: &FileError) {
+        let logged_at = &mut self.state.lock().error_logged_at;
+        if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            *logged_at = Some(Instant::now());
+            error!(%error, "cannot write to the data folder; retrying with a new file");
+        }
+        let mut statistics = self.statistics.lock();
+        statistics.errors_count += 1;
+        statistics.last_error = Some(error.clone());
+    }
+
+    pub(super) fn named<T>(&self, name: &str, result: io::Result<T>) -> Result<T, FileError> {
+        result.map_err(|error| FileError::io(&*self.disk, name, &error))
+    }
+
+    /// The path of a file; that of the folder for an empty name.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.disk.path(name)
+    }
+
+    /// Opens a file for reading, with a count of the bytes that are read. Blocks.
+    ///
+    /// # Errors
+    /// Those of the system.
+    pub fn read<'a>(
+        &self,
+        file: &DataFile,
+        read_bytes: &'a AtomicU64,
+    ) -> io::Result<impl Read + use<'a>> {
+        Ok(Counted(self.disk.open(&file.name)?, read_bytes))
+    }
+
+    /// The newest saved map. If its persistence is off, it only shows that older folders are void.
+    pub fn map(&self) -> Option<Arc<ClusterMap>> {
+        self.state.lock().map.clone()
+    }
+
+    /// The processes that have used this folder, including the present one.
+    pub fn processes(&self) -> BTreeSet<NodeId> {
+        self.state.lock().node.processes.iter().copied().collect()
+    }
+
+    /// The latest time that the earlier processes may have used.
+    pub fn previous_time_ceiling_ms(&self) -> u64 {
+        self.previous_time_ceiling_ms
+    }
+
+    /// The files that a recovery with this map may need. `None` until they are verified.
+    pub fn copies(&self, map: Option<&ClusterMap>) -> Option<Vec<Arc<DataFile>>> {
+        let state = self.state.lock();
+        let is_copy = |it: &&Arc<DataFile>| {
+            !it.is_obsolete() && map.is_some_and(|map| it.header.belongs_to(map))
+        };
+        state.unverified.is_none().then(|| state.files.values().filter(is_copy).cloned().collect())
+    }
+
+    /// The size of all data files.
+    pub fn bytes(&self) -> u64 {
+        self.state.lock().node_file().files.values().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// The measurements so far.
+    pub fn statistics(&self) -> DiskStatistics {
+        self.statistics.lock().clone()
+    }
+
+    /// Saves a map, unless a newer one is saved, or persistence stays off.
+    ///
+    /// # Errors
+    /// The old map may still be the saved one.
+    pub async fn save_map(self: &Arc<Self>, map: Arc<ClusterMap>) -> Result<(), FileError> {
+        if self.needs(&map) { self.change(|this| this.write_map(Some(map))).await } else { Ok(()) }
+    }
+
+    fn needs(&self, map: &ClusterMap) -> bool {
+        match self.map() {
+            Some(saved) if saved.persistence.is_on() => saved.epoch < map.epoch,
+            Some(saved) if saved.cluster == map.cluster && map.epoch < saved.epoch => false,
+            Some(_) | None => map.persistence.is_on(),
+        }
+    }
+
+    /// Writes a newer map, or without one, the saved map again.
+    fn write_map(&self, newer: Option<Arc<ClusterMap>>) -> Result<(), FileError> {
+        let _only_writer = self.saved.lock();
+        let map = match newer {
+            Some(map) => self.needs(&map).then_some(map),
+            None => self.map(),
+        };
+        let Some(map) = map else { return Ok(()) };
+        self.named(MAP_FILE, node_file::write(&*self.disk, MAP_FILE, &map.encode()))?;
+        let mut state = self.state.lock();
+        if !map.persistence.is_on() || state.node.promises.generation <= map.epoch.generation {
+            state.node.promises = SavedPromises::default();
+        }
+        state.map = Some(map);
+        Ok(())
+    }
+
+    /// Reads and changes the promises in one step. They are durable after [`Self::save`].
+    pub fn update_promises<T>(&self, update: impl FnOnce(&mut SavedPromises) -> T) -> T {
+        update(&mut self.state.lock().node.promises)
+    }
+
+    /// Sets the latest time that partitions may use. It is durable after [`Self::save`] or [`Self::maintain`].
+    pub fn set_time_ceiling(&self, unix_ms: u64) {
+        self.state.lock().node.time_ceiling_ms = unix_ms;
+    }
+
+    /// Saves the promises, the time ceiling and the lengths of the files.
+    ///
+    /// # Errors
+    /// The earlier state may still be the saved one.
+    pub async fn save(self: &Arc<Self>) -> Result<(), FileError> {
+        self.change(Self::write_node_file).await
+    }
+
+    fn write_node_file(&self) -> Result<(), FileError> {
+        let mut saved = self.saved.lock();
+        let node = self.state.lock().node_file();
+        if saved.take().as_ref() != Some(&node) {
+            self.named(NODE_FILE, node_file::write(&*self.disk, NODE_FILE, &encode(&node)))?;
+        }
+        *saved = Some(node);
+        Ok(())
+    }
+
+    /// As [`Self::save`]. Also deletes obsolete files, notices deleted ones, and checks that the disk has room for a
+    /// new file of this size.
+    ///
+    /// # Errors
+    /// As [`Self::save`].
+    pub async fn maintain(self: &Arc<Self>, needed_bytes: u64) -> Result<(), FileError> {
+        self.change(move |this| {
+            let results =
+                [this.remove_garbage(), this.find_deleted(), this.remove_obsolete().map(drop)];
+            let space = this.measure_space();
+            let low = space.filter(|it| it.free_bytes < needed_bytes + reserve_bytes(*it));
+            let mut statistics = this.statistics.lock();
+            if let Some(space) = low.filter(|_| !statistics.is_low_on_space) {
+                warn!(
+                    path = %this.path("").display(), space.free_bytes, needed_bytes,
+                    "the disk is nearly full; free some space, enlarge it, or delete keys"
+                );
+            }
+            statistics.is_low_on_space = low.is_some();
+            statistics.is_failing = results.iter().any(Result::is_err);
+            results.into_iter().collect()
+        })
+        .await
+    }
+
+    /// Updates the size of the file system in the statistics. Blocks.
+    pub(super) fn measure_space(&self) -> Option<DiskSpace> {
+        let space = self.disk.space().ok().filter(|it| it.total_bytes > 0);
+        self.statistics.lock().space = space;
+        space
+    }
+
+    /// Writes to a deleted file succeed, so only this check shows their loss.
+    fn find_deleted(&self) -> Result<(), FileError> {
+        let (files, has_map) = {
+            let state = self.state.lock();
+            (state.files.clone(), state.map.is_some())
+        };
+        let names = match self.disk.list() {
+            Err(error) if error.kind() == ErrorKind::NotFound => BTreeSet::new(),
+            names => BTreeSet::from_iter(self.named("", names)?),
+        };
+        for file in files.values().filter(|it| !names.contains(&it.name)) {
+            file.is_gone.store(true, Ordering::SeqCst);
+        }
+        if has_map && !names.contains(MAP_FILE) { self.write_map(None) } else { Ok(()) }
+    }
+
+    /// Returns true if any file was removed. Its bases are next.
+    pub(super) fn remove_obsolete(&self) -> Result<bool, FileError> {
+        let removed: BTreeMap<_, _> = {
+            let State { files, map, .. } = &mut *self.state.lock();
+            let is_void =
+                |it: &DataFile| map.as_ref().is_some_and(|map| !it.header.belongs_to(map));
+            let is_unused = |it: &Arc<DataFile>| {
+                Arc::strong_count(it) == 1 && (it.is_obsolete() || is_void(it))
+            };
+            files.extract_if(.., |_, file| is_unused(file)).collect()
+        };
+        if let Err(error) = self.write_node_file() {
+            self.state.lock().files.extend(removed);
+            return Err(error);
+        }
+        for file in removed.values() {
+            let kept = format!("{}.damaged", file.name);
+            if file.damage.is_some() && self.disk.rename(&file.name, &kept).is_ok() {
+                self.named("", self.disk.sync_folder())?;
+                warn!(path = %self.path(&kept).display(), "damaged file set aside; delete it when you do not need it");
+            } else {
+                debug!(file.name, "obsolete data file deleted");
+                self.discard(file.name.clone());
+            }
+        }
+        self.remove_garbage().map(|()| !removed.is_empty())
+    }
+
+    pub(super) fn remove_garbage(&self) -> Result<(), FileError> {
+        loop {
+            let Some(name) = self.state.lock().garbage.pop() else { return Ok(()) };
+            if let Err(error) = self.disk.remove(&name)
+                && error.kind() != ErrorKind::NotFound
+            {
+                self.discard(name.clone());
+                return self.named(&name, Err(error));
+            }
+        }
+    }
+
+    /// Deletes a file later that is in no list.
+    pub(super) fn discard(&self, name: String) {
+        self.state.lock().garbage.push(name);
+    }
+
+    pub(super) fn next_number(&self) -> u64 {
+        let mut state = self.state.lock();
+        state.last_number += 1;
+        state.last_number
+    }
+
+    pub(super) fn file(&self, number: u64) -> Option<Arc<DataFile>> {
+        self.state.lock().files.get(&number).cloned()
+    }
+
+    /// Gives a complete and synced file its name, and lists it. Blocks.
+    pub(super) fn commit(
+        &self,
+        number: u64,
+        file: InspectedFile,
+    ) -> Result<Arc<DataFile>, FileError> {
+        let name = &file.name;
+        // A file is deleted only after a change of the small files, so it must not take their room.
+        let is_full = |it: DiskSpace| it.free_bytes < reserve_bytes(it) / 8;
+        if file.header.group != GroupId::Controller
+            && file.header.base.is_none()
+            && self.measure_space().is_some_and(is_full)
+        {
+            return self.named(name, Err(ErrorKind::StorageFull.into()));
+        }
+        let renamed = self.disk.rename(&format!("{name}{NEW_SUFFIX}"), name);
+        let renamed = renamed.and_then(|()| self.disk.sync_folder());
+        self.named(name, renamed).inspect_err(|_| self.discard(name.clone()))?;
+        let file = self.state.lock().add_file(number, file);
+        self.write_node_file().inspect_err(|_| file.set_obsolete())?;
+        Ok(file)
+    }
+
+    /// Records that the file with this number has everything of the earlier files of its replica.
+    pub(super) fn replace_files(&self, replica: ReplicaId, number: u64) {
+        let state = self.state.lock();
+        state.files.get(&number).inspect(|it| it.is_provisional.store(false, Ordering::SeqCst));
+        let earlier = state.files.range(..number).filter(|(_, it)| it.header.replica == replica);
+        earlier.for_each(|(_, file)| file.set_obsolete());
+    }
+
+    /// Saves the final state, and unlocks the folder. If `has_left` and no file remains, the folder forgets its cluster.
+    ///
+    /// # Errors
+    /// The next start treats this stop like a power cut.
+    pub async fn close(self: &Arc<Self>, has_left: bool) -> Result<(), FileError> {
+        let close = move |this: &Self| {
+            while this.remove_obsolete()? {}
+            let is_empty = this.state.lock().node_file().files.is_empty();
+            if has_left && is_empty && this.map().is_some() {
+                this.named("", this.disk.sync_folder())?;
+                this.named(MAP_FILE, this.disk.remove(MAP_FILE))?;
+            }
+            this.named("", this.disk.sync_folder())
+        };
+        self.change(move |this| {
+            let result = close(this);
+            this.disk.unlock();
+            result
+        })
+        .await
+    }
+}

@@ -1,0 +1,333 @@
+//! A simulated disk with one data folder. It is slow, fills up, fails, and loses power at a chosen operation.
+//!
+//! Each piece of work runs as a whole after a random latency, so pieces overtake each other but never interleave.
+
+mod files;
+
+use std::io::{self, Cursor, ErrorKind, Read};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use scatterhoard_node::storage::{self, Disk, DiskFile, DiskSpace, FileError, Inspection};
+
+use super::process::running_host;
+use files::{Files, Inode};
+
+/// The path of the folder on every host.
+pub(super) const FOLDER: &str = "/data";
+
+const LATENCY_MAX: Duration = Duration::from_millis(4);
+
+/// A node rewrites a file to save a small part of its disk. With this size, that takes two megabytes.
+const CAPACITY_BYTES: u64 = 256 << 20;
+
+/// Interval at which work checks whether a stall has ended.
+const STALL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A lasting fault of a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskFault {
+    /// No work completes.
+    Stalled,
+    /// Every change fails.
+    ReadOnly,
+    /// Writes fail after a random part of their bytes.
+    Writes,
+    /// Syncs fail, and drop the unsynced data.
+    Syncs,
+    /// The next sync of a partition's file fails in that way. Then the fault ends.
+    OneSync,
+    /// No file of a partition can be created. Open files, and those of the controller, still work.
+    NewPartitionFiles,
+}
+
+/// Counts the changes of some disks together, and freezes them all at a limit.
+pub(super) struct OperationLimit {
+    count: AtomicU64,
+    count_max: u64,
+}
+
+impl OperationLimit {
+    pub(super) fn new(count_max: u64) -> Self {
+        Self { count: 0.into(), count_max }
+    }
+
+    pub(super) fn count(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn is_exceeded(&self) -> bool {
+        self.count() > self.count_max
+    }
+}
+
+/// A handle of a disk, which outlives processes and hosts.
+#[derive(Clone)]
+pub struct SimDisk(Arc<Mutex<State>>);
+
+struct State {
+    files: Files,
+    rng: StdRng,
+    latency_max: Duration,
+    capacity_bytes: u64,
+    fault: Option<DiskFault>,
+    limit: Option<Arc<OperationLimit>>,
+    /// The host whose process has the lock.
+    locked_by: Option<usize>,
+}
+
+impl State {
+    fn free_bytes(&self) -> u64 {
+        self.capacity_bytes.saturating_sub(self.files.used_bytes())
+    }
+
+    fn is_frozen(&self) -> bool {
+        self.limit.as_ref().is_some_and(|limit| limit.is_exceeded())
+    }
+
+    fn fail_if(&self, fault: DiskFault) -> io::Result<()> {
+        if self.fault == Some(fault) { Err(device_error()) } else { Ok(()) }
+    }
+}
+
+fn device_error() -> io::Error {
+    io::Error::other("input/output error")
+}
+
+fn is_partition_file(name: &str) -> bool {
+    name.contains("-partition-")
+}
+
+impl SimDisk {
+    /// An empty disk.
+    #[must_use]
+    pub fn new(seed: u64) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            files: Files::default(),
+            rng: StdRng::seed_from_u64(seed),
+            latency_max: LATENCY_MAX,
+            capacity_bytes: CAPACITY_BYTES,
+            fault: None,
+            limit: None,
+            locked_by: None,
+        })))
+    }
+
+    /// Another disk with the content that this one would have after a power cut, like a snapshot of a volume.
+    #[must_use]
+    pub fn duplicate(&self) -> Self {
+        let mut state = self.0.lock();
+        let copy = Self::new(state.rng.random());
+        copy.0.lock().files = state.files.clone();
+        copy.lose_power();
+        copy
+    }
+
+    /// Begins a fault, instead of the present one.
+    pub fn fail(&self, fault: DiskFault) {
+        self.0.lock().fault = Some(fault);
+    }
+
+    /// Delays each piece of work by up to this time.
+    pub fn slow_down(&self, latency_max: Duration) {
+        self.0.lock().latency_max = latency_max;
+    }
+
+    /// Changes the size of the disk so that this much is free.
+    pub fn set_free_bytes(&self, bytes: u64) {
+        let mut state = self.0.lock();
+        state.capacity_bytes = state.files.used_bytes() + bytes;
+    }
+
+    /// Ends the fault, and restores speed and size.
+    pub fn repair(&self) {
+        let mut state = self.0.lock();
+        (state.fault, state.latency_max) = (None, LATENCY_MAX);
+        state.capacity_bytes = CAPACITY_BYTES;
+    }
+
+    /// The names of the files that contain this text.
+    #[must_use]
+    pub fn names(&self, part: &str) -> Vec<String> {
+        self.0.lock().files.names().into_iter().filter(|name| name.contains(part)).collect()
+    }
+
+    /// The size of all files.
+    #[must_use]
+    pub fn used_bytes(&self) -> u64 {
+        self.0.lock().files.used_bytes()
+    }
+
+    /// Changes a file durably, as a defect or another program would.
+    ///
+    /// # Panics
+    /// If there is no such file.
+    pub fn edit(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
+        let mut state = self.0.lock();
+        let file = state.files.named(name).expect("the file exists");
+        change(&mut file.bytes);
+        file.sync();
+    }
+
+    /// Flips a random bit in the first half of a file.
+    pub fn flip_bit(&self, name: &str) {
+        let bit = self.0.lock().rng.random::<u32>() as usize;
+        self.edit(name, |bytes| {
+            let at = bit / 8 % (bytes.len() / 2);
+            bytes[at] ^= 1 << (bit % 8);
+        });
+    }
+
+    /// Verifies the folder, as `hoard check` does.
+    ///
+    /// # Errors
+    /// No node could start with it.
+    pub fn inspect(&self) -> Result<Inspection, FileError> {
+        storage::inspect(self, &0.into())
+    }
+
+    /// Keeps a random part of everything that is not synced. Returns true if there was any such thing.
+    pub fn lose_power(&self) -> bool {
+        let State { files, rng, .. } = &mut *self.0.lock();
+        files.lose_power(rng)
+    }
+
+    pub(super) fn set_limit(&self, limit: Option<Arc<OperationLimit>>) {
+        self.0.lock().limit = limit;
+    }
+
+    /// Ends the lock of a host's process.
+    pub(super) fn release(&self, host: usize) {
+        self.0.lock().locked_by.take_if(|it| *it == host);
+    }
+
+    /// Counts an operation that changes the disk.
+    fn begin_change(&self) -> io::Result<MutexGuard<'_, State>> {
+        let state = self.0.lock();
+        if let Some(limit) = &state.limit {
+            limit.count.fetch_add(1, Ordering::Relaxed);
+        }
+        match state.fault {
+            _ if state.is_frozen() => Err(io::Error::other("the simulated process has ended")),
+            Some(DiskFault::ReadOnly) => Err(ErrorKind::ReadOnlyFilesystem.into()),
+            Some(_) | None => Ok(state),
+        }
+    }
+}
+
+impl Disk for SimDisk {
+    fn run(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        let latency = {
+            let State { latency_max, rng, .. } = &mut *self.0.lock();
+            latency_max.mul_f64(rng.random())
+        };
+        let state = Arc::clone(&self.0);
+        // A task, because the work of a real disk goes on when its future is dropped.
+        let task = tokio::spawn(async move {
+            tokio::time::sleep(latency).await;
+            while state.lock().fault == Some(DiskFault::Stalled) {
+                tokio::time::sleep(STALL_INTERVAL).await;
+            }
+            work();
+            !state.lock().is_frozen()
+        });
+        Box::pin(async {
+            // The process ends in this tick, and must not act on the errors of a frozen disk.
+            if !matches!(task.await, Ok(true)) {
+                std::future::pending::<()>().await;
+            }
+        })
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        [FOLDER, name].into_iter().filter(|part| !part.is_empty()).collect()
+    }
+
+    fn lock(&self) -> io::Result<()> {
+        let locked_by = &mut self.0.lock().locked_by;
+        *locked_by = locked_by.or(running_host());
+        if *locked_by == running_host() { Ok(()) } else { Err(ErrorKind::WouldBlock.into()) }
+    }
+
+    fn unlock(&self) {
+        self.0.lock().locked_by = None;
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        Ok(self.0.lock().files.names())
+    }
+
+    fn open(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
+        Ok(Box::new(Cursor::new(self.0.lock().files.named(name)?.bytes.clone())))
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        let (mut state, is_partition) = (self.begin_change()?, is_partition_file(name));
+        if is_partition {
+            state.fail_if(DiskFault::NewPartitionFiles)?;
+        }
+        Ok(Box::new(SimFile { disk: self.clone(), inode: state.files.create(name), is_partition }))
+    }
+
+    fn sync_file(&self, name: &str) -> io::Result<()> {
+        let mut state = self.begin_change()?;
+        let result = state.fail_if(DiskFault::Syncs);
+        let file = state.files.named(name)?;
+        result.inspect(|()| file.sync()).inspect_err(|_| file.drop_unsynced())
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.begin_change()?.files.rename(from, Some(to))
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.begin_change()?.files.rename(name, None)
+    }
+
+    fn sync_folder(&self) -> io::Result<()> {
+        let mut state = self.begin_change()?;
+        state.fail_if(DiskFault::Syncs).inspect(|()| state.files.sync_names())
+    }
+
+    fn space(&self) -> io::Result<DiskSpace> {
+        let state = self.0.lock();
+        Ok(DiskSpace { free_bytes: state.free_bytes(), total_bytes: state.capacity_bytes })
+    }
+}
+
+struct SimFile {
+    disk: SimDisk,
+    inode: Inode,
+    is_partition: bool,
+}
+
+impl DiskFile for SimFile {
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let mut state = self.disk.begin_change()?;
+        let free = state.free_bytes() as usize;
+        let (length, result) = match state.fail_if(DiskFault::Writes) {
+            _ if free < bytes.len() => (free, Err(ErrorKind::StorageFull.into())),
+            Ok(()) => (bytes.len(), Ok(())),
+            failed => (state.rng.random_range(0..=bytes.len()), failed),
+        };
+        state.files.file(self.inode).bytes.extend_from_slice(&bytes[..length]);
+        result
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        let mut state = self.disk.begin_change()?;
+        let result = match state.fault.take_if(|it| *it == DiskFault::OneSync && self.is_partition)
+        {
+            Some(_) => Err(device_error()),
+            None => state.fail_if(DiskFault::Syncs),
+        };
+        let file = state.files.file(self.inode);
+        result.inspect(|()| file.sync()).inspect_err(|_| file.drop_unsynced())
+    }
+}

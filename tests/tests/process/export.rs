@@ -1,0 +1,223 @@
+//! `hoard export` and `redis-cli --rdb`. A real server loads their files.
+
+mod saves;
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use scatterhoard_tests::process::differential::RedisServer;
+use scatterhoard_tests::process::resp::{Connection, Value};
+use scatterhoard_tests::process::tool::{self, ToolOutput};
+use scatterhoard_tests::process::{Cluster, PortBlock, Program, hoard_path, wait_until};
+
+use crate::import::contents::{Server, assert_same, fill, text};
+
+/// Timeout for any condition. Long, because tests share a machine.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+const LIBRARY: &str = "#!lua name=lib\nredis.register_function('seven', function() return 7 end)";
+
+/// A `redis-server` that has loaded a file.
+struct Loaded {
+    addr: SocketAddr,
+    _running: (Program, PortBlock),
+}
+
+fn load(cluster: &Cluster, file: &Path) -> Loaded {
+    let _valid = tool::run("redis-check-rdb", [file]).expect_success();
+    let block = PortBlock::reserve();
+    let (addr, mut command) = (block.ports(0).listen(), Command::new("redis-server"));
+    command.args(["--bind", "127.0.0.1", "--save", "", "--sanitize-dump-payload", "yes"]);
+    command.args(["--port", &addr.port().to_string(), "--dir"]).args(file.parent());
+    command.arg("--dbfilename").args(file.file_name());
+    let program = cluster.start_program(&format!("redis-{}", addr.port()), &mut command);
+    wait_until("the file is loaded", TIMEOUT, || {
+        let size = Connection::open(addr, TIMEOUT).and_then(|mut it| it.call(&[b"DBSIZE"]));
+        matches!(size, Ok(Value::Integer(_)))
+    });
+    Loaded { addr, _running: (program, block) }
+}
+
+fn dump(cluster: &Cluster) -> PathBuf {
+    cluster.dir().join("dump.rdb")
+}
+
+fn export(cluster: &Cluster, flags: &[&str]) -> ToolOutput {
+    let (file, http) = (dump(cluster).display().to_string(), cluster.ports(0).http().to_string());
+    tool::run(hoard_path(), ["export", &file, "--http", &http].iter().chain(flags))
+}
+
+fn redis_cli(addr: SocketAddr, flags: &str, path: &Path) -> ToolOutput {
+    let flags = format!("-h {} -p {} {flags}", addr.ip(), addr.port());
+    tool::run("redis-cli", flags.split(' ').chain(path.to_str()))
+}
+
+#[track_caller]
+fn assert_exits(output: &ToolOutput, status: i32, error: &str) {
+    assert!(output.status == Some(status) && output.stderr.contains(error), "{output:?}");
+}
+
+/// Sends `SYNC`, and reads only the mark.
+fn begin_sync(addr: SocketAddr) -> (TcpStream, Vec<u8>) {
+    let mut stream = TcpStream::connect(addr).expect("the node runs");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a valid timeout");
+    stream.write_all(b"SYNC\r\n").expect("the node reads");
+    let mut line = [b'\n'; 47];
+    while line[0] == b'\n' {
+        stream.read_exact(&mut line[..1]).expect("a reply");
+    }
+    stream.read_exact(&mut line[1..]).expect("a reply");
+    assert!(line.starts_with(b"$EOF:"), "{}", line.escape_ascii());
+    (stream, line[5..45].to_vec())
+}
+
+/// The file, if it ends with the mark.
+fn finish_sync((mut stream, mark): (TcpStream, Vec<u8>)) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    stream.read_to_end(&mut bytes).expect("the node closes the connection");
+    bytes.strip_suffix(&mark[..]).map(<[u8]>::to_vec)
+}
+
+/// Writes more bytes than the buffers of an export and its socket hold, in strings that share one slot.
+fn fill_buffers(server: &mut Server) {
+    for i in 0..30 {
+        server.run(&format!("SETRANGE {{b}}{i} 1000000 x"));
+    }
+}
+
+#[test]
+fn redis_loads_all_types_databases_and_functions() {
+    let cluster = Cluster::with_flags(2, &["--partitions", "4"]);
+    let (addr, file) = (cluster.ports(0).any_key(), dump(&cluster));
+    let mut server = Server::open(addr, 0);
+    fill(&mut server);
+    for key in ["a", "b", "c", "d"] {
+        server.run_each(30, |i| format!("RPUSH {key} {i:050000}"));
+    }
+    server.call(&[b"FUNCTION", b"LOAD", LIBRARY.as_bytes()]);
+    Server::open(addr, 15).run("SADD numbers 1 -70000 5000000000");
+    let count = server.number("DBSIZE");
+
+    let out = export(&cluster, &[]).expect_success();
+    assert!(out.starts_with(&format!("exported {} keys to ", count + 1)), "{out}");
+    let redis = load(&cluster, &file);
+    [0, 15].into_iter().for_each(|database| assert_same(&[addr], redis.addr, database));
+
+    for (flag, count) in [("--rdb", count), ("--functions-rdb", 0)] {
+        fs::remove_file(&file).unwrap();
+        let _sent = redis_cli(cluster.ports(1).any_key(), flag, &file).expect_success();
+        let redis = load(&cluster, &file);
+        let mut loaded = Server::open(redis.addr, 0);
+        assert_eq!((loaded.number("DBSIZE"), loaded.number("FCALL seven 0")), (count, 7));
+    }
+
+    let (dir, seed) = (cluster.dir().join("shards"), cluster.ports(0).listen());
+    fs::create_dir(&dir).unwrap();
+    wait_until("a backup without a change of leaders", TIMEOUT, || {
+        let output = redis_cli(seed, &format!("--cluster backup {seed}"), &dir);
+        let paths = fs::read_dir(&dir).unwrap().map(|it| it.unwrap().path());
+        let files = paths.filter(|it| it.extension().is_some_and(|it| it == "rdb"));
+        let sizes =
+            files.map(|it| load(&cluster, &it)).map(|it| Server::open(it.addr, 0).number("DBSIZE"));
+        output.status == Some(0) && sizes.sum::<i64>() == count
+    });
+}
+
+#[test]
+fn a_value_that_does_not_fit_is_named_and_never_dropped_silently() {
+    let cluster = Cluster::new(1);
+    let (addr, file) = (cluster.ports(0).any_key(), dump(&cluster));
+    let mut server = Server::open(addr, 0);
+    server.run("HOARD.SET kept 1 TAGS 1 t");
+    assert_exits(&export(&cluster, &[]), 0, "lacks the tags of 1 key");
+    assert!(fs::read(&file).unwrap().starts_with(b"REDIS0009"));
+
+    for (line, reason, format) in [
+        ("BF.ADD k\x1b a", "is a Bloom filter", None),
+        (
+            "HSETEX k\x1b EX 9999 FIELDS 1 f v",
+            "has deadlines of fields",
+            Some(("valkey-9", "VALKEY080")),
+        ),
+        (&format!("XADD k\x1b * f {:016378}", 0), "is a stream", Some(("redis-8.8", "REDIS0014"))),
+    ] {
+        server.run(line);
+        let (error, before) =
+            (format!("the key \"k\\x1b\" in database 0 {reason}"), fs::read(&file).unwrap());
+        assert_exits(&export(&cluster, &[]), 1, &error);
+        assert_exits(&redis_cli(addr, "--rdb", &file), 1, &error);
+        assert_eq!(fs::read(&file).unwrap(), before);
+        assert_exits(&export(&cluster, &["--skip-unsupported"]), 0, &error);
+        assert_eq!(Server::open(load(&cluster, &file).addr, 0).number("DBSIZE"), 1);
+        if let Some((format, signature)) = format {
+            assert!(export(&cluster, &["--format", format]).expect_success().contains("2 keys"));
+            assert!(fs::read(&file).unwrap().starts_with(signature.as_bytes()));
+        }
+        server.run("DEL k\x1b");
+    }
+
+    // The slot of this key comes later.
+    fill_buffers(&mut server);
+    let sync = begin_sync(addr);
+    server.run("BF.ADD a late");
+    assert!(finish_sync(sync).is_none());
+}
+
+#[test]
+fn a_slow_reader_gets_each_key_once_during_writes_and_a_failover() {
+    let mut cluster = Cluster::with_flags(3, &["--partitions", "6"]);
+    let addr = cluster.ports(0).any_key();
+    let mut server = Server::open(addr, 0);
+    fill_buffers(&mut server);
+    server.run_each(2000, |i| format!("SET old{i} 1"));
+    server.run_each(2000, |i| format!("SET old{{b}}{i} 1"));
+
+    let sync = begin_sync(addr);
+    server.run_each(3000, |i| format!("SET new{{b}}{i} 1"));
+    cluster.kill(1);
+    fs::write(dump(&cluster), finish_sync(sync).expect("a complete file")).unwrap();
+
+    // Redis aborts on a repeated key.
+    let redis = load(&cluster, &dump(&cluster));
+    for (pattern, count) in [("old*", 4000), ("{b}*", 30)] {
+        let keys = Server::open(redis.addr, 0).run(&format!("KEYS {pattern}"));
+        assert!(matches!(keys, Value::Array(keys) if keys.len() == count), "{pattern}");
+    }
+}
+
+#[test]
+fn replicas_and_users_without_all_keys_are_refused() {
+    let (cluster, redis) = (Cluster::new(1), RedisServer::start());
+    let addr = cluster.ports(0).any_key();
+    let (mut server, mut replica) = (Server::open(addr, 0), Server::open(redis.addr(), 0));
+    replica.run("SET own 1");
+    replica.run("CONFIG SET repl-diskless-load swapdb");
+    replica.run(&format!("REPLICAOF {} {}", addr.ip(), addr.port()));
+    wait_until("a refused SYNC", TIMEOUT, || {
+        let stats = text(&server.run("INFO commandstats"));
+        stats.lines().any(|it| it.starts_with("cmdstat_sync:") && !it.contains("failed_calls=0"))
+    });
+    assert!(text(&replica.run("INFO replication")).contains("master_link_status:down"));
+    assert_eq!(replica.number("EXISTS own"), 1);
+
+    for (rules, status, error) in
+        [("~a:* +@all", 1, "NOPERM"), ("%R~* +sync +replconf +hoard.export", 0, "")]
+    {
+        server.run(&format!("ACL SETUSER u reset on >p {rules}"));
+        assert_exits(&redis_cli(addr, "--user u --pass p --rdb", &dump(&cluster)), status, error);
+        assert_exits(&export(&cluster, &["--user", "u", "--password", "p"]), status, error);
+    }
+}
+
+#[test]
+fn another_cluster_at_the_advertised_address_is_not_exported() {
+    let other = Cluster::new(1);
+    let cluster =
+        Cluster::with_flags(1, &["--advertise-any-key", &other.ports(0).any_key().to_string()]);
+    assert_exits(&export(&cluster, &[]), 1, "is not the Redis port of the node");
+    assert!(!dump(&cluster).exists());
+}
