@@ -43,6 +43,11 @@ impl ListenAddr {
         Self { ip: Some(IpAddr::V4(Ipv4Addr::LOCALHOST)), port }
     }
 
+    /// `None` if only a port was given.
+    pub(crate) const fn ip(self) -> Option<IpAddr> {
+        self.ip
+    }
+
     /// The socket address, with `ip` as the default IP address.
     pub(crate) fn socket_addr_or(self, ip: IpAddr) -> SocketAddr {
         SocketAddr::new(self.ip.unwrap_or(ip), self.port)
@@ -51,6 +56,17 @@ impl ListenAddr {
     /// The socket address, with 127.0.0.1 as the default IP address.
     pub(crate) fn socket_addr(self) -> SocketAddr {
         self.socket_addr_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
+    }
+}
+
+/// The port at this distance above another, or below it if there is no room.
+pub(crate) fn port_beside(port: u16, offset: u16) -> u16 {
+    port.checked_add(offset).unwrap_or_else(|| port - offset)
+}
+
+impl From<SocketAddr> for ListenAddr {
+    fn from(addr: SocketAddr) -> Self {
+        Self { ip: Some(addr.ip()), port: addr.port() }
     }
 }
 
@@ -85,6 +101,12 @@ impl Host {
             (self.0.as_str(), 0).to_socket_addrs()?.map(|a| a.ip()).collect();
         addresses.sort_by_key(|ip| ip.is_ipv4() != like.is_ipv4());
         Ok(addresses.first().copied())
+    }
+}
+
+impl From<IpAddr> for Host {
+    fn from(ip: IpAddr) -> Self {
+        Self(ip.to_string())
     }
 }
 

@@ -128,7 +128,7 @@ fn discover(
             }
             Err(LoadError::Rejected { reply, .. }) if reply.ends_with("in cluster mode") => {
                 bail!(
-                    "{server} is a cluster port: a database above 0 needs the any-key port, by default 1000 higher"
+                    "{server} is a cluster with only database 0: leave out --database, or use the any-key port of Scatterhoard"
                 );
             }
             Err(error @ LoadError::Protocol(_)) => bail!("{server} is not a Redis port: {error}"),

@@ -11,6 +11,7 @@ mod backup;
 mod balancing;
 mod bench;
 mod check;
+mod check_config;
 mod deprecated;
 mod export;
 mod fd_limit;
@@ -25,6 +26,7 @@ mod numbers;
 mod persistence;
 mod progress;
 mod queues;
+mod redis_conf;
 mod redis_connection;
 mod settings;
 mod status;
@@ -83,6 +85,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Queues(args) => queues::run(&args),
         Command::Persistence(args) => persistence::run(&args),
         Command::Check(args) => check::run(&args.dir),
+        Command::CheckConfig(args) => check_config::run(*args),
         Command::Backup(args) => backup::create(&args),
         Command::Restore(args) => backup::restore(&args),
         Command::Import(args) => transfer::import(&args),

@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsString;
 use std::fs;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use scatterhoard_cluster::{Secret, SecretError};
-use scatterhoard_node::Config;
 use scatterhoard_node::settings::SETTINGS;
+use scatterhoard_node::{ClientListener, Config};
 use serde::de::IgnoredAny;
 use toml::Spanned;
 
-use crate::address::{Advertised, Host, ListenAddr};
+use crate::address::{Advertised, Host, ListenAddr, port_beside};
 use crate::args::{Layer, LogFilter, NodeArgs, NodeSettings, Ports, port_offset};
+use crate::redis_conf;
 
 /// Editors on Windows begin a file with it.
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -28,6 +29,16 @@ pub(crate) struct Settings {
     pub(crate) state_dir: Option<PathBuf>,
     pub(crate) threads: usize,
     pub(crate) log: LogFilter,
+    pub(crate) is_standalone: bool,
+    /// `None`: stderr.
+    pub(crate) log_file: Option<PathBuf>,
+    pub(crate) pid_file: Option<PathBuf>,
+    /// True if systemd may wait for a message that the node is up.
+    pub(crate) notifies_systemd: bool,
+    /// True if the last command of an imported append-only file may be incomplete.
+    pub(crate) allows_truncated_aof: bool,
+    /// Remarks on a redis.conf, for the log.
+    pub(crate) notices: Vec<String>,
 }
 
 /// Reason why the settings are invalid or unreadable. Nothing was started.
@@ -37,6 +48,9 @@ pub(crate) enum SettingsError {
     ConfigUnreadable { path: PathBuf, error: std::io::Error },
     #[error("{location}: {message}")]
     Config { location: String, message: String },
+    /// The errors of a redis.conf, each with its file and line.
+    #[error("{0}")]
+    Directives(String),
     #[error("cannot read --{flag} {}: {error}", path.display())]
     SecretUnreadable { flag: &'static str, path: PathBuf, error: std::io::Error },
     #[error("--{flag} {}: {error}", path.display())]
@@ -66,6 +80,7 @@ impl SettingsError {
             | Self::Secret { .. }
             | Self::Advertise { .. } => false,
             Self::Config { .. }
+            | Self::Directives(_)
             | Self::PortOutOfRange { .. }
             | Self::AdvertiseMissing { .. }
             | Self::AdvertiseUnspecified { .. }
@@ -78,17 +93,43 @@ impl Settings {
     /// Merges flags and environment variables (`args`) with the configuration file that they name. Reads that
     /// file and the secret file, and resolves the advertised host name.
     pub(crate) fn from_args(args: NodeArgs) -> Result<Self, SettingsError> {
-        let file = match &args.config {
-            Some(path) => read_file(path)?,
-            None => Layer::default(),
-        };
-        let layers = args.settings.with_fallback(file);
-        let settings = layers.over_defaults().map_err(SettingsError::Invalid)?;
+        let Some(path) = &args.config else { return Self::from_layer(&args.settings) };
+        match ConfigFile::read(path)? {
+            ConfigFile::Toml(text) => Self::from_toml(path, &text, args.settings),
+            ConfigFile::Redis(text) => redis_conf::translate(path, &text, &args.settings).settings,
+        }
+    }
+
+    pub(crate) fn from_toml(path: &Path, text: &str, flags: Layer) -> Result<Self, SettingsError> {
+        let mut file = parse(text).map_err(|FileError { line, message }| {
+            SettingsError::Config { location: format!("{}:{line}", path.display()), message }
+        })?;
+        file.resolve_paths(path.parent().unwrap_or(path));
+        Self::from_layer(&flags.with_fallback(file))
+    }
+
+    fn from_layer(layer: &Layer) -> Result<Self, SettingsError> {
+        Self::derive(layer.over_defaults().map_err(SettingsError::Invalid)?)
+    }
+
+    /// Derives the dependent settings from the merged ones.
+    pub(crate) fn derive(settings: NodeSettings) -> Result<Self, SettingsError> {
         let (threads, log) = (settings.threads, settings.log.clone());
         let is_root = rustix::process::geteuid().is_root();
         let state_dir = settings.state_dir.clone();
         let state_dir = state_dir.or_else(|| state_dir_default(is_root, |name| env::var_os(name)));
-        Ok(Self { config: config(settings)?, state_dir, threads, log })
+        Ok(Self {
+            is_standalone: settings.is_standalone,
+            config: config(settings)?,
+            state_dir,
+            threads,
+            log,
+            log_file: None,
+            pid_file: None,
+            notifies_systemd: false,
+            allows_truncated_aof: true,
+            notices: Vec::new(),
+        })
     }
 }
 
@@ -106,14 +147,24 @@ fn state_dir_default(
     state.map(|state| state.join("hoard"))
 }
 
-fn read_file(path: &Path) -> Result<Layer, SettingsError> {
-    let text = fs::read_to_string(path)
-        .map_err(|error| SettingsError::ConfigUnreadable { path: path.to_owned(), error })?;
-    let mut settings = parse(&text).map_err(|FileError { line, message }| {
-        SettingsError::Config { location: format!("{}:{line}", path.display()), message }
-    })?;
-    settings.resolve_paths(path.parent().unwrap_or(path));
-    Ok(settings)
+/// The content of the file of `--config`.
+pub(crate) enum ConfigFile {
+    Toml(String),
+    Redis(Vec<u8>),
+}
+
+impl ConfigFile {
+    /// Reads the file once, because it may be a pipe. Valid TOML is TOML under any name.
+    pub(crate) fn read(path: &Path) -> Result<Self, SettingsError> {
+        let unreadable = |error| SettingsError::ConfigUnreadable { path: path.to_owned(), error };
+        let bytes = redis_conf::read(path).map_err(unreadable)?;
+        let text = std::io::read_to_string(bytes.as_slice())
+            .map(|text| text.trim_start_matches(BYTE_ORDER_MARK).to_owned());
+        let is_toml = text.as_ref().is_ok_and(|it| toml::from_str::<IgnoredAny>(it).is_ok())
+            || path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml"))
+            || redis_conf::resembles_toml(&bytes);
+        if is_toml { text.map(Self::Toml).map_err(unreadable) } else { Ok(Self::Redis(bytes)) }
+    }
 }
 
 /// A syntax or value error in a configuration file, with its position.
@@ -143,13 +194,25 @@ pub(crate) fn parse(text: &str) -> Result<Layer, FileError> {
 }
 
 /// The node configuration for these settings. Reads the secret file, and resolves the advertised host name.
-pub(crate) fn config(settings: NodeSettings) -> Result<Config, SettingsError> {
+pub(crate) fn config(mut settings: NodeSettings) -> Result<Config, SettingsError> {
     let mut config = settings.config;
     config.check_persistence().map_err(SettingsError::Invalid)?;
     SETTINGS.iter().try_for_each(|it| it.check(&config)).map_err(SettingsError::Invalid)?;
+    if settings.is_standalone {
+        if settings.ports.listen.or(settings.ports.any_key).is_none() && !config.unixsocket_only {
+            // Some clients try only the first address of `localhost`.
+            let mut listener =
+                ClientListener::new((Ipv6Addr::LOCALHOST, config.listen.port()).into());
+            listener.is_optional = true;
+            config.listeners.push(listener);
+        }
+        set_standalone_ports(&mut settings.ports);
+    }
     set_listen_addresses(&mut config, &settings.ports)?;
     set_advertised_addresses(&mut config, settings.ports)?;
-    config.secret = settings.secret_file.map(|it| read_secret("secret-file", it)).transpose()?;
+    if let Some(path) = settings.secret_file {
+        config.secret = Some(read_secret("secret-file", path)?);
+    }
     if let Some(path) = settings.other_secret_file {
         let alone = || SettingsError::Invalid("--other-secret-file needs --secret-file".to_owned());
         let secret = config.secret.take().ok_or_else(alone)?;
@@ -157,6 +220,20 @@ pub(crate) fn config(settings: NodeSettings) -> Result<Config, SettingsError> {
     }
     config.admin_token = settings.admin_token_file.map(read_token).transpose()?;
     Ok(config)
+}
+
+/// Derives the other ports from the any-key port, unless both Redis ports are given.
+fn set_standalone_ports(ports: &mut Ports) {
+    ports.prefer_any_key();
+    if ports.listen.is_some() {
+        return;
+    }
+    let main = ports.any_key.map_or_else(|| Config::default().listen, ListenAddr::socket_addr);
+    let beside = |offset| SocketAddr::new(main.ip(), port_beside(main.port(), offset)).into();
+    ports.any_key = Some(main.into());
+    ports.listen = Some(beside(port_offset(|it| it.any_key)));
+    ports.http.get_or_insert(beside(port_offset(|it| it.http)));
+    ports.peer.get_or_insert(beside(port_offset(|it| it.peer)));
 }
 
 fn set_listen_addresses(config: &mut Config, ports: &Ports) -> Result<(), SettingsError> {
@@ -175,6 +252,7 @@ fn set_listen_addresses(config: &mut Config, ports: &Ports) -> Result<(), Settin
     config.any_key = addr_or_offset(ports.any_key, "any-key", port_offset(|it| it.any_key))?;
     config.http = addr_or_offset(ports.http, "http", port_offset(|it| it.http))?;
     config.peer = addr_or_offset(ports.peer, "peer", port_offset(|it| it.peer))?;
+    config.sentinel = ports.sentinel.map(|it| it.socket_addr_or(config.any_key.ip()));
     Ok(())
 }
 
@@ -189,7 +267,8 @@ fn set_advertised_addresses(config: &mut Config, ports: Ports) -> Result<(), Set
         Ok(Some(SocketAddr::new(ip, setting.port)))
     };
     config.advertise = advertise;
-    config.advertise_name = ports.advertise.and_then(Host::into_name);
+    config.advertise_name =
+        ports.advertise.and_then(Host::into_name).or(config.advertise_name.take());
     config.advertise_listen = advertised(ports.advertise_listen, "advertise-listen", listen)?;
     config.advertise_any_key = advertised(ports.advertise_any_key, "advertise-any-key", any_key)?;
     config.advertise_http = advertised(ports.advertise_http, "advertise-http", http)?;

@@ -5,6 +5,9 @@
 //! version u16 | len u16 | payload`; this and the form of a rejection are the same in all versions.
 //!
 //! The proofs cover all bytes of both hellos, so nobody can remove an offer of TLS. `peer_tls.rs` continues from here.
+//!
+//! A node without a secret may ask for a password instead. Only the caller proves it, so that a stranger gets no proof with
+//! which to test guesses. For such a node, the parameter `secret` is its password.
 
 use std::io;
 
@@ -30,12 +33,17 @@ const PACKET_HEADER_BYTES: usize = 8;
 const PAYLOAD_BYTES_MAX: usize = 1024;
 const REFUSAL_BYTES_MAX: usize = 512;
 const SECRETS_DIFFER: &str = "the secrets of the two nodes differ";
+const PASSWORDS_DIFFER: &str = "the passwords of the two nodes differ; with a redis.conf, nodes need the same \
+                                requirepass and users, or a --secret-file";
 const OTHER_CLUSTER: &str = "cluster ";
 const WELCOME: u8 = 0;
 const REFUSED: u8 = 1;
 
 /// The bit in [`Hello::offers`] for TLS.
 pub(crate) const OFFER_TLS: u8 = 1;
+
+/// The bit in [`Hello::offers`] of a node that connects only with those that have its password.
+pub(crate) const ASKS_PASSWORD: u8 = 2;
 
 layout! {
     /// Data that one end sends about itself.
@@ -68,6 +76,12 @@ layout! {
 impl Hello {
     pub(crate) fn offers_tls(&self) -> bool {
         self.offers.is_some_and(|offers| offers & OFFER_TLS != 0)
+    }
+
+    /// Returns true if the caller proves a secret or password. Either end may ask, so that no node becomes a member that
+    /// the others cannot call.
+    fn needs_caller_proof(&self, peer: &Self) -> bool {
+        self.has_secret || [self, peer].iter().any(|it| it.offers.unwrap_or(0) & ASKS_PASSWORD != 0)
     }
 }
 
@@ -107,7 +121,7 @@ pub(crate) async fn connect(
         return Err(HandshakeError::RefusedLocally(reason));
     }
     let statement = Statement::Handshake { hello: &hello, welcome };
-    if !is_proof(*callee_proof, secret, Role::Callee, statement) {
+    if !is_proof(*callee_proof, secret.filter(|_| own.has_secret), Role::Callee, statement) {
         // An empty packet instead of our proof makes the callee reject the connection, so that it logs the
         // reason, too.
         let rejection = async {
@@ -123,6 +137,7 @@ pub(crate) async fn connect(
         let reason = format!("found node {}, expected {}", peer.node, target.node);
         return Err(HandshakeError::RefusedLocally(reason));
     }
+    let secret = secret.filter(|_| own.needs_caller_proof(&peer));
     write_packet(stream, &proof(secret, Role::Caller, statement)).await?;
     read_response(stream).await?;
     Ok(peer)
@@ -177,15 +192,16 @@ async fn check_caller(
 
     let welcome = own.encode();
     let statement = Statement::Handshake { hello: &hello.payload, welcome: &welcome };
-    let callee_proof = proof(secret, Role::Callee, statement);
+    let callee_proof = proof(secret.filter(|_| own.has_secret), Role::Callee, statement);
     let packet = [&[WELCOME][..], &welcome, &callee_proof].concat();
     write_packet(stream, &packet).await?;
 
     let caller_proof = read_packet(stream).await?;
     let caller_proof =
         Proof::try_from(&caller_proof.payload[..]).map_err(|_| incompatible(SECRETS_DIFFER))?;
+    let secret = secret.filter(|_| own.needs_caller_proof(&peer));
     if !is_proof(caller_proof, secret, Role::Caller, statement) {
-        return Err(incompatible(SECRETS_DIFFER));
+        return Err(incompatible(if own.has_secret { SECRETS_DIFFER } else { PASSWORDS_DIFFER }));
     }
     write_packet(stream, &[WELCOME]).await?;
     Ok((peer, target.class))

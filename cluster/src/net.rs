@@ -1,8 +1,12 @@
 //! Network abstraction: the only module that opens tokio's sockets. A simulation implements its own
 //! [`Network`]. The implementation is selected at run time, so the simulated code is the released code.
 
+#[cfg(unix)]
+mod unix;
+
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -80,6 +84,23 @@ pub trait Network: Send + Sync + 'static {
     /// Listens for TCP connections.
     fn bind_tcp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>>;
 
+    /// As [`Self::bind_tcp`], but `[::]` leaves the IPv4 addresses to other listeners.
+    fn bind_tcp_one_family(
+        &self,
+        addr: SocketAddr,
+    ) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+        self.bind_tcp(addr)
+    }
+
+    /// Listens on a Unix socket with these permissions, or those of the umask. Replaces the socket file of a process that
+    /// has ended, and no other file. The file is removed with the listener. All its addresses are `127.0.0.1:0`.
+    ///
+    /// # Errors
+    /// The path cannot be used, or this network has no Unix sockets.
+    fn bind_unix(&self, _path: &Path, _mode: Option<u32>) -> io::Result<Box<dyn Listener>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Connects over TCP. Has no timeout: callers set a deadline.
     fn connect(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>>;
 
@@ -112,20 +133,35 @@ mod system {
 
     impl Network for SystemNet {
         fn bind_tcp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
+            async move { listen(socket_for(addr)?, addr) }.boxed()
+        }
+
+        fn bind_tcp_one_family(
+            &self,
+            addr: SocketAddr,
+        ) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
             async move {
-                let socket =
-                    if addr.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-                socket.set_reuseaddr(true)?;
-                socket.bind(addr)?;
-                Ok(Box::new(socket.listen(BACKLOG)?) as Box<dyn Listener>)
+                let socket = socket_for(addr)?;
+                if addr.is_ipv6() {
+                    SockRef::from(&socket).set_only_v6(true)?;
+                }
+                listen(socket, addr)
             }
             .boxed()
         }
 
+        #[cfg(unix)]
+        fn bind_unix(
+            &self,
+            path: &super::Path,
+            mode: Option<u32>,
+        ) -> io::Result<Box<dyn Listener>> {
+            super::unix::bind(path, mode)
+        }
+
         fn connect(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>> {
             async move {
-                let socket =
-                    if addr.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+                let socket = socket_for(addr)?;
                 // Linux lets a listener bind a connection's port only if both sockets have this option.
                 socket.set_reuseaddr(true)?;
                 let stream = socket.connect(addr).await?;
@@ -147,6 +183,16 @@ mod system {
         fn resolve<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
             async move { Ok(tokio::net::lookup_host(host).await?.collect()) }.boxed()
         }
+    }
+
+    fn socket_for(addr: SocketAddr) -> io::Result<TcpSocket> {
+        if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
+    }
+
+    fn listen(socket: TcpSocket, addr: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        socket.set_reuseaddr(true)?;
+        socket.bind(addr)?;
+        Ok(Box::new(socket.listen(BACKLOG)?))
     }
 
     /// Three probes within the idle time, as in Redis. Linux counts whole seconds, up to 32,767.

@@ -135,6 +135,12 @@ impl Peers {
         self.0.set_encryption(is_enabled);
     }
 
+    /// Sets the password for later connections of which either end requires it. It does not encrypt, and does not cover
+    /// gossip. No effect with a secret, or after the first call.
+    pub fn set_password(&self, password: Secret, is_required: bool) {
+        self.0.password.get_or_init(|| (password, is_required));
+    }
+
     /// Sets the cluster that this node created or joined. Connections to other clusters are closed.
     pub fn set_cluster(&self, cluster: ClusterId) {
         self.0.set_cluster(cluster);
@@ -331,7 +337,7 @@ impl Peers {
         let own = self.0.hello();
         let handshake = async {
             let (peer, class) =
-                handshake::accept(&mut stream, &own, self.0.secret.as_ref()).await?;
+                handshake::accept(&mut stream, &own, self.0.secret_or_password()).await?;
             let connection =
                 Authenticated { stream, role: Role::Callee, own: &own, peer: &peer, addr };
             Ok((self.0.negotiate_tls(connection).await?, peer, class))

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use scatterhoard_ring::{ClusterId, NodeId};
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::connection::{CloseReason, KeepAlive, PING_TICKS, UNRESPONSIVE_TICKS};
-use crate::handshake::{HandshakeError, Hello, OFFER_TLS};
+use crate::handshake::{ASKS_PASSWORD, HandshakeError, Hello, OFFER_TLS};
 use crate::log_limiter::LogLimiter;
 use crate::outbound::Outbound;
 use crate::peer_tls::{Authenticated, PeerTls};
@@ -43,7 +43,9 @@ pub(crate) struct LinkKey {
 pub(crate) struct Registry {
     pub(crate) net: Arc<dyn Network>,
     pub(crate) limits: PeerLimits,
-    pub(crate) secret: Option<Secret>,
+    secret: Option<Secret>,
+    /// The password, and whether this node asks for it.
+    pub(crate) password: OnceLock<(Secret, bool)>,
     /// `None` without a secret, and in a program without TLS.
     tls: Option<PeerTls>,
     offers_tls: AtomicBool,
@@ -103,6 +105,7 @@ impl Registry {
             offers_tls: AtomicBool::new(tls.is_some()),
             tls,
             secret: identity.secret,
+            password: OnceLock::new(),
             log_limiter: LogLimiter::default(),
             shutdown,
             tasks: Tasks::default(),
@@ -139,8 +142,15 @@ impl Registry {
             nonce: auth::nonce(self.secret.as_ref(), self.node, count),
             build: self.build.clone(),
             timers,
-            offers: self.offers_tls.load(Ordering::Relaxed).then_some(OFFER_TLS),
+            offers: match (&self.secret, self.password.get()) {
+                (None, Some((_, true))) => Some(ASKS_PASSWORD),
+                _ => self.offers_tls.load(Ordering::Relaxed).then_some(OFFER_TLS),
+            },
         }
+    }
+
+    pub(crate) fn secret_or_password(&self) -> Option<&Secret> {
+        self.secret.as_ref().or_else(|| self.password.get().map(|it| &it.0))
     }
 
     pub(crate) fn set_encryption(&self, is_enabled: bool) {

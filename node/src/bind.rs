@@ -22,6 +22,9 @@ const DESCRIPTOR_TIMEOUT: Duration = Duration::from_secs(30);
 /// Error codes of a process, and of a system, with too many open files: `EMFILE` and `ENFILE` on Linux and macOS.
 const TOO_MANY_FILES: [i32; 2] = [24, 23];
 
+/// Error codes of a system without IPv6: `EPROTONOSUPPORT` and `EAFNOSUPPORT`.
+const NO_SUCH_FAMILY: [i32; 2] = if cfg!(target_os = "linux") { [93, 97] } else { [43, 47] };
+
 /// Pause between two attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
@@ -50,6 +53,12 @@ where
             Err(error) => return Err(StartError::Bind { addr, error }),
         }
     }
+}
+
+/// Returns true if the error means that this machine lacks the address.
+pub(crate) fn is_absent(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::AddrNotAvailable
+        || error.raw_os_error().is_some_and(|code| NO_SUCH_FAMILY.contains(&code))
 }
 
 /// Time for which an error may end by itself.

@@ -2,6 +2,9 @@
 //! generated from the declarations in [`table`].
 
 mod format;
+mod import;
+mod initial;
+mod listener;
 mod memory_size;
 mod setting;
 mod table;
@@ -17,6 +20,8 @@ use scatterhoard_ring::{ClusterSettings, PartitionCount, PersistenceMode};
 use scatterhoard_store::Policy;
 
 pub use self::format::parse_partition_count;
+pub(crate) use self::initial::InitialSetting;
+pub use self::listener::ClientListener;
 use self::setting::Parameter;
 pub(crate) use self::setting::Setter;
 pub use self::setting::{Flag, Section, Setting, TextKind};
@@ -81,8 +86,11 @@ impl Config {
     }
 
     /// An address that protected mode forbids: reachable from other machines without a password or secret.
-    pub(crate) fn unprotected_address(&self) -> Option<SocketAddr> {
-        let has_password = self.requirepass.as_ref().is_some_and(|password| !password.is_empty());
+    #[must_use]
+    pub fn unprotected_address(&self) -> Option<SocketAddr> {
+        // With `users`, the start fails later if the default user is open.
+        let has_password = !self.users.is_empty()
+            || self.requirepass.as_ref().is_some_and(|password| !password.is_empty());
         let open_to_clients = self.client_address_beyond_loopback().filter(|_| !has_password);
         let open_to_peers =
             Some(self.peer).filter(|peer| is_beyond_loopback(peer) && self.secret.is_none());
@@ -91,7 +99,18 @@ impl Config {
 
     /// An address at which clients on other machines can reach this node.
     pub(crate) fn client_address_beyond_loopback(&self) -> Option<SocketAddr> {
-        [self.listen, self.any_key, self.http].into_iter().find(is_beyond_loopback)
+        let further = self.listeners.iter().map(|it| it.addr);
+        let redis = [self.listen, self.any_key].into_iter().chain(further);
+        // With a rule of its own, the Sentinel port does not depend on `requirepass`.
+        let sentinel =
+            self.sentinel.filter(|_| self.sentinel_password.as_ref().is_none_or(String::is_empty));
+        let http = self.serves_http().then_some(self.http);
+        redis.filter(|_| !self.unixsocket_only).chain(http).chain(sentinel).find(is_beyond_loopback)
+    }
+
+    /// Returns false if HTTP would bypass the permissions of the Unix socket.
+    pub(crate) const fn serves_http(&self) -> bool {
+        !self.unixsocket_only || self.admin_token.is_some()
     }
 }
 

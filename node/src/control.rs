@@ -23,4 +23,5 @@ mod recorded;
 pub(crate) mod recovery;
 pub(crate) mod reshape;
 pub(crate) mod state_file;
+pub(crate) mod takeover;
 pub(crate) mod upgrade;

@@ -6,6 +6,7 @@
 //! 3. Clients get a push message. Other nodes poll the leader, which answers under its lease. An answer proves freshness
 //!    from the send time of its request on.
 //! 4. If a node stops leading, or its lease expires, its tracking clients must drop everything.
+//! 5. Clients of the any-key port also track the keys of other nodes: `tracking/relay.rs`.
 
 pub(crate) mod context;
 pub(crate) mod listener;

@@ -29,7 +29,9 @@ mod tls;
 mod users;
 
 pub use clock::{SystemClock, WallClock};
-pub use config::{AnyKeyReads, Config, PreferredEndpoint, Requirement, TlsClientUser};
+pub use config::{
+    AnyKeyReads, ClientListener, Config, PreferredEndpoint, Requirement, TlsClientUser,
+};
 #[cfg(any(test, fuzzing))]
 pub use control::messages::fuzz;
 pub use control::state_file::{StateDir, SystemStateDir};

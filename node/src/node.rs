@@ -1,6 +1,8 @@
 //! Lifecycle of a node: start, joining a cluster, leaving it, and shutdown.
 
 mod peer_service;
+mod ports;
+mod takeover;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,9 +13,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use scatterhoard_cluster::{
-    BoxStream, Identity, Listener, Network, PeerLimits, Peers, SystemNet, Tasks,
-};
+use scatterhoard_cluster::{BoxStream, Identity, Network, PeerLimits, Peers, SystemNet, Tasks};
 use scatterhoard_replication::{AddressResolver, ClusterMapWatch, MultiRaft};
 use scatterhoard_ring::{ClusterMap, Endpoints, GroupId, NodeId};
 use tokio::runtime::Handle;
@@ -21,12 +21,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use self::ports::Ports;
 use crate::admin::context::AdminContext;
-use crate::admin::http;
 use crate::admin::monitor;
-use crate::bind;
 use crate::clock::{SyncedClock, SystemClock, WallClock};
-use crate::config::{Config, RuntimeConfig};
+use crate::config::{Config, InitialSetting, RuntimeConfig};
 use crate::control::announcer;
 use crate::control::clock_sync;
 use crate::control::cold_start;
@@ -59,10 +58,10 @@ use crate::partition::routing_table;
 use crate::partition::sweeper;
 use crate::pubsub;
 use crate::rng::Rng;
+use crate::runtime_config::log_level::LogLevel;
 use crate::server::clients::Clients;
 use crate::server::context::ServerContext;
-use crate::server::internal::InternalExecutor;
-use crate::server::listener;
+use crate::server::key_move;
 use crate::server::session;
 use crate::server::{watch_shard_channels, watch_users};
 use crate::shared::{Shared, VERSION};
@@ -175,17 +174,18 @@ impl Node {
     /// # Errors
     /// As [`Self::listen`].
     pub fn listen_with_disk(
-        config: Config,
+        mut config: Config,
         environment: Environment,
         mut runtimes: Vec<Handle>,
         disk: Option<Arc<dyn Disk>>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
             check_protected_mode(&config)?;
+            let initial_settings = config.parse_initial_settings().map_err(StartError::Refused)?;
             let Environment { net, wall, seed, state_dir } = environment;
             let shutdown = CancellationToken::new();
             let tls = Tls::start(&config, &wall, &shutdown).await.map_err(StartError::Refused)?;
-            let ports = Ports::bind(&config, &*net).await?;
+            let ports = Ports::bind(&mut config, &*net).await?;
             let (endpoints, chance) =
                 (advertised_endpoints(&config, &ports.bound), Arc::new(Rng::new(seed)));
             let node = chance.node_id();
@@ -198,7 +198,6 @@ impl Node {
             let users = Users::new(&config, maps.clone()).map_err(StartError::Refused)?;
             let groups =
                 MultiRaft::new(peers.clone(), address_resolver(maps.clone()), shutdown.clone());
-            groups.set_transfer_rate(settings.transfer_rate());
             runtimes.insert(0, Handle::current());
             groups.set_runtimes(runtimes.clone());
             let shared = Arc::new(Shared {
@@ -218,16 +217,15 @@ impl Node {
                 cluster_map: maps,
                 peers,
                 settings,
+                log_level: LogLevel::default(),
                 stats: Arc::default(),
                 runtimes,
                 tasks: Tasks::default(),
                 shutdown,
             });
             let core = connect_layers(shared, groups, state_dir);
-            watch_users(&core);
-            core.shared.tasks.spawn(routing_table::serve(Arc::clone(&core.partitions)));
-            core.shared.tasks.spawn(pubsub::tasks::serve(Arc::clone(&core.partitions.pubsub)));
-            ports.start_servers(&core);
+            apply_initial_settings(&core, initial_settings);
+            start_serving(&core, ports);
             Ok(Self { core })
         })
     }
@@ -267,6 +265,7 @@ impl Node {
             core.shared.tasks.spawn(watch_shard_channels(Arc::clone(core)));
             core.shared.tasks.spawn(health::watch_event_loop(Arc::clone(&core.control)));
             core.shared.tasks.spawn(health::watch_round_trips(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(key_move::end_abandoned_moves(Arc::clone(core)));
             Ok(())
         })
     }
@@ -281,6 +280,12 @@ impl Node {
     #[must_use]
     pub fn addresses(&self) -> Addresses {
         Addresses(self.core.shared.endpoints)
+    }
+
+    /// Registers the function that changes the log for `CONFIG SET loglevel`, which fails without one. It gets `debug`,
+    /// `verbose`, `notice`, `warning` or `nothing`, and must not block.
+    pub fn on_log_level(&self, change: impl Fn(&str) + Send + 'static) {
+        self.core.shared.log_level.set_listener(Box::new(change));
     }
 
     /// An in-process connection to the port for cluster clients, without a socket. It counts as a client;
@@ -389,50 +394,33 @@ impl Node {
     }
 }
 
-/// The listeners. They are bound before anything else is started.
-struct Ports {
-    bound: Endpoints,
-    listen: Box<dyn Listener>,
-    any_key: Box<dyn Listener>,
-    http: Box<dyn Listener>,
-    peer: Box<dyn Listener>,
+/// Starts the tasks that run before the node is a member.
+fn start_serving(core: &Arc<ServerContext>, ports: Ports) {
+    watch_users(core);
+    core.shared.tasks.spawn(routing_table::serve(Arc::clone(&core.partitions)));
+    core.shared.tasks.spawn(pubsub::tasks::serve(Arc::clone(&core.partitions.pubsub)));
+    crate::control::takeover::prepare(&core.control);
+    ports.start_servers(core);
 }
 
-impl Ports {
-    async fn bind(config: &Config, net: &dyn Network) -> Result<Self, StartError> {
-        let bind = async |addr| {
-            let listener = bind::bind(addr, || net.bind_tcp(addr)).await?;
-            let local = listener.local_addr().map_err(|error| StartError::Bind { addr, error })?;
-            Ok((listener, local))
-        };
-        let (peer, peer_addr) = bind(config.peer).await?;
-        let (listen, listen_addr) = bind(config.listen).await?;
-        let (any_key, any_key_addr) = bind(config.any_key).await?;
-        let (http, http_addr) = bind(config.http).await?;
-        let bound = Endpoints {
-            peer: peer_addr,
-            listen: listen_addr,
-            any_key: any_key_addr,
-            http: http_addr,
-        };
-        Ok(Self { bound, listen, any_key, http, peer })
+fn apply_initial_settings(core: &ServerContext, settings: Vec<InitialSetting>) {
+    for setting in settings {
+        match setting {
+            InitialSetting::Declared(setter, bits) => {
+                // A file that repeats a default has not chosen it.
+                let cell = (setter.cell)(&core.shared.settings);
+                if cell.get() != bits {
+                    cell.set(bits);
+                }
+            }
+            InitialSetting::OutputLimit(limit) => core.partitions.pubsub.set_output_limit(limit),
+            InitialSetting::TrackedKeysCount(count) => {
+                core.invalidation.tracking.set_keys_count_limit(count)
+            }
+            InitialSetting::Ignored => {}
+        }
     }
-
-    fn start_servers(self, core: &Arc<ServerContext>) {
-        let clients = listener::Acceptor::start(core);
-        let service = Arc::new(peer_service::PeerService(Arc::clone(core)));
-        let peers = core.shared.peers.clone();
-        core.shared.tasks.spawn(async move { peers.serve(self.peer, service).await });
-        core.shared.tasks.spawn(listener::serve(clients.clone(), self.listen, Origin::Cluster));
-        core.shared.tasks.spawn(listener::serve(clients, self.any_key, Origin::AnyKey));
-        core.shared.tasks.spawn(listener::close_idle_clients(Arc::clone(core)));
-        let shared = Arc::clone(&core.shared);
-        core.shared.tasks.spawn(async move {
-            shared.shutdown.run_until_cancelled(shared.tls.watch_files()).await;
-        });
-        let commands = Arc::new(InternalExecutor(Arc::clone(core)));
-        core.shared.tasks.spawn(http::serve(Arc::clone(&core.admin), commands, self.http));
-    }
+    core.partitions.groups.set_transfer_rate(core.shared.settings.transfer_rate());
 }
 
 /// Creates the state of all layers, from the lowest to the highest. The functions that are passed to a lower
@@ -451,7 +439,9 @@ fn connect_layers(
             Arc::new(InvalidationListener::new(tracking, near, node, new))
         }
     };
-    let clients = Arc::new(Clients::new(shared.config.clients_max, shared.shutdown.clone()));
+    let clients = Arc::new(
+        Clients::new(shared.config.clients_max, shared.shutdown.clone()).with_ids_of(shared.node),
+    );
     let slots_listener = {
         let near = Arc::clone(&near);
         Box::new(move |map: &ClusterMap| near.remove_replaced_partitions(map))
@@ -502,7 +492,8 @@ fn identity_of(config: &Config, node: NodeId) -> Identity {
 
 /// A message may contain the largest value plus its overhead.
 fn limits_of(config: &Config) -> PeerLimits {
-    PeerLimits { message_bytes_max: config.value_bytes_max + (16 << 20), ..PeerLimits::default() }
+    let value_bytes_max = config.value_bytes_max.max(config.joined_value_bytes_max);
+    PeerLimits { message_bytes_max: value_bytes_max + (16 << 20), ..PeerLimits::default() }
 }
 
 /// The advertised addresses: the configured ones, or else those of the listeners.

@@ -1,5 +1,7 @@
 //! Origin of commands.
 
+use scatterhoard_ring::Database;
+
 /// The port that received a command. It decides how commands for keys of other nodes are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
@@ -9,4 +11,12 @@ pub(crate) enum Origin {
     AnyKey,
     /// A request from a peer: it gets no result for keys that this node does not lead, and retries elsewhere.
     Peer,
+}
+
+impl Origin {
+    /// The origin of the commands of a client of this port that has selected a database. Redis Cluster has only
+    /// database 0, so a client that selects another one expects a single server.
+    pub(crate) fn in_database(self, selected: Database) -> Self {
+        if self == Self::Cluster && selected != Database::ZERO { Self::AnyKey } else { self }
+    }
 }

@@ -5,6 +5,7 @@ pub(crate) mod copies;
 pub(crate) mod draft;
 pub(crate) mod eviction;
 pub(crate) mod job;
+pub(crate) mod key_move;
 pub(crate) mod listener;
 pub(crate) mod long_work;
 pub(crate) mod memory;
@@ -82,7 +83,7 @@ pub(crate) struct Source {
 
 /// Commands that another node has forwarded. They are logged with a receipt, and only in the term that it expects.
 pub(crate) struct ForwardedWrites {
-    request: RequestId,
+    pub(crate) request: RequestId,
     /// `None`: the sender expects another partition or generation.
     term: Option<u64>,
     /// Positions of the commands in the request.
@@ -270,6 +271,7 @@ pub(crate) struct Partition {
     nonces_count: AtomicU64,
     /// False if the wait queue is empty. Changes only while that is locked.
     may_have_waiters: AtomicBool,
+    moves: key_move::MoveTasks,
     queue: mpsc::Sender<WriteBatch>,
     state_machine: Arc<PartitionStateMachine>,
 }
@@ -298,6 +300,7 @@ impl Partition {
             replicas_min,
             nonces_count: AtomicU64::new(0),
             may_have_waiters: AtomicBool::new(false),
+            moves: key_move::MoveTasks::default(),
             queue,
             state_machine,
         };
@@ -322,7 +325,8 @@ impl Partition {
 
     /// Returns true if the partition has fewer voters than the cluster requires for writes.
     pub(crate) fn has_too_few_replicas(&self) -> bool {
-        self.group.voters_count() < self.replicas_min
+        // No node can join during the first import.
+        self.group.voters_count() < self.replicas_min && !self.memory.settings().is_importing()
     }
 
     /// The term in which this replica leads, if its lease is valid at this moment.

@@ -36,7 +36,7 @@ use self::broker::{Broker, Source};
 pub(crate) use self::broker::{PubSubStats, Receivers};
 use self::link::Link;
 pub(crate) use self::local::{SubscribeError, Version};
-pub(crate) use self::monitors::Monitors;
+pub(crate) use self::monitors::{FeedError, Monitors, TooManyMonitors};
 pub(crate) use self::subscriber::Subscriber;
 pub(crate) use self::topics::{Matcher, Name, SLICE_WORK_MAX};
 use self::wire::Message;
@@ -129,6 +129,18 @@ impl PubSub {
         let mut broker = self.broker.lock();
         broker.local.add(subscriber, kind, name)?;
         Ok(broker.replicate())
+    }
+
+    /// Gives a subscription the current scope of its subscriber.
+    pub(crate) fn update_scope(
+        &self,
+        subscriber: &Subscriber,
+        kind: TopicKind,
+        name: &Name,
+    ) -> Version {
+        let mut broker = self.broker.lock();
+        broker.local.update_scope(subscriber, kind, name);
+        broker.replicate()
     }
 
     /// Removes a subscription. No further message is queued for it.

@@ -2,6 +2,7 @@
 //! `config/table.rs`.
 
 pub(crate) mod encoding_limits;
+pub(crate) mod log_level;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -28,6 +29,11 @@ impl Live {
     pub(crate) fn set(&self, bits: u64) {
         self.bits.store(bits, Ordering::Relaxed);
         self.was_set.store(true, Ordering::Relaxed);
+    }
+
+    /// Replaces the value, which does not count as `CONFIG SET`.
+    pub(crate) fn swap(&self, bits: u64) -> u64 {
+        self.bits.swap(bits, Ordering::Relaxed)
     }
 
     /// Returns true after `CONFIG SET`, even to the initial value.
@@ -75,6 +81,10 @@ pub(crate) enum SettingError {
          volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction"
     )]
     Policy,
+    #[error("argument(s) must be one of the following: debug, verbose, notice, warning, nothing")]
+    LogLevel,
+    #[error("the program that embeds this node controls the log")]
+    FixedLog,
     #[error(transparent)]
     EventClass(UnknownEventClass),
     #[error("Wrong number of arguments in buffer limit configuration.")]

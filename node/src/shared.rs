@@ -22,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::{SyncedClock, WallClock as _};
 use crate::config::{Config, RuntimeConfig};
 use crate::rng::Rng;
+use crate::runtime_config::log_level::LogLevel;
 use crate::stats::Stats;
 use crate::storage::Storage;
 use crate::tls::Tls;
@@ -49,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) peers: Peers,
     /// Settings that can change at runtime.
     pub(crate) settings: Arc<RuntimeConfig>,
+    pub(crate) log_level: LogLevel,
     /// Set if this node has a data folder.
     pub(crate) storage: Option<Storage>,
     pub(crate) tls: Tls,

@@ -103,6 +103,11 @@ impl Tls {
         self.is_required.load(Ordering::Relaxed)
     }
 
+    /// As [`Self::is_required`], for a port that may have its own rule.
+    pub(crate) fn is_required_by(&self, rule: Option<Requirement>) -> bool {
+        rule.map_or_else(|| self.is_required(), |rule| rule == Requirement::Required)
+    }
+
     /// The value of `CONFIG GET tls`.
     pub(crate) fn mode_name(&self) -> &'static str {
         match (self.is_enabled(), self.is_required()) {
@@ -145,11 +150,21 @@ impl Tls {
         stream: BoxStream,
         from: SocketAddr,
     ) -> io::Result<Connection> {
+        self.accept_by(None, stream, from).await
+    }
+
+    /// As [`Self::accept`], for a port that may have its own rule.
+    pub(crate) async fn accept_by(
+        &self,
+        rule: Option<Requirement>,
+        stream: BoxStream,
+        from: SocketAddr,
+    ) -> io::Result<Connection> {
         let plain = |stream| Connection { stream, is_encrypted: false, user: None };
         let Some(server) = &self.server else { return Ok(plain(stream)) };
         let mut stream = BufReader::with_capacity(READ_BYTES, stream);
         // The pool of a plain client may open a connection long before its first command.
-        let received = match self.is_required() {
+        let received = match self.is_required_by(rule) {
             true => timeout(handshake::TIMEOUT, stream.fill_buf()).await??,
             false => stream.fill_buf().await?,
         };

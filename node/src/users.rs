@@ -2,19 +2,27 @@
 //!
 //! Before its first map, a node has only a provisional default user. A named user may have been deleted meanwhile, so
 //! `--acl-file` cannot stand in for the map.
+//!
+//! The lines of [`Config::users`] stand in for the users with which the cluster was created, until a command changes those.
+//! So an edited redis.conf applies after a restart, as in Redis, although the data folder has the earlier users.
 
+mod disabled;
 mod log;
+mod passwords;
 
 use std::io::Read as _;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use scatterhoard_cluster::Secret;
 use scatterhoard_command::acl::{PasswordHash, Passwords, User, UserTable};
 use scatterhoard_replication::ClusterMapWatch;
 use scatterhoard_ring::{Epoch, UserRules};
+use tracing::warn;
 
+use self::disabled::without_commands;
 pub(crate) use self::log::{Context, DenialLog, Denied};
 use crate::config::Config;
 
@@ -30,6 +38,15 @@ pub(crate) struct Users {
     /// True if protected mode forbids a default user without a password.
     pub(crate) is_protected: bool,
     pub(crate) log: DenialLog,
+    /// What this node proves to peers that have a redis.conf and no secret.
+    pub(crate) peer_password: Option<Secret>,
+    /// The default user of a redis.conf.
+    file_default: Option<User>,
+    /// The users of the cluster at the start of this node.
+    first_epoch: OnceLock<Epoch>,
+    /// True if `seed` comes from [`Config::users`].
+    has_lines: bool,
+    disabled_commands: Vec<String>,
     maps: ClusterMapWatch,
     state: RwLock<State>,
 }
@@ -57,12 +74,18 @@ impl Users {
     /// Reads `--acl-file`. The error names the file and the cause.
     pub(crate) fn new(config: &Config, maps: ClusterMapWatch) -> Result<Self, String> {
         let requirepass = hash_of(config.requirepass.as_deref().unwrap_or_default().as_bytes());
-        let file = config
-            .acl_file
-            .as_deref()
-            .map(|path| read_file(path, requirepass))
-            .transpose()?
-            .unwrap_or_default();
+        let has_lines = !config.users.is_empty();
+        let file = match config.acl_file.as_deref().filter(|_| !has_lines) {
+            Some(path) => read_file(path, requirepass)?,
+            None => UserTable::parse_file(config.users.join("\n").as_bytes(), requirepass)
+                .map_err(|error| format!("users:{error}"))?,
+        };
+        let explicit = passwords::with_requirepass(&file, requirepass);
+        let disabled_commands = config.disabled_commands.clone();
+        disabled::check(&disabled_commands)?;
+        // Nodes that join refuse these commands, too. But without ACL, nobody could ever allow them again.
+        let shared = disabled_commands.iter().filter(|it| !it.eq_ignore_ascii_case("acl"));
+        let file = without_commands(file, &Vec::from_iter(shared.cloned()));
         let seed = UserRules {
             epoch: Epoch::default(),
             encoded: file.encode().map_err(|error| error.to_string())?,
@@ -72,9 +95,78 @@ impl Users {
             RwLock::new(State { epoch: None, requirepass, shared_default, table: Arc::default() });
         let is_protected =
             config.protected_mode && config.client_address_beyond_loopback().is_some();
-        let users = Self { seed, is_protected, log: DenialLog::default(), maps, state };
+        let users = Self {
+            seed,
+            is_protected,
+            log: DenialLog::default(),
+            peer_password: passwords::for_peers(&explicit),
+            file_default: config.replaces_redis.then(|| User::clone(explicit.default_user())),
+            first_epoch: OnceLock::new(),
+            has_lines,
+            disabled_commands,
+            maps,
+            state,
+        };
         users.update(|_| {});
+        if has_lines && is_protected && users.is_open() {
+            return Err(
+                "protected mode: other machines can reach this node, so the user default needs \
+                        a password, or `off`"
+                    .to_owned(),
+            );
+        }
         Ok(users)
+    }
+
+    /// The users of [`Config::users`], if it has any.
+    pub(crate) fn of_lines(&self) -> Option<UserTable> {
+        self.has_lines.then(|| UserTable::decode(&self.seed.encoded))
+    }
+
+    /// The users that these rules of a map stand for at this node.
+    pub(crate) fn in_effect(&self, rules: &UserRules) -> UserTable {
+        let own = self.of_lines().filter(|_| rules.epoch == self.seed.epoch);
+        let mut table = own.unwrap_or_else(|| UserTable::decode(&rules.encoded));
+        if self.first_epoch.get() == Some(&rules.epoch) {
+            self.protect_default(&mut table, rules.epoch == self.seed.epoch);
+        }
+        table
+    }
+
+    /// The password of a redis.conf replaces that of an earlier file, and closes a default user that a command has opened.
+    fn protect_default(&self, table: &mut UserTable, is_seed: bool) {
+        let Some(own) = self.file_default.as_ref().filter(|it| !it.is_open()) else { return };
+        let mut default = User::clone(table.default_user());
+        let is_outdated = if default.passwords == Passwords::OF_NODE {
+            self.has_lines && self.requirepass().is_none()
+        } else {
+            is_seed || default.is_open()
+        };
+        if is_outdated && default.is_enabled {
+            (default.is_enabled, default.passwords) = (own.is_enabled, own.passwords.clone());
+            table.insert(default);
+        }
+    }
+
+    fn warn_if_lines_differ(&self, rules: &UserRules) {
+        let Some(own) = self.of_lines() else {
+            if self.file_default.is_some() && rules.encoded != self.seed.encoded {
+                warn!(
+                    "the configuration file has no users, so those of the cluster apply; see ACL LIST"
+                );
+            }
+            return;
+        };
+        let shared = UserTable::decode(&rules.encoded);
+        if own.iter().map(|it| it.line()).eq(shared.iter().map(|it| it.line())) {
+            return;
+        }
+        let effect = if rules.epoch == self.seed.epoch {
+            "apply only at this node"
+        } else {
+            "do NOT apply, because a command has changed those of the cluster"
+        };
+        warn!("the users of the configuration file {effect}; ACL LOAD gives them to all nodes");
     }
 
     /// Takes the users of a new map.
@@ -82,7 +174,10 @@ impl Users {
         if self.epoch() == Some(rules.epoch) {
             return Adoption::Unchanged;
         }
-        let (table, mut adoption) = (UserTable::decode(&rules.encoded), Adoption::Changed);
+        if self.first_epoch.set(rules.epoch).is_ok() {
+            self.warn_if_lines_differ(rules);
+        }
+        let (table, mut adoption) = (self.in_effect(rules), Adoption::Changed);
         self.update(|state| {
             if state.epoch.is_none() && state.shared_default != *table.default_user() {
                 adoption = Adoption::DefaultWasWrong;
@@ -105,10 +200,17 @@ impl Users {
         let mut default = User::clone(&state.shared_default);
         if state.requirepass.is_none() {
             default.passwords = default.passwords.without_requirepass();
+            // Protected mode has accepted the lines instead of `requirepass`.
+            if let Some(own) = self.of_lines().filter(|_| self.is_protected && default.is_open()) {
+                default.is_enabled = own.default_user().is_enabled;
+                default.passwords = own.default_user().passwords.without_requirepass();
+            }
         } else if self.is_protected && default.is_open() {
             default.passwords = Passwords::OF_NODE;
         }
-        Arc::make_mut(&mut state.table).insert(default);
+        let mut table = UserTable::clone(&state.table);
+        table.insert(default);
+        state.table = Arc::new(without_commands(table, &self.disabled_commands));
     }
 
     pub(crate) fn requirepass(&self) -> Option<PasswordHash> {

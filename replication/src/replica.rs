@@ -40,6 +40,7 @@ use crate::{RaftTimers, compaction};
 
 mod heartbeats;
 mod leadership;
+mod majority_sync;
 mod reshape;
 mod sole;
 #[cfg(test)]

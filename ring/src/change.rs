@@ -151,6 +151,8 @@ pub enum MapChange {
         /// Epoch of the last step.
         changed: Epoch,
     },
+    /// Removes the [mark of an import](crate::Persistence::is_importing). The keys must be synced.
+    FinishImport,
 }
 
 /// Reason why a change was rejected. The map is unchanged, including its epoch. Every controller replica
@@ -258,6 +260,7 @@ impl ClusterMap {
             }
             MapChange::SetPersistence { mode } => next.set_persistence(*mode)?,
             MapChange::AdvancePersistence { changed } => next.advance_persistence(*changed)?,
+            MapChange::FinishImport => next.finish_import()?,
             MapChange::MarkLeaving { node } => next.mark_leaving(*node)?,
             MapChange::RemoveMember { node } => next.remove_member(*node)?,
             MapChange::ForgetRemoved { node } => {

@@ -74,6 +74,9 @@ impl MapChange {
 /// the first form, which starts with the cluster id. No cluster has this id, so both forms can stand in any message.
 const VERSIONS_FOLLOW: ClusterId = ClusterId::new(0);
 
+/// Precedes the versions of a map with [`Persistence::is_importing`]. No cluster has this version.
+const IMPORTING: ClusterVersion = ClusterVersion::new(0);
+
 /// The first form of a cluster map after the cluster id: without fields that follow from others.
 #[derive(Serialize, Deserialize)]
 struct EncodedMap {
@@ -145,16 +148,19 @@ impl Serialize for ClusterMap {
             (self.cluster, rest).serialize(serializer)
         } else {
             let settings = (&self.users, self.persistence);
-            (VERSIONS_FOLLOW, required, active, &self.partitioning, settings, self.cluster, rest)
-                .serialize(serializer)
+            let fields = (required, active, &self.partitioning, settings, self.cluster, rest);
+            match self.persistence.is_importing {
+                true => (VERSIONS_FOLLOW, IMPORTING, fields).serialize(serializer),
+                false => (VERSIONS_FOLLOW, fields).serialize(serializer),
+            }
         }
     }
 }
 
 impl<'de> Deserialize<'de> for ClusterMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // The length of the longer form. bincode does not write it, and reads only the elements that are requested.
-        deserializer.deserialize_tuple(7, MapVisitor)
+        // The length of the longest form. bincode does not write it, and reads only the elements that are requested.
+        deserializer.deserialize_tuple(8, MapVisitor)
     }
 }
 
@@ -171,9 +177,10 @@ impl<'de> Visitor<'de> for MapVisitor {
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<ClusterMap, A::Error> {
         let mut cluster = next_field(&mut fields)?;
         let (mut versions, mut partitioning) = (Versions::at(ClusterVersion::FIRST), None);
-        let mut settings = Default::default();
+        let mut settings: (UserRules, Persistence) = Default::default();
         if cluster == VERSIONS_FOLLOW {
-            let required = next_field(&mut fields)?;
+            let first = next_field(&mut fields)?;
+            let required = if first == IMPORTING { next_field(&mut fields)? } else { first };
             if required <= ClusterVersion::FIRST || ClusterVersion::LATEST < required {
                 let text = format!("the cluster map needs cluster version {required}");
                 return Err(A::Error::custom(text));
@@ -181,6 +188,7 @@ impl<'de> Visitor<'de> for MapVisitor {
             versions = Versions { required, active: next_field(&mut fields)? };
             partitioning = Some(next_field(&mut fields)?);
             settings = next_field(&mut fields)?;
+            settings.1.is_importing = first == IMPORTING;
             cluster = next_field(&mut fields)?;
         }
         let rest: EncodedMap = next_field(&mut fields)?;
@@ -233,6 +241,21 @@ mod tests {
             hex(&example().encode()),
             "02070106030164fb2c01fbc201fb3075fa00fc00000004000201026e310000fc0100000afbfb3f00fc0100000afbeb1800fc0100000afbd31c00fc0100000afbbb200105302e312e30010100fdbc9a7856341200000f6e3230303135393938333433383638017a01fe010000000000000000000000000080fe09000700fc2e00000afbeb1800fc2e00000afbd31c00fc2e00000afbbb200005302e312e300102000103026e3300fc0300000afbfb3f020000fb00200102010201010201010101fb0020fb0040010302030104fdbc9a785634120000010301030101010100010100000005"
         );
+    }
+
+    #[test]
+    fn the_mark_of_an_import_adds_one_byte_until_it_is_removed() {
+        let mut plain = single_node_map(1);
+        assert_eq!(plain.clone().with_import(), Err(InvariantError::Versions));
+        plain.members.values_mut().for_each(|it| it.version = "0.1.1+v1-2".to_owned());
+        plain.versions = Versions::at(ClusterVersion::new(2));
+        let (mut marked, mut bytes) = (plain.clone().with_import().unwrap(), plain.encode());
+        bytes.insert(2, 0);
+        assert_eq!(marked.encode(), bytes);
+        assert_eq!(ClusterMap::decode(&bytes).as_ref(), Ok(&marked));
+        apply_change(&mut marked, MapChange::FinishImport);
+        assert_eq!(marked.persistence, plain.persistence);
+        assert!(try_apply_change(&mut marked, MapChange::FinishImport).is_err());
     }
 
     #[test]

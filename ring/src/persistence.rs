@@ -81,6 +81,10 @@ pub struct Persistence {
     pub since: Epoch,
     /// No leader uses an earlier Unix time, because writes that the last cold start has lost may have used it.
     pub time_ms_min: u64,
+    /// The creator of the cluster has not imported and synced all its first keys yet. No client or other node has used
+    /// the cluster, so a data folder with this map is void. The [codec](crate::codec) writes it only if it is set.
+    #[serde(skip)]
+    pub is_importing: bool,
 }
 
 impl Persistence {
@@ -116,6 +120,22 @@ impl ClusterMap {
         self.persistence.promised = mode;
         self.check()?;
         Ok(self)
+    }
+
+    /// Marks a new cluster as [incomplete](Persistence::is_importing).
+    ///
+    /// # Errors
+    /// Its cluster version lacks persistence.
+    pub fn with_import(mut self) -> Result<Self, InvariantError> {
+        self.persistence.is_importing = true;
+        self.check()?;
+        Ok(self)
+    }
+
+    pub(crate) fn finish_import(&mut self) -> Result<(), ChangeError> {
+        std::mem::take(&mut self.persistence.is_importing)
+            .then_some(())
+            .ok_or(ChangeError::Unchanged)
     }
 
     /// As [`Self::recover_controller`], for a survivor that becomes a member in the same step.

@@ -69,6 +69,10 @@ pub enum Feature {
     Users,
     /// Data folders, backups and exports.
     Persistence,
+    /// Tracking, lists of clients and monitors across nodes.
+    OneServer,
+    /// Moves of keys between databases.
+    KeyMoves,
 }
 
 impl Feature {
@@ -86,7 +90,9 @@ impl Feature {
             | Self::CombinedForwarding
             | Self::EncryptedGossip
             | Self::Users
-            | Self::Persistence => ClusterVersion(2),
+            | Self::Persistence
+            | Self::OneServer
+            | Self::KeyMoves => ClusterVersion(2),
         }
     }
 
@@ -105,6 +111,8 @@ impl Feature {
             Self::EncryptedGossip => "encrypted gossip",
             Self::Users => "a change of users",
             Self::Persistence => "persistence, a backup or an export",
+            Self::OneServer => "a command for the clients or keys of all nodes",
+            Self::KeyMoves => "MOVE",
         }
     }
 }

@@ -208,6 +208,10 @@ def run(cluster, names):
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(cluster.stop)
         cluster.start()
+        if "bullmq" in names:
+            command = ["node", HERE / "node/count_workers.js", *(cluster.urls(it)["REDIS_URL"] for it in NODES)]
+            counted = subprocess.run(command, timeout=TIMEOUT_SECONDS, check=False)
+            checks.require(counted.returncode == 0, "getWorkers() of BullMQ misses workers of other nodes")
         for name in names:
             if name in QUEUES:
                 urls = {node: cluster.urls(node)["REDIS_URL"] for node in NODES}

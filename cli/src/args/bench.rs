@@ -31,7 +31,7 @@ pub(crate) struct BenchArgs {
     #[arg(long, env = "HOARD_USER", value_name = "NAME")]
     pub(crate) user: Option<String>,
 
-    /// Database to select. In Scatterhoard, databases above 0 need the any-key port [default: 0]
+    /// Database to select [default: 0]
     #[arg(long, value_name = "N")]
     pub(crate) database: Option<u32>,
 

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::TlsArgs;
+use crate::units::HumanDuration;
 
 #[derive(Args)]
 #[command(
@@ -18,6 +19,8 @@ rediss:// enables TLS. --tls, --cacert, --cert, --key and --sni apply only to th
 Examples:
   hoard import --from redis://old:6379 --to redis://new:7379        all databases
   hoard import --from redis://old:6379/0 --to redis://new:7379/1    database 0 into database 1
+  hoard import --from old:6379 --to new:7379 --follow               while the source is in use
+  hoard import --from old:6379 --to new:7379 --verify               only compare
   hoard import --from dump.rdb --to redis://new:7379                a dump
   hoard import --from ./appendonlydir --to redis://new:7379         append-only files
   hoard import --from rediss://old --from-cacert old.pem --to rediss://new:7379 --cacert new.pem"
@@ -43,7 +46,8 @@ pub(crate) struct ImportArgs {
     )]
     pub(crate) to: Vec<String>,
 
-    /// Accept a target that has keys. Keys and function libraries with the same names are overwritten; others stay
+    /// Accept a target that has keys. Keys and function libraries with the same names are overwritten; others stay. With
+    /// --follow: continue an unfinished live import, and delete the keys that the source no longer has
     #[arg(long)]
     pub(crate) replace: bool,
 
@@ -58,6 +62,34 @@ pub(crate) struct ImportArgs {
     /// Copy keys that have tags, without their tags. HOARD.INVALIDATE TAG does not remove such copies
     #[arg(long)]
     pub(crate) drop_tags: bool,
+
+    /// Compare the types, values and deadlines of all keys, and the functions; exit with 3 if they differ. Alone, it writes
+    /// nothing. With --replace it compares after the import, with --follow before the cutover
+    #[arg(long)]
+    pub(crate) verify: bool,
+
+    /// Also copy later changes, until the cutover: the line "cutover" on standard input, or the signal USR1. The cutover
+    /// pauses writes at the source, copies the rest, and leaves the source rejecting writes
+    #[arg(long, help_heading = "Live import")]
+    pub(crate) follow: bool,
+
+    /// Cut over as soon as the target is in sync
+    #[arg(long, requires = "follow", help_heading = "Live import")]
+    pub(crate) cutover: bool,
+
+    /// The longest pause of writes. After it, the cutover fails, and the source continues
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "10s",
+        requires = "follow",
+        help_heading = "Live import"
+    )]
+    pub(crate) cutover_timeout: HumanDuration,
+
+    /// Do not stop writes at the source, if it forbids CLIENT PAUSE. Stop all writers yourself before the cutover
+    #[arg(long, requires = "follow", help_heading = "Live import")]
+    pub(crate) no_pause: bool,
 
     #[command(flatten)]
     pub(crate) tls: TlsArgs,

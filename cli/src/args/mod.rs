@@ -31,7 +31,7 @@ pub(crate) use self::bench::{BenchArgs, BenchCommand};
 pub(crate) use self::export::{ExportArgs, ExportFormat};
 pub(crate) use self::generated::{CompletionsArgs, ManArgs};
 pub(crate) use self::import::ImportArgs;
-pub(crate) use self::node::{Layer, NodeArgs};
+pub(crate) use self::node::{CheckConfigArgs, Layer, NodeArgs};
 pub(crate) use self::node_flags::{NodeSettings, Ports, port_offset};
 pub(crate) use self::queues::{DeadLetterName, QueuesArgs, QueuesCommand, SelectionArgs};
 pub(crate) use self::tls::TlsArgs;
@@ -145,6 +145,13 @@ pub(crate) enum Command {
     ///
     /// Reads all files and compares their checksums. Changes nothing. Exits with 1 if a file is damaged or missing.
     Check(CheckArgs),
+    /// Explain a redis.conf or TOML file, without starting a node
+    ///
+    /// Prints what each directive becomes, and all errors with their lines. Changes nothing, and shows no passwords.
+    /// Accepts the flags and variables of `hoard node`, which override the file.
+    ///
+    /// Exits with 0 if the file is valid, with 2 if it is not, and with 1 if it or a certificate cannot be read.
+    CheckConfig(Box<CheckConfigArgs>),
 
     /// Save the keys, functions and users of a running cluster in a folder
     ///
@@ -159,8 +166,8 @@ pub(crate) enum Command {
     Restore(RestoreArgs),
     /// Copy the keys and functions of a running server, an RDB file or append-only files into a cluster
     ///
-    /// Copies all databases with their deadlines, and of a cluster all shards. The source is only read. Stop its writers
-    /// first: later changes are not copied.
+    /// Copies all databases with their deadlines, and of a cluster all shards. Stop the writers of the source first,
+    /// or use --follow, which also copies later changes.
     ///
     /// Lists everything that was left out, and then exits with 1.
     Import(ImportArgs),

@@ -1,24 +1,30 @@
 //! Arguments of `hoard node`, and the keys of its file. Both are read into a [`Layer`].
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
+use scatterhoard_command::acl::HIDDEN;
+use scatterhoard_node::Sharding;
 use scatterhoard_node::settings::TextKind;
 use serde::de::DeserializeSeed;
 use serde::{Deserialize, Deserializer, de};
 
 use super::node_flags::{FLAGS, NodeFlag, NodeSettings, Target};
+use crate::redis_conf::VALUE_BYTES_MAX;
 
 #[derive(Args)]
 pub(crate) struct NodeArgs {
-    /// Read settings from a TOML file
+    /// Read settings from a TOML file, or from the configuration file of Redis or Valkey
     ///
-    /// Its keys are the names of the flags below: `listen = "10.0.0.5:6379"`, `maxmemory = "1gb"`, `join =
+    /// The keys of TOML are the names of the flags below: `listen = "10.0.0.5:6379"`, `maxmemory = "1gb"`, `join =
     /// ["10.0.0.6:16379"]`. A flag overrides its variable, the variable overrides the file, and the file
     /// overrides the default. An unknown key is an error. Paths in the file are relative to its directory.
+    ///
+    /// With a redis.conf, the node takes the addresses, users and data of the stopped server. `hoard check-config`
+    /// shows what each directive becomes.
     #[arg(long, env = "HOARD_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 
@@ -26,11 +32,52 @@ pub(crate) struct NodeArgs {
     pub(crate) settings: Layer,
 }
 
+#[derive(Args)]
+#[command(mut_args(|arg| if arg.is_positional() { arg } else { arg.hide(true) }))]
+pub(crate) struct CheckConfigArgs {
+    /// The file, as for `hoard node --config`
+    pub(crate) file: PathBuf,
+
+    #[command(flatten)]
+    pub(crate) settings: Layer,
+}
+
 /// The values from one source, by the name of their flag. Their syntax has been checked. Only a list has several.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Layer(BTreeMap<&'static str, Vec<OsString>>);
 
 impl Layer {
+    pub(crate) fn is_flag(name: &str) -> bool {
+        NodeFlag::named(name).is_some()
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
+        self.0.keys().copied()
+    }
+
+    /// Sets the value of a flag. The error says what was expected.
+    pub(crate) fn insert(&mut self, name: &'static str, value: &OsStr) -> Result<(), String> {
+        NodeFlag::named(name).expect("a declared flag").set(&mut NodeSettings::default(), value)?;
+        self.0.insert(name, vec![value.into()]);
+        Ok(())
+    }
+
+    /// A flag with its value, unless that is a secret.
+    pub(crate) fn describe(&self, name: &str) -> String {
+        let value = self.0.get(name).map(|it| it.join(OsStr::new(","))).unwrap_or_default();
+        match NodeFlag::named(name).map(|it| it.target) {
+            _ if value.is_empty() => format!("--{name} \"\""),
+            Some(Target::Declared(it)) if it.kind() == TextKind::Secret => {
+                format!("--{name} {HIDDEN}")
+            }
+            _ => format!("--{name} {}", value.display()),
+        }
+    }
+
     /// Merges two layers: a value in `self` has precedence over one in `under`.
     pub(crate) fn with_fallback(self, mut under: Self) -> Self {
         under.0.extend(self.0);
@@ -42,8 +89,10 @@ impl Layer {
         let paths = FLAGS.iter().filter(|it| matches!(it.target, Target::Path(_)));
         for name in paths.map(|it| it.spec.name) {
             // A path that exists from the working directory keeps the meaning that it has in release 0.1.0.
-            // That has no data folder, which must not depend on the working directory.
-            let is_relative = |it: &&mut OsString| name == "data-dir" || !Path::new(it).exists();
+            // That has no data folder and no socket, which must not depend on the working directory.
+            let is_relative = |it: &&mut OsString| {
+                matches!(name, "data-dir" | "unixsocket") || !Path::new(it).exists()
+            };
             for path in self.0.get_mut(name).into_iter().flatten().filter(is_relative) {
                 *path = directory.join(&*path).into();
             }
@@ -58,6 +107,13 @@ impl Layer {
             for value in self.0.get(name).into_iter().flatten() {
                 flag.set(&mut settings, value).map_err(|error| format!("--{name}: {error}"))?;
             }
+        }
+        if settings.is_standalone && !self.has("any-key-database-0") {
+            settings.config.any_key_database_0 = Sharding::Unsharded;
+        }
+        // The first node may have its limit from a redis.conf. A restart finds its cluster without --join.
+        if settings.is_standalone && !self.has("max-value") {
+            settings.config.joined_value_bytes_max = VALUE_BYTES_MAX;
         }
         Ok(settings)
     }
@@ -86,6 +142,7 @@ fn arg(flag: &'static NodeFlag) -> Arg {
     match flag.target {
         Target::Declared(setting) => arg.hide_env_values(setting.kind() == TextKind::Secret),
         Target::Value(_) => arg,
+        Target::Switch(_) => arg.num_args(0..=1).default_missing_value("yes"),
         Target::List(_) => arg.action(ArgAction::Append).value_delimiter(','),
         Target::Path(_) => arg.value_parser(value_parser!(PathBuf)),
     }
@@ -142,10 +199,15 @@ impl<'de> DeserializeSeed<'de> for Key {
 
     fn deserialize<D: Deserializer<'de>>(self, value: D) -> Result<Vec<OsString>, D::Error> {
         let texts = match self.0.target {
+            // The error of serde would repeat a password of digits.
+            Target::Declared(setting) if setting.kind() == TextKind::Secret => {
+                let unquoted = |_| de::Error::custom("expected a string, in quotes");
+                vec![String::deserialize(value).map_err(unquoted)?]
+            }
             Target::Declared(setting) if setting.kind() != TextKind::Parsed => {
                 vec![String::deserialize(value)?]
             }
-            Target::Declared(_) | Target::Value(_) => vec![written(value)?],
+            Target::Declared(_) | Target::Value(_) | Target::Switch(_) => vec![written(value)?],
             Target::List(_) => list(value)?,
             Target::Path(_) => return Ok(vec![PathBuf::deserialize(value)?.into()]),
         };

@@ -22,6 +22,7 @@ const THREADS_MAX: u32 = 256;
 pub(crate) struct NodeSettings {
     /// The declared settings, and `--join`.
     pub(crate) config: Config,
+    pub(crate) is_standalone: bool,
     pub(crate) ports: Ports,
     pub(crate) secret_file: Option<PathBuf>,
     pub(crate) other_secret_file: Option<PathBuf>,
@@ -35,6 +36,7 @@ impl Default for NodeSettings {
     fn default() -> Self {
         Self {
             config: Config::default(),
+            is_standalone: false,
             ports: Ports::default(),
             secret_file: None,
             other_secret_file: None,
@@ -53,10 +55,18 @@ pub(crate) struct Ports {
     pub(crate) any_key: Option<ListenAddr>,
     pub(crate) http: Option<ListenAddr>,
     pub(crate) peer: Option<ListenAddr>,
+    pub(crate) sentinel: Option<ListenAddr>,
     pub(crate) advertise: Option<Host>,
     pub(crate) advertise_listen: Option<Advertised>,
     pub(crate) advertise_any_key: Option<Advertised>,
     pub(crate) advertise_http: Option<Advertised>,
+}
+
+impl Ports {
+    /// For `--standalone`: if only `--listen` is given, it is the address of the single server.
+    pub(crate) fn prefer_any_key(&mut self) {
+        self.any_key = self.any_key.or_else(|| self.listen.take());
+    }
 }
 
 /// Distance of a port from that of `--listen`, if it is not given: the same as between their defaults.
@@ -79,6 +89,8 @@ pub(super) struct NodeFlag {
 pub(super) enum Target {
     Declared(&'static Setting),
     Value(fn(&mut NodeSettings, &str) -> Result<(), String>),
+    /// Yes or no. The flag alone means yes.
+    Switch(fn(&mut NodeSettings) -> &mut bool),
     /// Values with commas between them. The function adds one.
     List(fn(&mut NodeSettings, &str) -> Result<(), String>),
     Path(fn(&mut NodeSettings) -> &mut Option<PathBuf>),
@@ -94,7 +106,10 @@ pub(super) static FLAGS: LazyLock<Vec<NodeFlag>> = LazyLock::new(|| {
         let at = all.iter().position(|it| it.spec.name == name).expect("a declared flag");
         all.splice(at..at, flags);
     };
-    insert_before("advertise-hostname", listen_flags());
+    insert_before("unixsocketperm", vec![standalone_flag()]);
+    insert_before("unixsocketperm", listen_flags());
+    insert_before("unixsocketperm", vec![unixsocket_flag()]);
+    insert_before("sentinel-name", vec![sentinel_flag()]);
     insert_before("advertise-hostname", advertise_flags());
     insert_before("name", vec![join_flag()]);
     insert_before("peer-tls", secret_flags());
@@ -122,6 +137,14 @@ impl NodeFlag {
         match self.target {
             Target::Declared(setting) => setting.set(&mut settings.config, text()?),
             Target::Value(set) | Target::List(set) => set(settings, text()?),
+            Target::Switch(field) => {
+                *field(settings) = match text()?.trim().to_ascii_lowercase().as_str() {
+                    "yes" | "true" | "on" | "1" => true,
+                    "no" | "false" | "off" | "0" => false,
+                    _ => return Err("expected yes or no".to_owned()),
+                };
+                Ok(())
+            }
             Target::Path(field) => {
                 *field(settings) = Some(value.into());
                 Ok(())
@@ -136,6 +159,48 @@ impl NodeFlag {
 
 fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {
     text.parse().map_err(|error: T::Err| error.to_string())
+}
+
+fn standalone_flag() -> NodeFlag {
+    NodeFlag::new(
+        Flag {
+            name: "standalone",
+            value: "yes|no",
+            section: Section::Addresses,
+            help: "Replace a single Redis. Only changes defaults: --any-key is port 6379, the other ports follow \
+                   it (7379 for --listen, 8379, 16379), and a new cluster has an unsharded database 0. \
+                   Without --any-key, --listen stands for it",
+        },
+        Some("no"),
+        Target::Switch(|it| &mut it.is_standalone),
+    )
+}
+
+fn unixsocket_flag() -> NodeFlag {
+    NodeFlag::new(
+        Flag {
+            name: "unixsocket",
+            value: "PATH",
+            section: Section::Addresses,
+            help: "Unix socket that behaves like --any-key, without TLS",
+        },
+        Some("none"),
+        Target::Path(|it| &mut it.config.unixsocket),
+    )
+}
+
+fn sentinel_flag() -> NodeFlag {
+    NodeFlag::new(
+        Flag {
+            name: "sentinel",
+            value: "[IP:]PORT",
+            section: Section::Addresses,
+            help: "Port for clients that are configured for Redis Sentinel, usually 26379. With only a port, it \
+                   listens on the address of --any-key",
+        },
+        Some("none"),
+        Target::Value(|it, text| parse(text).map(|value| it.ports.sentinel = Some(value))),
+    )
 }
 
 fn listen_flags() -> Vec<NodeFlag> {

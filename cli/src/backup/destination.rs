@@ -42,7 +42,7 @@ impl Destination {
         let endpoint = |addr: &str| {
             let (credentials, has_tls) = (credentials.clone(), client.tls.is_some());
             let url = Url { addr: addr.parse()?, credentials, database: None, has_tls };
-            anyhow::Ok(Endpoint { url, tls: client.tls.clone() })
+            anyhow::Ok(Endpoint { dial: None, url, tls: client.tls.clone() })
         };
         let cluster = members.iter().map(|it| endpoint(&it.listen)).collect::<Result<_, _>>()?;
         let (mut any_key, mut first_error) = (Vec::new(), None);

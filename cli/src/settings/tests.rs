@@ -75,6 +75,27 @@ fn the_other_ports_follow_the_listening_one() {
 }
 
 #[test]
+fn a_standalone_node_moves_with_one_flag() {
+    let ports = |flags: &str, file| {
+        let config = settings(flags, file).unwrap().config;
+        let all = [config.any_key, config.listen, config.http, config.peer];
+        assert!(all.iter().chain(&config.sentinel).all(|it| it.ip() == config.any_key.ip()));
+        (all.map(|it| it.port()), config.any_key_database_0.name())
+    };
+    assert_eq!(ports("", Some("standalone = true")), ([6379, 7379, 8379, 16379], "unsharded"));
+    assert_eq!(ports("--standalone no", Some("standalone = true")), ports("", None));
+    assert_eq!(ports("--standalone --any-key-database-0 sharded", None).1, "sharded");
+    for (flags, expected) in [
+        ("--any-key 127.0.0.9:6380 --sentinel 26380", [6380, 7380, 8380, 16380]),
+        ("--listen 127.0.0.9:6380", [6380, 7380, 8380, 16380]),
+        ("--listen 7001 --any-key 6380", [6380, 7001, 9001, 17001]),
+        ("--any-key 60000", [60000, 61000, 62000, 50000]),
+    ] {
+        assert_eq!(ports(&format!("--standalone {flags}"), None), (expected, "unsharded"));
+    }
+}
+
+#[test]
 fn a_derived_port_above_65535_is_rejected() {
     assert_eq!(
         refused("--listen 60000", None),
@@ -214,7 +235,8 @@ fn an_error_in_the_file_is_reported_with_its_line() {
         ":1",
         "`2`: a time is a number and a unit, such as 200ms, 30s or 5m",
     );
-    check("requirepass = true", ":1", "invalid type: boolean `true`, expected a string");
+    check("requirepass = 1234", ":1", "expected a string, in quotes");
+    check("zone = true", ":1", "invalid type: boolean `true`, expected a string");
     check("join = ['x']", ":1", "`x`: expected HOST:PORT of a peer port, such as 10.0.0.5:16379");
     let (line, _) = refused("", Some("zone = "));
     assert!(line.contains(".toml:1: ") && !line.contains('\n'), "{line}");

@@ -19,9 +19,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Requests up to this size fit into the buffers of a socket, so they can be written before anything is read.
 const BUFFERED_BYTES_MAX: usize = 8 << 10;
-const READ_BYTES: usize = 64 << 10;
+pub(super) const READ_BYTES: usize = 64 << 10;
 /// Room for the longest string of Redis, and for some of them in one reply.
-const LIMITS: ReplyLimits =
+pub(super) const LIMITS: ReplyLimits =
     ReplyLimits { bulk_bytes_max: 1 << 30, reply_bytes_max: 2 << 30, ..ReplyLimits::DEFAULT };
 
 /// Commands that are sent together.
@@ -118,6 +118,11 @@ impl Connection {
         }))
     }
 
+    /// For a conversation in which the server sends without a request.
+    pub(super) fn into_stream(self) -> ClientStream<TcpStream> {
+        self.stream
+    }
+
     pub(crate) fn select(&mut self, database: u32) -> Result<(), Failure> {
         let reply = reply::success(self.query_one(&[b"SELECT", &word(database)])?);
         let context =
@@ -196,6 +201,9 @@ impl Connection {
 /// Tries each address of the host.
 fn connect(endpoint: &Endpoint) -> io::Result<ClientStream<TcpStream>> {
     let addr = endpoint.to_string();
+    if let Some(dial) = &endpoint.dial {
+        return ClientStream::open(dial()?, &addr, None);
+    }
     let mut result = Err(io::Error::other("the name has no address"));
     for resolved in addr.to_socket_addrs()? {
         result = result.or_else(|_| TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT));

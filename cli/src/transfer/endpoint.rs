@@ -1,6 +1,8 @@
 //! The servers of a transfer. Source and target have separate credentials and settings of TLS.
 
-use std::fmt;
+use std::net::TcpStream;
+use std::sync::Arc;
+use std::{fmt, io};
 
 use scatterhoard_tls::{ClientTls, SettingNames, TlsConfigError};
 use scatterhoard_url::Url;
@@ -16,6 +18,8 @@ const SOURCE_FLAGS: SettingNames =
 pub(crate) struct Endpoint {
     pub(crate) url: Url,
     pub(crate) tls: Option<ClientTls>,
+    /// Opens a socket to a node in this process, instead of the address.
+    pub(crate) dial: Option<Arc<dyn Fn() -> io::Result<TcpStream> + Send + Sync>>,
 }
 
 impl Endpoint {
@@ -27,7 +31,7 @@ impl Endpoint {
             key: args.from_key.clone(),
             sni: args.from_sni.clone(),
         };
-        Ok(Self { tls: flags.load(&[url.to_string()], &SOURCE_FLAGS)?, url })
+        Ok(Self { tls: flags.load(&[url.to_string()], &SOURCE_FLAGS)?, url, dial: None })
     }
 
     /// One URL with TLS enables it for all.
@@ -35,12 +39,16 @@ impl Endpoint {
         let seeds: Vec<_> = urls.iter().map(Url::to_string).collect();
         let flags = flags.with_scheme(urls.iter().any(|url| url.has_tls));
         let tls = flags.load(&seeds, &SettingNames::FLAGS)?;
-        Ok(urls.into_iter().map(|url| Self { url, tls: tls.clone() }).collect())
+        Ok(urls.into_iter().map(|url| Self { url, tls: tls.clone(), dial: None }).collect())
     }
 
     /// Another node of the same cluster.
     pub(crate) fn at(&self, addr: &RemoteAddr) -> Self {
-        Self { url: Url { addr: addr.clone(), ..self.url.clone() }, tls: self.tls.clone() }
+        Self {
+            url: Url { addr: addr.clone(), ..self.url.clone() },
+            tls: self.tls.clone(),
+            dial: None,
+        }
     }
 }
 

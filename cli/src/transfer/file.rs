@@ -4,6 +4,7 @@
 
 mod contents;
 mod paths;
+pub(crate) mod takeover;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,7 +13,7 @@ use anyhow::ensure;
 use scatterhoard_import::{Item, Key, Value};
 use scatterhoard_url::Url;
 
-use self::contents::Contents;
+use self::contents::{Contents, LoadOptions};
 pub(super) use self::paths::names_file;
 use super::key_writer::{KeyWriter, Route};
 use super::record::{Content, Library};
@@ -65,7 +66,8 @@ pub(super) fn import(path: &Path, to: Vec<Url>, args: &ImportArgs) -> anyhow::Re
     // The first pass may take minutes.
     check_empty(&mut target, &[])?;
     let selection = Selection { from_database, to_database, now_ms: target.sink.time_ms()? };
-    let (contents, survey) = Contents::load(files, selection, args)?;
+    let options = LoadOptions { allows_truncated: args.allow_truncated, logged: None };
+    let (contents, survey) = Contents::load(files, selection, options)?;
     ensure!(
         survey.unsupported.is_empty() || args.skip_unsupported,
         "{} has unsupported data: {}. Nothing was imported; --skip-unsupported imports the rest",

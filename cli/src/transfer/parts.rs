@@ -42,7 +42,7 @@ pub(super) fn upload(
     part.map_or(Ok(()), |part| upload.put(part))
 }
 
-fn add(part: &mut Option<Part>, element: Element<'_>) {
+pub(super) fn add(part: &mut Option<Part>, element: Element<'_>) {
     let part = part.get_or_insert_with(|| match element {
         Element::Listed(_) => Part::List(Vec::new()),
         Element::Member(_) => Part::Set(Vec::new()),

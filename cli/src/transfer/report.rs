@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::io::{self, Write as _};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use indicatif::ProgressBar;
@@ -10,6 +12,9 @@ use crate::{print_text, progress};
 
 /// Keeps the elapsed time moving while a server is not available.
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Set by each warning, so that a status line on the terminal does not overwrite it.
+pub(super) static HAS_WARNED: AtomicBool = AtomicBool::new(false);
 
 /// The kind of reason why something was left out.
 #[derive(Clone, Copy)]
@@ -26,6 +31,8 @@ pub(crate) struct Report {
     libraries_count: u64,
     pub(crate) unsupported_count: u64,
     pub(crate) rejected_count: u64,
+    pub(crate) first_omission: Option<String>,
+    lists_omissions: bool,
 }
 
 impl Report {
@@ -35,8 +42,25 @@ impl Report {
             progress::bar("copying {wide_bar} {human_pos} of {human_len} keys, {elapsed}{msg}");
         bar.set_length(expected_keys_count);
         bar.enable_steady_tick(TICK_INTERVAL);
-        let keys_counts = BTreeMap::new();
-        Self { bar, keys_counts, libraries_count: 0, unsupported_count: 0, rejected_count: 0 }
+        Self { lists_omissions: true, ..Self::silent(bar) }
+    }
+
+    /// Advances this bar, and does not print what is left out.
+    pub(crate) fn silent(bar: ProgressBar) -> Self {
+        Self {
+            bar,
+            keys_counts: BTreeMap::new(),
+            libraries_count: 0,
+            unsupported_count: 0,
+            rejected_count: 0,
+            first_omission: None,
+            lists_omissions: false,
+        }
+    }
+
+    /// Has no progress bar.
+    pub(super) fn hidden() -> Self {
+        Self { lists_omissions: true, ..Self::silent(ProgressBar::hidden()) }
     }
 
     pub(crate) fn count_key(&mut self, database: u32) {
@@ -74,7 +98,10 @@ impl Report {
             Omission::Unsupported => self.unsupported_count += 1,
             Omission::Rejected => self.rejected_count += 1,
         }
-        self.bar.suspend(|| print_text(&format!("left out: {what}: {reason}\n")));
+        self.first_omission.get_or_insert_with(|| format!("{what}: {reason}"));
+        if self.lists_omissions {
+            self.bar.suspend(|| print_text(&format!("left out: {what}: {reason}\n")));
+        }
     }
 
     /// The source may get keys during the transfer.
@@ -104,7 +131,9 @@ impl Report {
 
 /// Prints a fact that does not make the transfer fail.
 pub(crate) fn warn(text: &str) {
-    eprintln!("hoard: warning: {text}");
+    HAS_WARNED.store(true, Ordering::Relaxed);
+    // A panic because of a closed pipe could leave a source fenced.
+    let _unread = writeln!(io::stderr(), "hoard: warning: {text}");
 }
 
 pub(crate) fn counted(count: u64, one: &str, several: &str) -> String {

@@ -9,18 +9,24 @@ use super::connection::Connection;
 use super::failure::Failure;
 use super::record::Library;
 use super::reply::{self, BadReply, Fields};
+use crate::address::RemoteAddr;
 
 /// The fields of `INFO`.
 pub(crate) struct ServerInfo(BTreeMap<String, String>);
 
 impl ServerInfo {
     pub(crate) fn read(connection: &mut Connection) -> Result<Self, Failure> {
-        let text = reply::text(connection.query_one(&[b"INFO"])?).context("INFO failed")?;
+        Self::parse(connection.query_one(&[b"INFO"])?)
+    }
+
+    pub(super) fn parse(info: Value) -> Result<Self, Failure> {
+        let text = reply::text(info).context("INFO failed")?;
         let fields = text.lines().filter_map(|line| line.split_once(':'));
         Ok(Self(fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()))
     }
 
-    fn field(&self, name: &str) -> &str {
+    /// Empty if it is missing.
+    pub(super) fn field(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
 
@@ -42,8 +48,39 @@ impl ServerInfo {
         self.0.contains_key("sentinel_masters")
     }
 
-    /// Returns true if the server has `PEXPIRETIME`, which came with Redis 7.
-    pub(crate) fn has_expire_time(&self) -> bool {
+    pub(super) fn is_primary(&self) -> bool {
+        self.field("role") == "master"
+    }
+
+    pub(super) fn replication_id(&self) -> &str {
+        self.field("master_replid")
+    }
+
+    /// Returns true if `min-replicas-to-write` is in effect.
+    pub(super) fn requires_replicas(&self) -> bool {
+        self.0.contains_key("min_slaves_good_slaves")
+    }
+
+    /// The primary of a replica.
+    pub(super) fn primary(&self) -> Option<RemoteAddr> {
+        join_addr(self.0.get("master_host")?, self.field("master_port"))
+    }
+
+    /// The replicas that have announced a port.
+    pub(super) fn replicas(&self) -> impl Iterator<Item = RemoteAddr> {
+        let lines = (0..).map_while(|index| self.0.get(&format!("slave{index}")));
+        lines.filter_map(|it| join_addr(part(it, "ip")?, part(it, "port").filter(|&it| it != "0")?))
+    }
+
+    /// A lower bound on the number of keys of a database that cannot expire.
+    pub(super) fn lasting_keys_count(&self, database: u32) -> u64 {
+        let line = self.field(&format!("db{database}"));
+        let count = |name| part(line, name).and_then(|it| it.parse().ok()).unwrap_or(0);
+        let expiring = ["expires", "subexpiry", "keys_with_volatile_items"].map(count);
+        expiring.into_iter().fold(count("keys"), u64::saturating_sub)
+    }
+
+    pub(super) fn is_at_least_version_7(&self) -> bool {
         let major = self.field("redis_version").split('.').next();
         major.and_then(|major| major.parse::<u32>().ok()).is_some_and(|major| major >= 7)
     }
@@ -51,10 +88,22 @@ impl ServerInfo {
     /// The number of keys in each database that has some.
     pub(crate) fn keyspace(&self) -> impl Iterator<Item = (u32, u64)> {
         self.0.iter().filter_map(|(name, value)| {
-            let count = value.split(',').find_map(|part| part.strip_prefix("keys="))?;
+            let count = part(value, "keys")?;
             Some((name.strip_prefix("db")?.parse().ok()?, count.parse().ok()?))
         })
     }
+}
+
+/// A value in a field such as `keys=1,expires=0`.
+fn part<'a>(field: &'a str, name: &str) -> Option<&'a str> {
+    field.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// Servers print an IPv6 address without brackets.
+pub(super) fn join_addr(host: &str, port: &str) -> Option<RemoteAddr> {
+    let addr =
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    addr.parse().ok()
 }
 
 /// The command that [`libraries`] needs.

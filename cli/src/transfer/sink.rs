@@ -8,11 +8,13 @@ mod expected;
 mod stream;
 mod upload;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
+use scatterhoard_import::Payload;
 use scatterhoard_resp::Value;
 
 use self::expected::ExpectedKeys;
@@ -22,7 +24,9 @@ use super::endpoint::Endpoint;
 use super::failure::{Failure, KeyFailure, Retries};
 use super::record::{Content, Library, Record};
 use super::reply::{self, BadReply, Fields, error_code, temporary_error};
+use super::report::quoted;
 use super::server_info::{self, LIST_LIBRARIES};
+use crate::address::RemoteAddr;
 use crate::progress::pause;
 use crate::units::ByteSize;
 
@@ -186,6 +190,57 @@ impl Sink {
         }
     }
 
+    /// Deletes the keys that exist.
+    pub(super) fn delete(&mut self, keys: &[Vec<u8>]) -> anyhow::Result<()> {
+        let keys: Vec<_> = keys.iter().filter(|key| self.accepts_name(key)).collect();
+        let mut pipeline = Pipeline::default();
+        keys.iter().for_each(|key| pipeline.push(&[b"DEL", key]));
+        for (key, reply) in keys.into_iter().zip(self.call_all(&pipeline)?) {
+            if let Err(error) = reply::success(reply)
+                && self.call(&[b"EXISTS", key])? == Value::Integer(1)
+            {
+                bail!("cannot delete key {}: {}", quoted(key), rejection(error));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false for a name that is too long for a request.
+    pub(super) fn accepts_name(&self, key: &[u8]) -> bool {
+        self.check_size(&[key]).is_ok()
+    }
+
+    /// Runs `read` on the selected database, with one node after the other until it succeeds.
+    pub(super) fn read<T>(
+        &mut self,
+        mut read: impl FnMut(&mut Connection) -> Result<T, Failure>,
+    ) -> anyhow::Result<T> {
+        let mut retries = Retries::default();
+        loop {
+            let connection = self.connection.take().map_or_else(|| self.connect_to_next_node(), Ok);
+            match connection.and_then(|mut it| Ok((read(&mut it)?, it))) {
+                Ok((value, connection)) => {
+                    self.connection = Some(connection);
+                    return Ok(value);
+                }
+                Err(Failure::Fatal(error)) => return Err(error),
+                Err(failure) => retries.wait(&failure.to_string())?,
+            }
+        }
+    }
+
+    /// Adds a node for the case that the others fail.
+    pub(super) fn add_node_if(
+        &mut self,
+        addr: &RemoteAddr,
+        is_member: impl FnOnce(&Endpoint) -> bool,
+    ) {
+        let node = self.nodes[0].at(addr);
+        if self.nodes.iter().all(|it| it.url.addr != *addr) && is_member(&node) {
+            self.nodes.push(node);
+        }
+    }
+
     /// Fails if a database has fewer keys than were written to it and have not expired.
     pub(super) fn verify(&mut self) -> anyhow::Result<()> {
         for (database, expected) in std::mem::take(&mut self.expected) {
@@ -219,10 +274,10 @@ impl Sink {
                 push(&[b"HOARD.SET", key, value, b"SOFT", &word(fresh_ms.max(&1))])?;
                 deadline.map_or(Ok(()), |deadline| push(&[b"PEXPIREAT", key, deadline]))
             }
-            (Content::Payload(payload), deadline) if is_restorable(payload) => {
-                push(&[b"RESTORE", key, deadline.unwrap_or(b"0"), payload, b"REPLACE", b"ABSTTL"])
+            (Content::Payload(payload), deadline) => {
+                let payload = to_restorable(payload).ok_or("its encoding is unknown")?;
+                push(&[b"RESTORE", key, deadline.unwrap_or(b"0"), &payload, b"REPLACE", b"ABSTTL"])
             }
-            (Content::Payload(_), _) => Err("its encoding is unknown".to_owned()),
             (Content::Commands(commands), _) => {
                 let commands: Vec<Vec<&[u8]>> =
                     commands.iter().map(|it| it.iter().map(Vec::as_slice).collect()).collect();
@@ -252,6 +307,10 @@ impl Sink {
         if let Some(error) = temporary_error(replies) {
             return Err(format!("{} replied: {error}", self.nodes[0]));
         }
+        let is_behind = |it: &Value| matches!(it, Value::Error(it) if error_code(it) == "MISCONF");
+        if replies.iter().any(is_behind) {
+            return Err(format!("the disk of {} is behind or has failed (MISCONF)", self.nodes[0]));
+        }
         let error = replies.iter().find_map(|reply| match reply {
             Value::Error(text) => Some(BadReply::Error(text.clone())),
             _ => None,
@@ -272,11 +331,15 @@ impl Sink {
 
     /// Sends a command that can be repeated, until its outcome is known.
     pub(super) fn call(&mut self, words: &[&[u8]]) -> anyhow::Result<Value> {
-        let (pipeline, mut retries) = (Pipeline::of(words), Retries::default());
+        Ok(self.call_all(&Pipeline::of(words))?.remove(0))
+    }
+
+    fn call_all(&mut self, pipeline: &Pipeline) -> anyhow::Result<Vec<Value>> {
+        let mut retries = Retries::default();
         loop {
-            let replies = split_interruption(self.send(&pipeline))?;
+            let replies = split_interruption(self.send(pipeline))?;
             match replies.and_then(|replies| self.outcome(&replies).map(|_| replies)) {
-                Ok(mut replies) => return Ok(replies.remove(0)),
+                Ok(replies) => return Ok(replies),
                 Err(reason) => retries.wait(&reason)?,
             }
         }
@@ -325,6 +388,15 @@ fn split_interruption<T>(result: Result<T, Failure>) -> anyhow::Result<Result<T,
 
 fn rejection(error: BadReply) -> String {
     format!("the target replied: {error}")
+}
+
+/// Converts newer encodings, such as the streams of Redis 8.8.
+fn to_restorable(payload: &[u8]) -> Option<Cow<'_, [u8]>> {
+    if is_restorable(payload) {
+        return Some(payload.into());
+    }
+    let converted = Payload::from_dump(payload).ok()?.to_dump();
+    is_restorable(&converted).then_some(converted.into())
 }
 
 /// Returns true for the collections that `RESTORE` of every release decodes.

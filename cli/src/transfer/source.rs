@@ -16,8 +16,8 @@ use anyhow::{Context as _, anyhow, bail};
 use scatterhoard_resp::Value;
 use scatterhoard_slots::{Database, Slot};
 
-use self::keys::{Dialect, KeyReader};
-use self::shards::{ShardMap, Slots};
+pub(super) use self::keys::{Dialect, KeyReader, Observations};
+pub(super) use self::shards::{ShardMap, Slots};
 use super::connection::{Connection, Pipeline, word};
 use super::endpoint::Endpoint;
 use super::failure::{Failure, KeyFailure, Retries};
@@ -29,7 +29,7 @@ use super::sink::Sink;
 use crate::address::RemoteAddr;
 
 /// Keys of one `SCAN`, which are then read and written in pipelines.
-const PAGE_KEYS_COUNT: usize = 1000;
+pub(super) const PAGE_KEYS_COUNT: usize = 1000;
 
 /// The treatment of keys with tags. Only hashes of tags are stored, and no command returns them.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,13 +40,13 @@ pub(super) enum TaggedKeys {
 }
 
 pub(super) struct Source {
-    seed: Endpoint,
+    pub(super) seed: Endpoint,
     pub(super) info: ServerInfo,
-    dialect: Dialect,
+    pub(super) dialect: Dialect,
     /// True for the releases of Scatterhoard with `HOARD.INSPECT`. They also have databases and queues.
     has_inspect: bool,
     /// Nodes that can be asked for the shards.
-    known_nodes: Vec<RemoteAddr>,
+    pub(super) known_nodes: Vec<RemoteAddr>,
 }
 
 /// The contents of a source, apart from the keys themselves.
@@ -72,12 +72,17 @@ struct Pass<'a> {
 
 /// Hashes of keys, long enough that they do not collide. Scans may return a key several times.
 #[derive(Default)]
-struct KeySet {
+pub(super) struct KeySet {
     hashes: HashSet<[u64; 2]>,
     hashers: [RandomState; 2],
 }
 
 impl KeySet {
+    /// Returns true if the key is new.
+    pub(super) fn insert(&mut self, key: &[u8]) -> bool {
+        self.hashes.insert(self.hash(key))
+    }
+
     fn hash(&self, key: &[u8]) -> [u64; 2] {
         self.hashers.each_ref().map(|hasher| hasher.hash_one(key))
     }
@@ -96,7 +101,7 @@ impl Source {
             connection.select(database)?;
         }
         let dialect = Dialect {
-            has_expire_time: info.has_expire_time(),
+            has_expire_time: info.is_at_least_version_7(),
             has_soft_deadlines: info.is_scatterhoard(),
             checks_tags: has_inspect && tagged_keys == TaggedKeys::LeaveOut,
         };
@@ -255,8 +260,9 @@ impl Source {
         slots: &mut Slots,
         pass: &mut Pass<'_>,
     ) -> Result<(), Failure> {
-        let mut outcomes = Vec::new();
-        let mut reader = KeyReader { connection, dialect: self.dialect, report: pass.report };
+        let (mut outcomes, observations) = (Vec::new(), &mut Observations::default());
+        let mut reader =
+            KeyReader { connection, dialect: self.dialect, report: pass.report, observations };
         let result = reader.copy(keys, pass.sink, &mut outcomes);
         let Pass { database, report, done, .. } = pass;
         for (key, outcome) in outcomes {
@@ -279,7 +285,7 @@ impl Source {
                     return Err(anyhow::Error::from(failure).context(context).into());
                 }
             }
-            done.hashes.insert(done.hash(key));
+            done.insert(key);
         }
         result
     }
@@ -298,7 +304,7 @@ impl Source {
     }
 
     /// The nodes that own slots.
-    fn shards(&mut self) -> Result<Vec<(RemoteAddr, Slots)>, Failure> {
+    pub(super) fn shards(&mut self) -> Result<Vec<(RemoteAddr, Slots)>, Failure> {
         if !self.info.is_cluster() {
             return Ok(vec![(self.seed.url.addr.clone(), Slots::all())]);
         }

@@ -157,12 +157,12 @@ fn connect_to_target(node: &Endpoint, source: Option<&Source>) -> anyhow::Result
     ensure!(info.is_scatterhoard(), "{node} is not a node of Scatterhoard{hint}");
     ensure!(
         !info.is_cluster(),
-        "{node} is a cluster port; use the any-key port of the node, by default 1000 higher"
+        "{node} is a cluster port; use the any-key port of the node, by default 1000 higher, or with --standalone 1000 lower"
     );
     Ok(connection)
 }
 
-fn check_omissions(report: &Report, plan: CopyPlan) -> anyhow::Result<()> {
+pub(super) fn check_omissions(report: &Report, plan: CopyPlan) -> anyhow::Result<()> {
     let count = report.unsupported_count + report.rejected_count;
     let items = counted(count, "item was", "items were");
     ensure!(report.rejected_count == 0, "{items} left out");

@@ -59,10 +59,10 @@ impl<'a> DatabaseCommand<'a> {
             }
             Self::Swap { one, other } if one == other => return Ok(None),
             Self::Copy { .. } => {
-                "COPY to another database needs the any-key port, outside of scripts and transactions"
+                "COPY to another database is not possible in scripts and transactions, nor from database 0 of the cluster port; send it alone, to the any-key port"
             }
             Self::Move { .. } => {
-                "MOVE cannot be atomic, because databases are replicated separately; use COPY ... DB and DEL"
+                "MOVE is not possible in scripts and transactions, nor from database 0 of the cluster port; send it alone, to the any-key port"
             }
             Self::Swap { .. } => {
                 "SWAPDB cannot be atomic, because databases are replicated separately; SELECT the other database"

@@ -156,9 +156,11 @@ fn write_optional_key_spec(out: &mut Encoder<'_>, key: &OptionalKey) {
     begin_part(out, "begin_search", "keyword", 2);
     write_field(out, "keyword", keyword);
     out.bulk(b"startfrom");
-    out.integer(start as i64);
+    out.integer(start);
     begin_part(out, "find_keys", "range", 3);
-    for (name, number) in [("lastkey", 0), ("keystep", 1), ("limit", 0)] {
+    for (name, number) in
+        [("lastkey", if start < 0 { -1 } else { 0 }), ("keystep", 1), ("limit", 0)]
+    {
         out.bulk(name.as_bytes());
         out.integer(number);
     }

@@ -98,6 +98,12 @@ pub enum CommandError {
     /// Conflicting conditions of `EXPIRE`.
     #[error("ERR GT and LT options at the same time are not compatible")]
     ExpireGtWithLt,
+    /// The node imports its first keys. Returned by the caller.
+    #[error("LOADING Redis is loading the dataset in memory")]
+    Loading,
+    /// `MIGRATE` with a key, and with `KEYS`.
+    #[error("ERR When using MIGRATE KEYS option, the key argument must be set to the empty string")]
+    MigrateKeyWithKeys,
     /// An unknown option of `EXPIRE`, printable.
     #[error("ERR Unsupported option {0}")]
     ExpireOption(String),

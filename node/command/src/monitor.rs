@@ -58,6 +58,9 @@ pub(crate) fn is_secret(spec: &CommandSpec, args: Args<'_>, index: usize) -> boo
     match spec.name {
         "auth" => index > 0,
         "hello" => (index.saturating_sub(2)..index).any(|at| is(at, b"auth")),
+        "migrate" => {
+            index > 1 && (is(index - 1, b"auth") || (index - 2..index).any(|at| is(at, b"auth2")))
+        }
         "config|set" => {
             index > 2 && (is(index - 1, b"requirepass") || is(index - 1, b"masterauth"))
         }
@@ -102,6 +105,8 @@ mod tests {
             "HELLO 3 AUTH secret secret SETNAME n",
             "hello auth secret secret",
             "hello 3 setname auth auth secret secret",
+            "MIGRATE h 1 k 0 0 AUTH secret",
+            "migrate h 1 k 0 0 copy auth2 secret secret keys k",
             "CONFIG SET requirepass secret",
         ] {
             let words: Vec<_> = request.split(' ').map(str::as_bytes).collect();

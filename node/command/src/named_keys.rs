@@ -4,7 +4,7 @@ use scatterhoard_resp::Args;
 use scatterhoard_store::UnixMillis;
 
 use crate::arguments::{KeySpec, LastKey};
-use crate::optional_keys::{Access, optional_keys};
+use crate::optional_keys::{Access, migrated_keys, optional_keys};
 use crate::spec::Flag;
 use crate::{Command, CommandError, CommandSpec, number, parse};
 
@@ -19,6 +19,9 @@ pub(crate) fn keys_by_spec<'a>(
     }
     if !spec.accepts(words.len()) {
         return Err(CommandError::GetKeysArity);
+    }
+    if spec.name == "migrate" {
+        return Ok(migrated_keys(words).iter().map(|&key| (key, spec.access[0])).collect());
     }
     let mut found = Vec::new();
     for keys in positions {

@@ -11,9 +11,9 @@ const OVERWRITTEN: Access = &["OW", "update"];
 
 /// The specification of keys that a request may have.
 pub(crate) struct OptionalKey {
-    /// The option before the key, and its lowest index; the command's name is at 0. `None`: a specification cannot
-    /// describe how to find the keys.
-    pub(crate) keyword: Option<(&'static str, usize)>,
+    /// The option before the key, and its lowest index; the command's name is at 0. If the index is negative, the
+    /// search goes backwards, and all later words are keys. `None`: a specification cannot describe how to find the keys.
+    pub(crate) keyword: Option<(&'static str, i64)>,
     pub(crate) access: Access,
 }
 
@@ -26,6 +26,10 @@ pub(crate) fn optional_key_specs(spec: &CommandSpec) -> Vec<OptionalKey> {
         "georadius" | "georadiusbymember" => vec![stored("STORE"), stored("STOREDIST")],
         "sort" => vec![patterns, OptionalKey { keyword: None, access: OVERWRITTEN }],
         "sort_ro" => vec![patterns],
+        "migrate" => {
+            let access = &["RW", "access", "delete", "incomplete"];
+            vec![OptionalKey { keyword: Some(("KEYS", -2)), access }]
+        }
         _ => Vec::new(),
     }
 }
@@ -37,10 +41,23 @@ pub(crate) fn optional_keys<'a>(spec: &CommandSpec, words: &[&'a [u8]]) -> Vec<(
     }
     let find = |OptionalKey { keyword, access }| {
         let (keyword, start) = keyword?;
-        let mut pairs = words[start..].windows(2);
+        let mut pairs = words[usize::try_from(start).ok()?..].windows(2);
         Some((pairs.find(|pair| pair[0].eq_ignore_ascii_case(keyword.as_bytes()))?[1], access))
     };
     optional_key_specs(spec).into_iter().filter_map(find).collect()
+}
+
+/// The keys of `MIGRATE`: those after `KEYS` replace the one at the fixed position. The options need not be valid.
+pub(crate) fn migrated_keys<'w, 'a>(words: &'w [&'a [u8]]) -> &'w [&'a [u8]] {
+    let mut at = 6;
+    while let Some(word) = words.get(at) {
+        let is = |option: &str| word.eq_ignore_ascii_case(option.as_bytes());
+        if is("KEYS") {
+            return &words[at + 1..];
+        }
+        at += if is("AUTH2") { 3 } else { 1 + usize::from(is("AUTH")) };
+    }
+    &words[3..4]
 }
 
 /// The value of the last `STORE`. The other options need not be valid.

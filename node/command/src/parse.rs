@@ -36,6 +36,7 @@ pub(crate) mod hyperloglog;
 pub(crate) mod latency;
 pub(crate) mod lists;
 pub(crate) mod memory;
+pub(crate) mod migrate;
 pub(crate) mod module;
 pub(crate) mod object;
 pub(crate) mod persistence;

@@ -1,8 +1,8 @@
 //! Commands for a node or the cluster.
 
 use crate::{
-    ClusterCommand, CommandSpec, DiskWait, ExportCommand, FunctionCommand, Glob, SaveCommand,
-    ScriptCommand,
+    ClusterCommand, CommandSpec, Credentials, DiskWait, ExportCommand, FunctionCommand, Glob,
+    SaveCommand, ScriptCommand,
 };
 
 /// A command for the node or the cluster.
@@ -52,6 +52,34 @@ pub enum ServerCommand<'a> {
     Acl(AclCommand<'a>),
     /// `… HELP` of a command with subcommands. [`write_help`](crate::write_help) encodes the reply.
     Help(&'static CommandSpec),
+    /// `MIGRATE`: `+OK`, or `+NOKEY` if none of the keys exists.
+    Migrate(Box<Migration<'a>>),
+    /// `LOLWUT`: a picture and the version.
+    Lolwut,
+    /// `DEBUG ERROR text`: an error with this printable text, for tests of clients.
+    DebugError(String),
+}
+
+/// The arguments of `MIGRATE`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Migration<'a> {
+    /// Name or address of the target, as received.
+    pub host: &'a [u8],
+    /// Port of the target.
+    pub port: u16,
+    /// Database at the target, which checks its range.
+    pub database: i64,
+    /// Maximum time without progress on the connection to the target: `[1, 2^63)`.
+    pub timeout_ms: u64,
+    /// As received: maybe none, or with duplicates.
+    pub keys: Vec<&'a [u8]>,
+    /// `COPY`: the keys are not deleted.
+    pub copy: bool,
+    /// `REPLACE`: keys at the target are overwritten.
+    pub replace: bool,
+    /// `AUTH` or `AUTH2`, for the target.
+    pub credentials: Option<Credentials<'a>>,
 }
 
 /// A command for users.

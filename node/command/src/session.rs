@@ -21,8 +21,7 @@ pub enum SessionCommand<'a> {
     Hello(Hello<'a>),
     /// `AUTH [user] password`
     Auth(Credentials<'a>),
-    /// `SELECT index`. For a database that the port does not have, the caller must return
-    /// [`CommandError::SelectInCluster`](crate::CommandError::SelectInCluster) or
+    /// `SELECT index`. For a database that does not exist, the caller must return
     /// [`CommandError::DatabaseOutOfRange`](crate::CommandError::DatabaseOutOfRange).
     Select {
         /// Any `i32`.

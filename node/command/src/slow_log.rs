@@ -56,6 +56,7 @@ mod tests {
             "AUTH secret secret",
             "HELLO 3 AUTH secret secret SETNAME n",
             "CONFIG SET maxmemory 1 RequirePass secret",
+            "MIGRATE h 1 k 0 0 AUTH secret AUTH2 secret secret",
             "config set masterauth secret",
         ] {
             assert!(!logged(request).concat().contains("secret"), "{request}");

@@ -89,6 +89,8 @@ named! {
         SkipMonitor "skip_monitor",
         /// Omitted from the slow log.
         SkipSlowLog "skip_slowlog",
+        /// Redis accepts it for a slot that is being imported.
+        Asking "asking",
         /// The cost does not depend on values: O(1) or O(log n).
         Fast "fast",
         /// Allowed before authentication.
@@ -262,6 +264,12 @@ impl CommandSpec {
     #[must_use]
     pub const fn is_allowed_before_auth(&self) -> bool {
         self.flags.has(Flag::NoAuth)
+    }
+
+    /// Returns true if the command is accepted during the first import: as in Redis, but no administration.
+    #[must_use]
+    pub const fn is_allowed_when_loading(&self) -> bool {
+        self.flags.has(Flag::Loading) && !self.flags.has(Flag::Admin)
     }
 
     /// Returns true if Redis accepts the command while a script blocks the server.

@@ -45,9 +45,9 @@ use crate::{
     CommandSpec,
     parse::{
         acl, bitmaps, client, cluster, command, compare, config, connection, debug, dump, filters,
-        generic, geo, hash_expiry, hashes, hoard, hyperloglog, latency, lists, memory, module,
-        object, persistence, pubsub, queues, restore, scripting, server, sets, slowlog, sort,
-        sorted_ranges, sorted_sets, stream_groups, streams, strings, transactions,
+        generic, geo, hash_expiry, hashes, hoard, hyperloglog, latency, lists, memory, migrate,
+        module, object, persistence, pubsub, queues, restore, scripting, server, sets, slowlog,
+        sort, sorted_ranges, sorted_sets, stream_groups, streams, strings, transactions,
     },
 };
 
@@ -129,6 +129,7 @@ const GROUPS: &[&[CommandSpec]] = &[
     geo::COMMANDS,
     sort::COMMANDS,
     dump::COMMANDS,
+    migrate::COMMANDS,
     generic::COMMANDS,
     object::COMMANDS,
     connection::COMMANDS,

@@ -49,6 +49,7 @@ use crate::control::controller_client::LeaveMode;
 use crate::control::health;
 use crate::control::messages::InspectRequest;
 use crate::control::recovery;
+use crate::control::takeover;
 use crate::control::upgrade::{self, UpgradeError};
 use crate::deprecated;
 use crate::tls;
@@ -196,6 +197,9 @@ async fn handle_request(
     let query = head.uri.query().unwrap_or_default();
     let inspect = async |request| json_response(&inspect::collect(core, &request).await);
     match operation {
+        _ if core.shared.settings.is_importing() && waits_for_import(operation, &head.method) => {
+            text_response(StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", takeover::IMPORTING))
+        }
         Operation::Page => typed_response(StatusCode::OK, "text/html; charset=utf-8", PAGE),
         Operation::Document => typed_response(StatusCode::OK, "application/json", DOCUMENT),
         Operation::Health => text_response(StatusCode::OK, "ok\n".to_owned()),
@@ -245,6 +249,13 @@ async fn handle_request(
         Operation::Ring => partitions::ring(core).await,
         Operation::Backup => backup::respond(core, limits, query).await,
     }
+}
+
+/// Returns true for the operations that use keys or change the cluster. An import may itself wait for a bootstrap.
+fn waits_for_import(operation: Operation, method: &hyper::Method) -> bool {
+    use Operation::{Backup, Bootstrap, Key, Queues, TopKeys, Value};
+    matches!(operation, Backup | Key | Queues | TopKeys | Value)
+        || !method.is_safe() && operation != Bootstrap
 }
 
 async fn history_response(core: &Arc<AdminContext>, query: &str) -> Response<Body> {

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::admin::cluster_view::hex_of;
 use crate::admin::context::AdminContext;
+use crate::admin::partitioning::visible_generation;
 use crate::clock::WallClock as _;
 use crate::control::memory_usage::{MemoryUsage, read_proc_bytes};
 use crate::origin::Origin;
@@ -358,6 +359,17 @@ fn errors(core: &AdminContext, _: Origin, lines: &mut Lines) {
 
 fn cluster(core: &AdminContext, origin: Origin, lines: &mut Lines) {
     lines.put("cluster_enabled", u8::from(origin == Origin::Cluster));
+    let map = core.shared.cluster_map.newest();
+    let members = map.iter().flat_map(|map| map.members.values());
+    let addresses: Vec<_> = members.map(|member| member.endpoints.any_key.to_string()).collect();
+    lines.put("any_key_addresses", addresses.join(","));
+    // Summed by slot, so that no merge of partitions cancels a recovery.
+    let recoveries = map.iter().flat_map(|map| {
+        map.partitions.iter().map(|(&id, partition)| {
+            u64::from(visible_generation(map, id) - 1) * u64::from(partition.slots.len())
+        })
+    });
+    lines.put("slot_recoveries", recoveries.sum::<u64>());
     if core.control.leaving.load(Ordering::Relaxed) {
         lines.put("cluster_leaving", 1);
     }

@@ -7,6 +7,7 @@ use scatterhoard_ring::{ClusterMap, Persistence, PersistenceMode};
 
 use crate::admin::context::AdminContext;
 use crate::admin::status;
+use crate::control::takeover;
 use crate::partition::persistence;
 use crate::storage::status::{LoadProgress, StorageStatus};
 
@@ -111,7 +112,8 @@ fn problems(path: &str, status: &StorageStatus) -> Vec<String> {
 /// The loads of this node, as reasons against its readiness.
 pub(super) fn loads(core: &AdminContext) -> Vec<String> {
     let loads = core.shared.storage.as_ref().map(|it| it.loading.progress()).unwrap_or_default();
-    failed_loads(&loads).chain(loading_text(&loads)).collect()
+    let import = core.shared.settings.is_importing().then(|| takeover::IMPORTING.to_owned());
+    failed_loads(&loads).chain(loading_text(&loads)).chain(import).collect()
 }
 
 fn failed_loads(loads: &[LoadProgress]) -> impl Iterator<Item = String> {

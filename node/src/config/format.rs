@@ -539,3 +539,46 @@ impl Format for SecretText {
         TextKind::Secret
     }
 }
+
+/// As [`SecretText`]. The help describes `None` with these words.
+pub(super) struct SecretTextOr(pub(super) &'static str);
+
+impl Format for SecretTextOr {
+    type Value = Option<String>;
+
+    fn parse(&self, text: &str) -> Result<Option<String>, String> {
+        SecretText.parse(text)
+    }
+
+    fn show(&self, text: &Option<String>) -> String {
+        if text.is_some() { HIDDEN } else { self.0 }.to_owned()
+    }
+
+    fn kind(&self) -> TextKind {
+        TextKind::Secret
+    }
+}
+
+/// The permissions of a file in octal digits. As in Redis, 0 stands for `None`.
+pub(super) struct FileMode;
+
+impl Format for FileMode {
+    type Value = Option<u32>;
+
+    fn parse(&self, text: &str) -> Result<Option<u32>, String> {
+        match u32::from_str_radix(text.trim(), 8) {
+            Ok(0) => Ok(None),
+            Ok(mode @ ..=0o777) => Ok(Some(mode)),
+            _ => Err("expected octal digits from 0 to 777, such as 770".to_owned()),
+        }
+    }
+
+    fn show(&self, mode: &Option<u32>) -> String {
+        format!("{:o}", mode.unwrap_or(0))
+    }
+
+    /// As a number of TOML, `0o660` would arrive as 432, which lets everyone connect.
+    fn kind(&self) -> TextKind {
+        TextKind::Verbatim
+    }
+}

@@ -197,6 +197,7 @@ macro_rules! declare_settings {
         /// The current values of the settings that `CONFIG SET` changes. Changes are lost when the process ends.
         pub(crate) struct RuntimeConfig {
             $(pub(super) $field: Live,)*
+            pub(super) suspended: super::import::Suspended,
         }
 
         impl RuntimeConfig {
@@ -207,6 +208,7 @@ macro_rules! declare_settings {
                         let initial: fn(&Config) -> $type = $initial;
                         Live::new($format.encode(initial(config)))
                     },)*
+                    suspended: Default::default(),
                 }
             }
 

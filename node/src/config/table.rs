@@ -26,12 +26,12 @@ use scatterhoard_ring::{
 use scatterhoard_store::{EventFilter, Policy, Trim};
 
 use super::format::{
-    ByteRate, Count, EventClasses, EvictionPolicy, Factor, Format, Fsync, LiveFormat, MemoryLimit,
-    OneOf, Partitions, RequiredByDefault, SecretText, Size, Text, TextOr, Time, WholeSeconds,
-    YesMeans, YesNo,
+    ByteRate, Count, EventClasses, EvictionPolicy, Factor, FileMode, Format, Fsync, LiveFormat,
+    MemoryLimit, OneOf, Partitions, RequiredByDefault, SecretText, SecretTextOr, Size, Text,
+    TextOr, Time, WholeSeconds, YesMeans, YesNo,
 };
 use super::setting::{self, Flag, Parameter, Section, Setter, Setting, declare_settings};
-use super::{AnyKeyReads, PreferredEndpoint, Requirement, TlsClientUser};
+use super::{AnyKeyReads, ClientListener, PreferredEndpoint, Requirement, TlsClientUser};
 use crate::runtime_config::Live;
 
 const REPLICAS: RangeInclusive<u8> = 1..=7;
@@ -52,6 +52,49 @@ declare_settings! {
         http: SocketAddr = local(8379),
         /// Peer port: RPC (TCP) and gossip (UDP).
         peer: SocketAddr = local(16_379),
+        /// Further addresses for Redis clients, which are not advertised. An entry with the address of `listen` or
+        /// `any_key` only sets the TLS rule of that port. With any entry, `[::]` does not include IPv4 on any port for clients.
+        listeners: Vec<ClientListener> = Vec::new(),
+        /// Path of a Unix socket that behaves as the any-key port, without TLS.
+        unixsocket: Option<PathBuf> = None,
+        /// Permissions of `unixsocket`. `None`: the umask decides.
+        unixsocket_mode: Option<u32> = None => {
+            format: FileMode,
+            flag: Flag {
+                name: "unixsocketperm", value: "MODE", section: Section::Addresses,
+                help: "Permissions of --unixsocket in octal digits, such as 770. 0: the umask decides",
+            },
+            config_get: ["unixsocketperm"],
+        },
+        /// True if clients can use only `unixsocket`: no Redis port is opened, and the HTTP port only with an `admin_token`.
+        unixsocket_only: bool = false,
+        /// Port for clients that are configured for Redis Sentinel.
+        sentinel: Option<SocketAddr> = None,
+        /// The name of the master that these clients ask for.
+        sentinel_name: String = "mymaster".to_owned() => {
+            format: Text,
+            flag: Flag {
+                name: "sentinel-name", value: "NAME", section: Section::Addresses,
+                help: "Name of the master that clients of --sentinel ask for. Use the same on all nodes",
+            },
+            reject: |it| match it.sentinel_name.as_str() {
+                "" => Some("is empty".to_owned()),
+                name if name.contains(|c: char| c.is_whitespace() || c.is_control() || c == ',') => {
+                    Some(format!("{name:?} may have no spaces, commas or control characters"))
+                }
+                name => long_label(name),
+            },
+            config_get: ["sentinel-name"],
+        },
+        /// Password of the Sentinel port, or the word `none` if it needs none. `None`: as on the Redis ports.
+        sentinel_password: Option<String> = None => {
+            format: SecretTextOr("the passwords of the Redis ports"),
+            flag: Flag {
+                name: "sentinel-password", value: "PASSWORD|none", section: Section::Addresses,
+                help: "Password of --sentinel, or none for clients that send no password to Sentinel. That \
+                       port shows the addresses of nodes, and no keys",
+            },
+        },
         /// Advertised address, if it differs from the listen addresses.
         advertise: Option<IpAddr> = None,
         /// Host name of the advertised address, if it has one: HTTP requests may use it.
@@ -167,7 +210,7 @@ declare_settings! {
         /// Token for HTTP requests that change something or return data of clients. Without it they need `requirepass`.
         admin_token: Option<String> = None,
         /// Rejects a configuration that allows unauthenticated access from other machines: `requirepass` is
-        /// required unless `listen`, `any_key` and `http` are loopback addresses, and `secret` is required unless
+        /// required unless all ports for clients have loopback addresses, and `secret` is required unless
         /// `peer` is one.
         protected_mode: bool = true => {
             format: YesNo,
@@ -317,8 +360,13 @@ declare_settings! {
         /// Size of a replica's log at which it is compacted, in bytes. A larger log lets a follower be away
         /// longer without a snapshot, but reduces the memory for keys.
         log_bytes_max: usize = 2 << 20,
+        /// The largest `value_bytes_max` of a cluster that this node can join, if that is more than its own.
+        joined_value_bytes_max: usize = 0,
         /// The folder for the data of this node. `None`: it is only in memory.
         data_dir: Option<PathBuf> = None,
+        /// The dump, append-only file or manifest of a stopped Redis, which a new cluster imports. The program does the
+        /// import: see [`Node::is_importing`](crate::Node::is_importing).
+        takeover: Option<PathBuf> = None,
         /// For a new cluster with a `data_dir`: the mode of persistence. `None`: `everysec`.
         fsync: Option<PersistenceMode> = None => {
             format: Fsync,
@@ -340,6 +388,17 @@ declare_settings! {
         },
         /// File with users in the format of Redis, for a new cluster and for `ACL LOAD`.
         acl_file: Option<PathBuf> = None,
+        /// Users, each as a line `user NAME RULE…`. They seed a new cluster instead of `acl_file`, and apply at this node
+        /// until a command changes the users.
+        users: Vec<String> = Vec::new(),
+        /// Commands that no user may run at this node, whatever its rules.
+        disabled_commands: Vec<String> = Vec::new(),
+        /// True for the settings of a redis.conf. Without a `secret`, peers must know its password. At the start, its password
+        /// and a stronger `fsync` hold against what the cluster has saved.
+        replaces_redis: bool = false,
+        /// Names and values as for `CONFIG SET`, applied in this order before the first client is served. They override
+        /// other fields. See [`Config::check_initial_setting`].
+        initial_settings: Vec<(String, String)> = Vec::new(),
         /// PEM file with the certificate and its chain. Enables TLS on the Redis and HTTP ports.
         tls_cert: Option<PathBuf> = None,
         /// PEM file with the private key. `None`: it is in `tls_cert`.

@@ -19,6 +19,11 @@ fn ports_that_other_machines_reach_need_a_password_or_a_secret() {
     check(Config { any_key: at("10.0.0.5:1"), ..config() }, Some("10.0.0.5:1"));
     check(Config { http: at("[::]:1"), ..config() }, Some("[::]:1"));
     check(Config { peer: at("10.0.0.5:1"), ..config() }, Some("10.0.0.5:1"));
+    let listeners = vec![ClientListener::new(at("10.0.0.5:1"))];
+    check(Config { listeners, ..config() }, Some("10.0.0.5:1"));
+    let sentinel = Some(at("10.0.0.5:1"));
+    check(Config { sentinel, ..config() }, Some("10.0.0.5:1"));
+    check(Config { sentinel, sentinel_password: Some("none".to_owned()), ..config() }, None);
 
     let password = |text: &str| Config { requirepass: Some(text.to_owned()), ..config() };
     check(Config { http: at("10.0.0.5:1"), ..password("") }, Some("10.0.0.5:1"));

@@ -16,9 +16,11 @@ use tracing::{info, warn};
 use crate::control::clock_sync;
 use crate::control::context::ControlContext;
 use crate::control::membership::{self, RETRY_INTERVAL};
+use crate::control::persistence_mode;
 use crate::control::recovery::collect::ReplicaInfoCollection;
 use crate::control::recovery::{self, ballot, saved_ballot};
 use crate::control::state_file;
+use crate::control::takeover;
 use crate::partition::copies;
 use crate::start_error::StartError;
 use crate::storage::Storage;
@@ -32,6 +34,7 @@ type Round = Result<Option<String>, StartError>;
 /// The folder cannot be used for this cluster, or the cluster has refused the node.
 pub(crate) async fn start_with_folder(core: &Arc<ControlContext>) -> Result<(), StartError> {
     let Some(storage) = &core.shared.storage else { return Ok(()) };
+    takeover::check_folder(&core.shared.config, storage)?;
     core.bootstrap.set_wait_reason("it verifies its data files");
     storage.verify().await.map_err(|error| StartError::Refused(format!("--data-dir: {error}")))?;
     match storage.folder.map().filter(|map| map.persistence.is_on()) {
@@ -42,6 +45,9 @@ pub(crate) async fn start_with_folder(core: &Arc<ControlContext>) -> Result<(), 
         core.shared.cluster_map.newest().map(|map| map.persistence).unwrap_or_default();
     let (mode, path) = (persistence.mode, storage.folder.path(""));
     match core.shared.config.fsync {
+        Some(own) if persistence_mode::raised_by_file(core).is_some() => {
+            info!(from = %mode, to = %own, "the configuration file changes the mode of persistence")
+        }
         Some(own) if own != mode => {
             warn!(%mode, "--fsync applies only to a new cluster; run `hoard persistence {own}`")
         }

@@ -15,6 +15,7 @@ use crate::control::membership::{REQUEST_TIMEOUT, discover_request};
 use crate::control::messages::{DiscoverRequest, DiscoverResponse, JoinRequest, JoinResponse};
 use crate::control::metadata;
 use crate::control::recovery::folders;
+use crate::control::takeover;
 use crate::peer::kind::RequestKind;
 
 /// Answers a discovery request with the cluster of this node, and records the sender.
@@ -48,6 +49,9 @@ pub(crate) async fn handle_join(core: &Arc<ControlContext>, request: JoinRequest
     }
     if map.members.contains_key(&member.node) {
         return admitted(&map);
+    }
+    if core.shared.settings.is_importing() {
+        return JoinResponse::Retry(takeover::IMPORTING.to_owned());
     }
     if let Err(error) = map.check_version_of(&member) {
         return JoinResponse::Refused(format!(

@@ -37,6 +37,7 @@ use crate::control::controller_client::{self, LeaveMode};
 use crate::control::join_list::Addresses;
 use crate::control::messages::{DiscoverRequest, DiscoverResponse, JoinRequest, JoinResponse};
 use crate::control::state_file::{self, KnownMembers};
+use crate::control::takeover;
 use crate::partition::replicas;
 use crate::peer::kind::RequestKind;
 use crate::start_error::StartError;
@@ -78,7 +79,7 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
             return Err(StartError::Stopped);
         }
         let round = discovery.query_all(core).await;
-        let reason = match core.bootstrap.decide(&round) {
+        let reason = match takeover::restrict(&core.shared.config, core.bootstrap.decide(&round)) {
             BootstrapStep::Create if core.bootstrap.advance(round.unanswered()) => {
                 let unanswered = round.unanswered();
                 if !unanswered.is_empty() {
@@ -368,7 +369,7 @@ async fn create_cluster(
         .and_then(|map| map.with_users(core.shared.users.seed.clone()))
         .and_then(|map| map.with_persistence(mode.unwrap_or_default()))
         .map_err(|error| StartError::Refused(error.to_string()))?;
-    let map = Arc::new(map);
+    let map = Arc::new(takeover::mark(core, map)?);
     info!(%cluster, partitions = %map.partitioning.count, "cluster created");
     clock_sync::set_initial_time(core, others).await;
     start_membership(core, &map).await?;
@@ -436,6 +437,7 @@ pub(super) async fn join(
                 }
                 info!(%cluster, members = map.members.len(), "joined");
                 start_membership(core, &Arc::new(*map)).await?;
+                takeover::skip(core);
                 return Ok(None);
             }
             Ok(JoinResponse::LeaderAt(leader)) => addr = leader,
@@ -454,7 +456,9 @@ pub(super) fn check_settings(
     core: &ControlContext,
     settings: &ClusterSettings,
 ) -> Result<(), StartError> {
-    if settings.value_bytes_max as usize > core.shared.config.value_bytes_max {
+    let config = &core.shared.config;
+    if settings.value_bytes_max as usize > config.value_bytes_max.max(config.joined_value_bytes_max)
+    {
         return Err(StartError::Refused(format!(
             "the cluster allows values of {} bytes, more than this node accepts from its peers: \
              start it with --max-value {0}",

@@ -53,10 +53,26 @@ pub(crate) async fn set_mode(
     result.map_err(|_: MetadataError| ModeError::Unconfirmed)
 }
 
+/// The stronger mode that an edited redis.conf gives a single node at its start. A weaker one could delete data, and the
+/// files of several nodes could disagree.
+pub(super) fn raised_by_file(core: &ControlContext) -> Option<PersistenceMode> {
+    let (config, map) = (&core.shared.config, core.shared.cluster_map.newest()?);
+    let applies = config.replaces_redis
+        && map.members.len() == 1
+        && map.versions.allows(Feature::Persistence);
+    config.fsync.filter(|&own| applies && own > map.persistence.mode)
+}
+
 /// Takes the steps towards the mode while this node leads the controller, until shutdown.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
+    let mut raised = raised_by_file(&core);
     while core.shared.shutdown.run_until_cancelled(core.shared.tick(CHECK_INTERVAL)).await.is_some()
     {
+        if let Some(mode) = raised {
+            let result =
+                core.shared.shutdown.run_until_cancelled(Box::pin(set_mode(&core, mode))).await;
+            raised = matches!(result, Some(Err(ModeError::Unconfirmed))).then_some(mode);
+        }
         let Some(map) = core.shared.cluster_map.newest() else { continue };
         // A removed member may still vote, or lead in the earlier mode.
         let is_pending =

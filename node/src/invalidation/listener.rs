@@ -56,10 +56,7 @@ impl ReplicaListener for InvalidationListener {
     }
 
     fn leadership_gained(&self, term: u64) {
-        // Clients track keys of the sharded database only.
-        if self.partition.database().is_sharded() {
-            self.tracking.leadership_gained(self.replica);
-        }
+        self.tracking.leadership_gained(self.replica, self.partition.database());
         self.subscribers.leadership_gained(term);
         // Writes at this leader do not invalidate its own near cache, and leadership may move away again
         // before the cached values expire.
@@ -67,6 +64,7 @@ impl ReplicaListener for InvalidationListener {
     }
 
     fn leadership_lost(&self) {
+        self.tracking.leadership_lost(self.replica);
         self.subscribers.leadership_lost();
     }
 

@@ -11,6 +11,7 @@
 
 mod key_waiters;
 mod outbox;
+pub(crate) mod relay;
 mod table;
 
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_command::keys_of_read;
-use scatterhoard_ring::{ReplicaId, Slot};
+use scatterhoard_ring::{Database, ReplicaId, Slot};
 use scatterhoard_store::{LoggedStep, Read, Store, Tag, UnixMillis};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -31,6 +32,7 @@ use crate::partition::listener::{AppliedEntry, ProposedEntry};
 use key_waiters::{KeyWaiter, KeyWaiters};
 use outbox::Invalidation;
 pub(crate) use outbox::Outbox;
+use relay::{Feeds, Links};
 use table::{LeaseState, TrackingTable};
 
 /// Interval between checks of leaderships and expired keys. A client that reads from its cache may see stale
@@ -48,6 +50,8 @@ pub(crate) struct Tracking {
     keys_count_max: AtomicU64,
     table: Mutex<TrackingTable>,
     waiters: KeyWaiters,
+    feeds: Feeds,
+    links: Links,
     changed: Notify,
 }
 
@@ -56,6 +60,7 @@ pub(crate) struct Tracking {
 pub(crate) struct TrackingClient {
     pub(crate) id: TrackingId,
     pub(crate) mode: TrackingMode,
+    pub(crate) scope: Scope,
     /// The client gets no invalidations for its own writes.
     pub(crate) no_loop: bool,
     pub(crate) redirect: Option<Redirect>,
@@ -65,8 +70,25 @@ pub(crate) struct TrackingClient {
     pub(crate) outbox: Arc<Outbox>,
 }
 
+/// The partitions whose changes concern a client, in addition to those that it has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// Those of the sharded database that this node leads, as on the cluster port.
+    Shards,
+    /// All, as on the any-key port.
+    Cluster,
+    /// Those that this node leads. The client belongs to another node.
+    Proxy,
+}
+
+impl Scope {
+    fn includes(self, database: Database) -> bool {
+        self != Self::Shards || database.is_sharded()
+    }
+}
+
 /// Another client that receives the invalidations for this one.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Redirect {
     pub(crate) client: u64,
     pub(crate) outbox: Arc<Outbox>,
@@ -100,6 +122,8 @@ pub(crate) struct Requester {
     pub(crate) writer: Option<TrackingId>,
     /// The client accepts values from the near cache.
     pub(crate) near: bool,
+    /// `CLIENT NO-TOUCH`: reads do not count as a use of their keys.
+    pub(crate) no_touch: bool,
 }
 
 /// Tracking statistics.
@@ -121,13 +145,32 @@ impl TrackingClient {
         match &self.redirect {
             None => self.outbox.put_own(invalidation),
             Some(Redirect { outbox, .. }) if !outbox.is_closed() => {
-                outbox.put_redirected(invalidation)
+                self.outbox.redirect(outbox, invalidation)
             }
             Some(Redirect { client, .. }) => {
                 self.broken.store(true, Ordering::Relaxed);
                 self.outbox.put_own(&Invalidation::Broken { client: *client });
             }
         }
+    }
+
+    pub(crate) fn invalidate_all(&self) {
+        self.notify(&Invalidation::All);
+    }
+
+    pub(crate) fn with_scope(&self, scope: Scope) -> Self {
+        Self {
+            mode: self.mode.clone(),
+            scope,
+            redirect: self.redirect.clone(),
+            broken: AtomicBool::new(self.is_broken()),
+            outbox: Arc::clone(&self.outbox),
+            ..*self
+        }
+    }
+
+    pub(crate) fn is_broadcast(&self) -> bool {
+        matches!(self.mode, TrackingMode::Broadcast(_))
     }
 
     pub(crate) fn is_broken(&self) -> bool {
@@ -155,6 +198,8 @@ impl Default for Tracking {
             keys_count_max: AtomicU64::new(KEYS_COUNT_MAX),
             table: Mutex::default(),
             waiters: KeyWaiters::default(),
+            feeds: Feeds::default(),
+            links: Links::default(),
             changed: Notify::new(),
         }
     }
@@ -192,8 +237,13 @@ impl Tracking {
 
     /// Stops tracking. Registered keys are freed later, in steps.
     pub(crate) fn remove_tracker(&self, tracker: &TrackingClient) {
+        self.remove_from_table(tracker.id);
+        self.links.remove_client(self, tracker);
+    }
+
+    fn remove_from_table(&self, id: TrackingId) {
         let mut table = self.table.lock();
-        table.remove(tracker.id);
+        table.remove(id);
         self.trackers_count.store(table.trackers_count(), Ordering::Relaxed);
         drop(table);
         self.changed.notify_one();
@@ -201,8 +251,13 @@ impl Tracking {
 
     /// A replica here is about to lead. Values that clients read when it led before may be stale, because
     /// other nodes may have led in between.
-    pub(crate) fn leadership_gained(&self, replica: ReplicaId) {
-        self.table.lock().leadership_gained(replica);
+    pub(crate) fn leadership_gained(&self, replica: ReplicaId, database: Database) {
+        self.table.lock().leadership_gained(replica, database);
+    }
+
+    /// A replica here no longer leads.
+    pub(crate) fn leadership_lost(&self, replica: ReplicaId) {
+        self.table.lock().leadership_lost(replica);
     }
 
     /// Registers all keys of a read on a replica that leads. Call it before the read, with the store locked
@@ -212,13 +267,13 @@ impl Tracking {
         &self,
         (replica, reader): (ReplicaId, TrackingId),
         store: &Store,
-        (slot, read): (Slot, &Read<'_>),
+        read: &Read<'_>,
         time: UnixMillis,
     ) {
         let keys_count_max = self.keys_count_max();
         let mut table = self.table.lock();
         for key in keys_of_read(read) {
-            let (deadline, tags) = store.deadline_and_tags(slot, key, time);
+            let (deadline, tags) = store.deadline_and_tags(Slot::for_key(key), key, time);
             table.make_room(keys_count_max);
             table.register((replica, reader), key, deadline.map(UnixMillis::millis), &tags);
         }
@@ -266,9 +321,7 @@ impl Tracking {
     /// the deadlines of the keys that they have read.
     pub(crate) fn keys_expired(&self, replica: ReplicaId, keys: &[Arc<[u8]>]) {
         let table = self.table.lock();
-        if table.leads(replica) {
-            keys.iter().for_each(|key| table.notify_prefixes(key, None));
-        }
+        keys.iter().for_each(|key| table.notify_prefixes(replica, key, None));
     }
 
     fn wake_waiters(&self, entry: &AppliedEntry<'_>) {
@@ -342,7 +395,10 @@ pub(crate) async fn serve(core: Arc<InvalidationContext>) {
             () = pause => {}
         }
         check_leaderships(&core);
-        while core.tracking.clean_up() {
+        relay::check_links(&core);
+        // The next check must not wait for the end of the cleanup.
+        let until = Instant::now() + CHECK_INTERVAL;
+        while core.tracking.clean_up() && Instant::now() < until {
             tokio::task::yield_now().await;
         }
     }
@@ -355,9 +411,10 @@ fn check_leaderships(core: &InvalidationContext) {
     let routes = core.partitions.routing.load();
     let partitions = core.partitions.replicas.all().into_iter().filter_map(|local| local.partition);
     // The tracking table is not locked here. A replica that begins to lead waits for this lock, while it
-    // holds locks that are needed here.
+    // holds locks that are needed here. `leads` would not wait for it on another thread: its new leadership would be
+    // removed, and no later write be reported.
     let states: BTreeMap<_, _> = partitions
-        .filter(|partition| partition.leads())
+        .filter(|partition| partition.group.leader_term().is_some())
         .map(|partition| {
             let serves = routes.local(partition.id).is_some_and(|it| Arc::ptr_eq(it, &partition));
             let has_lease = serves && partition.lease(now).is_some();

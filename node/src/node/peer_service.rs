@@ -22,18 +22,23 @@ use crate::control::recovery;
 use crate::control::recovery::{ballot, collect, folders, saved_ballot};
 use crate::control::reshape;
 use crate::invalidation::near_cache;
+use crate::invalidation::tracking::relay;
 use crate::partition::eviction::demand;
 use crate::peer::forward::Senders;
 use crate::peer::kind::RequestKind;
 use crate::pubsub;
 use crate::server::blocking;
+use crate::server::clients::message::ClientsRequest;
 use crate::server::context::ServerContext;
 use crate::server::export;
 use crate::server::forwarded;
 use crate::server::forwarding;
+use crate::server::key_move;
 use crate::server::keyspace;
+use crate::server::monitoring;
 use crate::server::persistence;
 use crate::server::scripts;
+use crate::server::sentinel;
 
 /// Passes messages from peers to their handlers.
 pub(crate) struct PeerService(pub(crate) Arc<ServerContext>);
@@ -82,6 +87,13 @@ impl PeerService {
                 let handle = |request| encode(&scripts::handle_request(&core, &request));
                 respond(reply, decode(kind, &body).map(handle));
             }
+            RequestKind::Clients => self.respond_later(reply, async move {
+                let request: ClientsRequest = decode(kind, &body)?;
+                Ok(encode(&request.execute(&core).await))
+            }),
+            RequestKind::Monitor => monitoring::handle_request(core, &body, reply),
+            RequestKind::KeyMove => key_move::handle_request(&core, &body, reply),
+            RequestKind::Sentinel => respond(reply, Ok(sentinel::handle_request(&core.shared))),
             RequestKind::PushMap => {
                 let adopt = |map| maintenance::receive_map(&core.control, map);
                 acknowledge(reply, decode(kind, &body).map(adopt));
@@ -150,6 +162,10 @@ impl PeerService {
             }
             RequestKind::Keyspace => {
                 core.shared.tasks.clone().spawn(keyspace::serve(core, body, reply));
+            }
+            RequestKind::Tracking => relay::handle_request(&core.invalidation, from, &body, reply),
+            RequestKind::RedirectTracking => {
+                self.respond_later(reply, forwarding::tracked::serve_redirect(core, from, body));
             }
             RequestKind::Load => {
                 core.shared.tasks.spawn(near_cache::serve_load(

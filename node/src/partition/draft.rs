@@ -14,9 +14,9 @@ use scatterhoard_cluster::PREFAULT_BYTES_MIN;
 use scatterhoard_command::{CrossSlot, Split, keys_of_write, slot_of_write, split_write};
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
-    DetachedKeys, EntryVersion, LogEntry, LoggedStep, MANY_KEYS_COUNT, OpError, Overlay, Read,
-    Receipt, Reply, SLICE_KEYS_COUNT, Sort, SortPhase, Step, Store, UnixMillis, Write,
-    encode_flush, encode_receipt, encode_step,
+    DetachedKeys, EntryVersion, LogEntry, LoggedStep, MANY_KEYS_COUNT, MoveRecord, OpError,
+    Overlay, Read, Receipt, Reply, SLICE_KEYS_COUNT, Sort, SortPhase, Step, Store, UnixMillis,
+    Write, encode_flush, encode_receipt, encode_step,
 };
 
 use super::weight;
@@ -55,6 +55,11 @@ pub(crate) struct Draft {
     long_bytes: usize,
     /// True while the leader sends a snapshot, whose receiver may lack the source of a derivation.
     pub(super) is_sending_snapshot: bool,
+    /// True if the current client has `CLIENT NO-TOUCH`.
+    pub(crate) no_touch: bool,
+    has_move_locks: bool,
+    /// True after a record of `MOVE`. No step may follow it, because only the store shows which keys are locked.
+    pub(super) is_closed: bool,
 }
 
 /// The size of a draft. It also identifies a state to return to.
@@ -77,6 +82,7 @@ impl Draft {
     pub(crate) fn new(store: Arc<Mutex<Store>>, entry: Vec<u8>) -> Self {
         let parsed = LogEntry::parse(&entry).expect("the proposer has encoded the header");
         let overlay = Overlay::for_entry(&store.lock(), &parsed);
+        let has_move_locks = store.lock().has_move_locks();
         let mut draft = Self {
             store,
             overlay,
@@ -85,6 +91,9 @@ impl Draft {
             weight: 0,
             long_bytes: 0,
             is_sending_snapshot: false,
+            has_move_locks,
+            is_closed: false,
+            no_touch: false,
         };
         for step in parsed.steps() {
             match step {
@@ -141,7 +150,7 @@ impl Draft {
     /// As [`Self::view`], in a loop on another thread: the event loop gets the lock next.
     pub(crate) fn view_slice<T>(&self, read: impl FnOnce(&Overlay, &Store) -> T) -> T {
         let store = self.store.lock();
-        let result = read(&self.overlay, &store);
+        let result = store.untouched_if(self.no_touch, || read(&self.overlay, &store));
         MutexGuard::unlock_fair(store);
         result
     }
@@ -152,7 +161,7 @@ impl Draft {
         keys: impl Iterator<Item = &'k [u8]>,
         sort: Option<&Sort<'_>>,
     ) -> Result<DetachedKeys, OpError> {
-        let mut detached = self.view(|overlay, store| overlay.detach(store, keys));
+        let mut detached = self.view_slice(|overlay, store| overlay.detach(store, keys));
         let Some(sort) = sort else { return Ok(detached) };
         for phase in [SortPhase::Weights, SortPhase::Outputs] {
             let keys = detached.pattern_keys(sort, phase)?;
@@ -247,6 +256,16 @@ impl Draft {
             }
         }
         Ok(())
+    }
+
+    /// Returns true if a key is moving to another database.
+    pub(crate) fn is_moving(&self, key: &[u8]) -> bool {
+        self.has_move_locks && self.store.lock().is_moving(key)
+    }
+
+    pub(super) fn close_with(&mut self, key: &[u8], record: MoveRecord) {
+        self.log(Slot::for_key(key), Write::RecordMove { key, record });
+        self.is_closed = true;
     }
 
     pub(super) fn add_receipt(&mut self, receipt: &Receipt<'_>) {

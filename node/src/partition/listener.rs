@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use scatterhoard_ring::{ClusterMap, Generation, PartitionId, ReplicaId};
 use scatterhoard_store::{LoggedStep, Reply};
+use scatterhoard_wire::encode_as;
 
 /// Is notified of the changes in one replica.
 pub(crate) trait ReplicaListener: Any + Send + Sync {
@@ -59,6 +60,10 @@ impl TrackingId {
     pub(crate) const fn new(number: NonZeroU64) -> Self {
         Self(number)
     }
+}
+
+encode_as! {
+    TrackingId => u64, |id: TrackingId| id.0.get(), |number| NonZeroU64::new(number).map(TrackingId);
 }
 
 /// An applied log entry.

@@ -69,6 +69,8 @@ struct NewEntry {
     /// The only term in which it may be appended. Set by jobs and forwarded writes, or else before the proposal.
     term: Option<u64>,
     background: Option<BackgroundGuard>,
+    /// True if it ends with a record of `MOVE`. Other writes follow after it is applied, and a sync needs it in the log.
+    is_closed: bool,
 }
 
 /// A session that waits for the outcome of an entry.
@@ -177,7 +179,7 @@ async fn propose(
         entry = evaluated;
     }
     // The time of an entry with a long job is too old for other writes. They get the next entry.
-    jobs.must_yield = entry.background.is_some() && !batches.is_empty();
+    jobs.must_yield = (entry.background.is_some() || entry.is_closed) && !batches.is_empty();
     let count = if jobs.must_yield { 0 } else { batches.len() };
     let steps_bytes = batches[..count].iter().map(|batch| batch.steps_bytes).sum::<usize>();
     entry.bytes.reserve(steps_bytes.min(ENTRY_BYTES_MAX));
@@ -190,6 +192,7 @@ async fn propose(
         let may_be_long = entry.weight > ENTRY_BYTES_MAX;
         prefault(entry.bytes.len()).await;
         if pending.is_empty()
+            && !entry.is_closed
             && partition.group.leader_term() == entry.term
             && let Some(replies) = partition.apply_unlogged(&entry.bytes)
         {
@@ -303,12 +306,17 @@ fn add_batches(
     entry: &mut NewEntry,
     batches: &mut std::iter::Peekable<impl Iterator<Item = WriteBatch>>,
 ) {
+    let has_move_locks = partition.store.lock().has_move_locks();
     while let Some(batch) = batches.next_if(|batch| {
         let batch_bytes = batch.steps_bytes + batch.weight;
         entry.waiters.is_empty()
             || entry.bytes.len() + entry.weight + batch_bytes <= ENTRY_BYTES_MAX
     }) {
         let Some(Payload::Steps(steps)) = batch.claim() else { continue };
+        if has_move_locks && partition.writes_moving_key(&steps) {
+            reject_all(std::iter::once(batch));
+            continue;
+        }
         let Source { writer, forwarded } = &batch.source;
         if let Some(forwarded) = forwarded {
             let term = entry.term.or_else(|| partition.group.leader_term());

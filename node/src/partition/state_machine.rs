@@ -123,14 +123,20 @@ impl StateMachine for PartitionStateMachine {
         if needs_result {
             store.record_events(self.pubsub.event_filter());
         }
+        // A write without effect may free an expired key.
+        if has_listener && self.listener.needs_expired_keys() {
+            store.record_expired_keys();
+        }
         store
             .apply_with(index, payload, each)
             .map_err(|_| Corrupt("entry of a partition's log"))?;
+        let expired_keys = store.take_expired_keys();
         self.finish_change(&mut store);
         drop(store);
         if has_listener {
             let entry = AppliedEntry { index, bytes: payload, steps: &steps, replies: &replies };
             self.listener.entry_applied(&entry);
+            self.listener.keys_expired(&expired_keys);
         }
         Ok(if needs_result { ApplyResult::new(replies) } else { ApplyResult::NONE })
     }

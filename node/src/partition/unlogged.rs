@@ -70,6 +70,7 @@ impl Partition {
         self.is_sole_replica(store)
             && !self.listener.is_active()
             && !store.is_between_slices()
+            && !store.has_move_locks()
             && !self.group.needs_log()
     }
 

@@ -83,10 +83,22 @@ request_kinds! {
     Folder = 0x43,
     /// As `Promise`, for a promise that is saved. Sent while persistence is on.
     SavedPromise = 0x44,
+    /// Requests the Sentinel port of a node.
+    Sentinel = 0x45,
+    /// A step of `MOVE`.
+    KeyMove = 0x46,
     /// Requests the next piece of some keys in the RDB format.
     Export = 0x48,
     /// Starts or polls a save, or asks how far logs are on disk.
     Disk = 0x49,
+    /// Polls or closes the stream of invalidations for the sender's tracking clients.
+    Tracking = 0x4a,
+    /// Redirects the invalidations of a tracking client to a connection of the target.
+    RedirectTracking = 0x4b,
+    /// Lists, kills or unblocks clients of the target.
+    Clients = 0x4d,
+    /// Requests lines for `MONITOR`.
+    Monitor = 0x4e,
 }
 
 #[cfg(test)]

@@ -52,7 +52,7 @@ pub(crate) enum SubscribeError {
 
 #[derive(Default)]
 pub(super) struct LocalTopic {
-    subscribers: BTreeMap<u64, Arc<Subscriber>>,
+    subscribers: BTreeMap<u64, (Arc<Subscriber>, Scope)>,
     pub(super) counts: Counts,
     changed: Version,
 }
@@ -94,9 +94,10 @@ impl LocalSubscriptions {
             return Err(SubscribeError::TooManySubscriptions);
         }
         let topic = topics.entry(Arc::clone(name)).or_default();
-        if topic.subscribers.insert(subscriber.id, Arc::clone(subscriber)).is_none() {
+        let scope = subscriber.scope();
+        if topic.subscribers.insert(subscriber.id, (Arc::clone(subscriber), scope)).is_none() {
             topic.counts.all += 1;
-            topic.counts.any_key += u32::from(subscriber.scope == Scope::Cluster);
+            topic.counts.any_key += u32::from(scope == Scope::Cluster);
             subscriber.counts[kind as usize].fetch_add(1, Ordering::Relaxed);
             self.subscribers.insert(subscriber.id, Arc::clone(subscriber));
             self.bytes += topic_bytes(name);
@@ -107,9 +108,9 @@ impl LocalSubscriptions {
 
     pub(super) fn remove(&mut self, subscriber: &Subscriber, kind: TopicKind, name: &Name) {
         let Some(topic) = self.topics[kind].get_mut(name) else { return };
-        if topic.subscribers.remove(&subscriber.id).is_some() {
+        if let Some((_, scope)) = topic.subscribers.remove(&subscriber.id) {
             topic.counts.all -= 1;
-            topic.counts.any_key -= u32::from(subscriber.scope == Scope::Cluster);
+            topic.counts.any_key -= u32::from(scope == Scope::Cluster);
             subscriber.counts[kind as usize].fetch_sub(1, Ordering::Relaxed);
             if TopicKind::ALL.iter().all(|&kind| subscriber.count(kind) == 0) {
                 self.subscribers.remove(&subscriber.id);
@@ -117,6 +118,15 @@ impl LocalSubscriptions {
             self.bytes -= topic_bytes(name);
             self.log_change(kind, name);
         }
+    }
+
+    pub(super) fn update_scope(&mut self, subscriber: &Subscriber, kind: TopicKind, name: &Name) {
+        let Some(topic) = self.topics[kind].get_mut(name) else { return };
+        let Some((_, scope)) = topic.subscribers.get_mut(&subscriber.id) else { return };
+        topic.counts.any_key -= u32::from(*scope == Scope::Cluster);
+        *scope = subscriber.scope();
+        topic.counts.any_key += u32::from(*scope == Scope::Cluster);
+        self.log_change(kind, name);
     }
 
     fn log_change(&mut self, kind: TopicKind, name: &Name) {
@@ -171,9 +181,9 @@ impl LocalSubscriptions {
                 }
                 copied_bytes += name.len() + message.channel.len() + message.payload.len();
                 let frame = Arc::new(Frame::new(kind, name, message, &self.output_bytes));
-                for subscriber in topic.subscribers.values() {
+                for (subscriber, scope) in topic.subscribers.values() {
                     count += 1;
-                    if only.is_none_or(|it| it == subscriber.scope)
+                    if only.is_none_or(|it| it == *scope)
                         && !subscriber.push(&frame, self.output_limit)
                     {
                         self.close(subscriber);

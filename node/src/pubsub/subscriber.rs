@@ -96,8 +96,7 @@ impl Drop for Frames {
 /// The part of a client that publishers use.
 pub(crate) struct Subscriber {
     pub(super) id: u64,
-    /// The nodes whose keyspace notifications it receives.
-    pub(crate) scope: Scope,
+    sees_cluster: AtomicBool,
     killed: CancellationToken,
     /// Number of subscriptions of each kind.
     pub(super) counts: [AtomicUsize; 3],
@@ -125,7 +124,7 @@ impl Subscriber {
     pub(crate) fn new(id: u64, scope: Scope, killed: CancellationToken) -> Self {
         Self {
             id,
-            scope,
+            sees_cluster: AtomicBool::new(scope == Scope::Cluster),
             killed,
             counts: Default::default(),
             queue: Mutex::default(),
@@ -134,6 +133,16 @@ impl Subscriber {
             must_check: AtomicBool::new(false),
             session: AtomicWaker::new(),
         }
+    }
+
+    /// The nodes whose keyspace notifications it receives.
+    pub(crate) fn scope(&self) -> Scope {
+        if self.sees_cluster.load(Ordering::Relaxed) { Scope::Cluster } else { Scope::Node }
+    }
+
+    /// Sets the scope of new subscriptions. Existing ones need [`PubSub::update_scope`](super::PubSub::update_scope).
+    pub(crate) fn set_scope(&self, scope: Scope) {
+        self.sees_cluster.store(scope == Scope::Cluster, Ordering::Relaxed);
     }
 
     /// Number of subscriptions of this kind.
@@ -246,7 +255,7 @@ impl Subscriber {
 
     /// Makes the session check that this node leads the slots of its shard channels, if it has to.
     pub(crate) fn request_slots_check(&self) {
-        if self.scope == Scope::Node && self.count(TopicKind::Shard) > 0 {
+        if self.scope() == Scope::Node && self.count(TopicKind::Shard) > 0 {
             self.request_check();
         }
     }

@@ -14,6 +14,7 @@ mod remote;
 mod results;
 mod writes;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -43,6 +44,7 @@ use super::plan::{Plan, plan, plan_atomic};
 use super::reply_size::reply_bytes_max;
 use crate::clock::WallClock as _;
 use crate::invalidation::near_cache::WriteBarrier;
+use crate::invalidation::tracking::relay::Marker;
 use crate::invalidation::tracking::{Requester, TrackingId};
 use crate::origin::Origin;
 use crate::outcome::ReplyKind;
@@ -144,6 +146,8 @@ pub(crate) struct Batch {
     /// The same table. A command borrows it, because a clone would cost two atomic operations.
     spare_routes: Option<Arc<RoutingTable>>,
     origin: Origin,
+    /// The port of the client, which determines its database 0.
+    port: Origin,
     selected: Database,
     /// The database that all commands of the batch use: the selected one, resolved for the port.
     database: Database,
@@ -163,6 +167,8 @@ pub(crate) struct Batch {
     leases: Vec<(Arc<Partition>, LeaderLease)>,
     writes: Vec<PartitionWrites>,
     remotes: Vec<Pipeline>,
+    /// The last tracking marker in the pipeline for each node.
+    markers: BTreeMap<NodeId, Marker>,
     /// Partitions with a postponed command. Later commands for them have to follow it.
     postponed: Vec<PartitionId>,
     /// Partitions with a forwarded command. Later commands for them have to go to the same node.
@@ -204,6 +210,7 @@ impl Batch {
             routes: core.partitions.routing.load(),
             spare_routes: None,
             origin,
+            port: origin,
             selected: Database::ZERO,
             database: Database::ZERO,
             protocol: Protocol::Resp2,
@@ -218,6 +225,7 @@ impl Batch {
             leases: Vec::new(),
             writes: Vec::new(),
             remotes: Vec::new(),
+            markers: BTreeMap::new(),
             postponed: Vec::new(),
             forwarded: Vec::new(),
             forwarded_writes: Vec::new(),
@@ -242,11 +250,12 @@ impl Batch {
     /// Selects the database from the next [`Self::begin`] on. Initially, it is database 0.
     pub(crate) fn select(&mut self, database: Database) {
         self.selected = database;
+        self.origin = self.port.in_database(database);
     }
 
     /// The database that a client of this port uses after it has selected this one.
     pub(crate) fn resolve(&self, selected: Database) -> Database {
-        self.routes.database(self.origin, selected)
+        self.routes.database(self.port, selected)
     }
 
     /// Marks all commands as those of one request of a peer. Commands that still wait at its deadline are cancelled,
@@ -497,8 +506,11 @@ impl Batch {
         if has_earlier_write && self.requester.writer.is_some() {
             return Queued::FinishFirst;
         }
-        let has_reply = !has_earlier_write
-            && partition.store.lock().lookup(slot, load.key(), time).reply(load.mode()).is_some();
+        let has_reply = !has_earlier_write && {
+            let store = partition.store.lock();
+            let lookup = || store.lookup(slot, load.key(), time).reply(load.mode()).is_some();
+            store.untouched_if(self.requester.no_touch, lookup)
+        };
         let write = load.write(LeaseToken(self.core.shared.rng.next_u64())).filter(|_| !has_reply);
         if let (Some(reader), Some(_)) = (self.requester.reader, &write) {
             register_lease(&self.core, partition, reader, (slot, &load.read()));
@@ -541,7 +553,9 @@ impl Batch {
             }
             _ => Room::Enough,
         };
-        match local.execute(View::Store(&store, time), room_for) {
+        match store.untouched_if(self.requester.no_touch, || {
+            local.execute(View::Store(&store, time), room_for)
+        }) {
             Ok(reply) => self.put_reply(request, kind, &reply),
             Err(NotServed::TooBig) => {
                 let error = ErrorReply::ReplyTooBig;

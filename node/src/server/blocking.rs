@@ -139,7 +139,8 @@ impl Blocking<'_> {
         let deadline = self.deadline(since);
         let mut blocked =
             BlockedClient { client: &self.client, signals: self.client.begin_blocking() };
-        let mut ticket = Ticket::new(&self.core, self.client.id, self.args, since);
+        let mut ticket =
+            Ticket::new(&self.core, self.core.clients.number_of(&self.client), self.args, since);
         let (mut stage, mut leader_seen) = (Stage::First, since);
         loop {
             let Some(location) = self.location() else { return self.attempt().await.1 };

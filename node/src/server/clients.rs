@@ -4,24 +4,30 @@
 //! A session updates the statistics in its [`Client`] once per batch of commands, with relaxed atomics. The
 //! lock of the registry is only taken when clients connect or disconnect, and to list all clients.
 
+mod description;
+pub(super) mod fan_out;
+pub(crate) mod ids;
+pub(crate) mod message;
+
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{
     AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU64, AtomicUsize, Ordering,
 };
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_api as api;
 use scatterhoard_cluster::{EvictionQueue, LogLimiter};
 use scatterhoard_command::{
-    Command, KeyspaceCommand, LeaseCommand, PauseScope, SessionCommand, TopicKind,
+    Command, KeyspaceCommand, LeaseCommand, PauseScope, ServerCommand, SessionCommand,
     TransactionCommand, UnblockMode,
 };
 use scatterhoard_resp::Protocol;
-use scatterhoard_ring::Database;
+use scatterhoard_ring::{Database, NodeId};
 use tokio::sync::mpsc;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -48,8 +54,9 @@ pub(crate) struct Clients {
     shutdown: CancellationToken,
     connected: Mutex<ConnectedClients>,
     count_max: AtomicUsize,
-    /// The last client id; the first is 1. Ids are never reused.
-    last_id: AtomicU64,
+    /// The number before the first client id. Ids are never reused.
+    id_base: u64,
+    admitted: AtomicU64,
     rejected: AtomicU64,
     pause: watch::Sender<Option<ClientPause>>,
     /// True during a pause; can be read without a lock.
@@ -82,11 +89,14 @@ pub(crate) struct Client {
     pub(crate) addr: SocketAddr,
     /// Local address of the connection.
     pub(crate) local: SocketAddr,
+    /// Path of the Unix socket, if the client uses it.
+    pub(crate) socket_path: OnceLock<Arc<str>>,
+    /// The port of the connection.
     pub(crate) origin: Origin,
     pub(crate) connected: Instant,
     /// Cancelled to close the session immediately.
     pub(crate) killed: CancellationToken,
-    pub(super) login: Login,
+    pub(crate) login: Login,
     details: Mutex<ClientInfo>,
     /// Number of the current or last command, as returned by [`Stats::number`]; [`NO_COMMAND`] before the
     /// first.
@@ -103,9 +113,12 @@ pub(crate) struct Client {
     watched_count: AtomicI64,
     protocol: AtomicU8,
     no_evict: AtomicBool,
+    no_touch: AtomicBool,
     monitor: AtomicBool,
     /// True while the client waits for the end of a pause, for another client that loads a key, or for elements.
     blocked: AtomicBool,
+    /// True during a blocking command, also while it asks its leader.
+    may_block: AtomicBool,
     /// Set during a blocking command.
     signals: Mutex<Option<mpsc::Sender<Signal>>>,
     /// Push messages for the client.
@@ -152,7 +165,8 @@ impl Clients {
             shutdown,
             connected: Mutex::default(),
             count_max: AtomicUsize::new(count_max),
-            last_id: AtomicU64::new(0),
+            id_base: 0,
+            admitted: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
             pause: watch::Sender::new(None),
             paused: AtomicBool::new(false),
@@ -161,6 +175,11 @@ impl Clients {
             monitors: Monitors::default(),
             push_turns: PushTurns::default(),
         }
+    }
+
+    /// Gives the clients the ids of this node.
+    pub(crate) fn with_ids_of(self, node: NodeId) -> Self {
+        Self { id_base: ids::base_of(node), ..self }
     }
 
     /// Adds a client. `local` is the local address of its connection.
@@ -188,16 +207,16 @@ impl Clients {
             connected.all.remove(&evicted.id);
             evicted.killed.cancel();
         }
-        let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
+        let id = self.id_base + self.admitted.fetch_add(1, Ordering::Relaxed) + 1;
         let killed = self.shutdown.child_token();
-        let scope = if origin == Origin::AnyKey { Scope::Cluster } else { Scope::Node };
         let client = Arc::new(Client {
             id,
             addr,
             local,
+            socket_path: OnceLock::new(),
             origin,
             connected: Instant::now(),
-            subscriber: Arc::new(Subscriber::new(id, scope, killed.clone())),
+            subscriber: Arc::new(Subscriber::new(id, scope_of(origin), killed.clone())),
             killed,
             login: Login::default(),
             details: Mutex::default(),
@@ -211,8 +230,10 @@ impl Clients {
             watched_count: AtomicI64::new(0),
             protocol: AtomicU8::new(2),
             no_evict: AtomicBool::new(false),
+            no_touch: AtomicBool::new(false),
             monitor: AtomicBool::new(false),
             blocked: AtomicBool::new(false),
+            may_block: AtomicBool::new(false),
             signals: Mutex::default(),
             outbox: Arc::default(),
             tracker: Mutex::default(),
@@ -245,6 +266,25 @@ impl Clients {
     /// All clients, sorted by id.
     pub(crate) fn all(&self) -> Vec<Arc<Client>> {
         self.connected.lock().all.values().cloned().collect()
+    }
+
+    /// The clients with these ids, in their order. The registry is locked only for each step.
+    fn in_range(&self, ids: RangeInclusive<u64>) -> impl Iterator<Item = Arc<Client>> {
+        let first_from =
+            |id| self.connected.lock().all.range(id..).next().map(|it| Arc::clone(it.1));
+        // A killed client that connects again meanwhile is not included.
+        let last = (self.id_base + self.admitted.load(Ordering::Relaxed)).min(*ids.end());
+        std::iter::successors(first_from(*ids.start()), move |client| first_from(client.id + 1))
+            .take_while(move |client| client.id <= last)
+    }
+
+    /// The number of a client among those of this node, which its tickets carry.
+    pub(crate) fn number_of(&self, client: &Client) -> u64 {
+        client.id - self.id_base
+    }
+
+    pub(crate) fn with_number(&self, number: u64) -> Option<Arc<Client>> {
+        self.with_id(self.id_base.checked_add(number)?)
     }
 
     pub(crate) fn with_id(&self, id: u64) -> Option<Arc<Client>> {
@@ -327,7 +367,7 @@ impl ClientRegistry for Clients {
             blocked_count: count_if(Client::is_blocked),
             subscribed_count: count_if(Client::is_subscribed),
             count_max: self.count_max(),
-            admitted_count: self.last_id.load(Ordering::Relaxed),
+            admitted_count: self.admitted.load(Ordering::Relaxed),
             rejected_count: self.rejected.load(Ordering::Relaxed),
             evicted_count: self.buffers.evicted_count(),
             buffers_bytes: self.buffers.held_bytes(),
@@ -352,6 +392,7 @@ impl ClientPause {
             Command::Transaction(command) => *command == TransactionCommand::Exec,
             Command::Write(_)
             | Command::Database(_)
+            | Command::Server(ServerCommand::Migrate(_))
             | Command::Session(SessionCommand::Publish { .. })
             | Command::Lease(LeaseCommand::Get { .. })
             | Command::Keyspace(
@@ -420,6 +461,15 @@ impl Client {
     /// Records whether the client is blocked until other clients act.
     pub(crate) fn set_blocked(&self, blocked: bool) {
         self.blocked.store(blocked, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_may_block(&self, on: bool) {
+        self.may_block.store(on, Ordering::Relaxed);
+    }
+
+    /// Returns true if a blocking command does not know yet whether it has to wait.
+    fn is_about_to_block(&self) -> bool {
+        self.may_block.load(Ordering::Relaxed) && !self.is_blocked()
     }
 
     /// Starts a blocking command.
@@ -499,6 +549,15 @@ impl Client {
         self.no_evict.store(on, Ordering::Relaxed);
     }
 
+    /// Returns true after `CLIENT NO-TOUCH ON`.
+    pub(crate) fn is_no_touch(&self) -> bool {
+        self.no_touch.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_no_touch(&self, on: bool) {
+        self.no_touch.store(on, Ordering::Relaxed);
+    }
+
     pub(crate) fn details(&self) -> ClientInfo {
         self.details.lock().clone()
     }
@@ -517,80 +576,17 @@ impl Client {
         let active = Duration::from_millis(self.last_active_ms.load(Ordering::Relaxed));
         now.saturating_duration_since(self.connected).saturating_sub(active)
     }
-
-    fn last_command(&self, stats: &Stats) -> Option<&'static str> {
-        let number = self.last_command.load(Ordering::Relaxed);
-        (number != NO_COMMAND).then(|| stats.name_of(number))
-    }
-
-    fn summary(&self, stats: &Stats, now: Instant) -> api::Client {
-        let ClientInfo { name, library, library_version, .. } = self.details();
-        api::Client {
-            addr: self.addr.to_string(),
-            name,
-            library: format!("{library} {library_version}").trim().to_owned(),
-            connected_seconds: now.saturating_duration_since(self.connected).as_secs(),
-            idle_seconds: self.idle(now).as_secs(),
-            last_command: self.last_command(stats).map(str::to_owned),
-            commands_count: self.commands_count.load(Ordering::Relaxed),
-            received_bytes: self.bytes_in.load(Ordering::Relaxed),
-            sent_bytes: self.bytes_out.load(Ordering::Relaxed),
-        }
-    }
-
-    /// Its line in `CLIENT LIST`, without a line break. Redis, `catClientInfoString`. Values that are not
-    /// recorded are 0; `fd` is -1, as in Redis for connections without a descriptor.
-    pub(crate) fn line(&self, stats: &Stats, now: Instant) -> String {
-        let ClientInfo { name, library, library_version, database } = self.details();
-        let [multi, watch] =
-            [&self.queued_count, &self.watched_count].map(|it| it.load(Ordering::Relaxed));
-        let command = self.last_command(stats).unwrap_or("NULL");
-        let age = now.saturating_duration_since(self.connected).as_secs();
-        let tracker = self.tracker.lock().clone();
-        let redirect = tracker.as_ref().map_or(-1, |tracker| tracker.redirect_id());
-        let (flags, omem) = (self.flags(tracker.as_deref()), self.subscriber.output_bytes());
-        let [sub, psub, ssub] = TopicKind::ALL.map(|kind| self.subscriber.count(kind));
-        let user = String::from_utf8_lossy(&self.login.user().name).into_owned();
-        let mut line = String::with_capacity(384);
-        write!(
-            line,
-            "id={} addr={} laddr={} fd=-1 name={name} age={age} idle={} flags={flags} db={database} sub={sub} \
-             psub={psub} ssub={ssub} multi={multi} watch={watch} qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 \
-             obl=0 oll=0 omem={omem} tot-mem=0 events=r cmd={command} user={user} redir={redirect} resp={} \
-             lib-name={library} lib-ver={library_version} tot-net-in={} tot-net-out={} tot-cmds={}",
-            self.id,
-            self.addr,
-            self.local,
-            self.idle(now).as_secs(),
-            self.protocol.load(Ordering::Relaxed),
-            self.bytes_in.load(Ordering::Relaxed),
-            self.bytes_out.load(Ordering::Relaxed),
-            self.commands_count.load(Ordering::Relaxed),
-        )
-        .expect("a String accepts all writes");
-        line
-    }
-
-    /// Flag letters, in the order of Redis; `N` if no flag is set.
-    fn flags(&self, tracker: Option<&TrackingClient>) -> String {
-        let flags = [
-            ('O', self.is_monitor()),
-            ('P', self.is_subscribed()),
-            ('b', self.is_blocked()),
-            ('t', tracker.is_some()),
-            ('R', tracker.is_some_and(TrackingClient::is_broken)),
-            ('B', self.tracks_all_keys()),
-            ('e', self.no_evict.load(Ordering::Relaxed)),
-        ];
-        let set: String = flags.iter().filter(|(_, is)| *is).map(|(letter, _)| letter).collect();
-        if set.is_empty() { "N".to_owned() } else { set }
-    }
 }
 
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Client({} from {})", self.id, self.addr)
     }
+}
+
+/// The nodes that a client of this port sees.
+pub(super) fn scope_of(origin: Origin) -> Scope {
+    if origin == Origin::AnyKey { Scope::Cluster } else { Scope::Node }
 }
 
 /// Adds to a counter that only one session writes: avoids the cost of an atomic read-modify-write.

@@ -14,6 +14,7 @@ mod config;
 mod export;
 mod handshake;
 mod monitor;
+mod other_clients;
 pub(super) mod pubsub;
 mod server;
 mod slot_stats;
@@ -31,8 +32,9 @@ use scatterhoard_command::{
     encode_error, resolve_name,
 };
 use scatterhoard_resp::{Args, AuthState, Encoder, Limits, Protocol};
-use scatterhoard_ring::Database;
+use scatterhoard_ring::{Database, Feature};
 use tokio::time::Instant;
+use tokio_util::sync::DropGuard;
 
 pub(super) use self::server::{put_time, serve_memory};
 pub(super) use self::slowlog::serve_slow_log;
@@ -56,6 +58,7 @@ const RUNS_COUNT_MAX: usize = 16;
 pub(super) struct ConnectionState {
     core: Arc<ServerContext>,
     client: Arc<Client>,
+    /// The port that the connection behaves like: see [`Origin::in_database`].
     origin: Origin,
     protocol: Protocol,
     /// Maximum size of a value, read once for each batch.
@@ -87,6 +90,8 @@ pub(super) struct ConnectionState {
     last_request_at: usize,
     slow_requests: Vec<slowlog::SlowRequests>,
     export: export::ExportState,
+    /// Set while the client monitors other nodes.
+    feed_readers: Option<DropGuard>,
 }
 
 /// Calls of one command in one batch.
@@ -136,6 +141,7 @@ impl ConnectionState {
             last_request_at: 0,
             slow_requests: Vec::new(),
             export: export::ExportState::default(),
+            feed_readers: None,
         };
         state.log_out();
         state
@@ -161,12 +167,15 @@ impl ConnectionState {
         self.database
     }
 
-    /// The database that `SELECT index` selects on this port.
-    pub(super) fn check_database(&self, index: i32) -> Result<Database, CommandError> {
-        match self.origin {
-            Origin::Cluster if index != 0 => Err(CommandError::SelectInCluster),
-            _ => Database::with_index(index).ok_or(CommandError::DatabaseOutOfRange),
-        }
+    /// The port that the connection behaves like.
+    pub(super) fn origin(&self) -> Origin {
+        self.origin
+    }
+
+    /// Returns true if the cluster is known to have a version without [`Feature::OneServer`].
+    fn needs_upgrade(&self) -> bool {
+        let map = self.core.shared.cluster_map.newest();
+        map.is_some_and(|map| !map.versions.allows(Feature::OneServer))
     }
 
     /// Starts a batch, after these bytes were read. Returns the current time.
@@ -296,8 +305,15 @@ impl ConnectionState {
     }
 
     pub(super) fn retrying_executor(&self) -> retry::RetryingExecutor {
-        retry::RetryingExecutor::new(&self.core, self.origin, self.protocol)
-            .with_database(self.database)
+        self.retrying_executor_in(self.database)
+    }
+
+    /// The same for a transaction, which may have selected another database.
+    pub(super) fn retrying_executor_in(&self, database: Database) -> retry::RetryingExecutor {
+        let port = self.client.origin;
+        retry::RetryingExecutor::new(&self.core, port.in_database(database), self.protocol)
+            .with_port(port)
+            .with_database(database)
     }
 
     /// Returns true if this command has to wait for the end of `CLIENT PAUSE`, or for a flush that confirms
@@ -344,12 +360,13 @@ impl ConnectionState {
         let began = Instant::now();
         keyspace::serve_client(
             &self.core,
-            (self.origin, self.database),
+            (self.client.origin, self.database),
             &command,
             self.protocol,
             out,
         )
         .await;
+        self.fetch_invalidations(&command).await;
         self.record_single(began);
     }
 

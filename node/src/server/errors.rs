@@ -69,8 +69,7 @@ pub(crate) fn put_error_reply(out: &mut Encoder<'_>, error: &ErrorReply) {
         ErrorReply::Moved { slot, to } => out.error("MOVED", format_args!("{slot} {to}")),
         ErrorReply::ClusterDown => out.error("CLUSTERDOWN", "Hash slot not served"),
         ErrorReply::CrossSlot => {
-            out.error("CROSSSLOT", "Keys in request don't hash to the same slot. Give them a common {hash tag}, or SELECT 1 on \
-                 the any-key port");
+            out.error("CROSSSLOT", "Keys in request don't hash to the same slot. Give them a common {hash tag}, or SELECT 1");
         }
         ErrorReply::Busy => {
             out.error(

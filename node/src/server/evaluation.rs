@@ -17,6 +17,7 @@ use scatterhoard_command::{
 };
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_ring::Slot;
+use scatterhoard_store::RequestId;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -114,6 +115,7 @@ pub(super) fn submit(
         core: Arc::clone(core),
         partition: Arc::clone(partition),
         caller,
+        forwarded: forwarded.as_ref().map(|it| it.request),
         results: Vec::with_capacity(requests.len()),
         requests,
         sender,
@@ -131,6 +133,7 @@ struct Evaluation {
     core: Arc<ServerContext>,
     partition: Arc<Partition>,
     caller: Caller,
+    forwarded: Option<RequestId>,
     requests: Vec<Arc<JobRequest>>,
     /// The results of the first requests.
     results: Vec<JobResult>,
@@ -164,7 +167,7 @@ enum Abort {
     ReplyTooBig,
     /// The first key is in another partition.
     Redirect(Slot),
-    /// The sender can retry it: with a script that is missing here, or at the next leader.
+    /// The sender can retry it: with a script that is missing here, after a `MOVE`, or at the next leader.
     NotDone,
     /// Its effects cannot be logged while a snapshot is sent.
     DuringSnapshot,
@@ -305,11 +308,13 @@ struct Evaluator<'e> {
     messages_bytes: usize,
     /// The calls of scripts. Monitors get them only if the request is not aborted, because it may run again.
     monitor_lines: Vec<u8>,
+    forwarded: Option<RequestId>,
 }
 
 impl<'e> Evaluator<'e> {
     /// For the first request without a result.
     fn new(job: &'e Evaluation, draft: &'e mut Draft, term: u64, place: Place) -> Self {
+        draft.no_touch = job.caller.requester.no_touch;
         let deadline = match place {
             Place::Inline { until } => until,
             Place::Background => Instant::now() + job.core.shared.config.script_timeout,
@@ -335,6 +340,7 @@ impl<'e> Evaluator<'e> {
             messages: Vec::new(),
             messages_bytes: 0,
             monitor_lines: Vec::new(),
+            forwarded: job.forwarded,
         }
     }
 
@@ -364,7 +370,10 @@ impl<'e> Evaluator<'e> {
             }
         };
         self.check_size(out.len())?;
-        self.core.clients.monitors.send(std::mem::take(&mut self.monitor_lines));
+        self.core
+            .clients
+            .monitors
+            .send_calls(std::mem::take(&mut self.monitor_lines), self.forwarded);
         Ok(kind.unwrap_or_else(|| ReplyKind::of_encoded(out)))
     }
 
@@ -463,10 +472,12 @@ impl<'e> Evaluator<'e> {
         keys: impl IntoIterator<Item = &'k [u8]>,
         out: &mut Encoder<'_>,
     ) -> Result<bool, Abort> {
-        if !self.partition.id.database().is_sharded() {
-            return Ok(true);
-        }
-        for slot in keys.into_iter().map(Slot::for_key) {
+        let is_sharded = self.partition.id.database().is_sharded();
+        for key in keys {
+            if self.draft.is_moving(key) {
+                return Err(Abort::NotDone);
+            }
+            let Some(slot) = is_sharded.then(|| Slot::for_key(key)) else { continue };
             if self.slot.is_none() && !self.partition.slots.contains(slot) {
                 return Err(Abort::Redirect(slot));
             }

@@ -10,16 +10,18 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use scatterhoard_cluster::Responder;
 use scatterhoard_command::Command;
-use scatterhoard_resp::{Decoded, Decoder, Limits, Protocol};
+use scatterhoard_resp::{Args, Decoded, Decoder, Limits, Protocol};
 use scatterhoard_ring::{Feature, NodeId};
 use scatterhoard_wire::field::Field;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
-use super::batch::{Batch, BatchRequest, Queued};
-use super::forwarding::continued;
+use super::batch::{Batch, BatchRequest, Effect, Queued};
+use super::forwarding::{continued, tracked};
 use super::job_request::JobRequest;
+use super::no_touch;
 use super::script_user::ScriptUser;
+use crate::invalidation::tracking::{Requester, relay};
 use crate::origin::Origin;
 use crate::outcome::Outcome;
 use crate::peer::forward::message::{CancelRequest, ForwardRequest, ForwardResponse, OutcomeForm};
@@ -59,7 +61,7 @@ pub(crate) fn start(
         let mut batch = Batch::new(&core, Origin::Peer);
         batch.set_forwarded((fence, senders), deadline);
         batch.select(database);
-        let execution = execute(&core, batch, (protocol, deadline), &body);
+        let execution = execute(&core, (sender, batch), (protocol, deadline), &body);
         // Between the deadline of the commands and that of the sender.
         let respond_by = deadline + Duration::from_millis((remaining_ms / 16).into());
         tokio::select! {
@@ -103,13 +105,13 @@ async fn respond(
 /// Executes the requests in order, and returns the parts of the response: one, unless it has a large reply.
 async fn execute(
     core: &ServerContext,
-    mut batch: Batch,
+    (sender, mut batch): (NodeId, Batch),
     (protocol, deadline): (Protocol, Instant),
     body: &[u8],
 ) -> Vec<Bytes> {
     let mut decoder = decoder(core);
     let mut replies = ForwardedReplies::new(core);
-    let (mut at, mut prefetched, mut user) = (0, 0, None);
+    let (mut at, mut prefetched, mut user, mut has_writes) = (0, 0, None, false);
     batch.begin(protocol);
     while let Ok(Decoded::Request(request)) = decoder.decode(&body[at..]) {
         let range = at..at + request.bytes_consumed();
@@ -118,10 +120,15 @@ async fn execute(
         }
         at = range.end;
         let args = request.args();
-        let Ok(command) = scatterhoard_command::parse(args, batch.wall()) else {
+        let parsed = scatterhoard_command::parse(args, batch.wall());
+        if apply_marker(core, (sender, &mut batch), args, parsed.as_ref().ok()) {
+            continue;
+        }
+        let Ok(command) = parsed else {
             user = Box::pin(ScriptUser::decode(core, args, deadline)).await;
             if user.is_some() { continue } else { break }
         };
+        has_writes |= Effect::of(&command) == Effect::Writes;
         let atomic = match &command {
             Command::Atomic(atomic) => {
                 match JobRequest::of_atomic(core, (args, atomic), user.take()).await {
@@ -154,7 +161,29 @@ async fn execute(
         }
     }
     replies.finish(&mut batch, body, protocol).await;
+    if has_writes && let Some(wait) = relay::wait_for_delivery(&core.invalidation, sender, deadline)
+    {
+        wait.await;
+    }
     replies.response.into_parts()
+}
+
+/// Returns true if a request only sets options of the next commands.
+fn apply_marker(
+    core: &ServerContext,
+    (sender, batch): (NodeId, &mut Batch),
+    args: Args<'_>,
+    command: Option<&Command<'_>>,
+) -> bool {
+    let requester = match command {
+        Some(command) => {
+            no_touch::is_marker(command).then(|| Requester { no_touch: true, ..batch.requester() })
+        }
+        None => tracked::marker_of(args).map(|marker| {
+            relay::requester_for(&core.invalidation, (sender, marker), batch.requester())
+        }),
+    };
+    requester.inspect(|&requester| batch.set_requester(requester)).is_some()
 }
 
 /// A decoder without a limit for requests: the size of their message was limited already.

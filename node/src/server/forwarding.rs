@@ -9,6 +9,7 @@
 pub(super) mod combined;
 pub(super) mod continued;
 mod receipts;
+pub(crate) mod tracked;
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -94,6 +95,14 @@ pub(super) fn send(
             () = successors_know_all => all_with(Outcome::InDoubt, count),
         };
         request.awaited_node = None;
+        if has_atomic && request.core.clients.monitors.is_active() {
+            Box::pin(super::monitoring::fetch_calls(
+                &request.core,
+                (node, request.fence.request),
+                &replies,
+            ))
+            .await;
+        }
         if replies.iter().any(|(outcome, _)| *outcome == Outcome::InDoubt) {
             let known = replies.iter_mut().zip(from_successors);
             known.filter(|(it, _)| it.0 == Outcome::InDoubt).for_each(|(it, known)| *it = known);

@@ -165,12 +165,13 @@ enum KeyspaceError {
 /// Serves a client's command and appends the reply.
 pub(crate) async fn serve_client(
     core: &Arc<ServerContext>,
-    (origin, selected): (Origin, Database),
+    (port, selected): (Origin, Database),
     command: &KeyspaceCommand<'_>,
     protocol: Protocol,
     out: &mut Vec<u8>,
 ) {
-    serve_with(core, KeyspaceClient::new(core, origin, selected), command, protocol, out).await;
+    let client = KeyspaceClient::new(core, port.in_database(selected), selected);
+    serve_with(core, (port, client), command, protocol, out).await;
 }
 
 /// Serves a command of the HTTP interface and appends the reply.
@@ -181,12 +182,13 @@ pub(super) async fn serve_admin(
     protocol: Protocol,
     out: &mut Vec<u8>,
 ) -> ReplyKind {
-    serve_with(core, KeyspaceClient::for_admin(core, database), command, protocol, out).await
+    let client = KeyspaceClient::for_admin(core, database);
+    serve_with(core, (Origin::AnyKey, client), command, protocol, out).await
 }
 
 async fn serve_with(
     core: &ServerContext,
-    client: Option<KeyspaceClient>,
+    (port, client): (Origin, Option<KeyspaceClient>),
     command: &KeyspaceCommand<'_>,
     protocol: Protocol,
     out: &mut Vec<u8>,
@@ -214,7 +216,7 @@ async fn serve_with(
             client.flush().await.map(|()| Encoder::new(out, protocol).ok())
         }
         KeyspaceCommand::FlushAll(_) => {
-            client.flush_all().await.map(|()| Encoder::new(out, protocol).ok())
+            client.flush_all(port).await.map(|()| Encoder::new(out, protocol).ok())
         }
         KeyspaceCommand::Invalidate(scope) => client.invalidate(scope).await.map(|removed| {
             let mut reply = Encoder::new(out, protocol);

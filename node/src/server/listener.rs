@@ -15,10 +15,12 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::bind::ACCEPT_PAUSE;
+use crate::config::Requirement;
 use crate::origin::Origin;
 use crate::server::batch::prefetch_for_clients;
 use crate::server::clients::Client;
 use crate::server::context::ServerContext;
+use crate::server::sentinel::{self, Sentinel};
 use crate::server::session;
 use crate::tls::{Connection, close_with};
 
@@ -34,7 +36,22 @@ const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between two searches for idle clients.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The state that both client ports share.
+/// An address at which clients connect.
+pub(crate) struct Port {
+    pub(crate) kind: PortKind,
+    pub(crate) local: SocketAddr,
+    /// Its rule for plain clients. `None`: that of the node.
+    pub(crate) tls: Option<Requirement>,
+}
+
+pub(crate) enum PortKind {
+    Redis(Origin),
+    /// The Unix socket with this path: an any-key port without TLS.
+    Unix(Arc<str>),
+    Sentinel(Arc<Sentinel>),
+}
+
+/// The state that all client ports share.
 pub(crate) struct Acceptor {
     core: Arc<ServerContext>,
     /// One for each thread that serves clients.
@@ -63,12 +80,13 @@ impl Acceptor {
     }
 
     /// Returns `None` if there are too many clients.
-    fn admit(&self, addr: SocketAddr, origin: Origin) -> Option<Arc<Client>> {
-        let local = match origin {
-            Origin::AnyKey => self.core.shared.bound.any_key,
-            Origin::Cluster | Origin::Peer => self.core.shared.bound.listen,
+    fn admit(&self, addr: SocketAddr, port: &Port) -> Option<Arc<Client>> {
+        let origin = match port.kind {
+            PortKind::Redis(origin) => origin,
+            PortKind::Unix(_) => Origin::AnyKey,
+            PortKind::Sentinel(_) => Origin::Cluster,
         };
-        let admit = || self.core.admit_client(addr, local, origin).ok();
+        let admit = || self.core.admit_client(addr, port.local, origin).ok();
         admit().or_else(|| {
             let evicted = self.handshaking.lock().evict()?;
             evicted.killed.cancel();
@@ -77,17 +95,35 @@ impl Acceptor {
         })
     }
 
+    fn offers_tls(&self, port: &Port) -> bool {
+        self.core.shared.tls.is_enabled() && !matches!(port.kind, PortKind::Unix(_))
+    }
+
     /// The task ends by the client's own token, which is cancelled together with the node's.
-    fn spawn_session(self: &Arc<Self>, client: Arc<Client>, accepted: Accepted) -> io::Result<()> {
+    fn spawn_session(
+        self: &Arc<Self>,
+        client: Arc<Client>,
+        accepted: Accepted,
+        port: &Arc<Port>,
+    ) -> io::Result<()> {
         let (core, tasks) = (&self.core, &self.core.shared.tasks);
         let batcher = &self.batchers[client.id as usize % self.batchers.len()];
         let stream = batcher.adopt(accepted, Arc::clone(&client));
         let stream = stream.inspect_err(|_| core.clients.remove(client.id))?;
-        if core.shared.tls.is_required() {
-            self.handshaking.lock().insert(client.addr.ip(), client.id, Arc::clone(&client));
+        if let PortKind::Unix(path) = &port.kind {
+            client.socket_path.get_or_init(|| Arc::clone(path));
         }
-        if core.shared.tls.is_enabled() {
-            batcher.runtime().spawn(tasks.track(Arc::clone(self).serve_with_tls(client, stream)));
+        let (this, port) = (Arc::clone(self), Arc::clone(port));
+        if self.offers_tls(&port) {
+            if core.shared.tls.is_required_by(port.tls) {
+                self.handshaking.lock().insert(client.addr.ip(), client.id, Arc::clone(&client));
+            }
+            batcher.runtime().spawn(tasks.track(this.serve_with_tls(client, stream, port)));
+        } else if let PortKind::Sentinel(state) = &port.kind {
+            let state = Arc::clone(state);
+            let session =
+                async move { sentinel::serve((&this.core, &state), client, stream, None).await };
+            batcher.runtime().spawn(tasks.track(session));
         } else {
             let session = session::serve(Arc::clone(core), client, stream, None);
             batcher.runtime().spawn(tasks.track(session));
@@ -95,24 +131,38 @@ impl Acceptor {
         Ok(())
     }
 
-    async fn serve_with_tls(self: Arc<Self>, client: Arc<Client>, stream: BoxStream) {
+    async fn serve_with_tls(
+        self: Arc<Self>,
+        client: Arc<Client>,
+        stream: BoxStream,
+        port: Arc<Port>,
+    ) {
         let negotiated =
-            client.killed.run_until_cancelled(self.negotiate(stream, client.addr)).await;
+            client.killed.run_until_cancelled(self.negotiate(stream, client.addr, &port)).await;
         self.handshaking.lock().remove(client.addr.ip(), client.id);
         let Some(Connection { stream, is_encrypted, user }) = negotiated.flatten() else {
             return self.core.clients.remove(client.id);
         };
         let plain_clients = &self.core.shared.tls.counters.plain_clients;
         plain_clients.fetch_add(u64::from(!is_encrypted), Ordering::Relaxed);
-        Box::pin(session::serve(Arc::clone(&self.core), client, stream, user)).await;
+        if let PortKind::Sentinel(state) = &port.kind {
+            Box::pin(sentinel::serve((&self.core, state), client, stream, user)).await;
+        } else {
+            Box::pin(session::serve(Arc::clone(&self.core), client, stream, user)).await;
+        }
         plain_clients.fetch_sub(u64::from(!is_encrypted), Ordering::Relaxed);
     }
 
     /// Returns `None` if the handshake has failed, or a plain client was refused.
-    async fn negotiate(&self, stream: BoxStream, addr: SocketAddr) -> Option<Connection> {
+    async fn negotiate(
+        &self,
+        stream: BoxStream,
+        addr: SocketAddr,
+        port: &Port,
+    ) -> Option<Connection> {
         let tls = &self.core.shared.tls;
-        let connection = tls.accept(stream, addr).await.ok()?;
-        if connection.is_encrypted || !tls.is_required() {
+        let connection = tls.accept_by(port.tls, stream, addr).await.ok()?;
+        if connection.is_encrypted || !tls.is_required_by(port.tls) {
             return Some(connection);
         }
         tls.counters.plain_refusals.fetch_add(1, Ordering::Relaxed);
@@ -124,11 +174,11 @@ impl Acceptor {
     }
 
     /// Sends the error about too many clients. A TLS client can read it only after a handshake.
-    async fn reject(self: Arc<Self>, accepted: Accepted, addr: SocketAddr) {
+    async fn reject(self: Arc<Self>, accepted: Accepted, addr: SocketAddr, port: Arc<Port>) {
         let Ok(mut stream) = accepted.into_stream() else { return };
         let tls = &self.core.shared.tls;
         let _ignored = tokio::time::timeout(REJECT_TIMEOUT, async {
-            if !tls.is_enabled() {
+            if !self.offers_tls(&port) {
                 stream.write_all(TOO_MANY_CLIENTS).await?;
                 return stream.shutdown().await;
             }
@@ -151,7 +201,7 @@ impl Acceptor {
 pub(crate) async fn serve(
     acceptor: Arc<Acceptor>,
     mut listener: Box<dyn Listener>,
-    origin: Origin,
+    port: Arc<Port>,
 ) {
     let (core, log_limiter) = (&acceptor.core, LogLimiter::default());
     let keepalive = || core.shared.settings.tcp_keepalive();
@@ -171,11 +221,15 @@ pub(crate) async fn serve(
                 continue;
             }
         };
-        let Some(client) = acceptor.admit(addr, origin) else {
-            core.shared.tasks.spawn(Arc::clone(&acceptor).reject(connection, addr));
+        let Some(client) = acceptor.admit(addr, &port) else {
+            core.shared.tasks.spawn(Arc::clone(&acceptor).reject(
+                connection,
+                addr,
+                Arc::clone(&port),
+            ));
             continue;
         };
-        if let Err(error) = acceptor.spawn_session(client, connection)
+        if let Err(error) = acceptor.spawn_session(client, connection, &port)
             && let Some(suppressed) = log_limiter.allow()
         {
             warn!(%error, suppressed, "client accept failed");
@@ -183,7 +237,8 @@ pub(crate) async fn serve(
     }
 }
 
-/// Closes the clients that are idle for longer than the setting `timeout`, until shutdown.
+/// Closes the clients that are idle for longer than the setting `timeout`, until shutdown. Those of the Sentinel port
+/// are idle until a node fails.
 pub(crate) async fn close_idle_clients(core: Arc<ServerContext>) {
     while core
         .shared
@@ -196,6 +251,7 @@ pub(crate) async fn close_idle_clients(core: Arc<ServerContext>) {
         if !timeout.is_zero() {
             let clients = core.clients.all().into_iter();
             clients
+                .filter(|client| Some(client.local) != core.shared.config.sentinel)
                 .filter(|client| client.has_timed_out(timeout, now))
                 .for_each(|it| it.killed.cancel());
         }

@@ -83,8 +83,8 @@ impl LocalRead<'_> {
     #[inline]
     pub(super) fn track(&self, store: &Store, time: UnixMillis) {
         if let Some(reader) = self.reader {
-            let (ids, read) = ((self.partition.replica(), reader), (self.slot, self.read));
-            self.core.invalidation.tracking.register(ids, store, read, time);
+            let ids = (self.partition.replica(), reader);
+            self.core.invalidation.tracking.register(ids, store, self.read, time);
         }
     }
 }

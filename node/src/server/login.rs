@@ -29,6 +29,17 @@ struct State {
     is_revoked: bool,
     /// The connection changes users. It is closed only after the reply.
     is_changing: bool,
+    import: ImportRole,
+}
+
+/// The relation of a connection to the first import of its cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ImportRole {
+    /// Its next request checks if an import is in progress. None begins later, so further requests need no check.
+    Waiting,
+    Admitted,
+    /// It writes the keys. Its user is not one of the cluster.
+    Importer,
 }
 
 impl Default for Login {
@@ -37,6 +48,7 @@ impl Default for Login {
             user: Arc::new(User::new(DEFAULT_USER, 0)),
             is_revoked: false,
             is_changing: false,
+            import: ImportRole::Waiting,
         };
         Self { state: Mutex::new(state), is_unrestricted: AtomicBool::new(false) }
     }
@@ -55,12 +67,39 @@ impl Login {
     /// Changes to the user that `find` returns, if any. It runs under the lock, so that no change of that user is missed.
     pub(super) fn change_to(&self, find: impl FnOnce() -> Option<Arc<User>>) -> bool {
         let mut state = self.state.lock();
-        find().filter(|_| !state.is_revoked).map(|user| self.set(&mut state, user)).is_some()
+        let may_change = !state.is_revoked && state.import != ImportRole::Importer;
+        find().filter(|_| may_change).map(|user| self.set(&mut state, user)).is_some()
     }
 
     fn set(&self, state: &mut State, user: Arc<User>) {
-        self.is_unrestricted.store(user.is_unrestricted(), Ordering::Relaxed);
+        let is_unrestricted = user.is_unrestricted() && state.import != ImportRole::Waiting;
+        self.is_unrestricted.store(is_unrestricted, Ordering::Relaxed);
         state.user = user;
+    }
+
+    pub(crate) fn become_importer(&self) {
+        let mut state = self.state.lock();
+        state.import = ImportRole::Importer;
+        self.set(&mut state, Arc::new(User::initial()));
+    }
+
+    pub(super) fn is_importer(&self) -> bool {
+        self.state.lock().import == ImportRole::Importer
+    }
+
+    /// The user for a request, unless this has to wait for the first import.
+    fn admit(&self, core: &ServerContext, spec: &CommandSpec) -> Result<Arc<User>, CommandError> {
+        let mut state = self.state.lock();
+        let user = Arc::clone(&state.user);
+        if state.import == ImportRole::Waiting {
+            if !core.shared.settings.is_importing() {
+                state.import = ImportRole::Admitted;
+                self.set(&mut state, Arc::clone(&user));
+            } else if !spec.is_allowed_when_loading() {
+                return Err(CommandError::Loading);
+            }
+        }
+        Ok(user)
     }
 
     /// Keeps the connection open until [`Self::end_change`].
@@ -85,7 +124,7 @@ impl Client {
         (spec, args): (&'static CommandSpec, Args<'_>),
         context: Context,
     ) -> Result<(), CommandError> {
-        let user = self.login.user();
+        let user = self.login.admit(core, spec)?;
         user.check(spec, args).map_err(|denial| {
             if context == Context::TopLevel {
                 self.record_command(core.shared.stats.number(spec));

@@ -57,6 +57,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) struct RetryingExecutor {
     core: Arc<ServerContext>,
     origin: Origin,
+    /// The port of the client, which determines its database 0.
+    port: Origin,
     selected: Database,
     /// True if the sharded database is used, whichever database 0 the port has.
     uses_sharded: bool,
@@ -123,6 +125,7 @@ impl RetryingExecutor {
         Self {
             core: Arc::clone(core),
             origin,
+            port: origin,
             selected: Database::ZERO,
             uses_sharded: false,
             protocol,
@@ -149,6 +152,11 @@ impl RetryingExecutor {
         Self { selected: database, ..self }
     }
 
+    /// For a client that `SELECT` has given another origin than its port.
+    pub(crate) fn with_port(self, port: Origin) -> Self {
+        Self { port, ..self }
+    }
+
     /// Selects the database of the cluster port.
     pub(crate) fn with_sharded_database(self) -> Self {
         Self { uses_sharded: true, ..self }
@@ -159,7 +167,7 @@ impl RetryingExecutor {
         if self.uses_sharded {
             return Database::ZERO;
         }
-        self.core.partitions.routing.load().database(self.origin, self.selected)
+        self.core.partitions.routing.load().database(self.port, self.selected)
     }
 
     pub(super) fn locate(&self, slot: Slot) -> DatabaseSlot {
@@ -447,9 +455,10 @@ impl RetryingExecutor {
         }
     }
 
-    /// Answers a read of a database that has not been created. Other operations create it, and are retried.
+    /// Answers a read of a database that has not been created. Other operations create it, and are retried. So does a
+    /// tracked read, because only a leader registers keys.
     async fn serve_absent(&self, op: &Op<'_>) -> Option<OpOutcome> {
-        let Op::Read(read) = op else {
+        let (Op::Read(read), None) = (op, self.requester.reader) else {
             Box::pin(metadata::create_database(
                 &self.core.control,
                 self.database(),
@@ -555,6 +564,15 @@ impl RetryingExecutor {
         }
         let partition = self.core.partitions.routing.load().partition_of(self.locate(slot))?.id;
         let mut requests = Vec::new();
+        if self.requester.no_touch {
+            super::no_touch::put_marker(&self.core, &mut requests);
+        }
+        forwarding::tracked::put_marker(
+            &self.core,
+            ((partition, node), self.requester),
+            None,
+            &mut requests,
+        );
         let mut encoder = Encoder::new(&mut requests, Protocol::Resp2);
         match (op, args) {
             (Op::Evaluated(request), _) => self.encode_routed(slot, request, &mut encoder),

@@ -374,7 +374,7 @@ impl Session {
             Command::Lease(LeaseCommand::Wait { key, timeout_ms }) => {
                 let requester = self.batch.requester();
                 let waits = wait::Wait { key, timeout: Duration::from_millis(timeout_ms) };
-                let executor = || self.control.retrying_executor().with_requester(requester);
+                let executor = || self.control.lookup_executor(requester);
                 self.control.client().set_blocked(true);
                 waits.serve(self.control.core(), executor, &mut self.out).await;
                 self.control.count_error_reply(&self.out[before..]);
@@ -393,7 +393,7 @@ impl Session {
                 let executor =
                     self.control.retrying_executor().with_requester(self.batch.requester());
                 if let Command::Database(command) = command {
-                    Box::pin(executor.serve_database(command, &mut self.out)).await;
+                    Box::pin(executor.serve_database(args, command, &mut self.out)).await;
                 } else {
                     Box::pin(executor.serve_command(args, command, &mut self.out)).await;
                 }

@@ -34,6 +34,10 @@ const AFTER_LOCAL_CHANGE: CommandError = CommandError::Unsupported(
     "commands with keys cannot follow HELLO or FUNCTION in a transaction; send those before MULTI",
 );
 
+const MIGRATE_WITH_KEYS: CommandError = CommandError::Unsupported(
+    "MIGRATE cannot be atomic with other commands on keys; send it outside of the transaction",
+);
+
 /// Watched keys and queued commands.
 #[derive(Default)]
 pub(super) struct Transaction {
@@ -155,6 +159,7 @@ impl Transaction {
                 Ok(()) => self.use_database(database).map(|()| Executor::Leader),
                 Err(error) => self.exclude_keys(error),
             },
+            Command::Server(ServerCommand::Migrate(_)) => self.exclude_keys(MIGRATE_WITH_KEYS),
             Command::Session(SessionCommand::Hello(_))
             | Command::Server(ServerCommand::Function(_)) => {
                 // Executed after the commands with keys, so only earlier ones are in the right order.

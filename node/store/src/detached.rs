@@ -47,7 +47,7 @@ pub struct DetachedKeys {
 
 impl Store {
     /// As [`Self::read`]; without a slot, as [`Self::read_across_slots`]. `None`: the read is long, or must wait for
-    /// the slices of an entry.
+    /// the slices of an entry, or a move of its key.
     #[must_use]
     #[inline]
     pub fn try_read(
@@ -56,11 +56,18 @@ impl Store {
         read: &Read<'_>,
         now: UnixMillis,
     ) -> Option<MeasuredReply<'_>> {
-        if self.is_between_slices() {
+        if self.is_between_slices() || self.reads_moving_key(read) {
             return None;
         }
         let tables = slot.map_or(Tables::Store(self), |slot| Tables::Slot(self.slot_table(slot)));
         self.reader(tables, now).attempt(read, SHORT_READ_ELEMENTS_MAX)
+    }
+
+    /// Returns true if a read has to wait, because its key may already be in another database.
+    #[must_use]
+    #[inline]
+    pub fn reads_moving_key(&self, read: &Read<'_>) -> bool {
+        self.has_move_locks() && keys_of_read(read).any(|key| self.is_moving(key))
     }
 
     /// Copies the keys of a read, without those of the patterns of `SORT`.
@@ -160,7 +167,15 @@ impl DetachedKeys {
     fn reader(&self) -> Reader<'_> {
         let Self { seed, now, value_bytes_max, .. } = *self;
         let (tables, draws_count) = (Tables::Detached(&self.table), Some(&self.draws_count));
-        Reader { tables, seed, now, value_bytes_max, limits: Limits::Raised, draws_count }
+        Reader {
+            tables,
+            seed,
+            now,
+            value_bytes_max,
+            limits: Limits::Raised,
+            draws_count,
+            touches: true,
+        }
     }
 }
 

@@ -304,6 +304,14 @@ pub enum LoggedStep<'a> {
 #[derive(Clone, Debug)]
 pub struct Steps<'a>(&'a [u8]);
 
+impl<'a> Steps<'a> {
+    /// Iterates over encoded steps without a header.
+    #[must_use]
+    pub const fn new(steps: &'a [u8]) -> Self {
+        Self(steps)
+    }
+}
+
 impl<'a> Iterator for Steps<'a> {
     type Item = Result<LoggedStep<'a>, CorruptEntry>;
 

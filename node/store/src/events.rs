@@ -132,6 +132,13 @@ impl RecordedEvents {
         }
     }
 
+    /// Records a key that has lost fields by expiry.
+    pub(crate) fn add_field_expiry(&mut self, key: &[u8]) {
+        if let Some(keys) = &mut self.expired_keys {
+            keys.push(key.into());
+        }
+    }
+
     /// Adds the events for the removal of an item, if it has expired.
     pub(crate) fn add_expiry(&mut self, item: &Item, now: UnixMillis) {
         if let Some(keys) = &mut self.expired_keys {
@@ -400,6 +407,7 @@ fn replaced(key: &[u8], cause: ReplaceCause) -> Vec<Candidate<'_>> {
         ReplaceCause::Rename => (('g', "rename_to"), RENAME_FROM),
         ReplaceCause::Store { command } => (command.event(), DEL),
         ReplaceCause::Copy => (('g', "copy_to"), DEL),
+        ReplaceCause::Move => (('g', "move_to"), ('g', "move_from")),
         ReplaceCause::MergeHyperLogLogs => (PFADD, DEL),
     };
     vec![(key, written, When::Exists), (key, removed, When::Removed)]

@@ -22,6 +22,8 @@ logged! {
         Store { command: StoreCommand } = 3,
         /// `PFMERGE`.
         MergeHyperLogLogs = 4,
+        /// `MOVE`.
+        Move = 5,
     }
 }
 

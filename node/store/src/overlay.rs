@@ -103,6 +103,12 @@ impl Overlay {
         self.scope.stamp
     }
 
+    /// The version of the first step, which is higher than those of all earlier entries.
+    #[must_use]
+    pub const fn first_version(&self) -> u64 {
+        self.scope.version
+    }
+
     /// Memory of the copies, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {

@@ -146,7 +146,8 @@ impl<'s> Reader<'s> {
             Read::CountDistinct { keys } => self.count_distinct(keys),
             Read::Exists { keys } => integer(keys.iter().filter_map(|key| self.find(key)).count()),
             Read::Touch { keys } => {
-                integer(keys.iter().filter_map(|key| self.find_and_touch(key)).count())
+                let reader = Self { touches: true, ..*self };
+                integer(keys.iter().filter_map(|key| reader.find_and_touch(key)).count())
             }
             Read::Type { key } => {
                 Reply::Status(self.value_type(key).map_or("none", ValueType::name))

@@ -31,7 +31,17 @@ impl Store {
     pub(crate) fn reader<'s>(&'s self, tables: Tables<'s>, now: UnixMillis) -> Reader<'s> {
         let draws_count = Some(&self.draws_count);
         let Self { seed, value_bytes_max, .. } = *self;
-        Reader { tables, seed, now, value_bytes_max, limits: Limits::Raised, draws_count }
+        let touches = self.touches.load(Ordering::Relaxed);
+        Reader { tables, seed, now, value_bytes_max, limits: Limits::Raised, draws_count, touches }
+    }
+
+    /// Runs reads. If `no_touch` is set, only `TOUCH` records a use of its keys. No other thread may read meanwhile.
+    #[inline]
+    pub fn untouched_if<T>(&self, no_touch: bool, read: impl FnOnce() -> T) -> T {
+        self.touches.store(!no_touch, Ordering::Relaxed);
+        let result = read();
+        self.touches.store(true, Ordering::Relaxed);
+        result
     }
 
     /// The type of a key of this store, if it exists. Not a use of the key.
@@ -87,6 +97,8 @@ pub(crate) struct Reader<'s> {
     pub(crate) now: UnixMillis,
     /// `None` inside a write, which must be deterministic.
     pub(crate) draws_count: Option<&'s AtomicU64>,
+    /// False for a client with `CLIENT NO-TOUCH`.
+    pub(crate) touches: bool,
 }
 
 impl<'s> Reader<'s> {
@@ -134,7 +146,9 @@ impl<'s> Reader<'s> {
         if !table.is_visible(item, self.now) {
             return None;
         }
-        item.set_access(item.access().touched(self.now, pseudo_random(hash.0, self.now)));
+        if self.touches {
+            item.set_access(item.access().touched(self.now, pseudo_random(hash.0, self.now)));
+        }
         Some(item)
     }
 

@@ -1,6 +1,6 @@
 //! The store's part of a reshape: the seal of a parent, and the move of its slots into children.
 //!
-//! Keys, tags, load leases and pending writes are in their slots, and move with them. Receipts, watches and the causes
+//! Keys, tags, load leases, pending writes and the records of `MOVE` go with their slots. Receipts, watches and the causes
 //! of removals stay behind.
 
 use scatterhoard_ring::{Epoch, Generation, SlotRange};
@@ -53,6 +53,7 @@ impl Store {
             let empty = SlotTable::new(self.seed);
             let table = parent.update_slot(from, |table| std::mem::replace(table, empty));
             self.update_slot(to, |empty| *empty = table);
+            self.moves.replace_slot(slot, parent.moves.of_slot(slot));
         }
         self.applied_index = start_index;
         self.versions =

@@ -7,10 +7,11 @@
 //!          | 1, slot u16, applied u64, flags u8, (1, first place u64, last place u64, count, item*)*, 0, trees, metadata
 //!          | 2, slot u16
 //!          | 3, generation u32, index u64: the latest seal, if there is one
-//! metadata   count, (key, token u64, until u64, given u64)*, 2 × (count, (tag u64, index u64)*), [pending]
+//! metadata   count, (key, token u64, until u64, given u64)*, 2 × (count, (tag u64, index u64)*), [pending], [moves]
 //! pending    count, (name, last step u64, bucket)*
+//! moves      count, (key, record of `MOVE`)*
 //! ```
-//! Flags of a slot: 1, its first part; 2, its last part; 4, it has pending writes. Record 2 ends
+//! Flags of a slot: 1, its first part; 2, its last part; 4, it has pending writes; 8, it has moves. Record 2 ends
 //! a piece that is not the last one: all slots before that slot are covered. Slots that were not sent have never
 //! been written to.
 //!
@@ -56,6 +57,7 @@ use crate::slot_meta::{LoadLease, SlotMeta};
 use crate::slot_table::SlotTable;
 use crate::store::EntryScope;
 use crate::version::Versions;
+use crate::write_codec::Field;
 use crate::{LeaseToken, Store, UnixMillis};
 
 /// Intended size of a piece. Together with the log entry that completes it, if that has at most 64 KiB, it
@@ -78,6 +80,10 @@ const RECORD_SEAL: u8 = 3;
 const SLOT_BEGINS: u8 = 1;
 const SLOT_ENDS: u8 = 2;
 const SLOT_HAS_PENDING: u8 = 4;
+const SLOT_HAS_MOVES: u8 = 8;
+
+/// Position of the flags in the record of a slot.
+const FLAGS_OFFSET: usize = 11;
 /// The lower bits of a position are the id of a cursor, or 0 at the start of a slot.
 const CURSOR_BITS: u32 = 48;
 
@@ -206,7 +212,7 @@ impl Store {
         }
         for at in first..self.slots.len() {
             let (slot, table, cursor) = (self.slot_at(at), &self.slots[at], cursor.take());
-            if table.applied_index == 0 && table.is_empty() {
+            if table.applied_index == 0 && table.is_empty() && self.moves.of_slot(slot).is_empty() {
                 cursor.into_iter().for_each(|cursor| self.close_cursor(cursor));
                 continue;
             }
@@ -221,6 +227,11 @@ impl Store {
             let rest = self.update_slot(at, |table| {
                 encode_slot(out, slot, table, cursor, start + PIECE_BYTES)
             });
+            let moves = self.moves.of_slot(slot);
+            if rest.is_none() && !moves.is_empty() {
+                out[before + FLAGS_OFFSET] |= SLOT_HAS_MOVES;
+                moves.encode(out);
+            }
             let sent_bytes = sent_bytes + out.len() - before;
             let next = rest.map(|progress| self.open_cursor(at, progress, sent_bytes));
             self.drop_seen_changes(at);
@@ -419,11 +430,13 @@ impl Store {
             return Ok(());
         }
         trees.attach(&mut table)?;
+        let moves = if flags & SLOT_HAS_MOVES == 0 { Vec::new() } else { Field::decode(fields)? };
         self.clear_unsent(install, at, index);
         install.slots_arrived = at + 1;
         if self.applied_index < index {
             install.newest_index = install.newest_index.max(applied);
             self.update_slot(at, |old| old.replace(table));
+            self.moves.replace_slot(self.slot_at(at), moves);
         }
         Ok(())
     }
@@ -434,6 +447,9 @@ impl Store {
         let seed = self.seed;
         for at in install.slots_arrived..end {
             let is_new = self.slots[at].applied_index == 0 && self.slots[at].is_empty();
+            if self.applied_index < index {
+                self.moves.replace_slot(self.slot_at(at), Vec::new());
+            }
             if self.applied_index < index && !is_new {
                 self.update_slot(at, |table| table.replace(SlotTable::new(seed)));
             }

@@ -1,7 +1,7 @@
 //! State of one partition: its slots and its current time.
 
 use std::collections::VecDeque;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use scatterhoard_pending::Bucket;
 use scatterhoard_ring::{Epoch, Slot, SlotRange};
@@ -11,6 +11,7 @@ use crate::bucket::NEVER;
 use crate::entry::{CorruptEntry, EntryVersion, LogEntry, LoggedStep, SlotPart};
 use crate::entry_meta::Tag;
 use crate::key_hash::KeyHash;
+use crate::key_move::MoveRecords;
 use crate::prefetch::PREFETCH_KEYS_MAX;
 use crate::receipts::Receipts;
 use crate::rehearsal::{Effect, Rehearsed, Scratch};
@@ -51,12 +52,15 @@ pub struct Store {
     touched: Vec<u16>,
     pub(crate) removals: Removals,
     pub(crate) receipts: Receipts,
+    pub(crate) moves: MoveRecords,
     /// `None` until a key is watched.
     pub(crate) watches: Option<Box<Watches>>,
     /// `None` while no client is blocked.
     pub(crate) awaited: Option<Box<AwaitedKeys>>,
     /// Number of reads that have made random choices. Not part of the replicated state.
     pub(crate) draws_count: AtomicU64,
+    /// False during [`Self::untouched_if`].
+    pub(crate) touches: AtomicBool,
     /// Increases with every change, except by active expiry. Not part of the replicated state.
     pub(crate) revision: u64,
     pub(crate) rehearsed: Option<Box<Rehearsed>>,
@@ -126,9 +130,11 @@ impl Store {
             touched: Vec::new(),
             removals: Removals::default(),
             receipts: Receipts::default(),
+            moves: MoveRecords::default(),
             watches: None,
             awaited: None,
             draws_count: AtomicU64::new(0),
+            touches: AtomicBool::new(true),
             revision: 0,
             rehearsed: None,
             sliced: None,
@@ -342,6 +348,7 @@ impl Store {
     /// [`Store::run_active_expiry`] frees them.
     pub fn clear(&mut self) {
         self.sliced = None;
+        self.moves = MoveRecords::default();
         self.revision += 1;
         for at in 0..self.slots.len() {
             if !self.slots[at].is_empty() {
@@ -452,6 +459,9 @@ impl Store {
             return Ok(Reply::Error(OpError::InDoubt));
         }
         self.touched.push(at as u16);
+        if let Write::RecordMove { key, record } = write {
+            self.moves.apply(slot, key, *record);
+        }
         if cfg!(debug_assertions) {
             crate::visits::add(keys_of_write(write).count());
         }

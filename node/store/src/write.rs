@@ -13,7 +13,7 @@ use crate::writer::Writer;
 use crate::{
     BitField, BitOperator, CollectionWrite, Content, CorruptEntry, EntryOptions, ExpireCondition,
     Expiry, FieldOp, FilterArity, FilterLayout, InitialAccess, KeyAttributes, LeaseToken,
-    LongDouble, LookupMode, MultiKeyWrite, OpError, ReplaceCause, Reply, RestoredValue,
+    LongDouble, LookupMode, MoveRecord, MultiKeyWrite, OpError, ReplaceCause, Reply, RestoredValue,
     SetCondition, SetReply,
 };
 
@@ -112,6 +112,9 @@ logged_steps! {
         /// `bytes_max` is the memory limit of the bucket; 0 if the leader's node has no memory for pending writes. It is
         /// logged, so that all replicas accept the same operations.
         UpdatePending { bytes_max: u32, bucket: &'a [u8], request: &'a [u8] } = 26 in Short,
+
+        /// A step of `MOVE`. Changes no key, and returns `Ok`.
+        RecordMove { key: &'a [u8], record: MoveRecord } = 45 in Short,
     }
 }
 
@@ -273,6 +276,10 @@ impl<'a> Write<'a> {
                 keys: Bucket(bucket), value: Ignored, memory: NotNeeded,
                 changed: Never, events: Nothing, cost: Short, version: OfRequest(request),
             },
+            Self::RecordMove { key, .. } => write_description! {
+                keys: Bucket(key), value: Ignored, memory: NotNeeded,
+                changed: Never, events: Nothing, cost: Short, version: Needs(Feature::KeyMoves),
+            },
         }
     }
 }
@@ -340,6 +347,8 @@ impl Writer<'_> {
                     None => self.replace(key, image),
                 };
             }
+            // The store has the records, so that slots stay small.
+            Write::RecordMove { .. } => Ok(Reply::Ok),
             Write::UpdatePending { bucket, request, bytes_max } => {
                 return self.update_pending(bucket, request, *bytes_max);
             }

@@ -106,7 +106,7 @@ impl Writer<'_> {
     pub(crate) fn reader(&self) -> Reader<'_> {
         let Self { seed, stamp: now, value_bytes_max, limits, .. } = *self;
         let tables = Tables::Slot(self.table);
-        Reader { tables, seed, now, value_bytes_max, limits, draws_count: None }
+        Reader { tables, seed, now, value_bytes_max, limits, draws_count: None, touches: true }
     }
 
     /// Looks up a key. Removes it if it is expired or stale.

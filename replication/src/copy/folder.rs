@@ -117,6 +117,7 @@ pub struct Folder {
     /// Permits one rewrite at a time, so that the disk needs room for only one more file.
     pub(super) rewrites: Semaphore,
     previous_time_ceiling_ms: u64,
+    had_unfinished_import: bool,
 }
 
 #[derive(Default)]
@@ -208,6 +209,7 @@ impl Folder {
         run_on(&*Arc::clone(&disk), move || {
             let mut found = Inspection::of_small_files(&*disk)?;
             found.check_foreign_files(&*disk)?;
+            let imported = found.discard_unfinished_import();
             let (mut node, map) = (found.node.clone(), found.map.take().map(Arc::new));
             let recent =
                 node.processes.split_off(node.processes.len().saturating_sub(PROCESSES_COUNT));
@@ -220,11 +222,13 @@ impl Folder {
             let last_number = numbers.chain(node.files.keys().copied()).max().unwrap_or(0);
             let is_unfinished =
                 |name: &&String| name.ends_with(NEW_SUFFIX) && file_number(name).is_some();
-            let garbage = found.names.iter().filter(is_unfinished).cloned().collect();
+            let garbage = found.names.iter().filter(is_unfinished);
+            let garbage = garbage.chain(imported.iter().flatten()).cloned().collect();
             let (needs_repair, unverified) = (!found.warnings.is_empty(), Some(found));
             let folder = Self {
                 disk,
                 previous_time_ceiling_ms: node.time_ceiling_ms,
+                had_unfinished_import: imported.is_some(),
                 state: Mutex::new(State {
                     node,
                     map,
@@ -327,6 +331,11 @@ impl Folder {
     /// The newest saved map. If its persistence is off, it only shows that older folders are void.
     pub fn map(&self) -> Option<Arc<ClusterMap>> {
         self.state.lock().map.clone()
+    }
+
+    /// Returns true if the folder had only a part of the first keys of its cluster. They are deleted.
+    pub fn had_unfinished_import(&self) -> bool {
+        self.had_unfinished_import
     }
 
     /// The processes that have used this folder, including the present one.

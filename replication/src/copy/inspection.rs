@@ -78,7 +78,7 @@ impl Inspection {
                 .find(|name| !self.is_data_folder() && ends.iter().any(|end| name.ends_with(end)))
         };
         if let Some(name) = find(&[".rdb", ".aof", "appendonlydir"]) {
-            warn!(path = %disk.path(name).display(), "a node does not load the files of Redis in its data folder; use `hoard import`");
+            warn!(path = %disk.path(name).display(), "files of Redis in the data folder are loaded only with `--config redis.conf`, or by `hoard import`");
         }
         match find(&[".backup"]).and(find(&["manifest.json"])) {
             Some(_) => Err(FileError::new(
@@ -96,7 +96,11 @@ impl Inspection {
         self.names.contains(NODE_FILE)
     }
 
-    pub(super) fn of_small_files(disk: &dyn Disk) -> Result<Self, FileError> {
+    /// Reads the map and the list of files, and no data file. Blocks.
+    ///
+    /// # Errors
+    /// No node could start with this folder.
+    pub fn of_small_files(disk: &dyn Disk) -> Result<Self, FileError> {
         let names = disk.list().map_err(|error| FileError::io(disk, "", &error))?;
         let mut this = Self { names: names.into_iter().collect(), ..Self::default() };
         let has_data = this.data_names().next().is_some();
@@ -111,6 +115,16 @@ impl Inspection {
             return Err(FileError::new(disk, MAP_FILE, problem));
         }
         Ok(this)
+    }
+
+    /// Makes the folder of an unfinished import look empty, and returns the names of its data files. Its map stays on the
+    /// disk until another one replaces it, so every start until then finds the mark.
+    pub(super) fn discard_unfinished_import(&mut self) -> Option<Vec<String>> {
+        self.map.take_if(|map| map.persistence.is_importing)?;
+        self.node.files.clear();
+        let names = Vec::from_iter(self.data_names().map(|(_, name)| name.clone()));
+        self.names.retain(|name| !names.contains(name));
+        Some(names)
     }
 
     fn data_names(&self) -> impl Iterator<Item = (u64, &String)> {

@@ -1,6 +1,7 @@
 //! The parts of the benchmark. Each starts its own systems and adds a section to the report.
 
 mod collections;
+mod cutover;
 mod failover;
 mod footprint;
 mod large_value;
@@ -30,6 +31,7 @@ pub(crate) enum Part {
     LargeValue,
     LongCommands,
     Failover,
+    Cutover,
     Reshape,
     Scaling,
     Threads,
@@ -69,6 +71,7 @@ impl Part {
             Self::LargeValue => ("Large value", large_value::run),
             Self::LongCommands => ("Long commands", long_commands::run),
             Self::Failover => ("Failover", failover::run),
+            Self::Cutover => ("Cutover", cutover::run),
             Self::Reshape => ("Reshape", reshape::pauses),
             Self::Scaling => ("Scaling", reshape::scaling),
             Self::Threads => ("Threads", throughput::threads),

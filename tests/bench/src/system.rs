@@ -117,12 +117,15 @@ impl Launcher {
         cluster.wait_until_ready()
     }
 
+    /// The program `hoard`, without arguments.
+    pub(crate) fn hoard_tool(&self) -> anyhow::Result<Process> {
+        CpuPin::Anywhere.command(self.programs.hoard.as_ref().context("no hoard binary")?)
+    }
+
     /// Runs a command of `hoard` that contacts the first node.
     pub(crate) fn operate(&self, cluster: &System, words: &[&str]) -> anyhow::Result<()> {
-        let program = self.programs.hoard.as_ref().context("no hoard binary")?;
         let http = shift(cluster.nodes[0], HTTP_OFFSET).to_string();
-        let output =
-            CpuPin::Anywhere.command(program)?.args(words).args(["--http", &http]).output()?;
+        let output = self.hoard_tool()?.args(words).args(["--http", &http]).output()?;
         ensure!(
             output.status.success(),
             "hoard {words:?}: {}",

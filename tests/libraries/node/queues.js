@@ -7,6 +7,25 @@ const log = (error) => console.error(String(error));
 const run = async (job) => console.log(`ran ${job.id}`);
 
 const libraries = {
+  // ioredis with Sentinel; see ../sentinel.py. It must discover the other ports.
+  async stream() {
+    const { default: Redis } = await import('ioredis');
+    const sentinels = [{ host: '127.0.0.1', port: parseInt(process.env.SENTINEL_PORTS) }];
+    const client = new Redis({ sentinels, name: 'mymaster', failoverDetector: true }).on('error', log);
+    return {
+      enqueue: (id) => client.xadd('ioredis', '*', 'job', id),
+      async work() {
+        for (let last = '0'; ; ) {
+          const streams = await client.xread('BLOCK', 0, 'STREAMS', 'ioredis', last).catch(log);
+          for (const [entry, [, id]] of streams?.[0][1] ?? []) {
+            await run({ id });
+            last = entry;
+          }
+        }
+      },
+    };
+  },
+
   async bull() {
     const { default: Queue } = await import('bull');
     const queue = new Queue('bull', url).on('error', log);

@@ -9,9 +9,13 @@ import logging
 import os
 import sys
 import threading
+import time
+from collections.abc import Callable
 from datetime import timedelta
 
 NODE, URL = os.environ["NODE_NUMBER"], os.environ["REDIS_URL"]
+# They replace the URL; see ../sentinel.py.
+SENTINELS = [("127.0.0.1", int(port)) for port in os.environ.get("SENTINEL_PORTS", "").split()]
 
 
 def run_job(job):
@@ -20,10 +24,34 @@ def run_job(job):
     return job
 
 
+def stream_queue() -> tuple[Callable[[str, int], object], Callable[[], None]]:
+    import redis
+
+    client = redis.Sentinel(SENTINELS, min_other_sentinels=2).master_for("mymaster", decode_responses=True)
+
+    def work() -> None:
+        last = "0"
+        while True:
+            try:
+                for entry, fields in client.xrange("redis-py", f"({last}"):
+                    run_job(fields["job"])
+                    last = entry
+                client.xread({"redis-py": last}, block=1000)
+            except redis.RedisError as error:
+                print(repr(error), file=sys.stderr)
+                time.sleep(0.1)
+
+    return lambda job, _delay: client.xadd("redis-py", {"job": job}), work
+
+
 def celery_queue():
     from celery import Celery, chord
 
-    app, numbers = Celery(broker=URL, backend=URL), itertools.count()
+    url = ";".join(f"sentinel://{host}:{port}" for host, port in SENTINELS) or URL
+    app, numbers = Celery(broker=url, backend=url), itertools.count()
+    if SENTINELS:
+        app.conf.broker_transport_options = {"master_name": "mymaster"}
+        app.conf.result_backend_transport_options = {"master_name": "mymaster"}
     run = app.task(run_job, name="run")
 
     @app.task(name="part")

@@ -5,6 +5,12 @@ require "sidekiq"
 $stdout.sync = true
 Redis.silence_deprecations = true
 
+# See ../sentinel.py.
+if ENV["SENTINEL_PORTS"]
+  sentinels = ENV["SENTINEL_PORTS"].split.map { |port| { host: "127.0.0.1", port: Integer(port) } }
+  Sidekiq.redis = { url: "redis://mymaster", sentinels: sentinels, role: :master }
+end
+
 class PrintJob
   include Sidekiq::Worker
 

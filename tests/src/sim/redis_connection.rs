@@ -49,7 +49,7 @@ impl RedisConnection {
         self.pushed.drain(..)
     }
 
-    /// Returns the next push message, stored or not. May be cancelled.
+    /// Returns the next push message, stored or not, or line of `MONITOR`. May be cancelled.
     ///
     /// # Errors
     /// The connection was closed, or something else arrives.
@@ -59,6 +59,7 @@ impl RedisConnection {
         }
         match self.receive().await? {
             Value::Push(message) => Ok(message),
+            line @ Value::Simple(_) => Ok(vec![line]),
             other => Err(io::Error::other(format!("expected a push message, not {other:?}"))),
         }
     }

@@ -20,6 +20,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub struct Connection(Rc<RefCell<Option<RedisConnection>>>);
 
+impl Connection {
+    /// Removes and returns the push messages that arrived before the last reply.
+    #[must_use]
+    pub fn take_earlier_pushes(&self) -> Vec<String> {
+        let mut open = self.0.borrow_mut();
+        open.iter_mut().flat_map(RedisConnection::pushed).map(|it| format_list(&it)).collect()
+    }
+}
+
 impl Cluster {
     /// Opens a connection from the test's client host to a node.
     ///

@@ -2,6 +2,8 @@
 
 pub(crate) mod contents;
 mod files;
+mod follow;
+mod verify;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -149,7 +151,7 @@ fn what_does_not_fit_into_the_target_fails_the_import() {
 }
 
 /// Starts a node of Redis Cluster, which ends with the test.
-fn start_redis_node(cluster: &Cluster, ports: Ports) -> Program {
+pub(crate) fn start_redis_node(cluster: &Cluster, ports: Ports) -> Program {
     let (name, mut command) = (ports.listen().port().to_string(), Command::new("redis-server"));
     command.current_dir(cluster.dir()).args(["--port", &name, "--bind", "127.0.0.1", "--save", ""]);
     command.args(["--cluster-enabled", "yes", "--cluster-config-file", &format!("{name}.conf")]);

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use scatterhoard_tests::process::Cluster;
+use scatterhoard_tests::process::{Cluster, wait_until};
 
 fn connect(addr: SocketAddr, lines: &[&str]) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(addr).expect("the node listens");
@@ -139,4 +139,27 @@ fn limits_of_encodings_are_validated_but_do_not_change() {
             ("CONFIG GET hll-*", "*2\r\n$20\r\nhll-sparse-max-bytes\r\n$4\r\n3000"),
         ],
     );
+}
+
+#[test]
+fn database_0_of_the_cluster_port_is_the_same_from_other_databases() {
+    let cluster = Cluster::with_flags(2, &["--any-key-database-0", "unsharded"]);
+    let (ports, any_key) = (cluster.listen_addrs(), cluster.any_key_addrs()[0]);
+    let keyspace = |addr| send_lines(addr, &["SELECT 1", "INFO keyspace", "QUIT"]);
+    let exists = |key: &str| {
+        let lines = [&format!("EXISTS {key}"), "QUIT"];
+        ports.iter().any(|&addr| send_lines(addr, &lines).starts_with(":1"))
+    };
+    check(any_key, &[("MSET a other b other c other", "+OK")]);
+    for &addr in &ports {
+        let select = ("SELECT 1", "+OK");
+        check(addr, &[select, ("SET a 1", "+OK"), ("COPY a b DB 0", ":1"), ("MOVE a 0", ":1")]);
+        // A leadership may move between the questions to the two nodes.
+        wait_until("both keys in database 0", Duration::from_secs(60), || {
+            exists("a") && exists("b") && keyspace(addr).contains("db0:keys=2,")
+        });
+        check(addr, &[select, ("SET c 1", "+OK"), ("FLUSHALL", "+OK"), ("DBSIZE", ":0")]);
+        assert!(!exists("a") && !exists("b"));
+    }
+    check(any_key, &[("DBSIZE", ":3"), ("GET a", "$5\r\nother")]);
 }

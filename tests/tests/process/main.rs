@@ -45,6 +45,10 @@ mod levels;
 #[cfg(feature = "full")]
 mod limits;
 #[cfg(feature = "full")]
+mod listeners;
+#[cfg(feature = "full")]
+mod migrate;
+#[cfg(feature = "full")]
 mod monitoring;
 #[cfg(feature = "full")]
 mod near;
@@ -61,6 +65,8 @@ mod queues;
 #[cfg(feature = "full")]
 mod recovery;
 #[cfg(feature = "full")]
+mod redis_conf;
+#[cfg(feature = "full")]
 mod refusals;
 #[cfg(feature = "full")]
 mod released_names;
@@ -68,6 +74,10 @@ mod released_names;
 mod reshapes;
 #[cfg(feature = "full")]
 mod security;
+#[cfg(feature = "full")]
+mod sentinel;
+#[cfg(feature = "full")]
+mod takeover;
 #[cfg(feature = "full")]
 mod tls;
 #[cfg(feature = "full")]

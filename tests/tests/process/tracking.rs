@@ -240,6 +240,49 @@ fn invalidations_can_be_redirected_to_a_resp2_client() {
 }
 
 #[test]
+fn the_any_key_port_invalidates_the_keys_of_other_nodes_before_the_writer_gets_its_reply() {
+    let cluster = Cluster::new(2);
+    let redis = RedisServer::start();
+    let modes = ["ON", "ON NOLOOP", "ON OPTIN", "ON BCAST PREFIX a NOLOOP", "ON REDIRECT ID"];
+    for (addr, mode) in
+        cluster.any_key_addrs().into_iter().flat_map(|it| modes.map(|mode| (it, mode)))
+    {
+        let script = [
+            (Listener, "SUBSCRIBE __redis__:invalidate"),
+            (Reader, "SELECT 1"),
+            (Writer, "SELECT 1"),
+            (Writer, "FLUSHDB"),
+            (Reader, &format!("CLIENT TRACKING {mode}")),
+            (Reader, "CLIENT TRACKINGINFO"),
+            (Reader, "CLIENT CACHING YES"),
+            (Reader, "MGET a b"),
+            (Reader, "GET c"),
+            (Writer, "MSET a 1 c 1"),
+            (Writer, "SET a 2"),
+            (Reader, "GET a"),
+            (Writer, "RENAME a b"),
+            (Reader, "GET a"),
+            (Reader, "SET a 3"),
+            (Reader, "EVAL return(redis.call('GET',KEYS[1])) 1 a"),
+            (Writer, "DEL a"),
+        ];
+        let run = |addr| {
+            let mut clients = Clients::of(addr);
+            script.map(|(sender, line)| clients.send(sender, line))
+        };
+        // A change of a leader invalidates everything.
+        wait_until("the leaders are stable", TIMEOUT, || {
+            let ours = run(addr);
+            let is_stable = !format!("{ours:?}").contains("everything");
+            if is_stable {
+                assert_eq!(ours, run(redis.addr()), "{mode}");
+            }
+            is_stable
+        });
+    }
+}
+
+#[test]
 fn invalid_tracking_commands_get_the_same_errors_as_from_redis() {
     compare(&[
         (Reader, "CLIENT TRACKING"),

@@ -5,12 +5,14 @@ mod bootstrap;
 mod clock;
 mod cluster;
 mod collections;
+mod connections;
 mod cores;
 mod databases;
 mod determinism;
 mod eviction;
 mod expiry;
 mod forwarding;
+mod key_moves;
 mod library;
 mod loads;
 #[cfg(feature = "full")]
@@ -31,6 +33,7 @@ mod scans;
 mod slot_stats;
 mod slow;
 mod snapshots;
+mod tracking;
 mod transactions;
 mod transfers;
 #[cfg(feature = "full")]

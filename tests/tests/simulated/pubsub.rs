@@ -43,7 +43,7 @@ fn the_any_key_port_counts_the_cluster_and_the_cluster_port_one_node() {
     assert_eq!(cluster.send_command(&local, commands), "0\n[news 0]\n[]\n0");
     assert_eq!(payloads(&mut cluster, &exact), ["a", "a"]);
     assert_eq!(payloads(&mut cluster, &pattern), ["a", "a"]);
-    assert_eq!(send(&mut cluster, 1, "CLIENT KILL TYPE pubsub"), "1");
+    assert_eq!(send(&mut cluster, 1, "CLIENT KILL TYPE pubsub"), "2");
     cluster.wait(SECOND);
     assert_eq!(send(&mut cluster, 3, "PUBSUB NUMSUB news"), "[news 0]");
 }

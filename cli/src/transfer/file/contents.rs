@@ -11,7 +11,6 @@ use scatterhoard_store::UnixMillis;
 
 use super::paths::{OpenFile, has_extension};
 use super::{Selection, Survey};
-use crate::args::ImportArgs;
 use crate::progress;
 use crate::transfer::report::{counted, quoted, warn};
 
@@ -19,6 +18,46 @@ use crate::transfer::report::{counted, quoted, warn};
 const KEY_BYTES_MAX: usize = 200;
 
 type Each<'f> = &'f mut dyn FnMut(Item) -> anyhow::Result<()>;
+
+#[derive(Clone, Copy)]
+pub(super) struct LoadOptions<'a> {
+    pub(super) allows_truncated: bool,
+    /// In a node: a hidden bar, whose state it logs.
+    pub(super) logged: Option<&'a ProgressBar>,
+}
+
+impl LoadOptions<'_> {
+    fn bytes_bar(self, action: &str, bytes: Option<u64>) -> ProgressBar {
+        let amount = bytes.map_or("{bytes}", |_| "{wide_bar} {bytes} of {total_bytes}");
+        self.bar(&format!("{action} {amount}, {{elapsed}}"), bytes)
+            .with_prefix(format!("{action} bytes"))
+    }
+
+    pub(super) fn keys_bar(self, action: &str, count: Option<u64>) -> ProgressBar {
+        self.bar(&format!("{action} {{human_pos}} keys, {{elapsed}}"), count)
+            .with_prefix(format!("{action} keys"))
+    }
+
+    fn bar(self, template: &str, length: Option<u64>) -> ProgressBar {
+        let bar = self
+            .logged
+            .cloned()
+            .inspect(ProgressBar::reset)
+            .unwrap_or_else(|| progress::bar(template));
+        match length {
+            Some(length) => bar.set_length(length),
+            None => bar.unset_length(),
+        }
+        bar.with_finish(ProgressFinish::AndClear)
+    }
+
+    fn warn(self, text: &str) {
+        match self.logged {
+            Some(_) => tracing::warn!("import: {text}"),
+            None => warn(text),
+        }
+    }
+}
 
 /// Data that was checked.
 pub(super) enum Contents {
@@ -33,14 +72,14 @@ impl Contents {
     pub(super) fn load(
         mut files: Vec<OpenFile>,
         selection: Selection,
-        args: &ImportArgs,
+        options: LoadOptions<'_>,
     ) -> anyhow::Result<(Self, Survey)> {
         // A base that was just rewritten needs no replay.
         while files.len() > 1 && files.pop_if(|it| it.bytes == Some(0)).is_some() {}
         if let [file] = &files[..]
             && starts_with_dump(file)
         {
-            let (mut survey, bar) = (Survey::default(), bytes_bar("checking", file.bytes));
+            let (mut survey, bar) = (Survey::default(), options.bytes_bar("checking", file.bytes));
             let has_commands = read_dump(file, bar.wrap_read(&file.file), &mut |item| {
                 survey.add(item, selection);
                 Ok(())
@@ -50,9 +89,8 @@ impl Contents {
                 return Ok((Self::Dump(files.remove(0)), survey));
             }
         }
-        let (replay, mut survey) = (replay(&files, selection, args)?, Survey::default());
-        let bar = progress::bar("checking {human_pos} keys, {elapsed}")
-            .with_finish(ProgressFinish::AndClear);
+        let (replay, mut survey) = (replay(&files, selection, options)?, Survey::default());
+        let bar = options.keys_bar("checking", None);
         for item in bar.wrap_iter(replay.items()) {
             survey.add(item?, selection);
         }
@@ -82,11 +120,17 @@ fn read_dump(file: &OpenFile, reader: impl Read, each: Each<'_>) -> anyhow::Resu
     Ok(dump.finish().map_err(explain)?.is_some())
 }
 
-fn replay(files: &[OpenFile], selection: Selection, args: &ImportArgs) -> anyhow::Result<Replay> {
-    let options =
+fn replay(
+    files: &[OpenFile],
+    selection: Selection,
+    options: LoadOptions<'_>,
+) -> anyhow::Result<Replay> {
+    let limits =
         ReplayOptions::new(UnixMillis::new(selection.now_ms), RandomState::new().hash_one(0));
-    let (mut replay, bar) =
-        (Replay::new(options), bytes_bar("replaying", files.iter().map(|it| it.bytes).sum()));
+    let (mut replay, bar) = (
+        Replay::new(limits),
+        options.bytes_bar("replaying", files.iter().map(|it| it.bytes).sum()),
+    );
     for (number, file) in (1..).zip(files) {
         let (name, start) = (file.path.display(), bar.position());
         let result = replay.load(bar.wrap_read(&file.file));
@@ -100,13 +144,15 @@ fn replay(files: &[OpenFile], selection: Selection, args: &ImportArgs) -> anyhow
                 if number == files.len() =>
             {
                 let rest = counted(bytes - error.offset, "byte", "bytes");
+                let setting =
+                    options.logged.map_or("--allow-truncated", |_| "`aof-load-truncated yes`");
                 ensure!(
-                    args.allow_truncated,
-                    "{name}: {error}; after a crash of its server, --allow-truncated imports it \
+                    options.allows_truncated,
+                    "{name}: {error}; after a crash of its server, {setting} imports it \
                      without the last {rest}"
                 );
                 bar.suspend(|| {
-                    warn(&format!("ignored the incomplete end of the last file: {rest}"))
+                    options.warn(&format!("ignored the incomplete end of the last file: {rest}"))
                 });
             }
             Err(error) => return Err(explain(file, &error)),
@@ -115,15 +161,8 @@ fn replay(files: &[OpenFile], selection: Selection, args: &ImportArgs) -> anyhow
     bar.finish_and_clear();
     replay
         .failed_commands()
-        .for_each(|command| warn(&format!("failed in the replay, as in Redis: {command}")));
+        .for_each(|command| options.warn(&format!("failed in the replay, as in Redis: {command}")));
     Ok(replay)
-}
-
-fn bytes_bar(action: &str, bytes: Option<u64>) -> ProgressBar {
-    let amount = bytes.map_or("{bytes}", |_| "{wide_bar} {bytes} of {total_bytes}");
-    let bar = progress::bar(&format!("{action} {amount}, {{elapsed}}"));
-    bar.set_length(bytes.unwrap_or(0));
-    bar.with_finish(ProgressFinish::AndClear)
 }
 
 fn explain(file: &OpenFile, error: &ReadError) -> anyhow::Error {

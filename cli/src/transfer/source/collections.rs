@@ -4,10 +4,10 @@ use scatterhoard_resp::Value;
 
 use super::keys::KeyReader;
 use crate::transfer::connection::word;
+use crate::transfer::destination::PutPart;
 use crate::transfer::failure::KeyFailure;
 use crate::transfer::record::{HashField, Part};
 use crate::transfer::reply;
-use crate::transfer::sink::Upload;
 
 /// A part has this many elements, or fewer if they would exceed this size.
 pub(super) const PART_ELEMENTS_MAX: u64 = 1000;
@@ -62,18 +62,18 @@ impl KeyReader<'_> {
         key: &[u8],
         kind: Kind,
         size: Size,
-        upload: &mut Upload<'_>,
+        put: &mut PutPart<'_>,
     ) -> Result<(), KeyFailure> {
         match kind {
-            Kind::List => self.read_list(key, size, upload),
-            Kind::Set => self.scan(b"SSCAN", key, size, upload, |_, words| Ok(Part::Set(words))),
-            Kind::SortedSet => self.scan(b"ZSCAN", key, size, upload, |_, words| {
+            Kind::List => self.read_list(key, size, put),
+            Kind::Set => self.scan(b"SSCAN", key, size, put, |_, words| Ok(Part::Set(words))),
+            Kind::SortedSet => self.scan(b"ZSCAN", key, size, put, |_, words| {
                 Ok(Part::SortedSet(reply::pairs(words).collect()))
             }),
-            Kind::Hash => self.scan(b"HSCAN", key, size, upload, |reader, words| {
+            Kind::Hash => self.scan(b"HSCAN", key, size, put, |reader, words| {
                 reader.add_deadlines(key, words).map(Part::Hash)
             }),
-            Kind::Stream => self.read_stream(key, size, upload),
+            Kind::Stream => self.read_stream(key, size, put),
         }
     }
 
@@ -86,14 +86,14 @@ impl KeyReader<'_> {
         &mut self,
         key: &[u8],
         size: Size,
-        upload: &mut Upload<'_>,
+        put: &mut PutPart<'_>,
     ) -> Result<(), KeyFailure> {
         let (length, count) =
             (reply::number(self.query(&[b"LLEN", key])?)?, size.part_elements_count());
         for first in (0..length).step_by(count as usize) {
             self.report.show_elements(first, length);
             let elements = self.query(&[b"LRANGE", key, &word(first), &word(first + count - 1)])?;
-            upload.put(Part::List(reply::strings(elements)?))?;
+            put(Part::List(reply::strings(elements)?))?;
         }
         Ok(())
     }
@@ -104,7 +104,7 @@ impl KeyReader<'_> {
         command: &[u8],
         key: &[u8],
         size: Size,
-        upload: &mut Upload<'_>,
+        put: &mut PutPart<'_>,
         mut to_part: impl FnMut(&mut Self, Vec<Vec<u8>>) -> Result<Part, KeyFailure>,
     ) -> Result<(), KeyFailure> {
         let (mut cursor, count, mut read_count) = (word(0), word(size.part_elements_count()), 0);
@@ -114,7 +114,7 @@ impl KeyReader<'_> {
                 reply::tuple(self.query(&[command, key, &cursor, b"COUNT", &count])?)?;
             let part = to_part(self, reply::strings(words)?)?;
             read_count += part.elements_count() as u64;
-            upload.put(part)?;
+            put(part)?;
             cursor = reply::bytes(next)?;
             if cursor == b"0" {
                 return Ok(());

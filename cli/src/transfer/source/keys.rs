@@ -3,15 +3,18 @@
 //! Strings and small collections are read at once, many in a pipeline. A large collection is read in parts, because its
 //! `DUMP` would block the source, and its `RESTORE` the target. So is a small one if either of these commands fails.
 
+use std::time::Duration;
+
 use scatterhoard_resp::Value;
+use tokio::time::Instant;
 
 use super::collections::{Kind, Size};
 use crate::transfer::connection::{Connection, Pipeline};
+use crate::transfer::destination::Destination;
 use crate::transfer::failure::{Failure, KeyFailure};
 use crate::transfer::record::{Content, Record};
 use crate::transfer::reply::{self, BadReply, Fields, Replies};
 use crate::transfer::report::{Report, printable};
-use crate::transfer::sink::Sink;
 
 /// The largest collection that is copied with `DUMP`.
 const SMALL_ELEMENTS_MAX: u64 = 1000;
@@ -23,19 +26,28 @@ const MISSING: Value = Value::Integer(-2);
 
 /// The commands with which a source is read.
 #[derive(Clone, Copy)]
-pub(super) struct Dialect {
-    pub(super) has_expire_time: bool,
-    pub(super) has_soft_deadlines: bool,
-    pub(super) checks_tags: bool,
+pub(in crate::transfer) struct Dialect {
+    pub(in crate::transfer) has_expire_time: bool,
+    pub(in crate::transfer) has_soft_deadlines: bool,
+    pub(in crate::transfer) checks_tags: bool,
 }
 
 /// Keys whose copy has ended.
-pub(super) type Outcomes<'k> = Vec<(&'k [u8], Result<(), KeyFailure>)>;
+pub(in crate::transfer) type Outcomes<'k> = Vec<(&'k [u8], Result<(), KeyFailure>)>;
 
-pub(super) struct KeyReader<'a> {
-    pub(super) connection: &'a mut Connection,
-    pub(super) dialect: Dialect,
-    pub(super) report: &'a Report,
+pub(in crate::transfer) struct KeyReader<'a> {
+    pub(in crate::transfer) connection: &'a mut Connection,
+    pub(in crate::transfer) dialect: Dialect,
+    pub(in crate::transfer) report: &'a Report,
+    pub(in crate::transfer) observations: &'a mut Observations,
+}
+
+/// The keys that a live import treats differently.
+#[derive(Default)]
+pub(in crate::transfer) struct Observations {
+    pub(in crate::transfer) streams: Vec<Vec<u8>>,
+    /// With the time that each copy took.
+    pub(in crate::transfer) large_keys: Vec<(Vec<u8>, Duration)>,
 }
 
 /// A key of a supported type.
@@ -56,13 +68,15 @@ impl Key<'_> {
 
 impl KeyReader<'_> {
     /// Adds an outcome for each key, unless one of the servers fails.
-    pub(super) fn copy<'k>(
+    pub(in crate::transfer) fn copy<'k>(
         &mut self,
         names: &'k [Vec<u8>],
-        sink: &mut Sink,
+        destination: &mut impl Destination,
         outcomes: &mut Outcomes<'k>,
     ) -> Result<(), Failure> {
         let typed = self.read_types(names, outcomes)?;
+        let streams = typed.iter().filter(|key| matches!(key.kind, Some(Kind::Stream)));
+        self.observations.streams.extend(streams.map(|key| key.name.to_vec()));
         let keys = self.read_sizes(typed, outcomes)?;
         let (mut in_parts, small): (Vec<_>, Vec<_>) = keys.into_iter().partition(Key::is_large);
         let mut bytes = 0;
@@ -71,12 +85,13 @@ impl KeyReader<'_> {
             bytes >= PIPELINE_BYTES
         };
         for keys in small.split_inclusive(is_last_of_pipeline) {
-            in_parts.extend(self.copy_at_once(keys, sink, outcomes)?);
+            in_parts.extend(self.copy_at_once(keys, destination, outcomes)?);
         }
-        for Key { name, kind, size } in in_parts {
+        for key @ Key { name, kind, size } in in_parts {
             let kind = kind.expect("a string is copied at once");
-            let outcome = sink.write_in_parts(name, |upload| {
-                match self.read_parts(name, kind, size, upload) {
+            let started = Instant::now();
+            let outcome = destination.put_parts(name, |put| {
+                match self.read_parts(name, kind, size, put) {
                     Ok(()) => self.read_deadline(name),
                     // Some commands fail for a key that no longer exists.
                     Err(rejected @ KeyFailure::Rejected(_)) => {
@@ -86,6 +101,9 @@ impl KeyReader<'_> {
                 }
             });
             self.report.hide_elements();
+            if key.is_large() {
+                self.observations.large_keys.push((name.to_vec(), started.elapsed()));
+            }
             let is_last = matches!(outcome, Err(KeyFailure::Source(_) | KeyFailure::Target(_)));
             outcomes.push((name, outcome));
             if is_last {
@@ -151,7 +169,7 @@ impl KeyReader<'_> {
     fn copy_at_once<'k>(
         &mut self,
         keys: &[Key<'k>],
-        sink: &mut Sink,
+        destination: &mut impl Destination,
         outcomes: &mut Outcomes<'k>,
     ) -> Result<Vec<Key<'k>>, Failure> {
         let mut pipeline = Pipeline::default();
@@ -180,7 +198,7 @@ impl KeyReader<'_> {
                 (Err(failure), _) | (_, Err(failure)) => end(key, Err(failure)),
             }
         }
-        for (key, outcome) in read.into_iter().zip(sink.write(&records)?) {
+        for (key, outcome) in read.into_iter().zip(destination.put(&records)?) {
             end(key, outcome.map_err(KeyFailure::Rejected));
         }
         Ok(in_parts)

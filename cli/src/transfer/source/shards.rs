@@ -7,19 +7,20 @@ use crate::address::RemoteAddr;
 use crate::transfer::connection::Connection;
 use crate::transfer::failure::Failure;
 use crate::transfer::reply;
+use crate::transfer::server_info::join_addr;
 
 const WORDS_COUNT: usize = Slot::COUNT as usize / 64;
 
 /// A set of slots.
 #[derive(Clone)]
-pub(super) struct Slots([u64; WORDS_COUNT]);
+pub(in crate::transfer) struct Slots([u64; WORDS_COUNT]);
 
 impl Slots {
-    pub(super) fn all() -> Self {
+    pub(in crate::transfer) fn all() -> Self {
         Self([u64::MAX; WORDS_COUNT])
     }
 
-    fn none() -> Self {
+    pub(in crate::transfer) fn none() -> Self {
         Self([0; WORDS_COUNT])
     }
 
@@ -28,7 +29,7 @@ impl Slots {
         (usize::from(slot.number() / 64), 1 << (slot.number() % 64))
     }
 
-    pub(super) fn contains(&self, slot: Slot) -> bool {
+    pub(in crate::transfer) fn contains(&self, slot: Slot) -> bool {
         let (index, bit) = Self::position(slot);
         self.0[index] & bit != 0
     }
@@ -38,39 +39,66 @@ impl Slots {
         self.0[index] |= bit;
     }
 
-    pub(super) fn remove(&mut self, slot: Slot) {
+    pub(in crate::transfer) fn remove(&mut self, slot: Slot) {
         let (index, bit) = Self::position(slot);
         self.0[index] &= !bit;
     }
 
-    pub(super) fn intersect(&mut self, other: &Self) {
+    pub(in crate::transfer) fn intersect(&mut self, other: &Self) {
         self.0.iter_mut().zip(other.0).for_each(|(word, other)| *word &= other);
     }
 
-    pub(super) fn subtract(&mut self, other: &Self) {
+    pub(in crate::transfer) fn subtract(&mut self, other: &Self) {
         self.0.iter_mut().zip(other.0).for_each(|(word, other)| *word &= !other);
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::transfer) fn unite(&mut self, other: &Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(word, other)| *word |= other);
+    }
+
+    /// Keeps the slots that only one of the two sets has.
+    pub(in crate::transfer) fn toggle(&mut self, other: &Self) {
+        self.0.iter_mut().zip(other.0).for_each(|(word, other)| *word ^= other);
+    }
+
+    pub(in crate::transfer) fn overlaps(&self, other: &Self) -> bool {
+        self.0.iter().zip(other.0).any(|(word, other)| word & other != 0)
+    }
+
+    pub(in crate::transfer) fn first(&self) -> Option<u16> {
+        if self.is_empty() { None } else { self.iter().next() }
+    }
+
+    pub(in crate::transfer) fn is_empty(&self) -> bool {
         self.0.iter().all(|&word| word == 0)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = u16> {
+    pub(in crate::transfer) fn iter(&self) -> impl Iterator<Item = u16> {
         (0..Slot::COUNT).filter(|&number| Slot::new(number).is_some_and(|it| self.contains(it)))
     }
 }
 
 /// A cluster as one of its nodes sees it.
-pub(super) struct ShardMap {
+pub(in crate::transfer) struct ShardMap {
     /// All nodes with an address, including replicas.
-    pub(super) nodes: Vec<RemoteAddr>,
-    pub(super) shards: Vec<(RemoteAddr, Slots)>,
-    /// The slots of this node, except for those that it is migrating.
-    pub(super) stable: Slots,
+    pub(in crate::transfer) nodes: Vec<RemoteAddr>,
+    pub(in crate::transfer) shards: Vec<(RemoteAddr, Slots)>,
+    /// The slots of this node.
+    pub(in crate::transfer) owned: Slots,
+    /// The same, except for those that it is migrating.
+    pub(in crate::transfer) stable: Slots,
 }
 
 impl ShardMap {
-    pub(super) fn read(connection: &mut Connection, addr: &RemoteAddr) -> Result<Self, Failure> {
+    /// For a server without a cluster.
+    pub(in crate::transfer) fn single() -> Self {
+        Self { nodes: Vec::new(), shards: Vec::new(), owned: Slots::all(), stable: Slots::all() }
+    }
+
+    pub(in crate::transfer) fn read(
+        connection: &mut Connection,
+        addr: &RemoteAddr,
+    ) -> Result<Self, Failure> {
         let text = reply::text(connection.query_one(&[b"CLUSTER", b"NODES"])?);
         let map = text.and_then(|text| Self::parse(&text, addr).ok_or(reply::BadReply::Unexpected));
         Ok(map.with_context(|| format!("CLUSTER NODES of {addr} failed"))?)
@@ -80,7 +108,7 @@ impl ShardMap {
     fn parse(text: &str, own_addr: &RemoteAddr) -> Option<Self> {
         /// Primary, last ping, last pong, epoch and state of the link.
         const SKIPPED_FIELDS_COUNT: usize = 5;
-        let mut map = Self { nodes: Vec::new(), shards: Vec::new(), stable: Slots::none() };
+        let mut map = Self { owned: Slots::none(), stable: Slots::none(), ..Self::single() };
         for line in text.lines() {
             let mut fields = line.split(' ').skip(1);
             let (addr, flags) = (fields.next()?, fields.next()?);
@@ -97,6 +125,7 @@ impl ShardMap {
                 }
             }
             let addr = if flags.split(',').any(|flag| flag == "myself") {
+                map.owned = slots.clone();
                 map.stable = slots.clone();
                 map.stable.subtract(&migrating);
                 Some(own_addr.clone())
@@ -110,11 +139,10 @@ impl ShardMap {
     }
 }
 
-/// Parses `ip:port@peer-port,hostname`. An IPv6 address has no brackets.
+/// Parses `ip:port@peer-port,hostname`.
 fn parse_addr(field: &str) -> Option<RemoteAddr> {
     let (ip, port) = field.split(['@', ',']).next()?.rsplit_once(':')?;
-    let addr = if ip.contains(':') { format!("[{ip}]:{port}") } else { format!("{ip}:{port}") };
-    addr.parse().ok()
+    join_addr(ip, port)
 }
 
 #[cfg(test)]

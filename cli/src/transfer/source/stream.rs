@@ -5,21 +5,21 @@ use scatterhoard_resp::Value;
 use super::collections::{PART_ELEMENTS_MAX, Size};
 use super::keys::KeyReader;
 use crate::transfer::connection::{Pipeline, word};
+use crate::transfer::destination::PutPart;
 use crate::transfer::failure::KeyFailure;
 use crate::transfer::record::{Group, Part, PendingEntry, StreamEntry, StreamId, StreamState};
 use crate::transfer::reply::{self, BadReply, Fields};
-use crate::transfer::sink::Upload;
 
 impl KeyReader<'_> {
     pub(super) fn read_stream(
         &mut self,
         key: &[u8],
         size: Size,
-        upload: &mut Upload<'_>,
+        put: &mut PutPart<'_>,
     ) -> Result<(), KeyFailure> {
         let state = self.read_state(key)?;
         let (last_id, count) = (word(state.last_id), size.part_elements_count());
-        upload.put(Part::StreamState(state))?;
+        put(Part::StreamState(state))?;
         let (mut next, mut read_count) = (Some(StreamId::MIN), 0);
         while let Some(first) = next {
             self.report.show_elements(read_count, size.elements_count);
@@ -29,7 +29,7 @@ impl KeyReader<'_> {
                 reply::array(range)?.into_iter().map(parse_entry).collect::<Result<_, _>>()?;
             next = entries.get(count as usize - 1).and_then(|entry| entry.id.next());
             read_count += entries.len() as u64;
-            upload.put(Part::StreamEntries(entries))?;
+            put(Part::StreamEntries(entries))?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use scatterhoard_store::UnixMillis;
 
 use super::needs::{Need, needs_of};
 use super::{DEFAULT_USER, PasswordHash, UserTable};
-use crate::{keys_in_transaction, resolve};
+use crate::{Command, ServerCommand, keys_in_transaction, resolve};
 
 /// Reads the input as a file and as the users of a map, and each line as rules and as a request.
 ///
@@ -37,7 +37,12 @@ pub fn rules(input: &[u8]) {
 pub(crate) fn check_keys(args: Args<'_>) {
     let Ok(spec) = resolve(args) else { return };
     let needs = needs_of(spec, args);
-    for key in spec.parse(args, UnixMillis::default()).iter().flat_map(keys_in_transaction) {
+    let keys = match spec.parse(args, UnixMillis::default()) {
+        Ok(Command::Server(ServerCommand::Migrate(migration))) => migration.keys,
+        Ok(command) => keys_in_transaction(&command),
+        Err(_) => return,
+    };
+    for key in keys {
         assert!(
             needs.iter().any(|need| matches!(need, Need::Key(it, _) if *it == key)),
             "{args:?}"

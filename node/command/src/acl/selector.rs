@@ -29,6 +29,8 @@ impl Selector {
         match rule.to_ascii_lowercase().as_slice() {
             _ if rule.iter().any(is_separator) => return Err(RuleError::Syntax),
             b"allkeys" | b"~*" => self.keys = Self::unrestricted().keys,
+            // Valkey writes it. Here, all users have all databases.
+            b"alldbs" => {}
             b"resetkeys" => self.keys.clear(),
             b"allchannels" | b"&*" => self.channels = Self::unrestricted().channels,
             b"resetchannels" => self.channels.clear(),

@@ -16,7 +16,7 @@ table! { Connection;
     hello "[protover [AUTH username password] [SETNAME clientname]]" [NoScript Loading Stale Fast NoAuth AllowBusy]
         "6.0.0" "Selects the protocol version";
     auth "[username] password" [NoScript Loading Stale Fast NoAuth AllowBusy] "1.0.0" "Authenticates the connection";
-    select "index" [Loading Stale Fast] "1.0.0" "Selects a database: 0 to 15 on the any-key port";
+    select "index" [Loading Stale Fast] "1.0.0" "Selects a database: 0 to 15";
     quit [NoScript Loading Stale Fast NoAuth AllowBusy] "1.0.0" "Closes the connection" arity -1;
     reset [NoScript Loading Stale Fast NoAuth AllowBusy] "6.2.0" "Resets the connection to its initial state";
 }

@@ -12,6 +12,9 @@ table! { Generic;
     restore "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
         [Write DenyOom @Keyspace @Dangerous] [OW update] "2.6.0" "Sets a key to a value that DUMP returned"
         complexity "O(n) in the bytes of the value";
+    "restore-asking"(restore) "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
+        [Write DenyOom Asking @Keyspace @Dangerous] [OW update] "3.0.0" "RESTORE, as sent by MIGRATE in a cluster"
+        complexity "O(n) in the bytes of the value";
 }
 
 parsers! { request;

@@ -44,7 +44,7 @@ table! { Generic;
         "1.0.0" "Renames a key if the new name does not exist";
     copy "source destination [DB destination-db] [REPLACE]" [Write DenyOom] [RO access] [OW update]
         "6.2.0" "Copies a value to another key" complexity "O(n) in the bytes of the value";
-    "move"(move_to) "key db" [Write Fast] [RW access update] "1.0.0" "Not supported: use COPY with DB, and DEL";
+    "move"(move_to) "key db" [Write Fast] [RW access update] "1.0.0" "Moves a key to another database";
     keys "pattern" [Readonly @Keyspace @Dangerous] "1.0.0" "Returns all keys that match a pattern"
         complexity "O(n) in the number of all keys" tips request_policy:all_shards nondeterministic_output_order;
     scan "cursor [MATCH pattern] [COUNT count] [TYPE type]" [Readonly]

@@ -1,6 +1,8 @@
 //! Commands for a node or its whole keyspace.
 
-use super::{Parsed, Request, find_option, generic::database, keyspace, server, session, table};
+use super::{
+    Parsed, Request, find_option, generic::database, is_option, keyspace, server, session, table,
+};
 use crate::{
     Command, CommandError, DatabaseCommand, FlushMode, KeyspaceCommand, ServerCommand,
     SessionCommand, number,
@@ -20,7 +22,8 @@ table! { Server;
     role [NoScript Loading Stale Fast @Admin @Dangerous] "2.8.12" "Returns the role of this node: master";
     lastsave [Loading Stale Fast @Admin @Dangerous] "1.0.0" "Returns the time of the last save"
         tips nondeterministic_output;
-    monitor [Admin NoScript Loading Stale] "1.0.0" "Streams the commands that this node receives";
+    monitor [Admin NoScript Loading Stale] "1.0.0" "Streams the commands of clients";
+    lolwut "[VERSION version]" [Readonly Fast] "5.0.0" "Returns a picture and the version";
 }
 
 parsers! { request;
@@ -41,6 +44,14 @@ fn flush_mode(request: Request<'_>) -> Result<FlushMode, CommandError> {
         2 => find_option(request.word(1), &modes).ok_or(CommandError::Syntax),
         _ => Err(CommandError::Syntax),
     }
+}
+
+/// There is one picture, so the version is only validated. As in Redis, other arguments are never an error.
+fn lolwut(request: Request<'_>) -> Parsed<'_> {
+    if request.len() > 2 && is_option(request.word(1), "VERSION") {
+        request.integer(2)?;
+    }
+    server(ServerCommand::Lolwut)
 }
 
 fn swapdb(request: Request<'_>) -> Parsed<'_> {

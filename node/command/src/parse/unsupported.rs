@@ -39,16 +39,14 @@ const ALTERNATIVES: &[(&str, &str)] = &[
         "psync",
         "Scatterhoard replicates only between its own nodes; `hoard export` and `redis-cli --rdb` write an RDB file",
     ),
-    (
-        "migrate restore-asking",
-        "Scatterhoard moves slots automatically; use `hoard drain`, or DUMP and RESTORE for another server",
-    ),
     ("failover", "Scatterhoard elects leaders automatically; use `hoard drain` to empty a node"),
     ("shutdown", "SHUTDOWN is not supported; use `hoard leave`, or send SIGTERM to the node"),
-    ("sentinel", "Scatterhoard needs no Sentinel; connect to the any-key port of any node"),
+    (
+        "sentinel",
+        "this is not the Sentinel port; open one with `hoard node --sentinel PORT`, or connect without Sentinel",
+    ),
     (
         "pfdebug pfselftest",
         "Scatterhoard has no debug commands for HyperLogLogs; use GET and PFCOUNT",
     ),
-    ("lolwut", "LOLWUT is not supported; INFO server has the version"),
 ];

@@ -57,8 +57,8 @@ fn no_unsupported_command_of_redis_7_2_is_unknown() {
     let names = "acl|save \
         cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|count-failure-reports cluster|delslots \
         cluster|delslotsrange cluster|flushslots cluster|replicate cluster|reset cluster|saveconfig \
-        cluster|set-config-epoch cluster|setslot failover lolwut migrate module|load module|loadex module|unload \
-        pfdebug pfselftest psync replicaof restore-asking shutdown slaveof";
+        cluster|set-config-epoch cluster|setslot failover module|load module|loadex module|unload \
+        pfdebug pfselftest psync replicaof shutdown slaveof";
     for name in names.split(' ') {
         let words: Vec<_> = name.split('|').map(word).collect();
         let parsed = parse(Args::from(&words), NOW);
@@ -70,6 +70,13 @@ fn no_unsupported_command_of_redis_7_2_is_unknown() {
 fn texts_of_later_versions() {
     check("waitaof 2 0 0", "ERR value is out of range, value must between 0 and 1");
     check("waitaof 0 -1 0", "ERR value is out of range, must be positive");
+    check("lolwut version x", "ERR value is not an integer or out of range");
+    check("migrate h 1 k x 0", "ERR value is not an integer or out of range");
+    check("migrate h 1 k 0 0 auth2 user", "ERR syntax error");
+    check(
+        "migrate h 1 k 0 0 keys a",
+        "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",
+    );
     check("bgsave now", "ERR syntax error");
     check("replconf capa", "ERR syntax error");
     check("replconf capa eof x 1", "ERR Unrecognized REPLCONF option: x");

@@ -113,6 +113,7 @@ fn entries_are_those_of_redis() {
             // Their arity has changed in Redis 7.2.
             "command|getkeys",
             "command|getkeysandflags",
+            "debug|error",
             "debug|help",
             "debug|sleep",
             "delex",
@@ -286,6 +287,8 @@ fn the_keys_in_a_command() {
     assert_eq!(keys("xread count 1 streams a b 0 0"), "a b");
     assert_eq!(keys("xreadgroup group streams streams streams a >"), "a");
     assert_eq!(keys("blmpop 0 2 a b left"), "a b");
+    assert_eq!(keys("migrate h 1 k 0 0 auth keys copy"), "k");
+    assert_eq!(keys("migrate h 1  0 0 auth2 keys keys keys a keys b"), "a keys b");
     assert_eq!(keys("sdiffstore d a b"), "d a b");
     assert_eq!(keys("zunionstore d 2 a b weights 1 2"), "d a b");
 }

@@ -92,6 +92,8 @@ pub(super) async fn check<B>(
     if operation == Some(Operation::Bootstrap)
         && users.epoch().is_none()
         && core.shared.config.admin_token.is_none()
+        // Protected mode accepts such users instead of `requirepass`.
+        && (users.requirepass().is_some() || core.shared.config.users.is_empty())
     {
         return check_requirepass(core, caller, credentials).await.map(|()| None);
     }

@@ -22,7 +22,11 @@ pub(super) fn write(core: &AdminContext, _: Origin, lines: &mut Lines) {
     let result = if has_failed(&status) { "err" } else { "ok" };
     lines.put(
         "loading",
-        u8::from(!status.loading.is_empty() || persistence::is_loading(&core.partitions, |_| true)),
+        u8::from(
+            !status.loading.is_empty()
+                || persistence::is_loading(&core.partitions, |_| true)
+                || core.shared.settings.is_importing(),
+        ),
     );
     lines.put("async_loading", 0);
     lines.put("rdb_changes_since_last_save", changes_count);

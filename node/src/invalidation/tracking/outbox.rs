@@ -10,12 +10,14 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use scatterhoard_resp::{Encoder, Protocol};
 
+use super::relay::RemoteOutbox;
+
 /// The only channel on which a RESP2 client receives redirected invalidations. Redis, `TrackingChannelName`.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
 
 /// Maximum size in bytes of the keys queued for one client; about two thousand short keys. Beyond it the keys
 /// are replaced by one "invalidate all", which takes a few bytes and is also correct.
-const PENDING_BYTES_MAX: usize = 128 * 1024;
+pub(super) const PENDING_BYTES_MAX: usize = 128 * 1024;
 
 /// Overhead per key in addition to its bytes.
 const KEY_EXTRA_BYTES: usize = 32;
@@ -48,6 +50,16 @@ pub(crate) struct Outbox {
     closed: AtomicBool,
     pending: Mutex<PendingPushes>,
     session: AtomicWaker,
+    /// Set while invalidations for the target of a redirection must wait for a reply to this client.
+    held: Mutex<Option<HeldPushes>>,
+    /// Set if another node has the client. Nothing is pending here then.
+    remote: Option<RemoteOutbox>,
+}
+
+#[derive(Debug, Default)]
+struct HeldPushes {
+    target: Option<Arc<Outbox>>,
+    pushes: PendingPushes,
 }
 
 #[derive(Debug, Default)]
@@ -60,6 +72,47 @@ struct PendingPushes {
 }
 
 impl Outbox {
+    pub(super) fn leading_to(remote: RemoteOutbox) -> Self {
+        Self { takes_pushes: AtomicBool::new(true), remote: Some(remote), ..Self::default() }
+    }
+
+    pub(super) fn remote(&self) -> Option<&RemoteOutbox> {
+        self.remote.as_ref()
+    }
+
+    /// Delays redirected invalidations until the next [`Self::drain`], so that they do not overtake a forwarded read.
+    pub(crate) fn hold_redirected(&self) {
+        self.held.lock().get_or_insert_default();
+        self.has_any.store(true, Ordering::Release);
+    }
+
+    /// Passes an invalidation for this client to the target of its redirection.
+    pub(super) fn redirect(&self, target: &Arc<Self>, invalidation: &Invalidation) {
+        match &mut *self.held.lock() {
+            Some(held) => {
+                held.target = Some(Arc::clone(target));
+                held.pushes.put(invalidation);
+            }
+            None => target.put_redirected(invalidation),
+        }
+    }
+
+    /// Ends the delay early, because the earlier reads get no reply.
+    pub(crate) fn release_redirected(&self) {
+        let Some(HeldPushes { target: Some(target), pushes }) = self.held.lock().take() else {
+            return;
+        };
+        if pushes.all {
+            target.put_redirected(&Invalidation::All);
+        }
+        for (key, prefix_bytes) in pushes.keys {
+            target.put_redirected(&match prefix_bytes {
+                Some(prefix_bytes) => Invalidation::Prefixed { key, prefix_bytes },
+                None => Invalidation::Key(key),
+            });
+        }
+    }
+
     /// Sets the protocol that the client uses from now on.
     pub(crate) fn set_protocol(&self, protocol: Protocol) {
         self.takes_pushes.store(protocol == Protocol::Resp3, Ordering::Relaxed);
@@ -76,6 +129,7 @@ impl Outbox {
     /// Marks the session as ended. Later notifications are dropped.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::Relaxed);
+        self.release_redirected();
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -99,16 +153,12 @@ impl Outbox {
     }
 
     fn put(&self, invalidation: &Invalidation) {
+        if let Some(remote) = &self.remote {
+            return remote.put(invalidation, None);
+        }
         {
             let mut pending = self.pending.lock();
-            match invalidation {
-                Invalidation::Key(key) => pending.add(key, None),
-                Invalidation::Prefixed { key, prefix_bytes } => {
-                    pending.add(key, Some(*prefix_bytes))
-                }
-                Invalidation::All => pending.add_all(),
-                Invalidation::Broken { client } => pending.broken = Some(*client),
-            }
+            pending.put(invalidation);
             self.has_any.store(true, Ordering::Release);
         }
         self.session.wake();
@@ -128,6 +178,7 @@ impl Outbox {
         if !self.has_any.load(Ordering::Acquire) {
             return;
         }
+        self.release_redirected();
         let pending = {
             let mut pending = self.pending.lock();
             self.has_any.store(false, Ordering::Release);
@@ -173,6 +224,15 @@ impl Outbox {
 }
 
 impl PendingPushes {
+    fn put(&mut self, invalidation: &Invalidation) {
+        match invalidation {
+            Invalidation::Key(key) => self.add(key, None),
+            Invalidation::Prefixed { key, prefix_bytes } => self.add(key, Some(*prefix_bytes)),
+            Invalidation::All => self.add_all(),
+            Invalidation::Broken { client } => self.broken = Some(*client),
+        }
+    }
+
     fn add(&mut self, key: &Arc<[u8]>, prefix_bytes: Option<usize>) {
         if self.all || self.keys.insert(Arc::clone(key), prefix_bytes).is_some() {
             return;
@@ -249,6 +309,17 @@ mod tests {
             drained(&outbox, Protocol::Resp2),
             "*3 $7 message $20 __redis__:invalidate $-1 "
         );
+    }
+
+    #[test]
+    fn a_redirected_invalidation_waits_for_the_reply_to_a_read() {
+        let (reader, target) = (Outbox::default(), Arc::new(Outbox::default()));
+        target.set_protocol(Protocol::Resp3);
+        reader.hold_redirected();
+        reader.redirect(&target, &key("a"));
+        assert_eq!(drained(&target, Protocol::Resp3), "");
+        assert_eq!(drained(&reader, Protocol::Resp3), "");
+        assert_eq!(drained(&target, Protocol::Resp3), ">2 $10 invalidate *1 $1 a ");
     }
 
     #[test]

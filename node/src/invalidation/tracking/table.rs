@@ -1,16 +1,18 @@
 //! Tracking table: the keys that each client may have cached, and the notifications for each change. It uses
 //! no clock, no lock and no socket.
 
+mod broadcast;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU64;
 use std::ops::Bound;
 use std::sync::Arc;
 
-use scatterhoard_ring::ReplicaId;
+use scatterhoard_ring::{Database, ReplicaId};
 use scatterhoard_store::Tag;
 
 use super::outbox::Invalidation;
-use super::{TrackingClient, TrackingMode, TrackingStats};
+use super::{Scope, TrackingClient, TrackingStats};
 use crate::partition::listener::{ProposedEntry, TrackingId};
 
 /// Maximum number of (key, client) pairs per allowed key: either this many clients cache all keys, or more
@@ -38,6 +40,10 @@ const CLEANUP_KEYS_MAX: usize = 4096;
 /// Maximum number of announced entries that are not applied yet. A proposer has a few in flight;
 /// announcements of refused entries are never fetched and are replaced by later ones.
 const ANNOUNCED_COUNT_MAX: usize = 16;
+
+/// Number of consecutive checks without a lease after which the clients of the any-key port drop everything: about a
+/// second. They cannot probe, so their bound is longer anyway, and a busy leader should not empty their caches.
+const LAPSED_CHECKS_COUNT_MAX: u32 = 20;
 
 type Key = Arc<[u8]>;
 
@@ -71,6 +77,9 @@ pub(super) struct TrackingTable {
 /// One leadership of a replica.
 struct LeadershipState {
     id: u64,
+    database: Database,
+    /// Number of consecutive checks without a lease.
+    lapsed_checks_count: u32,
     tracked: TrackedKeys,
     /// Clients that have registered a key since this leadership was last reset.
     readers: BTreeSet<TrackingId>,
@@ -159,6 +168,7 @@ impl TrackingTable {
     pub(super) fn remove(&mut self, id: TrackingId) {
         self.remove_prefixes(id);
         self.trackers.remove(&id);
+        self.led.values_mut().for_each(|state| _ = state.readers.remove(&id));
         if self.trackers.is_empty() {
             let replicas: Vec<_> = self.led.keys().copied().collect();
             replicas.into_iter().for_each(|replica| self.drop_keys(replica));
@@ -193,7 +203,7 @@ impl TrackingTable {
         self.led.contains_key(&replica)
     }
 
-    pub(super) fn leadership_gained(&mut self, replica: ReplicaId) {
+    pub(super) fn leadership_gained(&mut self, replica: ReplicaId, database: Database) {
         if self.led.contains_key(&replica) {
             self.reset(replica);
         }
@@ -202,8 +212,22 @@ impl TrackingTable {
         let (readers, announced) = (BTreeSet::new(), VecDeque::new());
         self.led.insert(
             replica,
-            LeadershipState { id, tracked: TrackedKeys::default(), readers, announced },
+            LeadershipState {
+                id,
+                database,
+                lapsed_checks_count: 0,
+                tracked: TrackedKeys::default(),
+                readers,
+                announced,
+            },
         );
+    }
+
+    /// Without clients, no check removes the leadership, and the next `BCAST` client would be notified of its end.
+    pub(super) fn leadership_lost(&mut self, replica: ReplicaId) {
+        if self.trackers.is_empty() {
+            self.led.remove(&replica);
+        }
     }
 
     /// Registers that a client is about to read a key.
@@ -311,23 +335,13 @@ impl TrackingTable {
     ) {
         let shared = self.invalidate_tracked(replica, key, writer);
         if self.has_prefixes() {
-            self.notify_prefixes(&shared.unwrap_or_else(|| key.into()), writer);
+            self.notify_prefixes(replica, &shared.unwrap_or_else(|| key.into()), writer);
         }
     }
 
     /// Returns true if a client tracks a prefix.
     pub(super) fn has_prefixes(&self) -> bool {
         !self.prefixes.is_empty()
-    }
-
-    /// Notifies the clients that track a prefix of the key.
-    pub(super) fn notify_prefixes(&self, key: &Key, writer: Option<TrackingId>) {
-        for (&prefix_bytes, prefixes) in self.prefixes.range(..=key.len()) {
-            for id in prefixes.get(&key[..prefix_bytes]).into_iter().flatten() {
-                let invalidation = Invalidation::Prefixed { key: Arc::clone(key), prefix_bytes };
-                notify(&self.trackers, *id, writer, &invalidation);
-            }
-        }
     }
 
     /// Notifies the clients that have read the key, and removes the key from the tracking table.
@@ -364,7 +378,7 @@ impl TrackingTable {
         let tagged = state.tracked.tagged.range(from..).take_while(|(other, _)| *other == tag);
         let keys: Vec<_> = tagged.map(|(_, key)| Arc::clone(key)).collect();
         keys.iter().for_each(|key| drop(self.invalidate_tracked(replica, key, None)));
-        self.notify_broadcast(&Invalidation::All);
+        self.reset_broadcast(replica);
     }
 
     /// Invalidates all keys with a prefix. Clients that track prefixes receive "invalidate all", as for tags.
@@ -375,40 +389,39 @@ impl TrackingTable {
         let keys = following.map(|(key, _)| key).take_while(|key| key.starts_with(prefix));
         let keys: Vec<_> = keys.map(Arc::clone).collect();
         keys.iter().for_each(|key| drop(self.invalidate_tracked(replica, key, None)));
-        self.notify_broadcast(&Invalidation::All);
-    }
-
-    fn notify_broadcast(&self, invalidation: &Invalidation) {
-        let is_broadcast =
-            |tracker: &&Arc<TrackingClient>| matches!(tracker.mode, TrackingMode::Broadcast(_));
-        self.trackers
-            .values()
-            .filter(is_broadcast)
-            .for_each(|tracker| tracker.notify(invalidation));
+        self.reset_broadcast(replica);
     }
 
     /// Handles the flush of a partition. As in Redis all clients are notified, even if they have cached
     /// nothing.
     pub(super) fn flush(&mut self, replica: ReplicaId) {
-        self.drop_keys(replica);
-        self.trackers.values().for_each(|tracker| tracker.notify(&Invalidation::All));
-    }
-
-    /// Invalidates everything that clients cached under a leadership.
-    fn reset(&mut self, replica: ReplicaId) {
-        let Some(state) = self.led.get_mut(&replica) else { return };
-        let readers = std::mem::take(&mut state.readers);
+        let Some(state) = self.led.get(&replica) else { return };
         for tracker in self.trackers.values() {
-            let is_affected = match tracker.mode {
-                TrackingMode::Reads(_) => readers.contains(&tracker.id),
-                // The keys that it has read, over this connection or another, are not recorded.
-                TrackingMode::Broadcast(_) => true,
-            };
-            if is_affected {
+            if tracker.scope.includes(state.database) || state.readers.contains(&tracker.id) {
                 tracker.notify(&Invalidation::All);
             }
         }
         self.drop_keys(replica);
+    }
+
+    /// Invalidates everything that clients cached under a leadership.
+    fn reset(&mut self, replica: ReplicaId) {
+        self.reset_in(|_| true, replica);
+    }
+
+    /// The same for the clients of some scopes.
+    fn reset_in(&mut self, scopes: impl Fn(Scope) -> bool, replica: ReplicaId) {
+        let Some(state) = self.led.get_mut(&replica) else { return };
+        for tracker in self.trackers.values().filter(|it| scopes(it.scope)) {
+            // The keys that a `BCAST` client has read, over this connection or another, are not recorded.
+            let may_have_any = tracker.is_broadcast() && tracker.scope.includes(state.database);
+            if state.readers.remove(&tracker.id) || may_have_any {
+                tracker.notify(&Invalidation::All);
+            }
+        }
+        if state.readers.is_empty() {
+            self.drop_keys(replica);
+        }
     }
 
     fn drop_keys(&mut self, replica: ReplicaId) {
@@ -435,14 +448,22 @@ impl TrackingTable {
         states: &BTreeMap<ReplicaId, LeaseState>,
     ) {
         for &(replica, id) in leaderships {
-            if self.led.get(&replica).is_none_or(|state| state.id != id) {
+            let Some(state) = self.led.get_mut(&replica).filter(|state| state.id == id) else {
                 continue;
-            }
+            };
             match states.get(&replica) {
-                Some(LeaseState { has_lease: true, time }) => self.expire(replica, *time),
-                // Repeated on every run: without a lease, reads are still answered after a quorum has
-                // confirmed them.
-                Some(LeaseState { has_lease: false, .. }) => self.reset(replica),
+                Some(LeaseState { has_lease: true, time }) => {
+                    state.lapsed_checks_count = 0;
+                    self.expire(replica, *time);
+                }
+                // Repeated: without a lease, reads are still answered after a quorum has confirmed them.
+                Some(LeaseState { has_lease: false, time }) => {
+                    state.lapsed_checks_count =
+                        (state.lapsed_checks_count + 1) % LAPSED_CHECKS_COUNT_MAX;
+                    let is_long = state.lapsed_checks_count == 0;
+                    self.reset_in(|scope| is_long || scope == Scope::Shards, replica);
+                    self.expire(replica, *time);
+                }
                 None => {
                     self.reset(replica);
                     self.led.remove(&replica);
@@ -530,7 +551,7 @@ impl TrackingTable {
             prefix.len() + PREFIX_EXTRA_BYTES + ids.len() * ITEM_BYTES
         };
         TrackingStats {
-            trackers_count: self.trackers.len(),
+            trackers_count: self.trackers.values().filter(|it| it.scope != Scope::Proxy).count(),
             keys_count: self.size.keys_count,
             items_count: self.size.items_count,
             prefixes_count: prefixes().count(),
@@ -554,7 +575,12 @@ fn notify(
     if let Some(tracker) = trackers.get(&id)
         && !(tracker.no_loop && writer == Some(id))
     {
-        tracker.notify(invalidation);
+        match tracker.outbox.remote() {
+            Some(remote) => {
+                remote.put(invalidation, writer.and_then(|id| trackers.get(&id)?.outbox.remote()))
+            }
+            None => tracker.notify(invalidation),
+        }
     }
 }
 

@@ -96,12 +96,13 @@ pub(super) async fn add_jobs(
         });
         now = Instant::now();
         let is_full = (size.bytes + size.weight).max(size.copied_bytes) >= ENTRY_BYTES_MAX;
-        if is_full || now >= close_at || entry.background.is_some() {
+        if is_full || draft.is_closed || now >= close_at || entry.background.is_some() {
             break;
         }
     }
     let DraftSize { weight, copied_bytes, long_bytes, .. } = draft.size();
     jobs.added_bytes = (copied_bytes + long_bytes).saturating_sub(evicted_keys_bytes) as u64;
+    entry.is_closed = draft.is_closed;
     let bytes = into_entry(partition, draft, entry.background.is_some()).await;
     Some(NewEntry { bytes, weight, term: Some(term), ..entry })
 }

@@ -137,7 +137,7 @@ impl Batch {
                     let executor =
                         executor.get_or_insert_with(|| self.retrying_executor(held_bytes));
                     executor.may_be_logged = outcome == Outcome::NotCommitted;
-                    Box::pin(self.retry(executor, (number, part), buffer, out)).await
+                    Box::pin(self.retry(executor, (number, part), valid_leases, buffer, out)).await
                 }
                 _ => self.put_unserved(outcome, out),
             };
@@ -152,16 +152,25 @@ impl Batch {
             && matches!(part.kind, PartKind::Slow | PartKind::Read { .. })
     }
 
+    /// Returns true if a job has ended early, or the proposer has rejected writes, as it does while a key moves. The peer
+    /// then retries the rest, with its scripts and with new deadlines.
+    fn is_returned(&self, part: &BatchPart, valid_leases: &[bool]) -> bool {
+        let was_submitted =
+            matches!(part.kind, PartKind::Write { .. }) && !valid_leases.contains(&false);
+        self.origin == Origin::Peer
+            && (was_submitted || matches!(part.kind, PartKind::Evaluated { .. }))
+    }
+
     /// Serves the part with this index, which the batch has not executed.
     async fn retry(
         &self,
         executor: &mut retry::RetryingExecutor,
         (number, part): (usize, &BatchPart),
+        valid_leases: &[bool],
         buffer: &[u8],
         out: &mut Vec<u8>,
     ) -> Outcome {
-        if self.origin == Origin::Peer && matches!(part.kind, PartKind::Evaluated { .. }) {
-            // The job has ended early. The sender retries the rest, with its scripts and with new deadlines.
+        if self.is_returned(part, valid_leases) {
             return executor.reject_remaining();
         }
         if let Some(fence) = &self.fence {
@@ -270,6 +279,7 @@ impl Batch {
                 Either::Right(Box::pin(forwarding::send(core, settings, pipeline, deadline)))
             }
         };
+        self.markers.clear();
         self.remotes.drain(..).map(send).collect()
     }
 

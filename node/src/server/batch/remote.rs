@@ -12,8 +12,9 @@ use crate::invalidation::near_cache::WriteBarrier;
 use crate::origin::Origin;
 use crate::peer::forward::Senders;
 use crate::server::context::{Route, ServerContext};
-use crate::server::forwarding::{Pipeline, combined};
+use crate::server::forwarding::{Pipeline, combined, tracked};
 use crate::server::job_request::JobRequest;
+use crate::server::no_touch;
 
 impl Batch {
     pub(super) fn add_nonlocal(
@@ -137,6 +138,18 @@ impl Batch {
         };
         let remote = &mut self.remotes[batch];
         let before = remote.requests.len();
+        if self.requester.no_touch && before == 0 {
+            no_touch::put_marker(&self.core, &mut remote.requests);
+            remote.senders = Senders::One;
+        }
+        let last = self.markers.get(&node).copied();
+        let reader = self.requester.reader.filter(|_| effect == Effect::Reads || !is_short);
+        if reader.or(self.requester.writer).is_some() || last.is_some() {
+            let command = ((partition, node), self.requester);
+            self.markers
+                .insert(node, tracked::put_marker(&self.core, command, last, &mut remote.requests));
+            remote.senders = Senders::One;
+        }
         encode(&mut Encoder::new(&mut remote.requests, Protocol::Resp2));
         remote.commands.push((partition, effect));
         if !is_short

@@ -177,7 +177,7 @@ impl Drop for Ticket<'_> {
 fn waiter(core: &ServerContext, id: WaiterId, since: Instant, command: &Command<'_>) -> Waiter {
     let wake: Box<dyn Fn() -> bool + Send> = if id.node == core.shared.node {
         let client =
-            core.clients.with_id(id.client).as_ref().map(Arc::downgrade).unwrap_or_default();
+            core.clients.with_number(id.client).as_ref().map(Arc::downgrade).unwrap_or_default();
         Box::new(move || client.upgrade().is_some_and(|client| client.signal(Signal::Ready)))
     } else {
         let addr = core
@@ -257,7 +257,7 @@ fn receive(core: &ServerContext, node: NodeId, body: &[u8]) -> Option<Received> 
     };
     match action {
         Action::Wake => {
-            core.clients.with_id(client)?.signal(Signal::Ready);
+            core.clients.with_number(client)?.signal(Signal::Ready);
             Some(Received::Done)
         }
         Action::Leave { database, slot } => {

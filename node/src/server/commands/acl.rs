@@ -107,17 +107,13 @@ impl ConnectionState {
     }
 
     async fn load_users(&self) -> Result<(), AclError> {
-        let path = self
-            .core
-            .shared
-            .config
-            .acl_file
-            .clone()
-            .ok_or_else(|| AclError::Invalid(NO_FILE.to_owned()))?;
-        let requirepass = self.core.shared.users.requirepass();
-        let loaded = off_loop(move || users::read_file(&path, requirepass))
-            .await
-            .map_err(AclError::Invalid)?;
+        let shared = &self.core.shared;
+        let requirepass = shared.users.requirepass();
+        let loaded = match shared.config.acl_file.clone() {
+            Some(path) => off_loop(move || users::read_file(&path, requirepass)).await,
+            None => shared.users.of_lines().ok_or_else(|| NO_FILE.to_owned()),
+        };
+        let loaded = loaded.map_err(AclError::Invalid)?;
         if loaded == UserTable::default() {
             return Err(AclError::Invalid(NO_USERS.to_owned()));
         }
@@ -149,7 +145,7 @@ impl ConnectionState {
             if !map.versions.allows(Feature::Users) {
                 return Err(ErrorReply::NeedsUpgrade(Feature::Users).into());
             }
-            let before = UserTable::decode(&map.users.encoded);
+            let before = shared.users.in_effect(&map.users);
             let mut table = before.clone();
             edit(&mut table)?;
             if shared.users.is_protected
@@ -164,7 +160,8 @@ impl ConnectionState {
             table.assign_ids(&before, shared.rng.next_u64());
             let action =
                 MetadataAction::SetUsers { replaces: map.users.epoch, encoded: table.encode()? };
-            Ok((table != before).then_some(action))
+            Ok((table != before || table != UserTable::decode(&map.users.encoded))
+                .then_some(action))
         };
         Box::pin(metadata_change::commit(&self.core, |map| std::future::ready(plan(map)))).await?;
         info!(client = %self.client.addr, user = %by.name.escape_ascii(), "users changed");

@@ -1,26 +1,23 @@
 //! `CLIENT …`: commands about this connection and others.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use scatterhoard_command::{
-    ClientAttribute, ClientCommand, ClientFilter, ClientKind, ClientMatch, CommandError, ReplyMode,
-};
+use scatterhoard_command::{ClientAttribute, ClientCommand, ClientMatch, CommandError, ReplyMode};
 use scatterhoard_resp::Encoder;
 use tokio::time::Instant;
 
+use super::other_clients::KillForm;
 use super::{ConnectionState, SuppressedReplies};
 use crate::config::AnyKeyReads;
 use crate::origin::Origin;
-use crate::server::clients::Client;
-use crate::server::clients::Signal;
 use crate::server::context::ServerContext;
 use crate::server::session::NextAction;
 
 /// Maximum duration of a pause. A longer one is a mistake.
 const PAUSE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
-const NO_TOUCH: &str = "CLIENT NO-TOUCH is not supported: every read counts as a use of its key";
+const NO_TOUCH_NEEDS_UPGRADE: &str =
+    "CLIENT NO-TOUCH needs cluster version 2: upgrade all nodes, then run `hoard upgrade`";
 
 const NEAR_WRONG_PORT: &str = "CLIENT NEAR is for the any-key port: on this one every read is \
     served by the leader of its key";
@@ -39,7 +36,7 @@ pub(super) fn uses_near_cache(core: &ServerContext, origin: Origin) -> bool {
 
 impl ConnectionState {
     #[expect(clippy::too_many_lines, reason = "one short arm per subcommand")]
-    pub(super) fn serve_client(
+    pub(super) async fn serve_client(
         &mut self,
         command: ClientCommand<'_>,
         out: &mut Vec<u8>,
@@ -48,25 +45,19 @@ impl ConnectionState {
         match command {
             ClientCommand::Id => reply.integer(i64::try_from(self.client.id).unwrap_or(i64::MAX)),
             ClientCommand::Info => {
-                let lines = self.lines(&[Arc::clone(&self.client)]);
-                reply.verbatim(&lines);
+                reply.verbatim(&(self.client.line(&self.core.shared.stats, Instant::now()) + "\n"));
             }
-            ClientCommand::List(filter) => {
-                let lines = self.lines(&self.filter_clients(&filter));
-                reply.verbatim(&lines);
-            }
+            ClientCommand::List(filter) => self.list_clients(&filter, out).await,
             ClientCommand::KillAddress { address } => {
-                return self.kill_address(address, &mut reply);
+                let filters = [ClientMatch::Address(address)];
+                return self.kill_clients(&filters, KillForm::Address, &mut reply).await;
             }
             ClientCommand::Kill { filters, skip_me } => {
-                return self.kill(&filters, skip_me, &mut reply);
+                return self
+                    .kill_clients(&filters, KillForm::Filters { skip_me }, &mut reply)
+                    .await;
             }
-            ClientCommand::Unblock { id, mode } => {
-                let client = self.core.clients.with_id(id);
-                reply.integer(
-                    client.is_some_and(|client| client.signal(Signal::Unblock(mode))).into(),
-                );
-            }
+            ClientCommand::Unblock { id, mode } => self.unblock_client(id, mode, &mut reply).await,
             ClientCommand::SetName { name } => {
                 self.set_name(name);
                 reply.ok();
@@ -85,9 +76,12 @@ impl ConnectionState {
                 self.client.set_no_evict(on);
                 reply.ok();
             }
-            ClientCommand::NoTouch { on: false } => reply.ok(),
-            ClientCommand::NoTouch { on: true } => {
-                self.put_error(&mut reply, &CommandError::Unsupported(NO_TOUCH));
+            ClientCommand::NoTouch { on: true } if self.needs_upgrade() => {
+                self.put_error(&mut reply, &CommandError::Unsupported(NO_TOUCH_NEEDS_UPGRADE));
+            }
+            ClientCommand::NoTouch { on } => {
+                self.client.set_no_touch(on);
+                reply.ok();
             }
             ClientCommand::Reply(mode) => self.set_reply_mode(mode, &mut reply),
             ClientCommand::Pause { timeout_ms, scope } => {
@@ -99,7 +93,7 @@ impl ConnectionState {
                 self.core.clients.unpause();
                 reply.ok();
             }
-            ClientCommand::TrackingOn(options) => self.enable_tracking(&options, &mut reply),
+            ClientCommand::TrackingOn(options) => self.enable_tracking(&options, &mut reply).await,
             ClientCommand::TrackingOff => {
                 self.disable_tracking();
                 reply.ok();
@@ -158,97 +152,5 @@ impl ConnectionState {
                 SuppressedReplies::None | SuppressedReplies::Next | SuppressedReplies::This,
             ) => self.suppressed = SuppressedReplies::Next,
         }
-    }
-
-    fn filter_clients(&self, filter: &ClientFilter) -> Vec<Arc<Client>> {
-        match filter {
-            ClientFilter::All => self.core.clients.all(),
-            ClientFilter::Kind(kind) => {
-                let mut clients = self.core.clients.all();
-                clients.retain(|client| is_of_kind(client, *kind));
-                clients
-            }
-            ClientFilter::Ids(ids) => {
-                ids.iter().filter_map(|&id| self.core.clients.with_id(id)).collect()
-            }
-        }
-    }
-
-    fn lines(&self, clients: &[Arc<Client>]) -> String {
-        let now = Instant::now();
-        let line = |client: &Arc<Client>| client.line(&self.core.shared.stats, now) + "\n";
-        clients.iter().map(line).collect()
-    }
-
-    fn kill_address(&self, address: &[u8], reply: &mut Encoder<'_>) -> NextAction {
-        let filter = [ClientMatch::Address(address)];
-        let client = self.core.clients.all().into_iter().find(|it| matches_all(it, &filter));
-        let Some(client) = client else {
-            self.put_error(reply, &CommandError::NoSuchClient);
-            return NextAction::Continue;
-        };
-        reply.ok();
-        self.kill_client(&client)
-    }
-
-    fn kill(
-        &self,
-        filters: &[ClientMatch<'_>],
-        skip_me: bool,
-        reply: &mut Encoder<'_>,
-    ) -> NextAction {
-        let unknown = filters.iter().find_map(|filter| match filter {
-            ClientMatch::User(user) if self.core.shared.users.table().get(user).is_none() => {
-                Some(CommandError::no_such_user(user))
-            }
-            ClientMatch::User(_)
-            | ClientMatch::Id(_)
-            | ClientMatch::Address(_)
-            | ClientMatch::LocalAddress(_)
-            | ClientMatch::Kind(_)
-            | ClientMatch::MaxAge(_) => None,
-        });
-        if let Some(error) = unknown {
-            self.put_error(reply, &error);
-            return NextAction::Continue;
-        }
-        let mut clients = self.core.clients.all();
-        clients.retain(|client| {
-            matches_all(client, filters) && !(skip_me && client.id == self.client.id)
-        });
-        reply.integer(clients.len() as i64);
-        let closes_self = clients
-            .iter()
-            .map(|client| self.kill_client(client))
-            .filter(|&next| next == NextAction::Close);
-        if closes_self.count() > 0 { NextAction::Close } else { NextAction::Continue }
-    }
-
-    /// Closes another session immediately, and this session after its reply.
-    fn kill_client(&self, client: &Arc<Client>) -> NextAction {
-        if client.id == self.client.id {
-            return NextAction::Close;
-        }
-        client.killed.cancel();
-        NextAction::Continue
-    }
-}
-
-fn matches_all(client: &Client, filters: &[ClientMatch<'_>]) -> bool {
-    filters.iter().all(|filter| match filter {
-        ClientMatch::Id(id) => client.id == *id,
-        ClientMatch::Address(addr) => client.addr.to_string().as_bytes() == *addr,
-        ClientMatch::LocalAddress(addr) => client.local.to_string().as_bytes() == *addr,
-        ClientMatch::Kind(kind) => is_of_kind(client, *kind),
-        ClientMatch::MaxAge(secs) => client.connected.elapsed().as_secs() >= *secs,
-        ClientMatch::User(user) => *user == client.login.user().name,
-    })
-}
-
-fn is_of_kind(client: &Client, kind: ClientKind) -> bool {
-    match kind {
-        ClientKind::Normal => !client.is_subscribed(),
-        ClientKind::PubSub => client.is_subscribed(),
-        ClientKind::Master | ClientKind::Replica => false,
     }
 }

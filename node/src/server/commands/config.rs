@@ -28,7 +28,7 @@ struct Delegated {
     parse: fn(&ServerContext, &[u8]) -> Result<Change, SettingError>,
 }
 
-static DELEGATED: [Delegated; 6] = [
+static DELEGATED: [Delegated; 7] = [
     Delegated {
         name: "client-output-buffer-limit",
         get: |core| core.partitions.pubsub.output_limit().to_string(),
@@ -39,6 +39,14 @@ static DELEGATED: [Delegated; 6] = [
                     state.core.partitions.pubsub.set_output_limit(limit);
                 }
             }))
+        },
+    },
+    Delegated {
+        name: "loglevel",
+        get: |core| core.shared.log_level.name().to_owned(),
+        parse: |core, text| {
+            let name = core.shared.log_level.parse(text)?;
+            Ok(Box::new(move |state| state.core.shared.log_level.set(name)))
         },
     },
     Delegated {
@@ -136,7 +144,10 @@ impl ConnectionState {
                 reply.ok();
             }
             ConfigCommand::Rewrite => {
-                let text = "The server is running without a config file";
+                let text = match self.core.shared.config.replaces_redis {
+                    true => "Scatterhoard never changes its redis.conf; edit the file",
+                    false => "The server is running without a config file",
+                };
                 self.put_error(reply, &CommandError::Unsupported(text));
             }
         }
@@ -227,6 +238,7 @@ fn immutable_reason(name: &str) -> &'static str {
 fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, String)> {
     let (config, live) = (&core.shared.config, &core.shared.settings);
     let mut all = descriptions(core, origin);
+    all.extend(addresses(core, origin));
     all.extend(disk_settings(core));
     all.extend(config::parameters().map(|(name, it)| (name, (it.get)(config, live))));
     all.extend(DELEGATED.iter().map(|it| (it.name, (it.get)(core))));
@@ -265,18 +277,40 @@ fn disk_settings(core: &ServerContext) -> [(&'static str, String); 4] {
     ]
 }
 
+/// The addresses that behave as this port, and the Sentinel port. Port 0: there is none.
+fn addresses(core: &ServerContext, origin: Origin) -> [(&'static str, String); 5] {
+    let (config, tls, is_cluster) =
+        (&core.shared.config, &core.shared.tls, origin != Origin::AnyKey);
+    let main = if is_cluster { core.shared.bound.listen } else { core.shared.bound.any_key };
+    let further = config.listeners.iter().filter(|it| it.is_cluster == is_cluster);
+    let all: Vec<_> = [main].into_iter().chain(further.map(|it| it.addr)).collect();
+    let mut ips = Vec::new();
+    for ip in all.iter().map(|addr| addr.ip().to_string()) {
+        if !ips.contains(&ip) {
+            ips.push(ip);
+        }
+    }
+    let port = |needs_tls: bool| {
+        let found = all.iter().find(|&&it| tls.is_required_by(config.tls_rule(it)) == needs_tls);
+        let is_open = !config.unixsocket_only && (tls.is_enabled() || !needs_tls);
+        if is_open { found.unwrap_or(&main).port() } else { 0 }.to_string()
+    };
+    [
+        ("bind", ips.join(" ")),
+        ("port", port(false)),
+        ("sentinel-port", config.sentinel.map_or(0, |addr| addr.port()).to_string()),
+        ("tls-port", port(true)),
+        ("unixsocket", config.unixsocket.clone().unwrap_or_default().display().to_string()),
+    ]
+}
+
 /// The settings that cannot be changed, and that depend on the port or the cluster, or are constant.
 fn descriptions(core: &ServerContext, origin: Origin) -> Vec<(&'static str, String)> {
-    let listen = match origin {
-        Origin::Cluster | Origin::Peer => core.shared.bound.listen,
-        Origin::AnyKey => core.shared.bound.any_key,
-    };
     let (cluster, advertised) = (origin == Origin::Cluster, core.shared.endpoints.listen);
     let map = core.shared.cluster_map.newest();
     let timers = map.as_ref().map(|map| map.settings).unwrap_or_default();
     vec![
         ("any-key-database-0", timers.any_key_database_0.name().to_owned()),
-        ("bind", listen.ip().to_string()),
         ("cluster-allow-reads-when-down", "no".to_owned()),
         ("cluster-announce-ip", advertised.ip().to_string()),
         ("cluster-announce-port", advertised.port().to_string()),
@@ -287,7 +321,6 @@ fn descriptions(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Stri
         ("databases", if cluster { 1 } else { Database::COUNT }.to_string()),
         ("io-threads", "1".to_owned()),
         ("min-replicas-to-write", timers.replicas_min.saturating_sub(1).to_string()),
-        ("port", listen.port().to_string()),
         ("proto-max-bulk-len", core.shared.value_bytes_max().to_string()),
     ]
 }

@@ -35,7 +35,7 @@ impl ConnectionState {
             ExportCommand::Sync => self.put_error(reply, &CommandError::NotInTransaction),
             ExportCommand::Begin(options) => {
                 self.export.running = None;
-                match Export::begin(&self.core, self.origin, ExportContent::All, options) {
+                match Export::begin(&self.core, self.client.origin, ExportContent::All, options) {
                     Ok(export) => self.export.running = Some(export),
                     Err(error) => return self.put_error_text(reply, &error.to_string()),
                 }
@@ -62,7 +62,7 @@ impl ConnectionState {
         if self.export.is_server && !self.export.wants_only_file {
             return Err(NO_REPLICAS.to_owned());
         }
-        Export::begin(&self.core, self.origin, self.export.content, ExportOptions::default())
+        Export::begin(&self.core, self.client.origin, self.export.content, ExportOptions::default())
             .map_err(|error| error.to_string())
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use scatterhoard_command::acl::{DEFAULT_USER, PasswordHash};
-use scatterhoard_command::{Credentials, DiskWait, Hello, SessionCommand};
+use scatterhoard_command::{CommandError, Credentials, DiskWait, Hello, SessionCommand};
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_ring::{Database, UserRules};
 use scatterhoard_script::REDIS_VERSION;
@@ -13,6 +13,7 @@ use super::client::uses_near_cache;
 use super::{ConnectionState, SuppressedReplies};
 use crate::admin::auth_throttle::Attempt;
 use crate::origin::Origin;
+use crate::server::clients::scope_of;
 use crate::server::context::ServerContext;
 use crate::server::persistence::disk_wait;
 use crate::server::session::NextAction;
@@ -52,12 +53,13 @@ impl ConnectionState {
             SessionCommand::ReadOnly | SessionCommand::ReadWrite | SessionCommand::Asking => {
                 reply.ok()
             }
-            SessionCommand::Select { database } => match self.check_database(database) {
-                Ok(database) => {
-                    self.select(database);
+            SessionCommand::Select { database } => match Database::with_index(database) {
+                Some(database) => {
+                    self.select(database).await;
+                    self.extend_tracking().await;
                     reply.ok();
                 }
-                Err(error) => self.put_error(&mut reply, &error),
+                None => self.put_error(&mut reply, &CommandError::DatabaseOutOfRange),
             },
             SessionCommand::Quit => {
                 self.stop_monitor(out).await;
@@ -65,7 +67,7 @@ impl ConnectionState {
                 return NextAction::Close;
             }
             SessionCommand::Reset => self.reset(out).await,
-            SessionCommand::Monitor => self.start_monitor(&mut reply),
+            SessionCommand::Monitor => self.start_monitor(&mut reply).await,
             // An acknowledged write is already on a majority, so there is nothing to wait for. Waiting would
             // not increase the guaranteed number of replicas.
             SessionCommand::Wait { .. } => {
@@ -84,7 +86,7 @@ impl ConnectionState {
                 self.publish(kind, channel, message, out).await
             }
             SessionCommand::PubSub(query) => self.query_pubsub(query, out).await,
-            SessionCommand::Client(command) => return self.serve_client(command, out),
+            SessionCommand::Client(command) => return self.serve_client(command, out).await,
         }
         NextAction::Continue
     }
@@ -189,7 +191,7 @@ impl ConnectionState {
     pub(super) fn log_out(&mut self) {
         let users = &self.core.shared.users;
         self.client.login.change_to(|| Some(Arc::clone(users.table().default_user())));
-        self.authenticated = users.is_open();
+        self.authenticated = users.is_open() || self.client.login.is_importer();
         self.core.clients.set_authenticated(&self.client, self.authenticated);
     }
 
@@ -247,20 +249,31 @@ impl ConnectionState {
         self.log_out();
         self.client.update_details(|details| details.name.clear());
         self.client.set_no_evict(false);
+        self.client.set_no_touch(false);
         self.disable_tracking();
         self.near = uses_near_cache(&self.core, self.origin);
         self.stop_monitor(out).await;
         self.reset_subscriptions(out).await;
         self.transaction = Transaction::default();
         self.export = super::export::ExportState::default();
-        self.select(Database::ZERO);
+        self.select(Database::ZERO).await;
         self.set_protocol(Protocol::Resp2);
         Encoder::new(out, self.protocol).simple("RESET");
     }
 
-    fn select(&mut self, database: Database) {
+    async fn select(&mut self, database: Database) {
         self.database = database;
         self.client.update_details(|details| details.database = database.index());
+        let origin = self.client.origin.in_database(database);
+        if origin == self.origin {
+            return;
+        }
+        // Near caches have only database 0, where the cluster port does not use them.
+        (self.origin, self.near) = (origin, false);
+        self.set_scope(scope_of(origin)).await;
+        if self.client.is_monitor() {
+            self.monitor_scope().await.expect("the client already counts as a monitor");
+        }
     }
 
     fn set_protocol(&mut self, protocol: Protocol) {

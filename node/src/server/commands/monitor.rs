@@ -1,32 +1,47 @@
-//! `MONITOR`: shows the commands of this node's clients when they are received. Their outcome is not known then.
+//! `MONITOR`: shows the commands of clients when they are received. Their outcome is not known then.
 
 use scatterhoard_command::{CommandSpec, MonitorHead, resolve, write_monitor_line};
 use scatterhoard_resp::{Args, Encoder};
+use scatterhoard_ring::Database;
 
 use super::ConnectionState;
 use crate::clock::WallClock as _;
+use crate::pubsub::{Scope, TooManyMonitors};
+use crate::server::monitoring;
 
 impl ConnectionState {
-    pub(super) fn start_monitor(&self, reply: &mut Encoder<'_>) {
+    pub(super) async fn start_monitor(&mut self, reply: &mut Encoder<'_>) {
         if !self.client.is_monitor()
-            && let Err(error) = self.core.clients.monitors.add(&self.client.subscriber)
+            && let Err(error) = self.monitor_scope().await
         {
             return self.put_error_text(reply, &error.to_string());
         }
-        self.client.set_monitor(true);
         reply.ok();
     }
 
+    /// Makes the client a monitor of the nodes in its current scope.
+    pub(super) async fn monitor_scope(&mut self) -> Result<(), TooManyMonitors> {
+        let scope = if self.needs_upgrade() { Scope::Node } else { self.scope() };
+        self.core.clients.monitors.add(&self.client.subscriber, scope)?;
+        self.client.set_monitor(true);
+        self.feed_readers = match scope {
+            Scope::Node => None,
+            Scope::Cluster => Some(monitoring::follow_members(&self.core, self.client.id).await),
+        };
+        Ok(())
+    }
+
     /// Writes the queued lines, because none may follow the next reply.
-    pub(super) async fn stop_monitor(&self, out: &mut Vec<u8>) {
+    pub(super) async fn stop_monitor(&mut self, out: &mut Vec<u8>) {
         if self.client.is_monitor() {
             self.close_monitor();
             self.client.subscriber.drain(self.protocol, out).await;
         }
     }
 
-    pub(super) fn close_monitor(&self) {
+    pub(super) fn close_monitor(&mut self) {
         if self.client.is_monitor() {
+            self.feed_readers = None;
             self.core.clients.monitors.remove(&self.client.subscriber);
             self.client.set_monitor(false);
         }
@@ -48,9 +63,9 @@ impl ConnectionState {
             return;
         }
         let (time, database) = (self.core.shared.wall.now(), self.database.index());
-        let mut head = MonitorHead { time, database, source: &self.client.addr };
+        let mut head = MonitorHead { time, database, source: &self.client.monitor_source() };
         let mut send = |spec: &CommandSpec, args: Args<'_>| {
-            head.database = self.selected_index(spec, args).unwrap_or(head.database);
+            head.database = selected_index(spec, args).unwrap_or(head.database);
             let mut line = Vec::new();
             write_monitor_line(&mut line, &head, spec, args);
             self.core.clients.monitors.send(line);
@@ -64,11 +79,10 @@ impl ConnectionState {
         }
         send(spec, args);
     }
+}
 
-    /// The index of the database, if this is a valid `SELECT`.
-    fn selected_index(&self, spec: &CommandSpec, args: Args<'_>) -> Option<u8> {
-        let word = args.get(1).filter(|_| spec.name == "select")?;
-        let database = self.check_database(str::from_utf8(word).ok()?.parse().ok()?);
-        Some(database.ok()?.index())
-    }
+/// The index of the database, if this is a valid `SELECT`.
+fn selected_index(spec: &CommandSpec, args: Args<'_>) -> Option<u8> {
+    let word = args.get(1).filter(|_| spec.name == "select")?;
+    Some(Database::with_index(str::from_utf8(word).ok()?.parse().ok()?)?.index())
 }

@@ -271,7 +271,20 @@ impl ConnectionState {
     }
 
     pub(super) fn scope(&self) -> Scope {
-        self.client.subscriber.scope
+        self.client.subscriber.scope()
+    }
+
+    /// Changes the scope of the connection and of its subscriptions.
+    pub(super) async fn set_scope(&mut self, scope: Scope) {
+        let (pubsub, subscriber) = (&self.core.partitions.pubsub, &self.client.subscriber);
+        subscriber.set_scope(scope);
+        for (kind, names) in TopicKind::ALL.into_iter().zip(&self.subscriptions.names) {
+            for name in names {
+                self.subscriptions.unconfirmed = Some(pubsub.update_scope(subscriber, kind, name));
+                consume_budget().await;
+            }
+        }
+        subscriber.request_slots_check();
     }
 
     fn leads(&self, channel: &[u8]) -> bool {
@@ -335,7 +348,7 @@ impl ConnectionState {
         std::mem::take(&mut self.subscriptions.kept_pushes)
     }
 
-    fn reject(&self, error: &ErrorReply, out: &mut Vec<u8>) {
+    pub(super) fn reject(&self, error: &ErrorReply, out: &mut Vec<u8>) {
         let before = out.len();
         put_error_reply(&mut Encoder::new(out, self.protocol), error);
         self.count_error_reply(&out[before..]);

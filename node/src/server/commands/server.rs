@@ -1,22 +1,33 @@
 //! Commands about the node.
 
+mod memory_stats;
+
 use std::time::Duration;
 
-use scatterhoard_command::{MemoryCommand, ServerCommand, write_help, write_query};
+use scatterhoard_command::{MemoryCommand, Migration, ServerCommand, write_help, write_query};
 use scatterhoard_resp::Encoder;
+use scatterhoard_script::REDIS_VERSION;
 use scatterhoard_store::UnixMillis;
 
 use super::{ConnectionState, serve_slow_log};
 use crate::admin::info;
 use crate::clock::WallClock as _;
-use crate::control::memory_usage::MemoryUsage;
 use crate::server::context::ServerContext;
 use crate::server::persistence::{disk_wait, saves};
 use crate::server::session::NextAction;
-use crate::server::{functions, keyspace, scripts};
+use crate::server::{functions, keyspace, migrate, scripts};
+use crate::shared::VERSION;
 
 /// Maximum sleep. A longer one is a mistake, and would block a connection for nothing.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
+
+/// The picture of `LOLWUT`: an acorn with three replicas.
+const PICTURE: &str = r"
+    _|_           _|_           _|_
+  (#####)       (#####)       (#####)
+   |   | . . . . |   | . . . . |   |
+    \_/           \_/           \_/
+";
 
 impl ConnectionState {
     pub(super) async fn serve_node(
@@ -26,15 +37,7 @@ impl ConnectionState {
     ) -> NextAction {
         let mut reply = Encoder::new(out, self.protocol);
         match command {
-            ServerCommand::Info { sections } => {
-                let text = info::text(&self.core.admin, self.origin, &sections);
-                let mut text = saves::amend_info(&self.core, text);
-                if info::has_keyspace(&sections) {
-                    let sizes = keyspace::database_sizes(&self.core, self.origin).await;
-                    text = info::put_keyspace(text, &sizes);
-                }
-                reply.verbatim(&text);
-            }
+            ServerCommand::Info { sections } => reply.verbatim(&self.info_text(&sections).await),
             ServerCommand::Script(command) => {
                 let served = scripts::serve(&self.core, self.origin, command, &mut reply).await;
                 served.unwrap_or_else(|error| self.put_error(&mut reply, &error));
@@ -51,6 +54,9 @@ impl ConnectionState {
             ServerCommand::DebugSleep { duration_ms } => {
                 tokio::time::sleep(Duration::from_millis(duration_ms).min(SLEEP_MAX)).await;
                 reply.ok();
+            }
+            ServerCommand::DebugError(text) => {
+                out.extend(format!("-{}\r\n", text.replace(['\r', '\n'], " ")).bytes());
             }
             ServerCommand::Latency(command) => self.serve_latency(command, &mut reply),
             ServerCommand::SlowLog(command) => serve_slow_log(&self.core, command, &mut reply),
@@ -78,8 +84,29 @@ impl ConnectionState {
                 return Box::pin(self.serve_acl(command, &mut reply)).await;
             }
             ServerCommand::Help(topic) => write_help(&mut reply, topic),
+            ServerCommand::Migrate(migration) => self.serve_migrate(&migration, out).await,
+            ServerCommand::Lolwut => reply.verbatim(&format!(
+                "{PICTURE}\nScatterhoard {VERSION}, compatible with Redis ver. {REDIS_VERSION}\n"
+            )),
         }
         NextAction::Continue
+    }
+
+    async fn info_text(&self, sections: &[&[u8]]) -> String {
+        let text = info::text(&self.core.admin, self.origin, sections);
+        let text = saves::amend_info(&self.core, text);
+        if !info::has_keyspace(sections) {
+            return text;
+        }
+        let sizes = keyspace::database_sizes(&self.core, self.origin, self.client.origin).await;
+        info::put_keyspace(text, &sizes)
+    }
+
+    async fn serve_migrate(&self, migration: &Migration<'_>, out: &mut Vec<u8>) {
+        let (start, source) = (out.len(), (self.origin, self.database));
+        let mut reply = Encoder::new(out, self.protocol);
+        Box::pin(migrate::serve(&self.core, source, migration, &mut reply)).await;
+        self.count_error_reply(&out[start..]);
     }
 }
 
@@ -91,29 +118,7 @@ pub(in crate::server) fn serve_memory(
 ) {
     match command {
         MemoryCommand::Doctor => reply.verbatim(&info::memory_advice(&core.admin)),
-        MemoryCommand::Stats => {
-            let memory = MemoryUsage::measure(&core.control);
-            let numbers = [
-                ("peak.allocated", core.shared.stats.memory_peak_bytes()),
-                ("total.allocated", memory.used_bytes()),
-                ("dataset.bytes", memory.data_bytes),
-                ("pending.writes.bytes", memory.pending_bytes),
-                ("replication.log.bytes", memory.log_bytes),
-                ("resident", memory.resident_bytes),
-                ("keys.count", memory.keys_count),
-                (
-                    "keys.bytes-per-key",
-                    memory.data_bytes.checked_div(memory.keys_count).unwrap_or(0),
-                ),
-            ];
-            reply.map(numbers.len() + 1);
-            for (name, number) in numbers {
-                reply.bulk(name.as_bytes());
-                reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
-            }
-            reply.bulk(b"fragmentation");
-            reply.double(memory.fragmentation());
-        }
+        MemoryCommand::Stats => memory_stats::put_memory_stats(core, reply),
         // The allocator returns unused memory by itself.
         MemoryCommand::Purge => reply.ok(),
         MemoryCommand::MallocStats => {

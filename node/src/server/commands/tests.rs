@@ -66,7 +66,7 @@ const NO_HELLO: &str = "-NOAUTH HELLO must be called with the client already aut
     protocol version at the same time";
 
 pub(super) const CROSS_SLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot. Give them a common {hash tag}, \
-    or SELECT 1 on the any-key port";
+    or SELECT 1";
 
 const WRONG: &str = "-WRONGPASS invalid username-password pair or user is disabled.";
 
@@ -188,7 +188,10 @@ async fn a_client_that_waits_for_the_end_of_a_pause_is_shown_as_blocked() {
 async fn connection_commands_reply_as_in_redis() {
     let node = node(None).await;
     let addresses = node.addresses().endpoints();
-    let hello = |proto: u8, id: u8, mode: &str| {
+    let first = send_lines(addresses.listen, &["CLIENT ID", "QUIT"]).await;
+    let first: u64 = first.lines().next().unwrap()[1..].parse().unwrap();
+    let hello = |proto: u8, number: u64, mode: &str| {
+        let id = first + number;
         let head = if proto == 3 { "%7" } else { "*14" };
         format!(
             "{head}\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.2\r\n$5\r\nproto\r\n:{proto}\r\n\
@@ -200,14 +203,13 @@ async fn connection_commands_reply_as_in_redis() {
         addresses.listen,
         &[
             ("PING hello", "$5\r\nhello"),
-            ("CLIENT ID", ":1"),
             ("HELLO 2 SETNAME worker", &hello(2, 1, "cluster")),
             ("CLIENT GETNAME", "$6\r\nworker"),
             ("HELLO 3", &hello(3, 1, "cluster")),
             ("GET nothing", "_"),
             ("CLIENT SETINFO LIB-NAME test", "+OK"),
             ("SELECT 0", "+OK"),
-            ("SELECT 1", "-ERR SELECT is not allowed in cluster mode"),
+            ("SELECT 16", "-ERR DB index is out of range"),
             ("READONLY", "+OK"),
             ("ASKING", "+OK"),
             ("WAIT 0 0", ":0"),
@@ -227,13 +229,14 @@ async fn connection_commands_reply_as_in_redis() {
             ("SELECT 16", "-ERR DB index is out of range"),
             ("CLUSTER SLOTS", "-ERR This instance has cluster support disabled"),
             ("READWRITE", "+OK"),
+            (r#"DEBUG ERROR "OOM a\nb""#, "-OOM a b"),
         ],
     )
     .await;
     let replies = send_lines(addresses.listen, &["CLIENT KILL TYPE normal SKIPME no"]).await;
     assert_eq!(replies, ":1\r\n", "the reply is sent before the connection is closed");
     let line = send_lines(addresses.listen, &["CLIENT INFO", "QUIT"]).await;
-    for field in ["id=4 ", " name= ", " cmd=", " user=default ", " resp=2 ", " lib-name= "] {
+    for field in ["id=", " name= ", " cmd=", " user=default ", " resp=2 ", " lib-name= "] {
         assert!(line.contains(field), "{field} in {line}");
     }
     node.shutdown().await;
@@ -501,5 +504,24 @@ async fn client_near_is_supported_only_on_the_any_key_port() {
         (--near-cache-bytes 0)";
     let any_key = node.addresses().endpoints().any_key;
     check(any_key, &[("CLIENT NEAR ON", none), ("CLIENT NEAR OFF", "+OK")]).await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn lolwut_has_the_version_and_memory_stats_add_up() {
+    let node = node(None).await;
+    let lines = ["LOLWUT VERSION 5 1 2", "SELECT 2", "MSET a 1 b 2", "MEMORY STATS", "QUIT"];
+    let replies = send_lines(node.addresses().endpoints().any_key, &lines).await;
+    assert!(replies.contains("Redis ver. 7.4.2\n"), "{replies}");
+    let number = |text: &str, name: &str| -> u64 {
+        text.lines().skip_while(|&line| line != name).nth(1).unwrap()[1..].parse().unwrap()
+    };
+    let (all, database) = replies.split_once("db.2").unwrap();
+    let data_bytes = number(all, "dataset.bytes");
+    assert_eq!(data_bytes + number(all, "overhead.total"), number(all, "total.allocated"));
+    assert_eq!(
+        (number(database, "keys.count"), number(database, "dataset.bytes")),
+        (2, data_bytes)
+    );
     node.shutdown().await;
 }

@@ -4,13 +4,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use scatterhoard_command::{Command, CommandError, SessionCommand, TrackingOptions};
+use scatterhoard_command::{
+    Command, CommandError, KeyspaceCommand, SessionCommand, TrackingOptions,
+};
 use scatterhoard_resp::{Args, Encoder};
+use scatterhoard_ring::Feature;
 use tokio::time::Instant;
 
 use super::ConnectionState;
-use crate::invalidation::tracking::{OptMode, Redirect, Requester, TrackingClient, TrackingMode};
+use crate::invalidation::tracking::{
+    OptMode, Redirect, Requester, Scope, TrackingClient, TrackingMode, relay,
+};
 use crate::origin::Origin;
+use crate::server::clients::ids;
+use crate::server::errors::{ErrorReply, put_error_reply};
+use crate::server::forwarding::tracked;
+use crate::server::retry::RetryingExecutor;
 
 /// Maximum number of broadcast prefixes of one client: each is compared with all others, and every write is
 /// checked against them. Redis has no limit.
@@ -55,24 +64,22 @@ enum TrackingError {
     TooManyPrefixes,
     #[error("the prefixes of a client may have at most {PREFIXES_BYTES_MAX} bytes in total")]
     PrefixesTooLong,
-    #[error(
-        "CLIENT TRACKING is not supported on the any-key port, as keys of other nodes cannot be \
-         tracked from here; use the cluster port, {port}"
-    )]
-    AnyKey { port: u16 },
+    #[error("the node of the client that you want to redirect to does not respond: try again")]
+    UnreachableClient,
 }
 
 impl ConnectionState {
     /// The tracking and near-cache options that apply to the next command.
     pub(in crate::server) fn requester(&mut self, command: &Command<'_>) -> Requester {
+        let no_touch = self.client.is_no_touch();
         let Some(tracker) = &self.tracker else {
             // The value of a watched key must not be older than its `WATCH`.
-            let near = self.near && self.transaction.watched_count() == 0;
-            return Requester { near, ..Requester::default() };
+            let near = self.near && !no_touch && self.transaction.watched_count() == 0;
+            return Requester { near, no_touch, ..Requester::default() };
         };
         let writer = tracker.no_loop.then_some(tracker.id);
         if matches!(command, Command::Session(SessionCommand::Client(_))) {
-            return Requester { reader: None, writer, near: false };
+            return Requester { reader: None, writer, near: false, no_touch };
         }
         let caching = std::mem::take(&mut self.caching);
         let tracks = match &tracker.mode {
@@ -81,7 +88,22 @@ impl ConnectionState {
             TrackingMode::Reads(OptMode::OptIn) => caching,
             TrackingMode::Reads(OptMode::OptOut) => !caching,
         };
-        Requester { reader: tracks.then_some(tracker.id), writer, near: false }
+        if tracker.redirect.is_some()
+            && self.origin == Origin::AnyKey
+            && !matches!(command, Command::Write(_) | Command::Session(_) | Command::Server(_))
+        {
+            self.client.outbox.hold_redirected();
+        }
+        Requester { reader: tracks.then_some(tracker.id), writer, near: false, no_touch }
+    }
+
+    /// The executor for the next lookup of `HOARD.WAIT`. Each may be the last, whose reply no invalidation may overtake.
+    pub(in crate::server) fn lookup_executor(&self, requester: Requester) -> RetryingExecutor {
+        if self.tracker.is_some() && self.origin == Origin::AnyKey {
+            self.client.outbox.release_redirected();
+            self.client.outbox.hold_redirected();
+        }
+        self.retrying_executor().with_requester(requester)
     }
 
     /// A command was not executed. As in Redis, it still uses up `CLIENT CACHING`, unless it is `CLIENT` itself.
@@ -104,7 +126,7 @@ impl ConnectionState {
     pub(super) fn probe(&mut self, out: &mut Vec<u8>) {
         if self.origin != Origin::Cluster {
             let error = CommandError::Unsupported(
-                "HOARD.PROBE is not supported on the any-key port: nothing is tracked there",
+                "HOARD.PROBE is not supported on the any-key port: use database 0 of the cluster port",
             );
             return self.put_error(&mut Encoder::new(out, self.protocol), &error);
         }
@@ -136,18 +158,54 @@ impl ConnectionState {
         }
     }
 
-    pub(super) fn enable_tracking(
+    pub(super) async fn enable_tracking(
         &mut self,
         options: &TrackingOptions<'_>,
         reply: &mut Encoder<'_>,
     ) {
-        match self.tracker_for(options) {
+        let map = self.core.shared.cluster_map.newest();
+        if self.origin == Origin::AnyKey
+            && map.is_some_and(|map| !map.versions.allows(Feature::OneServer))
+        {
+            self.count_error_reply(b"-UPGRADE \r\n");
+            return put_error_reply(reply, &ErrorReply::NeedsUpgrade(Feature::OneServer));
+        }
+        match self.tracker_for(options).await {
             Ok(tracker) => {
                 self.caching = false;
-                self.set_tracker(Some(Arc::new(tracker)));
+                self.start_tracker(tracker).await;
                 reply.ok();
             }
             Err(error) => self.put_error_text(reply, &error.to_string()),
+        }
+    }
+
+    /// Extends `BCAST` to all nodes and databases, if `SELECT` has made this connection one to a single server. That lasts
+    /// until tracking ends, because the client keeps its values.
+    pub(super) async fn extend_tracking(&mut self) {
+        let is_limited = |it: &Arc<TrackingClient>| it.is_broadcast() && it.scope == Scope::Shards;
+        if self.origin == Origin::AnyKey
+            && let Some(tracker) = self.tracker.clone().filter(is_limited)
+        {
+            self.start_tracker(tracker.with_scope(Scope::Cluster)).await;
+            // A transaction executes its reads before its `SELECT`.
+            tracker.invalidate_all();
+        }
+    }
+
+    /// Waits until the clients of this node have the invalidations that a command has caused on other nodes.
+    pub(super) async fn fetch_invalidations(&self, command: &KeyspaceCommand<'_>) {
+        use KeyspaceCommand::{Flush, FlushAll, Invalidate};
+        if matches!(command, Flush(_) | FlushAll(_) | Invalidate(_)) {
+            relay::catch_up(&self.core.invalidation).await;
+        }
+    }
+
+    async fn start_tracker(&mut self, tracker: TrackingClient) {
+        let must_subscribe = tracker.is_broadcast() && tracker.scope == Scope::Cluster;
+        self.set_tracker(Some(Arc::new(tracker)));
+        if must_subscribe {
+            relay::subscribe(&self.core.invalidation).await;
         }
     }
 
@@ -166,16 +224,36 @@ impl ConnectionState {
         self.tracker = tracker;
     }
 
-    fn tracker_for(&self, options: &TrackingOptions<'_>) -> Result<TrackingClient, TrackingError> {
-        if self.origin != Origin::Cluster {
-            return Err(TrackingError::AnyKey { port: self.core.shared.endpoints.listen.port() });
+    async fn redirect_to(&self, id: i64) -> Result<Redirect, TrackingError> {
+        let client = u64::try_from(id).map_err(|_| TrackingError::NoSuchClient)?;
+        if let Some(target) = self.core.clients.with_id(client) {
+            return Ok(Redirect { client, outbox: Arc::clone(&target.outbox) });
         }
+        let map = self.core.shared.cluster_map.newest().filter(|_| self.origin == Origin::AnyKey);
+        let node = map
+            .and_then(|map| ids::node_of(&map, client))
+            .filter(|&node| node != self.core.shared.node)
+            .ok_or(TrackingError::NoSuchClient)?;
+        let outbox = relay::redirect_to(&self.core.invalidation, node, client);
+        match tracked::request_redirect(&self.core, node, client).await {
+            Some(true) => Ok(Redirect { client, outbox }),
+            Some(false) => Err(TrackingError::NoSuchClient),
+            None => Err(TrackingError::UnreachableClient),
+        }
+    }
+
+    async fn tracker_for(
+        &self,
+        options: &TrackingOptions<'_>,
+    ) -> Result<TrackingClient, TrackingError> {
         let redirect = match options.redirect {
             None => None,
-            Some(id) => {
-                let client = u64::try_from(id).ok().and_then(|id| self.core.clients.with_id(id));
-                let target = client.ok_or(TrackingError::NoSuchClient)?;
-                Some(Redirect { client: target.id, outbox: Arc::clone(&target.outbox) })
+            Some(id) => Some(self.redirect_to(id).await?),
+        };
+        let scope = match self.origin {
+            Origin::AnyKey => Scope::Cluster,
+            Origin::Cluster | Origin::Peer => {
+                self.tracker.as_ref().map_or(Scope::Shards, |it| it.scope)
             }
         };
         let mode = mode_for(options, self.tracker.as_ref().map(|tracker| &tracker.mode))?;
@@ -185,6 +263,7 @@ impl ConnectionState {
                 .as_ref()
                 .map_or_else(|| self.core.invalidation.tracking.next_id(), |it| it.id),
             mode,
+            scope,
             no_loop: options.no_loop,
             redirect,
             broken: AtomicBool::new(false),

@@ -112,10 +112,11 @@ impl Evaluator<'_> {
             partition: self.partition,
             slot: self.slot.unwrap_or(Slot::FIRST),
             read,
-            reader: self.reader.filter(|_| self.slot.is_some()),
+            reader: self.reader,
         };
         let served = self.draft.view(|overlay, store| {
-            let reply = local.execute(View::Draft(store, overlay), |bytes| self.room_for(bytes))?;
+            let read = || local.execute(View::Draft(store, overlay), |bytes| self.room_for(bytes));
+            let reply = store.untouched_if(self.draft.no_touch, read)?;
             encode_reply(out, &reply);
             Ok(())
         });
@@ -276,6 +277,11 @@ impl Evaluator<'_> {
                 Some(key) => out.bulk(&key),
                 None => out.null(),
             },
+            KeyspaceCommand::Flush(_)
+                if self.partition.delays_removal_from(self.partition.slots) =>
+            {
+                return Err(Abort::NotDone);
+            }
             KeyspaceCommand::Flush(_) => {
                 self.draft.flush();
                 out.ok();

@@ -23,13 +23,17 @@ use crate::server::context::ServerContext;
 const SIZE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The sizes of the databases, from database 0 on. On the cluster port: the keys that this node leads.
-pub(crate) async fn database_sizes(core: &Arc<ServerContext>, origin: Origin) -> Vec<DatabaseSize> {
+pub(crate) async fn database_sizes(
+    core: &Arc<ServerContext>,
+    origin: Origin,
+    port: Origin,
+) -> Vec<DatabaseSize> {
     let routes = core.partitions.routing.load();
     let Some(map) = routes.cluster_map().filter(|_| origin == Origin::AnyKey) else {
         return vec![size_of(routes.led_shards().iter())];
     };
     let routes = &routes;
-    let sizes = any_key_databases(map).map(|database| async move {
+    let sizes = selectable_databases(map, port).map(|database| async move {
         if !map.is_open(database) {
             return DatabaseSize::default();
         }
@@ -55,14 +59,16 @@ fn size_of<'a>(replicas: impl Iterator<Item = &'a Arc<Partition>>) -> DatabaseSi
     size
 }
 
-/// The databases that clients of the any-key port can select, from database 0 on.
-fn any_key_databases(map: &ClusterMap) -> impl Iterator<Item = Database> {
-    (0..).map_while(Database::with_index).map(|selected| map.any_key_database(selected))
+/// The databases that clients of a port can select, from database 0 on.
+fn selectable_databases(map: &ClusterMap, port: Origin) -> impl Iterator<Item = Database> {
+    (0..).map_while(Database::with_index).map(move |selected| {
+        if port == Origin::AnyKey { map.any_key_database(selected) } else { selected }
+    })
 }
 
 impl KeyspaceClient {
     /// Flushes all databases of this port. Each partition is flushed atomically, but not all at the same time.
-    pub(super) async fn flush_all(&self) -> Result<(), KeyspaceError> {
+    pub(super) async fn flush_all(&self, port: Origin) -> Result<(), KeyspaceError> {
         if self.origin != Origin::AnyKey {
             return self.flush().await;
         }
@@ -70,7 +76,7 @@ impl KeyspaceClient {
         let map =
             Box::pin(metadata::current_map(&self.core.control, Instant::now() + TIMEOUT)).await;
         let map = map.ok_or(KeyspaceError::NotDone)?;
-        let open: Vec<_> = any_key_databases(&map).filter(|&it| map.is_open(it)).collect();
+        let open: Vec<_> = selectable_databases(&map, port).filter(|&it| map.is_open(it)).collect();
         let flushes = open.into_iter().map(|database| async move {
             Self { database, ..self.clone() }.change_all(KeyspaceRequest::Flush).await
         });

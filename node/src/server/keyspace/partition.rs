@@ -1,6 +1,7 @@
 //! Execution of a keyspace command on one partition, on the node that leads it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use scatterhoard_command::Glob;
 use scatterhoard_ring::{Slot, SlotRange};
@@ -225,12 +226,17 @@ async fn invalidate_prefix(
         for part in SlotPart::split(usage.keys_count + usage.negatives_count, PREFIX_ENTRIES_MAX) {
             let mut steps = Vec::new();
             encode_invalidate_prefix_in(&mut steps, slots, part, prefix);
-            let deadline =
-                if is_begun { Instant::now() + core.shared.config.write_timeout } else { deadline };
-            let replies = change(partition, (steps, 1), deadline).await.map_err(|error| {
-                // Entries already removed are not restored.
-                if is_begun { KeyspaceError::InDoubt } else { error }
-            })?;
+            let replies = match is_begun {
+                true => {
+                    continue_change(
+                        partition,
+                        &steps,
+                        Instant::now() + core.shared.config.write_timeout,
+                    )
+                    .await?
+                }
+                false => change(partition, (steps, 1), deadline).await?,
+            };
             removed += match replies.first() {
                 Some(Reply::Int(count)) => count.unsigned_abs(),
                 Some(_) | None => return Err(KeyspaceError::InDoubt),
@@ -240,6 +246,23 @@ async fn invalidate_prefix(
         next = Slot::new(slots.last().number() + 1).filter(|&slot| range.contains(slot));
     }
     Ok(KeyspaceReply::Invalidated(removed))
+}
+
+/// Logs a later step, which may have to wait for a `MOVE`. The earlier ones are not undone, so any failure is in doubt.
+async fn continue_change(
+    partition: &Partition,
+    step: &[u8],
+    deadline: Instant,
+) -> Result<Vec<Reply<'static>>, KeyspaceError> {
+    const RETRY_PAUSE: Duration = Duration::from_millis(5);
+    loop {
+        match change(partition, (step.to_vec(), 1), deadline).await {
+            Err(KeyspaceError::NotDone) if partition.leads() && Instant::now() < deadline => {
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+            result => return result.or(Err(KeyspaceError::InDoubt)),
+        }
+    }
 }
 
 async fn change(

@@ -10,7 +10,9 @@ use crate::clock::WallClock as _;
 use crate::origin::Origin;
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::peer::forward::decode_reply;
+use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::job_request::{Body, JobRequest};
+use crate::server::key_move;
 
 /// The destination of `COPY`.
 struct Destination<'a> {
@@ -21,7 +23,12 @@ struct Destination<'a> {
 
 impl RetryingExecutor {
     /// Serves a command that names a database, and appends its reply.
-    pub(crate) async fn serve_database(self, command: DatabaseCommand<'_>, out: &mut Vec<u8>) {
+    pub(crate) async fn serve_database(
+        self,
+        args: Args<'_>,
+        command: DatabaseCommand<'_>,
+        out: &mut Vec<u8>,
+    ) {
         match (command.within(self.selected), command) {
             (Ok(Some(_)), DatabaseCommand::Copy { from, to, replace, .. }) => {
                 let words = [b"COPY", from, to, b"REPLACE"];
@@ -36,8 +43,26 @@ impl RetryingExecutor {
                     Err(encoded) => out.extend(encoded),
                 }
             }
+            (Err(_), DatabaseCommand::Move { database })
+                if self.origin == Origin::AnyKey
+                    && database != self.selected
+                    && let Some(key) = args.get(1) =>
+            {
+                self.move_key(key, database, out).await;
+            }
             (Err(error), _) => encode_error(&mut Encoder::new(out, self.protocol), &error),
         }
+    }
+
+    async fn move_key(&self, key: &[u8], selected: Database, out: &mut Vec<u8>) {
+        if !self.wait_for_map().await {
+            return put_error_reply(
+                &mut Encoder::new(out, self.protocol),
+                &ErrorReply::ClusterDown,
+            );
+        }
+        let to = self.core.partitions.routing.load().database(self.port, selected);
+        out.extend(key_move::serve(&self.core, key, self.database(), to).await);
     }
 
     /// Copies a value and its deadline. Returns the reply, or the encoded error of the read or the write.
@@ -60,7 +85,9 @@ impl RetryingExecutor {
             return Ok(Reply::Error(OpError::TooLong));
         }
         let words = [b"RESTORE", to.key, deadline.as_bytes(), payload, b"ABSTTL", b"REPLACE"];
-        let writer = Self::new(&self.core, self.origin, self.protocol).with_database(to.database);
+        let writer = Self::new(&self.core, self.origin, self.protocol)
+            .with_port(self.port)
+            .with_database(to.database);
         let mut written = Vec::new();
         match writer.call(&words[..5 + usize::from(to.replace)], &mut written).await {
             Outcome::Done(ReplyKind::Value) => Ok(Reply::Int(1)),

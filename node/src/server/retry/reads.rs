@@ -27,9 +27,12 @@ impl RetryingExecutor {
         (slot, read): (Slot, &Read<'_>),
     ) -> Option<ReadState> {
         let deadline = (Instant::now() + LEADER_TIMEOUT).min(self.deadlines().start);
-        partition
-            .read(deadline, |store, now| self.read_now(partition, store, (slot, read), now))
-            .await
+        let query = |store: &Store, now| {
+            let read_now = || self.read_now(partition, store, (slot, read), now);
+            (!store.reads_moving_key(read))
+                .then(|| store.untouched_if(self.requester.no_touch, read_now))
+        };
+        partition.read(deadline, query).await?
     }
 
     fn read_now(

@@ -26,6 +26,7 @@ impl Session {
         buffer: &[u8],
     ) -> NextAction {
         self.finish_batch(buffer).await;
+        self.control.client().set_may_block(true);
         self.control.publish_command();
         if self.flush().await.is_err() {
             return NextAction::Close;
@@ -34,7 +35,7 @@ impl Session {
         let blocking = Blocking {
             core: Arc::clone(self.control.core()),
             client: Arc::clone(&client),
-            origin: client.origin,
+            origin: self.control.origin(),
             protocol: self.control.protocol(),
             database: self.control.database(),
             // Not tracked: an invalidation could be sent before the reply.
@@ -73,6 +74,7 @@ impl Session {
         if self.read_ahead.is_empty() {
             self.read_ahead = Vec::new();
         }
+        client.set_may_block(false);
         self.control.count_error_reply(&reply);
         self.control.count_call_error(args, &reply);
         let before = self.out.len();

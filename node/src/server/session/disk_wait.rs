@@ -16,7 +16,7 @@ impl Session {
     pub(super) async fn serve_disk_wait(&mut self, wait: DiskWait) -> NextAction {
         let (core, client) = (Arc::clone(self.control.core()), Arc::clone(self.control.client()));
         let (mut waiter, mut signals) =
-            (Waiter::new(&core, client.origin, wait), client.begin_blocking());
+            (Waiter::new(&core, self.control.origin(), wait), client.begin_blocking());
         client.set_blocked(true);
         let end = {
             let mut waiting = pin!(waiter.wait());

@@ -57,7 +57,7 @@ impl Session {
         }
         match command {
             Some(Command::Session(SessionCommand::Select { database })) => {
-                let selected = self.control.check_database(*database).unwrap_or(selected);
+                let selected = Database::with_index(*database).unwrap_or(selected);
                 self.control.transaction.selected = Some(selected);
             }
             // Later commands of the transaction may need the script.
@@ -209,9 +209,12 @@ impl Session {
         let (mut replies, before) = (Vec::new(), self.out.len());
         let is_executed = match request {
             Some(request) => {
-                let executor =
-                    self.control.retrying_executor().with_requester(self.batch.requester());
-                let executor = executor.with_database(database);
+                if !database.is_sharded() {
+                    // After its `SELECT`, even a transaction of the cluster port may be forwarded.
+                    self.control.client().outbox.hold_redirected();
+                }
+                let executor = self.control.retrying_executor_in(database);
+                let executor = executor.with_requester(self.batch.requester());
                 executor.serve_atomic(request, &mut replies).await
                     == Outcome::Done(ReplyKind::Value)
             }

@@ -37,6 +37,7 @@ pub(super) fn may_block(command: &Command<'_>) -> bool {
         | Command::Session(SessionCommand::Auth(_))
         | Command::Server(
             ServerCommand::WaitForDisks(_)
+            | ServerCommand::Migrate(_)
             | ServerCommand::Save(SaveCommand::Save)
             | ServerCommand::Export(ExportCommand::Sync),
         ) => true,

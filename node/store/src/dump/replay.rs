@@ -126,7 +126,15 @@ impl ReplayTable {
     fn reader(&self, now: UnixMillis) -> Reader<'_> {
         let Self { seed, value_bytes_max, .. } = *self;
         let tables = Tables::Detached(&self.table);
-        Reader { tables, seed, now, value_bytes_max, limits: Limits::Raised, draws_count: None }
+        Reader {
+            tables,
+            seed,
+            now,
+            value_bytes_max,
+            limits: Limits::Raised,
+            draws_count: None,
+            touches: true,
+        }
     }
 
     /// Groups record the current time. So a stream is written at that time, and has no past deadline meanwhile.

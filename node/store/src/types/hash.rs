@@ -199,6 +199,9 @@ impl Item {
         events: &mut RecordedEvents,
     ) -> usize {
         let count = self.expiring_hash().map_or(0, |hash| hash.expired_count(stamp)).min(count_max);
+        if count > 0 {
+            events.add_field_expiry(self.key());
+        }
         edit_item(self, (seed, stamp), events, |editor| {
             editor.remove_ranked(0..count);
             editor.notify("hexpired");

@@ -193,6 +193,7 @@ impl Model {
             | Write::RestoreWithAttributes { .. }
             | Write::ReserveFilter { .. }
             | Write::AddToFilter { .. }
+            | Write::RecordMove { .. }
             | Write::UpdatePending { .. } => {
                 unreachable!("not among the random changes")
             }

@@ -7,6 +7,8 @@ mod address;
 mod args;
 #[path = "../../../../cli/src/fuzz.rs"]
 mod fuzz;
+#[path = "../../../../cli/src/redis_conf/mod.rs"]
+mod redis_conf;
 #[path = "../../../../cli/src/settings.rs"]
 mod settings;
 

@@ -58,6 +58,7 @@ const RULES: &[(&str, Rule)] = &[
     ("client-id", |it| it.is_command(b"client id").then_some(()).and_then(|()| it.both_integers())),
     ("client-fields", client_fields),
     ("rejected-command", rejected_command),
+    ("lolwut", lolwut),
     ("command-table", command_table),
     ("help", help),
     ("cluster-words", cluster_words),
@@ -193,7 +194,11 @@ fn client_fields(it: &Exchange<'_>) -> Option<AfterDifference> {
 
 /// The scripts contain no other rejected command: most would change the server.
 fn rejected_command(it: &Exchange<'_>) -> Option<AfterDifference> {
-    continue_if(it.is_command(b"lolwut") && it.error_reply()?.contains("is not supported"))
+    continue_if(it.is_command(b"pfdebug") && it.error_reply()?.contains("no debug commands"))
+}
+
+fn lolwut(it: &Exchange<'_>) -> Option<AfterDifference> {
+    continue_if(it.is_command(b"lolwut") && it.error_reply().is_none())
 }
 
 fn command_table(it: &Exchange<'_>) -> Option<AfterDifference> {
@@ -300,8 +305,9 @@ fn cross_slot(it: &Exchange<'_>) -> Option<AfterDifference> {
 }
 
 fn move_swapdb(it: &Exchange<'_>) -> Option<AfterDifference> {
-    let is_one = it.is_command(b"move") || it.is_command(b"swapdb");
-    diverged_if(is_one && it.error_reply()?.contains("cannot be atomic"))
+    let error = it.error_reply()?;
+    let is_move = it.is_command(b"move") && error.starts_with("ERR MOVE is not possible");
+    diverged_if(is_move || it.is_command(b"swapdb") && error.contains("cannot be atomic"))
 }
 
 fn two_databases(it: &Exchange<'_>) -> Option<AfterDifference> {

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 
 use scatterhoard_resp::Protocol;
 
-use super::super::{OptMode, Outbox, Redirect};
+use super::super::{OptMode, Outbox, Redirect, TrackingMode};
 use super::*;
 
 const HERE: ReplicaId = ReplicaId::new(1);
@@ -15,8 +15,8 @@ const NO_LIMIT: usize = usize::MAX;
 /// A tracking table whose node leads two replicas.
 fn table() -> TrackingTable {
     let mut table = TrackingTable::default();
-    table.leadership_gained(HERE);
-    table.leadership_gained(THERE);
+    table.leadership_gained(HERE, Database::ZERO);
+    table.leadership_gained(THERE, Database::ZERO);
     table
 }
 
@@ -37,8 +37,15 @@ fn outbox() -> Arc<Outbox> {
 fn add(table: &mut TrackingTable, mode: TrackingMode) -> Arc<TrackingClient> {
     let (broken, own) = (AtomicBool::new(false), outbox());
     let id = table.next_id();
-    let tracker =
-        Arc::new(TrackingClient { id, mode, no_loop: true, redirect: None, broken, outbox: own });
+    let tracker = Arc::new(TrackingClient {
+        id,
+        mode,
+        scope: Scope::Shards,
+        no_loop: true,
+        redirect: None,
+        broken,
+        outbox: own,
+    });
     table.put(Arc::clone(&tracker));
     tracker
 }
@@ -128,7 +135,7 @@ fn an_outdated_check_does_not_end_a_new_leadership() {
     let reader = add(&mut table, reads());
     table.register((HERE, reader.id), b"a", None, &[]);
     let leaderships = table.leaderships();
-    table.leadership_gained(HERE);
+    table.leadership_gained(HERE, Database::ZERO);
     assert_eq!(received(&reader.outbox), "all");
     table.register((HERE, reader.id), b"a", None, &[]);
     table.check_leaderships(&leaderships, &BTreeMap::new());
@@ -258,8 +265,15 @@ fn a_client_is_notified_of_its_broken_redirection() {
     let own = outbox();
     let redirect = Some(Redirect { client: 7, outbox: Arc::clone(&target) });
     let (id, broken) = (table.next_id(), AtomicBool::new(false));
-    let tracker =
-        TrackingClient { id, mode: reads(), no_loop: false, redirect, broken, outbox: own };
+    let tracker = TrackingClient {
+        id,
+        mode: reads(),
+        scope: Scope::Shards,
+        no_loop: false,
+        redirect,
+        broken,
+        outbox: own,
+    };
     let tracker = Arc::new(tracker);
     table.put(Arc::clone(&tracker));
     table.register((HERE, id), b"a", None, &[]);

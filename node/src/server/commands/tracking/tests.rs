@@ -242,7 +242,7 @@ async fn optin_and_optout_select_the_tracked_reads() {
             ("CLIENT TRACKING ON OPTIN", "+OK"),
             ("CLIENT TRACKING ON OPTOUT", switch),
             ("CLIENT CACHING NO", no_out),
-            ("CLIENT CACHING YES; CLIENT ID; GET k; GET j", "+OK :1 _ _"),
+            ("CLIENT CACHING YES; CLIENT GETNAME; GET k; GET j", "+OK _ _ _"),
             (
                 "CLIENT CACHING YES; CLIENT TRACKINGINFO",
                 "+OK %3 $5 flags ~3 $2 on $5 optin $11 caching-yes $8 redirect :0 $8 prefixes *0",
@@ -339,20 +339,6 @@ async fn the_number_of_tracked_keys_is_limited() {
     assert!(
         writer.send("INFO stats").await.contains("tracking_total_keys:0 tracking_total_items:0 ")
     );
-    node.shutdown().await;
-}
-
-#[tokio::test]
-async fn tracking_is_rejected_on_the_any_key_port() {
-    let node = node().await;
-    let endpoints = node.addresses().endpoints();
-    let mut client = TestClient::connect_resp3(endpoints.any_key).await;
-    let error = format!(
-        "-ERR CLIENT TRACKING is not supported on the any-key port, as keys of other nodes cannot be \
-         tracked from here; use the cluster port, {}",
-        endpoints.listen.port()
-    );
-    client.check(&[("CLIENT TRACKING ON", &error), ("CLIENT TRACKING OFF", "+OK")]).await;
     node.shutdown().await;
 }
 

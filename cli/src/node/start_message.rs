@@ -1,0 +1,110 @@
+//! The message of a node that is up: its addresses, and the command that adds another node.
+
+use std::net::SocketAddr;
+
+use scatterhoard_node::{Config, Node};
+
+use crate::settings::Settings;
+
+pub(super) fn text(node: &Node, settings: &Settings) -> String {
+    let (at, config) = (node.addresses().endpoints(), &settings.config);
+    let scheme = if config.tls_cert.is_some() { "https" } else { "http" };
+    let has_ports = !config.unixsocket_only;
+    let has_http = has_ports || config.admin_token.is_some();
+    let mut rows = [
+        ("redis, cluster", has_ports.then(|| at.listen.to_string())),
+        ("redis, any key", has_ports.then(|| at.any_key.to_string())),
+        ("unix socket", config.unixsocket.as_ref().map(|it| it.display().to_string())),
+        ("sentinel", config.sentinel.map(|it| format!("{it}, master {}", config.sentinel_name))),
+        ("http", has_http.then(|| format!("{scheme}://{}", at.http))),
+        ("peers", Some(at.peer.to_string())),
+    ];
+    let mut main_port = ("--listen", at.listen);
+    if settings.is_standalone {
+        rows.swap(0, 1);
+        main_port = ("--standalone --any-key", at.any_key);
+    }
+    let mut text = format!("hoard {} is up, node {}\n", env!("CARGO_PKG_VERSION"), node.id());
+    text.extend(
+        rows.into_iter().filter_map(|(name, value)| Some(format!("  {name:16}{}\n", value?))),
+    );
+    let is_local = config.peer.ip().is_loopback();
+    if has_ports {
+        let command = join_command(main_port, at.peer, is_local);
+        text += &format!("join another node with\n  {command}{}\n", join_flags(config));
+    }
+    if is_local && !config.any_key.ip().is_loopback() {
+        text += "for nodes on other machines, restart this one with --secret-file FILE --advertise IP\n";
+    }
+    text
+}
+
+/// The command that adds another node: on this machine if other machines cannot reach this node.
+fn join_command((flag, addr): (&str, SocketAddr), peer: SocketAddr, is_local: bool) -> String {
+    let port = addr.port();
+    if is_local {
+        // The next port. After the last one, the previous port, although neither leaves room for the peer
+        // port.
+        let other = SocketAddr::new(peer.ip(), port.checked_add(1).unwrap_or(u16::MAX - 1));
+        format!("hoard node {flag} {other} --join {peer}")
+    } else {
+        format!("hoard node {flag} IP:{port} --join {peer}")
+    }
+}
+
+/// Additional flags for the next node, so that it is admitted and has the same protection.
+fn join_flags(config: &Config) -> String {
+    let (default, bytes) = (Config::default(), config.value_bytes_max);
+    let max_value = match bytes % (1 << 20) {
+        0 => format!(" --max-value {}mb", bytes >> 20),
+        _ => format!(" --max-value {bytes}"),
+    };
+    let flags = [
+        (bytes > default.value_bytes_max, &*max_value),
+        (config.secret.is_some(), " --secret-file FILE"),
+        (config.requirepass.is_some(), " --requirepass PASSWORD"),
+        (config.data_dir.is_some(), " --data-dir DIR"),
+        (config.unixsocket.is_some(), " --unixsocket PATH"),
+        (config.acl_file.is_some(), " --acl-file FILE"),
+        (config.tls_cert.is_some(), " --tls-cert FILE"),
+        (config.tls_key.is_some(), " --tls-key FILE"),
+        (config.tls_client_ca.is_some(), " --tls-client-ca FILE"),
+        (config.sentinel.is_some(), " --sentinel PORT"),
+        (config.sentinel_name != default.sentinel_name, " --sentinel-name NAME"),
+        (config.sentinel_password.is_some(), " --sentinel-password PASSWORD"),
+        (
+            !config.disabled_commands.is_empty() || !config.users.is_empty(),
+            " --config COPY-OF-REDIS.CONF",
+        ),
+        (!config.protected_mode, " --protected-mode no"),
+    ];
+    flags.iter().filter(|(is_needed, _)| *is_needed).map(|&(_, flag)| flag).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_join_command_contains_the_flags_of_this_node() {
+        let config = Config::default();
+        assert_eq!(join_flags(&config), "");
+        let config = Config { requirepass: Some("a".to_owned()), protected_mode: false, ..config };
+        assert_eq!(join_flags(&config), " --requirepass PASSWORD --protected-mode no");
+        let config = Config { value_bytes_max: 512 << 20, ..Config::default() };
+        assert_eq!(join_flags(&config), " --max-value 512mb");
+    }
+
+    #[test]
+    fn the_join_command_uses_a_reachable_address() {
+        let addr = |text: &str| text.parse().unwrap();
+        assert_eq!(
+            join_command(("--listen", addr("127.0.0.1:6379")), addr("127.0.0.1:16379"), true),
+            "hoard node --listen 127.0.0.1:6380 --join 127.0.0.1:16379"
+        );
+        assert_eq!(
+            join_command(("--listen", addr("10.0.0.5:6379")), addr("10.0.0.5:16379"), false),
+            "hoard node --listen IP:6379 --join 10.0.0.5:16379"
+        );
+    }
+}

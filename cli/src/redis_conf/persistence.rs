@@ -1,0 +1,119 @@
+//! Directives about files: they give the data folder, its mode, and the files of Redis to import. Changes no file.
+
+use std::path::PathBuf;
+
+use super::directives::{At, Directives};
+use super::syntax::{self, Word};
+
+const DUMP_NAME: &str = "dump.rdb";
+
+pub(super) struct Files {
+    pub(super) takeover: Option<PathBuf>,
+    pub(super) allows_truncated_aof: bool,
+}
+
+pub(super) fn translate(conf: &mut Directives<'_>) -> Files {
+    let (dir_at, _) = conf.last_or("dir", syntax::word, Word::new());
+    let (append_at, appends) = conf.last_or("appendonly", syntax::yes_no, false);
+    let (dump_at, dump) = conf.last_or("dbfilename", file_name, DUMP_NAME.to_owned());
+    let mode = mode(conf, append_at, appends);
+    // Servers that share a directory differ in this name. Their ports may change.
+    let folder = conf.dir.join(match dump.as_str() {
+        DUMP_NAME => "hoard-data".to_owned(),
+        other => format!("hoard-data-{}", other.strip_suffix(".rdb").unwrap_or(other)),
+    });
+    // Without an existing folder, the node would go back to the old dump.
+    if mode.is_some() || folder.exists() || conf.flags.has("fsync") {
+        conf.flag(dir_at, "data-dir", &folder);
+    } else {
+        conf.applied(dir_at, "only read, because the file asks for no persistence");
+    }
+    if mode.is_none() && !conf.flags.has("data-dir") && !conf.flags.has("fsync") && folder.exists()
+    {
+        let folder = folder.display();
+        let text = format!("{folder} exists, and is used until you run `hoard persistence off`");
+        conf.differs(dir_at, text);
+    }
+    if !conf.flags.has("data-dir") && !conf.dir.is_dir() {
+        let text =
+            format!("{} is no directory: correct the path, or create it", conf.dir.display());
+        conf.error(dir_at, text);
+    }
+    let (_, allows_truncated_aof) = conf.last_or("aof-load-truncated", syntax::yes_no, true);
+    Files { takeover: takeover(conf, appends, (dump_at, &dump)), allows_truncated_aof }
+}
+
+/// Sets `--fsync`, and returns its value. `None`: Redis would save nothing.
+fn mode(conf: &mut Directives<'_>, append_at: At, appends: bool) -> Option<&'static str> {
+    let choice = |args: &[Word]| syntax::one_of(args, &["always", "everysec", "no"]);
+    let (fsync_at, fsync) = conf.last_or("appendfsync", choice, "everysec");
+    let saves = conf.all("save", has_save_points);
+    let mode = match (appends, saves.last()) {
+        (true, _) if fsync == "always" => Some("always"),
+        (true, _) => Some("everysec"),
+        (false, None | Some((_, true))) => Some("snapshot"),
+        (false, Some((_, false))) => None,
+    };
+    for at in saves.iter().map(|it| it.0).chain([append_at, fsync_at]) {
+        match mode {
+            Some(mode) => conf.flag(at, "fsync", mode),
+            None => conf.applied(at, "no persistence"),
+        }
+    }
+    mode
+}
+
+/// The file that Redis would load.
+fn takeover(
+    conf: &mut Directives<'_>,
+    appends: bool,
+    (dump_at, dump): (At, &str),
+) -> Option<PathBuf> {
+    let (folder_at, folder) = conf.last_or("appenddirname", file_name, "appendonlydir".to_owned());
+    let (log_at, log) = conf.last_or("appendfilename", file_name, "appendonly.aof".to_owned());
+    let (dump, manifest) = (conf.dir.join(dump), format!("{folder}/{log}.manifest"));
+    let (used, unused, paths) = if appends {
+        // Before Redis 7, there was only one file.
+        (vec![folder_at, log_at], vec![dump_at], vec![conf.dir.join(manifest), conf.dir.join(log)])
+    } else {
+        (vec![dump_at], vec![folder_at, log_at], vec![dump.clone()])
+    };
+    let found = paths.iter().find(|path| {
+        path.try_exists().unwrap_or_else(|error| {
+            conf.error(used[0], format!("cannot read {}: {error}", path.display()));
+            false
+        })
+    });
+    let text = match found {
+        Some(path) => format!("a new cluster imports {}", path.display()),
+        None => format!("nothing to import: there is no {}", paths[0].display()),
+    };
+    used.into_iter().for_each(|at| conf.applied(at, &text));
+    let setting = if appends { "yes" } else { "no" };
+    unused
+        .into_iter()
+        .for_each(|at| conf.applied(at, format!("not read with appendonly {setting}")));
+    if appends && found.is_none() && dump.exists() {
+        let dump = dump.display();
+        let text = format!("as in Redis, appendonly yes does not load {dump}; `hoard import` can");
+        conf.differs(dump_at, text);
+    }
+    found.cloned()
+}
+
+fn file_name(args: &[Word]) -> Result<String, String> {
+    let name = Some(syntax::text(args)?).filter(|it| !it.is_empty() && !it.contains('/'));
+    name.ok_or_else(|| "expected a name without a directory; `dir` sets that".to_owned())
+}
+
+fn has_save_points(args: &[Word]) -> Result<bool, String> {
+    let words = if args.is_empty() { Vec::new() } else { syntax::list(args)? };
+    let is_point = |pair: &[String]| match pair {
+        [seconds, changes] => {
+            matches!((seconds.parse(), changes.parse::<u64>()), (Ok(1_u64..), Ok(_)))
+        }
+        _ => false,
+    };
+    let has_points = words.chunks(2).all(is_point).then_some(!words.is_empty());
+    has_points.ok_or_else(|| "expected pairs of seconds and changes, or \"\"".to_owned())
+}

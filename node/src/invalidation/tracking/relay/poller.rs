@@ -1,0 +1,81 @@
+//! Sends the polls of links.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use scatterhoard_cluster::ConnectionClass;
+use scatterhoard_ring::NodeId;
+use scatterhoard_wire::field::Field;
+use tokio::time::{Instant, sleep};
+
+use super::message::{Poll, PollResponse, StreamRequest};
+use crate::invalidation::context::InvalidationContext;
+use crate::peer::forward::target_of;
+use crate::peer::kind::RequestKind;
+
+/// Pause after a failed poll.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+const KIND: u8 = RequestKind::Tracking.number();
+
+/// A poll in progress.
+pub(super) struct SentPoll {
+    pub(super) node: NodeId,
+    pub(super) stream: u64,
+    pub(super) poll: Poll,
+    pub(super) at: Instant,
+    /// The end of the previous proof.
+    pub(super) deadline: Instant,
+}
+
+/// Fetches the invalidations that responsive nodes have queued so far.
+pub(crate) async fn catch_up(core: &InvalidationContext) {
+    let mut nodes: Vec<_> = core.tracking.links.0.lock().links.keys().copied().collect();
+    nodes.retain(|&node| !core.shared.peers.is_unresponsive(node));
+    join_all(nodes.into_iter().map(|node| poll_now(core, node))).await;
+}
+
+/// Sends an additional poll, which does not wait for events. Returns true if it has succeeded.
+pub(super) async fn poll_now(core: &InvalidationContext, node: NodeId) -> bool {
+    let Some(mut sent) = core.tracking.links.0.lock().next_poll(&core.tracking, node) else {
+        return false;
+    };
+    sent.poll.may_wait = false;
+    exchange(core, &sent).await
+}
+
+/// The task of a link.
+pub(super) async fn poll_while_needed(core: Arc<InvalidationContext>, node: NodeId) {
+    let polling = async {
+        while let Some(sent) = next_poll_or_close(&core, node) {
+            if !exchange(&core, &sent).await {
+                sleep(RETRY_INTERVAL).await;
+            }
+        }
+    };
+    core.shared.shutdown.run_until_cancelled(polling).await;
+}
+
+fn next_poll_or_close(core: &InvalidationContext, node: NodeId) -> Option<SentPoll> {
+    let target = target_of(&core.shared, node);
+    let mut links = core.tracking.links.0.lock();
+    if target.is_none() {
+        links.restart(&core.tracking, node);
+    } else if links.is_needed(node) {
+        return links.next_poll(&core.tracking, node);
+    }
+    let close = StreamRequest { stream: links.links.remove(&node)?.stream, poll: None };
+    drop(links);
+    core.shared.peers.send(target?, ConnectionClass::Bulk, KIND, close.encode());
+    None
+}
+
+async fn exchange(core: &InvalidationContext, sent: &SentPoll) -> bool {
+    let Some(target) = target_of(&core.shared, sent.node) else { return false };
+    let request = StreamRequest { stream: sent.stream, poll: Some(sent.poll.clone()) }.encode();
+    let response =
+        core.shared.peers.call(target, ConnectionClass::Bulk, KIND, request, sent.deadline).await;
+    let response = response.ok().and_then(|body| PollResponse::decode(&body));
+    response.is_some_and(|it| core.tracking.links.0.lock().receive(&core.tracking, sent, it.batch))
+}

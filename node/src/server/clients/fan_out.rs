@@ -1,0 +1,143 @@
+//! Sends `CLIENT LIST`, `KILL` and `UNBLOCK` to all members at once, and merges their responses.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use scatterhoard_cluster::{ConnectionClass, Target};
+use scatterhoard_ring::{Feature, Member};
+use scatterhoard_wire::{decode, encode};
+use tokio::time::Instant;
+
+use super::message::{Action, ClientsRequest, ClientsResponse, Condition};
+use crate::peer::kind::RequestKind;
+use crate::pubsub::Scope;
+use crate::server::buffer::BudgetShare;
+use crate::server::context::ServerContext;
+
+/// Maximum wait for a member: the time after which it counts as unresponsive.
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The effect of a kill or an unblock.
+pub(crate) struct Affected {
+    pub(crate) clients_count: u64,
+    /// Names of the members that may be running, and have not answered. They may still execute the request.
+    pub(crate) silent_members: Vec<String>,
+}
+
+/// The other members in a scope. There are none until the cluster version allows these requests.
+pub(crate) fn other_members(core: &ServerContext, scope: Scope) -> Vec<Member> {
+    let map = core.shared.cluster_map.newest();
+    let map = map.filter(|map| scope == Scope::Cluster && map.versions.allows(Feature::OneServer));
+    let members = map.iter().flat_map(|map| map.members.values());
+    members.filter(|member| member.node != core.shared.node).cloned().collect()
+}
+
+/// The lines of the clients by their ids, without members that do not answer. `None`: they take too much memory.
+pub(crate) async fn list(
+    core: &ServerContext,
+    scope: Scope,
+    conditions: Vec<Condition>,
+) -> Option<BTreeMap<u64, String>> {
+    let request = ClientsRequest { action: Action::List { after_id: 0 }, conditions };
+    let mut members = other_members(core, scope);
+    members.retain(|it| request.concerns(it.node) && !core.shared.peers.is_unresponsive(it.node));
+    let share = BudgetShare::new(&core.clients.buffers);
+    let listing = Mutex::new(Listing { lines: BTreeMap::new(), bytes: 0, share });
+    let nodes = members.iter().map(Some).chain([None]);
+    let lists: Vec<_> = nodes.map(|it| list_node(core, it, request.clone(), &listing)).collect();
+    let fits = join_all(lists).await.iter().all(Option::is_some);
+    fits.then(|| listing.into_inner().lines)
+}
+
+struct Listing {
+    lines: BTreeMap<u64, String>,
+    bytes: usize,
+    share: BudgetShare,
+}
+
+impl Listing {
+    fn add(&mut self, lines: Vec<(u64, String)>) -> Option<()> {
+        self.bytes += lines.iter().map(|(_, line)| line.len()).sum::<usize>();
+        self.lines.extend(lines);
+        self.share.resize(self.bytes).ok()
+    }
+}
+
+/// Adds the pages of a member, or else of this node. `None`: they take too much memory.
+async fn list_node(
+    core: &ServerContext,
+    member: Option<&Member>,
+    mut request: ClientsRequest,
+    listing: &Mutex<Listing>,
+) -> Option<()> {
+    loop {
+        let page = match member {
+            Some(member) => {
+                let (body, deadline) = (encode(&request).into(), Instant::now() + ANSWER_TIMEOUT);
+                call(core, member, body, deadline).await.unwrap_or_default()
+            }
+            None => request.execute(core).await,
+        };
+        let next = page.lines.last().filter(|_| page.has_more_lines).map(|&(id, _)| id);
+        listing.lock().add(page.lines)?;
+        let Some(after_id) = next else { return Some(()) };
+        request.action = Action::List { after_id };
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Kills or unblocks clients. No request is repeated: it could hit a later connection or command.
+pub(crate) async fn apply(
+    core: &ServerContext,
+    scope: Scope,
+    request: &ClientsRequest,
+) -> Affected {
+    let mut affected = Affected {
+        clients_count: request.execute(core).await.count.into(),
+        silent_members: Vec::new(),
+    };
+    if affected.clients_count > 0 && request.names_one_client() {
+        return affected;
+    }
+    let (mut members, body) = (other_members(core, scope), Bytes::from(encode(request)));
+    members.retain(|member| request.concerns(member.node));
+    let calls: Vec<_> = members.iter().map(|member| apply_at(core, member, body.clone())).collect();
+    for (count, member) in join_all(calls).await.into_iter().zip(&members) {
+        match count {
+            Some(count) => affected.clients_count += u64::from(count),
+            None => affected.silent_members.push(member.name.clone()),
+        }
+    }
+    affected
+}
+
+/// The number of affected clients of a member. A process that has ended has none.
+async fn apply_at(core: &ServerContext, member: &Member, body: Bytes) -> Option<u32> {
+    let deadline = Instant::now() + ANSWER_TIMEOUT;
+    if let Some(response) = call(core, member, body, deadline).await {
+        return Some(response.count);
+    }
+    // Only a new connection shows that the port is closed.
+    let probe = ClientsRequest { action: Action::Kill, conditions: vec![Condition::NO_CLIENT] };
+    let (peers, kind) = (&core.shared.peers, RequestKind::Clients.number());
+    let _ignored = peers.call_once(target_of(member), kind, encode(&probe).into(), deadline).await;
+    peers.is_refusing(member.endpoints.peer).then_some(0)
+}
+
+pub(crate) fn target_of(member: &Member) -> Target {
+    Target { node: member.node, addr: member.endpoints.peer }
+}
+
+async fn call(
+    core: &ServerContext,
+    member: &Member,
+    body: Bytes,
+    deadline: Instant,
+) -> Option<ClientsResponse> {
+    let (to, kind) = (target_of(member), RequestKind::Clients.number());
+    decode(&core.shared.peers.call(to, ConnectionClass::Bulk, kind, body, deadline).await.ok()?)
+        .ok()
+}

@@ -1,0 +1,89 @@
+//! The Sentinel ports of the other nodes. Each process is asked until it has answered once.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use scatterhoard_cluster::Target;
+use scatterhoard_ring::{Feature, Member};
+use scatterhoard_wire::{Versioned, decode, encode};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::{INTERVAL, Sentinel, instance_of};
+use crate::peer::kind::RequestKind;
+use crate::server::context::ServerContext;
+use crate::shared::Shared;
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The advertised Sentinel port of a node. The request is empty.
+#[derive(Serialize, Deserialize)]
+struct SentinelResponse(Option<SocketAddr>);
+
+impl Versioned for SentinelResponse {}
+
+pub(crate) fn handle_request(shared: &Shared) -> Vec<u8> {
+    let advertised = |mut addr: SocketAddr| {
+        if addr.ip().is_unspecified() || addr.ip() == shared.bound.any_key.ip() {
+            addr.set_ip(shared.endpoints.any_key.ip());
+        }
+        addr
+    };
+    encode(&SentinelResponse(shared.config.sentinel.map(advertised)))
+}
+
+/// Keeps [`Sentinel::others`] up to date. Never returns.
+pub(super) async fn run(core: &ServerContext, sentinel: &Sentinel) {
+    let (shared, mut answered) = (&core.shared, BTreeSet::new());
+    loop {
+        shared.tick(INTERVAL).await;
+        let may_ask = shared.is_admitted() && shared.allows(Feature::OneServer);
+        let Some(map) = shared.cluster_map.newest().filter(|_| may_ask) else { continue };
+        answered.retain(|node| map.members.contains_key(node));
+        let mut calls = Vec::new();
+        for (&node, member) in &map.members {
+            if node != shared.node
+                && !answered.contains(&node)
+                && !shared.peers.is_unresponsive(node)
+            {
+                calls.push(ask(core, member));
+            }
+        }
+        for (member, SentinelResponse(addr)) in join_all(calls).await.into_iter().flatten() {
+            answered.insert(member.node);
+            let Some(addr) = addr else { continue };
+            let (new, mut others) = (instance_of(shared, member, addr), sentinel.others.lock());
+            // A removed node stays until another replaces it: clients may demand a number of Sentinels.
+            let same = others.iter().position(|it| it.address() == new.address());
+            match same.or_else(|| others.iter().position(|it| !map.members.contains_key(&it.node)))
+            {
+                Some(index) => others[index] = new,
+                None => others.push(new),
+            }
+        }
+    }
+}
+
+async fn ask<'a>(
+    core: &ServerContext,
+    member: &'a Member,
+) -> Option<(&'a Member, SentinelResponse)> {
+    let to = Target { node: member.node, addr: member.endpoints.peer };
+    let call = core.control.call(to, RequestKind::Sentinel, Bytes::new(), Instant::now() + TIMEOUT);
+    Some((member, decode(&call.await.ok()?).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_response_keeps_its_bytes() {
+        let addr = SocketAddr::from(([10, 0, 0, 1], 26_379));
+        assert_eq!(encode(&SentinelResponse(None)), [1, 0]);
+        assert_eq!(encode(&SentinelResponse(Some(addr))), [1, 1, 0, 10, 0, 0, 1, 251, 0x0b, 0x67]);
+    }
+}

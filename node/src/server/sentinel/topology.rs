@@ -1,0 +1,208 @@
+//! The choice of the master, and the events of its changes. Pure.
+//!
+//! The master follows the leader of database 0 silently, because an event makes clients close their connections. So
+//! clients may still use any earlier master, and some ask again only after an event: the loss of each one is a switch.
+
+use std::fmt;
+use std::time::Duration;
+
+use scatterhoard_ring::NodeId;
+use tokio::time::Instant;
+
+/// Time to wait for a leader after the loss of the master. Any other node would have to forward all commands.
+pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A port of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Instance {
+    pub(super) node: NodeId,
+    pub(super) host: String,
+    pub(super) port: u16,
+    /// False if the node has failed or leaves.
+    pub(super) is_up: bool,
+}
+
+impl Instance {
+    pub(super) fn address(&self) -> String {
+        let Self { host, port, .. } = self;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+}
+
+/// The form in events.
+impl fmt::Display for Instance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.host, self.port)
+    }
+}
+
+/// The cluster as this node sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Observation {
+    /// The any-key ports of all members, in the same order on all nodes.
+    pub(super) members: Vec<Instance>,
+    /// The Sentinel ports of the other nodes.
+    pub(super) sentinels: Vec<Instance>,
+    pub(super) leader: Option<NodeId>,
+    /// False before this node has joined, and while it is cut off.
+    pub(super) has_majority: bool,
+}
+
+impl Observation {
+    fn usable(&self, node: NodeId) -> Option<&Instance> {
+        self.members.iter().find(|it| it.node == node && it.is_up)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) enum Master {
+    /// Clients must ask another node.
+    #[default]
+    Unknown,
+    /// Questions wait.
+    Electing {
+        since: Instant,
+    },
+    Named(Instance),
+}
+
+/// A message for subscribers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Event {
+    pub(super) channel: &'static str,
+    pub(super) text: String,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Topology {
+    pub(super) master: Master,
+    pub(super) seen: Observation,
+    /// The masters since the last switch, each once, the latest last.
+    in_use: Vec<Instance>,
+}
+
+impl Topology {
+    /// Adopts an observation. `name` is the name of the master.
+    pub(super) fn update(&mut self, seen: Observation, name: &str, now: Instant) -> Vec<Event> {
+        self.master = self.choose(&seen, now);
+        let before = std::mem::replace(&mut self.seen, seen);
+        let Master::Named(master) = &self.master else { return Vec::new() };
+        let mut events = Vec::new();
+        let mut add = |channel, text| events.push(Event { channel, text });
+        let lost = self.in_use.iter().rfind(|it| self.seen.usable(it.node).is_none()).cloned();
+        if let Some(lost) = &lost {
+            // node-redis asks again after this event, and does not subscribe to the next one.
+            add("+sdown", format!("master {name} {lost}"));
+            add("+switch-master", format!("{name} {lost} {master}"));
+            self.in_use.clear();
+        }
+        self.in_use.retain(|it| it.node != master.node);
+        self.in_use.push(master.clone());
+        for (channel, role, these, not_those) in [
+            ("+sdown", "slave", &before.members, &self.seen.members),
+            ("+slave", "slave", &self.seen.members, &before.members),
+            ("+sentinel", "sentinel", &self.seen.sentinels, &before.sentinels),
+        ] {
+            if these == not_those {
+                continue;
+            }
+            let changed = these.iter().filter(|it| it.is_up && !not_those.contains(it));
+            for it in changed.filter(|&it| it != master && Some(it) != lost.as_ref()) {
+                add(channel, format!("{role} {} {it} @ {name} {master}", it.address()));
+            }
+        }
+        events
+    }
+
+    /// Records that no client knows an earlier master.
+    pub(super) fn forget_masters(&mut self) {
+        self.in_use.drain(..self.in_use.len().saturating_sub(1));
+    }
+
+    fn choose(&self, seen: &Observation, now: Instant) -> Master {
+        if !seen.has_majority {
+            return Master::Unknown;
+        }
+        let mut candidates = seen.leader.into_iter().chain(self.in_use.last().map(|it| it.node));
+        if let Some(master) = candidates.find_map(|node| seen.usable(node)) {
+            return Master::Named(master.clone());
+        }
+        match self.master {
+            Master::Unknown | Master::Named(_) => Master::Electing { since: now },
+            Master::Electing { since } if now < since + ELECTION_TIMEOUT => {
+                Master::Electing { since }
+            }
+            Master::Electing { .. } => seen
+                .members
+                .iter()
+                .find(|it| it.is_up)
+                .cloned()
+                .map_or(Master::Unknown, Master::Named),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Nodes 1 to 3, each with its number as the port.
+    fn seen(leader: u64, down: &[u16]) -> Observation {
+        let member = |port: u16| Instance {
+            node: NodeId::new(port.into()),
+            host: "h".to_owned(),
+            port,
+            is_up: !down.contains(&port),
+        };
+        Observation {
+            members: (1..=3).map(member).collect(),
+            sentinels: Vec::new(),
+            leader: Some(NodeId::new(leader)),
+            has_majority: down.len() < 2,
+        }
+    }
+
+    /// Each step has its second, the observation, the expected port of the master, and the expected switch.
+    fn check(steps: &[(u64, Observation, Option<u16>, &str)]) {
+        let (mut topology, start) = (Topology::default(), Instant::now());
+        for (second, seen, port, switch) in steps {
+            let events = topology.update(seen.clone(), "m", start + Duration::from_secs(*second));
+            let switches = events.into_iter().filter(|it| it.channel == "+switch-master");
+            assert_eq!(switches.map(|it| it.text).collect::<String>(), *switch, "{second}");
+            let named = if let Master::Named(it) = &topology.master { Some(it.port) } else { None };
+            assert_eq!(named, *port, "{second}");
+        }
+    }
+
+    #[test]
+    fn only_the_loss_of_a_node_that_clients_may_use_is_a_switch() {
+        check(&[
+            (0, seen(1, &[]), Some(1), ""),
+            (1, seen(2, &[]), Some(2), ""),
+            (2, seen(2, &[3]), Some(2), ""),
+            (3, seen(2, &[1]), Some(2), "m h 1 h 2"),
+            (4, seen(2, &[1]), Some(2), ""),
+        ]);
+    }
+
+    #[test]
+    fn a_switch_waits_a_limited_time_for_the_next_leader() {
+        check(&[
+            (0, seen(1, &[]), Some(1), ""),
+            (1, seen(1, &[1]), None, ""),
+            (2, seen(3, &[1]), Some(3), "m h 1 h 3"),
+            (3, seen(3, &[3]), None, ""),
+            (6, seen(3, &[3]), Some(1), "m h 3 h 1"),
+        ]);
+    }
+
+    #[test]
+    fn a_node_without_a_majority_names_no_master() {
+        check(&[
+            (0, seen(1, &[]), Some(1), ""),
+            (1, seen(1, &[2, 3]), None, ""),
+            (9, seen(1, &[2, 3]), None, ""),
+            (10, seen(1, &[]), Some(1), ""),
+        ]);
+    }
+}

@@ -1,0 +1,203 @@
+//! Nodes that get their addresses, users and limits from a redis.conf, and `hoard check-config`.
+
+use std::fs;
+use std::net::{Ipv4Addr, TcpStream};
+use std::process::Command;
+use std::time::Duration;
+
+use scatterhoard_tests::process::certificates::Authority;
+use scatterhoard_tests::process::{
+    Cluster, PortBlock, Program, hoard_path, http_request, tool, wait_until,
+};
+
+/// Timeout for any condition. Long, because tests share a machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A directory and a loopback address of one test, so that its ports can be derived.
+struct Machine {
+    programs: Cluster,
+    ip: Ipv4Addr,
+    _block: PortBlock,
+}
+
+impl Machine {
+    fn new() -> Self {
+        let block = PortBlock::reserve();
+        let [high, low] = block.ports(0).listen().port().to_be_bytes();
+        Self { programs: Cluster::new(0), ip: Ipv4Addr::new(127, 41, high, low), _block: block }
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.programs.dir().join(name).display().to_string()
+    }
+
+    /// Writes a file whose fourth line is the first of `text`.
+    fn write(&self, text: &str) -> String {
+        let (ip, dir, file) = (self.ip, self.path(""), self.path("redis.conf"));
+        fs::write(&file, format!("bind {ip}\nport 40000\ndir {dir:?}\n{text}")).expect("writable");
+        file
+    }
+
+    fn start(&self, text: &str) -> Program {
+        self.start_with("first", &["--config", &self.write(text)])
+    }
+
+    fn launch(&self, name: &str, flags: &[&str]) -> Program {
+        let mut command = Command::new(hoard_path());
+        command.args(["node", "--log", "error", "--state-dir", &self.path(name)]).args(flags);
+        self.programs.start_program(name, &mut command)
+    }
+
+    fn start_with(&self, name: &str, flags: &[&str]) -> Program {
+        let node = self.launch(name, flags);
+        while !node.receive_line().contains("is up") {}
+        node
+    }
+
+    /// Runs `redis-cli`. A `_` between two words stands for a space within one.
+    #[track_caller]
+    fn expect(&self, args: &str, expected: &str) {
+        let line = format!("-h {} -p 40000 {args}", self.ip).replace(" _ ", "\0");
+        let output = tool::run("redis-cli", line.split(' ').map(|it| it.replace('\0', " ")));
+        assert!((output.stdout.clone() + &output.stderr).contains(expected), "{args}: {output:?}");
+    }
+}
+
+#[test]
+fn disabled_commands_stay_disabled_for_all_users_scripts_and_nodes() {
+    let machine = Machine::new();
+    let _first =
+        machine.start("save ''\nrename-command DEL \"\"\nMAXMEMORY 100m\r\nslowlog-max-len 7");
+    machine.expect("CONFIG GET maxmemory", "100000000");
+    machine.expect("CONFIG GET slowlog-max-len", "7");
+    machine.expect("DEL k", "NOPERM");
+    machine.expect("EVAL redis.call('del','k') 0", "ACL failure");
+    machine.expect("ACL SETUSER new on >p ~* +@all (~* +del)", "OK");
+    machine.expect("--user new --pass p DEL k", "NOPERM");
+    machine.expect("--user new --pass p SET k value", "OK");
+
+    let [own, peer] = [40001, 50000].map(|port| format!("{}:{port}", machine.ip));
+    let _second =
+        machine.start_with("second", &["--standalone", "--listen", &own, "--join", &peer]);
+    machine.expect("-p 40001 DEL k", "NOPERM");
+    machine.expect("-p 40001 GET k", "value");
+}
+
+#[test]
+fn edited_users_apply_after_a_restart_until_a_command_changes_them() {
+    let machine = Machine::new();
+    let with = |password| {
+        let users = format!("user default off\nuser app on \">{password}\" ~* &* +@all");
+        machine.start(&format!("appendonly yes\nappendfsync always\n{users}"))
+    };
+    let node = with("a b");
+    machine.expect("GET k", "NOAUTH");
+    machine.expect("--user app --pass a _ b SET k value", "OK");
+    node.kill();
+    let node = with("second");
+    machine.expect("AUTH app a _ b", "WRONGPASS");
+    machine.expect("--user app --pass second ACL SETUSER other on >p", "OK");
+    node.kill();
+    let _node = with("third");
+    machine.expect("AUTH other p", "OK");
+    machine.expect("--user app --pass second ACL LOAD", "OK");
+    machine.expect("AUTH app third", "OK");
+}
+
+#[test]
+fn a_joining_node_needs_the_password_and_restarts_without_its_join_list() {
+    let mut machine = Machine::new();
+    let _first = machine.start("save ''\nrequirepass pw");
+    machine.expect("-a pw SET k value", "OK");
+    let [own, peer] = [40001, 50000].map(|port| format!("{}:{port}", machine.ip));
+    for (number, password) in [&[][..], &["--requirepass", "other"]].into_iter().enumerate() {
+        machine.programs.add_node(&[&["--standalone", "--join", &peer], password].concat());
+        let log = || machine.programs.log(number);
+        wait_until("an answer", TIMEOUT, || log().contains("differ") || log().contains("is up"));
+        assert!(log().contains("the passwords of the two nodes differ"), "{}", log());
+    }
+    let flags = ["--join", &peer, "--standalone", "--listen", &own, "--requirepass", "pw"];
+    let second = machine.start_with("second", &flags);
+    wait_until("the state file", TIMEOUT, || {
+        let files = fs::read_dir(machine.path("second")).into_iter().flatten().flatten();
+        files.map(|it| it.path()).any(|it| it.extension().is_some_and(|it| it == "toml"))
+    });
+    machine.expect("-p 40001 -a pw GET k", "value");
+    second.kill();
+    let _second = machine.start_with("second", &flags[2..]);
+}
+
+#[test]
+fn an_added_password_and_a_stronger_mode_hold_against_the_data_folder() {
+    let machine = Machine::new();
+    machine.start("user default on >old ~* &* +@all").kill();
+    let edited = "requirepass new\nappendonly yes";
+    let node = machine.start(edited);
+    machine.expect("AUTH old", "WRONGPASS");
+    let url = format!("redis://default:new@{}:40000", machine.ip);
+    wait_until("the new mode", TIMEOUT, || {
+        tool::run("redis-cli", ["-u", &url, "INFO", "persistence"]).stdout.contains("aof_enabled:1")
+    });
+    machine.expect("-a new ACL SETUSER default nopass", "OK");
+    machine.expect("PING", "PONG");
+    node.kill();
+    let _node = machine.start(edited);
+    machine.expect("PING", "NOAUTH");
+}
+
+#[test]
+fn a_file_of_valkey_protects_the_bootstrap_and_can_be_loaded_again() {
+    let machine = Machine::new();
+    fs::write(machine.path("acl"), "user default on >pw ~* &* alldbs +@all (alldbs +get)").unwrap();
+    let (text, absent) = ("save ''\naclfile acl", format!("{}:40002", machine.ip));
+    let waiting = machine.launch("waiting", &["--config", &machine.write(text), "--join", &absent]);
+    let post = || http_request((machine.ip, 42000).into(), "POST", "/api/bootstrap", "");
+    wait_until("the HTTP port", TIMEOUT, || post().map(|it| assert_eq!(it.status, 401)).is_ok());
+    waiting.kill();
+    let _node = machine.start(text);
+    machine.expect("-a pw ACL LOAD", "OK");
+}
+
+#[test]
+fn the_tls_port_and_the_added_port_need_a_client_certificate() {
+    let (machine, authority) = (Machine::new(), Authority::new());
+    let (server, client, ca) = (authority.server(), authority.client("app"), authority.ca());
+    let _node = machine.start(&format!(
+        "tls-port 40001\ntls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {ca}",
+        server.cert, server.key
+    ));
+    machine.expect("PING", "PONG");
+    for port in [40001, 41000] {
+        let tls = format!("-p {port} --tls --cacert {ca}");
+        machine.expect(&format!("-p {port} PING"), "requires TLS");
+        machine.expect(&format!("{tls} PING"), "rror");
+        machine.expect(&format!("{tls} --cert {} --key {} PING", client.cert, client.key), "PONG");
+    }
+}
+
+#[test]
+fn port_0_leaves_only_the_socket() {
+    let machine = Machine::new();
+    let _node = machine.start("port 0\nunixsocket s\nunixsocketperm 700");
+    machine.expect(&format!("-s {} PING", machine.path("s")), "PONG");
+    assert!([6379, 7379, 8379].iter().all(|&port| TcpStream::connect((machine.ip, port)).is_err()));
+}
+
+#[test]
+fn check_config_lists_effects_and_all_errors_without_passwords_or_changes() {
+    let machine = Machine::new();
+    let check = |file: &str, status, expected: &[&str]| {
+        let output = tool::run(hoard_path(), ["check-config", file]);
+        let text = output.stdout + &output.stderr;
+        assert_eq!(output.status, Some(status), "{text}");
+        assert!(expected.iter().all(|it| text.contains(it)) && !text.contains("hunter2"), "{text}");
+    };
+    let file = machine.write("requirepass hunter2\nlogfile log\nhz 10");
+    check(&file, 0, &[":4: requirepass: --requirepass", ":6: hz: no effect", "is valid"]);
+    assert!(["log", "hoard-data"].iter().all(|it| !fs::exists(machine.path(it)).unwrap()));
+    let file = machine.write("requirepass\nhunter2\nmaxmemroy 1gb");
+    check(&file, 2, &[":4: requirepass: needs", ":5: unknown", "did you mean `maxmemory`"]);
+    fs::write(&file, "requirepass = 'hunter2'\n\nreplicas = 9\nzon = 'a'").unwrap();
+    check(&file, 2, &[":1: requirepass", ":3: `9`", ":4: unknown key"]);
+    check(&machine.path("none"), 1, &["cannot read"]);
+}
