@@ -38,7 +38,7 @@ pub(crate) struct Users {
     /// True if protected mode forbids a default user without a password.
     pub(crate) is_protected: bool,
     pub(crate) log: DenialLog,
-    /// What this node proves to peers that have a redis.conf and no secret.
+    /// The password for peers that have a redis.conf and no secret.
     pub(crate) peer_password: Option<Secret>,
     /// The default user of a redis.conf.
     file_default: Option<User>,
