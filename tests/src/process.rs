@@ -106,7 +106,12 @@ impl Cluster {
         })
     }
 
-    fn create(
+    /// As [`Self::at_ip`], with the binary of another release.
+    ///
+    /// # Panics
+    /// If it does not become ready.
+    #[must_use]
+    pub fn create(
         binary: &Path,
         ip: IpAddr,
         nodes_count: usize,
