@@ -80,7 +80,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: hoard}
       containers:
         - name: hoard
-          image: hoard:0.1.1
+          image: hoard:0.1.2
           args: [node]
           env:
             - {name: HOARD_LISTEN, value: "0.0.0.0:6379"}

@@ -58,7 +58,7 @@ pub(crate) fn cluster_map(nodes: u64, partitions: u16) -> ClusterMap {
 /// The map, in the cluster version that has reshapes.
 pub(crate) fn upgraded(mut map: ClusterMap) -> ClusterMap {
     map.members.values_mut().for_each(|member| member.version = "0.1.1+v1-2".to_owned());
-    map.versions = Versions::at(ClusterVersion::LATEST);
+    map.versions = Versions::at(ClusterVersion::new(2));
     map
 }
 

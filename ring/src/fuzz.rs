@@ -171,7 +171,7 @@ mod tests {
             (GroupId::Controller, GroupId::Partition(PartitionId::new(2)));
         let add = |number| MapChange::AddMember { member: member(number), replaces: None };
         let replaced = Member { name: "n3".to_owned(), ..member(4) };
-        let version = ClusterVersion::LATEST;
+        let version = ClusterVersion::new(2);
         let attempt = |index| Epoch { generation: Generation::new(1), index };
         let begin = |parents: &[u16], ranges: &[(u16, u16)]| MapChange::BeginReshape {
             parents: parents.iter().copied().map(PartitionId::new).collect(),

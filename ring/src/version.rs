@@ -22,8 +22,8 @@ impl ClusterVersion {
     /// The version of release 0.1.0. Every release supports it.
     pub const FIRST: Self = Self(1);
 
-    /// The highest version of this release.
-    pub const LATEST: Self = Self(2);
+    /// The highest version of this release. Versions 1 and 2 are final, so a new [`Feature`] belongs to this one.
+    pub const LATEST: Self = Self(3);
 
     /// The version with this number.
     #[must_use]

@@ -19,7 +19,7 @@ fn child(first: u16, end: u16, leader: u64) -> Child {
 fn map() -> ClusterMap {
     let mut map = cluster_map(4, 2);
     map.members.values_mut().for_each(|member| member.version = "0.1.1+v1-2".to_owned());
-    map.versions = Versions::at(ClusterVersion::LATEST);
+    map.versions = Versions::at(ClusterVersion::new(2));
     for number in 0..2 {
         apply_change(&mut map, set_placement(partition(number), &[1, 2, 3], Some(1)));
     }
