@@ -7,7 +7,8 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, ensure};
 use scatterhoard_command::acl::UserTable;
-use scatterhoard_node::{Config, StartError};
+use scatterhoard_node::StartError;
+use scatterhoard_node::settings::Config;
 use serde::de::IgnoredAny;
 use toml::Spanned;
 

@@ -4,7 +4,7 @@
 use std::io;
 
 use rlimit::Resource;
-use scatterhoard_node::Config;
+use scatterhoard_node::settings::Config;
 use tracing::warn;
 
 /// Number of descriptors that are reserved: five listening sockets, 64 connections to `--http`, 64 from peers

@@ -6,8 +6,7 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use clap::Parser;
-use scatterhoard_node::Config;
-use scatterhoard_node::settings::SETTINGS;
+use scatterhoard_node::settings::{Config, SETTINGS};
 
 use crate::address::{Host, ListenAddr, RemoteAddr};
 use crate::args::{BoundedInt, Cli, HttpAddr, LogFilter, one_line};

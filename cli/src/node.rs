@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use scatterhoard_node::{Config, Environment, Node, Secret, StartError, StateDir, SystemStateDir};
+use scatterhoard_node::settings::Config;
+use scatterhoard_node::{Environment, Node, Secret, StartError, StateDir, SystemStateDir};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};

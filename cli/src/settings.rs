@@ -9,8 +9,8 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use scatterhoard_cluster::{Secret, SecretError};
-use scatterhoard_node::settings::SETTINGS;
-use scatterhoard_node::{ClientListener, Config};
+use scatterhoard_node::ClientListener;
+use scatterhoard_node::settings::Config;
 use serde::de::IgnoredAny;
 use toml::Spanned;
 
@@ -196,8 +196,7 @@ pub(crate) fn parse(text: &str) -> Result<Layer, FileError> {
 /// The node configuration for these settings. Reads the secret file, and resolves the advertised host name.
 pub(crate) fn config(mut settings: NodeSettings) -> Result<Config, SettingsError> {
     let mut config = settings.config;
-    config.check_persistence().map_err(SettingsError::Invalid)?;
-    SETTINGS.iter().try_for_each(|it| it.check(&config)).map_err(SettingsError::Invalid)?;
+    config.check().map_err(SettingsError::Invalid)?;
     if settings.is_standalone {
         if settings.ports.listen.or(settings.ports.any_key).is_none() && !config.unixsocket_only {
             // Some clients try only the first address of `localhost`.

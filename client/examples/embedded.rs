@@ -15,7 +15,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use scatterhoard_client::embedded::{EmbeddedNode, NodeConfig};
+use scatterhoard_client::embedded::{EmbeddedNode, NodeOptions};
 use scatterhoard_client::{Cache, HoardLevel};
 use tokio::time::sleep;
 
@@ -28,17 +28,15 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         return Err("usage: peer LISTEN PEER JOIN,…".into());
     };
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let config = NodeConfig {
-        listen: listen.parse()?,
-        peer: peer.parse()?,
-        join: join.split(',').map(str::to_owned).collect(),
+    let options = NodeOptions::new()
+        .listen(listen.parse()?)
+        .peer(peer.parse()?)
+        .join(join.split(',').map(str::to_owned).collect())
         // A write is acknowledged when two of the three members have it.
-        replicas_min: 2,
-        any_key: any,
-        http: any,
-        ..NodeConfig::default()
-    };
-    let peer = EmbeddedNode::start(config).await?;
+        .replicas_min(2)
+        .any_key(any)
+        .http(any);
+    let peer = EmbeddedNode::launch(options).await?;
     println!("{listen}: joined the cluster");
     // The first member is alone: writes are rejected until another one has joined.
     while let Err(error) = peer.cluster().set("rate:member", listen).await {

@@ -6,9 +6,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use scatterhoard_node::{Environment, Node, StartError};
+use scatterhoard_node::{Environment, Node, settings};
 
-pub use scatterhoard_node::{Config as NodeConfig, Secret, SecretError};
+pub use scatterhoard_node::{
+    AnyKeyReads, ClientListener, ClusterVersion, EventFilter, NodeConfig, NodeOptions,
+    PersistenceMode, Policy, PreferredEndpoint, Requirement, Secret, SecretError, Sharding,
+    StartError, TlsClientUser, UnknownEventClass, UnknownPolicy, Weight,
+};
 
 use crate::{Cluster, Config, Connector, Error, Stream};
 
@@ -17,17 +21,17 @@ use crate::{Cluster, Config, Connector, Error, Stream};
 /// The process stores a share of the keys and replicas, like any `hoard node`, and takes part in elections.
 /// So it should run as long as one, on a runtime whose threads are not blocked.
 ///
-/// A node that is reachable from other machines starts only if [`NodeConfig`] has `requirepass` and a
-/// `secret` ([`Secret::parse`]), or `protected_mode: false`.
+/// A node that is reachable from other machines starts only if [`NodeOptions`] has `requirepass` and a
+/// `secret` ([`Secret::parse`]), or `protected_mode(false)`.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// use std::time::Duration;
 ///
-/// use scatterhoard_client::embedded::{EmbeddedNode, NodeConfig};
+/// use scatterhoard_client::embedded::{EmbeddedNode, NodeOptions};
 ///
-/// let config = NodeConfig { join: vec!["10.0.0.5:16379".to_owned()], ..NodeConfig::default() };
-/// let peer = EmbeddedNode::start(config).await?;
+/// let options = NodeOptions::new().join(vec!["10.0.0.5:16379".to_owned()]);
+/// let peer = EmbeddedNode::launch(options).await?;
 /// peer.cluster().set("greeting", "hello").await?;
 /// peer.leave(Duration::from_secs(20)).await;
 /// # Ok(())
@@ -55,17 +59,45 @@ impl EmbeddedNode {
     /// member.
     ///
     /// # Errors
+    /// See [`EmbeddedNodeError`]. The error for an invalid setting names it by its flag of `hoard node`.
+    pub async fn launch(options: NodeOptions) -> Result<Self, EmbeddedNodeError> {
+        Self::launch_with(options, Config::new(Vec::<String>::new())).await
+    }
+
+    /// As [`Self::launch`], with settings for the client: its user, and TLS to the other nodes. They need no address.
+    /// Without credentials, the client uses the node's `requirepass`.
+    ///
+    /// # Errors
+    /// As [`Self::launch`].
+    pub async fn launch_with(
+        options: NodeOptions,
+        client: Config,
+    ) -> Result<Self, EmbeddedNodeError> {
+        let node = settings::Config::from(options);
+        node.check().map_err(StartError::Refused)?;
+        Self::start_unchecked(node, client).await
+    }
+
+    /// As [`Self::launch`], with the settings of release 0.1.1. Does not check the bounds that their flags have.
+    ///
+    /// # Errors
     /// See [`EmbeddedNodeError`].
     pub async fn start(config: NodeConfig) -> Result<Self, EmbeddedNodeError> {
         Self::start_with(config, Config::new(Vec::<String>::new())).await
     }
 
-    /// As [`Self::start`], with settings for the client: its user, and TLS to the other nodes. They need no address.
-    /// Without credentials, the client uses the node's `requirepass`.
+    /// As [`Self::start`], with settings for the client as in [`Self::launch_with`].
     ///
     /// # Errors
     /// See [`EmbeddedNodeError`].
     pub async fn start_with(node: NodeConfig, client: Config) -> Result<Self, EmbeddedNodeError> {
+        Self::start_unchecked(node.into(), client).await
+    }
+
+    async fn start_unchecked(
+        node: settings::Config,
+        client: Config,
+    ) -> Result<Self, EmbeddedNodeError> {
         let mut config = client.without_urls()?;
         config.password = config.password.or_else(|| node.requirepass.clone());
         let node = Arc::new(Node::start(node, Environment::system()).await?);

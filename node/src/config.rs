@@ -1,6 +1,7 @@
 //! The configuration of a node: [`Config`] at its start, and [`RuntimeConfig`] for the values that change. Both are
 //! generated from the declarations in [`table`].
 
+mod embedded;
 mod format;
 mod import;
 mod initial;
@@ -19,6 +20,7 @@ use std::time::Duration;
 use scatterhoard_ring::{ClusterSettings, PartitionCount, PersistenceMode};
 use scatterhoard_store::Policy;
 
+pub use self::embedded::NodeOptions;
 pub use self::format::parse_partition_count;
 pub(crate) use self::initial::InitialSetting;
 pub use self::listener::ClientListener;
@@ -26,7 +28,7 @@ use self::setting::Parameter;
 pub(crate) use self::setting::Setter;
 pub use self::setting::{Flag, Section, Setting, TextKind};
 pub(crate) use self::table::RuntimeConfig;
-pub use self::table::{Config, SETTINGS};
+pub use self::table::{Config, NodeConfig, SETTINGS};
 
 /// The declared settings that `CONFIG` knows, once for each of their names.
 pub(crate) fn parameters() -> impl Iterator<Item = (&'static str, &'static Parameter)> {
@@ -69,6 +71,15 @@ impl Config {
     pub fn replace_after_bounds() -> RangeInclusive<Duration> {
         let minimum = ClusterSettings::default().election_ms_max;
         Duration::from_millis(minimum.into())..=Duration::from_millis(u32::MAX.into())
+    }
+
+    /// Checks each setting against its bounds and the others.
+    ///
+    /// # Errors
+    /// A text that begins with the flag.
+    pub fn check(&self) -> Result<(), String> {
+        self.check_persistence()?;
+        SETTINGS.iter().try_for_each(|it| it.check(self))
     }
 
     /// Checks that `fsync` promises nothing without a `data_dir`.
@@ -139,10 +150,11 @@ impl RuntimeConfig {
 
 /// Consistency of reads on the any-key port for keys that other nodes lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum AnyKeyReads {
     /// Reads go to the leader and are linearizable.
     Leader,
-    /// Reads use cached values if available, with a staleness of at most [`Config::near_staleness_max`].
+    /// Reads use cached values if available, with a staleness of at most [`NodeConfig::near_staleness_max`].
     Near,
 }
 
@@ -157,6 +169,7 @@ impl AnyKeyReads {
 
 /// Endpoint type in the replies to cluster clients. Redis, `cluster-preferred-endpoint-type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum PreferredEndpoint {
     /// The IP address.
     Ip,
@@ -167,7 +180,8 @@ pub enum PreferredEndpoint {
 }
 
 impl PreferredEndpoint {
-    /// All endpoint types.
+    /// All endpoint types. Not for users of the libraries: its type changes with each new one.
+    #[doc(hidden)]
     pub const ALL: [Self; 3] = [Self::Ip, Self::Hostname, Self::Unknown];
 
     /// The name in the configuration of Redis.
@@ -183,6 +197,7 @@ impl PreferredEndpoint {
 
 /// The rule for clients without TLS, or without a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Requirement {
     /// They are served.
     Optional,

@@ -29,8 +29,12 @@ mod tls;
 mod users;
 
 pub use clock::{SystemClock, WallClock};
+// Its name in earlier releases.
+#[doc(hidden)]
+pub use config::NodeConfig as Config;
 pub use config::{
-    AnyKeyReads, ClientListener, Config, PreferredEndpoint, Requirement, TlsClientUser,
+    AnyKeyReads, ClientListener, NodeConfig, NodeOptions, PreferredEndpoint, Requirement,
+    TlsClientUser,
 };
 #[cfg(any(test, fuzzing))]
 pub use control::messages::fuzz;
@@ -38,11 +42,12 @@ pub use control::state_file::{StateDir, SystemStateDir};
 pub use node::{Addresses, Environment, Node};
 pub use scatterhoard_cluster::{Secret, SecretError};
 pub use scatterhoard_ring::{ClusterVersion, PartitionCount, PersistenceMode, Sharding, Weight};
+pub use scatterhoard_store::{EventFilter, Policy, UnknownEventClass, UnknownPolicy};
 pub use start_error::StartError;
 
-/// The settings as text, for programs that read a [`Config`] from flags or files.
+/// All settings, also as text, for programs that read them from flags or files.
 pub mod settings {
     pub use crate::config::{
-        Flag, SETTINGS, Section, Setting, TextKind, parse_partition_count, units,
+        Config, Flag, SETTINGS, Section, Setting, TextKind, parse_partition_count, units,
     };
 }

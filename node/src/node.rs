@@ -130,7 +130,10 @@ impl Node {
     ///
     /// # Errors
     /// See [`StartError`]. The node is shut down first.
-    pub async fn start(config: Config, environment: Environment) -> Result<Self, StartError> {
+    pub async fn start(
+        config: impl Into<Config>,
+        environment: Environment,
+    ) -> Result<Self, StartError> {
         let node = Self::listen(config, environment).await?;
         if let Err(error) = node.join_or_create().await {
             node.shutdown().await;
@@ -145,7 +148,7 @@ impl Node {
     /// A port is in use, a file with certificates or users is invalid, the data folder cannot be used, or protected mode
     /// forbids the configuration.
     pub fn listen(
-        config: Config,
+        config: impl Into<Config>,
         environment: Environment,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Self::listen_on(config, environment, Vec::new())
@@ -157,10 +160,11 @@ impl Node {
     /// # Errors
     /// As [`Self::listen`].
     pub fn listen_on(
-        config: Config,
+        config: impl Into<Config>,
         environment: Environment,
         runtimes: Vec<Handle>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
+        let config = config.into();
         if let Err(reason) = config.check_persistence() {
             return Box::pin(async { Err(StartError::Refused(reason)) });
         }
@@ -174,6 +178,16 @@ impl Node {
     /// # Errors
     /// As [`Self::listen`].
     pub fn listen_with_disk(
+        config: impl Into<Config>,
+        environment: Environment,
+        runtimes: Vec<Handle>,
+        disk: Option<Arc<dyn Disk>>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Self::open(config.into(), environment, runtimes, disk)
+    }
+
+    /// Not generic, or each caller would compile the server.
+    fn open(
         mut config: Config,
         environment: Environment,
         mut runtimes: Vec<Handle>,

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 /// Reason why a node did not start or did not join.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum StartError {
     /// A port cannot be bound. If it was in use, the node has waited for it.
     #[error("cannot listen on {addr}: {error}")]
@@ -14,7 +15,7 @@ pub enum StartError {
         /// The error of the operating system.
         error: io::Error,
     },
-    /// Other machines could use the node without a password or a secret: see [`Config::protected_mode`](crate::Config::protected_mode).
+    /// Other machines could use the node without a password or a secret: see [`NodeConfig::protected_mode`](crate::NodeConfig::protected_mode).
     #[error(
         "protected mode: other machines can reach {addr}. Then the Redis and HTTP ports need --requirepass, and \
          the peer port needs --secret-file, unless --protected-mode no allows everyone"

@@ -101,6 +101,7 @@ impl UserRules {
 
 /// Distribution of a database over the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum Sharding {
     /// Spread over all nodes. Atomic operations are limited to one slot.
     Sharded,

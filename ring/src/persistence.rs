@@ -17,6 +17,7 @@ use crate::{
 
 /// The writes that survive a stop of all nodes. Ordered by strength.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
 pub enum PersistenceMode {
     /// None.
     #[default]
@@ -30,7 +31,8 @@ pub enum PersistenceMode {
 }
 
 impl PersistenceMode {
-    /// All modes, the strongest first.
+    /// All modes, the strongest first. Not for users of the libraries: its type changes with each new one.
+    #[doc(hidden)]
     pub const ALL: [Self; 4] = [Self::Always, Self::EverySecond, Self::Snapshot, Self::Off];
 
     /// The name in flags and commands.
@@ -41,6 +43,17 @@ impl PersistenceMode {
             Self::Snapshot => "snapshot",
             Self::EverySecond => "everysec",
             Self::Always => "always",
+        }
+    }
+
+    /// The writes that can be lost, as a clause for operators.
+    #[must_use]
+    pub const fn loss(self) -> &'static str {
+        match self {
+            Self::Off => "a stop of all nodes loses all data",
+            Self::Snapshot => "a power cut loses the writes since the last snapshot",
+            Self::EverySecond => "a power cut loses at most the last 2 s of writes",
+            Self::Always => "a power cut loses no acknowledged write",
         }
     }
 

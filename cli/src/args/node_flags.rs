@@ -10,8 +10,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::LazyLock;
 
-use scatterhoard_node::Config;
-use scatterhoard_node::settings::{Flag, SETTINGS, Section, Setting};
+use scatterhoard_node::settings::{Config, Flag, SETTINGS, Section, Setting};
 
 use super::values::{BoundedInt, LogFilter};
 use crate::address::{Advertised, Host, ListenAddr, RemoteAddr};

@@ -97,7 +97,7 @@ fn every_flag_is_documented() {
 #[test]
 fn the_help_contains_the_defaults() {
     let help = help_of("node").split_whitespace().collect::<Vec<_>>().join(" ");
-    let config = scatterhoard_node::Config::default();
+    let config = scatterhoard_node::settings::Config::default();
     let check = |flag: &str, default: String| {
         let (_, rest) = help.split_once(&format!("{flag} <")).unwrap();
         let (_, rest) = rest.split_once("[default: ").unwrap();

@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use scatterhoard_node::{Config, Node};
+use scatterhoard_node::Node;
+use scatterhoard_node::settings::Config;
 
 use crate::settings::Settings;
 

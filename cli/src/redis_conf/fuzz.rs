@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use scatterhoard_node::Config;
+use scatterhoard_node::settings::Config;
 
 use super::{resembles_toml, syntax, translate, users};
 use crate::args::Layer;

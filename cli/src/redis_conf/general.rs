@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use scatterhoard_node::Config;
+use scatterhoard_node::settings::Config;
 
 use super::directives::{At, Directives};
 use super::syntax::{self, Word};

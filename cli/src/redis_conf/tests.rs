@@ -3,7 +3,8 @@ use std::fs;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use scatterhoard_node::{Config, Requirement};
+use scatterhoard_node::Requirement;
+use scatterhoard_node::settings::Config;
 
 use super::*;
 use crate::settings::ConfigFile;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use scatterhoard_command::acl::{PasswordHash, Passwords, UserTable};
 use scatterhoard_command::resolve_name;
-use scatterhoard_node::Config;
+use scatterhoard_node::settings::Config;
 
 use super::directives::{At, Directives};
 use super::files;

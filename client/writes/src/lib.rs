@@ -86,6 +86,8 @@ mod error;
 mod fallback;
 mod flusher;
 #[cfg(feature = "cluster")]
+pub mod pending;
+#[cfg(feature = "cluster")]
 mod placeholders;
 mod replay;
 mod retry;
@@ -119,7 +121,10 @@ pub use sql::{SqlSource, SqlSourceError};
 pub use stats::Report;
 
 #[cfg(feature = "cluster")]
-pub use scatterhoard_pending::{BatchNumber, InvalidRow, Json, Row, RowContent, Value};
+pub use scatterhoard_pending::{
+    Batch, BatchNumber, BatchRow, Change, Changes, ColumnChange, InvalidRow, Json, Row, RowContent,
+    Value, WorkerToken,
+};
 #[cfg(feature = "cluster")]
 pub use transactional::{BatchCounts, RejectedRow, SinkError, TransactionalSink};
 #[cfg(feature = "cluster")]

@@ -21,12 +21,7 @@ pub(super) fn status(
     folders: &[DataFolder],
 ) -> PersistenceStatus {
     let Persistence { mode, promised, .. } = map.persistence;
-    let loses = match promised {
-        PersistenceMode::Off => "a stop of all nodes loses all data",
-        PersistenceMode::Snapshot => "a power cut loses the writes since the last snapshot",
-        PersistenceMode::EverySecond => "a power cut loses at most the last 2 s of writes",
-        PersistenceMode::Always => "a power cut loses no acknowledged write",
-    };
+    let loses = promised.loss();
     let (text, waits_for) = if mode == promised {
         (format!("Persistence: {mode}; {loses}."), Vec::new())
     } else {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::{Config, Requirement};
 
-/// An entry of [`Config::listeners`].
+/// An entry of [`NodeConfig::listeners`](super::NodeConfig::listeners).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientListener {

@@ -127,12 +127,40 @@ pub(crate) struct Setter {
     pub(crate) cell: fn(&RuntimeConfig) -> &Live,
 }
 
-/// Defines `Config` and its `Default`, `SETTINGS`, `RuntimeConfig` with one getter for each `config_set`, and the
-/// parameters of `CONFIG`. The module `table` explains the entries.
+/// Defines `Config` and `NodeConfig` with their defaults, the setters of `NodeOptions`, `SETTINGS`, `RuntimeConfig` with
+/// one getter for each `config_set`, and the parameters of `CONFIG`. The module `table` explains the entries.
 macro_rules! declare_settings {
+    (released {$($released:tt)*} later {$($later:tt)*} without_flag $live:tt) => {
+        declare_settings! { @released $($released)* }
+        declare_settings! { @all {$($released)* $($later)*} without_flag $live }
+    };
+
+    (@released $($(#[$doc:meta])+ $field:ident: $type:ty = $default:expr $(=> $flag:tt)?,)*) => {
+        /// The settings of a node in release 0.1.1.
+        ///
+        /// It never gets another field. [`NodeOptions`] has these settings and all later ones.
+        #[derive(Clone, Debug)]
+        pub struct NodeConfig {
+            $($(#[$doc])+ pub $field: $type,)*
+        }
+
+        impl Default for NodeConfig {
+            fn default() -> Self {
+                Self { $($field: $default,)* }
+            }
+        }
+
+        impl From<NodeConfig> for Config {
+            fn from(released: NodeConfig) -> Self {
+                let mut config = Self::default();
+                $(config.$field = released.$field;)*
+                config
+            }
+        }
+    };
+
     (
-        $(#[$attribute:meta])*
-        pub struct Config {$(
+        @all {$(
             $(#[$doc:meta])+
             $field:ident: $type:ty = $default:expr $(=> {
                 format: $format:expr,
@@ -151,10 +179,20 @@ macro_rules! declare_settings {
             },
         )*}
     ) => {
-        $(#[$attribute])*
+        /// All settings of a node at its start. For `hoard` and tests: any release may add fields.
+        #[derive(Clone, Debug)]
         pub struct Config {
             $($(#[$doc])+ pub $field: $type,)*
         }
+
+        impl NodeOptions {$(
+            $(#[$doc])+
+            #[must_use]
+            pub fn $field(mut self, value: $type) -> Self {
+                self.config.$field = value;
+                self
+            }
+        )*}
 
         impl Default for Config {
             fn default() -> Self {

@@ -1,7 +1,8 @@
 //! The settings of a node, each declared once.
 //!
-//! An entry is a field of [`Config`] with its default. A block after it gives the field a flag, a variable and a key in
-//! the file. Its lines have this order:
+//! An entry is a field of [`Config`] with its default, and a method of [`NodeOptions`]. `#[doc(hidden)]` marks those that
+//! only `hoard` and tests need. A block after it gives the field a flag, a variable and a key in the file. Its lines have
+//! this order:
 //!
 //! - `format`: the syntax and the bounds of the value; see [`super::format`].
 //! - `flag`: the name and the help. The help lists the flags in the order of this table.
@@ -31,7 +32,9 @@ use super::format::{
     TextOr, Time, WholeSeconds, YesMeans, YesNo,
 };
 use super::setting::{self, Flag, Parameter, Section, Setter, Setting, declare_settings};
-use super::{AnyKeyReads, ClientListener, PreferredEndpoint, Requirement, TlsClientUser};
+use super::{
+    AnyKeyReads, ClientListener, NodeOptions, PreferredEndpoint, Requirement, TlsClientUser,
+};
 use crate::runtime_config::Live;
 
 const REPLICAS: RangeInclusive<u8> = 1..=7;
@@ -39,11 +42,8 @@ const REPLICAS: RangeInclusive<u8> = 1..=7;
 const AUTO_UPGRADE_AFTER: Duration = Duration::from_mins(10);
 
 declare_settings! {
-    /// Startup configuration of a node. Created from the command line, or by a test.
-    ///
-    /// Later releases add fields, so complete a literal with `..Config::default()`.
-    #[derive(Clone, Debug)]
-    pub struct Config {
+    // Also the fields of `NodeConfig`, which programs may list completely. So this block never gets another one.
+    released {
         /// Redis port, cluster mode.
         listen: SocketAddr = local(6379),
         /// Redis port for any key.
@@ -242,6 +242,7 @@ declare_settings! {
             },
         },
         /// The highest cluster version that this node offers. With a lower one, it acts like an earlier release.
+        #[doc(hidden)]
         cluster_version_max: ClusterVersion = ClusterVersion::LATEST,
         /// For a new cluster: replicas of each partition, `1..=7`.
         replicas: u8 = 3 => {
@@ -262,7 +263,7 @@ declare_settings! {
             reject: |it| (it.replicas_min > it.replicas)
                 .then(|| format!("{} is more than --replicas {}", it.replicas_min, it.replicas)),
         },
-        /// For a new cluster: number of partitions, `1..=1024`, or [`Config::PARTITIONS_AUTO`].
+        /// For a new cluster: number of partitions, `1..=1024`, or [`NodeConfig::PARTITIONS_AUTO`].
         partitions: u16 = Config::PARTITIONS_AUTO => {
             format: Partitions,
             flag: Flag {
@@ -290,7 +291,7 @@ declare_settings! {
             },
         },
         /// For a new cluster: time after which an unresponsive member is removed, within
-        /// [`Config::replace_after_bounds`].
+        /// [`NodeConfig::replace_after_bounds`].
         replace_after: Duration = Duration::from_secs(30) => {
             format: Time(Config::replace_after_bounds()),
             flag: Flag {
@@ -361,11 +362,13 @@ declare_settings! {
         /// longer without a snapshot, but reduces the memory for keys.
         log_bytes_max: usize = 2 << 20,
         /// The largest `value_bytes_max` of a cluster that this node can join, if that is more than its own.
+        #[doc(hidden)]
         joined_value_bytes_max: usize = 0,
         /// The folder for the data of this node. `None`: it is only in memory.
         data_dir: Option<PathBuf> = None,
         /// The dump, append-only file or manifest of a stopped Redis, which a new cluster imports. The program does the
         /// import: see [`Node::is_importing`](crate::Node::is_importing).
+        #[doc(hidden)]
         takeover: Option<PathBuf> = None,
         /// For a new cluster with a `data_dir`: the mode of persistence. `None`: `everysec`.
         fsync: Option<PersistenceMode> = None => {
@@ -395,9 +398,10 @@ declare_settings! {
         disabled_commands: Vec<String> = Vec::new(),
         /// True for the settings of a redis.conf. Without a `secret`, peers must know its password. At the start, its password
         /// and a stronger `fsync` hold against what the cluster has saved.
+        #[doc(hidden)]
         replaces_redis: bool = false,
         /// Names and values as for `CONFIG SET`, applied in this order before the first client is served. They override
-        /// other fields. See [`Config::check_initial_setting`].
+        /// other fields. See [`NodeConfig::check_initial_setting`].
         initial_settings: Vec<(String, String)> = Vec::new(),
         /// PEM file with the certificate and its chain. Enables TLS on the Redis and HTTP ports.
         tls_cert: Option<PathBuf> = None,
@@ -450,6 +454,7 @@ declare_settings! {
             },
         },
         /// Upper limit for `CONFIG SET maxclients`, from the file descriptor limit of the process.
+        #[doc(hidden)]
         clients_limit: usize = usize::MAX,
         /// Time without data after which the machine of a client is probed. Zero: never.
         tcp_keepalive: Duration = Duration::from_secs(300) => {
@@ -512,7 +517,7 @@ declare_settings! {
             },
             config_get: ["any-key-reads"],
         },
-        /// Maximum staleness of reads from this cache, within [`Config::near_staleness_bounds`].
+        /// Maximum staleness of reads from this cache, within [`NodeConfig::near_staleness_bounds`].
         near_staleness_max: Duration = Duration::from_millis(200) => {
             format: Time(Config::near_staleness_bounds()),
             flag: Flag {
@@ -523,6 +528,9 @@ declare_settings! {
             config_get: ["near-max-staleness"],
         },
     }
+
+    // The place for new settings. Programs set them with `NodeOptions`.
+    later {}
 
     // Settings of Redis that only `CONFIG SET` changes. The defaults are those of Redis.
     without_flag {

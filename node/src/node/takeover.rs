@@ -13,7 +13,7 @@ use crate::start_error::StartError;
 
 impl Node {
     /// After [`Self::join_or_create`]: returns true if this node has created a cluster for the keys of
-    /// [`Config::takeover`](crate::Config::takeover). The program must write them through [`Self::serve_importer`], and
+    /// the setting `takeover`. The program must write them through [`Self::serve_importer`], and
     /// then call [`Self::finish_import`]. Until then, clients get `-LOADING`, and no node can join.
     #[must_use]
     pub fn is_importing(&self) -> bool {

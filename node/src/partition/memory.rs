@@ -171,14 +171,9 @@ impl NodeMemory {
 
     /// Returns true if the policy allows the eviction of some key on this node.
     pub(crate) fn can_evict(&self) -> bool {
-        match self.settings.policy() {
-            Policy::NoEviction => false,
-            Policy::AllKeysLru | Policy::AllKeysLfu | Policy::AllKeysRandom => true,
-            Policy::VolatileLru
-            | Policy::VolatileLfu
-            | Policy::VolatileRandom
-            | Policy::VolatileTtl => self.volatile_count.load(Ordering::Relaxed) > 0,
-        }
+        let policy = self.settings.policy();
+        policy != Policy::NoEviction
+            && (!policy.is_volatile() || self.volatile_count.load(Ordering::Relaxed) > 0)
     }
 }
 

@@ -28,6 +28,7 @@ const BUCKETS_SKIPPED_MAX: usize = 1 << 16;
 
 /// Eviction policy, with the names of Redis.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Policy {
     /// No eviction: writes are rejected.
     #[default]
@@ -74,7 +75,8 @@ pub struct Victim {
 }
 
 impl Policy {
-    /// All policies.
+    /// All policies. Not for users of the libraries: its type changes with each new one.
+    #[doc(hidden)]
     pub const ALL: [Self; 8] = [
         Self::NoEviction,
         Self::AllKeysLru,
@@ -102,7 +104,8 @@ impl Policy {
     }
 
     /// Returns true if the policy evicts only keys with a deadline.
-    const fn is_volatile(self) -> bool {
+    #[must_use]
+    pub const fn is_volatile(self) -> bool {
         match self {
             Self::NoEviction | Self::AllKeysLru | Self::AllKeysLfu | Self::AllKeysRandom => false,
             Self::VolatileLru | Self::VolatileLfu | Self::VolatileRandom | Self::VolatileTtl => {

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use scatterhoard_check::failure::Failure::{Divergence, Liveness};
-use scatterhoard_node::Config;
+use scatterhoard_node::settings::Config;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::Slot;
 use scatterhoard_store::visits_count;

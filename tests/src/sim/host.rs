@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_node::{Config, Environment, StateDir};
+use scatterhoard_node::settings::Config;
+use scatterhoard_node::{Environment, StateDir};
 use tokio::sync::{Notify, mpsc};
 use tracing::info;
 

@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use scatterhoard_node::settings::Config;
 use scatterhoard_node::storage::Disk;
-use scatterhoard_node::{Config, Environment, Node};
+use scatterhoard_node::{Environment, Node};
 use scatterhoard_replication::failpoints::Failpoint;
 use tokio::runtime::{Builder, RngSeed, Runtime, UnhandledPanic};
 use tokio::sync::{Notify, oneshot};

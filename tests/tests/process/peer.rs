@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use scatterhoard_client::Cluster as Client;
-use scatterhoard_client::embedded::{EmbeddedNode, NodeConfig};
+use scatterhoard_client::embedded::{EmbeddedNode, NodeConfig, NodeOptions, Policy};
 use scatterhoard_tests::process::failover::slots_led_by;
-use scatterhoard_tests::process::{Cluster, PortBlock, runtime, wait_until};
+use scatterhoard_tests::process::{Cluster, PortBlock, runtime, tool, wait_until};
 
 const KEYS_COUNT: usize = 300;
 
@@ -48,4 +48,26 @@ fn an_embedded_node_leads_partitions_and_hands_them_over_when_it_leaves() {
         let found = client.get_many(&keys).await.expect("reads are answered");
         assert!(found.iter().all(Option::is_some), "what it held was handed over");
     });
+}
+
+#[test]
+fn options_extend_a_config_and_are_checked_like_flags() {
+    let (runtime, block) = (runtime(), PortBlock::reserve());
+    let ports = block.ports(0);
+    let options = NodeOptions::from(NodeConfig { maxmemory: 50_000_000, ..NodeConfig::default() })
+        .listen(ports.listen())
+        .any_key(ports.any_key())
+        .http(ports.http())
+        .peer(ports.peer())
+        .maxmemory_policy(Policy::AllKeysLfu);
+    let refused = runtime.block_on(EmbeddedNode::launch(options.clone().replicas_min(4)));
+    assert_eq!(refused.err().unwrap().to_string(), "--min-replicas 4 is more than --replicas 3");
+
+    let node = runtime.block_on(EmbeddedNode::launch(options)).expect("it starts");
+    let port = ports.any_key().port().to_string();
+    for (name, value) in [("maxmemory", "50000000"), ("maxmemory-policy", "allkeys-lfu")] {
+        let printed = tool::run("redis-cli", ["-p", &port, "CONFIG", "GET", name]).stdout;
+        assert_eq!(printed, format!("{name}\n{value}\n"));
+    }
+    runtime.block_on(node.stop(Duration::ZERO));
 }

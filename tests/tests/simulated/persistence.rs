@@ -75,7 +75,6 @@ impl Scenario {
         self.appenders.wait_for_progress(&mut self.cluster);
         let start = self.cluster.elapsed();
         match self.mode {
-            Always | Off => {}
             EverySecond => self.cluster.wait(2 * SECOND),
             Snapshot => {
                 // Followers apply the last writes meanwhile.
@@ -83,15 +82,16 @@ impl Scenario {
                 self.cluster.save_all();
                 self.saved_at = start;
             }
+            _ => {}
         }
     }
 
     /// Permits the loss that the mode allows for an outage at this time.
     fn allow_loss(&self, at: Duration) {
         match self.mode {
-            Always => {}
             EverySecond => self.appenders.allow_loss(at - 2 * SECOND..=at),
             Snapshot | Off => self.appenders.allow_loss(self.saved_at..=at),
+            _ => {}
         }
     }
 

@@ -299,7 +299,7 @@ impl ReplicaInfoCollection {
             PersistenceMode::Always => {
                 "; a majority of the folders continues after --replace-after"
             }
-            PersistenceMode::Off | PersistenceMode::Snapshot | PersistenceMode::EverySecond => "",
+            _ => "",
         };
         format!(
             "waits for {nodes}. Start each node with its newest folder{later}. If a process or folder is gone for ever: \

@@ -263,10 +263,9 @@ fn sort_key(name: &str) -> (&str, bool) {
 /// The mode of persistence in the terms of Redis.
 fn disk_settings(core: &ServerContext) -> [(&'static str, String); 4] {
     let (append_only, fsync, save) = match persistence::mode(core) {
-        PersistenceMode::Off => ("no", "no", String::new()),
+        mode if mode.has_log() => ("yes", mode.name(), String::new()),
         PersistenceMode::Snapshot => ("no", "no", format!("{} 1", SNAPSHOT_PAUSE_MIN.as_secs())),
-        PersistenceMode::EverySecond => ("yes", "everysec", String::new()),
-        PersistenceMode::Always => ("yes", "always", String::new()),
+        _ => ("no", "no", String::new()),
     };
     let dir = core.shared.config.data_dir.as_deref().and_then(|it| std::path::absolute(it).ok());
     [

@@ -5,7 +5,8 @@ use std::time::{Duration, SystemTime};
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use scatterhoard_node::{AnyKeyReads, ClusterVersion, Config};
+use scatterhoard_node::settings::Config;
+use scatterhoard_node::{AnyKeyReads, ClusterVersion};
 use scatterhoard_ring::PersistenceMode;
 use scatterhoard_store::Policy;
 use turmoil::Sim;

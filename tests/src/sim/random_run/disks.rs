@@ -95,7 +95,7 @@ impl RandomRun {
                 // round can lose the writes that a kill has left in the page cache, but these are in its period.
                 EverySecond if !has_faults => appenders.allow_loss(at - LOSS_MAX..=at),
                 EverySecond | Snapshot => appenders.allow_loss(saved_at..=at),
-                Always | PersistenceMode::Off => {}
+                _ => {}
             }
             self.cluster.assert_intact_folders();
             self.repair_disks();
