@@ -1,56 +1,46 @@
 //! Tests of `hoard bench` as a process, against a node and against `redis-server`.
 #![cfg(test)]
-#![expect(clippy::disallowed_methods, reason = "runs real processes in real time")]
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use scatterhoard_launch::{PortBlock, Ports, hoard, redis, wait_until};
 use scatterhoard_load::{Connection, Session};
 use scatterhoard_resp::Value;
 
 const HOARD: &str = env!("CARGO_BIN_EXE_hoard");
 
+/// Timeout for any condition. Long, because tests share a machine.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
 /// A server with the password `secret`. Killed when this is dropped.
 struct Server {
-    process: Child,
     address: SocketAddr,
-}
-
-/// Each test process has its own loopback address, so that fixed ports are free.
-fn own_address(port: u16) -> SocketAddr {
-    let [_, high, middle, low] = std::process::id().to_be_bytes();
-    SocketAddr::from(([127, 128 | high, middle, low], port))
-}
-
-fn wait_until(condition: impl Fn() -> bool) {
-    for _ in 0..3000 {
-        if condition() {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    panic!("timed out");
+    _running: scatterhoard_launch::Server,
+    _block: PortBlock,
 }
 
 impl Server {
-    fn hoard(port: u16) -> Self {
-        let (address, mut command) = (own_address(port), Command::new(HOARD));
-        command.env_clear().args(["node", "--log", "error", "--listen", &address.to_string()]);
-        Self::start(command.args(["--state-dir", env!("CARGO_TARGET_TMPDIR")]), address)
+    fn hoard() -> Self {
+        Self::start(|ports| hoard::command(Path::new(HOARD), ports))
     }
 
-    fn redis(port: u16) -> Self {
-        let (address, mut command) = (own_address(port), Command::new("redis-server"));
-        command.args(["--bind", &address.ip().to_string(), "--port", &port.to_string()]);
-        Self::start(command.args(["--save", ""]), address)
+    fn redis() -> Self {
+        Self::start(|ports| redis::command(Path::new("redis-server"), ports))
     }
 
-    fn start(command: &mut Command, address: SocketAddr) -> Self {
-        command.args(["--requirepass", "secret"]).stdout(Stdio::null());
-        let server = Self { process: command.spawn().unwrap(), address };
-        wait_until(|| server.call(0, "DEL ready").is_some());
+    fn start(command: fn(Ports) -> Command) -> Self {
+        let block = PortBlock::reserve();
+        let dir = Path::new(env!("CARGO_TARGET_TMPDIR"));
+        let mut running = scatterhoard_launch::Server::temporary(dir, block.ports(0)).unwrap();
+        let mut command = command(running.ports);
+        command.args(["--requirepass", "secret"]);
+        running.start(command).unwrap();
+        let server = Self { address: running.ports.listen(), _running: running, _block: block };
+        wait_until("it accepts writes", TIMEOUT, || server.call(0, "DEL ready").is_some());
         server
     }
 
@@ -72,14 +62,6 @@ fn bench_command(server: &str, flags: &str) -> Command {
     command
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        // Both fail only if the process has already exited.
-        let _ended = self.process.kill();
-        let _ended = self.process.wait();
-    }
-}
-
 /// Checks the exit code, and returns stdout and stderr.
 fn output(bench: Child, code: i32) -> [String; 2] {
     let output = bench.wait_with_output().unwrap();
@@ -89,7 +71,7 @@ fn output(bench: Child, code: i32) -> [String; 2] {
 
 #[test]
 fn a_node_and_redis_are_measured_and_keep_only_their_own_keys() {
-    for (server, is_cluster) in [(Server::hoard(21_900), true), (Server::redis(21_901), false)] {
+    for (server, is_cluster) in [(Server::hoard(), true), (Server::redis(), false)] {
         server.call(0, "SET own 1").unwrap();
         for flags in ["--pipeline 7", "--rate 5000"] {
             let [out, err] =
@@ -112,7 +94,7 @@ fn a_node_and_redis_are_measured_and_keep_only_their_own_keys() {
 
 #[test]
 fn kept_keys_are_in_the_selected_database() {
-    let server = Server::redis(21_902);
+    let server = Server::redis();
     output(
         server.bench("--user default --password secret -n 1 --database 2 --keep-keys --prefix p:"),
         0,
@@ -122,7 +104,7 @@ fn kept_keys_are_in_the_selected_database() {
 
 #[test]
 fn each_part_of_a_url_is_used_or_rejected() {
-    let server = Server::redis(21_905);
+    let server = Server::redis();
     let url = format!("redis://default:secret@{}/3", server.address);
     let mut bench = bench_command(&url, "-n 1 --keep-keys --json");
     let printed = output(bench.env("HOARD_REQUIREPASS", "other").spawn().unwrap(), 0).concat();
@@ -141,7 +123,7 @@ fn each_part_of_a_url_is_used_or_rejected() {
 
 #[test]
 fn failures_are_explained() {
-    let server = Server::redis(21_903);
+    let server = Server::redis();
     server.call(0, "CONFIG SET maxmemory 1").unwrap();
     for (flags, reason) in [
         ("", "needs a password"),
@@ -156,9 +138,11 @@ fn failures_are_explained() {
 
 #[test]
 fn ctrl_c_prints_the_results_so_far() {
-    let server = Server::redis(21_904);
+    let server = Server::redis();
     let bench = server.bench("--password secret --duration 1h --rate 100");
-    wait_until(|| matches!(server.call(0, "DBSIZE"), Some(Value::Integer(1..))));
+    wait_until("a key is written", TIMEOUT, || {
+        matches!(server.call(0, "DBSIZE"), Some(Value::Integer(1..)))
+    });
     kill_process(Pid::from_child(&bench), Signal::INT).unwrap();
     let [out, _] = output(bench, 130);
     assert!(out.contains("\nSET ") && out.contains("Interrupted") && !out.contains("GET"), "{out}");

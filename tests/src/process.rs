@@ -15,42 +15,30 @@ pub mod failover;
 mod node;
 mod pods;
 mod program;
-mod reaper;
 pub mod tool;
 
-use std::fmt::Write as _;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub use binary::{hoard_chaos_path, hoard_path, hoard_writer_path, release_path};
 use client::Client;
 use node::Node;
 pub use program::{Program, receive_first_line};
-use reaper::Reaper;
-pub use scatterhoard_chaos::http::{Response, get as http_get, request as http_request};
-pub use scatterhoard_chaos::ports::{PortBlock, Ports};
-pub use scatterhoard_chaos::postgres::Postgres;
 pub use scatterhoard_chaos::stop_guard::StopGuard;
 pub use scatterhoard_chaos::{client, resp, workload};
+pub use scatterhoard_launch::http::{Response, get as http_get, request as http_request};
+pub use scatterhoard_launch::postgres::Postgres;
+pub use scatterhoard_launch::{PortBlock, Ports, wait_until};
+use scatterhoard_launch::{Signal, hoard, wait_ready};
+use tempfile::TempDir;
 use tokio::runtime::Runtime;
-
-/// Timeout until a cluster is writable, fully replicated and balanced. Much longer than needed, because tests
-/// share a machine: only a cluster that never becomes ready fails.
-const READY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Timeout for a node to hand over its data and exit. Longer than its `--leave-timeout`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
-
-/// Interval between polls.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// Number of log lines per node that a failed test prints.
-const LOG_LINES_SHOWN: usize = 15;
 
 /// A cluster of real processes on this machine. Its nodes are numbered from 0, and are ended when it is
 /// dropped.
@@ -58,7 +46,6 @@ const LOG_LINES_SHOWN: usize = 15;
 pub struct Cluster {
     nodes: Vec<Node>,
     dir: PathBuf,
-    reaper: Reaper,
     block: PortBlock,
 }
 
@@ -119,20 +106,13 @@ impl Cluster {
     ) -> Self {
         let block = PortBlock::reserve();
         let dir = create_directory();
-        let ports = |i| block.ports(i).with_ip(ip);
-        let join: Vec<_> = (0..nodes_count).map(|i| ports(i).peer().to_string()).collect();
-        let majority = nodes_count.min(3) / 2 + 1;
-        let mut shared = vec!["--min-replicas".to_owned(), majority.to_string()];
-        if nodes_count > 1 {
-            shared.extend(["--join".to_owned(), join.join(",")]);
-        }
-        let nodes = (0..nodes_count).map(|i| {
-            let home = dir.join((i + 1).to_string());
-            fs::create_dir_all(&home).expect("the temporary directory is writable");
-            let flags = shared.iter().cloned().chain(flags(i, ports(i)));
-            Node::new(home, ports(i), flags.collect())
+        let seeds: Vec<_> = (0..nodes_count).map(|i| block.ports(i).with_ip(ip)).collect();
+        let nodes = seeds.iter().enumerate().map(|(i, &ports)| {
+            let majority = hoard::majority_flags(nodes_count).to_vec();
+            let flags = [majority, hoard::join_flags(ports, &seeds), flags(i, ports)];
+            Node::new(&dir, i, ports, flags.concat())
         });
-        let mut cluster = Self { nodes: nodes.collect(), reaper: Reaper::watch(&dir), dir, block };
+        let mut cluster = Self { nodes: nodes.collect(), dir, block };
         for i in 0..nodes_count {
             cluster.start_binary(i, binary);
         }
@@ -147,10 +127,8 @@ impl Cluster {
     /// If it cannot be started, or the number of nodes exceeds the limit.
     pub fn add_node(&mut self, flags: &[&str]) -> usize {
         let number = self.nodes.len();
-        let home = self.dir.join((number + 1).to_string());
-        fs::create_dir_all(&home).expect("the temporary directory is writable");
         let flags = flags.iter().map(|&flag| flag.to_owned()).collect();
-        self.nodes.push(Node::new(home, self.block.ports(number), flags));
+        self.nodes.push(Node::new(&self.dir, number, self.block.ports(number), flags));
         self.start(number);
         number
     }
@@ -167,7 +145,7 @@ impl Cluster {
 
     /// Returns the exit status of a node that exited by itself, if it did. The node then counts as killed.
     pub fn exit_status(&mut self, node: usize) -> Option<ExitStatus> {
-        self.nodes[node].exit_status()
+        self.nodes[node].server.exit_status()
     }
 
     /// Number of nodes, running or not.
@@ -180,7 +158,7 @@ impl Cluster {
     /// The ports of a node.
     #[must_use]
     pub fn ports(&self, node: usize) -> Ports {
-        self.nodes[node].ports
+        self.nodes[node].server.ports
     }
 
     /// Directory for files of tests; removed with the cluster.
@@ -192,7 +170,7 @@ impl Cluster {
     /// The cluster ports of all nodes, running or not.
     #[must_use]
     pub fn listen_addrs(&self) -> Vec<SocketAddr> {
-        self.nodes.iter().map(|node| node.ports.listen()).collect()
+        self.nodes.iter().map(|node| node.server.ports.listen()).collect()
     }
 
     /// The same addresses as strings, for client configuration.
@@ -204,16 +182,16 @@ impl Cluster {
     /// The any-key ports of all nodes, running or not.
     #[must_use]
     pub fn any_key_addrs(&self) -> Vec<SocketAddr> {
-        self.nodes.iter().map(|node| node.ports.any_key()).collect()
+        self.nodes.iter().map(|node| node.server.ports.any_key()).collect()
     }
 
-    /// Starts a program that uses the cluster, and must end before it. `name` must be unique.
+    /// Starts a program that uses the cluster, and must end before it. `name` appears in failures.
     ///
     /// # Panics
     /// If it cannot be started.
     #[must_use]
     pub fn start_program(&self, name: &str, command: &mut Command) -> Program {
-        Program::start(&self.dir, name, command)
+        Program::start(name, command)
     }
 
     /// Creates a client that follows redirects and has the addresses of all nodes.
@@ -228,13 +206,13 @@ impl Cluster {
     /// If it does not run.
     #[must_use]
     pub fn pid(&self, node: usize) -> u32 {
-        self.nodes[node].pid().expect("the node is running")
+        self.nodes[node].server.process().expect("the node is running").id()
     }
 
     /// The log of a node, from all its processes.
     #[must_use]
     pub fn log(&self, node: usize) -> String {
-        self.nodes[node].log()
+        self.nodes[node].server.log()
     }
 
     /// The status that a node reports; null if it does not answer.
@@ -277,7 +255,8 @@ impl Cluster {
     /// # Panics
     /// If it does not run.
     pub fn kill(&mut self, node: usize) {
-        self.nodes[node].kill();
+        assert!(self.nodes[node].server.is_running(), "the node is not running");
+        self.nodes[node].server.kill();
     }
 
     /// Suspends a node (`SIGSTOP`): it keeps its connections and answers nothing.
@@ -285,7 +264,7 @@ impl Cluster {
     /// # Panics
     /// If it does not run.
     pub fn pause(&mut self, node: usize) {
-        self.nodes[node].signal("STOP");
+        self.nodes[node].server.signal(Signal::STOP).expect("the node is running");
     }
 
     /// Resumes a paused node.
@@ -293,7 +272,7 @@ impl Cluster {
     /// # Panics
     /// If it does not run.
     pub fn resume(&mut self, node: usize) {
-        self.nodes[node].signal("CONT");
+        self.nodes[node].server.signal(Signal::CONT).expect("the node is running");
     }
 
     /// Requests a node to leave (`SIGTERM`) and waits until it has exited.
@@ -301,18 +280,7 @@ impl Cluster {
     /// # Panics
     /// If it does not exit in time.
     pub fn stop(&mut self, node: usize) -> ExitStatus {
-        self.nodes[node].signal("TERM");
-        let requested_at = Instant::now();
-        loop {
-            if let Some(status) = self.nodes[node].exit_status() {
-                return status;
-            }
-            assert!(
-                requested_at.elapsed() < STOP_TIMEOUT,
-                "node {node} did not exit after SIGTERM"
-            );
-            thread::sleep(POLL_INTERVAL);
-        }
+        self.nodes[node].server.stop(Signal::TERM, STOP_TIMEOUT).expect("the node stops")
     }
 
     /// Waits until every running node reports that the cluster is writable, fully replicated and balanced.
@@ -320,28 +288,18 @@ impl Cluster {
     /// # Panics
     /// If that does not happen in time, or a node has exited by itself.
     pub fn wait_ready(&mut self) {
-        let begun = Instant::now();
-        loop {
-            self.assert_alive();
-            let Some(reasons) = self.unready_reasons() else { return };
-            assert!(begun.elapsed() < READY_TIMEOUT, "the cluster did not become ready: {reasons}");
-            thread::sleep(POLL_INTERVAL);
-        }
+        let servers = self.nodes.iter_mut().map(|node| &mut node.server);
+        let ready = wait_ready(servers, hoard::check_ready);
+        self.assert_alive();
+        ready.expect("the cluster becomes ready");
     }
 
     /// Returns the reasons that running nodes report for the cluster not being ready; `None` if it is ready.
     #[must_use]
     pub fn unready_reasons(&self) -> Option<String> {
-        let mut reasons = String::new();
-        for (i, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.pid().is_some()) {
-            let reason = match http_get(node.ports.http(), "/ready?cluster") {
-                Ok(Response { status: 200, .. }) => continue,
-                Ok(Response { status, body }) => format!("{status} {}", body.trim()),
-                Err(error) => error.to_string(),
-            };
-            write!(reasons, "node {i}: {reason}; ").expect("a String accepts all writes");
-        }
-        (!reasons.is_empty()).then_some(reasons)
+        let running = self.nodes.iter().filter(|node| node.server.is_running());
+        let ports: Vec<_> = running.map(|node| node.server.ports).collect();
+        hoard::check_ready(&ports).err().map(|reasons| reasons.to_string())
     }
 
     /// Checks that no node has exited by itself or panicked.
@@ -350,10 +308,8 @@ impl Cluster {
     /// If one has.
     pub fn assert_alive(&mut self) {
         for (i, node) in self.nodes.iter_mut().enumerate() {
-            if let Some(status) = node.exit_status() {
-                panic!("node {i} exited unexpectedly, {status}:\n{}", log_tail(&node.log()));
-            }
-            let log = node.log();
+            node.server.check_alive().unwrap_or_else(|error| panic!("node {i}: {error}"));
+            let log = node.server.log();
             let panicked = log.lines().find(|line| line.contains("panicked at"));
             assert!(panicked.is_none(), "node {i}: {}", panicked.unwrap_or_default());
         }
@@ -367,18 +323,17 @@ impl Drop for Cluster {
             self.assert_alive();
         }
         for node in &mut self.nodes {
-            node.kill_if_running();
+            node.server.kill();
         }
         if failed {
             eprintln!("the logs are kept in {}", self.dir.display());
             for (i, node) in self.nodes.iter().enumerate() {
-                eprintln!("node {i} ({}):\n{}", node.ports.listen(), log_tail(&node.log()));
+                eprintln!("node {i} ({}):\n{}", node.server.ports.listen(), node.server.log_tail());
             }
         } else {
             // On failure, the files remain in the system's directory for temporary files.
             let _left_behind = fs::remove_dir_all(&self.dir);
         }
-        self.reaper.stop();
     }
 }
 
@@ -395,18 +350,6 @@ pub fn runtime() -> Runtime {
         .expect("the runtime can be created")
 }
 
-/// Waits until a condition holds.
-///
-/// # Panics
-/// If it does not hold within `timeout`.
-pub fn wait_until(what: &str, timeout: Duration, mut condition: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < timeout, "timed out after {timeout:?}: {what}");
-        thread::sleep(POLL_INTERVAL);
-    }
-}
-
 /// Sleeps. For conditions that cannot be observed from outside.
 pub fn sleep_for(time: Duration) {
     thread::sleep(time);
@@ -414,18 +357,5 @@ pub fn sleep_for(time: Duration) {
 
 /// Creates a new directory for one cluster.
 fn create_directory() -> PathBuf {
-    static CLUSTERS_COUNT: AtomicU32 = AtomicU32::new(0);
-    let number = CLUSTERS_COUNT.fetch_add(1, Ordering::Relaxed);
-    let name = format!("scatterhoard-{}-{number}", std::process::id());
-    let dir = std::env::temp_dir().join(name);
-    // Left by an earlier process with the same id.
-    let _nothing_there = fs::remove_dir_all(&dir);
-    fs::create_dir_all(&dir).expect("the temporary directory is writable");
-    dir
-}
-
-fn log_tail(log: &str) -> String {
-    let lines: Vec<_> = log.lines().collect();
-    let from = lines.len().saturating_sub(LOG_LINES_SHOWN);
-    lines[from..].iter().map(|line| format!("  {line}\n")).collect()
+    TempDir::with_prefix("scatterhoard-").expect("the temporary directory is writable").keep()
 }

@@ -1,7 +1,5 @@
 //! Tests of registers, locks and id generators with a real Redis, which has no compare-and-set command.
 
-use std::net::TcpListener;
-use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,43 +7,10 @@ use scatterhoard_client::ids::{IdGenerator, IdsConfig, UnknownNumberPolicy};
 use scatterhoard_client::lock::{Locks, UnlockOutcome};
 use scatterhoard_client::register::{ClusterRegister, CompareAndSet, Register};
 use scatterhoard_client::{Cluster, Error};
-use tokio::time::{Instant, sleep};
+use scatterhoard_launch::redis::RedisServer;
 
-/// A `redis-server` that stops with the test.
-struct Server {
-    process: Child,
-    port: u16,
-}
-
-impl Server {
-    fn start() -> Self {
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
-        let port = free.expect("a free port").port();
-        let process = Command::new("redis-server")
-            .args(["--port", &port.to_string(), "--save", "", "--bind", "127.0.0.1"])
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("redis-server starts; `scripts/test setup` installs it");
-        Self { process, port }
-    }
-
-    async fn cluster(&self) -> Cluster {
-        let by = Instant::now() + Duration::from_secs(20);
-        loop {
-            match Cluster::connect([format!("127.0.0.1:{}", self.port)]).await {
-                Ok(cluster) => return cluster,
-                Err(error) => assert!(Instant::now() < by, "{error}"),
-            }
-            sleep(Duration::from_millis(20)).await;
-        }
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _gone = self.process.kill();
-        let _status = self.process.wait();
-    }
+async fn connect(server: &RedisServer) -> Cluster {
+    Cluster::connect([server.addr().to_string()]).await.expect("the server answers")
 }
 
 const KEY: &[u8] = b"key";
@@ -56,8 +21,8 @@ fn swap<'a>(expected: Option<&'a [u8]>, new: &'a [u8]) -> CompareAndSet<'a> {
 
 #[tokio::test]
 async fn a_register_is_changed_by_compare_and_set_with_increasing_versions() {
-    let server = Server::start();
-    let register = ClusterRegister::new(server.cluster().await);
+    let server = RedisServer::start();
+    let register = ClusterRegister::new(connect(&server).await);
     assert_eq!(register.read(KEY).await, Ok(None));
     assert_eq!(register.swap(KEY, swap(Some(b""), b"one")).await, Ok(None));
     let first = register.swap(KEY, swap(None, b"one")).await.expect("an answer");
@@ -76,8 +41,8 @@ async fn a_register_is_changed_by_compare_and_set_with_increasing_versions() {
 
 #[tokio::test]
 async fn a_key_with_other_content_is_rejected_and_unchanged() {
-    let server = Server::start();
-    let cluster = server.cluster().await;
+    let server = RedisServer::start();
+    let cluster = connect(&server).await;
     cluster.set(KEY, "mine").await.expect("it is set");
     let register = ClusterRegister::new(cluster.clone());
     assert!(matches!(register.read(KEY).await, Err(Error::BadReply(_))));
@@ -89,8 +54,8 @@ async fn a_key_with_other_content_is_rejected_and_unchanged() {
 
 #[tokio::test]
 async fn a_lock_is_granted_to_the_next_waiter_with_a_greater_fence() {
-    let server = Server::start();
-    let (one, other) = (Locks::new(server.cluster().await), Locks::new(server.cluster().await));
+    let server = RedisServer::start();
+    let (one, other) = (Locks::new(connect(&server).await), Locks::new(connect(&server).await));
     let lease = Duration::from_secs(60);
     let guard = one.lock(KEY, lease).await.expect("it is free");
     assert!(other.try_lock(KEY, lease).await.expect("an answer").is_none());
@@ -104,10 +69,10 @@ async fn a_lock_is_granted_to_the_next_waiter_with_a_greater_fence() {
 
 #[tokio::test]
 async fn generators_have_different_worker_ids_and_release_them() {
-    let server = Server::start();
+    let server = RedisServer::start();
     let mut config = IdsConfig::new("test");
     config.first_use = UnknownNumberPolicy::UseAtOnce;
-    let cluster = server.cluster().await;
+    let cluster = connect(&server).await;
     let ids = IdGenerator::lease(cluster.clone(), config.clone()).await.expect("a number");
     let other = IdGenerator::lease(cluster.clone(), config.clone()).await.expect("a number");
     let number = |id| config.epoch.parse(id).number;

@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use scatterhoard_chaos::ports::PortBlock;
-use scatterhoard_chaos::postgres::Postgres;
+use scatterhoard_launch::PortBlock;
+use scatterhoard_launch::postgres::Postgres;
 
 /// Replays one row to a table that the program creates itself. Returns the output, or the error.
 fn replay(url: &str) -> Result<String, String> {

@@ -3,21 +3,21 @@
 //! All run on loopback, and stop when their owner is dropped. They stay in the session of this process, because
 //! Linux schedules each session as a group, which would change their share of the CPUs.
 
-mod redis_cluster;
-
 use std::cell::Cell;
-use std::net::{SocketAddr, TcpListener};
+use std::ffi::OsStr;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command as Process;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use scatterhoard_launch::{POLL_INTERVAL, Ports, Server, hoard, redis, wait_ready};
 use scatterhoard_load::{Command, Connection, Control, Load, Outcome, Session, Topology};
 use scatterhoard_resp::Value;
 
 use crate::certificate::Certificate;
-use crate::process::{CpuPin, Server, Usage};
+use crate::process::{CpuPin, Usage, read_usage, terminate};
 use crate::{etcd, floor};
 
 /// Name of Scatterhoard in the report.
@@ -26,18 +26,12 @@ pub(crate) const SCATTERHOARD: &str = "Scatterhoard";
 /// Number of nodes of every replicated system. Two of them must acknowledge a write.
 const NODES: usize = 3;
 
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// Number of ports that are used in turn.
 const PORTS_COUNT: u16 = 300;
 
-/// Distances from the cluster port of a Scatterhoard node to its other ports.
-const ANY_KEY_OFFSET: u16 = 1000;
-const HTTP_OFFSET: u16 = 2000;
-const PEER_OFFSET: u16 = 10_000;
-
-/// Distance from the port of Redis to its port with TLS.
-const REDIS_TLS_OFFSET: u16 = ANY_KEY_OFFSET;
+/// The default timeout is 15 seconds. Without the validity factor, a replica of a restarted primary may always be elected.
+const REDIS_CLUSTER_FLAGS: [&str; 4] =
+    ["--cluster-node-timeout", "1000", "--cluster-replica-validity-factor", "0"];
 
 /// The server programs. A missing one is not measured.
 pub(crate) struct Programs {
@@ -79,7 +73,7 @@ impl Launcher {
 
     /// One Scatterhoard node.
     pub(crate) fn hoard_node(&self, pin: CpuPin, flags: &[&str]) -> anyhow::Result<Option<System>> {
-        self.hoard(self.addresses(1)?, pin, flags)
+        self.hoard(1, pin, flags)
     }
 
     /// Three Scatterhoard nodes with default settings.
@@ -94,37 +88,34 @@ impl Launcher {
 
     /// Three Scatterhoard nodes with these flags.
     pub(crate) fn hoard_cluster_with(&self, flags: &[&str]) -> anyhow::Result<Option<System>> {
-        let nodes = self.addresses(NODES)?;
-        let peers: Vec<_> =
-            nodes.iter().map(|node| shift(*node, PEER_OFFSET).to_string()).collect();
-        self.hoard(nodes, CpuPin::Anywhere, &[&["--join", &peers.join(",")], flags].concat())
+        self.hoard(NODES, CpuPin::Anywhere, flags)
     }
 
     /// Starts more Scatterhoard nodes, which join the first one, or lets the last ones leave. Waits until the cluster is
     /// ready.
     pub(crate) fn resize(&self, cluster: &mut System, count: usize) -> anyhow::Result<()> {
         let program = self.programs.hoard.as_ref().context("no hoard binary")?;
-        let join = shift(cluster.nodes[0], PEER_OFFSET).to_string();
-        for node in self.addresses(count.saturating_sub(cluster.nodes.len()))? {
-            let command = hoard_command(program, node, CpuPin::Anywhere, &["--join", &join])?;
-            cluster.servers.push(Server::start(command, &self.work_dir)?);
-            cluster.nodes.push(node);
+        for node in self.ports(count.saturating_sub(cluster.nodes.len()))? {
+            let mut command = hoard::command(program, node);
+            command.args(hoard::join_flags(node, &[cluster.servers[0].ports]));
+            cluster.servers.push(self.start_server(node, command)?);
+            cluster.nodes.push(node.listen());
         }
         while cluster.nodes.len() > count {
             cluster.nodes.pop();
-            cluster.servers.pop().as_mut().map(Server::terminate).transpose()?;
+            cluster.servers.pop().as_mut().map(terminate).transpose()?;
         }
         cluster.wait_until_ready()
     }
 
     /// The program `hoard`, without arguments.
     pub(crate) fn hoard_tool(&self) -> anyhow::Result<Process> {
-        CpuPin::Anywhere.command(self.programs.hoard.as_ref().context("no hoard binary")?)
+        self.programs.hoard.as_deref().map(scatterhoard_launch::command).context("no hoard binary")
     }
 
     /// Runs a command of `hoard` that contacts the first node.
     pub(crate) fn operate(&self, cluster: &System, words: &[&str]) -> anyhow::Result<()> {
-        let http = shift(cluster.nodes[0], HTTP_OFFSET).to_string();
+        let http = cluster.servers[0].ports.http().to_string();
         let output = self.hoard_tool()?.args(words).args(["--http", &http]).output()?;
         ensure!(
             output.status.success(),
@@ -141,10 +132,8 @@ impl Launcher {
 
     /// One Redis server with these flags.
     pub(crate) fn redis_with(&self, flags: &[&str]) -> anyhow::Result<System> {
-        self.start("Redis", Kind::Standalone, self.addresses(1)?, |_, node| {
-            let mut command = redis_command(&self.programs.redis, node, CpuPin::Anywhere)?;
-            command.args(flags);
-            Ok(command)
+        self.start("Redis", Kind::Standalone, &self.ports(1)?, |_, node| {
+            redis_command(&self.programs.redis, node, flags)
         })
     }
 
@@ -160,12 +149,10 @@ impl Launcher {
         certificate: &Certificate,
     ) -> anyhow::Result<Vec<System>> {
         let start = |(name, program)| {
-            let system = self.start(name, Kind::Standalone, self.addresses(1)?, |_, node| {
-                let mut command = redis_command(program, node, pin)?;
-                command.args(["--tls-port", &shift(node, REDIS_TLS_OFFSET).port().to_string()]);
-                command.args(["--tls-cert-file", &certificate.cert_file]);
-                command.args(["--tls-key-file", &certificate.key_file, "--tls-auth-clients", "no"]);
-                Ok(command)
+            let Certificate { cert_file, key_file, .. } = certificate;
+            let system = self.start(name, Kind::Standalone, &self.ports(1)?, |_, node| {
+                let flags = redis::tls_flags(node.any_key(), cert_file, key_file);
+                pin.apply(redis_command(program, node, &flags))
             });
             system.with_context(|| format!("{} must be built with TLS", program.display()))
         };
@@ -173,23 +160,18 @@ impl Launcher {
     }
 
     fn standalone(&self, (name, program): (&str, &Path), pin: CpuPin) -> anyhow::Result<System> {
-        self.start(name, Kind::Standalone, self.addresses(1)?, |_, node| {
-            redis_command(program, node, pin)
+        self.start(name, Kind::Standalone, &self.ports(1)?, |_, node| {
+            pin.apply(redis_command::<&str>(program, node, &[]))
         })
     }
 
     /// A primary with two replicas of Valkey, and the same of Redis.
     pub(crate) fn replicated_peers(&self) -> anyhow::Result<Vec<System>> {
         let start = |(name, program)| {
-            let nodes = self.addresses(NODES)?;
-            let primary = nodes[0];
-            self.start(name, Kind::Replicated, nodes, |_, node| {
-                let mut command = redis_command(program, node, CpuPin::Anywhere)?;
-                if node != primary {
-                    command.arg("--replicaof");
-                    command.args([primary.ip().to_string(), primary.port().to_string()]);
-                }
-                Ok(command)
+            let nodes = self.ports(NODES)?;
+            let replica_flags = redis::replica_flags(nodes[0].listen());
+            self.start(name, Kind::Replicated, &nodes, |index, node| {
+                redis_command(program, node, if index == 0 { &[] } else { &replica_flags[..] })
             })
         };
         self.programs.peers().map(start).collect()
@@ -198,55 +180,54 @@ impl Launcher {
     /// Valkey Cluster with three primaries and six replicas; Redis Cluster if Valkey is missing.
     pub(crate) fn valkey_cluster(&self) -> anyhow::Result<System> {
         let (name, program) = self.programs.valkey_or_redis();
-        let nodes = self.addresses(redis_cluster::SERVERS_COUNT)?;
-        self.start(&format!("{name} Cluster"), Kind::RedisCluster, nodes, |_, node| {
-            let mut command = redis_command(program, node, CpuPin::Anywhere)?;
-            command.args(redis_cluster::FLAGS);
-            Ok(command)
+        let nodes = self.ports(NODES * NODES)?;
+        self.start(&format!("{name} Cluster"), Kind::RedisCluster, &nodes, |_, node| {
+            let mut command = redis_command(program, node, &REDIS_CLUSTER_FLAGS);
+            command.args(redis::cluster_flags(node));
+            command
         })
     }
 
     /// Three processes of the [floor], of which this many get the clients.
     pub(crate) fn floor(&self, leaders_count: usize) -> anyhow::Result<System> {
-        let (program, nodes) = (std::env::current_exe()?, self.addresses(NODES)?);
-        let peers: Vec<_> = nodes.iter().map(|it| shift(*it, PEER_OFFSET).to_string()).collect();
-        self.start("floor", Kind::Floor { leaders_count }, nodes, |index, node| {
-            let mut command = CpuPin::Anywhere.command(&program)?;
-            command.args([floor::COMMAND, &node.to_string(), &index.to_string()]).args(&peers);
-            Ok(command)
+        let (program, nodes) = (std::env::current_exe()?, self.ports(NODES)?);
+        let peers: Vec<_> = nodes.iter().map(|it| it.peer().to_string()).collect();
+        self.start("floor", Kind::Floor { leaders_count }, &nodes, |index, node| {
+            let mut command = Process::new(&program);
+            command.args([floor::COMMAND, &node.listen().to_string(), &index.to_string()]);
+            command.args(&peers);
+            command
         })
     }
 
     /// Three etcd members.
     pub(crate) fn etcd_cluster(&self) -> anyhow::Result<Option<System>> {
         let Some(program) = &self.programs.etcd else { return Ok(None) };
-        let peers = self.addresses(NODES)?;
+        let nodes = self.ports(NODES)?;
         let all: Vec<_> =
-            (0..NODES).map(|index| format!("e{index}=http://{}", peers[index])).collect();
-        let system = self.start("etcd", Kind::Etcd, self.addresses(NODES)?, |index, node| {
-            let mut command = CpuPin::Anywhere.command(program)?;
+            (0..NODES).map(|index| format!("e{index}=http://{}", nodes[index].peer())).collect();
+        let system = self.start("etcd", Kind::Etcd, &nodes, |index, node| {
+            let mut command = scatterhoard_launch::command(program);
             command.arg("--log-level=error").args([
                 format!("--name=e{index}"),
-                format!("--listen-client-urls=http://{node}"),
-                format!("--advertise-client-urls=http://{node}"),
-                format!("--listen-peer-urls=http://{}", peers[index]),
-                format!("--initial-advertise-peer-urls=http://{}", peers[index]),
+                format!("--listen-client-urls=http://{}", node.listen()),
+                format!("--advertise-client-urls=http://{}", node.listen()),
+                format!("--listen-peer-urls=http://{}", node.peer()),
+                format!("--initial-advertise-peer-urls=http://{}", node.peer()),
                 format!("--initial-cluster={}", all.join(",")),
             ]);
-            Ok(command)
+            command
         });
         system.map(Some)
     }
 
-    fn hoard(
-        &self,
-        nodes: Vec<SocketAddr>,
-        pin: CpuPin,
-        flags: &[&str],
-    ) -> anyhow::Result<Option<System>> {
+    fn hoard(&self, count: usize, pin: CpuPin, flags: &[&str]) -> anyhow::Result<Option<System>> {
         let Some(program) = &self.programs.hoard else { return Ok(None) };
-        let system = self.start(SCATTERHOARD, Kind::Hoard, nodes, |_, node| {
-            hoard_command(program, node, pin, flags)
+        let nodes = self.ports(count)?;
+        let system = self.start(SCATTERHOARD, Kind::Hoard, &nodes, |_, node| {
+            let mut command = hoard::command(program, node);
+            command.args(hoard::join_flags(node, &nodes)).args(flags);
+            pin.apply(command)
         });
         system.map(Some)
     }
@@ -255,30 +236,34 @@ impl Launcher {
         &self,
         name: &str,
         kind: Kind,
-        nodes: Vec<SocketAddr>,
-        command: impl Fn(usize, SocketAddr) -> anyhow::Result<Process>,
+        ports: &[Ports],
+        command: impl Fn(usize, Ports) -> Process,
     ) -> anyhow::Result<System> {
-        let start = |index| Server::start(command(index, nodes[index])?, &self.work_dir);
-        let servers = (0..nodes.len()).map(start).collect::<Result<_, _>>()?;
+        let start = |(index, &node)| self.start_server(node, command(index, node));
+        let servers = ports.iter().enumerate().map(start).collect::<Result<_, _>>()?;
+        let nodes = ports.iter().map(|node| node.listen()).collect();
         let mut system = System { name: name.into(), kind, nodes, servers, database: 0 };
         if kind == Kind::RedisCluster {
-            system.wait_until(|system| redis_cluster::create(&system.nodes), 1)?;
+            wait_ready(&mut system.servers, |ports| redis::call(ports[0], "PING"))?;
+            redis::create_cluster(ports, NODES)?;
         }
         system.wait_until_ready().with_context(|| format!("starting {name}"))?;
         Ok(system)
     }
 
-    /// Returns free addresses, so that the load never reaches a server of someone else.
-    fn addresses(&self, count: usize) -> anyhow::Result<Vec<SocketAddr>> {
+    fn start_server(&self, ports: Ports, command: Process) -> anyhow::Result<Server> {
+        let mut server = Server::temporary(&self.work_dir, ports)?;
+        server.start(command)?;
+        Ok(server)
+    }
+
+    /// Returns free ports, so that the load never reaches a server of someone else.
+    fn ports(&self, count: usize) -> anyhow::Result<Vec<Ports>> {
         let candidates = (0..PORTS_COUNT).map(|_| {
             let offset = self.next_offset.replace((self.next_offset.get() + 1) % PORTS_COUNT);
-            SocketAddr::from(([127, 0, 0, 1], self.first_port + offset))
+            Ports::derived_from(([127, 0, 0, 1], self.first_port + offset).into())
         });
-        let is_free = |node: &SocketAddr| {
-            let offsets = [0, ANY_KEY_OFFSET, HTTP_OFFSET, PEER_OFFSET];
-            offsets.iter().all(|offset| TcpListener::bind(shift(*node, *offset)).is_ok())
-        };
-        let free: Vec<_> = candidates.filter(is_free).take(count).collect();
+        let free: Vec<_> = candidates.filter(|ports| ports.are_free()).take(count).collect();
         ensure!(free.len() == count, "no free ports: choose another --port");
         Ok(free)
     }
@@ -321,10 +306,7 @@ impl System {
     pub(crate) fn topology(&self) -> anyhow::Result<Topology> {
         let session = Session { database: self.database, ..Session::default() };
         Ok(if self.kind == Kind::Hoard && self.database != 0 {
-            Topology::any_key(
-                self.nodes.iter().map(|node| shift(*node, ANY_KEY_OFFSET)).collect(),
-                session,
-            )
+            Topology::any_key(self.servers.iter().map(|it| it.ports.any_key()).collect(), session)
         } else if matches!(self.kind, Kind::Hoard | Kind::RedisCluster) && self.nodes.len() > 1 {
             Topology::discover(self.nodes[0], session)?
         } else if let Kind::Floor { leaders_count } = self.kind {
@@ -340,17 +322,17 @@ impl System {
     }
 
     pub(crate) fn any_key_address_of(&self, node: SocketAddr) -> SocketAddr {
-        shift(node, if self.kind == Kind::Hoard { ANY_KEY_OFFSET } else { 0 })
+        if self.kind == Kind::Hoard { Ports::derived_from(node).any_key() } else { node }
     }
 
     /// The address at which the first server accepts TLS, if it has a certificate.
     pub(crate) fn tls_address(&self) -> SocketAddr {
-        shift(self.nodes[0], if self.kind == Kind::Hoard { 0 } else { REDIS_TLS_OFFSET })
+        if self.kind == Kind::Hoard { self.nodes[0] } else { self.servers[0].ports.any_key() }
     }
 
     /// The metrics of all Scatterhoard nodes, one after the other.
     pub(crate) fn metrics(&self) -> anyhow::Result<String> {
-        self.nodes.iter().map(|node| http_get(shift(*node, HTTP_OFFSET), "/metrics")).collect()
+        self.servers.iter().map(|server| http_get(server.ports.http(), "/metrics")).collect()
     }
 
     /// Returns a function that runs a load once. The queries for its target are already done, so that their cost
@@ -379,7 +361,7 @@ impl System {
     pub(crate) fn usage(&self) -> anyhow::Result<Usage> {
         let mut sum = Usage::default();
         for server in &self.servers {
-            let usage = server.usage()?;
+            let usage = read_usage(server.process()?.id())?;
             sum.cpu += usage.cpu;
             sum.wakeups += usage.wakeups;
             sum.rss_bytes += usage.rss_bytes;
@@ -389,43 +371,18 @@ impl System {
 
     /// Waits for two successful checks in a row: during a join, some nodes may not know the new one yet.
     pub(crate) fn wait_until_ready(&mut self) -> anyhow::Result<()> {
-        self.wait_until(Self::check_ready, 2)
-    }
-
-    /// Repeats an attempt until it has succeeded this many times in a row.
-    fn wait_until(
-        &mut self,
-        attempt: impl Fn(&Self) -> anyhow::Result<()>,
-        count: usize,
-    ) -> anyhow::Result<()> {
-        let (deadline, mut successes) = (Instant::now() + READY_TIMEOUT, 0);
-        loop {
-            self.servers.iter_mut().try_for_each(Server::check_running)?;
-            match attempt(self) {
-                Ok(()) if successes + 1 == count => return Ok(()),
-                Ok(()) => successes += 1,
-                Err(error) if Instant::now() > deadline => return Err(error.context("not ready")),
-                Err(_) => successes = 0,
-            }
-            thread::sleep(Duration::from_millis(50));
-        }
-    }
-
-    fn check_ready(&self) -> anyhow::Result<()> {
-        match self.kind {
-            Kind::Hoard => self.nodes.iter().try_for_each(|node| {
-                http_get(shift(*node, HTTP_OFFSET), "/ready?cluster").map(drop)
-            }),
-            Kind::Standalone | Kind::Replicated => {
-                check_replicas(self.nodes[0], self.nodes.len() - 1)
-            }
-            Kind::RedisCluster => redis_cluster::check_ready(&self.nodes),
-            Kind::Floor { .. } => self.nodes.iter().try_for_each(|node| {
-                Connection::open(*node, &Session::default())?.call(&[b"SET", b"ready", b"yes"])?;
-                Ok(())
-            }),
+        let check = |ports: &[Ports]| match self.kind {
+            Kind::Hoard => hoard::check_ready(ports),
+            Kind::Standalone | Kind::Replicated => check_replicas(self.nodes[0], ports.len() - 1),
+            Kind::RedisCluster => redis::check_cluster(ports, NODES),
+            Kind::Floor { .. } => ports.iter().try_for_each(|&it| redis::call(it, "SET ready yes")),
             Kind::Etcd => etcd_leader(&self.nodes).map(drop),
-        }
+        };
+        wait_ready(&mut self.servers, |ports| {
+            check(ports)?;
+            thread::sleep(POLL_INTERVAL);
+            check(ports)
+        })
     }
 }
 
@@ -438,26 +395,10 @@ pub(crate) fn check_outcome(outcome: Outcome) -> anyhow::Result<Outcome> {
     Ok(outcome)
 }
 
-fn shift(node: SocketAddr, offset: u16) -> SocketAddr {
-    SocketAddr::new(node.ip(), node.port() + offset)
-}
-
-fn hoard_command(
-    program: &Path,
-    node: SocketAddr,
-    pin: CpuPin,
-    flags: &[&str],
-) -> anyhow::Result<Process> {
-    let mut command = pin.command(program)?;
-    command.args(["node", "--listen", &node.to_string(), "--state-dir", "."]).args(flags);
-    Ok(command)
-}
-
-fn redis_command(program: &Path, node: SocketAddr, pin: CpuPin) -> anyhow::Result<Process> {
-    let mut command = pin.command(program)?;
-    command.args(["--save", "", "--appendonly", "no", "--repl-diskless-sync-delay", "0"]);
-    command.args(["--bind", &node.ip().to_string(), "--port", &node.port().to_string()]);
-    Ok(command)
+fn redis_command<S: AsRef<OsStr>>(program: &Path, node: Ports, flags: &[S]) -> Process {
+    let mut command = redis::command(program, node);
+    command.args(["--repl-diskless-sync-delay", "0"]).args(flags);
+    command
 }
 
 fn check_replicas(primary: SocketAddr, replicas: usize) -> anyhow::Result<()> {

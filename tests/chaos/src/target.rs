@@ -4,20 +4,19 @@
 pub mod hoard;
 pub mod redis_cluster;
 
-use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::process::Command;
 
+use scatterhoard_launch::Ports;
 use scatterhoard_ring::SlotRange;
 
 use crate::availability::Voters;
 use crate::fault::FaultKind;
-use crate::ports::Ports;
 
 /// A type of cluster. Nodes are processes that serve clients with the Redis Cluster protocol.
 ///
-/// All methods except `create_cluster` and `add_node` may be called at any time from any thread, and take at most a few
-/// seconds.
+/// All methods except `create_cluster` may be called at any time from any thread, and take at most a few seconds.
 pub trait Target: Sync {
     /// Display name and version: `scatterhoard 0.1.0`, `Redis Cluster 7.0.15`.
     fn title(&self) -> String;
@@ -25,20 +24,14 @@ pub trait Target: Sync {
     /// Returns the command line of a node: the program and its arguments. `bootstrap_nodes` are the addresses
     /// of the initial nodes, which may include this one. Called before each start. Standard output and error of
     /// the process are written to its log, and its working directory is its home.
-    fn command(&self, addr: &NodeAddr, bootstrap_nodes: &[NodeAddr]) -> Vec<OsString>;
+    fn command(&self, addr: &NodeAddr, bootstrap_nodes: &[Ports]) -> Command;
 
     /// Creates a cluster from the nodes, which have just been started for the first time. Does not have to
     /// wait until it is fully replicated.
     ///
     /// # Errors
     /// The reason of the failure, which aborts the run.
-    fn create_cluster(&self, bootstrap_nodes: &[NodeAddr]) -> Result<(), String>;
-
-    /// Adds a new or restarted node to the cluster. Does not have to wait.
-    ///
-    /// # Errors
-    /// The reason of the failure, which is reported as a problem.
-    fn add_node(&self, addr: &NodeAddr, bootstrap_nodes: &[NodeAddr]) -> Result<(), String>;
+    fn create_cluster(&self, bootstrap_nodes: &[Ports]) -> anyhow::Result<()>;
 
     /// Returns the status of a node. Problems of the `excepted` nodes are ignored: they may be slow, or lack
     /// replicas.

@@ -1,7 +1,7 @@
 //! Testbed of a chaos campaign: its processes, their machines, and the network between them.
 //!
-//! It executes actions immediately, and has no plan of its own. All processes are killed when the thread that
-//! created the testbed ends, for any reason.
+//! It executes actions immediately, and has no plan of its own. All processes are killed when the testbed is
+//! dropped, or this process ends for any reason.
 
 mod disk;
 mod host;
@@ -13,12 +13,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use scatterhoard_launch::{PortBlock, Ports};
 
 use crate::fault::NetworkConditions;
 use crate::net::netem::Netem;
 use crate::net::netns::NetNamespace;
 use crate::net::switch::{PacketStats, Switch, address};
-use crate::ports::{PortBlock, Ports};
 use crate::target::{NodeAddr, Target};
 
 pub use disk::SmallDisk;
@@ -142,22 +142,21 @@ impl<'a> Testbed<'a> {
     /// A node did not start, or the cluster was not created.
     pub fn create_cluster(&mut self) -> anyhow::Result<()> {
         for addr in self.bootstrap_nodes.clone() {
-            self.launch(addr.number)?;
+            self.start(addr.number)?;
         }
-        self.target.create_cluster(&self.bootstrap_nodes).map_err(anyhow::Error::msg)
+        self.target.create_cluster(&self.bootstrap_ports())
     }
 
-    /// Starts a node, unless it is running, and adds it to the cluster.
+    /// Starts a node, unless it is running. It joins the cluster by itself.
     ///
     /// # Errors
-    /// The node did not start, or was not added.
+    /// The node did not start.
     pub fn start(&mut self, node: usize) -> anyhow::Result<()> {
         if self.host(node).is_running() {
             return Ok(());
         }
-        self.launch(node)?;
-        let addr = &self.host(node).node;
-        self.target.add_node(addr, &self.bootstrap_nodes).map_err(anyhow::Error::msg)
+        let command = self.target.command(&self.host(node).node, &self.bootstrap_ports());
+        self.host_mut(node).launch(&command)
     }
 
     /// Kills a node, if it is running.
@@ -289,9 +288,8 @@ impl<'a> Testbed<'a> {
         self.hosts.iter().map(|host| (host.node.number, host.log())).collect()
     }
 
-    fn launch(&mut self, node: usize) -> anyhow::Result<()> {
-        let words = self.target.command(&self.host(node).node, &self.bootstrap_nodes);
-        self.host_mut(node).launch(&words)
+    fn bootstrap_ports(&self) -> Vec<Ports> {
+        self.bootstrap_nodes.iter().map(|node| node.ports).collect()
     }
 
     fn boot(&mut self, node: usize) -> anyhow::Result<()> {

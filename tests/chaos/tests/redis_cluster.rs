@@ -1,14 +1,13 @@
 //! Test of Redis Cluster in the chaos testbed: the cluster is created, loses a master, and becomes fully
 //! replicated again.
-#![expect(clippy::disallowed_methods, reason = "runs real processes in real time")]
 
 use std::path::PathBuf;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use scatterhoard_chaos::target::Target;
 use scatterhoard_chaos::target::redis_cluster::{NODES_COUNT, RedisCluster};
 use scatterhoard_chaos::testbed::{Testbed, TestbedConfig};
+use scatterhoard_launch::wait_until;
 
 /// Timeout. Long enough that only a cluster that never recovers fails.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -31,7 +30,7 @@ fn a_killed_master_is_replaced_and_returns_as_a_replica() {
     assert_eq!(leader_of_first_partition(&target, &testbed), Some(1));
 
     testbed.kill(1);
-    wait_until("a replica took over", || {
+    wait_until("a replica took over", TIMEOUT, || {
         leader_of_first_partition(&target, &testbed).is_some_and(|it| it > 3)
     });
     testbed.start(1).unwrap();
@@ -44,7 +43,7 @@ fn a_killed_master_is_replaced_and_returns_as_a_replica() {
 }
 
 fn wait_until_replicated(target: &RedisCluster, testbed: &Testbed<'_>) {
-    wait_until("it was fully replicated", || {
+    wait_until("it was fully replicated", TIMEOUT, || {
         testbed.bootstrap_nodes().iter().all(|addr| {
             let report = target.node_report(addr, &[]);
             report.is_ok_and(|report| {
@@ -61,12 +60,4 @@ fn leader_of_first_partition(target: &RedisCluster, testbed: &Testbed<'_>) -> Op
         report.is_ok_and(|report| report.leader_claims.iter().any(|lead| lead.partition == 0))
     };
     testbed.running().into_iter().find(leads)
-}
-
-fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let since = Instant::now();
-    while !condition() {
-        assert!(since.elapsed() < TIMEOUT, "it took too long until {what}");
-        thread::sleep(Duration::from_millis(100));
-    }
 }

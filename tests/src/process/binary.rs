@@ -12,25 +12,25 @@ use std::sync::OnceLock;
 /// If it cannot be built.
 pub fn hoard_path() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
-    BINARY.get_or_init(|| env::var_os("HOARD_BIN").map_or_else(|| build("hoard"), PathBuf::from))
+    BINARY.get_or_init(|| given_or_built("HOARD_BIN", "hoard"))
 }
 
-/// The fault injection program.
+/// The fault injection program: the path in `HOARD_CHAOS_BIN`, or else it is built.
 ///
 /// # Panics
 /// If it cannot be built.
 pub fn hoard_chaos_path() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
-    BINARY.get_or_init(|| build("hoard-chaos"))
+    BINARY.get_or_init(|| given_or_built("HOARD_CHAOS_BIN", "hoard-chaos"))
 }
 
-/// The program that writes pending operations to a database.
+/// The program that writes pending operations to a database: the path in `HOARD_WRITER_BIN`, or else it is built.
 ///
 /// # Panics
 /// If it cannot be built.
 pub fn hoard_writer_path() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
-    BINARY.get_or_init(|| build("hoard-writer"))
+    BINARY.get_or_init(|| given_or_built("HOARD_WRITER_BIN", "hoard-writer"))
 }
 
 /// The node binary of an earlier release, built from the git history by `scripts/release-binary`.
@@ -43,6 +43,10 @@ pub fn release_path(commit: &str) -> PathBuf {
     let output = Command::new(script).arg(commit).output().expect("the script runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     PathBuf::from(String::from_utf8_lossy(&output.stdout).trim_end())
+}
+
+fn given_or_built(variable: &str, name: &str) -> PathBuf {
+    env::var_os(variable).map_or_else(|| build(name), PathBuf::from)
 }
 
 /// Builds a program with the same options as the workspace's tests, so that most of it is already compiled.

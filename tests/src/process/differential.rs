@@ -6,14 +6,13 @@
 
 mod conversation;
 mod differences;
-mod server;
 
 use std::net::SocketAddr;
 use std::time::Instant;
 
 pub use conversation::{Request, Script};
 pub use differences::{Differences, Row};
-pub use server::RedisServer;
+pub use scatterhoard_launch::redis::RedisServer;
 
 use super::Cluster;
 use super::resp::Connection;

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::node::Node;
-use super::{Cluster, PortBlock, Ports, Reaper, create_directory};
+use super::{Cluster, PortBlock, Ports, create_directory};
 
 /// A name that resolves to all pods.
 const SERVICE: &str = "pods";
@@ -77,12 +77,12 @@ impl Cluster {
             .map(str::to_owned);
         let nodes = (0..count).map(|pod| {
             let flags = ["--name".to_owned(), pod_name(pod)].into_iter().chain(shared.clone());
-            let mut node = Node::new(home(&dir, pod), new_ports(), flags.collect());
+            let mut node = Node::new(&dir, pod, new_ports(), flags.collect());
             node.names = Some(names.clone());
             node
         });
         let nodes = nodes.collect();
-        Some(Self { nodes, reaper: Reaper::watch(&dir), dir, block: PortBlock::reserve() })
+        Some(Self { nodes, dir, block: PortBlock::reserve() })
     }
 
     /// Makes the names of these pods resolvable, and of no others.
@@ -98,19 +98,13 @@ impl Cluster {
 
     /// Assigns a new address to a stopped pod, as when it is re-created on another machine.
     pub fn change_address(&mut self, pod: usize) {
-        assert!(self.nodes[pod].pid().is_none(), "the pod is already running");
-        self.nodes[pod].ports = new_ports();
+        assert!(!self.nodes[pod].server.is_running(), "the pod is already running");
+        self.nodes[pod].server.ports = new_ports();
     }
 }
 
 fn pod_name(pod: usize) -> String {
     format!("pod-{pod}")
-}
-
-fn home(dir: &Path, pod: usize) -> PathBuf {
-    let home = dir.join((pod + 1).to_string());
-    fs::create_dir_all(&home).expect("the temporary directory is writable");
-    home
 }
 
 /// Returns a loopback address that no other pod on this machine uses: concurrent processes have different

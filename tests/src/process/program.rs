@@ -1,14 +1,12 @@
 //! Programs that use a cluster, each in its own process, and exchange lines with a test.
 
-use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::POLL_INTERVAL;
+use scatterhoard_launch::{POLL_INTERVAL, Process};
 
 /// Timeout for a line. Long, so that only a program that has stopped printing fails.
 const LINE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -20,30 +18,21 @@ const LINES_COUNT_MAX: usize = 4096;
 #[derive(Debug)]
 pub struct Program {
     name: String,
-    process: Child,
+    process: Process,
     stdin: ChildStdin,
     lines: Receiver<String>,
-    pid_file: PathBuf,
 }
 
 impl Program {
-    /// Starts a program. Its pid file is in its own directory in `dir`, where the cleanup shell finds it.
-    pub(super) fn start(dir: &Path, name: &str, command: &mut Command) -> Self {
-        let home = dir.join(name);
-        fs::create_dir_all(&home).expect("the temporary directory is writable");
-        let mut process = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
+    pub(super) fn start(name: &str, command: &mut Command) -> Self {
+        let mut process = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))
             .unwrap_or_else(|error| panic!("cannot start {name}: {error}"));
-        let pid_file = home.join("pid");
-        fs::write(&pid_file, process.id().to_string()).expect("the pid can be written");
         let orders = process.stdin.take().expect("stdin is piped");
         let out = BufReader::new(process.stdout.take().expect("stdout is piped"));
         let (sender, lines) = sync_channel(LINES_COUNT_MAX);
         // The thread ends with the program, or when the receiver is dropped.
         thread::spawn(move || out.lines().map_while(Result::ok).try_for_each(|it| sender.send(it)));
-        Self { name: name.to_owned(), process, stdin: orders, lines, pid_file }
+        Self { name: name.to_owned(), process, stdin: orders, lines }
     }
 
     /// Its process id.
@@ -81,22 +70,8 @@ impl Program {
     }
 
     /// Ends the program at once, as `kill -9` does, and returns when it has exited.
-    pub fn kill(mut self) {
-        self.kill_if_running();
-    }
-
-    fn kill_if_running(&mut self) {
-        // First, because the system may reuse the id afterwards.
-        let _gone = fs::remove_file(&self.pid_file);
-        // Both fail only if the process has already exited.
-        let _ended = self.process.kill();
-        let _ended = self.process.wait();
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        self.kill_if_running();
+    pub fn kill(self) {
+        drop(self.process);
     }
 }
 

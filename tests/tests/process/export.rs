@@ -6,13 +6,12 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use scatterhoard_tests::process::differential::RedisServer;
 use scatterhoard_tests::process::resp::{Connection, Value};
 use scatterhoard_tests::process::tool::{self, ToolOutput};
-use scatterhoard_tests::process::{Cluster, PortBlock, Program, hoard_path, wait_until};
+use scatterhoard_tests::process::{Cluster, hoard_path, wait_until};
 
 use crate::import::contents::{Server, assert_same, fill, text};
 
@@ -21,25 +20,11 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 
 const LIBRARY: &str = "#!lua name=lib\nredis.register_function('seven', function() return 7 end)";
 
-/// A `redis-server` that has loaded a file.
-struct Loaded {
-    addr: SocketAddr,
-    _running: (Program, PortBlock),
-}
-
-fn load(cluster: &Cluster, file: &Path) -> Loaded {
+/// Starts a `redis-server` that has loaded a file.
+fn load(file: &Path) -> RedisServer {
     let _valid = tool::run("redis-check-rdb", [file]).expect_success();
-    let block = PortBlock::reserve();
-    let (addr, mut command) = (block.ports(0).listen(), Command::new("redis-server"));
-    command.args(["--bind", "127.0.0.1", "--save", "", "--sanitize-dump-payload", "yes"]);
-    command.args(["--port", &addr.port().to_string(), "--dir"]).args(file.parent());
-    command.arg("--dbfilename").args(file.file_name());
-    let program = cluster.start_program(&format!("redis-{}", addr.port()), &mut command);
-    wait_until("the file is loaded", TIMEOUT, || {
-        let size = Connection::open(addr, TIMEOUT).and_then(|mut it| it.call(&[b"DBSIZE"]));
-        matches!(size, Ok(Value::Integer(_)))
-    });
-    Loaded { addr, _running: (program, block) }
+    let (dir, name) = file.to_str().and_then(|it| it.rsplit_once('/')).expect("an absolute path");
+    RedisServer::with_flags(&["--sanitize-dump-payload", "yes", "--dir", dir, "--dbfilename", name])
 }
 
 fn dump(cluster: &Cluster) -> PathBuf {
@@ -104,14 +89,14 @@ fn redis_loads_all_types_databases_and_functions() {
 
     let out = export(&cluster, &[]).expect_success();
     assert!(out.starts_with(&format!("exported {} keys to ", count + 1)), "{out}");
-    let redis = load(&cluster, &file);
-    [0, 15].into_iter().for_each(|database| assert_same(&[addr], redis.addr, database));
+    let redis = load(&file);
+    [0, 15].into_iter().for_each(|database| assert_same(&[addr], redis.addr(), database));
 
     for (flag, count) in [("--rdb", count), ("--functions-rdb", 0)] {
         fs::remove_file(&file).unwrap();
         let _sent = redis_cli(cluster.ports(1).any_key(), flag, &file).expect_success();
-        let redis = load(&cluster, &file);
-        let mut loaded = Server::open(redis.addr, 0);
+        let redis = load(&file);
+        let mut loaded = Server::open(redis.addr(), 0);
         assert_eq!((loaded.number("DBSIZE"), loaded.number("FCALL seven 0")), (count, 7));
     }
 
@@ -121,8 +106,7 @@ fn redis_loads_all_types_databases_and_functions() {
         let output = redis_cli(seed, &format!("--cluster backup {seed}"), &dir);
         let paths = fs::read_dir(&dir).unwrap().map(|it| it.unwrap().path());
         let files = paths.filter(|it| it.extension().is_some_and(|it| it == "rdb"));
-        let sizes =
-            files.map(|it| load(&cluster, &it)).map(|it| Server::open(it.addr, 0).number("DBSIZE"));
+        let sizes = files.map(|it| load(&it)).map(|it| Server::open(it.addr(), 0).number("DBSIZE"));
         output.status == Some(0) && sizes.sum::<i64>() == count
     });
 }
@@ -152,7 +136,7 @@ fn a_value_that_does_not_fit_is_named_and_never_dropped_silently() {
         assert_exits(&redis_cli(addr, "--rdb", &file), 1, &error);
         assert_eq!(fs::read(&file).unwrap(), before);
         assert_exits(&export(&cluster, &["--skip-unsupported"]), 0, &error);
-        assert_eq!(Server::open(load(&cluster, &file).addr, 0).number("DBSIZE"), 1);
+        assert_eq!(Server::open(load(&file).addr(), 0).number("DBSIZE"), 1);
         if let Some((format, signature)) = format {
             assert!(export(&cluster, &["--format", format]).expect_success().contains("2 keys"));
             assert!(fs::read(&file).unwrap().starts_with(signature.as_bytes()));
@@ -182,9 +166,9 @@ fn a_slow_reader_gets_each_key_once_during_writes_and_a_failover() {
     fs::write(dump(&cluster), finish_sync(sync).expect("a complete file")).unwrap();
 
     // Redis aborts on a repeated key.
-    let redis = load(&cluster, &dump(&cluster));
+    let redis = load(&dump(&cluster));
     for (pattern, count) in [("old*", 4000), ("{b}*", 30)] {
-        let keys = Server::open(redis.addr, 0).run(&format!("KEYS {pattern}"));
+        let keys = Server::open(redis.addr(), 0).run(&format!("KEYS {pattern}"));
         assert!(matches!(keys, Value::Array(keys) if keys.len() == count), "{pattern}");
     }
 }

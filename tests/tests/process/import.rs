@@ -15,7 +15,7 @@ use scatterhoard_pending::{Identifier, Operation, Reply, Request, Row};
 use scatterhoard_tests::process::differential::RedisServer;
 use scatterhoard_tests::process::resp::Value;
 use scatterhoard_tests::process::tool::{self, ToolOutput};
-use scatterhoard_tests::process::{Cluster, PortBlock, Ports, Program};
+use scatterhoard_tests::process::{Cluster, PortBlock};
 use scatterhoard_tests::process::{hoard_path, sleep_for, wait_until};
 
 use self::contents::{Server, assert_same, fill, text};
@@ -150,34 +150,12 @@ fn what_does_not_fit_into_the_target_fails_the_import() {
     assert_fails(&import(from, to, &["--replace"]), 1, "of the 20000 copied keys");
 }
 
-/// Starts a node of Redis Cluster, which ends with the test.
-pub(crate) fn start_redis_node(cluster: &Cluster, ports: Ports) -> Program {
-    let (name, mut command) = (ports.listen().port().to_string(), Command::new("redis-server"));
-    command.current_dir(cluster.dir()).args(["--port", &name, "--bind", "127.0.0.1", "--save", ""]);
-    command.args(["--cluster-enabled", "yes", "--cluster-config-file", &format!("{name}.conf")]);
-    command.args(["--cluster-port", &ports.peer().port().to_string()]);
-    let program = cluster.start_program(&name, &mut command);
-    while !program.receive_line().contains("Ready to accept connections") {}
-    program
-}
-
 #[test]
 fn all_shards_of_redis_cluster_are_copied_while_a_slot_migrates() {
-    let (cluster, block) = (Cluster::new(1), PortBlock::reserve());
-    let _nodes = [0, 1].map(|i| start_redis_node(&cluster, block.ports(i)));
-    let addrs = [0, 1].map(|i| block.ports(i).listen());
+    let (cluster, nodes) = (Cluster::new(1), RedisServer::cluster::<2>());
+    let addrs = nodes.each_ref().map(RedisServer::addr);
     let [mut first, mut second] = addrs.map(|addr| Server::open(addr, 0));
-    first.run("CLUSTER ADDSLOTSRANGE 0 8191");
-    second.run("CLUSTER ADDSLOTSRANGE 8192 16383");
-    first.run(&format!(
-        "CLUSTER MEET 127.0.0.1 {} {}",
-        addrs[1].port(),
-        block.ports(1).peer().port()
-    ));
     for node in [&mut first, &mut second] {
-        wait_until("Redis Cluster is ready", TIMEOUT, || {
-            text(&node.run("CLUSTER INFO")).contains("state:ok")
-        });
         node.call(&[b"FUNCTION", b"LOAD", LIBRARY.as_bytes()]);
     }
     // The slots of these tags are 3300, 7365 and 15495.
@@ -314,7 +292,7 @@ fn pending_writes_are_listed_and_not_copied() {
 }
 
 #[test]
-fn the_strings_of_release_e9a73d1_are_copied_and_its_bloom_filters_are_listed() {
+fn the_strings_from_e9a73d1_are_copied_and_its_bloom_filters_are_listed() {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/release-binary");
     let built = Command::new(script).arg("e9a73d1").output().unwrap();
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));

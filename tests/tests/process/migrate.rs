@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use scatterhoard_tests::process::differential::RedisServer;
 use scatterhoard_tests::process::resp::{Connection, Value};
-use scatterhoard_tests::process::{Cluster, PortBlock, wait_until};
+use scatterhoard_tests::process::{Cluster, PortBlock};
 
 use crate::import::contents::{Server, text};
-use crate::import::start_redis_node;
 
 /// Timeout for any condition. Long, because tests share a machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -148,15 +147,9 @@ fn a_key_stays_if_it_changes_or_the_target_fails() {
 
 #[test]
 fn keys_move_from_redis_cluster_and_back() {
-    let (cluster, block) = (Cluster::new(1), PortBlock::reserve());
-    let _node = start_redis_node(&cluster, block.ports(0));
-    let (redis, hoard) = (block.ports(0).listen(), cluster.ports(0).listen());
-    let mut node = Server::open(redis, 0);
-    node.run("CLUSTER ADDSLOTSRANGE 0 16383");
-    wait_until("Redis Cluster is ready", TIMEOUT, || {
-        text(&node.run("CLUSTER INFO")).contains("state:ok")
-    });
-    node.run("HSET k field value");
+    let (cluster, [node]) = (Cluster::new(1), RedisServer::cluster());
+    let (redis, hoard) = (node.addr(), cluster.ports(0).listen());
+    Server::open(redis, 0).run("HSET k field value");
     for (from, to) in [(redis, hoard), (hoard, redis)] {
         check(from, &migrate(to, "k 0 60000"), "OK");
         check(to, "HGET k field", "value");

@@ -3,13 +3,13 @@
 mod library;
 mod programs;
 
-use std::net::{SocketAddr, TcpStream};
-use std::process::Command;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use scatterhoard_client::{Config, TlsConfig};
+use scatterhoard_launch::redis::{RedisServer, tls_flags};
 use scatterhoard_tests::process::certificates::{Authority, Identity};
-use scatterhoard_tests::process::{Cluster, PortBlock, Program, tool, wait_until};
+use scatterhoard_tests::process::{Cluster, tool};
 
 /// Timeout for any condition. Long, because tests share a machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -60,30 +60,11 @@ fn assert_nothing_denied(ca_file: &str, addr: SocketAddr) {
     assert!(objects.all(|object| object.starts_with("client|setinfo")), "{log}");
 }
 
-/// A Redis server that has only a port with TLS.
-struct Redis {
-    addr: SocketAddr,
-    _program: Program,
-    _ports: PortBlock,
-}
-
-impl Redis {
-    fn start(owner: &Cluster, identity: &Identity) -> Self {
-        let ports = PortBlock::reserve();
-        let addr = ports.ports(0).listen();
-        let mut command = Command::new("redis-server");
-        command.current_dir(owner.dir()).args(["--save", "", "--requirepass", "s3cret"]);
-        command.args([
-            "--bind",
-            "127.0.0.1",
-            "--port",
-            "0",
-            "--tls-port",
-            &addr.port().to_string(),
-        ]);
-        command.args(["--tls-cert-file", &identity.cert, "--tls-key-file", &identity.key]);
-        let program = owner.start_program("redis", command.args(["--tls-auth-clients", "no"]));
-        wait_until("Redis listens", TIMEOUT, || TcpStream::connect(addr).is_ok());
-        Self { addr, _program: program, _ports: ports }
-    }
+/// Starts a Redis server that has only a port with TLS.
+fn start_redis(identity: &Identity) -> RedisServer {
+    RedisServer::with_port_flags(|ports| {
+        let mut flags = tls_flags(ports.listen(), &identity.cert, &identity.key);
+        flags.extend(["--port", "0", "--requirepass", "s3cret"].map(str::to_owned));
+        flags
+    })
 }

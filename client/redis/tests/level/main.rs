@@ -19,6 +19,7 @@ use scatterhoard_client::level::{
 };
 use scatterhoard_client::{Clock, Connector, Error, HoardLevel};
 use scatterhoard_client_redis::RedisLevel;
+use scatterhoard_launch::Signal;
 use server::Server;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -43,19 +44,19 @@ async fn eventually<F: Future<Output = bool>>(what: &str, holds: impl Fn() -> F)
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_passes_the_conformance_tests() {
-    let server = Server::start().await;
+    let server = Server::start();
     suite::all(&pair(&server).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_of_servers_passes_the_conformance_tests() {
-    let servers = server::cluster().await;
+    let servers = server::cluster();
     suite::all(&pair(&servers[0]).await).await;
 }
 
 #[tokio::test]
 async fn a_hoard_level_rejects_a_redis_server() {
-    let server = Server::start().await;
+    let server = Server::start();
     let connected = HoardLevel::connect(server.address()).await;
     let Err(Error::WrongServer(reason)) = connected else { panic!("{connected:?}") };
     assert!(reason.contains("RedisLevel"), "{reason}");
@@ -63,7 +64,7 @@ async fn a_hoard_level_rejects_a_redis_server() {
 
 #[tokio::test]
 async fn other_programs_read_and_write_plain_values() {
-    let server = Server::start().await;
+    let server = Server::start();
     let (level, foreigner) = (level(&server).await, server.foreigner().await);
     foreigner.set("plain", "theirs").await.unwrap();
     assert_eq!(value(&*level, "plain").await.as_deref(), Some(&b"theirs"[..]));
@@ -79,7 +80,7 @@ async fn other_programs_read_and_write_plain_values() {
 
 #[tokio::test]
 async fn a_fill_fails_after_a_write_by_another_program() {
-    let server = Server::start().await;
+    let server = Server::start();
     let (level, foreigner) = (level(&server).await, server.foreigner().await);
     let token = lease(&*level, "k").await.token;
     foreigner.set("k", "theirs").await.unwrap();
@@ -89,7 +90,7 @@ async fn a_fill_fails_after_a_write_by_another_program() {
 
 #[tokio::test]
 async fn a_key_that_is_not_a_string_is_an_error() {
-    let server = Server::start().await;
+    let server = Server::start();
     let level = level(&server).await;
     server.run(&["LPUSH", "list", "1"]).await;
     let mode = LookupMode::Lease { lasts: BOUND, stale: false };
@@ -100,7 +101,7 @@ async fn a_key_that_is_not_a_string_is_an_error() {
 
 #[tokio::test]
 async fn a_lost_connection_invalidates_cached_values_and_new_ones_are_cached() {
-    let server = Server::start().await;
+    let server = Server::start();
     let level = level(&server).await;
     set(&*level, "k", &plain("v")).await;
     for _ in 0..3 {
@@ -120,11 +121,11 @@ async fn a_lost_connection_invalidates_cached_values_and_new_ones_are_cached() {
 
 #[tokio::test]
 async fn a_write_while_the_connection_is_lost_is_detected() {
-    let mut server = Server::start().await;
+    let mut server = Server::start();
     let level = level(&server).await;
     set(&*level, "k", &plain("old")).await;
     let validator = served_validator(&*level, "k").await;
-    server.restart().await;
+    server.redis.restart();
     server.run(&["SET", "k", "new"]).await;
     let pair = Pair { ours: Arc::clone(&level), theirs: Arc::clone(&level), bound: BOUND };
     ends_within_the_bound(&pair, &validator).await;
@@ -138,12 +139,12 @@ async fn a_write_while_the_connection_is_lost_is_detected() {
 
 #[tokio::test]
 async fn while_a_server_hangs_no_cached_value_is_served_and_calls_time_out() {
-    let server = Server::start().await;
+    let server = Server::start();
     let level = level(&server).await;
     set(&*level, "k", &tagged("v", &["t"])).await;
     let token = lease(&*level, "other").await.token;
     let validator = served_validator(&*level, "k").await;
-    server.pause();
+    server.redis.signal(Signal::STOP);
     let pair = Pair { ours: Arc::clone(&level), theirs: Arc::clone(&level), bound: BOUND };
     ends_within_the_bound(&pair, &validator).await;
     let mode = LookupMode::Lease { lasts: BOUND, stale: true };
@@ -167,7 +168,7 @@ async fn while_a_server_hangs_no_cached_value_is_served_and_calls_time_out() {
     assert!(looked.is_err());
     assert!(many[0].is_err());
     waited.expect("its time is over");
-    server.resume();
+    server.redis.signal(Signal::CONT);
     eventually("it answers again", || async { level.lookup(b"k", LookupMode::Peek).await.is_ok() })
         .await;
     set(&*level, "k", &plain("v")).await;
@@ -176,7 +177,7 @@ async fn while_a_server_hangs_no_cached_value_is_served_and_calls_time_out() {
 
 #[tokio::test]
 async fn a_connection_that_loses_all_data_is_replaced() {
-    let server = Server::start().await;
+    let server = Server::start();
     let network = Arc::new(Network::default());
     let mut config = LevelConfig::new([server.address()]).max_staleness(BOUND);
     config.connections.connector = Arc::clone(&network) as Arc<dyn Connector>;
@@ -198,7 +199,7 @@ async fn a_connection_that_loses_all_data_is_replaced() {
 
 #[tokio::test]
 async fn probes_are_sent_only_while_cached_values_are_used() {
-    let server = Server::start().await;
+    let server = Server::start();
     let level = level(&server).await;
     set(&*level, "k", &plain("v")).await;
     let before = server.calls("role").await;
@@ -218,7 +219,7 @@ async fn probes_are_sent_only_while_cached_values_are_used() {
 
 #[tokio::test]
 async fn a_server_that_becomes_a_replica_is_not_tracked() {
-    let server = Server::start().await;
+    let server = Server::start();
     let level = level(&server).await;
     set(&*level, "k", &plain("v")).await;
     let cached = served_validator(&*level, "k").await;
@@ -233,7 +234,7 @@ async fn a_server_that_becomes_a_replica_is_not_tracked() {
 
 #[tokio::test]
 async fn a_server_without_permission_for_role_is_probed_with_ping() {
-    let server = Server::start().await;
+    let server = Server::start();
     server.run(&["ACL", "SETUSER", "default", "-role"]).await;
     let level = level(&server).await;
     set(&*level, "k", &plain("v")).await;
@@ -242,7 +243,7 @@ async fn a_server_without_permission_for_role_is_probed_with_ping() {
 
 #[tokio::test]
 async fn a_server_that_rejects_tracking_still_serves_requests() {
-    let server = Server::start().await;
+    let server = Server::start();
     server.run(&["ACL", "SETUSER", "default", "-client|tracking"]).await;
     let level = level(&server).await;
     set(&*level, "k", &plain("v")).await;
@@ -253,7 +254,7 @@ async fn a_server_that_rejects_tracking_still_serves_requests() {
 
 #[tokio::test]
 async fn flushed_and_evicted_data_is_loaded_again() {
-    let server = Server::start().await;
+    let server = Server::start();
     let level = level(&server).await;
     set(&*level, "k", &tagged("v", &["t"])).await;
     let cached = served_validator(&*level, "k").await;
@@ -280,7 +281,7 @@ async fn mark_of_new_value(level: &dyn ClusterLevel) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_callers_in_three_processes_load_once() {
-    let server = Server::start().await;
+    let server = Server::start();
     let loads = Arc::new(AtomicU64::new(0));
     let mut tasks = Vec::new();
     for _ in 0..3 {
@@ -359,7 +360,7 @@ impl Source {
 /// After a change of the source is announced, every lookup returns it or a later one, even with late loaders.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_load_restores_an_old_value() {
-    let server = Server::start().await;
+    let server = Server::start();
     let source = Arc::new(Source::default());
     let mut loaders = Vec::new();
     for number in 0..6 {

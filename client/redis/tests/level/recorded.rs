@@ -12,7 +12,7 @@ use crate::server::Server;
 const HOUR: Duration = Duration::from_secs(3600);
 
 async fn server_with_recorded_keys() -> Server {
-    let server = Server::start().await;
+    let server = Server::start();
     let client = server.foreigner().await;
     for block in Transcript::open("5078941/redis-level.txt").blocks() {
         let command = Command::write("SET").key(block.input()).arg(block.bytes("value"));

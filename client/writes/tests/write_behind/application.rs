@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use scatterhoard_chaos::postgres::Postgres;
+use scatterhoard_launch::postgres::Postgres;
 use scatterhoard_writes::{
     Replay, ReplayReport, Row, SqlSink, SqlTable, Worker, WorkerBuilder, WorkerReport, Writes,
 };

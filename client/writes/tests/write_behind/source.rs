@@ -156,7 +156,7 @@ struct User {
 
 #[tokio::test]
 async fn columns_of_postgresql_are_read_by_their_types() {
-    let server = scatterhoard_chaos::postgres::Postgres::start();
+    let server = scatterhoard_launch::postgres::Postgres::start();
     let pool = sqlx::PgPool::connect(&server.url()).await.expect("started");
     let table = "CREATE TABLE users (id UUID PRIMARY KEY, name VARCHAR(20), is_active BOOLEAN, \
                  score DOUBLE PRECISION, born DATE, tags JSONB, hash NUMERIC, \

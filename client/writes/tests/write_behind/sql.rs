@@ -273,7 +273,7 @@ async fn sqlite() {
 
 #[tokio::test]
 async fn postgres() {
-    let server = scatterhoard_chaos::postgres::Postgres::start();
+    let server = scatterhoard_launch::postgres::Postgres::start();
     let pool = sqlx::PgPool::connect(&server.url()).await.expect("started");
     sqlx::raw_sql(TABLES).execute(&pool).await.expect("new");
     test_all(&Postgres(pool.clone())).await;
@@ -330,7 +330,7 @@ async fn special_cases_of_postgres() {
         IF new.id = -3 THEN PERFORM pg_sleep(600); END IF; \
         RETURN new; END $$; \
         CREATE TRIGGER fail BEFORE INSERT ON posts FOR EACH ROW EXECUTE FUNCTION fail()";
-    let server = scatterhoard_chaos::postgres::Postgres::start();
+    let server = scatterhoard_launch::postgres::Postgres::start();
     let pool = PgPoolOptions::new().max_connections(1).connect(&server.url()).await;
     let database = Postgres(pool.expect("started"));
     sqlx::raw_sql(SETUP).execute(&database.0).await.expect("new");

@@ -4,12 +4,13 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use scatterhoard_launch::Process;
 use scatterhoard_load::{Connection, LoadError, Session};
 use scatterhoard_resp::{Args, Encoder, Protocol, Value};
 
@@ -49,30 +50,21 @@ pub(super) fn run(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A process that is killed when this is dropped.
-struct Import(Child);
-
-impl Drop for Import {
-    fn drop(&mut self) {
-        let _already_ended = (self.0.kill(), self.0.wait());
-    }
-}
-
 fn import(setup: &Setup, old: SocketAddr) -> anyhow::Result<Sample> {
     let cluster = setup.launcher.hoard_cluster()?.context("no hoard binary")?;
     let (new, mut command) = (cluster.any_key_address(), setup.launcher.hoard_tool()?);
     command.args(["import", "--follow", "--from", &old.to_string(), "--to", &new.to_string()]);
     let sample = measure(old, new, |requested| {
-        let mut import = Import(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
-        let mut lines = BufReader::new(import.0.stdout.take().context("no output")?).lines();
+        let mut import = Process::spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
+        let mut lines = BufReader::new(import.stdout.take().context("no output")?).lines();
         let started = Instant::now();
         while !lines.next().context("the import has failed")??.starts_with("in sync") {
             ensure!(started.elapsed() < WAIT_MAX, "the import does not catch up");
         }
         thread::sleep(setup.seconds(5));
         requested.get_or_init(Instant::now);
-        writeln!(import.0.stdin.as_ref().context("no input")?, "cutover")?;
-        ensure!(import.0.wait()?.success(), "the cutover has failed");
+        writeln!(import.stdin.as_ref().context("no input")?, "cutover")?;
+        ensure!(import.wait().success(), "the cutover has failed");
         Ok(())
     })?;
     let lost = sample[&Metric::LostWrites];

@@ -12,7 +12,7 @@ use scatterhoard_resp::Value;
 use tempfile::TempDir;
 
 use crate::measure::{Setup, sample_of};
-use crate::process::{CpuPin, Server, join};
+use crate::process::{CpuPin, join, read_usage, take_peak_bytes, terminate, total_cpu};
 use crate::report::{Metric, Sample, Section, format_thousands};
 use crate::system::{Kind, System, check_outcome};
 
@@ -146,7 +146,7 @@ fn compare_writes(
 }
 
 fn measure_writes(system: &System, load: &Load) -> anyhow::Result<Sample> {
-    let cpu = || system.servers.iter().map(Server::total_cpu).sum::<anyhow::Result<Duration>>();
+    let cpu = || system.servers.iter().map(total_cpu).sum::<anyhow::Result<Duration>>();
     let (run, before) = (system.prepare(load, system.topology()?)?, cpu()?);
     let outcome = CpuPin::Anywhere.run(run)?;
     if system.kind != Kind::Etcd {
@@ -161,14 +161,14 @@ fn measure_writes(system: &System, load: &Load) -> anyhow::Result<Sample> {
 
 fn measure_start(system: &mut System) -> anyhow::Result<Sample> {
     let size = call(system, &[b"DBSIZE"])?;
-    system.servers[0].terminate()?;
+    terminate(&mut system.servers[0])?;
     let started = Instant::now();
     system.servers[0].restart()?;
     let loaded = loop {
         match call(system, &[b"SET", b"ready", b"yes"]).and_then(|_| call(system, &[b"DBSIZE"])) {
             Ok(loaded) => break loaded,
             Err(error) if started.elapsed() > TIMEOUT => return Err(error),
-            Err(_) => system.servers[0].check_running()?,
+            Err(_) => system.servers[0].check_alive()?,
         }
         thread::sleep(Duration::from_millis(2));
     };
@@ -185,8 +185,8 @@ fn measure_during(
 ) -> anyhow::Result<Sample> {
     let (topology, server, is_done) =
         (system.topology()?, &system.servers[0], AtomicBool::new(false));
-    server.take_peak_bytes()?;
-    let before = server.usage()?.rss_bytes;
+    take_peak_bytes(server)?;
+    let before = read_usage(server.process()?.id())?.rss_bytes;
     thread::scope(|scope| {
         let clients = scope.spawn(|| {
             scatterhoard_load::run_with_timeout(probe, &topology, TIMEOUT, |_| {
@@ -198,7 +198,7 @@ fn measure_during(
         let started = Instant::now();
         let elapsed = work().map(|()| started.elapsed());
         is_done.store(true, Ordering::Relaxed);
-        let growth = server.take_peak_bytes()?.saturating_sub(before);
+        let growth = take_peak_bytes(server)?.saturating_sub(before);
         Ok(Sample::from([
             (Metric::CommandMs, elapsed?.as_secs_f64() * 1e3),
             (Metric::WorstMs, check_outcome(join(clients)?)?.max_us / 1e3),

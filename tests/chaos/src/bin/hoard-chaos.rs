@@ -23,7 +23,7 @@ use scatterhoard_chaos::target::redis_cluster::{self, RedisCluster};
 /// be lost. Transactions and scripts must be strictly serializable.
 ///
 /// Nothing outside the cluster is changed: nodes run in network namespaces that exist only while this program
-/// runs. That needs Linux, the programs `ip`, `nsenter`, `setpriv` and `unshare` (packages iproute2 and
+/// runs. That needs Linux, the programs `ip`, `nsenter` and `unshare` (packages iproute2 and
 /// util-linux), and root or a system that lets users create namespaces. Otherwise nodes share the loopback
 /// interface, and faults that need networks are skipped. Wrong clocks need libfaketime. The report lists the
 /// skipped faults.

@@ -3,9 +3,11 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::process::CommandExt;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use scatterhoard_launch::Process;
 
 use super::{switch, tun};
 
@@ -19,7 +21,7 @@ const ISOLATED: &str = "SCATTERHOARD_CHAOS_ISOLATED";
 /// is left in it.
 #[derive(Debug)]
 pub struct NetNamespace {
-    sleeper: Child,
+    sleeper: Process,
 }
 
 impl NetNamespace {
@@ -42,14 +44,6 @@ impl NetNamespace {
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/proc/{}/ns/net", self.sleeper.id())).args(["--", program]);
         command
-    }
-}
-
-impl Drop for NetNamespace {
-    fn drop(&mut self) {
-        // Both fail only if the process has already exited.
-        let _ended = self.sleeper.kill();
-        let _ended = self.sleeper.wait();
     }
 }
 
@@ -109,15 +103,12 @@ fn restart_isolated() -> String {
 }
 
 /// Starts a sleeping process in its own network namespace. It is killed when this process exits.
-fn spawn_sleeper() -> io::Result<Child> {
+fn spawn_sleeper() -> io::Result<Process> {
     let own_namespace = fs::read_link("/proc/self/ns/net")?;
-    let sleeper = Command::new("setpriv")
-        .args(["--pdeathsig", "KILL", "--", "unshare", "--net", "--", "sleep", "infinity"])
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .process_group(0)
-        .spawn()?;
+    let mut command = Command::new("unshare");
+    command.args(["--net", "--", "sleep", "infinity"]).process_group(0);
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    let sleeper = Process::spawn(&mut command)?;
     let begun = Instant::now();
     while fs::read_link(format!("/proc/{}/ns/net", sleeper.id()))? == own_namespace {
         if begun.elapsed() > START_TIMEOUT {

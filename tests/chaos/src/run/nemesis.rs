@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
+use scatterhoard_launch::http;
 use scatterhoard_ring::Slot;
 
 use super::impairment::Impairment;
@@ -14,7 +15,6 @@ use crate::availability::{Disturbance, Impaired, Impairments, Voters};
 use crate::client::{Client, key_in_slot};
 use crate::fault::{Action, FaultKind, FaultTarget};
 use crate::filler;
-use crate::http;
 use crate::monitor::Monitor;
 use crate::net::switch::PacketStats;
 use crate::plan::{EXPIRE_AFTER_MS, FaultPlan};

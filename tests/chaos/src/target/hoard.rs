@@ -1,16 +1,16 @@
 //! Scatterhoard as the tested system, with a normal configuration.
 
-use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::process::Command;
 
+use scatterhoard_launch::{Ports, hoard, http};
 use scatterhoard_ring::{Slot, SlotRange};
 use serde::Deserialize;
 
 use super::{Counters, LeaderClaim, NodeAddr, NodeReport, Target};
 use crate::availability::Voters;
 use crate::fault::FaultKind;
-use crate::http;
 
 /// Time after which replicas of an unreachable node are re-created. Shorter than the default, so that it
 /// happens during some of the kills and partitions.
@@ -108,11 +108,6 @@ struct Partition {
 }
 
 impl Hoard {
-    /// Number of replicas of each key.
-    fn replicas(&self) -> usize {
-        self.nodes_count.min(3)
-    }
-
     /// Returns the status with only the partitions of the sharded database: the others are not probed.
     fn status(addr: &NodeAddr) -> Result<Status, String> {
         let response = http::get(addr.ports.http(), "/api/status").map_err(|e| e.to_string())?;
@@ -134,39 +129,21 @@ impl Target for Hoard {
         format!("Scatterhoard {}", self.version)
     }
 
-    fn command(&self, addr: &NodeAddr, bootstrap_nodes: &[NodeAddr]) -> Vec<OsString> {
-        let majority = self.replicas() / 2 + 1;
-        let join: Vec<String> =
-            bootstrap_nodes.iter().map(|addr| addr.ports.peer().to_string()).collect();
-        let mut words: Vec<OsString> = vec![self.program.clone().into(), "node".into()];
-        words.extend(addr.ports.flags().into_iter().map(OsString::from));
-        let settings = [
-            ("--name", addr.name.clone()),
-            ("--replicas", self.replicas().to_string()),
-            ("--min-replicas", majority.to_string()),
-            ("--replace-after", REPLACE_AFTER.to_owned()),
-            ("--maxmemory", format!("{}mb", self.memory_mib)),
-            ("--maxmemory-policy", POLICY.to_owned()),
-            ("--protected-mode", "no".to_owned()),
-        ];
-        for (flag, value) in settings {
-            words.extend([flag.into(), value.into()]);
-        }
-        words.extend(["--state-dir".into(), addr.home.clone().into()]);
+    fn command(&self, addr: &NodeAddr, bootstrap_nodes: &[Ports]) -> Command {
+        let mut command = hoard::command(&self.program, addr.ports);
+        command
+            .args(hoard::join_flags(addr.ports, bootstrap_nodes))
+            .args(hoard::majority_flags(self.nodes_count))
+            .args(["--name", &addr.name, "--replicas", &self.nodes_count.min(3).to_string()])
+            .args(["--replace-after", REPLACE_AFTER, "--protected-mode", "no"])
+            .args(["--maxmemory", &format!("{}mb", self.memory_mib), "--maxmemory-policy", POLICY]);
         if self.has_data {
-            words.extend(["--data-dir".into(), addr.data_dir().into(), "--fsync=always".into()]);
+            command.arg("--data-dir").arg(addr.data_dir()).arg("--fsync=always");
         }
-        if bootstrap_nodes.len() > 1 || addr.number > bootstrap_nodes.len() {
-            words.extend(["--join".into(), join.join(",").into()]);
-        }
-        words
+        command
     }
 
-    fn create_cluster(&self, _bootstrap_nodes: &[NodeAddr]) -> Result<(), String> {
-        Ok(())
-    }
-
-    fn add_node(&self, _addr: &NodeAddr, _bootstrap_nodes: &[NodeAddr]) -> Result<(), String> {
+    fn create_cluster(&self, _bootstrap_nodes: &[Ports]) -> anyhow::Result<()> {
         Ok(())
     }
 

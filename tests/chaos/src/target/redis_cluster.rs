@@ -6,21 +6,18 @@
 
 mod nodes;
 
-use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use scatterhoard_ring::{Slot, SlotRange};
+use scatterhoard_launch::{Ports, redis};
+use scatterhoard_ring::SlotRange;
 
 use super::hoard::{EVICTED, EXPIRED, POLICY};
 use super::{Counters, LeaderClaim, NodeAddr, NodeReport, Target};
 use crate::fault::FaultKind;
-use crate::resp::{Connection, Value};
-use nodes::{Node, Role};
+use nodes::Role;
 
 /// Number of masters, each with one replica.
 const MASTERS_COUNT: usize = 3;
@@ -31,13 +28,6 @@ pub const NODES_COUNT: usize = 2 * MASTERS_COUNT;
 /// Time after which an unreachable node is marked as failed, in milliseconds. The default is 15 s. With this
 /// value the failover takes about as long as in Scatterhoard, and faults last long enough to cause one.
 const NODE_TIMEOUT_MS: u32 = 1000;
-
-/// Timeout for a node's reply.
-const TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Timeout for nodes to start and discover each other, and polling interval.
-const CREATE_TIMEOUT: Duration = Duration::from_secs(30);
-const CREATE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Display names of counted events, with the log text that identifies each.
 const LOG_EVENTS: [(&str, &str); 5] = [
@@ -75,48 +65,6 @@ impl RedisCluster {
         ensure!(major >= Some(7), "Redis {version} is too old: 7 or later is required");
         Ok(Self { version: version.to_owned(), program, memory_mib })
     }
-
-    fn execute(addr: &NodeAddr, words: &[&str]) -> Result<Value, String> {
-        let mut connection =
-            Connection::open(addr.ports.listen(), TIMEOUT).map_err(|error| error.to_string())?;
-        let words: Vec<&[u8]> = words.iter().map(|word| word.as_bytes()).collect();
-        match connection.call(&words).map_err(|error| error.to_string())? {
-            Value::Error(error) => Err(error),
-            value => Ok(value),
-        }
-    }
-
-    fn text(addr: &NodeAddr, words: &[&str]) -> Result<String, String> {
-        match Self::execute(addr, words)? {
-            Value::Bulk(Some(text)) => Ok(String::from_utf8_lossy(&text).into_owned()),
-            Value::Simple(text) => Ok(text),
-            other => Err(format!("unexpected reply to {}: {other:?}", words.join(" "))),
-        }
-    }
-
-    /// Returns all nodes from the point of view of one node.
-    fn nodes(addr: &NodeAddr) -> Result<Vec<Node>, String> {
-        nodes::parse_nodes(&Self::text(addr, &["CLUSTER", "NODES"])?)
-    }
-
-    /// Wall clock of the node's machine, in milliseconds since 1970.
-    fn wall_clock_ms(addr: &NodeAddr) -> Option<u64> {
-        let Value::Array(words) = Self::execute(addr, &["TIME"]).ok()? else { return None };
-        let Some(Value::Bulk(Some(seconds))) = words.first() else { return None };
-        Some(std::str::from_utf8(seconds).ok()?.parse::<u64>().ok()? * 1000)
-    }
-
-    /// Retries until the attempt succeeds or times out.
-    fn retry<T>(mut attempt: impl FnMut() -> Result<T, String>) -> Result<T, String> {
-        let since = Instant::now();
-        loop {
-            match attempt() {
-                Ok(value) => return Ok(value),
-                Err(reason) if since.elapsed() > CREATE_TIMEOUT => return Err(reason),
-                Err(_) => thread::sleep(CREATE_POLL_INTERVAL),
-            }
-        }
-    }
 }
 
 impl Target for RedisCluster {
@@ -124,66 +72,24 @@ impl Target for RedisCluster {
         format!("Redis Cluster {}", self.version)
     }
 
-    fn command(&self, addr: &NodeAddr, _bootstrap_nodes: &[NodeAddr]) -> Vec<OsString> {
-        let (listen, bus) = (addr.ports.listen(), addr.ports.peer());
-        let mut words: Vec<OsString> = vec![self.program.clone().into()];
-        let settings = [
-            ("--bind", listen.ip().to_string()),
-            ("--port", listen.port().to_string()),
-            ("--cluster-port", bus.port().to_string()),
-            ("--cluster-enabled", "yes".to_owned()),
-            ("--cluster-config-file", "nodes.conf".to_owned()),
-            ("--cluster-node-timeout", NODE_TIMEOUT_MS.to_string()),
-            ("--protected-mode", "no".to_owned()),
-            ("--save", String::new()),
-            ("--appendonly", "no".to_owned()),
-            ("--maxmemory", format!("{}mb", self.memory_mib)),
-            ("--maxmemory-policy", POLICY.to_owned()),
-        ];
-        for (flag, value) in settings {
-            words.extend([flag.into(), value.into()]);
-        }
-        words
+    fn command(&self, addr: &NodeAddr, _bootstrap_nodes: &[Ports]) -> Command {
+        let mut command = redis::command(&self.program, addr.ports);
+        command
+            .args(redis::cluster_flags(addr.ports))
+            .args(["--cluster-node-timeout", &NODE_TIMEOUT_MS.to_string()])
+            .args(["--protected-mode", "no"])
+            .args(["--maxmemory", &format!("{}mb", self.memory_mib), "--maxmemory-policy", POLICY]);
+        command
     }
 
-    fn create_cluster(&self, bootstrap_nodes: &[NodeAddr]) -> Result<(), String> {
-        let [first, others @ ..] = bootstrap_nodes else {
-            return Err("there are no nodes".to_owned());
-        };
-        for addr in bootstrap_nodes {
-            Self::retry(|| Self::execute(addr, &["PING"]))?;
-        }
-        for (addr, (partition, slots)) in bootstrap_nodes.iter().zip(partitions()) {
-            let (low, high) =
-                (slots.first().number().to_string(), slots.last().number().to_string());
-            Self::execute(addr, &["CLUSTER", "ADDSLOTSRANGE", &low, &high])?;
-            // Epochs resolve conflicts between masters. With equal epochs the result would be random.
-            Self::execute(addr, &["CLUSTER", "SET-CONFIG-EPOCH", &(partition + 1).to_string()])?;
-        }
-        for addr in others {
-            let (listen, bus) = (addr.ports.listen(), addr.ports.peer());
-            let (ip, port, bus) =
-                (listen.ip().to_string(), listen.port().to_string(), bus.port().to_string());
-            Self::execute(first, &["CLUSTER", "MEET", &ip, &port, &bus])?;
-        }
-        for (master, replica) in
-            bootstrap_nodes.iter().zip(bootstrap_nodes.iter().skip(MASTERS_COUNT))
-        {
-            let id = Self::text(master, &["CLUSTER", "MYID"])?;
-            // The replica must have discovered its master first.
-            Self::retry(|| Self::execute(replica, &["CLUSTER", "REPLICATE", &id]))?;
-        }
-        Ok(())
-    }
-
-    fn add_node(&self, _addr: &NodeAddr, _bootstrap_nodes: &[NodeAddr]) -> Result<(), String> {
-        // The node has its identity and its peers on disk.
-        Ok(())
+    fn create_cluster(&self, bootstrap_nodes: &[Ports]) -> anyhow::Result<()> {
+        redis::create_cluster(bootstrap_nodes, MASTERS_COUNT)
     }
 
     fn node_report(&self, addr: &NodeAddr, _excepted: &[NodeAddr]) -> Result<NodeReport, String> {
-        let nodes = Self::nodes(addr)?;
-        let info = Self::text(addr, &["CLUSTER", "INFO"])?;
+        let text = |line| redis::call::<String>(addr.ports, line).map_err(|it| it.to_string());
+        let nodes = nodes::parse_nodes(&text("CLUSTER NODES")?)?;
+        let info = text("CLUSTER INFO")?;
         let mut issues = nodes::replication_issues(&nodes);
         if !info.contains("cluster_state:ok") {
             issues.push("the cluster does not accept writes for all slots".to_owned());
@@ -192,7 +98,7 @@ impl Target for RedisCluster {
             .iter()
             .find(|node| node.is_myself)
             .ok_or("CLUSTER NODES has no line for the node itself")?;
-        let replication = Self::text(addr, &["INFO", "replication"])?;
+        let replication = text("INFO replication")?;
         let is_replicated = match myself.role {
             Role::Master => myself.slots.is_empty() || replication.contains("state=online"),
             Role::Replica => {
@@ -208,8 +114,9 @@ impl Target for RedisCluster {
             .map(|(partition, _)| LeaderClaim { partition, term: myself.epoch });
         let members = nodes.iter().filter(|node| node.is_reachable).count();
         let leader_claims = leader_claims.collect();
-        let wall_clock_ms = Self::wall_clock_ms(addr);
-        let counters = Self::text(addr, &["INFO"]).ok().and_then(|info| parse_counters(&info));
+        let time = redis::call::<(u64, u64)>(addr.ports, "TIME");
+        let wall_clock_ms = time.ok().map(|(seconds, _)| seconds * 1000);
+        let counters = text("INFO").ok().and_then(|info| parse_counters(&info));
         Ok(NodeReport {
             replication_issues: issues,
             members,
@@ -294,17 +201,13 @@ fn parse_counters(info: &str) -> Option<Counters> {
 
 /// Slot ranges of the partitions: the initial slots of each master.
 fn partitions() -> impl Iterator<Item = (u16, SlotRange)> {
-    let masters = MASTERS_COUNT as u16;
-    (0..masters).map(move |partition| {
-        let bound = |i: u16| u32::from(Slot::COUNT) * u32::from(i) / u32::from(masters);
-        let bound = |i| u16::try_from(bound(i)).expect("slot numbers fit into u16");
-        let range = SlotRange::new(bound(partition), bound(partition + 1));
-        (partition, range.expect("every master has slots"))
-    })
+    (0..).zip(redis::shards(MASTERS_COUNT))
 }
 
 #[cfg(test)]
 mod tests {
+    use scatterhoard_ring::Slot;
+
     use super::*;
 
     #[test]

@@ -1,13 +1,14 @@
-//! Place of one node in the testbed: its machine, its current process, and its log.
+//! Place of one node in the testbed: its machine, its server, and the faults of its process.
 
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context, ensure};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
+use scatterhoard_launch::{Server, Signal, wrap};
 
 use super::throttle::Throttle;
 use crate::net::netns::NetNamespace;
@@ -31,9 +32,7 @@ pub(super) struct Host {
     /// Its machine, if nodes have their own.
     pub(super) machine: Option<NetNamespace>,
     faketime: Option<PathBuf>,
-    process: Option<Child>,
-    /// True once a node has been started here.
-    has_run: bool,
+    server: Server,
     terminated: bool,
     memory_limited: bool,
     /// The previous soft limit on open files, while they are limited.
@@ -43,47 +42,39 @@ pub(super) struct Host {
     throttle: Option<Throttle>,
     /// Error of its wall clock in seconds.
     clock_offset_s: i64,
-    /// Length of the log at the start of the current process.
-    log_offset: u64,
 }
 
 impl Host {
     pub(super) fn new(addr: NodeAddr, faketime: Option<PathBuf>) -> Self {
         Self {
+            server: Server::new(addr.home.clone(), addr.ports),
             node: addr,
             machine: None,
             faketime,
-            process: None,
-            has_run: false,
             terminated: false,
             memory_limited: false,
             files_max: None,
             cpu_percent: None,
             throttle: None,
             clock_offset_s: 0,
-            log_offset: 0,
         }
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.process.is_some()
+        self.server.is_running()
     }
 
     pub(super) const fn has_run(&self) -> bool {
-        self.has_run
+        self.server.has_run()
     }
 
-    pub(super) fn launch(&mut self, words: &[OsString]) -> anyhow::Result<()> {
-        ensure!(self.process.is_none(), "{} is already running", self.node.name);
-        let log = File::options().create(true).append(true).open(self.log_file())?;
-        self.log_offset = log.metadata()?.len();
+    pub(super) fn launch(&mut self, node_command: &Command) -> anyhow::Result<()> {
         let mut command = match &self.machine {
-            Some(machine) => machine.command("setpriv"),
-            None => Command::new("setpriv"),
+            Some(machine) => machine.command("env"),
+            None => Command::new("env"),
         };
-        // The kernel kills it together with this process. It has its own process group, so that Ctrl-C does
-        // not reach it.
-        command.args(["--pdeathsig", "KILL", "--", "env"]).process_group(0);
+        // It has its own process group, so that Ctrl-C does not reach it.
+        command.process_group(0);
         if let Some(library) = &self.faketime {
             self.write_clock()?;
             let mut preload = OsString::from("LD_PRELOAD=");
@@ -94,22 +85,7 @@ impl Host {
             // The clock jumps up to one second after a change of the file.
             command.args(["FAKETIME_DONT_FAKE_MONOTONIC=1", "FAKETIME_CACHE_DURATION=1"]);
         }
-        // Variables for the user's own nodes must not affect these.
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("HOARD_") {
-                command.env_remove(name);
-            }
-        }
-        let child = command
-            .args(words)
-            .current_dir(&self.node.home)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .with_context(|| format!("starting {}", self.node.name))?;
-        self.process = Some(child);
-        self.has_run = true;
+        self.server.start(wrap(command, node_command))?;
         (self.terminated, self.memory_limited, self.files_max) = (false, false, None);
         self.set_cpu_limit(self.cpu_percent)
     }
@@ -126,15 +102,11 @@ impl Host {
 
     pub(super) fn kill(&mut self) {
         self.throttle = None;
-        if let Some(mut process) = self.process.take() {
-            // Both fail only if it has already stopped.
-            let _ended = process.kill();
-            let _ended = process.wait();
-        }
+        self.server.kill();
     }
 
     pub(super) fn terminate(&mut self) -> anyhow::Result<()> {
-        self.signal(Signal::TERM)?;
+        self.server.signal(Signal::TERM)?;
         self.terminated = true;
         Ok(())
     }
@@ -144,7 +116,7 @@ impl Host {
             throttle.set_paused(paused);
             return Ok(());
         }
-        self.signal(if paused { Signal::STOP } else { Signal::CONT })
+        self.server.signal(if paused { Signal::STOP } else { Signal::CONT })
     }
 
     /// The clock error persists through restarts.
@@ -202,10 +174,8 @@ impl Host {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         waitid(WaitId::Pid(self.process_id().ok()?), options).ok()??;
         self.throttle = None;
-        let status = self.process.take()?.wait().ok()?;
-        let log = self.log();
-        let process_log = usize::try_from(self.log_offset).ok().and_then(|begin| log.get(begin..));
-        Some(match process_log.unwrap_or(&log) {
+        let status = self.server.exit_status()?;
+        Some(match self.server.log_since_start().as_str() {
             _ if self.terminated && status.success() => ExitReason::Terminated,
             _ if self.memory_limited => ExitReason::OutOfMemory,
             process_log if may_exit(process_log) => ExitReason::Expected,
@@ -217,8 +187,7 @@ impl Host {
     }
 
     pub(super) fn log(&self) -> String {
-        let bytes = fs::read(self.log_file()).unwrap_or_default();
-        String::from_utf8_lossy(&bytes).into_owned()
+        self.server.log()
     }
 
     /// Sets a soft limit. The hard limit is unchanged, so that the soft limit can be raised again.
@@ -232,22 +201,12 @@ impl Host {
         Ok(())
     }
 
-    fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        let pid = self.process_id()?;
-        kill_process(pid, signal).with_context(|| format!("telling {}", self.node.name))
-    }
-
     fn process_id(&self) -> anyhow::Result<Pid> {
         Pid::from_raw(i32::try_from(self.pid()?)?).context("process ids are positive")
     }
 
     fn pid(&self) -> anyhow::Result<u32> {
-        let process = self.process.as_ref();
-        Ok(process.with_context(|| format!("{} is not running", self.node.name))?.id())
-    }
-
-    fn log_file(&self) -> PathBuf {
-        self.node.home.join("log")
+        Ok(self.server.process()?.id())
     }
 
     fn clock_file(&self) -> PathBuf {
@@ -258,27 +217,5 @@ impl Host {
 impl Drop for Host {
     fn drop(&mut self) {
         self.kill();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::net::Ipv4Addr;
-
-    use super::*;
-    use crate::ports::Ports;
-
-    #[test]
-    fn a_host_remembers_that_its_node_has_run() {
-        let home = std::env::temp_dir().join(format!("place-{}", std::process::id()));
-        fs::create_dir_all(&home).unwrap();
-        let ports = Ports::for_ip(Ipv4Addr::LOCALHOST.into());
-        let addr = NodeAddr { number: 4, name: "n4".to_owned(), ports, home: home.clone() };
-        let mut host = Host::new(addr, None);
-        assert!(!host.has_run());
-        host.launch(&["true".into()]).unwrap();
-        host.kill();
-        assert!(host.has_run() && !host.is_running());
-        fs::remove_dir_all(home).unwrap();
     }
 }

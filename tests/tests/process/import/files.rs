@@ -1,33 +1,20 @@
 //! `hoard import --from FILE`, with the files of a real server.
 
 use std::fs;
-use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 
+use scatterhoard_launch::redis::RedisServer;
 use scatterhoard_tests::process::resp::{Value, encode_command};
 use scatterhoard_tests::process::tool::{self, ToolOutput};
-use scatterhoard_tests::process::{Cluster, PortBlock, Program, hoard_path, wait_until};
+use scatterhoard_tests::process::{Cluster, hoard_path, wait_until};
 
 use super::contents::{Server, assert_same, fill, text};
 use super::{LIBRARY, TIMEOUT, any_key, assert_fails, import};
 
-/// A `redis-server` with its files in the folder of a cluster.
-struct Redis {
-    addr: SocketAddr,
-    _running: (Program, PortBlock),
-}
-
-impl Redis {
-    fn start(cluster: &Cluster, flags: &[&str]) -> Self {
-        let block = PortBlock::reserve();
-        let (addr, mut command) = (block.ports(0).listen(), Command::new("redis-server"));
-        command.current_dir(cluster.dir()).args(["--bind", "127.0.0.1", "--save", ""]);
-        command.args(["--port", &addr.port().to_string(), "--appendfsync", "no"]).args(flags);
-        let program = cluster.start_program(&format!("redis-{}", addr.port()), &mut command);
-        while !program.receive_line().contains("Ready to accept connections") {}
-        Self { addr, _running: (program, block) }
-    }
+/// Starts a `redis-server` with its files in the folder of a cluster.
+fn start_redis(cluster: &Cluster, flags: &[&str]) -> RedisServer {
+    let dir = cluster.dir().display().to_string();
+    RedisServer::with_flags(&[&["--dir", &dir, "--appendfsync", "no"], flags].concat())
 }
 
 fn import_file(cluster: &Cluster, name: &str, flags: &[&str]) -> ToolOutput {
@@ -50,11 +37,11 @@ fn read(folder: &Path, name: &str) -> Vec<u8> {
 #[test]
 fn a_dump_is_imported_only_if_it_is_intact() {
     let cluster = Cluster::new(1);
-    let redis = Redis::start(&cluster, &["--maxmemory-policy", "allkeys-lfu"]);
+    let redis = start_redis(&cluster, &["--maxmemory-policy", "allkeys-lfu"]);
     let (mut source, mut target) =
-        (Server::open(redis.addr, 0), Server::open(any_key(&cluster), 0));
+        (Server::open(redis.addr(), 0), Server::open(any_key(&cluster), 0));
     fill(&mut source);
-    Server::open(redis.addr, 15).run("SADD numbers 1 2 3");
+    Server::open(redis.addr(), 15).run("SADD numbers 1 2 3");
     source.call(&[b"FUNCTION", b"LOAD", LIBRARY.as_bytes()]);
     source.run("SAVE");
 
@@ -76,7 +63,7 @@ fn a_dump_is_imported_only_if_it_is_intact() {
     assert_fails(&import_file(&cluster, "dump.rdb", &[]), 1, "the target has");
     let _copied = import_file(&cluster, "dump.rdb", &["--replace"]).expect_success();
     for database in [0, 15] {
-        assert_same(&[redis.addr], any_key(&cluster), database);
+        assert_same(&[redis.addr()], any_key(&cluster), database);
     }
     assert_eq!(target.number("FCALL seven 0"), 7);
 }
@@ -85,8 +72,8 @@ fn a_dump_is_imported_only_if_it_is_intact() {
 fn a_folder_of_append_only_files_gives_what_redis_loads_from_it() {
     let (cluster, flags) =
         (Cluster::new(2), ["--appendonly", "yes", "--aof-timestamp-enabled", "yes"]);
-    let redis = Redis::start(&cluster, &flags);
-    let mut source = Server::open(redis.addr, 0);
+    let redis = start_redis(&cluster, &flags);
+    let mut source = Server::open(redis.addr(), 0);
     fill(&mut source);
     source.run("BGREWRITEAOF");
     wait_until("the rewrite", TIMEOUT, || {
@@ -108,9 +95,9 @@ fn a_folder_of_append_only_files_gives_what_redis_loads_from_it() {
 
     let out = import_file(&cluster, "appendonlydir", &[]).expect_success();
     assert!(out.contains("1 function library") && out.contains("1 other key has expired"), "{out}");
-    let redis = Redis::start(&cluster, &flags);
+    let redis = start_redis(&cluster, &flags);
     for database in [0, 2, 3] {
-        assert_same(&[redis.addr], any_key(&cluster), database);
+        assert_same(&[redis.addr()], any_key(&cluster), database);
     }
     fs::remove_file(cluster.dir().join(name)).unwrap();
     let output = import_file(&cluster, "appendonlydir/appendonly.aof.manifest", &["--replace"]);

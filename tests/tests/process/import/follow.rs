@@ -3,14 +3,16 @@
 
 mod harness;
 
+use scatterhoard_launch::Signal;
+use scatterhoard_launch::redis::{RedisServer, cluster_flags, meet};
 use scatterhoard_tests::process::resp::Value;
-use scatterhoard_tests::process::{Cluster, PortBlock, wait_until};
+use scatterhoard_tests::process::{Cluster, wait_until};
 
 use self::harness::{
     Follow, Gate, assert_fenced, start_redis, start_replica, start_writer, wait_for_reply,
 };
 use super::contents::{Server, assert_same, fill, text};
-use super::{LIBRARY, TIMEOUT, any_key, assert_fails, import, start_redis_node};
+use super::{LIBRARY, TIMEOUT, any_key, assert_fails, import};
 
 fn wait_for_key(server: &mut Server, key: &str) {
     wait_until(key, TIMEOUT, || server.number(&format!("EXISTS {key}")) == 1);
@@ -35,7 +37,7 @@ fn follow_under_writes(user_rule: &str) -> String {
     Server::open(from, 7).run("FLUSHDB");
     source.run("FUNCTION DELETE old");
     source.call(&[b"FUNCTION", b"LOAD", LIBRARY.as_bytes()]);
-    follow.signal("USR1");
+    follow.signal(Signal::USR1);
     let output = follow.expect_exit(0, "source and target are equal");
 
     let mut target = Server::open(to, 0);
@@ -139,7 +141,7 @@ fn a_cutover_that_expires_is_interrupted_or_meets_a_failover_releases_the_source
     follow.expect_exit(1, "not copied within --cutover-timeout");
 
     let follow = start_cutover(&["--replace"]);
-    follow.signal("INT");
+    follow.signal(Signal::INT);
     follow.expect_exit(1, "interrupted; there was no cutover");
     source.run("SET after interruption");
     gate.open();
@@ -236,9 +238,9 @@ fn a_source_without_config_stays_paused_and_one_without_pause_needs_a_flag() {
 
 #[test]
 fn redis_cluster_is_followed_through_a_resharding_and_a_failover() {
-    let (cluster, block) = (Cluster::new(1), PortBlock::reserve());
-    let [named, _second, _third] = [0, 1, 2].map(|i| start_redis_node(&cluster, block.ports(i)));
-    let addrs = [0, 1, 2].map(|i| block.ports(i).listen());
+    let cluster = Cluster::new(1);
+    let servers = [(); 3].map(|()| RedisServer::with_port_flags(cluster_flags));
+    let addrs = servers.each_ref().map(RedisServer::addr);
     let mut nodes = addrs.map(|addr| Server::open(addr, 0));
     let ids = nodes.each_mut().map(|node| text(&node.run("CLUSTER MYID")));
     nodes[0].run("CLUSTER ADDSLOTSRANGE 0 16383");
@@ -246,13 +248,8 @@ fn redis_cluster_is_followed_through_a_resharding_and_a_failover() {
         node.run("CONFIG SET repl-diskless-sync-delay 0");
         node.run(&format!("CLUSTER SET-CONFIG-EPOCH {}", i + 1));
     }
-    for (i, node) in nodes.iter_mut().enumerate() {
-        let next = block.ports((i + 1) % 3);
-        node.run(&format!(
-            "CLUSTER MEET 127.0.0.1 {} {}",
-            next.listen().port(),
-            next.peer().port()
-        ));
+    for (i, server) in servers.iter().enumerate() {
+        meet(server.ports(), servers[(i + 1) % 3].ports()).unwrap();
     }
     for node in &mut nodes {
         wait_for_reply(node, "CLUSTER INFO", "state:ok");
@@ -281,7 +278,8 @@ fn redis_cluster_is_followed_through_a_resharding_and_a_failover() {
     }
     wait_for_key(&mut Server::open(any_key(&cluster), 0), "{c}new");
     wait_for_reply(replica, "CLUSTER NODES", "connected 7365");
-    named.kill();
+    let [named, _second, _third] = servers;
+    drop(named);
     replica.run("CLUSTER FAILOVER TAKEOVER");
     replica.run("DEL {b}1");
     second.run("INCR {c}changed");

@@ -12,7 +12,7 @@ use scatterhoard_client_redis::RedisLevel;
 use scatterhoard_tests::process::certificates::Authority;
 use scatterhoard_tests::process::{Cluster, PortBlock, runtime, wait_until};
 
-use super::{Redis, TIMEOUT, assert_nothing_denied, config, redis_cli, start, url};
+use super::{TIMEOUT, assert_nothing_denied, config, redis_cli, start, start_redis, url};
 
 const USERS: [&str; 3] = [
     "app +cluster|slots +client|tracking +hoard.probe +hoard.get +hoard.set +hoard.fill +hoard.release \
@@ -144,32 +144,32 @@ fn a_renewed_client_certificate_is_used_once_it_is_complete() {
 
 #[test]
 fn a_cache_works_in_redis_with_a_self_signed_certificate_until_that_expires() {
-    let (owner, authority) = (Cluster::new(1), Authority::new());
+    let authority = Authority::new();
     for name in ["own", "other"] {
         authority.openssl(&format!(
             "req -x509 -key ca.key -subj /CN={name} -addext subjectAltName=DNS:localhost -out {name}.crt"
         ));
     }
     let own = authority.identity("own.crt", "ca.key");
-    let redis = Redis::start(&owner, &own);
+    let redis = start_redis(&own);
     let user = "ACL SETUSER app on >s3cret +cluster|slots +client|tracking +role +eval +evalsha +get +set \
                 +del +pttl +time ~user:* ~scatterhoard:*";
-    redis_cli(&own.cert, redis.addr, user);
-    let (right, trusted) = (url("app", redis.addr), || Some(own.cert.clone()));
+    redis_cli(&own.cert, redis.addr(), user);
+    let (right, trusted) = (url("app", redis.addr()), || Some(own.cert.clone()));
     runtime().block_on(async {
         let users =
             cache("user", RedisLevel::connect(config(&right, trusted(), None)).await.unwrap());
         use_cache(&users).await;
         users.invalidate_tag("tag").await.unwrap();
     });
-    assert_nothing_denied(&own.cert, redis.addr);
-    assert_fails(config(&redis.addr.to_string(), None, None), "rediss://");
-    assert_fails(config(&redis.addr.to_string(), trusted(), None), "server_name");
+    assert_nothing_denied(&own.cert, redis.addr());
+    assert_fails(config(&redis.addr().to_string(), None, None), "rediss://");
+    assert_fails(config(&redis.addr().to_string(), trusted(), None), "server_name");
     assert_fails(config(&right, Some(authority.path("other.crt")), None), "ca_file");
 
     authority.openssl("x509 -in own.crt -signkey ca.key -days 0 -out expired.crt");
     let expired = authority.path("expired.crt");
-    redis_cli(&own.cert, redis.addr, &format!("CONFIG SET tls-cert-file {expired}"));
+    redis_cli(&own.cert, redis.addr(), &format!("CONFIG SET tls-cert-file {expired}"));
     wait_until("the certificate has expired", TIMEOUT, || {
         let connected = Client::connect_with(config(&right, Some(expired.clone()), None));
         runtime().block_on(connected).is_err_and(|error| error.to_string().contains("expired"))

@@ -8,7 +8,7 @@ use scatterhoard_tests::process::tool::{self, ToolOutput};
 use scatterhoard_tests::process::{Cluster, hoard_path, hoard_writer_path, runtime};
 use scatterhoard_writes::{Statement, Writes};
 
-use super::{Redis, TIMEOUT, assert_nothing_denied, config, redis_cli, start, url};
+use super::{TIMEOUT, assert_nothing_denied, config, redis_cli, start, start_redis, url};
 
 fn hoard(line: &str) -> ToolOutput {
     tool::run(hoard_path(), line.split_whitespace())
@@ -100,12 +100,12 @@ fn source_and_target_of_an_import_have_their_own_settings() {
          +hoard.get +hoard.inspect +hoard.queues",
     ];
     let (cluster, plain) = (start(&new, 2, &users, &[]), Cluster::new(1));
-    let (redis, ports) = (Redis::start(&cluster, &old.server()), cluster.ports(0));
+    let (redis, ports) = (start_redis(&old.server()), cluster.ports(0));
     let (old, new) = (old.ca(), new.ca());
     for command in ["MSET a 1 b 2 c 3", "RPUSH list a b", "SETRANGE large 8000000 end"] {
-        redis_cli(&old, redis.addr, command);
+        redis_cli(&old, redis.addr(), command);
     }
-    let (from, to) = (url("default", redis.addr), url("target", ports.any_key()));
+    let (from, to) = (url("default", redis.addr()), url("target", ports.any_key()));
     let import = format!("import --from {from} --to {to}");
     assert_fails(&hoard(&format!("{import} --cacert {old}")), "--from-cacert");
     assert_fails(&hoard(&format!("{import} --from-cacert {old}")), " --cacert");

@@ -4,23 +4,24 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use scatterhoard_launch::{Process, Signal};
 use scatterhoard_tests::process::differential::RedisServer;
 use scatterhoard_tests::process::resp::{Connection, Value};
-use scatterhoard_tests::process::{Cluster, hoard_path, sleep_for, tool, wait_until};
+use scatterhoard_tests::process::{Cluster, hoard_path, sleep_for, wait_until};
 
 use crate::import::contents::{Server, text};
 use crate::import::{TIMEOUT, any_key};
 
 /// `hoard import --follow`, which is killed when this is dropped.
 pub(super) struct Follow {
-    process: Child,
+    process: Process,
     output: PathBuf,
 }
 
@@ -43,7 +44,8 @@ impl Follow {
         }
         command.arg("--follow").args(flags).stdin(Stdio::piped());
         command.stdout(file.try_clone().expect("a file")).stderr(file);
-        let mut follow = Self { process: command.spawn().expect("hoard starts"), output };
+        let mut follow =
+            Self { process: Process::spawn(&mut command).expect("hoard starts"), output };
         follow.wait_for("in sync;");
         follow
     }
@@ -53,7 +55,7 @@ impl Follow {
     }
 
     fn status(&mut self) -> Option<i32> {
-        self.process.try_wait().expect("a child").map(|status| status.code().unwrap_or(-1))
+        self.process.exit_status().map(|status| status.code().unwrap_or(-1))
     }
 
     pub(super) fn wait_for(&mut self, text: &str) {
@@ -66,9 +68,8 @@ impl Follow {
             .expect("the import reads");
     }
 
-    pub(super) fn signal(&self, name: &str) {
-        let kill = format!("kill -s {name} {}", self.process.id());
-        let _empty = tool::run("sh", ["-c", &kill]).expect_success();
+    pub(super) fn signal(&self, signal: Signal) {
+        self.process.signal(signal).expect("the import runs");
     }
 
     #[track_caller]
@@ -87,7 +88,6 @@ impl Follow {
 
 impl Drop for Follow {
     fn drop(&mut self) {
-        let _ended = (self.process.kill(), self.process.wait());
         if thread::panicking() {
             eprintln!("{}", self.output());
         }

@@ -28,7 +28,12 @@ pub struct PortBlock {
 pub struct Ports {
     ip: IpAddr,
     first: u16,
+    offsets: [u16; 4],
 }
+
+/// Distances from the first port of a node to each of its ports: in a block, and by the defaults of `hoard node`.
+const ADJACENT_OFFSETS: [u16; 4] = [0, 1, 2, 3];
+const DEFAULT_OFFSETS: [u16; 4] = [0, 1000, 2000, 10_000];
 
 /// First port of a node with its own address.
 const OWN_FIRST: u16 = 7001;
@@ -65,7 +70,7 @@ impl PortBlock {
         let node = u16::try_from(node).expect("node numbers fit into u16");
         let first = self.first + 1 + node * NODE_PORTS;
         assert!(first + NODE_PORTS <= self.first + BLOCK_PORTS, "a block has ports for ten nodes");
-        Ports { ip: Ipv4Addr::LOCALHOST.into(), first }
+        Ports { ip: Ipv4Addr::LOCALHOST.into(), first, offsets: ADJACENT_OFFSETS }
     }
 }
 
@@ -73,7 +78,19 @@ impl Ports {
     /// Returns the ports of a node with its own address.
     #[must_use]
     pub const fn for_ip(ip: IpAddr) -> Self {
-        Self { ip, first: OWN_FIRST }
+        Self { ip, first: OWN_FIRST, offsets: ADJACENT_OFFSETS }
+    }
+
+    /// Returns the ports that a node derives from this address by default.
+    #[must_use]
+    pub const fn derived_from(listen: SocketAddr) -> Self {
+        Self { ip: listen.ip(), first: listen.port(), offsets: DEFAULT_OFFSETS }
+    }
+
+    /// Returns true if none of these ports is in use on loopback.
+    #[must_use]
+    pub fn are_free(self) -> bool {
+        self.offsets.iter().all(|offset| is_free(self.first + offset))
     }
 
     /// Returns the same ports at another address.
@@ -120,31 +137,12 @@ impl Ports {
         .collect()
     }
 
-    fn addr(self, offset: u16) -> SocketAddr {
-        SocketAddr::from((self.ip, self.first + offset))
+    fn addr(self, index: usize) -> SocketAddr {
+        SocketAddr::from((self.ip, self.first + self.offsets[index]))
     }
 }
 
 fn is_free(port: u16) -> bool {
     let addr = (Ipv4Addr::LOCALHOST, port);
     TcpListener::bind(addr).is_ok() && UdpSocket::bind(addr).is_ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn concurrent_port_blocks_do_not_overlap() {
-        let blocks: Vec<_> = (0..5).map(|_| PortBlock::reserve()).collect();
-        let mut ports: Vec<_> = blocks
-            .iter()
-            .flat_map(|block| (0..10).map(|node| block.ports(node)))
-            .flat_map(|ports| [ports.listen(), ports.any_key(), ports.http(), ports.peer()])
-            .collect();
-        let count = ports.len();
-        ports.sort_unstable();
-        ports.dedup();
-        assert_eq!((count, ports.len()), (200, 200));
-    }
 }

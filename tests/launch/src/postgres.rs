@@ -1,42 +1,34 @@
 //! A temporary PostgreSQL server, and a pooler in front of it.
 
-use std::fs::{self, File, Permissions};
-use std::net::{SocketAddr, TcpStream};
+use std::env;
+use std::fs::{self, Permissions};
+use std::net::TcpStream;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::Duration;
+use std::process::{Command, Stdio};
 
-use tempfile::TempDir;
+use anyhow::ensure;
 
-use crate::ports::PortBlock;
-
-/// Interval between two checks of the server, and their maximum number: much more than it needs.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const POLLS_MAX: u32 = 1200;
+use crate::{PortBlock, READY_TIMEOUT, Server, Signal, retry, wait_ready};
 
 /// A PostgreSQL server of this test. It listens on a Unix socket in its directory, and is stopped when this is dropped.
 ///
 /// Needs Debian's package `postgresql`. The server does not run as root, but as the user that the package has created.
 #[derive(Debug)]
 pub struct Postgres {
-    directory: TempDir,
+    server: Server,
     programs: PathBuf,
     /// `None`: that of the test.
     user: Option<u32>,
-    /// `None` after [`Self::kill`].
-    server: Option<Child>,
-    /// `None`: no port for TLS.
-    ports: Option<PortBlock>,
+    _block: PortBlock,
 }
 
 /// PgBouncer in transaction mode, on loopback. It is stopped when this is dropped. Needs Debian's package `pgbouncer`.
 #[derive(Debug)]
 pub struct Pooler {
-    ports: PortBlock,
-    process: Child,
+    server: Server,
+    _block: PortBlock,
 }
 
 impl Postgres {
@@ -46,7 +38,9 @@ impl Postgres {
     /// If PostgreSQL is not installed, or does not start.
     #[must_use]
     pub fn start() -> Self {
-        Self::start_with(None)
+        let mut postgres = Self::create();
+        postgres.launch(&["-c", "listen_addresses="]);
+        postgres
     }
 
     /// As [`Self::start`]. The server also listens on loopback, where it accepts only TLS: see [`Self::tls_url`].
@@ -55,17 +49,19 @@ impl Postgres {
     /// If PostgreSQL or OpenSSL is not installed, or the server does not start.
     #[must_use]
     pub fn start_with_tls() -> Self {
-        Self::start_with(Some(PortBlock::reserve()))
+        let mut postgres = Self::create();
+        postgres.require_tls();
+        postgres.launch(&["-c", "listen_addresses=127.0.0.1", "-c", "ssl=on"]);
+        postgres
     }
 
-    fn start_with(ports: Option<PortBlock>) -> Self {
+    fn create() -> Self {
         let versions = fs::read_dir("/usr/lib/postgresql").expect("the package is installed");
         let versions = versions.map(|version| version.expect("readable").path().join("bin"));
         let programs = versions.max().expect("a version is installed");
-        let directory = tempfile::tempdir().expect("the temporary directory is writable");
-        let mut server = Self { directory, programs, user: user(), server: None, ports };
-        // Other users can enter a new directory only after this.
-        fs::set_permissions(server.directory.path(), Permissions::from_mode(0o755)).expect("own");
+        let block = PortBlock::reserve();
+        let server = accessible_server(&block);
+        let server = Self { server, programs, user: user(), _block: block };
         fs::create_dir(server.data()).expect("the directory is writable");
         if let Some(user) = server.user {
             chown(server.data(), Some(user), None).expect("root can change the owner");
@@ -74,10 +70,6 @@ impl Postgres {
         initdb.args(["--auth=trust", "--username=app", "--no-sync", "--pgdata"]);
         let status = initdb.arg(server.data()).status().expect("the package has this program");
         assert!(status.success(), "initdb failed");
-        if server.ports.is_some() {
-            server.require_tls();
-        }
-        server.start_again();
         server
     }
 
@@ -97,8 +89,9 @@ impl Postgres {
     /// If PgBouncer is not installed, or does not start.
     #[must_use]
     pub fn pooler(&self, connections_count: u32, settings: &str) -> Pooler {
-        let ports = PortBlock::reserve();
-        let path = self.directory.path().join("pgbouncer.ini");
+        let block = PortBlock::reserve();
+        let mut server = accessible_server(&block);
+        let path = server.home().join("pgbouncer.ini");
         let configuration = format!(
             "[databases]\npostgres = host={} port={} user=app\n\
              [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {}\nunix_socket_dir =\n\
@@ -106,18 +99,15 @@ impl Postgres {
              default_pool_size = {connections_count}\n{settings}\n",
             self.data().display(),
             self.port(),
-            address(&ports).port(),
+            server.ports.listen().port(),
         );
         fs::write(&path, configuration).expect("writable");
-        let process = self.command("/usr/sbin/pgbouncer").arg("--quiet").arg(path).spawn();
-        let pooler = Pooler { ports, process: process.expect("the package is installed") };
-        for _ in 0..POLLS_MAX {
-            if TcpStream::connect(address(&pooler.ports)).is_ok() {
-                return pooler;
-            }
-            thread::sleep(POLL_INTERVAL);
-        }
-        panic!("the pooler does not start");
+        let mut command = self.command("/usr/sbin/pgbouncer");
+        command.arg(path);
+        server.start(command).expect("the package is installed");
+        wait_ready([&mut server], |ports| Ok(TcpStream::connect(ports[0].listen()).map(drop)?))
+            .expect("the pooler starts");
+        Pooler { server, _block: block }
     }
 
     /// Starts the server again after [`Self::kill`], and waits until it accepts connections.
@@ -125,27 +115,20 @@ impl Postgres {
     /// # Panics
     /// If it does not start.
     pub fn start_again(&mut self) {
-        for _ in 0..POLLS_MAX {
-            let mut server = self.server.take().unwrap_or_else(|| self.spawn());
+        let started = retry(READY_TIMEOUT, || {
             // It exits while processes of a killed server still use its memory.
-            if server.try_wait().expect("a child can be waited for").is_none() {
-                self.server = Some(server);
-                if self.is_ready() {
-                    return;
-                }
+            if !self.server.is_running() || self.server.exit_status().is_some() {
+                self.server.restart()?;
             }
-            thread::sleep(POLL_INTERVAL);
-        }
-        panic!("the server does not start:\n{}", fs::read_to_string(self.log()).expect("a log"));
+            ensure!(self.is_ready(), self.server.log_tail());
+            Ok(())
+        });
+        started.expect("the server starts");
     }
 
     /// Ends the server at once, as `kill -9` does.
-    ///
-    /// # Panics
-    /// If it does not run.
     pub fn kill(&mut self) {
-        let mut server = self.server.take().expect("it was started");
-        server.kill().and_then(|()| server.wait()).expect("a child can be killed");
+        self.server.kill();
     }
 
     /// The URL of the database.
@@ -154,38 +137,27 @@ impl Postgres {
         format!("postgres://app@localhost:{}/postgres?host={}", self.port(), self.data().display())
     }
 
-    /// The URL of the database on loopback, without parameters.
-    ///
-    /// # Panics
-    /// If the server was not started [with TLS](Self::start_with_tls).
+    /// The URL of the database on loopback, without parameters. Only for a server [with TLS](Self::start_with_tls).
     #[must_use]
     pub fn tls_url(&self) -> String {
-        url(self.ports.as_ref().expect("started with TLS"))
+        url(&self.server)
     }
 
     /// Also a part of the name of the Unix socket.
     fn port(&self) -> u16 {
-        self.ports.as_ref().map_or(5432, |ports| address(ports).port())
+        self.server.ports.listen().port()
     }
 
     fn data(&self) -> PathBuf {
-        self.directory.path().join("data")
+        self.server.home().join("data")
     }
 
-    fn log(&self) -> PathBuf {
-        self.directory.path().join("log")
-    }
-
-    fn spawn(&self) -> Child {
-        let log = File::options().create(true).append(true).open(self.log());
-        let mut server = self.command("postgres");
-        server.arg("-D").arg(self.data()).arg("-k").arg(self.data());
-        server.args(["-c", "listen_addresses=", "-c", "fsync=off"]);
-        server.arg("-p").arg(self.port().to_string());
-        if self.ports.is_some() {
-            server.args(["-c", "listen_addresses=127.0.0.1", "-c", "ssl=on"]);
-        }
-        server.stderr(log.expect("the directory is writable")).spawn().expect("it is installed")
+    fn launch(&mut self, flags: &[&str]) {
+        let mut command = self.command("postgres");
+        command.arg("-D").arg(self.data()).arg("-k").arg(self.data());
+        command.args(["-p", &self.port().to_string(), "-c", "fsync=off"]).args(flags);
+        self.server.start(command).expect("the package has this program");
+        self.start_again();
     }
 
     fn is_ready(&self) -> bool {
@@ -198,7 +170,7 @@ impl Postgres {
     /// `program`: one of PostgreSQL, or an absolute path.
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new(self.programs.join(program));
-        // The server keeps the directory, which must not be one of the test.
+        // Its user may have no access to the directory of the test.
         command.current_dir("/").stdin(Stdio::null()).stdout(Stdio::null());
         if let Some(user) = self.user {
             command.uid(user);
@@ -209,13 +181,8 @@ impl Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        if let Some(mut server) = self.server.take() {
-            // Waits until none of its processes uses the directory.
-            let mut stop = self.command("pg_ctl");
-            stop.args(["stop", "--silent", "--mode=immediate", "--pgdata"]).arg(self.data());
-            let _stopped = stop.status();
-            let _ended = server.kill().and_then(|()| server.wait());
-        }
+        // An immediate shutdown: the server exits when none of its processes uses the directory.
+        let _not_running = self.server.stop(Signal::QUIT, READY_TIMEOUT);
     }
 }
 
@@ -223,22 +190,19 @@ impl Pooler {
     /// The URL of the database.
     #[must_use]
     pub fn url(&self) -> String {
-        url(&self.ports)
+        url(&self.server)
     }
 }
 
-impl Drop for Pooler {
-    fn drop(&mut self) {
-        let _ended = self.process.kill().and_then(|()| self.process.wait());
-    }
+/// Creates a server in a directory that other users can enter.
+fn accessible_server(block: &PortBlock) -> Server {
+    let server = Server::temporary(&env::temp_dir(), block.ports(0)).expect("a directory");
+    fs::set_permissions(server.home(), Permissions::from_mode(0o755)).expect("it is our own");
+    server
 }
 
-fn address(ports: &PortBlock) -> SocketAddr {
-    ports.ports(0).listen()
-}
-
-fn url(ports: &PortBlock) -> String {
-    format!("postgres://app@{}/postgres", address(ports))
+fn url(server: &Server) -> String {
+    format!("postgres://app@{}/postgres", server.ports.listen())
 }
 
 /// The user of the server if this process is root.
