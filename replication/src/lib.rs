@@ -21,6 +21,8 @@ mod network;
 mod pressure;
 mod raft;
 mod reconfiguration;
+#[cfg(test)]
+mod recorded;
 mod replica;
 mod runtime;
 mod snapshot;

@@ -1,29 +1,33 @@
-//! The control messages of 5078941 are decoded to the same values, and encoded to the same bytes.
+//! The control messages of earlier releases are decoded to the same values, and encoded to the same bytes.
 
 use std::fmt::Debug;
 use std::time::Duration;
 
-use scatterhoard_recorded::Transcript;
-use scatterhoard_ring::{GroupId, NodeId, PartitionId, ReplicaId};
+use scatterhoard_recorded::{Transcript, Variants};
+use scatterhoard_ring::{ClusterMap, GroupId, NodeId, PartitionId, ReplicaId};
 use scatterhoard_wire::{Versioned, decode, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::json;
 
 use super::bootstrap::Phase;
 use super::controller_client::LeaveMode;
 use super::messages::*;
 use super::metadata::MetadataError;
+use super::recovery::folders::FolderResponse;
+use super::recovery::saved_ballot::SavedPromiseRequest;
 
 const NODE: NodeId = NodeId::new(2);
 const GROUP: GroupId = GroupId::Partition(PartitionId::new(3));
 
-struct Recorded(Transcript);
+struct Recorded(Transcript, Variants);
 
 impl Recorded {
     fn get<T: Versioned + Serialize + DeserializeOwned + Debug>(&mut self, name: &str) -> T {
         let block = self.0.block(name);
         let message = decode(&block.bytes("bytes")).expect(name);
         block.check_bytes("bytes", &encode(&message));
+        self.1.add(&message);
         message
     }
 
@@ -124,11 +128,75 @@ impl Recorded {
 }
 
 #[test]
-fn control_messages_are_those_of_5078941() {
-    let mut recorded = Recorded(Transcript::open("5078941/control.txt"));
+fn control_messages_are_those_of_earlier_releases() {
+    let mut recorded = Recorded(Transcript::open("5078941/control.txt"), Variants::default());
     recorded.discovery();
     recorded.membership();
     recorded.reports();
     recorded.metadata();
     recorded.inspection();
+
+    let Recorded(_, mut variants) = recorded;
+    let mut transcript = Transcript::open("0.1.1/control.txt");
+    check_changes(&mut transcript, &mut variants);
+    check_folders(&mut transcript, &mut variants);
+    // Messages contain maps, whose variants are in this recording.
+    for block in Transcript::open("0.1.1/map.txt").blocks().filter(|it| it.get("map").is_some()) {
+        let map = ClusterMap::decode(&block.bytes("map")).unwrap();
+        variants.add(&(map.settings, map.members));
+    }
+    variants.assert_complete();
+}
+
+fn check_changes(transcript: &mut Transcript, variants: &mut Variants) {
+    let epoch = json!({"generation": 1, "index": 300});
+    let requests = [
+        json!({"RequireVersion": 2}),
+        json!({"SetPartitionCount": "Auto"}),
+        json!({"SetPartitionCount": {"Fixed": 300}}),
+        json!({"SetUsers": {"replaces": {"generation": 2, "index": 3}, "encoded": b"u"}}),
+        json!({"SetPersistence": "Off"}),
+        json!({"SetPersistence": "Snapshot"}),
+        json!({"SetPersistence": "EverySecond"}),
+        json!({"SetPersistence": "Always"}),
+    ];
+    let requests = requests.map(|action| json!({"known_epoch": epoch, "action": action}));
+    transcript.check_serde::<MetadataRequest>("metadata requests", variants, json!(requests));
+    let seals = [Some(9), None].map(|it| json!({"attempt": epoch, "partition": 3, "index": it}));
+    transcript.check_serde::<SealReport>("reports of seals", variants, json!(seals));
+    let promise = json!([{
+        "promise": {"ballot": {"generation": 3, "round": 6, "node": 2}, "epoch": epoch},
+        "members": [4], "present": [4, 5], "given_up": [7], "excused": [8],
+    }]);
+    transcript.check_serde::<SavedPromiseRequest>("saved promise", variants, promise);
+}
+
+fn check_folders(transcript: &mut Transcript, variants: &mut Variants) {
+    let epoch = |index| json!({"generation": 1, "index": index});
+    let replica = json!({
+        "group": "Controller", "generation": 2, "replica": 9, "votes": true, "is_partial": false,
+        "position": {"term": 5, "leader": 8, "index": 1000},
+        "configurations": [{"epoch": epoch(10), "halves": [{"9": 4}]}],
+    });
+    let folder = json!({
+        "processes": [2, 4], "uptime": Duration::from_secs(11), "is_failing": true,
+        "copies": [{"replica": replica, "slots": [12, 300], "node": 4, "file": 13, "damage": "cut"}],
+    });
+    let full = json!({
+        "info": {
+            "node": 2, "exclusive_name": null, "epoch": epoch(14), "uptime": Duration::from_secs(15),
+            "last_seen": [], "replicas": [],
+        },
+        "cluster": 7, "is_admitted": true, "leads_controller": false,
+        "ballot": {"generation": 3, "round": 6, "node": 2},
+        "folder": folder, "path": "/data", "turned_off": [16, epoch(17)], "time_ceiling_ms": 18,
+        "followed": epoch(19), "reported_ended": [20], "moved": [21], "accepts_damage": true,
+        "contacts": ["10.0.0.1:16379", "[fe80::1]:9"],
+    });
+    let mut empty = full.clone();
+    for field in ["cluster", "folder", "turned_off", "followed"] {
+        empty[field].take();
+    }
+    empty["is_admitted"] = json!(false);
+    transcript.check_serde::<FolderResponse>("folder responses", variants, json!([full, empty]));
 }

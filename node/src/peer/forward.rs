@@ -2,6 +2,8 @@
 //! contains an outcome for each command.
 
 pub(crate) mod message;
+#[cfg(test)]
+mod recorded;
 pub(crate) mod version_1;
 
 use std::borrow::Cow;

@@ -8,6 +8,8 @@
 
 mod message;
 mod pages;
+#[cfg(test)]
+mod recorded;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -11,6 +11,8 @@
 //! Rejected: a copy and a delete, which lose a write in between, and leave both keys after a crash.
 
 mod message;
+#[cfg(test)]
+mod recorded;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -231,14 +231,4 @@ async fn poll(core: &ServerContext, id: u64, offset: u64) -> MonitorResponse {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_messages_keep_their_bytes() {
-        let request = MonitorRequest { id: 7, action: Action::Poll { offset: 9 } };
-        assert_eq!(request.encode()[..], *b"\x01\0\0\0\0\0\0\0\x07\x01\0\0\0\0\0\0\0\x09");
-        let response = MonitorResponse::Lines { lines: Bytes::from_static(b"+a\r\n") };
-        assert_eq!(response.encode()[..], *b"\x01\0\0\0\x04+a\r\n");
-    }
-}
+mod recorded;

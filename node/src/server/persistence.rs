@@ -1,6 +1,8 @@
 //! Commands about the disks of the nodes, and their messages.
 
 pub(super) mod disk_wait;
+#[cfg(test)]
+mod recorded;
 pub(super) mod saves;
 
 use std::sync::Arc;
@@ -74,18 +76,4 @@ async fn call(core: &Arc<ServerContext>, node: NodeId, request: Request) -> Opti
         target_of(&core.shared, node).filter(|_| !core.shared.peers.is_unresponsive(node))?;
     let (body, deadline) = (encode(&DiskRequest(request)).into(), Instant::now() + REQUEST_TIMEOUT);
     decode(&core.control.call(target, RequestKind::Disk, body, deadline).await.ok()?).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn messages_keep_their_bytes() {
-        let body = |request| encode(&DiskRequest(request)).split_off(1);
-        assert_eq!(body(Request::BeginSave(SaveRequest::Rewrite)), [0, 2]);
-        assert_eq!(body(Request::PollSave(7)), [1, 7]);
-        assert_eq!(body(Request::Synced(vec![(PartitionId::new(3), Some(9))])), [2, 1, 3, 1, 9]);
-        assert_eq!(encode(&Response::Save(SaveState::Failed("x".into())))[1..], [0, 4, 1, b'x']);
-    }
 }

@@ -1,8 +1,10 @@
-//! The messages of 5078941 for near caches are decoded to the same values, and encoded to the same bytes. The tests in
-//! `message.rs` have the bytes of the other forms.
+//! The messages of earlier releases for near caches are decoded to the same values, and encoded to the same bytes.
 
-use scatterhoard_near::{Invalidated, KeyHash};
-use scatterhoard_recorded::Transcript;
+use std::time::Duration;
+
+use scatterhoard_near::{Invalidated, InvalidationBatch, KeyHash, LeaderTerm, LogIndex, StreamId};
+use scatterhoard_recorded::{Transcript, assert_all_occur};
+use scatterhoard_ring::{Generation, PartitionId, Slot};
 use scatterhoard_wire::field::Field;
 
 use super::message::*;
@@ -25,4 +27,32 @@ fn responses_are_those_of_5078941() {
 
     let block = transcript.block("hash of the key user:1 with the seed 9, in invalidations");
     block.check_bytes("hash", &KeyHash::from_key(b"user:1", 9).bits().to_be_bytes());
+}
+
+#[test]
+fn messages_are_those_of_0_1_1() {
+    use LoadedValue::*;
+    let mut transcript = Transcript::open("0.1.1/near-cache.txt");
+    let load = LoadRequest { value_bytes_max: 300, keys: vec!["k".into(), "".into()] };
+    transcript.check_layouts("load request", &[load]);
+    let value = Value { ttl: Some(Duration::from_millis(1500)), value: "v".into() };
+    let values = vec![Unavailable, Absent, Uncacheable, value];
+    assert_all_occur!(values; Unavailable, Absent, Uncacheable, Value { .. });
+    transcript.check_layouts("load response", &[LoadResponse { values }]);
+
+    let partition = PartitionId::new(513);
+    let stream = StreamId::new(4);
+    let partitions =
+        [None, Some(stream)].map(|stream| PollPosition { partition, stream, received: 9 }).into();
+    transcript.check_layouts("poll", &[PollMessage { hold_ms: 50, partitions }]);
+    let slots = vec![Slot::new(300).unwrap()];
+    let batch = InvalidationBatch {
+        stream,
+        number: 3,
+        leader_term: LeaderTerm { generation: Generation::new(2), term: 5 },
+        log_index: LogIndex::new(77),
+        invalidations: Invalidated::Changed { keys: vec![KeyHash::new(6)], slots },
+    };
+    let partitions = [None, Some(batch)].map(|batch| PolledPartition { partition, batch }).into();
+    transcript.check_layouts("poll response", &[PollResponse { partitions }]);
 }

@@ -19,6 +19,8 @@ mod feed;
 mod links;
 mod message;
 mod poller;
+#[cfg(test)]
+mod recorded;
 mod server;
 
 use std::time::Duration;

@@ -167,30 +167,3 @@ async fn settle(client: &Client) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use scatterhoard_wire::encode;
-
-    use super::Condition::*;
-    use super::*;
-
-    #[test]
-    fn the_messages_keep_their_bytes() {
-        let conditions = vec![
-            Ids(vec![9]),
-            OtherThan(9),
-            Address(vec![9]),
-            LocalAddress(vec![9]),
-            Subscribed(true),
-            AgeSecsMin(9),
-            User(vec![9]),
-        ];
-        let request = ClientsRequest { action: Action::Unblock { with_error: true }, conditions };
-        let bytes = [2, 1, 7, 0, 1, 9, 1, 9, 2, 1, 9, 3, 1, 9, 4, 1, 5, 9, 6, 1, 9];
-        assert_eq!(encode(&request)[1..], bytes);
-        let lines = vec![(9, "a".to_owned())];
-        let response = ClientsResponse { count: 3, lines, has_more_lines: true };
-        assert_eq!(encode(&response)[1..], [3, 1, 9, 1, b'a', 1]);
-    }
-}

@@ -56,26 +56,3 @@ impl PageRequest {
         DatabaseSlot { database: self.database, slot }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use scatterhoard_wire::field::Field as _;
-
-    use super::*;
-
-    #[test]
-    fn messages_keep_their_bytes() {
-        let (database, last) = (Database::ZERO, Slot::new(5).unwrap());
-        let page = PageRequest { database, cursor: 4, last, version: 10, is_survey: true };
-        let request = PieceRequest { nonce: 2, number: 3, page }.encode();
-        assert_eq!(
-            &request[..],
-            b"\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03\0\0\0\0\0\0\0\0\x04\0\x05\x0a\x01"
-        );
-        let unsupported = vec![Bytes::from("k")];
-        let end =
-            PageEnd { next: None, keys_count: 2, tagged_count: 3, has_streams: true, unsupported };
-        let piece = Piece { end: Some(end), bytes: "rest".into() }.encode();
-        assert_eq!(&piece[..], b"\x01\0\0\0\0\x02\0\0\0\x03\x01\0\0\0\x01\0\0\0\x01krest");
-    }
-}

@@ -152,16 +152,4 @@ pub(super) async fn fetch(core: &ServerContext, node: NodeId, nonce: u64) -> Opt
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_encoding_is_stable() {
-        assert_eq!(ContinueRequest { nonce: 0x0102 }.encode(), b"\x04\0\0\0\0\0\0\x01\x02"[..]);
-        assert!(ContinueResponse { piece: None }.encode().is_empty());
-        let piece = Some(Piece { response_bytes: 9, parts: vec!["ab".into(), "c".into()] });
-        let answer = ContinueResponse { piece }.encode();
-        assert_eq!(answer, b"\0\0\0\0\0\0\0\x09abc"[..]);
-        assert_eq!(ContinueResponse::decode(&answer).unwrap().piece.unwrap().parts, ["abc"]);
-    }
-}
+mod recorded;

@@ -128,3 +128,6 @@ fn read_receipts(
     }
     Some(ReceiptsResponse { certainty, receipts })
 }
+
+#[cfg(test)]
+mod recorded;

@@ -82,26 +82,3 @@ impl Response {
         Self::reply(|out| put_error_reply(out, error))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use scatterhoard_wire::field::Field as _;
-
-    use super::*;
-
-    #[test]
-    fn messages_keep_their_bytes() {
-        let request =
-            |action| Request { database: Database::ZERO, key: "k".into(), action }.encode();
-        let other = Database::UNSHARDED_ZERO;
-        assert_eq!(request(Action::Probe)[..], [1, 0, 0, 0, 0, 1, b'k', 0]);
-        assert_eq!(request(Action::Move { to: other })[7..], [1, 16]);
-        let offer = request(Action::Offer { from: other, id: 9, image: "v".into() });
-        assert_eq!(offer[7..], [2, 16, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 1, b'v']);
-        let decisions = [MoveDecision::Inserted, MoveDecision::Exists, MoveDecision::Declined];
-        let decided = decisions.map(|decision| Response::Decided { decision }.encode());
-        assert_eq!(decided.concat(), [3, 0, 3, 1, 3, 2]);
-        let others = [Response::Retry, Response::Ready, Response::count(1)].map(|it| it.encode());
-        assert_eq!(others.concat(), b"\0\x02\x01\0\0\0\x04:1\r\n");
-    }
-}

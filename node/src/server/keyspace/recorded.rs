@@ -1,9 +1,9 @@
-//! The keyspace messages of 5078941 are decoded to the same values, and encoded to the same bytes.
+//! The keyspace messages of earlier releases are decoded to the same values, and encoded to the same bytes.
 
 use bytes::Bytes;
 use scatterhoard_pending::Statistics;
 use scatterhoard_recorded::Transcript;
-use scatterhoard_ring::PartitionId;
+use scatterhoard_ring::{PartitionId, SlotRange};
 use scatterhoard_store::{Cursor, ValueType};
 
 use super::inspect::Field;
@@ -64,16 +64,36 @@ fn exchanges() -> Vec<Exchange> {
     ]
 }
 
-#[test]
-fn keyspace_messages_are_those_of_5078941() {
-    let mut transcript = Transcript::open("5078941/keyspace.txt");
-    for (name, request, response) in exchanges() {
+fn check(transcript: &mut Transcript, exchanges: Vec<Exchange>) {
+    for (name, request, response) in exchanges {
         let block = transcript.block(name);
         block.check_bytes("request", &encode_request(PARTITION, 1750, &request));
         block.check_bytes("response", &encode_response(&response));
         assert_eq!(decode_response(block.bytes("response").into(), &request), Some(response));
         assert_eq!(decode_request(block.bytes("request").into()), Some((PARTITION, 1750, request)));
     }
+}
+
+#[test]
+fn keyspace_messages_are_those_of_0_1_1() {
+    let slots = SlotRange::new(5, 300).unwrap();
+    let limited = |change| KeyspaceRequest::Limited { slots, change: Box::new(change) };
+    let [tags, prefix] =
+        [InvalidateScope::Tags(vec!["t".into()]), InvalidateScope::Prefix("p".into())]
+            .map(|scope| limited(KeyspaceRequest::Invalidate(scope)));
+    let exchanges = vec![
+        ("flush some slots", limited(KeyspaceRequest::Flush), Ok(KeyspaceReply::Flushed)),
+        ("invalidate tags in some slots", tags, Ok(KeyspaceReply::Invalidated(0))),
+        ("invalidate prefix in some slots", prefix, Ok(KeyspaceReply::Invalidated(7))),
+        ("flush, disks behind", KeyspaceRequest::Flush, Err(KeyspaceError::DisksBehind)),
+    ];
+    check(&mut Transcript::open("0.1.1/keyspace.txt"), exchanges);
+}
+
+#[test]
+fn keyspace_messages_are_those_of_5078941() {
+    let mut transcript = Transcript::open("5078941/keyspace.txt");
+    check(&mut transcript, exchanges());
 
     // The fields of this response are private.
     let (block, request) = (transcript.block("top keys"), KeyspaceRequest::TopKeys { count: 20 });

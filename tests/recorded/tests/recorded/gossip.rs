@@ -43,8 +43,8 @@ fn meta(node: u8) -> NodeMeta {
     }
 }
 
-async fn start(net: Arc<dyn Network>, node: u8, seeds: Vec<SocketAddr>) -> Gossip {
-    let config = GossipConfig {
+fn config(node: u8, seeds: Vec<SocketAddr>) -> GossipConfig {
+    GossipConfig {
         cluster: ClusterId::new(7),
         node: NodeId::new(node.into()),
         incarnation_ms: 1_800_000_000_000,
@@ -53,8 +53,11 @@ async fn start(net: Arc<dyn Network>, node: u8, seeds: Vec<SocketAddr>) -> Gossi
         seeds,
         interval: GossipConfig::INTERVAL,
         secret: Some(Secret::parse(b"recorded").expect("not empty")),
-    };
-    Gossip::start(net, config, meta(node)).await.expect("the address is free")
+    }
+}
+
+async fn start(net: Arc<dyn Network>, node: u8, seeds: Vec<SocketAddr>) -> Gossip {
+    Gossip::start(net, config(node, seeds), meta(node)).await.expect("the address is free")
 }
 
 #[tokio::test(start_paused = true)]
@@ -102,4 +105,27 @@ async fn a_node_of_an_earlier_release_gets_the_texts_that_it_needs() {
             assert!(is_sent, "{key} of node {node}: {}", delta.escape_ascii());
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn encrypted_datagrams_of_0_1_1_are_read_and_answered() {
+    let mut transcript = Transcript::open("0.1.1/gossip.txt");
+    let mut blocks = transcript.blocks();
+    let sender = blocks.next().unwrap();
+    let cluster = ClusterId::new(u128::from_be_bytes(sender.bytes("cluster").try_into().unwrap()));
+    let node = NodeId::new(u64::from_be_bytes(sender.bytes("node").try_into().unwrap()));
+    let net = Arc::new(MemoryNet::default());
+    let socket = net.bind_udp(addr(2)).await.unwrap();
+    let config = GossipConfig { cluster, ..config(1, Vec::new()) };
+    let gossip = Gossip::start_with_encryption(net, config, meta(1), || true).await.unwrap();
+    for block in blocks {
+        let millis = block.input().strip_prefix("after ").unwrap().parse().unwrap();
+        sleep(Duration::from_millis(millis)).await;
+        socket.send_to(&block.bytes("datagram"), addr(1)).await.unwrap();
+    }
+    let seen = gossip.views().borrow().alive.get(&node).expect("it is alive").meta.clone();
+    sender.check("labels", &format!("{} {} {}", seen.name, seen.zone, seen.version));
+    let mut buffer = vec![0; 1 << 16];
+    let (length, _) = socket.recv_from(&mut buffer).await.unwrap();
+    sender.check_bytes("answer", &buffer[..length]);
 }

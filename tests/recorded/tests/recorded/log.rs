@@ -9,6 +9,8 @@
 //! | `entry DESCRIPTION` | the recorded entry, for steps that no single command produces |
 //! | `replace FROM TO` | the image of one key replaces another key, as in a `COPY` between two slots |
 //! | `advance MILLISECONDS` | later entries have a later time |
+//! | `version 2` | later commands are in entries of this version |
+//! | `child FIRST END` | a reshape: the log continues in a child with these slots |
 //! | `piece` | the next piece of a snapshot; after the last one, its receiver applies the log as well |
 //! | `receipts TIME NONCE` | the recorded replies to a forwarded request |
 //!
@@ -24,10 +26,10 @@ use std::path::PathBuf;
 use scatterhoard_command::{Command, keys_of_write, parse};
 use scatterhoard_recorded::{Block, Transcript, from_hex, to_hex};
 use scatterhoard_resp::Args;
-use scatterhoard_ring::SlotRange;
+use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
-    LeaseToken, LogEntry, LoggedStep, RecordedReply, Reply, RequestId, SnapshotInstall, Store,
-    UnixMillis,
+    EntryVersion, LeaseToken, LogEntry, LoggedStep, RecordedReply, Reply, RequestId,
+    SnapshotInstall, Store, UnixMillis,
 };
 
 use self::digest::{Keys, digest, read, summary};
@@ -73,6 +75,7 @@ struct Replicas {
     keys: Keys,
     index: u64,
     now: UnixMillis,
+    version: EntryVersion,
 }
 
 fn store() -> Store {
@@ -90,6 +93,7 @@ impl Replicas {
             keys: Keys::new(),
             index: 0,
             now: START,
+            version: EntryVersion::V1,
         }
     }
 
@@ -98,6 +102,11 @@ impl Replicas {
         let number = |word: &str| word.parse::<u64>().expect("a number");
         match input.split(' ').collect::<Vec<_>>()[..] {
             ["advance", millis] => self.now = self.now.plus(number(millis)),
+            ["version", "2"] => self.version = EntryVersion::V2,
+            ["child", first, end] => {
+                let slots = SlotRange::new(number(first) as u16, number(end) as u16);
+                self.start_child(block, slots.expect("a range"));
+            }
             ["piece"] => self.send_piece(block),
             ["receipts", time, nonce] => {
                 let time = UnixMillis::new(number(time));
@@ -131,7 +140,7 @@ impl Replicas {
                 if is_derived {
                     encoding::derived(self.now, &write)
                 } else {
-                    encoding::entry(self.now, write)
+                    encoding::entry(self.version, self.now, write)
                 }
             }
         };
@@ -167,9 +176,22 @@ impl Replicas {
         replies
     }
 
+    fn start_child(&mut self, block: &mut Block, slots: SlotRange) {
+        self.index += 1;
+        for store in [&mut self.leader, &mut self.sender].into_iter().chain(&mut self.receiver) {
+            *store = Store::from_parents(slots, self.index, &mut [&mut *store]);
+        }
+        self.keys.retain(|key| slots.contains(Slot::for_key(key)));
+        self.check_digests(block);
+    }
+
     fn check_digests(&self, block: &mut Block) {
         for store in [Some(&self.leader), self.receiver.as_ref()].into_iter().flatten() {
             block.check("digest", &digest(store, &self.keys));
+            if store.seal().is_some() || block.get("seal").is_some() {
+                let attempt = store.seal().unwrap_or_default();
+                block.check("seal", &format!("{} {}", attempt.generation.number(), attempt.index));
+            }
         }
     }
 

@@ -1,6 +1,8 @@
 //! Whole nodes of this build send the requests that nodes of 5078941 sent in the same situations, and give the same
 //! responses. This covers the senders, and the messages that have no codec of their own.
 
+mod version_2;
+
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -35,6 +37,18 @@ fn addr(node: u8, port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, node], port))
 }
 
+fn config(number: u8) -> Config {
+    Config {
+        name: Some(format!("n{number}")),
+        listen: addr(number, LISTEN),
+        any_key: addr(number, ANY_KEY),
+        http: addr(number, HTTP),
+        peer: addr(number, PEER_PORT),
+        partitions: 1,
+        ..Config::default()
+    }
+}
+
 struct Cluster {
     net: MemoryNet,
     wall: Arc<SimulatedClock>,
@@ -44,21 +58,19 @@ struct Cluster {
 impl Cluster {
     async fn add(&mut self, number: u8) {
         let config = Config {
-            name: Some(format!("n{number}")),
-            listen: addr(number, LISTEN),
-            any_key: addr(number, ANY_KEY),
-            http: addr(number, HTTP),
-            peer: addr(number, PEER_PORT),
             join: self.nodes.iter().map(|(other, _)| addr(*other, PEER_PORT).to_string()).collect(),
-            partitions: 1,
             any_key_reads: AnyKeyReads::Near,
             cluster_version_max: ClusterVersion::FIRST,
-            ..Config::default()
+            ..config(number)
         };
-        let (net, wall) = (Arc::new(self.net.clone()), Arc::clone(&self.wall));
-        let environment = Environment { net, wall, seed: number.into(), state_dir: None };
-        self.nodes.push((number, Node::start(config, environment).await.expect("it starts")));
+        self.nodes.push((number, self.start(config, number.into()).await));
         sleep(SETTLING_TIME).await;
+    }
+
+    async fn start(&self, config: Config, seed: u64) -> Node {
+        let (net, wall) = (Arc::new(self.net.clone()), Arc::clone(&self.wall));
+        let environment = Environment { net, wall, seed, state_dir: None };
+        Node::start(config, environment).await.expect("it starts")
     }
 
     async fn client(&self, node: u8, port: u16) -> Client {

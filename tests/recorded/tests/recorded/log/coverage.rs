@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scatterhoard_pending::{ColumnOperation, Operation, Request, Value};
-use scatterhoard_recorded::Transcript;
+use scatterhoard_pending::{ColumnOperation, Operation, Request, RequestV2, Value};
+use scatterhoard_recorded::{Transcript, assert_all_occur};
 use scatterhoard_store::{CorruptEntry, LogEntry, LoggedStep, Step, Write};
 
 use super::{HEADER_BYTES, files};
@@ -52,12 +52,11 @@ fn every_code_of_every_enum_in_a_step_is_recorded() {
     assert_eq!(missing, [], "no recorded entry has these codes");
 }
 
-/// Asserts that each pattern matches one of the values. Does not compile unless the patterns are exhaustive.
-macro_rules! assert_all_occur {
-    ($values:expr; $($pattern:pat),+) => {
-        $values.iter().for_each(|value| match value { $($pattern => {})+ });
-        $(assert!($values.iter().any(|it| matches!(it, $pattern)), "{}", stringify!($pattern));)+
-    };
+#[test]
+fn every_version_of_an_entry_is_recorded() {
+    let recorded = BTreeSet::from_iter(entries().iter().map(|entry| entry[0]));
+    let is_known = |&first: &u8| LogEntry::parse(&[first]).err() != LogEntry::parse(&[0]).err();
+    assert_eq!(recorded, (0..=u8::MAX).filter(is_known).collect());
 }
 
 #[test]
@@ -68,7 +67,7 @@ fn every_request_to_a_bucket_is_recorded() {
     for step in steps {
         let LoggedStep::Write(Step { write, .. }) = step.unwrap() else { continue };
         let Write::UpdatePending { request, .. } = write else { continue };
-        let request = Request::decode(request).unwrap();
+        let RequestV2::V1(request) = RequestV2::decode(request).unwrap() else { continue };
         if let Request::Write { operations: written, .. } = &request {
             operations.extend(written.iter().map(|(_, operation)| operation.clone()));
         }

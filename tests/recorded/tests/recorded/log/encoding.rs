@@ -1,18 +1,18 @@
 //! Log entries as this build encodes them.
 
 use scatterhoard_command::slot_of_write;
-use scatterhoard_pending::Request;
+use scatterhoard_pending::RequestV2;
 use scatterhoard_ring::Slot;
 use scatterhoard_store::{
     EntryVersion, LogEntry, LoggedStep, Overlay, ReplaceCause, Reply, Step, Store, UnixMillis,
-    Write, encode_flush, encode_header, encode_header_of, encode_invalidate_prefix_in,
-    encode_invalidate_tag, encode_receipt, encode_step,
+    Write, encode_flush, encode_header_of, encode_invalidate_prefix_in, encode_invalidate_tag,
+    encode_receipt, encode_seal, encode_step,
 };
 
 /// An entry with one step.
-pub(super) fn entry(now: UnixMillis, write: Write<'_>) -> Vec<u8> {
+pub(super) fn entry(version: EntryVersion, now: UnixMillis, write: Write<'_>) -> Vec<u8> {
     let mut entry = Vec::new();
-    encode_header(&mut entry, now);
+    encode_header_of(version, &mut entry, now);
     let slot = slot_of_write(&write).expect("its keys are in one slot");
     encode_step(&mut entry, &Step { slot, write });
     entry
@@ -36,14 +36,21 @@ pub(super) fn replace(store: &Store, now: UnixMillis, from: &str, to: &str) -> V
     overlay.prepare(store, to, &copy);
     assert_eq!(overlay.write(&copy, 0), Reply::Int(1));
     let image = overlay.image_after(to, 0).ok().flatten().expect("it was copied");
-    entry(now, Write::Replace { key: to, image: &image, cause: ReplaceCause::Copy })
+    entry(
+        EntryVersion::V1,
+        now,
+        Write::Replace { key: to, image: &image, cause: ReplaceCause::Copy },
+    )
 }
 
 /// Decodes an entry and encodes it again. Also checks this for its requests to buckets, and for their replies.
 pub(super) fn encoded_again(entry: &[u8], replies: &[Reply<'_>]) -> Vec<u8> {
     let version = if entry[0] == 1 { EntryVersion::V1 } else { EntryVersion::V2 };
     let (entry, mut out) = (LogEntry::parse(entry).expect("a valid entry"), Vec::new());
-    encode_header_of(version, &mut out, entry.timestamp());
+    match entry.seal() {
+        Some(attempt) => encode_seal(&mut out, entry.timestamp(), attempt),
+        None => encode_header_of(version, &mut out, entry.timestamp()),
+    }
     for (step, reply) in entry.steps().zip(replies) {
         match step.expect("a valid step") {
             LoggedStep::Write(step) => {
@@ -66,7 +73,7 @@ pub(super) fn encoded_again(entry: &[u8], replies: &[Reply<'_>]) -> Vec<u8> {
 fn check_pending(request: &[u8], reply: &Reply<'_>) {
     let Reply::Bulk(reply) = reply else { panic!("{reply:?} is not the reply of a bucket") };
     let mut out = Vec::new();
-    Request::decode(request).expect("a valid request").encode(&mut out);
+    RequestV2::decode(request).expect("a valid request").encode(&mut out);
     scatterhoard_pending::Reply::decode(reply).expect("a valid reply").encode(&mut out);
     assert!(out == [request, reply].concat(), "a request or reply has another encoding");
 }

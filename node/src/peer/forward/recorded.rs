@@ -1,0 +1,49 @@
+//! The recorded messages of a leader with the outcomes of forwarded commands.
+
+use bytes::Bytes;
+use scatterhoard_recorded::{Transcript, assert_all_occur};
+use scatterhoard_ring::Slot;
+
+use super::message::{ForwardResponse, OutcomeForm};
+use crate::outcome::ErrorKind::*;
+use crate::outcome::Outcome::{self, Cancelled, Done, NotCommitted, NotDone, Redirect};
+use crate::outcome::ReplyKind::{Error, Null, Value, Zero};
+
+#[test]
+fn messages_are_those_of_0_1_1() {
+    let mut transcript = Transcript::open("0.1.1/outcomes.txt");
+    let encode = |(outcome, reply): &(Outcome, Bytes)| {
+        let mut response = ForwardResponse::new(OutcomeForm::Typed);
+        response.push(*outcome, &mut reply.clone(), reply.len());
+        response.into_parts().concat()
+    };
+    let decode = |bytes: &[u8]| ForwardResponse::decode(&Bytes::copy_from_slice(bytes), 1)?.pop();
+    let errors = [
+        Other,
+        WrongType,
+        KeyExists,
+        Moved,
+        Unavailable,
+        Busy,
+        TooFewReplicas,
+        OutOfMemory,
+        InDoubt,
+    ];
+    assert_all_occur!(errors;
+        Other, WrongType, KeyExists, Moved, Unavailable, Busy, TooFewReplicas, OutOfMemory, InDoubt);
+    let errors = errors.map(|kind| (Done(Error(kind)), "-x\r\n".into()));
+    transcript.check_each("errors", &errors, encode, decode);
+    let replies = [(Value, "+OK\r\n"), (Null, "_\r\n"), (Zero, ":0\r\n")]
+        .map(|(kind, reply)| (Done(kind), reply.into()));
+    transcript.check_each("other replies", &replies, encode, decode);
+    let redirect = Redirect(Slot::new(300).unwrap());
+    let others =
+        [redirect, NotDone, Cancelled, NotCommitted, Outcome::InDoubt].map(|it| (it, Bytes::new()));
+    transcript.check_each("without a reply", &others, encode, decode);
+    // It shares its bytes with an outcome that permits a retry.
+    assert_eq!(decode(&encode(&others[4])).unwrap().0, Outcome::InDoubt);
+
+    let all = Vec::from_iter(errors.iter().chain(&replies).chain(&others).map(|it| it.0));
+    assert_all_occur!(all;
+        Done(Value | Null | Zero | Error(_)), Redirect(_), NotDone, Cancelled, NotCommitted, Outcome::InDoubt);
+}

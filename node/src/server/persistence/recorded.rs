@@ -1,0 +1,24 @@
+//! The recorded messages of saves and `WAITAOF`.
+
+use scatterhoard_recorded::{Transcript, Variants};
+use serde_json::json;
+
+use super::{DiskRequest, Response};
+
+#[test]
+fn messages_are_those_of_0_1_1() {
+    let mut transcript = Transcript::open("0.1.1/disk.txt");
+    let mut variants = Variants::default();
+    let requests = json!([
+        {"BeginSave": "Now"}, {"BeginSave": "Scheduled"}, {"BeginSave": "Rewrite"},
+        {"PollSave": 7}, {"Synced": [[3, 9], [4, null]]},
+    ]);
+    transcript.check_serde::<DiskRequest>("requests", &mut variants, requests);
+    let counts = json!({"has_leader": true, "followers_count": 2});
+    let responses = json!([
+        {"Save": {"Running": 7}}, {"Save": {"Scheduled": 8}}, {"Save": "Done"}, {"Save": "Busy"},
+        {"Save": {"Failed": "x"}}, {"Synced": [[3, {"generation": 4, "index": 9, "counts": counts}]]},
+    ]);
+    transcript.check_serde::<Response>("responses", &mut variants, responses);
+    variants.assert_complete();
+}
