@@ -27,5 +27,3 @@ pub mod throughput;
 pub mod transactions;
 pub mod verdict;
 pub mod workload;
-
-pub use scatterhoard_launch::postgres;

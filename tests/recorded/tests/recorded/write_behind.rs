@@ -6,7 +6,7 @@
 use std::fs;
 use std::sync::Arc;
 
-use scatterhoard_chaos::postgres::Postgres;
+use scatterhoard_launch::postgres::Postgres;
 use scatterhoard_pending::{
     Batch, BatchNumber, BatchRow, Changes, Identifier, Operation, Row, Value, WorkerToken,
 };
