@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_api::{DataFolder, PersistenceStatus};
-use scatterhoard_ring::{ClusterMap, Persistence, PersistenceMode};
+use scatterhoard_ring::{ClusterMap, Persistence};
 
 use crate::admin::context::AdminContext;
 use crate::admin::status;
@@ -136,7 +136,7 @@ fn loading_text(loads: &[LoadProgress]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use scatterhoard_replication::copy::{FileError, FileProgress};
-    use scatterhoard_ring::{GroupId, PartitionId};
+    use scatterhoard_ring::{GroupId, PartitionId, PersistenceMode};
     use tokio::time::Instant;
 
     use super::*;
