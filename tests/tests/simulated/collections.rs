@@ -9,7 +9,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use scatterhoard_tests::sim::{Cluster, Connection, Port, Task, getrandom};
 
 use super::databases::{connect, leader_of, send};
-use super::random::{run_seeds, seeds, single_seed};
+use super::random::{run_campaign, seeds, single_seed};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -188,7 +188,7 @@ fn writes_to_several_slots_have_the_same_effect_on_all_replicas() {
 #[test]
 fn random_runs_lose_no_element_and_leave_equal_replicas() {
     let (from, count) = seeds("COLLECTION_SEEDS", SEEDS_COUNT);
-    run_seeds("collections", from, count);
+    run_campaign("collections", from..from + count, &[]);
 }
 
 /// The test above and `scripts/mutants` run this in separate processes.

@@ -5,6 +5,7 @@
 //! With `RESHAPES=1`, partitions split and merge in all runs instead of in every third.
 //! Each run has its own process: otherwise it would not be reproducible.
 
+use std::ops::Range;
 use std::process::{Command, Output};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,12 +24,8 @@ const RUN_SEED: &str = "RANDOM_RUN_SEED";
 /// Number of parallel runs.
 const WORKERS_COUNT: usize = 2;
 
-/// Number of runs after which every planned event must have occurred.
-const SEEDS_COUNT_FOR_COVERAGE: u64 = 200;
-
-/// Maximum number of planned events that have not occurred after the default number of runs: some occur in only one of
-/// thirty.
-const UNTESTED_COUNT_MAX: usize = 6;
+/// Limit of the runs that a campaign adds for planned events that have not occurred.
+const EXTRA_SEEDS_COUNT_MAX: u64 = 140;
 
 /// Names of all planned faults and their expected effects in [`Coverage`]. An event that never occurs was not
 /// tested.
@@ -147,18 +144,12 @@ const IN_FIRST_SEEDS: [&str; 29] = [
 #[test]
 fn random_runs_are_linearizable_and_violate_no_invariant() {
     let (from, count) = seeds("SEEDS", SEEDS_COUNT);
-    let counts = run_seeds("random", from, count);
-    let require = |events: &[&str], untested_count_max: usize| {
-        let untested: Vec<_> = events.iter().filter(|what| counts.get(what) == 0).collect();
-        assert!(untested.len() <= untested_count_max, "not tested: {untested:?}");
+    let planned: &[&str] = match count {
+        SEEDS_COUNT.. => &PLANNED,
+        FIRST_SEEDS_COUNT.. if from == 0 => &IN_FIRST_SEEDS,
+        _ => &IN_EVERY_RUN,
     };
-    require(&IN_EVERY_RUN, 0);
-    if from == 0 && count >= FIRST_SEEDS_COUNT {
-        require(&IN_FIRST_SEEDS, 0);
-    }
-    if count >= SEEDS_COUNT {
-        require(&PLANNED, if count >= SEEDS_COUNT_FOR_COVERAGE { 0 } else { UNTESTED_COUNT_MAX });
-    }
+    run_campaign("random", from..from + count, planned);
 }
 
 #[test]
@@ -210,16 +201,36 @@ pub(super) fn seeds(variable: &str, default_count: u64) -> (u64, u64) {
     }
 }
 
-/// Executes the runs of a module, which must all pass. Returns the sums of their event counts.
-pub(super) fn run_seeds(module: &str, from: u64, count: u64) -> Coverage {
-    let next = AtomicU64::new(from);
+/// Executes the runs of a module, which must all pass. Continues with the next seeds until each planned event has occurred,
+/// because the runs that have a rare one change with the server.
+pub(super) fn run_campaign(module: &str, seeds: Range<u64>, planned: &[&str]) {
+    let untested =
+        |counts: &Coverage| Vec::from_iter(planned.iter().filter(|what| counts.get(what) == 0));
+    let mut counts = run_seeds(module, seeds.clone());
+    for first in (seeds.end..seeds.end + EXTRA_SEEDS_COUNT_MAX).step_by(WORKERS_COUNT) {
+        if untested(&counts).is_empty() {
+            break;
+        }
+        println!("more runs for {:?}", untested(&counts));
+        counts.merge(&run_seeds(module, first..first + WORKERS_COUNT as u64));
+    }
+    println!("what happened:");
+    for (what, count) in counts.iter() {
+        println!("{count:>9} {what}");
+    }
+    assert!(untested(&counts).is_empty(), "not tested: {:?}", untested(&counts));
+}
+
+/// Executes runs, which must all pass. Returns the sums of their event counts.
+fn run_seeds(module: &str, seeds: Range<u64>) -> Coverage {
+    let next = AtomicU64::new(seeds.start);
     let (failed, counts) = (Mutex::new(Vec::new()), Mutex::new(Coverage::default()));
     std::thread::scope(|scope| {
         for _ in 0..WORKERS_COUNT {
             scope.spawn(|| {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= from + count {
+                    if seed >= seeds.end {
                         return;
                     }
                     match report_result(module, seed, &run_in_process(module, seed)) {
@@ -230,14 +241,9 @@ pub(super) fn run_seeds(module: &str, from: u64, count: u64) -> Coverage {
             });
         }
     });
-    let counts = counts.into_inner().expect("nobody panicked");
-    println!("what happened:");
-    for (what, count) in counts.iter() {
-        println!("{count:>9} {what}");
-    }
     let failed = failed.into_inner().expect("nobody panicked");
     assert!(failed.is_empty(), "these seeds failed: {failed:?}");
-    counts
+    counts.into_inner().expect("nobody panicked")
 }
 
 fn run_in_process(module: &str, seed: u64) -> Output {

@@ -6,12 +6,12 @@
 use scatterhoard_check::failure::Failure::History;
 use scatterhoard_tests::sim::{getrandom, random_run};
 
-use super::random::{run_seeds, seeds, single_seed};
+use super::random::{run_campaign, seeds, single_seed};
 
 /// Default number of runs. `scripts/test --long` executes more.
 const SEEDS_COUNT: u64 = 6;
 
-/// Events that must occur within the default number of runs.
+/// Events that must occur, unless there are fewer runs than the default.
 const PLANNED: [&str; 4] = [
     "proposers held past deadlines",
     "proposers held across terms",
@@ -22,9 +22,8 @@ const PLANNED: [&str; 4] = [
 #[test]
 fn random_runs_are_strictly_serializable() {
     let (from, count) = seeds("TRANSACTION_SEEDS", SEEDS_COUNT);
-    let counts = run_seeds("transactions", from, count);
-    let untested: Vec<_> = PLANNED.iter().filter(|what| counts.get(what) == 0).collect();
-    assert!(count < SEEDS_COUNT || untested.is_empty(), "not tested: {untested:?}");
+    let planned: &[&str] = if count < SEEDS_COUNT { &[] } else { &PLANNED };
+    run_campaign("transactions", from..from + count, planned);
 }
 
 /// The test above and `scripts/mutants` run this in separate processes.

@@ -54,6 +54,8 @@ impl Load {
         let mut rng = StdRng::seed_from_u64(!seed);
         let policy = *Policy::ALL.choose(&mut rng).expect("there are some");
         match rng.random_range(0..10) {
+            // The only policy that refuses writes.
+            0..3 if is_full => Self::Full(Policy::NoEviction),
             _ if is_full => Self::Full(policy),
             0..3 => Self::Large,
             3..5 => Self::Expiring,

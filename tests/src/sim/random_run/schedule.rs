@@ -318,6 +318,8 @@ fn draw_pause_point(rng: &mut StdRng, faults: &mut [Fault]) -> Option<Failpoint>
             faults[at] = fault;
             point
         }),
+        // No fault leads to it reliably.
+        3 => Some(Failpoint::AfterReadIndex),
         _ => None,
     }
 }

@@ -4,18 +4,15 @@
 
 use scatterhoard_tests::sim::random_run;
 
-use crate::random::{check_run, run_seeds, seeds};
+use crate::random::{check_run, run_campaign, seeds};
 
-/// Default number of runs: one in `always`, one in `everysec`. `scripts/test --long` executes more.
-const SEEDS_COUNT: u64 = 2;
+/// Default number of runs: enough for each mode. `scripts/test --long` executes more.
+const SEEDS_COUNT: u64 = 4;
 
-/// Number of runs after which every planned event must have occurred.
-const SEEDS_COUNT_FOR_COVERAGE: u64 = 100;
-
-/// Events that occur within the default number of runs.
-const FREQUENT: [&str; 2] = ["power cuts with unsynced writes", "controller generations created"];
-
-const PLANNED: [&str; 13] = [
+/// Events that must occur, unless there are fewer runs than the default.
+const PLANNED: [&str; 15] = [
+    "power cuts with unsynced writes",
+    "controller generations created",
     "PowerCut of all nodes",
     "PowerCut of some nodes",
     "Kill of all nodes",
@@ -34,12 +31,8 @@ const PLANNED: [&str; 13] = [
 #[test]
 fn random_runs_with_disks_keep_the_promise_of_their_mode() {
     let (from, count) = seeds("DISK_SEEDS", SEEDS_COUNT);
-    let counts = run_seeds("persistence::random", from, count);
-    for (events, count_min) in [(&FREQUENT[..], SEEDS_COUNT), (&PLANNED, SEEDS_COUNT_FOR_COVERAGE)]
-    {
-        let untested = Vec::from_iter(events.iter().filter(|what| counts.get(what) == 0));
-        assert!(count < count_min || untested.is_empty(), "not tested: {untested:?}");
-    }
+    let planned: &[&str] = if count < SEEDS_COUNT { &[] } else { &PLANNED };
+    run_campaign("persistence::random", from..from + count, planned);
 }
 
 /// The test above runs this in separate processes.
