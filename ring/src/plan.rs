@@ -128,6 +128,10 @@ pub fn known_to_all(map: &ClusterMap, informed: &BTreeMap<NodeId, Epoch>) -> BTr
 /// A leaving member keeps a replica that no other member can take, if the partition would otherwise have
 /// fewer replicas than the remaining members could hold, or than writes need. A departing member gives it up.
 ///
+/// The initial replica of a recovered partition stays until its generation reports, even on a departing member. Only the
+/// placement names its node, and [`quorum_status`](crate::quorum_status) would otherwise replace a generation that can
+/// still begin to serve.
+///
 /// Slow members get new replicas only if no healthy member can take them, or for zones; never for balance. They
 /// lead only where no healthy member can. They keep their replicas until they have been slow for long: while a
 /// partition needs the vote of a slow member, the failure of one other member stops its writes. If at least half

@@ -165,8 +165,16 @@ fn unopened_children(
     origin.voters.iter().filter(is_unopened).map(|voter| (voter.node, info(voter))).collect()
 }
 
-/// Returns true if the node of this generation's initial replica answered, and the group has not been created
-/// yet.
+impl ClusterMap {
+    /// The initial replica of a recovered partition, while it is in the placement.
+    pub(crate) fn recovering_replica(&self, group: GroupId) -> Option<Replica> {
+        let GroupId::Partition(id) = group else { return None };
+        let partition = self.partitions.get(&id).filter(|it| it.generation > Generation::new(1))?;
+        partition.placement.replicas.iter().copied().find(|it| it.id == partition.initial_replica)
+    }
+}
+
+/// Returns true if the node of this generation's initial replica answered before the group was created.
 fn is_bootstrapping(
     map: &ClusterMap,
     group: GroupId,
@@ -176,7 +184,9 @@ fn is_bootstrapping(
     let GroupId::Partition(id) = group else { return false };
     let Some(partition) = map.partitions.get(&id) else { return false };
     let bootstrap_node = partition.placement.node_of(partition.initial_replica);
-    reports.epoch().is_none()
+    // The answers have different ages: a learner may know the group, although this node had not opened it yet.
+    let is_unopened = |initial: Replica| reports.current().all(|it| it.replica != initial.id);
+    (reports.epoch().is_none() || map.recovering_replica(group).is_some_and(is_unopened))
         && bootstrap_node.is_some_and(|node| evidence.replicas_by_node.contains_key(&node))
 }
 
@@ -322,6 +332,28 @@ mod tests {
         let info =
             ClusterReplicaInfo { terminated, ..evidence([partial, replica_on(&map, 5, 90)]) };
         assert_eq!(status_of(&map, &info), lost(Some(5)));
+    }
+
+    #[test]
+    fn an_answer_from_before_the_initial_replica_was_opened_proves_no_loss() {
+        let mut map = three_of_four();
+        let (partition, generation) = (PartitionId::new(0), Generation::new(2));
+        apply_change(
+            &mut map,
+            MapChange::RecoverPartition { partition, generation, survivor: node(3) },
+        );
+        let first_membership = replica_on(&map, 3, 1).1.remove(0).configurations;
+        apply_change(&mut map, set_placement(p0(), &[3, 4], Some(3)));
+        let mut learner = replica_on(&map, 4, 5);
+        learner.1[0].configurations = first_membership;
+        let mut info =
+            evidence([without_replicas(1), without_replicas(2), without_replicas(3), learner]);
+        assert_eq!(status_of(&map, &info), QuorumStatus::Available);
+
+        info.replicas_by_node.remove(&node(3));
+        assert_eq!(status_of(&map, &info), unknown([3]));
+        info.terminated.insert(node(3));
+        assert_eq!(status_of(&map, &info), lost(Some(4)));
     }
 
     #[test]

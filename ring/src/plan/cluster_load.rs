@@ -179,6 +179,12 @@ impl<'a> ClusterLoad<'a> {
         self.cluster_map.members.get(&node).is_some_and(|it| it.state == MemberState::Active)
     }
 
+    /// Returns true if the node has the initial replica of a recovered partition, and no report shows that it has begun.
+    pub(super) fn is_starting(&self, group: GroupId, node: NodeId) -> bool {
+        self.report(group).is_none()
+            && self.cluster_map.recovering_replica(group).is_some_and(|it| it.node == node)
+    }
+
     /// Returns true if the node is slow, even if most others are slow too.
     pub(super) fn is_slow(&self, node: NodeId) -> bool {
         self.observed.slow.contains(&node)

@@ -32,7 +32,8 @@ pub(super) fn remove_surplus_replica(cluster_load: &ClusterLoad<'_>) -> Option<M
             return None;
         }
         let leader = placement.leader_node().or_else(|| cluster_load.reported_leader(group));
-        let surplus = nodes.iter().copied().max_by_key(|&node| {
+        let removable = placement.nodes().filter(|&node| !cluster_load.is_starting(group, node));
+        let surplus = removable.max_by_key(|&node| {
             let zone_count = cluster_load.count_in_zone(&nodes, cluster_load.zone(node));
             let load = cluster_load.load(group, node);
             (leader != Some(node), zone_count, load, cluster_load.rank(group, node))
@@ -46,7 +47,7 @@ pub(super) fn remove_surplus_replica(cluster_load: &ClusterLoad<'_>) -> Option<M
 /// whose replica no other node can take.
 fn restored_nodes(load: &ClusterLoad<'_>, group: GroupId, placement: &Placement) -> Vec<NodeId> {
     let (mut nodes, mut leaving): (Vec<_>, Vec<_>) =
-        placement.nodes().partition(|&node| load.is_active(node));
+        placement.nodes().partition(|&node| load.is_active(node) || load.is_starting(group, node));
     let (target_count, attainable_count) =
         (replicas_wanted(load, group, &nodes), replicas_attainable(load, group, &nodes));
     while nodes.len() < target_count {

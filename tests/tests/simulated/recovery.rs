@@ -4,8 +4,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_check::history::{Action, Answer};
 use scatterhoard_check::linear;
+use scatterhoard_replication::failpoints::Failpoint;
+use scatterhoard_ring::{ClusterVersion, PersistenceMode};
 use scatterhoard_tests::sim::{Cluster, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -79,6 +82,30 @@ fn log_entries_beyond_the_known_commit_index_are_recovered() {
     cluster.wait_stable();
     assert_eq!(cluster.get("k"), Some("v1".to_owned()));
     assert_linearizable(&cluster);
+}
+
+#[test]
+fn a_survivor_that_leaves_before_its_generation_serves_is_not_replaced() {
+    let builder = || Cluster::builder(3).partitions(1).replace_after(60 * SECOND);
+    let with_disks = builder().persistence(PersistenceMode::EverySecond);
+    for builder in [builder(), with_disks.version_max(ClusterVersion::new(2))] {
+        let mut cluster = builder.build(46);
+        cluster.set("k", "v").acked();
+        cluster.wait(SECOND);
+        cluster.hold_tasks_at(3, Failpoint::BeforeBootstrap);
+        [1, 2].into_iter().for_each(|node| cluster.kill(node));
+        [1, 2].into_iter().for_each(|node| cluster.restart(node));
+        cluster.wait_until("n3 is to continue the partition", |it| it.generation_of("k") == 2);
+        cluster.wait_until("n3 is drained", |it| it.drain(3, 3));
+        cluster.wait(10 * SECOND);
+        assert_eq!(cluster.generation_of("k"), 2, "{Durability} it is recovered twice");
+        assert!(cluster.leaders_of("k").is_empty(), "the generation has not begun");
+
+        cluster.resume(3);
+        cluster.wait_until("n3 has left", |it| it.members_known_to(1) == 2 && it.is_stable());
+        assert_eq!(cluster.get("k"), Some("v".to_owned()));
+        assert_eq!(cluster.generation_of("k"), 2);
+    }
 }
 
 #[test]
