@@ -69,6 +69,8 @@ mod redis_conf;
 #[cfg(feature = "full")]
 mod refusals;
 #[cfg(feature = "full")]
+mod release;
+#[cfg(feature = "full")]
 mod released_names;
 #[cfg(feature = "full")]
 mod reshapes;

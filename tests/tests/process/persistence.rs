@@ -17,26 +17,77 @@ use crate::import::contents::{Server, assert_same, fill, text};
 /// Timeout for any condition. Long, because tests share a machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
+/// The way in which a process ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    Stop,
+    Kill,
+}
+
+impl End {
+    pub(crate) fn apply(self, cluster: &mut Cluster, node: usize) {
+        match self {
+            Self::Stop => assert!(cluster.stop(node).success(), "the stop of node {node}"),
+            Self::Kill => cluster.kill(node),
+        }
+    }
+}
+
 /// A cluster with a data folder for each node.
-struct Stored {
-    cluster: Cluster,
+pub(crate) struct Stored {
+    pub(crate) cluster: Cluster,
     root: TempDir,
 }
 
 impl Stored {
     fn new(nodes_count: usize, mode: &str) -> Self {
-        Self::at(Ipv4Addr::LOCALHOST, nodes_count, mode)
+        Self::of_binary(hoard_path(), nodes_count, mode, &[])
     }
 
-    fn at(ip: Ipv4Addr, nodes_count: usize, mode: &str) -> Self {
+    pub(crate) fn of_binary(binary: &Path, nodes_count: usize, mode: &str, flags: &[&str]) -> Self {
+        Self::create(binary, Ipv4Addr::LOCALHOST, nodes_count, |_, _| {
+            ["--fsync", mode].iter().chain(flags).map(|&flag| flag.to_owned()).collect()
+        })
+    }
+
+    /// `prepare` gets the number and the folder of each node before its start, and returns further flags.
+    pub(crate) fn create(
+        binary: &Path,
+        ip: Ipv4Addr,
+        nodes_count: usize,
+        prepare: impl Fn(usize, &Path) -> Vec<String>,
+    ) -> Self {
         let root = TempDir::new().expect("a temporary folder");
-        let cluster = Cluster::at_ip(ip.into(), nodes_count, |node, _| {
-            vec![format!("--data-dir={}/{node}", root.path().display()), format!("--fsync={mode}")]
+        let cluster = Cluster::create(binary, ip.into(), nodes_count, |node, _| {
+            let folder = root.path().join(node.to_string());
+            [vec![format!("--data-dir={}", folder.display())], prepare(node, &folder)].concat()
         });
         Self { cluster, root }
     }
 
-    fn folder(&self, node: usize) -> PathBuf {
+    /// Returns when the mode promises that all acknowledged writes survive a crash.
+    pub(crate) fn make_durable(&self, mode: &str) {
+        let followers_count = self.cluster.len().min(3) as i64 - 1;
+        let (line, confirmed) = match mode {
+            "always" => return,
+            "snapshot" => ("SAVE".to_owned(), Value::ok()),
+            _ => (
+                format!("WAITAOF 1 {followers_count} 0"),
+                Value::Array(vec![Value::Integer(1), Value::Integer(followers_count)]),
+            ),
+        };
+        let words = Vec::from_iter(line.split(' ').map(str::as_bytes));
+        let mut connection =
+            Connection::open(self.cluster.ports(0).any_key(), TIMEOUT).expect("it listens");
+        wait_until(&line, TIMEOUT, || connection.call(&words).expect("it answers") == confirmed);
+    }
+
+    /// Ends one node after the other.
+    pub(crate) fn end_all(&mut self, end: End) {
+        (0..self.cluster.len()).for_each(|node| end.apply(&mut self.cluster, node));
+    }
+
+    pub(crate) fn folder(&self, node: usize) -> PathBuf {
         self.root.path().join(node.to_string())
     }
 
@@ -84,7 +135,7 @@ impl Stored {
     }
 }
 
-fn files(folder: &Path) -> Vec<PathBuf> {
+pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
     let mut paths = Vec::from_iter(
         fs::read_dir(folder).expect("a folder").map(|it| it.expect("a file").path()),
     );
@@ -99,7 +150,7 @@ fn copy_folder(from: &Path, to: &Path) {
     }
 }
 
-fn check(folder: &Path) -> ToolOutput {
+pub(crate) fn check(folder: &Path) -> ToolOutput {
     tool::run(hoard_path(), [Path::new("check"), folder])
 }
 

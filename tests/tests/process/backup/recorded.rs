@@ -1,16 +1,14 @@
 //! Every release restores the backups of earlier ones. `tests/recorded/README.md` explains how to record one.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use scatterhoard_pending::{Identifier, Operation, Reply, Request, Row};
-use scatterhoard_tests::process::Cluster;
 use scatterhoard_tests::process::resp::Value;
+use scatterhoard_tests::process::{Cluster, tool};
 
-use super::{backup, open, restore};
+use super::{open, restore};
 use crate::import::contents::{Server, assert_same, text};
-
-/// Folders in `tests/recorded`. Each has the data of [`fill`], which therefore never changes.
-const RECORDINGS: [&str; 1] = ["backup-1"];
+use crate::release::{Release, V0_1_1};
 
 const LIBRARY: &str = "#!lua name=lib\nredis.register_function('seven', function() return 7 end)";
 
@@ -37,6 +35,11 @@ ACL SETUSER default -flushall
 SELECT 3
 SET string other";
 
+pub(crate) fn recording_path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("recorded").join(name)
+}
+
+/// Writes the data that each recording has, and therefore never changes.
 pub(crate) fn fill(server: &mut Server) {
     server.call(&[b"FUNCTION", b"LOAD", LIBRARY.as_bytes()]);
     // Its order depends on the hash seed.
@@ -57,16 +60,25 @@ pub(crate) fn fill(server: &mut Server) {
     }
 }
 
+/// The folder with the backup of a release. Records a missing one, and then fails.
+fn backup_of(release: Release) -> PathBuf {
+    let dir = recording_path(release.number).join("backup");
+    if !dir.exists() {
+        let cluster = Cluster::of_binary(&release.binary(), 3, &[]);
+        fill(&mut open(&cluster, 0));
+        let http = cluster.ports(0).http().to_string();
+        let args = ["backup", dir.to_str().expect("a text"), "--http", &http];
+        let _saved = tool::run(release.binary(), args).expect_success();
+        panic!("{} was missing, and is recorded now; run the test again", dir.display());
+    }
+    dir
+}
+
 #[test]
 fn recorded_backups_are_restored() {
-    for name in RECORDINGS {
+    for dir in [recording_path("backup-1"), backup_of(V0_1_1)] {
         let (old, new) = (Cluster::with_flags(1, &["--partitions", "2"]), Cluster::new(1));
         fill(&mut open(&old, 0));
-        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("recorded").join(name);
-        if !dir.exists() {
-            let _saved = backup(&old, &dir, &[]).expect_success();
-            panic!("{} was missing, and is recorded now; run the test again", dir.display());
-        }
         let out = restore(&new, &dir, &["--users"]).expect_success();
         assert!(out.contains("queue \"likes\" had 1 pending row"), "{out}");
 

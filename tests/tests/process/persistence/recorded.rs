@@ -1,79 +1,197 @@
 //! Every release starts from the data folders of earlier ones. `tests/recorded/README.md` explains how to record one.
+//!
+//! Each recording has the data of [`fill`], of [`LATER`] and of [`Unfinished::writes`], which therefore never change.
 
-use std::fs;
+mod unfinished;
+
 use std::net::Ipv4Addr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::thread;
 
 use scatterhoard_tests::process::resp::Value;
-use scatterhoard_tests::process::{Cluster, wait_until};
+use scatterhoard_tests::process::{Cluster, hoard_path};
 
-use super::{Stored, TIMEOUT, check, copy_folder, files};
-use crate::backup::recorded::fill;
+use self::unfinished::Unfinished;
+use super::{End, Stored, check, copy_folder, files};
+use crate::backup::recorded::{fill, recording_path};
 use crate::import::contents::{Server, assert_same};
+use crate::release::{Release, V0_1_1};
 
-/// Folders in `tests/recorded`. Each has the data of [`fill`] and of [`LATER`], which therefore never change.
-const RECORDINGS: [&str; 1] = ["data-1"];
 const LATER: [&str; 3] = ["SET later value", "RPUSH list b", "SREM tree m1"];
 
-/// Records a folder with snapshots, entries, and files that continue others after a recovery and after a split.
-fn record(to: &Path) {
-    // A node contacts the address in its folder, so that must not be one of another test.
-    let mut stored = Stored::at(Ipv4Addr::new(127, 39, 0, 1), 1, "always");
-    fill(&mut stored.open(0, 0));
-    stored.open(0, 0).run("SAVE");
-    stored.cluster.stop(0);
-    stored.cluster.start(0);
-    stored.cluster.wait_ready();
-    let folder = stored.folder(0);
-    let keep_files = |stored: &mut Stored| {
-        stored.cluster.pause(0);
-        copy_folder(&folder, to);
-        stored.cluster.resume(0);
-    };
-    keep_files(&mut stored);
-    let _split = stored.hoard(0, &["partitions", "2"]).expect_success();
-    keep_files(&mut stored);
-    wait_until("the old files are deleted", TIMEOUT, || files(&folder).len() == 6);
-    LATER.iter().for_each(|line| drop(stored.open(0, 0).run(line)));
-    keep_files(&mut stored);
-    let unfinished =
-        files(to).into_iter().filter(|it| it.extension().is_some_and(|it| it == "new"));
-    unfinished.for_each(|file| drop(fs::remove_file(file)));
+/// A node contacts the addresses in its folder, so no other test may use this one.
+const RECORDED_IP: Ipv4Addr = Ipv4Addr::new(127, 39, 1, 1);
+
+/// The folders of all nodes of a cluster.
+#[derive(Clone, Copy)]
+struct Recording {
+    release: Release,
+    nodes_count: usize,
+    mode: &'static str,
+    moment: Moment,
+}
+
+/// The moment that a recording shows.
+#[derive(Clone, Copy)]
+enum Moment {
+    After(End),
+    KilledDuring(Unfinished),
+}
+
+const STOPPED: Moment = Moment::After(End::Stop);
+const KILLED: Moment = Moment::After(End::Kill);
+
+/// It has snapshots, entries, and files that continue others after a recovery and after a split.
+#[test]
+fn a_node_starts_from_a_folder_whose_files_continue_each_other() {
+    assert_content(&start_on_copies(&[recording_path("data-1")]), None);
 }
 
 #[test]
-fn a_node_starts_from_recorded_folders() {
-    for name in RECORDINGS {
-        let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("recorded").join(name);
-        if !recorded.exists() {
-            record(&recorded);
-            panic!("{} was missing, and is recorded now; run the test again", recorded.display());
-        }
-        assert!(!check(&recorded).expect_success().contains("move it away"));
-        let mut stored =
-            Stored { cluster: Cluster::new(1), root: tempfile::TempDir::new().unwrap() };
-        fill(&mut stored.open(0, 0));
-        LATER.iter().for_each(|line| drop(stored.open(0, 0).run(line)));
-        copy_folder(&recorded, &stored.folder(1));
-        stored.add_node(&stored.folder(1), &[]);
-        stored.cluster.wait_ready();
+fn a_node_starts_from_the_folder_of_each_mode_after_a_stop_and_after_a_kill() {
+    let cases = ["always", "everysec", "snapshot"].map(|mode| [(mode, STOPPED), (mode, KILLED)]);
+    verify_all(V0_1_1, 1, cases.as_flattened());
+}
 
-        let [witness, loaded] = [0, 1].map(|node| stored.cluster.ports(node).any_key());
-        let (mut expected, mut server) = (Server::open(witness, 0), Server::open(loaded, 0));
-        for line in [
-            "FCALL seven 0",
-            "ACL LIST",
-            "HPEXPIRETIME hash FIELDS 2 lasting expiring",
-            "BF.MADD filter a c d",
-            "DEL filter",
-        ] {
-            assert_eq!(server.run(line), expected.run(line), "{line}");
-        }
-        [0, 3].into_iter().for_each(|database| assert_same(&[witness], loaded, database));
-        assert!(
-            matches!(server.run("HOARD.QUEUES"), Value::Array(queues) if queues[0] == Value::bulk("likes"))
-        );
-        server.run("HOARD.INVALIDATE TAG tag");
-        assert_eq!(server.number("EXISTS soft hash string"), 1);
+#[test]
+fn a_cluster_starts_from_the_folders_of_each_mode_after_a_stop() {
+    verify_all(V0_1_1, 3, &["always", "everysec", "snapshot"].map(|mode| (mode, STOPPED)));
+}
+
+#[test]
+fn a_cluster_starts_from_the_folders_of_each_mode_after_a_kill() {
+    verify_all(V0_1_1, 3, &["always", "everysec", "snapshot"].map(|mode| (mode, KILLED)));
+}
+
+#[test]
+fn unfinished_moves_end_with_each_key_in_one_database() {
+    let moment = Moment::KilledDuring(Unfinished::Moves);
+    verify_all(V0_1_1, 1, &[("always", moment), ("everysec", moment)]);
+}
+
+#[test]
+fn an_unfinished_reshape_loses_no_key() {
+    let cases = [Unfinished::SealedReshape, Unfinished::DecidedReshape];
+    for nodes_count in [1, 3] {
+        verify_all(V0_1_1, nodes_count, &cases.map(|it| ("always", Moment::KilledDuring(it))));
     }
+}
+
+/// Runs the cases at the same time, because a start mostly waits.
+fn verify_all(release: Release, nodes_count: usize, cases: &[(&'static str, Moment)]) {
+    thread::scope(|scope| {
+        for &(mode, moment) in cases {
+            let recording = Recording { release, nodes_count, mode, moment };
+            let thread = thread::Builder::new().name(recording.name());
+            thread.spawn_scoped(scope, move || recording.verify()).expect("a thread starts");
+        }
+    });
+}
+
+impl Recording {
+    fn name(self) -> String {
+        let moment = match self.moment {
+            Moment::After(End::Stop) => "stopped",
+            Moment::After(End::Kill) => "killed",
+            Moment::KilledDuring(Unfinished::Moves) => "moves",
+            Moment::KilledDuring(Unfinished::SealedReshape) => "sealed-reshape",
+            Moment::KilledDuring(Unfinished::DecidedReshape) => "decided-reshape",
+        };
+        let size = if self.nodes_count == 1 { "single" } else { "cluster" };
+        format!("{}/data/{size}-{}-{moment}", self.release.number, self.mode)
+    }
+
+    fn verify(self) {
+        let path = recording_path(&self.name());
+        if !path.exists() {
+            self.record(&path);
+            panic!("{} was missing, and is recorded now; run the test again", path.display());
+        }
+        let folders = files(&path);
+        assert_eq!(folders.len(), self.nodes_count);
+        let unfinished = match self.moment {
+            Moment::After(_) => None,
+            Moment::KilledDuring(unfinished) => Some(unfinished),
+        };
+        assert!(unfinished.is_none_or(|it| it.is_in(&folders)), "the operation is not unfinished");
+        let stored = start_on_copies(&folders);
+        let status = stored.cluster.status(0);
+        assert_eq!(status["persistence"]["mode"], self.mode);
+        assert_eq!(status["cluster_version"]["required"], self.release.cluster_version);
+        assert_content(&stored, unfinished);
+    }
+
+    fn record(self, to: &Path) {
+        let Self { release, nodes_count, mode, moment } = self;
+        let mut stored = Stored::create(&release.binary(), RECORDED_IP, nodes_count, |node, _| {
+            [vec![format!("--fsync={mode}")], name_flags(node, nodes_count)].concat()
+        });
+        fill(&mut stored.open(0, 0));
+        stored.cluster.wait_ready();
+        stored.open(0, 0).run("SAVE");
+        LATER.iter().for_each(|line| drop(stored.open(0, 0).run(line)));
+        match moment {
+            Moment::After(End::Stop) => stored.end_all(End::Stop),
+            Moment::After(End::Kill) => {
+                stored.make_durable(mode);
+                stored.end_all(End::Kill);
+            }
+            Moment::KilledDuring(unfinished) => {
+                unfinished.writes().iter().for_each(|line| drop(stored.open(0, 0).run(line)));
+                stored.make_durable(mode);
+                unfinished.kill_during(&mut stored);
+            }
+        }
+        (0..nodes_count)
+            .for_each(|node| copy_folder(&stored.folder(node), &to.join(node.to_string())));
+    }
+}
+
+/// Exclusive names let several nodes start at other addresses than the recorded ones.
+fn name_flags(node: usize, nodes_count: usize) -> Vec<String> {
+    match nodes_count {
+        1 => Vec::new(),
+        _ => vec![format!("--name=node-{node}"), "--exclusive-name=yes".to_owned()],
+    }
+}
+
+fn start_on_copies(folders: &[PathBuf]) -> Stored {
+    Stored::create(hoard_path(), Ipv4Addr::LOCALHOST, folders.len(), |node, copy| {
+        copy_folder(&folders[node], copy);
+        let report = check(copy).expect_success();
+        assert!(!report.contains("move it away"), "{report}");
+        name_flags(node, folders.len())
+    })
+}
+
+/// Compares everything with a node that has executed the recorded commands.
+fn assert_content(stored: &Stored, unfinished: Option<Unfinished>) {
+    let other = Cluster::new(1);
+    let [witness, loaded] = [&other, &stored.cluster].map(|it| it.ports(0).any_key());
+    fill(&mut Server::open(witness, 0));
+    let [mut expected, mut server] = [witness, loaded].map(|addr| Server::open(addr, 0));
+    LATER.iter().for_each(|line| drop(expected.run(line)));
+    if let Some(unfinished) = unfinished {
+        unfinished
+            .writes()
+            .iter()
+            .chain(unfinished.outcome())
+            .for_each(|line| drop(expected.run(line)));
+    }
+    let commands = [
+        "FCALL seven 0",
+        "ACL LIST",
+        "HPEXPIRETIME hash FIELDS 2 lasting expiring",
+        "BF.MADD filter a c d",
+        "DEL filter",
+    ];
+    for line in commands.iter().chain(unfinished.map_or(&[][..], Unfinished::probes)) {
+        assert_eq!(server.run(line), expected.run(line), "{line}");
+    }
+    [0, 3].into_iter().for_each(|database| assert_same(&[witness], loaded, database));
+    assert!(
+        matches!(server.run("HOARD.QUEUES"), Value::Array(queues) if queues[0] == Value::bulk("likes"))
+    );
+    server.run("HOARD.INVALIDATE TAG tag");
+    assert_eq!(server.number("EXISTS soft hash string"), 1);
 }

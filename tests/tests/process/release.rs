@@ -1,0 +1,30 @@
+//! The earlier releases from which a cluster can be upgraded.
+
+use std::path::PathBuf;
+
+use scatterhoard_ring::Feature;
+use scatterhoard_tests::process::release_path;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Release {
+    pub(crate) number: &'static str,
+    commit: &'static str,
+    /// The highest cluster version that it supports.
+    pub(crate) cluster_version: u16,
+}
+
+pub(crate) const V0_1_0: Release =
+    Release { number: "0.1.0", commit: "5078941", cluster_version: 1 };
+pub(crate) const V0_1_1: Release =
+    Release { number: "0.1.1", commit: "5a03514", cluster_version: 2 };
+
+impl Release {
+    pub(crate) fn has(self, feature: Feature) -> bool {
+        feature.version().number() <= self.cluster_version
+    }
+
+    /// Its `hoard`, which is built first if it is missing.
+    pub(crate) fn binary(self) -> PathBuf {
+        release_path(self.commit)
+    }
+}
