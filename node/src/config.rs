@@ -79,6 +79,9 @@ impl Config {
     /// A text that begins with the flag.
     pub fn check(&self) -> Result<(), String> {
         self.check_persistence()?;
+        if self.admin_token.as_ref().is_some_and(|token| token.trim().is_empty()) {
+            return Err("--admin-token-file (admin_token) is empty".to_owned());
+        }
         SETTINGS.iter().try_for_each(|it| it.check(self))
     }
 

@@ -33,7 +33,7 @@ pub(super) trait Format {
         None
     }
 
-    /// The reason why a value that `parse` accepts is invalid.
+    /// The reason why a value is invalid. It may come from a program, and not from `parse`.
     fn out_of_bounds(&self, _: &Self::Value) -> Option<String> {
         None
     }
@@ -62,6 +62,12 @@ fn parse_text<T: FromStr<Err: Display>>(text: &str) -> Result<T, String> {
     text.parse().map_err(|error: T::Err| error.to_string())
 }
 
+/// [`Format::out_of_bounds`] for a format whose `parse` checks the bounds.
+fn parse_error<F: Format>(format: &F, value: &F::Value) -> Option<String> {
+    let text = format.show(value);
+    format.parse(&text).err().map(|expected| format!("is {text}: {expected}"))
+}
+
 /// A whole number in a range.
 pub(super) struct Count<T>(pub(super) RangeInclusive<T>);
 
@@ -80,6 +86,10 @@ impl<T: FromStr + Display + PartialOrd> Format for Count<T> {
 
     fn bounds(&self) -> Option<String> {
         Some(format!("{} to {}", self.0.start(), self.0.end()))
+    }
+
+    fn out_of_bounds(&self, number: &T) -> Option<String> {
+        parse_error(self, number)
     }
 }
 
@@ -173,6 +183,10 @@ impl Format for WholeSeconds {
 
     fn show(&self, time: &Duration) -> String {
         time.as_secs().to_string()
+    }
+
+    fn out_of_bounds(&self, time: &Duration) -> Option<String> {
+        parse_error(self, time)
     }
 }
 
@@ -331,6 +345,10 @@ impl Format for Partitions {
 
     fn bounds(&self) -> Option<String> {
         Count(1..=PARTITIONS_MAX).bounds()
+    }
+
+    fn out_of_bounds(&self, count: &u16) -> Option<String> {
+        parse_error(self, count)
     }
 }
 
@@ -575,6 +593,10 @@ impl Format for FileMode {
 
     fn show(&self, mode: &Option<u32>) -> String {
         format!("{:o}", mode.unwrap_or(0))
+    }
+
+    fn out_of_bounds(&self, mode: &Option<u32>) -> Option<String> {
+        parse_error(self, mode)
     }
 
     /// As a number of TOML, `0o660` would arrive as 432, which lets everyone connect.

@@ -111,6 +111,23 @@ fn every_default_is_valid_and_every_help_is_complete() {
 }
 
 #[test]
+fn the_options_of_a_program_have_the_bounds_of_the_flags() {
+    let new = NodeOptions::new;
+    for (options, start) in [
+        (new().replicas(9), "--replicas is 9: expected a whole number from 1 to 7"),
+        (new().clients_max(0), "--max-clients is 0"),
+        (new().partitions(5000), "--partitions is 5000"),
+        (new().unixsocket_mode(Some(770)), "--unixsocketperm is 1402: expected octal"),
+        (new().idle_timeout(Duration::MAX), "--timeout is"),
+        (new().value_bytes_max(1), "--max-value"),
+        (new().admin_token(Some(String::new())), "--admin-token-file"),
+    ] {
+        let error = Config::from(options).check().expect_err(start);
+        assert!(error.starts_with(start), "{error}");
+    }
+}
+
+#[test]
 fn the_configuration_page_names_every_setting_that_can_change() {
     let page = include_str!("../../../docs/configuration.md");
     let (_, section) = page.split_once("## Settings at run time").unwrap();
