@@ -25,7 +25,7 @@ pub(crate) struct Application {
 }
 
 enum Database {
-    Postgres(PgPool, Postgres),
+    Postgres(PgPool, Box<Postgres>),
     Sqlite(SqlitePool),
 }
 
@@ -35,7 +35,7 @@ impl Application {
         let pool = PgPool::connect(&server.url()).await.expect("started");
         let sink = SqlSink::postgres(pool.clone()).await.expect("migrated");
         let directory = tempfile::tempdir().expect("writable");
-        Self::new(sink, directory, Database::Postgres(pool, server), schema).await
+        Self::new(sink, directory, Database::Postgres(pool, Box::new(server)), schema).await
     }
 
     pub(crate) async fn sqlite(schema: &str) -> Self {
