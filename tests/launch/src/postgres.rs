@@ -127,7 +127,11 @@ impl Postgres {
     }
 
     /// Ends the server at once, as `kill -9` does.
+    ///
+    /// # Panics
+    /// If it was not started.
     pub fn kill(&mut self) {
+        assert!(self.server.is_running(), "the server was started");
         self.server.kill();
     }
 
