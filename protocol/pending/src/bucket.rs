@@ -29,7 +29,7 @@ const NEWER_WORKER_NEEDED: &str = "a multiplication or a statement with a value 
 /// The arguments of a step that come from the log, so that all replicas use the same.
 #[derive(Clone, Copy, Debug)]
 pub struct Context {
-    /// Time of the log entry, in Unix milliseconds. Does not go back.
+    /// Time of the log entry, in Unix milliseconds. Goes back only with [`Bucket::set_time_back`].
     pub now_ms: u64,
     /// Version of the step: higher than that of any earlier step, also after a quorum was lost; never 0.
     pub version: u64,
@@ -115,6 +115,17 @@ impl Bucket {
             }
             Request::Retry(selection) => self.retry(selection),
             Request::Drop(selection) => self.drop_letters(selection),
+        }
+    }
+
+    /// Follows a step back of the partition's time. The lease and the delays keep their lengths.
+    pub fn set_time_back(&mut self, by_ms: u64) {
+        if let Some(lease) = &mut self.lease {
+            lease.until_ms = lease.until_ms.saturating_sub(by_ms);
+        }
+        for pending in self.rows.values_mut() {
+            pending.since_ms = pending.since_ms.saturating_sub(by_ms);
+            pending.changes.set_time_back(by_ms);
         }
     }
 

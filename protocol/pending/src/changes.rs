@@ -232,6 +232,14 @@ impl Changes {
         self.changes.first().map_or(0, Change::due_ms)
     }
 
+    pub(crate) fn set_time_back(&mut self, by_ms: u64) {
+        for change in &mut self.changes {
+            if let Change::Statement { due_ms, .. } = change {
+                *due_ms = due_ms.saturating_sub(by_ms);
+            }
+        }
+    }
+
     pub(crate) fn memory_bytes(&self) -> usize {
         let extensions = self.extensions.iter().map(Extension::memory_bytes);
         self.changes.iter().map(Change::memory_bytes).chain(extensions).sum()

@@ -116,6 +116,16 @@ fn the_next_worker_gets_the_same_batch_with_a_higher_token() {
 }
 
 #[test]
+fn a_lease_keeps_its_length_if_the_time_goes_back() {
+    let mut harness = Harness::new();
+    harness.add_likes(&[1]);
+    harness.take_batch(1);
+    harness.bucket.set_time_back(600_000);
+    harness.now_ms -= 600_000;
+    assert_eq!(harness.take(2), Reply::Busy { until_ms: harness.now_ms + LEASE_MS });
+}
+
+#[test]
 fn a_released_lease_is_free_at_once() {
     let mut harness = Harness::new();
     harness.add_likes(&[1]);
