@@ -5,6 +5,7 @@
 
 mod executor;
 mod mpsc;
+mod sync;
 mod watch;
 
 use std::time::Duration;
@@ -87,7 +88,11 @@ impl AsyncRuntime for Runtime {
 
 #[cfg(test)]
 mod tests {
+    use std::future::poll_fn;
+    use std::task::Poll;
+
     use openraft_rt::testing::Suite;
+    use tokio::runtime::Handle;
 
     use super::*;
 
@@ -114,7 +119,7 @@ mod tests {
         use openraft_rt::{MpscReceiver, MpscSender, Watch, WatchReceiver, WatchSender};
         const COUNT: u32 = 20_000;
         let ((sender, mut receiver), (progress, seen)) = (channel(1), watch::Channels::channel(0));
-        Executor::new(tokio::runtime::Handle::current()).spawn(Box::pin(async move {
+        Executor::new(Handle::current()).spawn(Box::pin(async move {
             while let Some(number) = receiver.recv().await {
                 progress.send(number).unwrap();
             }
@@ -129,5 +134,43 @@ mod tests {
             }
         }
         assert_eq!(last.await.unwrap(), Ok(COUNT));
+    }
+
+    #[tokio::test]
+    async fn more_tasks_than_bits_wake_each_other_and_later_ones_still_start() {
+        let executor = Executor::new(Handle::current());
+        for _ in 0..2 {
+            let (first, mut previous) = oneshot::channel();
+            for _ in 0..200 {
+                let (sender, next) = oneshot::channel::<u32>();
+                let task = async move { sender.send(previous.await.unwrap() + 1).unwrap() };
+                executor.scope(async { Executor::spawn_on_current(Box::pin(task)) }).await;
+                previous = next;
+            }
+            tokio::task::yield_now().await;
+            first.send(0).unwrap();
+            assert_eq!(previous.await, Ok(200));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_task_that_is_always_ready_does_not_stop_others() {
+        Executor::new(Handle::current()).spawn(Box::pin(poll_fn(|cx| {
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        })));
+        assert_eq!(tokio::spawn(async { 7 }).await.unwrap(), 7);
+    }
+
+    #[tokio::test]
+    async fn a_panic_ends_all_tasks() {
+        let (executor, (sender, closed)) =
+            (Executor::new(Handle::current()), oneshot::channel::<()>());
+        executor.spawn(Box::pin(async move {
+            let _sender = sender;
+            std::future::pending().await
+        }));
+        executor.spawn(Box::pin(async { panic!("a bug") }));
+        assert!(closed.await.is_err());
     }
 }

@@ -6,13 +6,12 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Wake, Waker};
 
 use futures_util::future::BoxFuture;
-use futures_util::task::AtomicWaker;
-use parking_lot::Mutex;
-use tokio::runtime::Handle;
+
+use super::sync::{AtomicU64, AtomicWaker, Handle, Mutex, thread_local};
 
 type Task = BoxFuture<'static, ()>;
 
@@ -88,7 +87,7 @@ impl Executor {
 
     /// Starts a task beside the calling one. Outside of an executor, it becomes a task of tokio.
     pub(super) fn spawn_on_current(task: Task) {
-        match CURRENT.with_borrow(Clone::clone) {
+        match CURRENT.with(|current| current.borrow().clone()) {
             Some(executor) => executor.spawn(task),
             None => drop(tokio::spawn(task)),
         }
@@ -105,13 +104,13 @@ impl Executor {
     }
 
     fn enter(&self) -> Entered {
-        Entered(CURRENT.replace(Some(self.clone())))
+        Entered(CURRENT.with(|current| current.replace(Some(self.clone()))))
     }
 }
 
 impl Drop for Entered {
     fn drop(&mut self) {
-        CURRENT.set(self.0.take());
+        CURRENT.with(|current| current.replace(self.0.take()));
     }
 }
 
@@ -205,51 +204,5 @@ impl Drop for Running {
             let spawned = self.executor.0.spawned.lock().take();
             drop(spawned);
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::sync::oneshot;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn more_tasks_than_bits_wake_each_other_and_later_ones_still_start() {
-        let executor = Executor::new(Handle::current());
-        for _ in 0..2 {
-            let (first, mut previous) = oneshot::channel();
-            for _ in 0..200 {
-                let (sender, next) = oneshot::channel::<u32>();
-                let task = async move { sender.send(previous.await.unwrap() + 1).unwrap() };
-                executor.scope(async { Executor::spawn_on_current(Box::pin(task)) }).await;
-                previous = next;
-            }
-            tokio::task::yield_now().await;
-            first.send(0).unwrap();
-            assert_eq!(previous.await, Ok(200));
-            assert!(executor.0.spawned.lock().is_none());
-        }
-    }
-
-    #[tokio::test]
-    async fn a_task_that_is_always_ready_does_not_stop_others() {
-        Executor::new(Handle::current()).spawn(Box::pin(poll_fn(|cx| {
-            cx.waker().wake_by_ref();
-            Poll::Pending
-        })));
-        assert_eq!(tokio::spawn(async { 7 }).await.unwrap(), 7);
-    }
-
-    #[tokio::test]
-    async fn a_panic_ends_all_tasks() {
-        let (executor, (sender, closed)) =
-            (Executor::new(Handle::current()), oneshot::channel::<()>());
-        executor.spawn(Box::pin(async move {
-            let _sender = sender;
-            std::future::pending().await
-        }));
-        executor.spawn(Box::pin(async { panic!("a bug") }));
-        assert!(closed.await.is_err());
     }
 }

@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
 use openraft_rt::{Mpsc, MpscReceiver, MpscSender, MpscWeakSender, SendError, TryRecvError};
-use parking_lot::Mutex;
 use tokio::task::coop;
+
+use super::sync::{AtomicBool, Mutex};
 
 /// An empty queue keeps memory for this many messages.
 const KEPT_COUNT_MAX: usize = 64;

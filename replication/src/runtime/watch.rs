@@ -3,13 +3,14 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 
 use openraft_rt::watch::{RecvError, SendError};
 use openraft_rt::{Watch, WatchReceiver, WatchSender};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::task::coop;
+
+use super::sync::{AtomicBool, AtomicU64, AtomicUsize, Mutex, RwLock, RwLockReadGuard};
 
 /// The lowest bit of a version. Changes count in steps of two.
 const CLOSED: u64 = 1;
