@@ -6,6 +6,7 @@ mod start_message;
 mod supervisor;
 mod takeover;
 
+use std::cell::Cell;
 use std::path::Path;
 use std::pin::pin;
 use std::process::ExitCode;
@@ -125,11 +126,37 @@ async fn serve(
         info!(addresses = %node.addresses(), "node is up");
     }
     systemd.notify("READY=1");
+    serve_as_member(&node, leave_timeout, &mut stop).await
+}
+
+/// Serves until a signal, a request to leave, or the removal from the cluster.
+async fn serve_as_member(
+    node: &Node,
+    leave_timeout: Duration,
+    stop: &mut Stop,
+) -> anyhow::Result<ExitCode> {
+    let is_leaving = Cell::new(false);
+    let requested_leave = async {
+        node.leave_requested().await;
+        is_leaving.set(true);
+        info!(reason = "requested", "leaving");
+        node.leave_when_dispensable(leave_timeout).await;
+    };
+    // The removal is a step of leaving.
+    let removal = async {
+        node.stopped().await;
+        if is_leaving.get() {
+            std::future::pending().await
+        }
+    };
     tokio::select! {
         biased;
-        signal = stop.next_signal() => leave(&node, signal, node.stop(leave_timeout), &mut stop).await,
-        () = node.leave_requested() => leave(&node, "requested", node.leave(leave_timeout), &mut stop).await,
-        () = node.stopped() => {
+        signal = stop.next_signal() => {
+            info!(reason = signal, "leaving; a second signal stops the process immediately");
+            finish(node, node.stop(leave_timeout), stop).await
+        }
+        () = requested_leave => finish(node, async {}, stop).await,
+        () = removal => {
             warn!("no longer a member of the cluster; restart this node to join again");
             node.shutdown().await;
             anyhow::bail!("removed from the cluster");
@@ -172,13 +199,11 @@ fn warn_of_settings(config: &Config, state_dir: Option<&Path>) {
 }
 
 /// Hands over leaderships, and data that is not to stay here, then stops. A further signal stops it immediately.
-async fn leave(
+async fn finish(
     node: &Node,
-    reason: &'static str,
     handover: impl Future<Output = ()>,
     stop: &mut Stop,
 ) -> anyhow::Result<ExitCode> {
-    info!(reason, "leaving; a second signal stops the process immediately");
     let leaving = async {
         handover.await;
         node.shutdown().await;

@@ -129,7 +129,17 @@ impl Overview {
         page += &persistence::table(&self.data_folders);
         page.push('\n');
         page += &format_table(
-            &["PARTITION", "SLOTS", "LEADER", "VOTERS", "JOINING", "KEYS", "TERM", "NOTE"],
+            &[
+                "PARTITION",
+                "SLOTS",
+                "LEADER",
+                "VOTERS",
+                "JOINING",
+                "KEYS",
+                "TERM",
+                "TOLERATES",
+                "NOTE",
+            ],
             self.cluster.partitions.iter().map(partition_row),
         );
         page.push('\n');
@@ -249,6 +259,7 @@ fn partition_row(partition: &Partition) -> Vec<String> {
         format_names(&partition.learners),
         format_number(partition.keys),
         format_number(partition.term),
+        format_number(partition.tolerated_failures),
         notes(partition),
     ]
 }

@@ -326,6 +326,7 @@ fn node_meta(node: u16) -> NodeMeta {
         memory: MemoryAdvert { used_bytes: 1 << 20, limit_bytes: 0, evicts: false },
         state: MemberState::Active,
         slow_since_ms: None,
+        has_failed_disk: false,
     }
 }
 

@@ -394,6 +394,7 @@ mod tests {
             memory: MemoryAdvert { used_bytes: seed, ..MemoryAdvert::default() },
             state: MemberState::Active,
             slow_since_ms: None,
+            has_failed_disk: false,
         }
     }
 

@@ -15,8 +15,9 @@ const LABEL_BYTES_MAX: usize = 64;
 /// Stands for the controller in place of a partition number. Not a digit.
 const CONTROLLER: &str = "-";
 
-/// Health text of a node that is not slow.
+/// Health text of a node that is not slow, and of a disk that works.
 const HEALTHY: &str = "ok";
+const FAILED: &str = "failed";
 
 /// Metadata that a node publishes about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +40,8 @@ pub struct NodeMeta {
     pub state: MemberState,
     /// Time when it became too slow to lead, in Unix milliseconds; `None` if it is healthy.
     pub slow_since_ms: Option<u64>,
+    /// True if its data folder cannot be written. Earlier releases neither send nor read this.
+    pub has_failed_disk: bool,
 }
 
 /// Memory usage and limit of a node's replicas.
@@ -92,10 +95,11 @@ pub(crate) enum MetaKey {
     Memory,
     State,
     Health,
+    Disk,
 }
 
 impl MetaKey {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Labels,
         Self::Endpoints,
         Self::Epoch,
@@ -103,6 +107,7 @@ impl MetaKey {
         Self::Memory,
         Self::State,
         Self::Health,
+        Self::Disk,
     ];
 
     /// Name of the key in gossip. Part of the wire format.
@@ -115,6 +120,7 @@ impl MetaKey {
             Self::Memory => "memory",
             Self::State => "state",
             Self::Health => "health",
+            Self::Disk => "disk",
         }
     }
 }
@@ -144,6 +150,7 @@ impl NodeMeta {
                 Some(since_ms) => since_ms.to_string(),
                 None => HEALTHY.to_owned(),
             },
+            MetaKey::Disk => if self.has_failed_disk { FAILED } else { HEALTHY }.to_owned(),
         }
     }
 
@@ -181,6 +188,7 @@ impl NodeMeta {
             memory: parse_memory(text(MetaKey::Memory)?)?,
             state,
             slow_since_ms,
+            has_failed_disk: text(MetaKey::Disk) == Some(FAILED),
         })
     }
 
@@ -259,6 +267,7 @@ mod tests {
             memory: MemoryAdvert { used_bytes: 1 << 40, limit_bytes: 1 << 41, evicts: true },
             state: MemberState::Active,
             slow_since_ms: None,
+            has_failed_disk: false,
         }
     }
 
@@ -287,7 +296,8 @@ mod tests {
 
     #[test]
     fn invalid_metadata_is_rejected() {
-        for key in MetaKey::ALL {
+        // Earlier releases do not send that of the disk.
+        for key in MetaKey::ALL.into_iter().filter(|&key| key != MetaKey::Disk) {
             let mut texts = write(&meta());
             texts.insert(key, "\u{1F980}".to_owned());
             assert_eq!(read(&texts), None, "{key:?}");

@@ -9,9 +9,12 @@ pub(crate) mod context;
 pub(crate) mod controller;
 pub(crate) mod controller_client;
 pub(crate) mod failed_replicas;
+pub(crate) mod founders;
 pub(crate) mod health;
+
 pub(crate) mod join_list;
 pub(crate) mod join_requests;
+pub(crate) mod leaving;
 pub(crate) mod maintenance;
 pub(crate) mod membership;
 pub(crate) mod memory_usage;

@@ -32,10 +32,11 @@ use crate::control::cold_start;
 use crate::control::context::ControlContext;
 use crate::control::controller;
 use crate::control::failed_replicas;
+use crate::control::founders;
 use crate::control::health;
+use crate::control::leaving::{self, IfNeeded, LeaveProgress};
 use crate::control::maintenance;
 use crate::control::membership;
-use crate::control::membership::LeaveProgress;
 use crate::control::persistence_mode;
 use crate::control::recovery;
 use crate::control::reshape;
@@ -263,6 +264,7 @@ impl Node {
                 core.shared.tasks.spawn(state_file::serve(Arc::clone(&core.control)));
             }
             core.shared.tasks.spawn(announcer::serve(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(founders::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(monitor::serve(Arc::clone(&core.admin)));
             core.shared.tasks.spawn(replicas::serve(Arc::clone(&core.partitions)));
             core.shared.tasks.spawn(failed_replicas::watch_replicas(Arc::clone(&core.control)));
@@ -333,14 +335,24 @@ impl Node {
     /// Transfers the replicas of this node to others, within `timeout`, and closes them. Reports to the
     /// members that this node has ended, so that they do not wait for replicas that could not be transferred.
     pub fn leave(&self, timeout: Duration) -> BoxFuture<'_, ()> {
+        self.leave_with(timeout, IfNeeded::Stop)
+    }
+
+    /// As [`Self::leave`], but continues after `timeout` while a partition would be unavailable without this node, unless
+    /// all other members leave, too.
+    pub fn leave_when_dispensable(&self, timeout: Duration) -> BoxFuture<'_, ()> {
+        self.leave_with(timeout, IfNeeded::Stay)
+    }
+
+    fn leave_with(&self, timeout: Duration, if_needed: IfNeeded) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let LeaveProgress { remaining, reduced } =
-                membership::leave(&self.core.control, timeout).await;
+                leaving::leave(&self.core.control, timeout, if_needed).await;
             let needs_no_folder = copies::delete_obsolete(&self.core.partitions).await;
             self.core.partitions.groups_closed.cancel();
             self.core.partitions.groups.close_all().await;
             if needs_no_folder {
-                recovery::broadcast_ended(&self.core.control, self.core.shared.node).await;
+                recovery::ended::broadcast_ended(&self.core.control, self.core.shared.node).await;
             } else {
                 warn!(
                     "the data folder may still be needed; keep it unless other nodes remain, and are ready"
@@ -374,7 +386,7 @@ impl Node {
         Box::pin(async move {
             health::release_leaderships(&self.core.control, timeout.min(RELEASE_MAX));
             let _late =
-                tokio::time::timeout(timeout, membership::transfer_leaderships(&self.core.control))
+                tokio::time::timeout(timeout, leaving::transfer_leaderships(&self.core.control))
                     .await;
             self.core.partitions.groups_closed.cancel();
             self.core.partitions.groups.close_all().await;

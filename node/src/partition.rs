@@ -18,6 +18,7 @@ pub(crate) mod replicas;
 mod reshape;
 pub(crate) mod routing_table;
 pub(crate) mod slot_stats;
+pub(crate) mod start_time;
 pub(crate) mod state_machine;
 pub(crate) mod sweeper;
 mod unlogged;
@@ -327,6 +328,7 @@ impl Partition {
     pub(crate) fn has_too_few_replicas(&self) -> bool {
         // No node can join during the first import.
         self.group.voters_count() < self.replicas_min && !self.memory.settings().is_importing()
+            || self.group.lacks_voters()
     }
 
     /// The term in which this replica leads, if its lease is valid at this moment.

@@ -7,8 +7,10 @@
 //! `writer` writes the files of one replica into a [`Folder`]. `durability` has their progress, with which a leader
 //! delays commits or rejects writes. `format` and `reader` are pure.
 
+mod data_file;
 mod disk;
 pub(crate) mod durability;
+mod final_marks;
 mod folder;
 mod format;
 mod inspection;
@@ -16,13 +18,15 @@ mod node_file;
 mod open_file;
 mod reader;
 mod snapshot;
+mod stalls;
 mod statistics;
 pub(crate) mod tap;
 pub(crate) mod writer;
 
+pub use data_file::DataFile;
 pub use disk::{Disk, DiskFile, DiskSpace, SystemDisk};
 pub use durability::{DiskProblem, FileProgress};
-pub use folder::{DataFile, Folder};
+pub use folder::Folder;
 pub use format::{Base, BasePart, FileHeader, FormatError, file_with_records};
 pub use inspection::{InspectedFile, Inspection, inspect};
 pub use node_file::{FileError, SavedPromises};

@@ -18,8 +18,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::copy::Interrupted;
-use crate::copy::tap::Tap;
-use crate::raft::{LogEntry, LogId, Payload, Types, Vote};
+use crate::copy::tap::{Tap, Taps};
+use crate::raft::{LogEntry, LogId, Membership, Payload, Types, Vote};
 use crate::replica::position;
 
 /// Maximum size of the entries in one message to a follower. A single larger entry is sent alone.
@@ -99,6 +99,14 @@ impl Log {
         self.0.lock().last_log_id()
     }
 
+    /// The last membership that is not purged.
+    pub(crate) fn last_membership(&self) -> Option<Membership> {
+        self.0.lock().entries.iter().rev().find_map(|entry| match &entry.payload {
+            EntryPayload::Membership(membership) => Some(membership.clone()),
+            EntryPayload::Blank | EntryPayload::Normal(_) => None,
+        })
+    }
+
     /// All entries that are not released, in order.
     pub(crate) fn entries(&self) -> Vec<LogEntry> {
         let inner = self.0.lock();
@@ -143,12 +151,17 @@ impl Log {
     }
 
     /// A queue with all entries after this one, now and later. `None` if the log does not have them.
-    pub(crate) fn tap(&self, after: Option<LogId>, changed: Arc<Notify>) -> Option<Arc<Tap>> {
+    pub(crate) fn tap(
+        &self,
+        taps: &Arc<Taps>,
+        after: Option<LogId>,
+        changed: Arc<Notify>,
+    ) -> Option<Arc<Tap>> {
         let mut inner = self.0.lock();
         if !inner.continues(after) || inner.released_index > after.map_or(0, |it| it.index) {
             return None;
         }
-        let tap = Arc::new(Tap::new(changed, Arc::downgrade(&self.1)));
+        let tap = taps.add(changed, Arc::downgrade(&self.1));
         let start = inner.offset(after.map_or(0, |it| it.index + 1));
         inner.entries.iter().skip(start).for_each(|entry| tap.push(entry));
         inner.taps.retain(|tap| tap.strong_count() > 0);

@@ -192,6 +192,17 @@ impl MultiRaft {
         self.0.transport.transfers.progress()
     }
 
+    /// The size of the entries that wait for files and backups.
+    #[must_use]
+    pub fn queued_bytes(&self) -> usize {
+        self.0.transport.taps.bytes()
+    }
+
+    /// Stops a replica for good, and keeps it for a recovery. Returns when it reports that.
+    pub async fn retire(&self, group: &RaftReplica) {
+        group.retire(self.0.folder.get()).await;
+    }
+
     /// Stops and removes a replica.
     pub async fn close(&self, replica: ReplicaId) {
         self.0.replicas.read().get(&replica).inspect(|it| it.replica.durability.discard());

@@ -28,6 +28,7 @@ use tokio::time::{Instant, Sleep};
 
 use crate::codec::{self, Header};
 use crate::copy::durability::{DiskReport, Durability};
+use crate::copy::tap::Taps;
 use crate::leader_health::{NodeHealth, Symptoms, marks_appends};
 use crate::lease::AtomicLease;
 use crate::log::Log;
@@ -73,6 +74,7 @@ pub(crate) struct RaftTransport {
     pub(crate) health: Arc<Mutex<NodeHealth>>,
     pub(crate) transfer_rate: Arc<RateLimit>,
     pub(crate) transfers: Arc<Transfers>,
+    pub(crate) taps: Arc<Taps>,
 }
 
 /// Creates a [`RaftClient`] for each follower.
@@ -129,6 +131,7 @@ impl RaftTransport {
             health: Arc::default(),
             transfer_rate: Arc::default(),
             transfers: Arc::default(),
+            taps: Arc::default(),
         }
     }
 
@@ -194,6 +197,10 @@ impl RaftClient {
     /// The log of the local replica.
     pub(crate) fn log(&self) -> &Log {
         &self.log
+    }
+
+    pub(crate) fn durability(&self) -> &Durability {
+        &self.durability
     }
 
     /// The node of the other replica.

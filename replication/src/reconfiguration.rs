@@ -32,6 +32,9 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 /// and under load a learner is never completely up to date.
 const LAG_ENTRIES_MAX: u64 = 64;
 
+/// Time for which a learner that is ready waits for the others. Two voters tolerate no failure, and three do.
+const LEARNERS_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// A Raft group as seen by its leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct GroupView {
@@ -51,6 +54,8 @@ struct GroupView {
     unfit: BTreeSet<ReplicaId>,
     /// Replicas on nodes that are leaving, or are no members any more.
     draining: BTreeSet<ReplicaId>,
+    /// Learners that are not waited for: their disks fail, or another one has long been ready.
+    late: BTreeSet<ReplicaId>,
 }
 
 /// The next reconfiguration step.
@@ -86,6 +91,37 @@ impl GroupView {
         let is_fit = |id: &&ReplicaId| !self.unfit.contains(id) && self.is_caught_up(**id);
         voters.iter().filter(is_fit).count() <= voters.len() / 2
             && self.voters.difference(voters).filter(is_fit).any(|id| !self.draining.contains(id))
+    }
+
+    /// The step for learners of which some are not ready. Those that are ready fill the gaps among the voters, or replace
+    /// unresponsive ones, if the others are late.
+    fn promote_ready(&self, target: &BTreeSet<ReplicaId>) -> MembershipStep {
+        let (ready, others): (BTreeSet<_>, BTreeSet<_>) =
+            target.difference(&self.voters).partition(|&&id| self.is_caught_up(id));
+        let mut voters = &self.voters | &ready;
+        let is_gone = |id: &&ReplicaId| self.unfit.contains(id) || !self.is_caught_up(**id);
+        for id in self.voters.difference(target).filter(is_gone) {
+            if voters.len() > target.len() {
+                voters.remove(id);
+            }
+        }
+        let helps = !ready.is_empty()
+            && others.is_subset(&self.late)
+            && voters.len() <= target.len()
+            && self.is_majority_caught_up(&voters);
+        match helps {
+            true => MembershipStep::ReplaceVoters { voters, leaving: BTreeSet::new() },
+            false => MembershipStep::Wait,
+        }
+    }
+
+    /// Marks all learners as late if one has been ready for long. `ready_since` is kept between the calls.
+    fn observe_learners(&mut self, ready_since: &mut Option<Instant>, now: Instant) {
+        let is_any_ready = self.learners.iter().any(|&id| self.is_caught_up(id));
+        *ready_since = is_any_ready.then(|| ready_since.unwrap_or(now));
+        if ready_since.is_some_and(|since| now - since >= LEARNERS_WAIT_MAX) {
+            self.late.clone_from(&self.learners);
+        }
     }
 
     /// Returns true if the local replica is the only one, and no change is in progress. The view may be out of date,
@@ -186,7 +222,7 @@ fn next_step(view: &GroupView, placement: &Placement) -> MembershipStep {
     }
     let new_voters = target.difference(&view.voters).copied().collect::<Vec<_>>();
     if !new_voters.iter().all(|&replica| view.is_caught_up(replica)) {
-        return MembershipStep::Wait;
+        return view.promote_ready(&target);
     }
     let mut voters = target.clone();
     voters.insert(view.local_replica);
@@ -225,6 +261,7 @@ pub(crate) async fn run_reconfiguration(
 ) {
     let (mut leadership, mut symptoms) = (group.leadership(), group.health.symptoms());
     let mut history = LeaderHistory::default();
+    let mut ready_since = None;
     loop {
         let mut pause =
             if group.is_bootstrapping() { CHECK_INTERVAL } else { CHECK_INTERVAL_SETTLED };
@@ -238,8 +275,9 @@ pub(crate) async fn run_reconfiguration(
         if let Some((map, placement)) = map.zip(placement)
             && leadership.borrow_and_update().ready
             && !group.is_bootstrapping()
-            && let Some((view, guard)) = observe_group(&group, &map)
+            && let Some((mut view, guard)) = observe_group(&group, &map)
         {
+            view.observe_learners(&mut ready_since, Instant::now());
             let step = next_step(&view, &placement);
             let step = match history.next_action(&group, view.successors(&step, &placement)) {
                 Action::Transfer(successor) => MembershipStep::TransferLeadership(successor),
@@ -306,6 +344,7 @@ fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Op
         last_index: metrics.last_log_index.unwrap_or(0),
         unfit: BTreeSet::new(),
         draining: draining.map(|(&id, _)| id).collect(),
+        late: membership.learner_ids().filter(|&id| group.durability.has_failed(id)).collect(),
     };
     view.matched.retain(|id, _| view.voters.contains(id) || group.durability.may_vote(*id));
     let others = view.voters.iter().filter(|&&voter| voter != view.local_replica);
@@ -432,218 +471,4 @@ pub(crate) fn committed_membership(group: &RaftReplica) -> CommittedMembership {
 }
 
 #[cfg(test)]
-mod tests {
-    use scatterhoard_ring::{Generation, Replica};
-
-    use super::*;
-
-    fn ids(numbers: &[u64]) -> BTreeSet<ReplicaId> {
-        numbers.iter().copied().map(ReplicaId::new).collect()
-    }
-
-    fn epoch(index: u64) -> Epoch {
-        Epoch { generation: Generation::new(1), index }
-    }
-
-    /// Replica `n` is on node `10 n`.
-    fn placement(replicas: &[u64], leader: Option<u64>) -> Placement {
-        let replica = |&id: &u64| Replica { id: ReplicaId::new(id), node: NodeId::new(10 * id) };
-        let replicas = replicas.iter().map(replica).collect();
-        Placement { replicas, leader: leader.map(ReplicaId::new), epoch: epoch(5) }
-    }
-
-    /// A Raft group at epoch 5 with replica 1 as the leader and all replicas caught up.
-    fn view(voters: &[u64], learners: &[u64]) -> GroupView {
-        let all = voters.iter().chain(learners);
-        GroupView {
-            local_replica: ReplicaId::new(1),
-            voters: ids(voters),
-            learners: ids(learners),
-            joint: None,
-            committed: true,
-            epoch: epoch(5),
-            matched: all.map(|&id| (ReplicaId::new(id), 1000)).collect(),
-            last_index: 1000,
-            unfit: BTreeSet::new(),
-            draining: BTreeSet::new(),
-        }
-    }
-
-    fn behind(mut view: GroupView, replica: u64) -> GroupView {
-        view.matched.insert(ReplicaId::new(replica), 1000 - LAG_ENTRIES_MAX - 1);
-        view
-    }
-
-    fn replace_voters(voters: &[u64], leaving: &[u64]) -> MembershipStep {
-        MembershipStep::ReplaceVoters { voters: ids(voters), leaving: ids(leaving) }
-    }
-
-    #[track_caller]
-    fn check(view: &GroupView, placement: &Placement, step: &MembershipStep) {
-        assert_eq!(&next_step(view, placement), step);
-    }
-
-    #[test]
-    fn a_group_grows_by_learners_that_have_caught_up() {
-        let target = placement(&[1, 2, 3], Some(1));
-        check(&view(&[1], &[]), &target, &MembershipStep::AddLearners(ids(&[2, 3])));
-        check(&behind(view(&[1], &[2, 3]), 3), &target, &MembershipStep::Wait);
-        check(&view(&[1], &[2, 3]), &target, &replace_voters(&[1, 2, 3], &[]));
-        check(&view(&[1, 2, 3], &[]), &target, &MembershipStep::Settled);
-    }
-
-    #[test]
-    fn a_failed_voter_is_kept_until_its_replacement_has_caught_up() {
-        let target = placement(&[1, 2, 4], Some(1));
-        check(&behind(view(&[1, 2, 3], &[4]), 4), &target, &MembershipStep::Wait);
-        check(&behind(view(&[1, 2, 3], &[4]), 3), &target, &replace_voters(&[1, 2, 4], &[]));
-    }
-
-    #[test]
-    fn a_healthy_voter_stays_if_the_majority_would_need_a_slow_one() {
-        let with_slow = |learners| GroupView { unfit: ids(&[2]), ..view(&[1, 2, 3], learners) };
-        let shrunk = placement(&[1, 2], Some(1));
-        check(&with_slow(&[]), &shrunk, &MembershipStep::Wait);
-        check(&with_slow(&[4]), &placement(&[1, 2, 4], Some(1)), &replace_voters(&[1, 2, 4], &[]));
-        let drained = GroupView { draining: ids(&[3]), ..with_slow(&[]) };
-        check(&drained, &shrunk, &replace_voters(&[1, 2], &[]));
-    }
-
-    #[test]
-    fn an_older_placement_is_ignored() {
-        let mut newer = view(&[1, 2, 3], &[]);
-        newer.epoch = epoch(6);
-        check(&newer, &placement(&[1], Some(1)), &MembershipStep::Settled);
-    }
-
-    #[test]
-    fn a_newer_placement_is_recorded_even_if_nothing_moves() {
-        let mut older = view(&[1, 2, 3], &[]);
-        older.epoch = epoch(4);
-        check(&older, &placement(&[1, 2, 3], Some(1)), &replace_voters(&[1, 2, 3], &[]));
-    }
-
-    #[test]
-    fn an_interrupted_change_is_completed_first() {
-        let mut half = view(&[1, 2, 3, 4], &[]);
-        half.joint = Some(ids(&[1, 2, 4]));
-        check(
-            &half,
-            &placement(&[1, 5, 6], Some(1)),
-            &MembershipStep::FinishChange(ids(&[1, 2, 4])),
-        );
-    }
-
-    #[test]
-    fn no_change_starts_before_the_last_one_is_committed() {
-        let mut open = view(&[1, 2, 3], &[]);
-        open.committed = false;
-        check(&open, &placement(&[1, 2], Some(1)), &MembershipStep::Wait);
-    }
-
-    #[test]
-    fn a_leader_transfers_the_leadership_before_it_is_removed() {
-        let target = placement(&[2, 3, 4], None);
-        check(&view(&[1, 2, 3], &[4]), &target, &replace_voters(&[1, 2, 3, 4], &[]));
-        let MembershipStep::TransferLeadership(successor) =
-            next_step(&view(&[1, 2, 3, 4], &[]), &target)
-        else {
-            panic!("expected a leadership transfer");
-        };
-        assert!(ids(&[2, 3, 4]).contains(&successor));
-    }
-
-    #[test]
-    fn the_leadership_is_transferred_to_the_planned_leader() {
-        let target = placement(&[1, 2, 3], Some(3));
-        check(
-            &view(&[1, 2, 3], &[]),
-            &target,
-            &MembershipStep::TransferLeadership(ReplicaId::new(3)),
-        );
-        check(&behind(view(&[1, 2, 3], &[]), 3), &target, &MembershipStep::Wait);
-    }
-
-    #[test]
-    fn the_leadership_is_not_transferred_to_a_replica_on_probation() {
-        let mut view = view(&[1, 2, 3], &[]);
-        view.unfit = ids(&[3]);
-        check(&view, &placement(&[1, 2, 3], Some(3)), &MembershipStep::Wait);
-        check(
-            &view,
-            &placement(&[1, 2, 3], Some(2)),
-            &MembershipStep::TransferLeadership(ReplicaId::new(2)),
-        );
-        // A leader outside the placement prefers the fit replica, but does not wait for one.
-        check(
-            &view,
-            &placement(&[2, 3], Some(3)),
-            &MembershipStep::TransferLeadership(ReplicaId::new(2)),
-        );
-        view.unfit = ids(&[2, 3]);
-        check(
-            &view,
-            &placement(&[2, 3], Some(3)),
-            &MembershipStep::TransferLeadership(ReplicaId::new(3)),
-        );
-    }
-
-    #[test]
-    fn the_planned_leader_takes_over_before_the_membership_changes() {
-        let target = placement(&[1, 2, 4], Some(2));
-        let transfer = MembershipStep::TransferLeadership(ReplicaId::new(2));
-        check(&view(&[1, 2, 3], &[]), &target, &transfer);
-        let mut catching_up = behind(view(&[1, 2, 3], &[4]), 4);
-        check(&catching_up, &target, &transfer);
-        catching_up.unfit = ids(&[2]);
-        check(&catching_up, &target, &MembershipStep::Wait);
-        // With an older cluster map, the next leader must not return the leadership.
-        catching_up.unfit.clear();
-        catching_up.epoch = epoch(4);
-        check(&catching_up, &target, &replace_voters(&[1, 2, 3], &[]));
-    }
-
-    #[test]
-    fn any_fit_voter_can_succeed_a_leader() {
-        let fit = |view: &GroupView, placement: &Placement| {
-            view.successors(&next_step(view, placement), placement).fit.map(ReplicaId::number)
-        };
-        let target = placement(&[1, 2, 4], Some(4));
-        let mut view = behind(view(&[1, 2, 3], &[4]), 4);
-        check(&view, &target, &MembershipStep::Wait);
-        assert_eq!(fit(&view, &target), Some(2));
-        assert_eq!(fit(&view, &placement(&[1, 2, 3], Some(3))), Some(3));
-        assert_eq!(fit(&view, &placement(&[1, 2, 4], Some(1))), Some(2));
-        view.unfit = ids(&[2]);
-        assert_eq!(fit(&view, &target), Some(3));
-        view.unfit = ids(&[2, 3]);
-        assert_eq!(fit(&view, &target), None);
-        // Not even an unfinished membership change delays it.
-        (view.unfit, view.committed, view.epoch) = (ids(&[3]), false, epoch(4));
-        assert_eq!(fit(&view, &target), Some(2));
-    }
-
-    #[test]
-    fn a_group_never_shrinks_to_voters_that_are_behind() {
-        let view = behind(behind(view(&[1, 2, 3, 4, 5], &[]), 2), 3);
-        check(&view, &placement(&[1, 2, 3], Some(1)), &MembershipStep::Wait);
-    }
-
-    #[test]
-    fn learners_outside_the_placement_are_removed() {
-        let target = placement(&[1, 2, 3], Some(1));
-        check(&view(&[1, 2, 3], &[9]), &target, &replace_voters(&[1, 2, 3], &[9]));
-    }
-
-    #[test]
-    fn a_membership_proves_a_removal_only_from_its_epoch_on() {
-        let membership =
-            CommittedMembership { epoch: epoch(5), voters_count: 3, replicas: ids(&[1, 2, 3]) };
-        assert!(membership.proves_removed(ReplicaId::new(4), epoch(5)));
-        assert!(
-            !membership.proves_removed(ReplicaId::new(4), epoch(6)),
-            "the replica may not have been added yet"
-        );
-        assert!(!membership.proves_removed(ReplicaId::new(2), epoch(5)));
-    }
-}
+mod tests;

@@ -42,6 +42,7 @@ mod heartbeats;
 mod leadership;
 mod majority_sync;
 mod reshape;
+mod retirement;
 mod sole;
 #[cfg(test)]
 mod tests;
@@ -200,6 +201,8 @@ pub struct RaftReplica {
     stop_token: CancellationToken,
     /// Reason of the Raft core's failure, if it failed.
     failure: OnceLock<String>,
+    is_retiring: AtomicBool,
+    has_retired: AtomicBool,
 }
 
 impl RaftReplica {
@@ -265,6 +268,8 @@ impl RaftReplica {
             bootstrapping: AtomicBool::new(false),
             stop_token,
             failure: OnceLock::new(),
+            is_retiring: AtomicBool::new(false),
+            has_retired: AtomicBool::new(false),
         })
     }
 
@@ -451,6 +456,13 @@ impl RaftReplica {
         self.voters_count.load(Ordering::Relaxed)
     }
 
+    /// Returns true while a recovered group must not acknowledge writes, because too few voters would have them.
+    #[must_use]
+    #[inline]
+    pub fn lacks_voters(&self) -> bool {
+        self.durability.lacks_voters()
+    }
+
     /// The leader's report to the controller. `None` if this replica does not lead, or if no quorum has
     /// acknowledged it recently: its data may then be out of date.
     #[must_use]
@@ -495,10 +507,17 @@ impl RaftReplica {
     /// the replica has stopped.
     #[must_use]
     pub fn replica_info(&self) -> ReplicaInfo {
+        // Read first: the rest is then final.
+        let votes = self.failure().is_none() && !self.has_retired.load(Ordering::SeqCst);
+        // The metrics of a stopped core may lack its last changes.
+        let last = (!votes).then(|| {
+            let applied = || self.durability.applier.meta().last_membership.membership().clone();
+            self.log.last_membership().unwrap_or_else(applied)
+        });
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let committed = metrics.committed_membership_config.membership();
-        let effective = metrics.membership_config.membership();
+        let effective = last.as_ref().unwrap_or(metrics.membership_config.membership());
         let mut configurations = vec![configuration(committed)];
         if effective != committed {
             configurations.push(configuration(effective));
@@ -508,7 +527,7 @@ impl RaftReplica {
             group: self.spec.group,
             generation: self.spec.generation,
             replica: self.spec.replica,
-            votes: !self.stop_token.is_cancelled(),
+            votes,
             position: self.log.last_log_id().map(position),
             configurations,
             is_partial: self.state_machine.installed_index() > metrics.last_log_index.unwrap_or(0),

@@ -158,7 +158,9 @@ impl SnapshotTransfer<'_> {
         let is_move = is_move(header, &source.meta());
         let (mut position, mut paused_until) = (0, Instant::now());
         loop {
-            let turn = is_move.then(|| transport.transfer_rate.reserve());
+            // Writes may wait for this copy.
+            let is_paced = is_move && !sender.durability().lacks_voters();
+            let turn = is_paced.then(|| transport.transfer_rate.reserve());
             if let Some(turn) = &turn {
                 self.wait_for_turn(turn, paused_until, state.repeats_changes(position)).await?;
             }

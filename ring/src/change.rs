@@ -43,7 +43,7 @@ pub enum MapChange {
         /// controller.
         leader: Option<NodeId>,
     },
-    /// Recovers a partition after permanent quorum loss (see [`crate::quorum_status`]): it starts from the
+    /// Recovers a partition after permanent quorum loss (see [`crate::decide`]): it starts from the
     /// data of the survivor, which becomes the only replica, under a new replica id.
     RecoverPartition {
         /// The partition.

@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use crate::codec::{Versioned, decode, encode};
 use crate::plan::settled_report;
 use crate::{
-    ClusterId, ClusterMap, ClusterReplicaInfo, ClusterSettings, ClusterVersion, Endpoints, Epoch,
+    ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Decision, Endpoints, Epoch, Evidence,
     Generation, LeaderReport, LeaderReports, MapChange, Member, MemberState, NodeId, Observed,
-    PARTITIONS_MAX, QuorumStatus, ReplicaInfo, Versions, known_to_all, plan, quorum_status,
+    PARTITIONS_MAX, ReplicaInfo, Versions, decide, known_to_all, plan,
 };
 
 // They are only encoded as parts of messages between nodes.
@@ -49,11 +49,8 @@ pub fn tables(input: &[u8]) {
             if let Ok(infos) = decode::<ReplicaInfos>(bytes) {
                 assert_eq!(decode(&encode(&infos)), Ok(infos.clone()));
                 let map = single_node_map();
-                let replicas_by_node = BTreeMap::from([(NodeId::new(1), infos.0)]);
-                check_quorum_status(
-                    &map,
-                    &ClusterReplicaInfo { replicas_by_node, ..ClusterReplicaInfo::default() },
-                );
+                let replicas = BTreeMap::from([(NodeId::new(1), infos.0)]);
+                check_decisions(&map, &Evidence { replicas, ..Evidence::default() });
             }
         }
     }
@@ -116,18 +113,14 @@ fn check_planning(map: &ClusterMap) {
             break;
         }
     }
-    check_quorum_status(map, &ClusterReplicaInfo::default());
+    check_decisions(map, &Evidence::default());
 }
 
-fn check_quorum_status(map: &ClusterMap, evidence: &ClusterReplicaInfo) {
+fn check_decisions(map: &ClusterMap, evidence: &Evidence) {
     for (group, ..) in map.groups() {
-        let status =
-            quorum_status(map, group, evidence).expect("the cluster map contains the group");
-        if let QuorumStatus::Lost { survivor: Some(survivor) } = status {
-            assert!(
-                evidence.replicas_by_node.contains_key(&survivor),
-                "the survivor must have replied"
-            );
+        let status = decide(map, group, evidence).expect("the cluster map contains the group");
+        if let Decision::Recover(Some(survivor)) = status {
+            assert!(evidence.replicas.contains_key(&survivor), "the survivor must have replied");
         }
     }
 }

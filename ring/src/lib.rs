@@ -4,7 +4,6 @@
 mod change;
 mod cluster_map;
 pub mod codec;
-mod copies;
 #[cfg(test)]
 mod fixture;
 #[cfg(any(test, fuzzing))]
@@ -13,7 +12,7 @@ mod invariants;
 mod persistence;
 mod plan;
 mod preference;
-mod quorum_loss;
+mod recovery;
 mod reshape;
 mod version;
 mod weight;
@@ -23,7 +22,6 @@ pub use cluster_map::{
     ClusterMap, ClusterSettings, Endpoints, Libraries, Member, MemberState, PARTITIONS_MAX,
     Partition, Placement, REPLICAS_MAX, RemovedMember, Replica, Sharding, UserRules,
 };
-pub use copies::{CopyInfo, FolderInfo, Folders, best_copies};
 pub use invariants::{
     HOSTNAME_BYTES_MAX, InvariantError, LABEL_BYTES_MAX, MEMBERS_MAX, is_hostname,
 };
@@ -33,8 +31,9 @@ pub use plan::{
     preview,
 };
 pub use preference::{RingPoint, ring_points, ring_position};
-pub use quorum_loss::{
-    ClusterReplicaInfo, Configuration, LogPosition, QuorumStatus, ReplicaInfo, quorum_status,
+pub use recovery::{
+    Configuration, CopyInfo, Decision, Evidence, FolderInfo, LogPosition, Reason, ReplicaInfo,
+    best_copies, decide,
 };
 pub use reshape::{
     Child, Origin, PartitionCount, Partitioning, Reshape, VIRTUAL_NODES_DEFAULT, VIRTUAL_NODES_MAX,

@@ -11,8 +11,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ChangeError, ClusterId, ClusterMap, Epoch, Feature, InvariantError, Member, NodeId,
-    RemovedMember,
+    ChangeError, ClusterId, ClusterMap, Epoch, Feature, InvariantError, Member, MemberState,
+    NodeId, RemovedMember,
 };
 
 /// The writes that survive a stop of all nodes. Ordered by strength.
@@ -169,6 +169,17 @@ impl ClusterMap {
     /// The members that prevent persistence.
     pub fn members_without_folder(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|member| !member.build().has_data_dir)
+    }
+
+    /// The voters that a recovered partition needs before it acknowledges a write. In the mode `always`, the loss of one
+    /// disk must not lose a write, and the placement of such a partition begins with one node.
+    #[must_use]
+    pub fn voters_after_recovery_count(&self) -> usize {
+        let active = self.members.values().filter(|it| it.state == MemberState::Active);
+        match self.persistence.enforced {
+            PersistenceMode::Always => active.count().min(self.settings.replicas.into()) / 2 + 1,
+            PersistenceMode::EverySecond | PersistenceMode::Snapshot | PersistenceMode::Off => 0,
+        }
     }
 
     /// Returns true if the node is a member, or a removed one that a group may depend on.

@@ -83,6 +83,8 @@ pub struct Observed {
     pub slow: BTreeSet<NodeId>,
     /// Slow members that are not expected to recover soon.
     pub slow_for_long: BTreeSet<NodeId>,
+    /// Members whose disks fail or hang. A new replica there would never vote.
+    pub failed_disks: BTreeSet<NodeId>,
     /// Free memory in bytes, of the members that do not evict keys.
     pub free_bytes: BTreeMap<NodeId, u64>,
     /// Leaving members whose time limit has almost expired.
@@ -123,13 +125,13 @@ pub fn known_to_all(map: &ClusterMap, informed: &BTreeMap<NodeId, Epoch>) -> BTr
 /// balanced. With an automatic number of partitions, it also waits while a member is unresponsive or has just become slow,
 /// and, unless its parents are small, while members come and go.
 ///
-/// Only members that are [`known_to_all`] and have enough free memory get new replicas.
+/// Only members that are [`known_to_all`], and have enough free memory and a working disk, get new replicas.
 ///
 /// A leaving member keeps a replica that no other member can take, if the partition would otherwise have
 /// fewer replicas than the remaining members could hold, or than writes need. A departing member gives it up.
 ///
 /// The initial replica of a recovered partition stays until its generation reports, even on a departing member. Only the
-/// placement names its node, and [`quorum_status`](crate::quorum_status) would otherwise replace a generation that can
+/// placement names its node, and [`decide`](crate::decide) would otherwise replace a generation that can
 /// still begin to serve.
 ///
 /// Slow members get new replicas only if no healthy member can take them, or for zones; never for balance. They

@@ -166,6 +166,21 @@ impl ClusterMap {
             && !self.partitions.contains_key(&id)
     }
 
+    /// Returns true if a partition may have been recovered since an earlier map.
+    #[must_use]
+    pub fn may_follow_recovery_since(&self, earlier: &Self) -> bool {
+        self.partitions.iter().any(|(&id, now)| match earlier.partitions.get(&id) {
+            Some(before) => before.is_open && before.generation < now.generation,
+            None => {
+                // The recovery of a parent would have cancelled an attempt that the earlier map has.
+                let is_next =
+                    |it: &Origin| it.attempt <= earlier.epoch && it.generation == now.generation;
+                self.follows_recovery(id, now.generation)
+                    && !self.partitioning.origins.get(&id).is_some_and(is_next)
+            }
+        })
+    }
+
     /// Returns true if this generation of a partition may lack acknowledged writes: it, or a partition that it
     /// descends from, was recovered.
     #[must_use]

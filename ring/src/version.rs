@@ -73,6 +73,10 @@ pub enum Feature {
     OneServer,
     /// Moves of keys between databases.
     KeyMoves,
+    /// Replicas that retire for a recovery, files that are marked as final, and failed disks in gossip.
+    Retiring,
+    /// A recovery sets back the time of a partition, and its fencing tokens stay ahead.
+    TimeReset,
 }
 
 impl Feature {
@@ -93,6 +97,7 @@ impl Feature {
             | Self::Persistence
             | Self::OneServer
             | Self::KeyMoves => ClusterVersion(2),
+            Self::Retiring | Self::TimeReset => ClusterVersion(3),
         }
     }
 
@@ -113,6 +118,8 @@ impl Feature {
             Self::Persistence => "persistence, a backup or an export",
             Self::OneServer => "a command for the clients or keys of all nodes",
             Self::KeyMoves => "MOVE",
+            Self::Retiring => "a recovery with live replicas",
+            Self::TimeReset => "a step back of the time",
         }
     }
 }

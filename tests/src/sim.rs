@@ -25,6 +25,7 @@ mod host;
 mod invariants;
 mod kernel;
 mod links;
+mod movers;
 mod net;
 mod process;
 pub mod random_run;

@@ -101,8 +101,8 @@ pub(crate) enum Command {
     Drain(DrainArgs),
     /// Stop the contacted node after it has handed over its data
     ///
-    /// As SIGTERM without persistence: its leaderships and replicas move to other nodes; then its process stops, at the latest
-    /// after its --leave-timeout. To remove several nodes at once, use `hoard drain`.
+    /// Its leaderships and replicas move to other nodes; then its process stops. It stays beyond its --leave-timeout only
+    /// while a partition has no majority without it. To remove several nodes at once, use `hoard drain`.
     Leave(LeaveArgs),
     /// Show or change the number of partitions
     ///

@@ -23,6 +23,7 @@ const RESPONSE: &str = r#"{
   "partitions": [
     {"id": 0, "slots": [0, 8191], "generation": 1, "leader": "a", "term": 3,
      "voters": ["b", "a", "c"], "learners": [], "planned": ["c", "b", "a"], "keys": 12,
+     "tolerated_failures": 1,
      "under_replicated": false, "full_on": [], "pending_full": false, "kept_by_leaving": []},
     {"id": 1, "slots": [8192, 16383], "generation": 2, "leader": null, "term": null,
      "voters": ["a", "c"], "learners": ["b"], "planned": ["a", "b", "c"], "keys": null,
@@ -45,9 +46,9 @@ a       active    east  127.0.0.1:7001  1      2         00000000000000a1  0.1.1
 b       leaving   -     127.0.0.1:7002  0      1         00000000000000b2  0.1.1
 c       not seen  -     127.0.0.1:7003  0      2         00000000000000c3  0.1.0
 
-PARTITION  SLOTS       LEADER  VOTERS  JOINING  KEYS  TERM  NOTE
-p0         0-8191      a       a b c   -        12    3
-p1         8192-16383  none    a c     b        -     -     under-replicated, moves to a b c, generation 2
+PARTITION  SLOTS       LEADER  VOTERS  JOINING  KEYS  TERM  TOLERATES  NOTE
+p0         0-8191      a       a b c   -        12    3     1
+p1         8192-16383  none    a c     b        -     -     -          under-replicated, moves to a b c, generation 2
 
 MOVING  FROM  TO  SENT  SIZE  RATE  TIME LEFT
 p1      -     b   -     -     -     -

@@ -132,6 +132,7 @@ fn meta(number: u16) -> NodeMeta {
         memory: MemoryAdvert { used_bytes: mixed(number, 4) >> 24, limit_bytes: 0, evicts: false },
         state: MemberState::Active,
         slow_since_ms: None,
+        has_failed_disk: false,
     }
 }
 

@@ -28,6 +28,7 @@ pub(crate) fn meta(name: &str) -> NodeMeta {
         memory: MemoryAdvert::default(),
         state: MemberState::Active,
         slow_since_ms: None,
+        has_failed_disk: false,
     }
 }
 

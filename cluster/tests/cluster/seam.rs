@@ -224,6 +224,7 @@ async fn gossip(net: &Memory, node: u16) -> Gossip {
         memory: MemoryAdvert::default(),
         state: MemberState::Active,
         slow_since_ms: None,
+        has_failed_disk: false,
     };
     Gossip::start(Arc::new(net.clone()), config, meta).await.unwrap()
 }

@@ -307,6 +307,12 @@ impl CommandSpec {
         self.flags.has(Flag::Write)
     }
 
+    /// Returns true if the command, or a script that it runs, may change values.
+    #[must_use]
+    pub fn may_write(&self) -> bool {
+        self.is_write() || self.flags.has(Flag::NoMandatoryKeys) && !self.flags.has(Flag::Readonly)
+    }
+
     /// Returns true if the command may wait for a change of its keys. See [`Self::block_timeout`].
     #[must_use]
     pub const fn is_blocking(&self) -> bool {

@@ -203,10 +203,7 @@ async fn handle_request(
         Operation::Page => typed_response(StatusCode::OK, "text/html; charset=utf-8", PAGE),
         Operation::Document => typed_response(StatusCode::OK, "application/json", DOCUMENT),
         Operation::Health => text_response(StatusCode::OK, "ok\n".to_owned()),
-        Operation::Ready if query_value(query, "cluster").is_some() => {
-            cluster_ready(core, query).await
-        }
-        Operation::Ready => readiness_response(&readiness::not_ready(core)),
+        Operation::Ready => readiness_response(core, query).await,
         Operation::Metrics => {
             let text = deprecated::with_old_metrics(metrics::text(core));
             typed_response(StatusCode::OK, "text/plain; version=0.0.4", text)
@@ -265,14 +262,27 @@ async fn history_response(core: &Arc<AdminContext>, query: &str) -> Response<Bod
     json_response(&inspect::collect(core, &InspectRequest::History { after_ms }).await)
 }
 
-async fn cluster_ready(core: &Arc<AdminContext>, query: &str) -> Response<Body> {
-    match members_named(core, query_values(query, "except")) {
-        Ok(excepted) => match &status::not_ready(core, &excepted)[..] {
-            [] => readiness_response(&persistence::missing_voters(core, &excepted).await),
-            reasons => readiness_response(reasons),
+/// The response of a readiness check: ready if there are no reasons against it.
+async fn readiness_response(core: &Arc<AdminContext>, query: &str) -> Response<Body> {
+    let excepted = query_value(query, "cluster").map(|_| query_values(query, "except"));
+    let reasons = match excepted.map(|names| members_named(core, names)) {
+        None => readiness::not_ready(core),
+        Some(Ok(excepted)) => match status::not_ready(core, &excepted) {
+            none if none.is_empty() => persistence::missing_voters(core, &excepted).await,
+            reasons => reasons,
         },
-        Err(name) => text_response(StatusCode::NOT_FOUND, format!("no member named {name}\n")),
+        Some(Err(name)) => {
+            return text_response(StatusCode::NOT_FOUND, format!("no member named {name}\n"));
+        }
+    };
+    let (code, mut lines) = match reasons.is_empty() {
+        true => (StatusCode::OK, vec!["ok".to_owned()]),
+        false => (StatusCode::SERVICE_UNAVAILABLE, reasons),
+    };
+    if query_value(query, "verbose").is_some() {
+        lines.extend(readiness::tolerances(core));
     }
+    text_response(code, lines.join("\n") + "\n")
 }
 
 async fn scale_response(core: &Arc<AdminContext>, query: &str) -> Response<Body> {
@@ -324,14 +334,6 @@ fn denied_response(core: &AdminContext, from: SocketAddr, reason: &Denied) -> Re
             response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
             response
         }
-    }
-}
-
-/// The response of a readiness check: ready if there are no reasons against it.
-fn readiness_response(reasons: &[String]) -> Response<Body> {
-    match reasons {
-        [] => text_response(StatusCode::OK, "ok\n".to_owned()),
-        reasons => text_response(StatusCode::SERVICE_UNAVAILABLE, reasons.join("\n") + "\n"),
     }
 }
 
@@ -429,7 +431,7 @@ async fn lost_groups_response(core: &Arc<AdminContext>) -> Response<Body> {
 }
 
 async fn confirm_node_ended(core: &Arc<AdminContext>, name: &str) -> Response<Body> {
-    match recovery::confirm_ended(&core.control, name).await {
+    match recovery::ended::confirm_ended(&core.control, name).await {
         Ok(_) => text_response(StatusCode::ACCEPTED, format!("{name} counts as ended\n")),
         Err(reason) => text_response(StatusCode::CONFLICT, format!("{reason}\n")),
     }

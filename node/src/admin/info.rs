@@ -232,7 +232,7 @@ fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("mem_clients_slaves", 0);
     lines.put("mem_clients_normal", core.client_registry.stats().buffers_bytes);
     lines.put("mem_cluster_links", 0);
-    lines.put("mem_aof_buffer", 0);
+    lines.put("mem_aof_buffer", memory.queued_bytes);
     lines.put("mem_allocator", "jemalloc");
     lines.put("active_defrag_running", 0);
     if let Some((partition, bytes)) = largest_partition(core) {

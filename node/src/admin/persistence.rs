@@ -83,7 +83,9 @@ pub(super) fn has_failed(status: &StorageStatus) -> bool {
 
 fn problems(path: &str, status: &StorageStatus) -> Vec<String> {
     let mut all = Vec::from_iter(failed_loads(&status.loading));
-    if has_failed(status) {
+    if let Some(time) = status.statistics.stalled_for {
+        all.push(format!("{path}: the disk has not answered for {} s; check it", time.as_secs()));
+    } else if has_failed(status) {
         all.push(match &status.statistics.last_error {
             Some(error) => format!("cannot write {error}"),
             None => format!("{path}: the disk is too slow for a new file; check it, or write less"),

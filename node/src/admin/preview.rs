@@ -59,6 +59,7 @@ fn observe(core: &AdminContext, map: &ClusterMap) -> Observed {
         known: map.members.keys().copied().collect(),
         slow: health::members_slow_for(&core.control, health::REASSIGN_AFTER),
         slow_for_long: health::members_slow_for(&core.control, health::RELIEVE_AFTER),
+        failed_disks: health::members_with_failed_disks(&core.control),
         free_bytes: memory::free_bytes_by_node(&view),
         ..Observed::default()
     }

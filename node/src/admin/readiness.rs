@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use crate::admin::availability::Availability;
 use crate::admin::context::AdminContext;
 use crate::admin::persistence;
+use crate::admin::risks::Tolerance;
 use crate::admin::status;
 use crate::control::controller_client;
 
@@ -77,8 +78,24 @@ pub(crate) fn not_ready(core: &AdminContext) -> Vec<String> {
         let lost = core.control.recovery.lost_groups().pop_first();
         reasons.extend(lost.map(|(group, reason)| format!("{group} {reason}")));
     }
+    let routes = core.partitions.routing.load();
+    let lacking = routes.all_local().filter(|it| it.leads() && it.group.lacks_voters());
+    reasons.extend(
+        lacking.map(|it| format!("partition {} accepts writes when it has more replicas", it.id)),
+    );
     reasons.extend(stalled.iter().map(stalled_text));
     reasons
+}
+
+/// A line for each partition, with the further failures that it survives.
+pub(super) fn tolerances(core: &AdminContext) -> Vec<String> {
+    let Some(map) = core.member_map() else { return Vec::new() };
+    let tolerance = Tolerance::new(core, &map);
+    let line = |&id| {
+        let count = tolerance.of(GroupId::Partition(id));
+        format!("partition {id}: further failures tolerated: {count}")
+    };
+    map.partitions.keys().map(line).collect()
 }
 
 /// The reason why this node is not a member yet, and the progress of its start.

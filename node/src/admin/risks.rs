@@ -1,16 +1,18 @@
 //! Risks in a cluster that still serves all requests: how close it is to an outage, and writes that do not reach their
 //! database.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_ring::{ClusterMap, GroupId, NodeId, Placement};
+use scatterhoard_ring::{ClusterMap, GroupId, NodeId};
 use tokio::time::Instant;
 
 use crate::admin::context::AdminContext;
 use crate::admin::status;
-use crate::partition::queues;
+use crate::clock::WallClock as _;
+use crate::control::health;
+use crate::partition::{queues, start_time};
 
 /// Age at which a pending write counts as stalled. Workers write within seconds.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
@@ -27,33 +29,54 @@ pub(crate) struct StalledQueues(Mutex<Option<(Instant, Option<Stalled>)>>);
 
 /// Number of further nodes that may fail, whichever they are, before some Raft group has no majority.
 pub(super) fn tolerated_failures(core: &AdminContext, map: &ClusterMap) -> usize {
-    let local = core.partitions.replicas.all();
-    let local: BTreeMap<_, _> =
-        local.iter().map(|it| (it.group.spec().replica, &it.group)).collect();
-    let voters = |placement: &Placement| -> Vec<NodeId> {
-        let members =
-            placement.replica_on(core.shared.node).and_then(|id| Some(local.get(&id)?.members()));
-        match members {
+    let is_serving = |group: &GroupId| match group {
+        GroupId::Controller => true,
+        GroupId::Partition(id) => map.partitions.get(id).is_some_and(|it| it.is_open),
+    };
+    let tolerance = Tolerance::new(core, map);
+    let groups = map.groups().map(|(group, ..)| group).filter(is_serving);
+    groups.map(|group| tolerance.of(group)).min().unwrap_or(0)
+}
+
+/// The failures that groups survive, as this node sees them.
+pub(super) struct Tolerance<'a> {
+    core: &'a AdminContext,
+    map: &'a ClusterMap,
+    failed_disks: BTreeSet<NodeId>,
+}
+
+impl<'a> Tolerance<'a> {
+    pub(super) fn new(core: &'a AdminContext, map: &'a ClusterMap) -> Self {
+        Self { core, map, failed_disks: health::members_with_failed_disks(&core.control) }
+    }
+
+    /// Number of further nodes or disks that may fail before the group accepts no writes.
+    pub(super) fn of(&self, group: GroupId) -> usize {
+        let Some(placement) = self.map.placement(group) else { return 0 };
+        let me = self.core.shared.node;
+        let local = placement.replica_on(me).and_then(|id| self.core.partitions.replicas.get(id));
+        let voters: Vec<_> = match local.map(|it| it.group.members()) {
             // The replica here waits for its copy, so it does not vote.
-            Some(it) if it.voters.is_empty() => {
-                placement.nodes().filter(|&node| node != core.shared.node).collect()
-            }
+            Some(it) if it.voters.is_empty() => placement.nodes().filter(|&it| it != me).collect(),
             Some(it) => it.voters.iter().filter_map(|id| it.nodes.get(id).copied()).collect(),
             // Only the plan is known here.
             None => placement.nodes().collect(),
-        }
-    };
-    let is_serving = |group: GroupId| match group {
-        GroupId::Controller => true,
-        GroupId::Partition(id) => map.partitions.get(&id).is_some_and(|it| it.is_open),
-    };
-    let responds =
-        |&&node: &&NodeId| map.members.contains_key(&node) && status::is_responsive(core, node);
-    let margins = map.groups().filter(|&(group, ..)| is_serving(group)).map(|(_, _, placement)| {
-        let voters = voters(placement);
-        voters.iter().filter(responds).count().saturating_sub(voters.len() / 2 + 1)
-    });
-    margins.min().unwrap_or(0)
+        };
+        let works = |&&node: &&NodeId| {
+            self.map.members.contains_key(&node)
+                && status::is_responsive(self.core, node)
+                && !self.failed_disks.contains(&node)
+        };
+        voters.iter().filter(works).count().saturating_sub(voters.len() / 2 + 1)
+    }
+}
+
+/// The time by which a partition on this node is ahead of the members' clocks, if that is far.
+pub(super) fn time_ahead(core: &AdminContext) -> Option<Duration> {
+    let routes = core.partitions.routing.load();
+    let times = routes.all_local().map(|it| it.store.lock().stamp());
+    let ahead_ms = times.max()?.millis().saturating_sub(core.shared.wall.now().millis());
+    (ahead_ms > start_time::AHEAD_MS_MAX).then(|| Duration::from_millis(ahead_ms))
 }
 
 /// The queue with the oldest pending write in the replicas of this node, if that write is stalled.

@@ -22,7 +22,7 @@ use crate::admin::context::AdminContext;
 use crate::admin::partitioning;
 use crate::admin::persistence;
 use crate::admin::readiness;
-use crate::admin::risks;
+use crate::admin::risks::{self, Tolerance};
 use crate::admin::summary::{Facts, Summary};
 use crate::admin::versions;
 use crate::clock::WallClock as _;
@@ -72,8 +72,9 @@ fn cluster_status(
     let Summary { level, text, command } = facts.summary();
     let since_ms = core.events.level_since().map(UnixMillis::millis);
     let lost_groups = core.control.recovery.lost_groups().into_iter();
+    let tolerance = Tolerance::new(core, map);
     let describe = |id| {
-        let mut described = partition(core, map, id, leaders.get(&id).copied())?;
+        let mut described = partition(core, map, id, leaders.get(&id).copied(), &tolerance)?;
         // The first voters of a child are the planned ones.
         if described.voters.is_empty() && availability.starting.contains(&id) {
             described.voters.clone_from(&described.planned);
@@ -159,6 +160,7 @@ fn facts(
     let serving = leaders(core, map, availability).into_iter().filter(|&(id, node)| {
         node != core.shared.node || has_quorum(core, id) || availability.starting.contains(&id)
     });
+    let failed_disks = health::members_with_failed_disks(&core.control);
     Facts {
         members_count: map.members.len(),
         partitions_count: map.partitions.len(),
@@ -179,6 +181,8 @@ fn facts(
         full_count: full.count(),
         full_members: names(&|member| memory::is_full(&view, member.node)),
         failed_members: names(&|member| !is_responsive(core, member.node)),
+        failed_disks: names(&|member| failed_disks.contains(&member.node)),
+        time_ahead: risks::time_ahead(core),
         missing_bytes: memory_missing(core),
         slow_members: names(&|member| slow.get(&member.node).is_some_and(|&since| since <= now_ms)),
         leaving_members: names(&|member| member.state == MemberState::Leaving),
@@ -289,7 +293,9 @@ pub(crate) fn partition_reports(core: &AdminContext) -> Vec<PartitionReport> {
     let Some(map) = core.member_map() else { return Vec::new() };
     let routes = core.partitions.routing.load();
     let led = routes.all_led().into_iter();
-    let led = led.map(|it| partition(core, &map, it.id, Some(core.shared.node)).map(Box::new));
+    let tolerance = Tolerance::new(core, &map);
+    let led = led
+        .map(|it| partition(core, &map, it.id, Some(core.shared.node), &tolerance).map(Box::new));
     let is_copying = |group: &RaftReplica| !group.members().voters.contains(&group.spec().replica);
     let copies = routes.all_local().filter(|it| is_copying(&it.group)).map(|it| {
         PartitionReport::Copying { id: it.id.number(), copied_bytes: it.store.lock().bytes() }
@@ -305,6 +311,7 @@ fn partition(
     map: &ClusterMap,
     id: PartitionId,
     leader: Option<NodeId>,
+    tolerance: &Tolerance<'_>,
 ) -> Option<api::Partition> {
     let partition = map.partitions.get(&id)?;
     let routes = core.partitions.routing.load();
@@ -348,6 +355,7 @@ fn partition(
             .led(id)
             .map(|_| partitioning::transfers_of(map, id, &core.partitions.groups.transfers())),
         under_replicated: !voters.is_empty() && voters.len() < required,
+        tolerated_failures: Some(tolerance.of(GroupId::Partition(id))),
         bytes,
         full_on: full_on.filter_map(|node| Some(map.members.get(&node)?.name.clone())).collect(),
         pending_full: local.is_some_and(|local| local.leads() && local.memory.is_pending_full()),

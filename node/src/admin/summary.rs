@@ -36,6 +36,10 @@ pub(super) struct Facts {
     pub(super) full_count: usize,
     pub(super) full_members: Vec<String>,
     pub(super) failed_members: Vec<String>,
+    /// Members whose disks fail or hang.
+    pub(super) failed_disks: Vec<String>,
+    /// The time by which a partition on this node is far ahead of the members' clocks.
+    pub(super) time_ahead: Option<Duration>,
     /// Memory that one more node would need for a replica that fits on no node.
     pub(super) missing_bytes: u64,
     pub(super) slow_members: Vec<String>,
@@ -72,6 +76,13 @@ impl Facts {
             }
         };
         Summary { level: Level::Ok, text, command: None }
+    }
+
+    fn end_of_wrong_time(&self) -> &'static str {
+        match self.is_persistent {
+            true => "until all nodes are stopped and started",
+            false => "until the clocks have caught up",
+        }
     }
 
     fn tolerance(&self) -> String {
@@ -146,11 +157,24 @@ impl Facts {
             );
             return Some((text, Some("hoard status")));
         }
+        if !self.failed_disks.is_empty() {
+            let members = names(&self.failed_disks);
+            let text =
+                format!("The data folder of {members} needs attention. {}", self.tolerance());
+            return Some((text, Some("hoard status")));
+        }
         if let Some(DataFolder { member, .. }) =
             self.folders.iter().find(|it| !it.problems.is_empty())
         {
             let text = format!("The data folder of {member} needs attention.");
             return Some((text, Some("hoard status")));
+        }
+        if let Some(ahead) = self.time_ahead {
+            let (seconds, end) = (ahead.as_secs(), self.end_of_wrong_time());
+            let text = format!(
+                "A partition is {seconds} s ahead of the clocks: keys with EXAT expire early, and TTLs last twice as long, {end}."
+            );
+            return Some((text, None));
         }
         if self.missing_bytes > 0 {
             let mib = self.missing_bytes.div_ceil(1 << 20);

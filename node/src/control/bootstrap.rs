@@ -64,6 +64,8 @@ struct State {
     is_requested: bool,
     /// Nodes that queried this one, with their exclusive names.
     callers: BTreeMap<SocketAddr, Option<String>>,
+    /// A candidate has queried this node, which so takes part in the creation of a cluster.
+    has_agreed: bool,
     /// Nodes that had a cluster, or were about to create one, when they last answered.
     rivals: BTreeSet<SocketAddr>,
     /// Addresses that did not answer before this node created a cluster.
@@ -111,6 +113,7 @@ impl Bootstrap {
                 state.rivals.insert(addr);
             }
         }
+        state.has_agreed |= request.phase == Phase::Candidate;
         if state.phase == Phase::Candidate && request.phase == Phase::Candidate && addr < me {
             state.phase = Phase::Searching;
         }
@@ -145,6 +148,10 @@ impl Bootstrap {
     /// Withdraws the candidacy.
     pub(crate) fn withdraw(&self) {
         self.0.lock().phase = Phase::Searching;
+    }
+
+    pub(crate) fn has_agreed(&self) -> bool {
+        self.0.lock().has_agreed
     }
 
     /// The nodes that queried this one.

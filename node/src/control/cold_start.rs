@@ -8,8 +8,11 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use scatterhoard_ring::{ClusterId, ClusterMap, ColdStart, GroupId, Member, NodeId};
+use scatterhoard_ring::{
+    ChangeError, ClusterId, ClusterMap, ColdStart, GroupId, Member, NodeId, Reason,
+};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -17,16 +20,36 @@ use crate::control::clock_sync;
 use crate::control::context::ControlContext;
 use crate::control::membership::{self, RETRY_INTERVAL};
 use crate::control::persistence_mode;
-use crate::control::recovery::collect::ReplicaInfoCollection;
-use crate::control::recovery::{self, ballot, saved_ballot};
+use crate::control::recovery::collect::Collection;
+use crate::control::recovery::{self, controller};
 use crate::control::state_file;
 use crate::control::takeover;
 use crate::partition::copies;
 use crate::start_error::StartError;
 use crate::storage::Storage;
 
-/// The result of one round: `None` if this node is a member, or else the reason to wait.
-type Round = Result<Option<String>, StartError>;
+/// The result of one round.
+enum Round {
+    Member,
+    /// With the reason, for operators.
+    Waiting(String),
+}
+
+/// Reason why the answers of other nodes forbid the use of this folder.
+#[derive(Debug, thiserror::Error)]
+enum WrongFolder {
+    #[error(
+        "this is a copy of the folder of the running node {0}; start this node with an empty one"
+    )]
+    Clone(SocketAddr),
+    #[error("its data is void, because {0} has seen persistence turned off since; delete it")]
+    Void(SocketAddr),
+    #[error(
+        "it belongs to cluster {own}, but {addr} in --join is in cluster {other}; correct --join or \
+         --data-dir, or start the node with the wrong cluster again with an empty folder"
+    )]
+    Foreign { own: ClusterId, addr: SocketAddr, other: ClusterId },
+}
 
 /// Verifies the folder, and makes this node a member.
 ///
@@ -107,7 +130,9 @@ impl<'a> Restart<'a> {
         loop {
             self.remembered.iter().for_each(|&addr| core.recovery.record_searching(addr));
             let has_waited = Instant::now() >= contact_deadline;
-            let Some(reason) = Box::pin(self.round(has_waited)).await? else { return Ok(()) };
+            let Round::Waiting(reason) = Box::pin(self.round(has_waited)).await? else {
+                return Ok(());
+            };
             core.bootstrap.set_wait_reason(&reason);
             if has_waited && reason != logged {
                 warn!(reason, "waiting to start from the data folder");
@@ -124,30 +149,31 @@ impl<'a> Restart<'a> {
     }
 
     /// `has_waited`: members that miss this node have had the time to contact it.
-    async fn round(&self, has_waited: bool) -> Round {
+    async fn round(&self, has_waited: bool) -> Result<Round, StartError> {
         let core = self.core;
         let Some(map) = core.shared.cluster_map.newest() else { return Err(StartError::Stopped) };
         membership::check_settings(core, &map.settings)?;
         if !map.persistence.is_on() {
             return self.join_without_persistence(&map).await;
         }
-        let Ok(collection) = ReplicaInfoCollection::collect(core).await else {
-            return Ok(Some(
+        let Ok(mut collection) = Collection::collect(core).await else {
+            return Ok(Round::Waiting(
                 "it compares its data folder with those of the other nodes".to_owned(),
             ));
         };
         self.check_folder(&collection)
             .map_err(|it| StartError::Refused(format!("--data-dir: {}: {it}", self.path())))?;
+        let decision = collection.decide(GroupId::Controller, Duration::ZERO);
         let others = || {
             collection.answers.of(map.cluster).filter(|(_, it)| it.info.node != core.shared.node)
         };
         if others().next().is_none() {
-            match saved_ballot::map_with_file(core).await {
+            match controller::map_with_file(core).await {
                 Ok(map) if self.is_alone_in(&map) => {
                     return self.start_alone(&collection, &map, has_waited).await;
                 }
                 Ok(_) => {}
-                Err(reason) => return Ok(Some(reason)),
+                Err(obstacle) => return Ok(Round::Waiting(obstacle.to_string())),
             }
         }
         self.storage.preloaded.lock().clear();
@@ -158,66 +184,54 @@ impl<'a> Restart<'a> {
             let addr = members[core.shared.rng.next_u64() as usize % members.len()];
             let Some(refusal) = membership::join(core, map.cluster, addr).await? else {
                 self.report_older_folder(&map);
-                return Ok(None);
+                return Ok(Round::Member);
             };
             reason = refusal;
         }
-        let ballot = match saved_ballot::elect(core, &collection).await {
-            Ok(Some(ballot)) => ballot,
-            Ok(None) => return Ok(Some(reason)),
-            Err(reason) => return Ok(Some(format!("the cluster {reason}"))),
-        };
-        let ended = &collection.replica_info.terminated;
+        let ended = &collection.evidence.ended;
         let make = |map: &ClusterMap| self.first_map(&collection, map, (map.cluster, ended));
-        match saved_ballot::save_first_map(core, ballot, make).await {
-            Ok(map) => self.start(map, &others().map(|(addr, _)| addr).collect()).await,
-            Err(reason) => Ok(Some(reason)),
+        match controller::advance(core, &collection, decision, make).await {
+            Ok(Some(map)) => self.start(map, &others().map(|(addr, _)| addr).collect()).await,
+            Ok(None) => Ok(Round::Waiting(reason)),
+            Err(obstacle) => Ok(Round::Waiting(format!("the cluster {obstacle}"))),
         }
     }
 
     /// The cluster has turned persistence off while this node was away.
-    async fn join_without_persistence(&self, map: &ClusterMap) -> Round {
+    async fn join_without_persistence(&self, map: &ClusterMap) -> Result<Round, StartError> {
         self.storage.preloaded.lock().clear();
         for addr in map.members.values().map(|it| it.endpoints.peer) {
             if addr != self.core.shared.endpoints.peer
                 && membership::join(self.core, map.cluster, addr).await?.is_none()
             {
-                return Ok(None);
+                return Ok(Round::Member);
             }
         }
-        Ok(Some(format!(
+        Ok(Round::Waiting(format!(
             "persistence was turned off, and no member admits it; if all have stopped, delete {}",
             self.path()
         )))
     }
 
     /// Checks that no answer forbids the use of the folder.
-    fn check_folder(&self, collection: &ReplicaInfoCollection) -> Result<(), String> {
+    fn check_folder(&self, collection: &Collection) -> Result<(), WrongFolder> {
         let (map, answers) = (&collection.cluster_map, &collection.answers);
         let has_company =
             answers.of(map.cluster).any(|(_, it)| it.info.node != self.core.shared.node);
         for (addr, answer) in &answers.by_address {
             if self.former.contains(&answer.info.node) {
-                return Err(format!(
-                    "this is a copy of the folder of the running node {addr}; start this node with an empty one"
-                ));
+                return Err(WrongFolder::Clone(*addr));
             }
             if answer
                 .turned_off
                 .is_some_and(|(cluster, epoch)| cluster == map.cluster && epoch > map.epoch)
             {
-                return Err(format!(
-                    "its data is void, because {addr} has seen persistence turned off since; delete it"
-                ));
+                return Err(WrongFolder::Void(*addr));
             }
             let is_target =
                 answer.is_admitted && !has_company && answers.join_list.resolved.contains(addr);
             if let Some(other) = answer.cluster.filter(|&it| it != map.cluster && is_target) {
-                return Err(format!(
-                    "it belongs to cluster {}, but {addr} in --join is in cluster {other}; correct --join or \
-                     --data-dir, or start the node with the wrong cluster again with an empty folder",
-                    map.cluster
-                ));
+                return Err(WrongFolder::Foreign { own: map.cluster, addr: *addr, other });
             }
         }
         Ok(())
@@ -235,10 +249,10 @@ impl<'a> Restart<'a> {
 
     async fn start_alone(
         &self,
-        collection: &ReplicaInfoCollection,
+        collection: &Collection,
         map: &ClusterMap,
         has_waited: bool,
-    ) -> Round {
+    ) -> Result<Round, StartError> {
         let (core, answers) = (self.core, &collection.answers);
         let silent =
             answers.join_list.resolved.iter().filter(|it| !answers.by_address.contains_key(it));
@@ -254,43 +268,46 @@ impl<'a> Restart<'a> {
         if let Some((addr, refusal)) =
             answers.refusals.iter().find(|it| answers.join_list.resolved.contains(it.0))
         {
-            return Ok(Some(format!("refused by {addr}: {refusal}")));
+            return Ok(Round::Waiting(format!("refused by {addr}: {refusal}")));
         } else if !silent.is_empty() {
-            return Ok(Some(format!(
+            return Ok(Round::Waiting(format!(
                 "no answer from {}; to start alone, remove them from --join",
                 silent.join(", ")
             )));
         } else if !damaged.is_empty() && !self.storage.accepts_damage() {
-            return Ok(Some(format!("it {}", collection.damage_reason(&damaged))));
+            return Ok(Round::Waiting(format!(
+                "it {}",
+                collection.explain(&Reason::Damaged(damaged))
+            )));
         } else if !has_waited {
-            return Ok(Some("members of its cluster may contact it".to_owned()));
+            return Ok(Round::Waiting("members of its cluster may contact it".to_owned()));
         }
         if !self.remembered.is_empty() {
             warn!(path = %self.path(), members = ?self.remembered, "the data folder may be old: this address last had other members. Starting alone, as a new cluster");
         }
         let first = self.first_map(collection, map, (core.shared.rng.cluster_id(), &self.former));
-        let first = Arc::new(first.map_err(StartError::Refused)?);
+        let first = Arc::new(first.map_err(|it| {
+            StartError::Refused(format!("this node cannot start its cluster: {it}"))
+        })?);
         self.storage
             .folder
             .save_map(Arc::clone(&first))
             .await
             .map_err(|it| StartError::Refused(it.to_string()))?;
         self.start(Arc::clone(&first), &BTreeSet::new()).await?;
-        recovery::recover_partitions(
-            core,
-            &first.partitions.keys().map(|&id| GroupId::Partition(id)).collect(),
-        )
-        .await;
-        Ok(None)
+        let partitions =
+            first.partitions.keys().map(|&id| (GroupId::Partition(id), Duration::ZERO));
+        recovery::recover(core, &partitions.collect()).await;
+        Ok(Round::Member)
     }
 
     /// The first map of the next generation, in which this process replaces one of those that have ended.
     fn first_map(
         &self,
-        collection: &ReplicaInfoCollection,
+        collection: &Collection,
         map: &ClusterMap,
         (cluster, ended): (ClusterId, &BTreeSet<NodeId>),
-    ) -> Result<ClusterMap, String> {
+    ) -> Result<ClusterMap, ChangeError> {
         let member = membership::own_member(self.core);
         let is_exclusive = self.core.shared.exclusive_name().is_some();
         // The map in a file can have members of which the collection knew nothing.
@@ -322,15 +339,18 @@ impl<'a> Restart<'a> {
             time_ceiling_ms: ceilings.max().unwrap_or(0),
         };
         map.cold_start(&start)
-            .map_err(|error| format!("this node cannot start its cluster: {error}"))
     }
 
-    async fn start(&self, map: Arc<ClusterMap>, others: &BTreeSet<SocketAddr>) -> Round {
+    async fn start(
+        &self,
+        map: Arc<ClusterMap>,
+        others: &BTreeSet<SocketAddr>,
+    ) -> Result<Round, StartError> {
         info!(cluster = %map.cluster, generation = %map.epoch.generation, "starting the cluster from its data folders");
         clock_sync::set_initial_time(self.core, others).await;
         self.core.shared.cluster_map.restart(Arc::clone(&map));
         membership::start_membership(self.core, &map).await?;
-        ballot::start_generation(self.core, map).await;
-        Ok(None)
+        controller::start_generation(self.core, map).await;
+        Ok(Round::Member)
     }
 }

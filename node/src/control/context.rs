@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use scatterhoard_cluster::{ConnectionClass, Gossip, LeaderHint, NodeMeta, RpcError, Target};
-use scatterhoard_ring::MemberState;
+use scatterhoard_ring::{Feature, MemberState};
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::control::bootstrap::Bootstrap;
 use crate::control::controller::LeaderReportStore;
 use crate::control::failed_replicas::FailedReplicas;
+use crate::control::founders::Founders;
 use crate::control::health::HealthMonitor;
 use crate::control::join_list::JoinList;
 use crate::control::recovery::Recovery;
@@ -22,6 +23,7 @@ use crate::control::state_file::StateDir;
 use crate::control::upgrade::UpgradeTimer;
 use crate::invalidation::context::InvalidationContext;
 use crate::partition::context::PartitionContext;
+use crate::partition::persistence;
 use crate::partition::replicas::LocalReplica;
 use crate::peer::kind::RequestKind;
 use crate::shared::Shared;
@@ -45,6 +47,7 @@ pub(crate) struct ControlContext {
     pub(crate) leave_requested: CancellationToken,
     /// Decides which node creates a cluster, until this node has one.
     pub(crate) bootstrap: Bootstrap,
+    pub(crate) founders: Founders,
     pub(crate) join_list: JoinList,
     /// Directory of the state file. `None`: no state is kept after the process ends.
     pub(crate) state_dir: Option<Arc<dyn StateDir>>,
@@ -73,6 +76,7 @@ impl ControlContext {
             leaving: AtomicBool::new(false),
             leave_requested: CancellationToken::new(),
             bootstrap: Bootstrap::default(),
+            founders: Founders::default(),
             state_dir,
             recovery: Recovery::default(),
             reshapes: Reshapes::default(),
@@ -124,6 +128,8 @@ impl ControlContext {
                 MemberState::Active
             },
             slow_since_ms: self.health.slow_since().map(UnixMillis::millis),
+            has_failed_disk: self.shared.allows(Feature::Retiring)
+                && persistence::has_failed_disk(&self.partitions),
         }
     }
 }

@@ -50,6 +50,8 @@ const MEMBERS_SETTLE_TIME: Duration = Duration::from_secs(30);
 pub(crate) struct LeaderReportStore {
     reports: Mutex<BTreeMap<GroupId, (LeaderReport, Instant)>>,
     map_epochs: Mutex<BTreeMap<NodeId, Epoch>>,
+    /// Members that have had a replica. Only the maps show this: a recovery takes away the replicas of all but one.
+    hosts: Mutex<BTreeSet<NodeId>>,
     /// Leaving members that are close to their timeout. They repeat this to each new leader.
     departing: Mutex<BTreeSet<NodeId>>,
     /// The last map that was observed, and the time when its active members changed.
@@ -81,6 +83,10 @@ impl LeaderReportStore {
         if last.as_ref().is_some_and(|(last, _)| Arc::ptr_eq(last, map)) {
             return;
         }
+        let mut hosts = self.hosts.lock();
+        hosts.extend(map.groups().flat_map(|(.., placement)| placement.nodes()));
+        hosts.retain(|node| map.members.contains_key(node));
+        drop(hosts);
         let active_names = |map: &ClusterMap| -> BTreeSet<String> {
             let active = map.members.values().filter(|it| it.state == MemberState::Active);
             active.map(|member| member.name.clone()).collect()
@@ -126,11 +132,12 @@ impl LeaderReportStore {
         departing.clone()
     }
 
-    /// Members that all other members have in their cluster maps.
+    /// Members that all other members have in their cluster maps, or would find. One that has had a replica was in all
+    /// maps then, or has the address or exclusive name of one that was. So it need not wait for an absent member.
     pub(crate) fn known_members(&self, map: &ClusterMap) -> BTreeSet<NodeId> {
         let mut epochs = self.map_epochs.lock();
         epochs.retain(|node, _| map.members.contains_key(node));
-        known_to_all(map, &epochs)
+        &known_to_all(map, &epochs) | &self.hosts.lock()
     }
 
     /// The latest report about a group, whatever its age. For status output only.
@@ -210,6 +217,7 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             disconnected,
             slow,
             slow_for_long,
+            failed_disks: health::members_with_failed_disks(core),
             free_bytes,
             departing,
             has_changing_members: core.leader_reports.has_changing_members(),

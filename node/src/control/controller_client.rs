@@ -152,8 +152,9 @@ async fn record_leave(
     }
     let change = match member.state {
         MemberState::Active => MapChange::MarkLeaving { node },
+        // In the other modes, it may still have the only voter of a group whose placement has changed.
         MemberState::Leaving
-            if mode != LeaveMode::Drain && map.replicas_on(node).next().is_none() =>
+            if mode == LeaveMode::Graceful && map.replicas_on(node).next().is_none() =>
         {
             MapChange::RemoveMember { node }
         }

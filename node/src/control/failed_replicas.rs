@@ -5,6 +5,8 @@
 //! the group has had a quorum without the failed replica since then. The failed replica keeps its data until
 //! a committed membership excludes it: if the other replicas are lost, this data may be the best that
 //! remains.
+//!
+//! The same happens to a replica that has retired for a recovery, if the quorum of its group returns instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -123,7 +125,7 @@ pub(crate) async fn watch_replicas(core: Arc<ControlContext>) {
     let mut handled = BTreeSet::new();
     loop {
         core.publish_meta();
-        let failed = core.partitions.replicas.failed();
+        let failed = core.partitions.replicas.stopped();
         handled.retain(|replica| failed.iter().any(|it| it.group.spec().replica == *replica));
         for replica in failed.into_iter().filter(|it| handled.insert(it.group.spec().replica)) {
             let core = Arc::clone(&core);
@@ -142,18 +144,23 @@ pub(crate) async fn watch_replicas(core: Arc<ControlContext>) {
 
 /// Requests the replacement of a failed replica, until the cluster map no longer contains it.
 async fn replace_failed(core: &Arc<ControlContext>, group: &RaftReplica) {
-    let Some(cause) = group.failure() else { return };
     let spec = group.spec();
-    let mut request_at = core.failed_replicas.record_failure(spec.group, Instant::now());
-    let seconds = request_at.saturating_duration_since(Instant::now()).as_secs();
-    error!(
-        group = %spec.group, replica = %spec.replica, cause, seconds,
-        "Raft core of a replica died; requesting a new replica after a delay"
-    );
+    let mut request_at = Instant::now() + REPLACE_DELAY;
+    if let Some(cause) = group.failure() {
+        request_at = core.failed_replicas.record_failure(spec.group, Instant::now());
+        let seconds = request_at.saturating_duration_since(Instant::now()).as_secs();
+        error!(
+            group = %spec.group, replica = %spec.replica, cause, seconds,
+            "Raft core of a replica died; requesting a new replica after a delay"
+        );
+    }
     let mut maps = core.shared.cluster_map.subscribe();
     loop {
         let map = maps.borrow_and_update().clone();
         if map.is_some_and(|map| !is_in_map(&map, spec)) {
+            if group.failure().is_none() {
+                return;
+            }
             core.failed_replicas.record_replacement(spec.group, Instant::now());
             return info!(group = %spec.group, replica = %spec.replica, "failed replica removed");
         }
@@ -163,6 +170,7 @@ async fn replace_failed(core: &Arc<ControlContext>, group: &RaftReplica) {
             changed = maps.changed() => if changed.is_err() { return },
             () = tokio::time::sleep_until(request_at) => {
                 if let Err(reason) = request_replacement(core, spec).await
+                    && group.failure().is_some()
                     && core.failed_replicas.record_reason(spec.group, &reason)
                 {
                     warn!(group = %spec.group, reason, "failed replica not replaced yet");

@@ -28,6 +28,7 @@ use tracing::{info, warn};
 use crate::clock::WallClock as _;
 use crate::control::context::ControlContext;
 use crate::control::messages::ClockResponse;
+use crate::partition::persistence;
 use crate::peer::kind::RequestKind;
 
 /// Length of the timer that measures the delay of the event loop.
@@ -164,6 +165,17 @@ pub(crate) fn slow_members(core: &ControlContext) -> BTreeMap<NodeId, u64> {
     let slow = others.filter_map(|(&node, live)| Some((node, live.meta.slow_since_ms?)));
     let own = core.health.slow_since().map(|since| (core.shared.node, since.millis()));
     slow.chain(own).collect()
+}
+
+/// The members whose data folders cannot be written. Other nodes report that from cluster version 3 on.
+pub(crate) fn members_with_failed_disks(core: &ControlContext) -> BTreeSet<NodeId> {
+    let view = Arc::clone(&core.partitions.views.borrow());
+    let others = view
+        .alive
+        .iter()
+        .filter(|&(&node, it)| node != core.shared.node && it.meta.has_failed_disk);
+    let own = persistence::has_failed_disk(&core.partitions).then_some(core.shared.node);
+    others.map(|(&node, _)| node).chain(own).collect()
 }
 
 /// The members that have been slow for at least this time.

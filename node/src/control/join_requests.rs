@@ -14,7 +14,7 @@ use crate::control::controller_client;
 use crate::control::membership::{REQUEST_TIMEOUT, discover_request};
 use crate::control::messages::{DiscoverRequest, DiscoverResponse, JoinRequest, JoinResponse};
 use crate::control::metadata;
-use crate::control::recovery::folders;
+use crate::control::recovery::{answer, ended};
 use crate::control::takeover;
 use crate::peer::kind::RequestKind;
 
@@ -63,7 +63,7 @@ pub(crate) async fn handle_join(core: &Arc<ControlContext>, request: JoinRequest
         Err(reason) => return JoinResponse::Retry(reason),
     };
     let (name, node) = (member.name.clone(), member.node);
-    let replaces = replaced_member(core, &map, &member, is_name_exclusive);
+    let replaces = replaced_member(core, &map, &member, is_name_exclusive).await;
     let change = match map.persistence.is_on() {
         true => admission_with_folder(core, &map, member, replaces).await,
         false => replaces.map(|replaces| MapChange::AddMember { member, replaces }),
@@ -101,7 +101,7 @@ async fn admission_with_folder(
             "the cluster has persistence ({mode}): start this node with --data-dir"
         )));
     }
-    let answer = folders::query(core, member.endpoints.peer)
+    let answer = answer::query(core, map, member.endpoints.peer)
         .await
         .ok()
         .filter(|it| it.info.node == member.node);
@@ -118,7 +118,7 @@ async fn admission_with_folder(
             answer.path
         )));
     }
-    folders::merge_decisions(core, map, &answer);
+    ended::merge_decisions(core, map, &answer);
     let ended = core.recovery.ended();
     let moved = folder
         .processes
@@ -155,7 +155,7 @@ fn admitted(map: &ClusterMap) -> JoinResponse {
 
 /// The member that the joining node replaces, because its process has ended. `Err` if the name of the node
 /// belongs to a member that may still run.
-fn replaced_member(
+async fn replaced_member(
     core: &ControlContext,
     map: &ClusterMap,
     member: &Member,
@@ -168,7 +168,13 @@ fn replaced_member(
         return Ok(same_address.map(|old| old.node));
     };
     let other_addr = namesake.endpoints.peer;
-    if other_addr == addr {
+    // Nodes may have got each other's addresses.
+    let has_other_process = || async {
+        answer::query(core, map, other_addr).await.is_ok_and(|it| it.info.node != namesake.node)
+    };
+    if other_addr == addr
+        || !core.shared.peers.is_connected(namesake.node) && has_other_process().await
+    {
         return Ok(Some(namesake.node));
     }
     if is_name_exclusive {

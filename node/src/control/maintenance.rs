@@ -16,7 +16,7 @@ use tracing::{error, info, warn};
 use crate::clock::CORRECTION_INTERVAL;
 use crate::control::context::ControlContext;
 use crate::control::memory_usage::MemoryUsage;
-use crate::control::recovery;
+use crate::control::recovery::ended;
 use crate::invalidation::listener::subscribers_of;
 use crate::partition::Partition;
 use crate::partition::copies;
@@ -42,7 +42,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         let Some(map) = core.shared.cluster_map.newest() else { continue };
         if !map.members.contains_key(&core.shared.node) && may_stop(&core, &mut is_removal_logged) {
             // This node has no data and no vote any more: no other node needs to wait for it.
-            recovery::broadcast_ended(&core, core.shared.node).await;
+            ended::broadcast_ended(&core, core.shared.node).await;
             if core.leaving.load(Ordering::SeqCst) {
                 // A drained node that was removed early stops without an error.
                 core.leave_requested.cancel();

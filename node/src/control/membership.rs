@@ -1,4 +1,4 @@
-//! Cluster membership of this node: joins an existing cluster or creates one, and leaves it.
+//! Cluster membership of this node: joins an existing cluster or creates one.
 //!
 //! Service discovery and bootstrap: a node contacts the addresses in its `--join` list, the members
 //! remembered from its last run (`state_file.rs`), and the nodes that have contacted it (`announcer.rs`).
@@ -8,7 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,8 +19,8 @@ use scatterhoard_cluster::{
 };
 use scatterhoard_replication::ControllerStateMachine;
 use scatterhoard_ring::{
-    ClusterId, ClusterMap, ClusterSettings, Epoch, Feature, Generation, GroupId, InvariantError,
-    Member, MemberState, NodeId, PartitionCount, PersistenceMode,
+    ClusterId, ClusterMap, ClusterSettings, Epoch, Feature, Generation, InvariantError, Member,
+    MemberState, NodeId, PartitionCount, PersistenceMode,
 };
 use scatterhoard_wire::{decode, encode};
 use tokio::time::Instant;
@@ -33,7 +32,6 @@ use crate::config::Config;
 use crate::control::bootstrap::{BootstrapStep, DiscoverResult, DiscoveryRound, Phase};
 use crate::control::clock_sync;
 use crate::control::context::ControlContext;
-use crate::control::controller_client::{self, LeaveMode};
 use crate::control::join_list::Addresses;
 use crate::control::messages::{DiscoverRequest, DiscoverResponse, JoinRequest, JoinResponse};
 use crate::control::state_file::{self, KnownMembers};
@@ -86,6 +84,7 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
                     warn!(?unanswered, "creating a cluster without nodes that did not answer");
                 }
                 drop(discovery);
+                core.founders.expect(round.answered());
                 return create_cluster(core, &round.answered()).await;
             }
             // This node is now a candidate. It contacts all others again, because they may be candidates,
@@ -94,6 +93,9 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
             BootstrapStep::Join(cluster, addr) => {
                 core.bootstrap.withdraw();
                 discovery.gossip = None;
+                if core.bootstrap.has_agreed() {
+                    core.founders.expect(&round.answered() | &core.bootstrap.callers());
+                }
                 match join(core, cluster, addr).await? {
                     None => return Ok(()),
                     Some(reason) => reason,
@@ -266,7 +268,7 @@ impl Discovery {
 }
 
 /// Reason for a missing answer.
-enum DialFailure {
+pub(super) enum DialFailure {
     /// No process listens on the port.
     Refused,
     Unresponsive,
@@ -290,7 +292,10 @@ fn describe_refusals<'a>(
     (!by_reason.is_empty()).then(|| texts.collect::<Vec<_>>().join("; "))
 }
 
-async fn discover(core: &ControlContext, addr: SocketAddr) -> Result<DiscoverResult, DialFailure> {
+pub(super) async fn discover(
+    core: &ControlContext,
+    addr: SocketAddr,
+) -> Result<DiscoverResult, DialFailure> {
     let to = Target { node: NodeId::new(0), addr };
     let timeout = match core.bootstrap.phase() {
         Phase::Searching => REQUEST_TIMEOUT,
@@ -534,66 +539,6 @@ pub(super) fn own_member(core: &ControlContext) -> Member {
         version: core.shared.build().to_string(),
         hostname: core.shared.config.hostname.clone(),
     }
-}
-
-/// State of a node's replicas after it has left.
-pub(crate) struct LeaveProgress {
-    /// Raft groups that still had a replica on this node at the end.
-    pub(crate) remaining: Vec<GroupId>,
-    /// Raft groups that continue with fewer replicas, because no other node could take over the replica of
-    /// this node.
-    pub(crate) reduced: Vec<GroupId>,
-}
-
-/// Leaves the cluster: other nodes take over the replicas of this node, then it is removed. Replicas that no
-/// other node can take over stay until 3/4 of `timeout` has passed, and are then dropped.
-pub(crate) async fn leave(core: &Arc<ControlContext>, timeout: Duration) -> LeaveProgress {
-    let (by, drop_at) = (Instant::now() + timeout, Instant::now() + timeout * 3 / 4);
-    core.leaving.store(true, Ordering::SeqCst);
-    core.publish_meta();
-    if core.shared.cluster_map.newest().is_none_or(|map| map.members.len() < 2) {
-        return LeaveProgress { remaining: local_groups(core), reduced: Vec::new() };
-    }
-    let mut maps = core.shared.cluster_map.subscribe();
-    let mut dropped = BTreeSet::new();
-    while Instant::now() < by {
-        let map = maps.borrow_and_update().clone();
-        let state =
-            map.as_ref().and_then(|map| map.members.get(&core.shared.node)).map(|it| it.state);
-        let Some((map, state)) = map.as_ref().zip(state) else { break };
-        let placed: BTreeSet<_> =
-            map.replicas_on(core.shared.node).map(|(group, ..)| group).collect();
-        let mode = if state == MemberState::Leaving && Instant::now() >= drop_at {
-            dropped.extend(placed.iter().copied());
-            LeaveMode::Immediate
-        } else {
-            LeaveMode::Graceful
-        };
-        let is_waiting = state == MemberState::Leaving && !local_groups(core).is_empty();
-        if (!is_waiting || (mode == LeaveMode::Immediate && !placed.is_empty()))
-            && let Err(reason) =
-                controller_client::request_leave(core, core.shared.node, mode).await
-        {
-            info!(reason, "leave request not accepted yet");
-        }
-        let _changed = tokio::time::timeout(RETRY_INTERVAL, maps.changed()).await;
-    }
-    let remaining = local_groups(core);
-    transfer_leaderships(core).await;
-    let reduced = dropped.into_iter().filter(|group| !remaining.contains(group)).collect();
-    LeaveProgress { remaining, reduced }
-}
-
-/// Transfers all leaderships at once: a transfer to an unresponsive node takes until its timeout.
-pub(crate) async fn transfer_leaderships(core: &ControlContext) {
-    let mut led = core.partitions.replicas.all();
-    led.retain(|replica| replica.group.is_leader());
-    let transfers: Vec<_> = led.iter().map(|it| it.group.transfer_leadership(None)).collect();
-    join_all(transfers).await;
-}
-
-fn local_groups(core: &ControlContext) -> Vec<GroupId> {
-    core.partitions.replicas.all().iter().map(|replica| replica.group.spec().group).collect()
 }
 
 #[cfg(test)]

@@ -13,6 +13,8 @@ pub(crate) struct MemoryUsage {
     pub(crate) garbage_bytes: u64,
     /// Logs of all replicas here.
     pub(crate) log_bytes: u64,
+    /// Entries that wait for files and backups.
+    pub(crate) queued_bytes: u64,
     /// Tracking state: clients and their tracked keys.
     pub(crate) tracking_bytes: u64,
     /// Near cache: values of keys that other nodes lead.
@@ -34,6 +36,7 @@ impl MemoryUsage {
             near_bytes: core.invalidation.near.stats().bytes,
             tracking_bytes: core.invalidation.tracking.stats().bytes as u64,
             garbage_bytes: core.partitions.sweeper.garbage_bytes(),
+            queued_bytes: core.partitions.groups.queued_bytes() as u64,
             ..Self::default()
         };
         for partition in core.partitions.routing.load().all_local() {
@@ -56,6 +59,7 @@ impl MemoryUsage {
             + self.pending_bytes
             + self.garbage_bytes
             + self.log_bytes
+            + self.queued_bytes
             + self.tracking_bytes
             + self.near_bytes
     }
@@ -91,7 +95,8 @@ mod tests {
             data_bytes: 280,
             pending_bytes: 10,
             garbage_bytes: 10,
-            log_bytes: 80,
+            log_bytes: 70,
+            queued_bytes: 10,
             tracking_bytes: 15,
             near_bytes: 5,
             resident_bytes: 600,

@@ -12,7 +12,7 @@ use crate::control::context::ControlContext;
 use crate::control::controller_client;
 use crate::control::messages::MetadataAction;
 use crate::control::metadata::{self, MetadataError};
-use crate::control::recovery::{self, folders};
+use crate::control::recovery::{self, answer};
 
 /// Interval between checks whether all members have followed a step.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -82,7 +82,8 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         }
         let changed = map.persistence.changed;
         let answers =
-            join_all(map.members.values().map(|it| folders::query(&core, it.endpoints.peer))).await;
+            join_all(map.members.values().map(|it| answer::query(&core, &map, it.endpoints.peer)))
+                .await;
         let mut answers = map.members.keys().zip(answers);
         let reports = core.leader_reports.reports();
         if answers.all(|(&node, answer)| {

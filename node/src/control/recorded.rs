@@ -14,8 +14,9 @@ use super::bootstrap::Phase;
 use super::controller_client::LeaveMode;
 use super::messages::*;
 use super::metadata::MetadataError;
-use super::recovery::folders::FolderResponse;
-use super::recovery::saved_ballot::SavedPromiseRequest;
+use super::recovery::answer::{Answer, AnswerWithFinals};
+use super::recovery::ballot::SavedPromiseRequest;
+use super::recovery::retire::RetireRequest;
 
 const NODE: NodeId = NodeId::new(2);
 const GROUP: GroupId = GroupId::Partition(PartitionId::new(3));
@@ -198,5 +199,11 @@ fn check_folders(transcript: &mut Transcript, variants: &mut Variants) {
         empty[field].take();
     }
     empty["is_admitted"] = json!(false);
-    transcript.check_serde::<FolderResponse>("folder responses", variants, json!([full, empty]));
+    transcript.check_serde::<Answer>("folder responses", variants, json!([full, empty]));
+
+    let mut transcript = Transcript::open("0.1.2/control.txt");
+    let answers = json!([{"answer": full, "final_files": [13]}]);
+    transcript.check_serde::<AnswerWithFinals>("folder responses with finals", variants, answers);
+    let requests = json!([{"cluster": 7, "replica": 9, "is_stalled": true}]);
+    transcript.check_serde::<RetireRequest>("retire", variants, requests);
 }

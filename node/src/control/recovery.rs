@@ -1,40 +1,37 @@
-//! Quorum loss recovery: re-creates a Raft group from its surviving replicas.
+//! Recovery after quorum loss: finds the groups without a leader, and executes the [decision](scatterhoard_ring::decide)
+//! about each.
 //!
 //! The controller's leader recovers partitions, through the cluster map. The survivors of the controller
-//! recover the controller. A timeout alone never starts a recovery (see [`scatterhoard_ring::quorum_status`]):
-//! every node that may have a vote has answered, or is proven to have ended. There are three proofs: another
-//! process is bound to its address or has its exclusive name, the node itself reported its end, or an
-//! operator confirmed it.
+//! recover the controller. There are three proofs that a process has ended: another one is bound to its address or has
+//! its exclusive name, it has reported its end, or an operator has confirmed it.
+
+pub(crate) mod answer;
+pub(crate) mod ballot;
+pub(crate) mod collect;
+pub(crate) mod controller;
+pub(crate) mod ended;
+mod explain;
+pub(crate) mod retire;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::future::join_all;
 use parking_lot::Mutex;
-use scatterhoard_cluster::{ConnectionClass, Target};
 use scatterhoard_ring::{
-    ClusterMap, Epoch, Folders, Generation, GroupId, MapChange, MemberState, NodeId, PartitionId,
-    QuorumStatus, quorum_status,
+    ClusterMap, Decision, Epoch, Generation, GroupId, MapChange, MemberState, NodeId, PartitionId,
+    PersistenceMode, Placement, ReplicaId,
 };
-use scatterhoard_wire::encode;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
+use self::collect::{CollectError, Collection};
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
-use crate::control::messages::NodeEndedRequest;
+use crate::control::health;
 use crate::control::metadata;
-use crate::peer::kind::RequestKind;
-use collect::{CollectError, ReplicaInfoCollection};
-
-pub(crate) mod ballot;
-pub(crate) mod collect;
-pub(crate) mod folders;
-pub(crate) mod saved_ballot;
 
 /// Interval between checks for lost groups.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -47,15 +44,6 @@ const PAUSE_PER_MEMBER: Duration = Duration::from_millis(20);
 
 /// A longer interval between two checks shows that this process was suspended, so its timeouts are not valid.
 const GAP_MAX: Duration = Duration::from_millis(1500);
-
-/// Maximum error of the last contact time. A broken connection counts as alive for 3 s; the rest is a margin.
-const LAST_SEEN_ERROR_MAX: Duration = Duration::from_secs(5);
-
-/// Timeout of the report that a node has ended.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Maximum number of nodes that are recorded as ended because of a report. Each was a member once.
-const ENDED_COUNT_MAX: usize = 1024;
 
 /// Time for which a node that searches for a cluster is remembered. It repeats its request at least every
 /// second.
@@ -158,24 +146,23 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         let now = Instant::now();
         let pause = if is_requested { Duration::ZERO } else { collection_pause(&map) };
         if last_collection.is_some_and(|at| at.elapsed() < pause) {
+            leaderless.last_check = Some(now);
             continue;
         }
         if controller_client::is_leader(&core) {
-            remove_ended_members(&core, &map).await;
-            let lost = leaderless.find_overdue(&unreported(&core, &map), now);
-            core.recovery.lost_groups.lock().retain(|group, _| lost.contains(group));
-            if !lost.is_empty() {
-                recover_partitions(&core, &lost).await;
-                last_collection = Some(Instant::now());
-            }
-        } else {
-            let controller = (!has_controller_leader(&core)).then_some(GroupId::Controller);
-            let lost = leaderless.find_overdue(&controller.into_iter().collect(), now);
-            core.recovery.lost_groups.lock().retain(|group, _| lost.contains(group));
-            if is_requested || !lost.is_empty() {
-                recover_controller(&core).await;
-                last_collection = Some(Instant::now());
-            }
+            ended::remove_ended_members(&core, &map).await;
+        }
+        let suspects = suspects(&core, &map);
+        let mut lost = leaderless.find_overdue(&suspects, now);
+        core.recovery.lost_groups.lock().retain(|group, _| lost.contains_key(group));
+        if is_requested && !controller_client::is_leader(&core) {
+            lost.entry(GroupId::Controller).or_default();
+        }
+        if !lost.is_empty() {
+            Box::pin(recover(&core, &lost)).await;
+            last_collection = Some(Instant::now());
+            // The wait for silent nodes is no suspension.
+            leaderless.last_check = last_collection;
         }
     }
 }
@@ -204,8 +191,12 @@ struct LeaderlessGroups {
 }
 
 impl LeaderlessGroups {
-    /// The groups that have been without a leader for long enough.
-    fn find_overdue(&mut self, leaderless: &BTreeSet<GroupId>, now: Instant) -> BTreeSet<GroupId> {
+    /// The groups that have been without a leader for long enough, with that time.
+    fn find_overdue(
+        &mut self,
+        leaderless: &BTreeSet<GroupId>,
+        now: Instant,
+    ) -> BTreeMap<GroupId, Duration> {
         if self.last_check.is_some_and(|at| now - at > GAP_MAX) {
             self.since.clear();
         }
@@ -215,7 +206,7 @@ impl LeaderlessGroups {
             self.since.entry(group).or_insert(now);
         }
         let overdue = self.since.iter().filter(|&(_, &since)| now - since >= LEADERLESS_MAX);
-        overdue.map(|(&group, _)| group).collect()
+        overdue.map(|(&group, &since)| (group, now - since)).collect()
     }
 }
 
@@ -237,43 +228,32 @@ fn has_controller_leader(core: &ControlContext) -> bool {
     }
 }
 
-/// Partitions without a recent report from a leader with a quorum.
-fn unreported(core: &ControlContext, map: &ClusterMap) -> BTreeSet<GroupId> {
-    let reports = core.leader_reports.reports();
-    let groups = map.partitions.iter().map(|(&id, it)| (GroupId::Partition(id), it.generation));
-    let unreported = groups.filter(|(group, generation)| {
-        reports.get(group).is_none_or(|report| report.generation != *generation)
-    });
-    unreported.map(|(group, _)| group).collect()
-}
-
-/// Removes members that have ended, and purges removed members that no longer matter.
-async fn remove_ended_members(core: &Arc<ControlContext>, map: &ClusterMap) {
-    let ended = core.recovery.reported_ended();
-    let change = if let Some(&node) = map.members.keys().find(|node| ended.contains(node)) {
-        MapChange::RemoveMember { node }
-    } else if let Some(&node) = map.removed_members.keys().find(|node| ended.contains(node)) {
-        MapChange::ForgetRemoved { node }
-    } else if let Some((&node, _)) = map.removed_members.first_key_value()
-        && voters_match_map(core, map)
-    {
-        MapChange::ForgetRemoved { node }
-    } else {
-        return;
+/// The groups that may need a recovery, of those that this node is responsible for. A group with a leader needs one if
+/// failed disks keep it from replacing a voter.
+fn suspects(core: &ControlContext, map: &ClusterMap) -> BTreeSet<GroupId> {
+    let failed_disks = health::members_with_failed_disks(core);
+    let may_be_stalled = |placement: &Placement, voters: &BTreeSet<ReplicaId>| {
+        placement.nodes().any(|node| failed_disks.contains(&node))
+            && !voters.iter().copied().eq(placement.ids())
     };
-    propose(core, &change).await;
-}
-
-/// Returns true if the voters of every group match the cluster map. Then no other node has a vote.
-fn voters_match_map(core: &ControlContext, map: &ClusterMap) -> bool {
-    let reports = core.leader_reports.reports();
-    map.groups().all(|(group, generation, placement)| {
-        reports.get(&group).is_some_and(|report| {
-            let has_same_voters = report.voters.iter().copied().eq(placement.ids());
-            let is_current = (report.generation, report.epoch) == (generation, placement.epoch);
-            is_current && has_same_voters && report.learners.is_empty()
-        })
-    })
+    let mut suspects = BTreeSet::new();
+    let local = core.partitions.replicas.controller();
+    if !has_controller_leader(core)
+        || local.is_some_and(|it| may_be_stalled(&map.controller, &it.members().voters))
+    {
+        suspects.insert(GroupId::Controller);
+    }
+    if controller_client::is_leader(core) {
+        let reports = core.leader_reports.reports();
+        let needs_disks = map.persistence.promised == PersistenceMode::Always;
+        let partitions = map.groups().filter(|&(group, generation, placement)| {
+            let report = reports.get(&group).filter(|it| it.generation == generation);
+            group != GroupId::Controller
+                && report.is_none_or(|it| needs_disks && may_be_stalled(placement, &it.voters))
+        });
+        suspects.extend(partitions.map(|(group, ..)| group));
+    }
+    suspects
 }
 
 pub(super) async fn propose(core: &Arc<ControlContext>, change: &MapChange) {
@@ -285,57 +265,76 @@ pub(super) async fn propose(core: &Arc<ControlContext>, change: &MapChange) {
     }
 }
 
-/// Recovers partitions with a permanently lost quorum, as the controller's leader.
-pub(super) async fn recover_partitions(core: &Arc<ControlContext>, lost: &BTreeSet<GroupId>) {
-    let Ok(collection) = ReplicaInfoCollection::collect(core).await else { return };
-    let map = &collection.cluster_map;
-    let known = core.leader_reports.known_members(map);
-    for &group in lost {
-        let GroupId::Partition(partition) = group else { continue };
-        match quorum_status(map, group, &collection.replica_info) {
-            None | Some(QuorumStatus::Available) => {
-                core.recovery.lost_groups.lock().remove(&group);
+/// Takes the next step for groups that have had no leader for these times. Only the controller's leader may name partitions.
+pub(super) async fn recover(core: &Arc<ControlContext>, lost: &BTreeMap<GroupId, Duration>) {
+    let mut collection = match Collection::collect(core).await {
+        Ok(collection) => collection,
+        Err(error @ CollectError::UnknownMap { .. }) if lost.contains_key(&GroupId::Controller) => {
+            return core.recovery.record_loss(GroupId::Controller, error.to_string());
+        }
+        Err(_) => return,
+    };
+    for (&group, &leaderless_for) in lost {
+        let decision = collection.decide(group, leaderless_for);
+        let GroupId::Partition(partition) = group else {
+            let is_lost = decision != Decision::Continue;
+            if let Err(obstacle) = controller::advance_as_member(core, &collection, decision).await
+            {
+                core.recovery.record_loss(group, obstacle.to_string());
             }
-            Some(QuorumStatus::Unknown { missing }) => {
-                core.recovery.record_loss(group, missing_nodes_reason(&collection, &missing));
+            if is_lost { return } else { continue }
+        };
+        match decision {
+            Decision::Continue => drop(core.recovery.lost_groups.lock().remove(&group)),
+            Decision::Wait(reason) | Decision::AskOperator(reason) => {
+                core.recovery.record_loss(group, collection.explain(&reason));
             }
-            Some(QuorumStatus::Damaged { files }) => {
-                core.recovery.record_loss(group, collection.damage_reason(&files))
+            Decision::Retire { replicas, is_stalled } => {
+                retire::request(core, &collection, &replicas, is_stalled);
             }
-            Some(QuorumStatus::Lost { survivor }) => {
-                let Some(generation) = next_generation(map.generation(group)) else { continue };
-                let Some(node) = survivor.or_else(|| choose_node(&collection, partition, &known))
-                else {
-                    continue;
-                };
-                if survivor.is_some() && collection.keeps_promise() {
-                    info!(%partition, %node, "recovering the partition from its best copy");
-                } else {
-                    // Without persistence, the survivor counts it.
-                    if map.persistence.is_on() {
-                        core.shared.stats.count_recovered_group();
-                    }
-                    error!(
-                        %partition, %node, with_data = survivor.is_some(),
-                        "quorum permanently lost, recovering the partition; \
-                         data that only the lost nodes had is lost"
-                    );
-                }
-                let change = MapChange::RecoverPartition { partition, generation, survivor: node };
-                propose(core, &change).await;
+            Decision::Recover(survivor) => {
+                recover_partition(core, &collection, partition, survivor).await
             }
         }
     }
 }
 
-fn next_generation(generation: Option<Generation>) -> Option<Generation> {
-    generation?.number().checked_add(1).map(Generation::new)
+async fn recover_partition(
+    core: &Arc<ControlContext>,
+    collection: &Collection,
+    partition: PartitionId,
+    survivor: Option<NodeId>,
+) {
+    let map = &collection.cluster_map;
+    let generation = map.generation(GroupId::Partition(partition)).and_then(next_generation);
+    let node = survivor
+        .or_else(|| choose_node(collection, partition, &core.leader_reports.known_members(map)));
+    let Some((generation, node)) = generation.zip(node) else { return };
+    if survivor.is_some() && collection.keeps_promise() {
+        info!(%partition, %node, "recovering the partition from its best copy");
+    } else {
+        // Without persistence, the survivor counts it.
+        if map.persistence.is_on() {
+            core.shared.stats.count_recovered_group();
+        }
+        error!(
+            %partition, %node, with_data = survivor.is_some(),
+            "quorum permanently lost, recovering the partition; \
+             data that only the lost nodes had is lost"
+        );
+    }
+    let change = MapChange::RecoverPartition { partition, generation, survivor: node };
+    propose(core, &change).await;
+}
+
+fn next_generation(generation: Generation) -> Option<Generation> {
+    generation.number().checked_add(1).map(Generation::new)
 }
 
 /// The node that re-creates a partition without any remaining data: a node with a planned replica, or else
 /// the node with the fewest replicas. All members must know this node.
 fn choose_node(
-    collection: &ReplicaInfoCollection,
+    collection: &Collection,
     partition: PartitionId,
     known: &BTreeSet<NodeId>,
 ) -> Option<NodeId> {
@@ -345,79 +344,16 @@ fn choose_node(
         let member = map.members.get(node);
         member.is_some_and(|it| it.state == MemberState::Active) && known.contains(node)
     };
-    let nodes = collection.replica_info.replicas_by_node.keys().copied().filter(is_candidate);
+    let nodes = collection.evidence.replicas.keys().copied().filter(is_candidate);
     nodes.min_by_key(|&node| {
         (placement.replica_on(node).is_none(), map.replicas_on(node).count(), node)
     })
 }
 
-/// Recovers the controller if its quorum is permanently lost and this node is responsible.
-async fn recover_controller(core: &Arc<ControlContext>) {
-    let group = GroupId::Controller;
-    let collection = match ReplicaInfoCollection::collect(core).await {
-        Ok(collection) => collection,
-        Err(CollectError::Fetched) => return,
-        Err(CollectError::Unknown { member, epoch }) => {
-            return core.recovery.record_loss(group, unknown_epoch_reason(core, member, epoch));
-        }
-    };
-    let map = &collection.cluster_map;
-    if map.persistence.is_on() {
-        if let Err(reason) = Box::pin(saved_ballot::recover_as_member(core, &collection)).await {
-            core.recovery.record_loss(group, reason);
-        }
-        return;
-    }
-    let survivor = match quorum_status(map, group, &collection.replica_info) {
-        None | Some(QuorumStatus::Available | QuorumStatus::Damaged { .. }) => return,
-        Some(QuorumStatus::Unknown { missing }) => {
-            return core.recovery.record_loss(group, missing_nodes_reason(&collection, &missing));
-        }
-        Some(QuorumStatus::Lost { survivor }) => survivor,
-    };
-    let reported_ended = core.recovery.reported_ended();
-    let replace_after = Duration::from_millis(map.settings.replace_after_ms.into());
-    let promised =
-        next_generation(Some(map.epoch.generation)).and_then(|it| core.recovery.promise.given(it));
-    let unseen_max = replace_after.saturating_sub(LAST_SEEN_ERROR_MAX);
-    let unseen = collection.find_unseen_voter(unseen_max, &reported_ended, promised);
-    // If other nodes had continued without this node, `--join` would include at least one of them.
-    if let Some(node) = unseen.filter(|_| !collection.is_complete) {
-        let reason = format!(
-            "waits for an operator: {} was unreachable before it ended, and later decisions of the \
-             controller may be unknown",
-            node_name(map, node)
-        );
-        return core.recovery.record_loss(group, reason);
-    }
-    let is_member = |node: &&NodeId| map.members.contains_key(node);
-    let lowest = || collection.replica_info.replicas_by_node.keys().find(is_member).copied();
-    match survivor.or_else(lowest) {
-        Some(node) if node == core.shared.node => ballot::request_promises(core, &collection).await,
-        Some(node) => {
-            if let Some(member) = map.members.get(&node) {
-                let to = Target { node, addr: member.endpoints.peer };
-                let kind = RequestKind::RecoverController.number();
-                core.shared.peers.send(to, ConnectionClass::Control, kind, Bytes::new());
-            }
-        }
-        None => {}
-    }
-}
-
-fn unknown_epoch_reason(core: &ControlContext, member: NodeId, epoch: Epoch) -> String {
-    let name =
-        core.shared.cluster_map.newest().map(|map| node_name(&map, member)).unwrap_or_default();
-    format!("waits for a node that has cluster map {epoch}; {name} has only received its epoch")
-}
-
-fn missing_nodes_reason(collection: &ReplicaInfoCollection, missing: &BTreeSet<NodeId>) -> String {
-    let map = &collection.cluster_map;
-    if map.persistence.is_on() {
-        return collection.missing_folders_reason(missing);
-    }
-    let names: Vec<_> = missing.iter().map(|&node| node_name(map, node)).collect();
-    format!("waits for {}", names.join(", "))
+/// The members and the removed members, with their addresses.
+fn listed(map: &ClusterMap) -> impl Iterator<Item = (NodeId, SocketAddr)> {
+    let removed = map.removed_members.iter().map(|(&node, it)| (node, it.peer));
+    map.members.values().map(|it| (it.node, it.endpoints.peer)).chain(removed)
 }
 
 /// Human-readable name of a node.
@@ -427,115 +363,31 @@ fn node_name(map: &ClusterMap, node: NodeId) -> String {
     known.map_or_else(|| node.to_string(), |(name, peer)| format!("{name} ({peer})"))
 }
 
-/// All groups that cannot recover by themselves, and the reasons, from replica information collected now.
-///
-/// # Errors
-/// The reason why the information could not be collected.
+/// All groups without a quorum, each with the decision about it, from answers that are collected now.
 pub(crate) async fn collect_lost_groups(
     core: &Arc<ControlContext>,
-) -> Result<BTreeMap<GroupId, String>, String> {
-    if core.shared.cluster_map.newest().is_none() {
-        return Err("not a member of a cluster yet".to_owned());
-    }
-    let collection = match ReplicaInfoCollection::collect(core).await {
-        Ok(collection) => collection,
-        Err(CollectError::Fetched) => {
-            return Err("the cluster map has just changed; retry".to_owned());
+) -> Result<BTreeMap<GroupId, String>, CollectError> {
+    let mut collection = match Collection::collect(core).await {
+        Err(error @ CollectError::UnknownMap { .. }) => {
+            return Ok(BTreeMap::from([(GroupId::Controller, error.to_string())]));
         }
-        Err(CollectError::Unknown { member, epoch }) => {
-            let reason = unknown_epoch_reason(core, member, epoch);
-            return Ok(BTreeMap::from([(GroupId::Controller, reason)]));
-        }
+        collection => collection?,
     };
-    let map = &collection.cluster_map;
+    let map = Arc::clone(&collection.cluster_map);
     let lost_groups = map.groups().filter_map(|(group, ..)| {
-        let reason = match quorum_status(map, group, &collection.replica_info)? {
-            QuorumStatus::Available => return None,
-            QuorumStatus::Unknown { missing } => missing_nodes_reason(&collection, &missing),
-            QuorumStatus::Damaged { files } => collection.damage_reason(&files),
-            QuorumStatus::Lost { .. } => {
-                let known = core.recovery.lost_groups().remove(&group);
-                let known = known.filter(|_| group == GroupId::Controller);
-                known.unwrap_or_else(|| "will be recovered soon".to_owned())
+        let reason = match collection.decide(group, Duration::ZERO) {
+            Decision::Continue => return None,
+            Decision::Wait(reason) | Decision::AskOperator(reason) => collection.explain(&reason),
+            Decision::Retire { .. } | Decision::Recover(_) => {
+                // Only the attempts of this node show whether the ballot fails.
+                let obstacle = core.recovery.lost_groups().remove(&group);
+                let obstacle = obstacle.filter(|_| group == GroupId::Controller);
+                obstacle.unwrap_or_else(|| "will be recovered soon".to_owned())
             }
         };
         Some((group, reason))
     });
     Ok(lost_groups.collect())
-}
-
-/// Records an operator's confirmation that the node with this name or id has ended, and reports it to all
-/// members. This gives up its data folder, unless another process has that now.
-///
-/// # Errors
-/// There is no such node, or it is alive.
-pub(crate) async fn confirm_ended(
-    core: &Arc<ControlContext>,
-    name: &str,
-) -> Result<NodeId, String> {
-    let map = core.shared.cluster_map.newest().ok_or("not a member of a cluster yet")?;
-    let members = map.members.iter().map(|(&node, it)| (node, &it.name));
-    let removed = map.removed_members.iter().map(|(&node, it)| (node, &it.name));
-    let found = members.chain(removed).filter(|(node, it)| *it == name || node.to_string() == name);
-    let mut found = Vec::from_iter(found.map(|(node, _)| node));
-    if found.is_empty() {
-        return Err(format!("no node has the name {name}"));
-    }
-    let view = core.partitions.views.borrow().clone();
-    let is_alive = |node| {
-        node == core.shared.node
-            || view.alive.contains_key(&node)
-            || core.shared.peers.is_connected(node)
-    };
-    let mut folders = Folders::default();
-    if map.persistence.is_on() {
-        // A node that has returned without its folder has the name, too.
-        let collection = ReplicaInfoCollection::collect(core).await;
-        folders = collection.map_err(|_| "nodes are starting; retry")?.replica_info.folders;
-        found.retain(|&node| !folders.by_node.contains_key(&node));
-    } else {
-        found.truncate(1);
-    }
-    found.retain(|&node| !is_alive(node));
-    for &node in &found {
-        warn!(%node, name, "operator confirmed that the node has ended");
-        if folders.has_folder_of(node) {
-            core.recovery.moved.lock().insert(node);
-        } else {
-            record_ended(core, node);
-            broadcast_ended(core, node).await;
-        }
-    }
-    found.first().copied().ok_or_else(|| format!("{name} is alive"))
-}
-
-/// Reports to all members that a node has ended: its process will never vote again.
-pub(crate) async fn broadcast_ended(core: &Arc<ControlContext>, node: NodeId) {
-    let Some(map) = core.shared.cluster_map.newest() else { return };
-    let body = Bytes::from(encode(&NodeEndedRequest { node }));
-    let others = map.members.values().filter(|it| it.node != core.shared.node && it.node != node);
-    let by = Instant::now() + REPORT_TIMEOUT;
-    let report = |addr| {
-        let to = Target { node: NodeId::new(0), addr };
-        core.call(to, RequestKind::NodeEnded, body.clone(), by)
-    };
-    join_all(others.map(|member| report(member.endpoints.peer))).await;
-}
-
-/// Records that a node has ended, as another node or an operator reported.
-pub(crate) fn record_ended(core: &ControlContext, node: NodeId) {
-    if node == core.shared.node {
-        return error!("this node was declared as ended; restart it if the cluster removes it");
-    }
-    let mut ended = core.recovery.reported_ended.lock();
-    if let Some(map) = core.shared.cluster_map.newest() {
-        let is_known =
-            |it: &NodeId| map.members.contains_key(it) || map.removed_members.contains_key(it);
-        ended.retain(is_known);
-    }
-    if ended.len() < ENDED_COUNT_MAX && ended.insert(node) {
-        info!(%node, "node declared as ended");
-    }
 }
 
 #[cfg(test)]
@@ -548,7 +400,8 @@ mod tests {
         let mut leaderless = LeaderlessGroups::default();
         assert!(leaderless.find_overdue(&controller, start).is_empty());
         assert!(leaderless.find_overdue(&controller, start + CHECK_INTERVAL).is_empty());
-        assert_eq!(leaderless.find_overdue(&controller, start + 2 * CHECK_INTERVAL), controller);
+        let overdue = leaderless.find_overdue(&controller, start + 2 * CHECK_INTERVAL);
+        assert_eq!(overdue, [(GroupId::Controller, 2 * CHECK_INTERVAL)].into());
 
         let resumed = start + Duration::from_secs(60);
         assert!(

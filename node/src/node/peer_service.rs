@@ -18,8 +18,8 @@ use crate::control::join_requests;
 use crate::control::maintenance;
 use crate::control::messages::NodeEndedRequest;
 use crate::control::metadata;
-use crate::control::recovery;
-use crate::control::recovery::{ballot, collect, folders, saved_ballot};
+use crate::control::recovery::answer::{self, AnswerWithFinals};
+use crate::control::recovery::{ballot, ended, retire};
 use crate::control::reshape;
 use crate::invalidation::near_cache;
 use crate::invalidation::tracking::relay;
@@ -114,20 +114,40 @@ impl PeerService {
             RequestKind::Clock => {
                 respond(reply, Ok(encode(&clock_sync::handle_request(&core.control))))
             }
-            RequestKind::ReplicaInfo => {
-                respond(reply, Ok(encode(&collect::handle_request(&core.control))))
+            // Its copies must not be chosen for a recovery: it would never start the next generation.
+            RequestKind::ReplicaInfo | RequestKind::Folder | RequestKind::FolderWithFinals
+                if core.partitions.groups_closed.is_cancelled() =>
+            {
+                reply.refuse("it is stopping");
             }
-            RequestKind::Promise => {
-                let promise = |request| ballot::handle_request(&core.control, &request);
-                acknowledge(reply, decode(kind, &body).and_then(promise));
+            RequestKind::ReplicaInfo => {
+                respond(reply, Ok(encode(&answer::replica_info(&core.control))))
             }
             RequestKind::Folder => {
-                let handle = |request| encode(&folders::handle_request(&core.control, &request));
+                let handle = |request| encode(&answer::handle_request(&core.control, &request));
                 respond(reply, decode(kind, &body).map(handle));
             }
+            RequestKind::FolderWithFinals => {
+                let handle = |request| answer::handle_request(&core.control, &request).into();
+                respond(
+                    reply,
+                    decode(kind, &body).map(|it| encode::<AnswerWithFinals>(&handle(it))),
+                );
+            }
+            RequestKind::Retire => {
+                let retire = |request| retire::handle_request(&core.control, &request);
+                acknowledge(reply, decode(kind, &body).map(retire));
+            }
+            RequestKind::Promise => {
+                let promise = |request| {
+                    ballot::handle_request(&core.control, &request).map_err(|it| it.to_string())
+                };
+                acknowledge(reply, decode(kind, &body).and_then(promise));
+            }
             RequestKind::SavedPromise => self.respond_later(reply, async move {
-                saved_ballot::handle_request(&core.control, &decode(kind, &body)?).await?;
-                Ok(Vec::new())
+                let promised =
+                    ballot::handle_saved_request(&core.control, &decode(kind, &body)?).await;
+                promised.map(|()| Vec::new()).map_err(|it| it.to_string())
             }),
             RequestKind::Export => export::handle_request(&core, from, &body, reply),
             RequestKind::Disk => self.respond_later(reply, async move {
@@ -141,7 +161,7 @@ impl PeerService {
             }
             RequestKind::NodeEnded => {
                 let record =
-                    |request: NodeEndedRequest| recovery::record_ended(&core.control, request.node);
+                    |request: NodeEndedRequest| ended::record_ended(&core.control, request.node);
                 acknowledge(reply, decode(kind, &body).map(record));
             }
             RequestKind::PubSub => {

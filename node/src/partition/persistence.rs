@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use crate::clock::WallClock as _;
 use crate::partition::context::PartitionContext;
 use crate::partition::copies;
+use crate::partition::replicas::LocalReplica;
 use crate::storage::status::StorageStatus;
 
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -110,7 +111,7 @@ async fn save_all(core: &PartitionContext) -> Result<(), String> {
     let with_data = || {
         let mut replicas = core.replicas.all();
         replicas.retain(|it| {
-            it.partition.is_some() && it.group.failure().is_none() && it.group.applied_index() > 0
+            it.partition.is_some() && !it.is_stopped() && it.group.applied_index() > 0
         });
         Vec::from_iter(replicas.into_iter().map(|it| it.group))
     };
@@ -144,6 +145,19 @@ pub(crate) fn is_loading(core: &PartitionContext, is_included: impl Fn(Database)
                 && routes.leader_of(GroupId::Partition(id)).is_none()
                 && is_new()
         })
+}
+
+/// Returns true while persistence is on, and writes to the folder fail or hang.
+pub(crate) fn has_failed_disk(core: &PartitionContext) -> bool {
+    let Some(storage) = core.shared.storage.as_ref().filter(|_| core.shared.is_persistent()) else {
+        return false;
+    };
+    let statistics = storage.folder.statistics();
+    // A stopped replica makes no further attempt.
+    let fails = |it: &LocalReplica| !it.is_stopped() && it.group.file_progress().has_failed;
+    statistics.is_failing
+        || statistics.stalled_for.is_some()
+        || core.replicas.all().iter().any(fails)
 }
 
 /// The state of persistence on this node.

@@ -17,7 +17,7 @@ use scatterhoard_replication::{
     ControllerStateMachine, RaftReplica, RaftTimers, ReplicaSpec, ReplicaStart,
 };
 use scatterhoard_ring::{
-    ClusterMap, Generation, GroupId, MemberState, Origin, PartitionId, ReplicaId,
+    ClusterMap, Generation, GroupId, MemberState, Origin, PartitionId, ReplicaId, SlotRange,
 };
 use scatterhoard_store::{LogSwitch, Store, UnixMillis};
 use tokio::sync::watch;
@@ -33,6 +33,7 @@ use crate::partition::persistence::CEILING_AHEAD;
 use crate::partition::proposer;
 use crate::partition::reshape;
 use crate::partition::routing_table;
+use crate::partition::start_time;
 use crate::partition::state_machine::PartitionStateMachine;
 
 /// Interval between checks of the replicas that are no longer in the cluster map.
@@ -59,10 +60,17 @@ pub(crate) struct LocalReplica {
     pub(crate) partition: Option<Arc<Partition>>,
 }
 
+impl LocalReplica {
+    /// Returns true if it has failed or retires: it keeps its data, and never votes again.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.group.failure().is_some() || self.group.is_retiring()
+    }
+}
+
 /// The data with which a replica of a partition is opened.
 pub(crate) enum InitialData<'a> {
     Empty,
-    /// That of an earlier generation.
+    /// That of an earlier generation, if there is any, for the first replica.
     Recovered(Store, FileStart),
     /// That of the parents, for a first voter of a reshaped partition.
     Child(Store, &'a Origin, FileStart),
@@ -104,13 +112,18 @@ impl Replicas {
         best.map(|(_, local)| local.clone())
     }
 
-    pub(super) fn get(&self, replica: ReplicaId) -> Option<LocalReplica> {
+    pub(crate) fn get(&self, replica: ReplicaId) -> Option<LocalReplica> {
         self.open.lock().get(&replica).cloned()
     }
 
     /// The replicas whose Raft core has failed.
     pub(crate) fn failed(&self) -> Vec<LocalReplica> {
         self.all().into_iter().filter(|local| local.group.failure().is_some()).collect()
+    }
+
+    /// The replicas that have failed or retire.
+    pub(crate) fn stopped(&self) -> Vec<LocalReplica> {
+        self.all().into_iter().filter(LocalReplica::is_stopped).collect()
     }
 
     /// Notifies of each leadership change, and of each replica that has stopped.
@@ -186,15 +199,11 @@ pub(crate) async fn open_missing(core: &Arc<PartitionContext>, map: &Arc<Cluster
                     map.partitions.get(&partition).filter(|it| it.initial_replica == replica);
                 if let Some(epoch) = initial.filter(|it| !it.is_open).map(|it| it.placement.epoch) {
                     // The first replica of a new database.
-                    if let Some(new) = open_partition(
-                        core,
-                        map,
-                        partition,
-                        generation,
-                        replica,
-                        InitialData::Empty,
-                    )
-                    .await
+                    let mut store = empty_store(map, map.partitions[&partition].slots);
+                    start_time::correct(&mut store, map, 0, core.shared.wall.now()).await;
+                    let data = InitialData::Recovered(store, FileStart::Snapshot);
+                    if let Some(new) =
+                        open_partition(core, map, partition, generation, replica, data).await
                     {
                         core.shared.tasks.spawn(async move { new.group.bootstrap(epoch).await });
                     }
@@ -236,7 +245,9 @@ async fn recover_partition(
 ) {
     let parts = copies::best_files(core, map, GroupId::Partition(id), generation);
     if parts.is_empty() {
-        let recovered = match core.replicas.previous_replica(id, generation) {
+        let previous = core.replicas.previous_replica(id, generation);
+        let source = previous.as_ref().map_or(Generation::new(0), |it| it.group.spec().generation);
+        let recovered = match previous {
             Some(previous) => take_store(core, &previous).await,
             None => None,
         };
@@ -246,8 +257,8 @@ async fn recover_partition(
         } else {
             error!(partition = %id, %generation, %replica, keys, "partition recovered from the local copy after quorum loss");
         }
-        let data = recovered
-            .map_or(InitialData::Empty, |it| InitialData::Recovered(it, FileStart::Snapshot));
+        let store = recovered.unwrap_or_else(|| empty_store(map, map.partitions[&id].slots));
+        let data = (store, FileStart::Snapshot, source);
         return start_generation(core, map, (id, replica), data, Instant::now()).await;
     }
     core.replicas.opened.lock().insert(replica);
@@ -256,6 +267,8 @@ async fn recover_partition(
         for damage in parts.iter().filter_map(|(file, _)| file.damage.as_ref()) {
             error!(partition = %id, %damage, "loading the part of a file before its damage");
         }
+        let sources = parts.iter().map(|(file, _)| file.info().replica.generation);
+        let source = sources.min().expect("there are parts");
         let (store, base) = tokio::select! {
             biased;
             () = core.shared.shutdown.cancelled() => return,
@@ -263,20 +276,26 @@ async fn recover_partition(
             loaded = copies::load(&core, (id, map.partitions[&id].slots), parts) => loaded,
         };
         info!(partition = %id, %generation, %replica, keys = store.keys_count(), "partition loaded from its files");
-        let data = InitialData::Recovered(store, base.map_or(FileStart::Snapshot, FileStart::Recovered));
+        let data = (store, base.map_or(FileStart::Snapshot, FileStart::Recovered), source);
         start_generation(&core, &map, (id, replica), data, decided_at).await;
     });
 }
 
 /// Opens the initial replica of a recovered partition, and bootstraps it when the previous generation is over.
+/// `source` is the generation of the data.
 async fn start_generation(
     core: &Arc<PartitionContext>,
     map: &ClusterMap,
     (id, replica): (PartitionId, ReplicaId),
-    data: InitialData<'_>,
+    (mut store, mut file, source): (Store, FileStart, Generation),
     decided_at: Instant,
 ) {
     let (generation, epoch) = (map.partitions[&id].generation, map.partitions[&id].placement.epoch);
+    let lost_count = generation.number().saturating_sub(source.number() + 1);
+    if start_time::correct(&mut store, map, lost_count, core.shared.wall.now()).await {
+        file = FileStart::Snapshot;
+    }
+    let data = InitialData::Recovered(store, file);
     let Some(partition) = open_partition(core, map, id, generation, replica, data).await else {
         return;
     };
@@ -304,15 +323,17 @@ async fn start_generation(
     });
 }
 
+fn empty_store(map: &ClusterMap, slots: SlotRange) -> Store {
+    Store::new(slots, map.settings.hash_seed, map.settings.value_bytes_max as usize)
+}
+
 /// Closes a replica whose Raft group is lost. Returns its store after all of its log was applied.
 async fn take_store(core: &PartitionContext, local: &LocalReplica) -> Option<Store> {
     let partition = local.partition.as_ref()?;
     let (slots, map) = (partition.slots, core.shared.cluster_map.newest()?);
     close_and_apply_log(core, &local.group).await;
     // Moved out, not shared: users of the old replica must not access it any more.
-    let value_bytes_max = map.settings.value_bytes_max as usize;
-    let empty = Store::new(slots, map.settings.hash_seed, value_bytes_max);
-    let store = std::mem::replace(&mut *partition.store.lock(), empty);
+    let store = std::mem::replace(&mut *partition.store.lock(), empty_store(&map, slots));
     let mut switch = LogSwitch::new(store);
     while !switch.run_slice(SWITCH_ITEMS_COUNT) {
         tokio::task::yield_now().await;
@@ -341,9 +362,8 @@ pub(crate) async fn open_partition(
 ) -> Option<Arc<Partition>> {
     let slots = map.partitions.get(&id)?.slots;
     let seed = map.settings.hash_seed;
-    let value_bytes_max = map.settings.value_bytes_max as usize;
     let (store, origin, file) = match data {
-        InitialData::Empty => (Store::new(slots, seed, value_bytes_max), None, FileStart::Snapshot),
+        InitialData::Empty => (empty_store(map, slots), None, FileStart::Snapshot),
         InitialData::Recovered(store, file) => (store, None, file),
         InitialData::Child(store, origin, file) => (store, Some(origin), file),
     };

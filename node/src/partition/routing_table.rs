@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -76,6 +77,8 @@ pub(crate) struct Routing {
     version: watch::Sender<u64>,
     /// Time when this node last lost a leadership.
     leadership_lost_at: Mutex<Option<Instant>>,
+    /// Increases before a table is published whose map may follow a recovery.
+    pub(crate) recoveries_count: AtomicU64,
 }
 
 impl KnownLeader {
@@ -246,6 +249,7 @@ impl Default for Routing {
             building: Mutex::default(),
             version: watch::Sender::new(0),
             leadership_lost_at: Mutex::default(),
+            recoveries_count: AtomicU64::new(0),
         }
     }
 }
@@ -297,6 +301,12 @@ pub(crate) fn rebuild(core: &PartitionContext) {
         RoutingTable::build(&previous, Arc::clone(&map), &replicas, &view, core.shared.node);
     if !Arc::ptr_eq(&previous.partition_by_slot, &table.partition_by_slot) {
         (core.slots_listener)(&map);
+    }
+    if previous
+        .cluster_map()
+        .is_some_and(|it| it.epoch < map.epoch && map.may_follow_recovery_since(it))
+    {
+        routing.recoveries_count.fetch_add(1, Ordering::SeqCst);
     }
     routing.current.store(Arc::new(table));
     drop(building);

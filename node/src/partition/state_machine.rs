@@ -177,11 +177,13 @@ impl StateMachine for PartitionStateMachine {
         let now_max = now.plus(self.skew_ms_max);
         let start = if store.may_expire_by(now_max) { now_max } else { now };
         self.clock.start(Instant::now(), start.max(store.stamp()));
-        drop(store);
-        let time_ms_min = self.cluster_map.newest().map_or(0, |map| map.persistence.time_ms_min);
-        if time_ms_min >= start.millis() {
-            self.clock.start(Instant::now(), UnixMillis::new(time_ms_min).plus(1));
+        // The ceiling of the last start counts until the tokens have passed it.
+        let ceiling = self.cluster_map.newest().map_or(0, |map| map.persistence.time_ms_min);
+        let ceiling = UnixMillis::new(ceiling);
+        if ceiling >= start.max(store.version_time()) {
+            self.clock.start(Instant::now(), ceiling.plus(1));
         }
+        drop(store);
         self.listener.leadership_gained(term);
     }
 

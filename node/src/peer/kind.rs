@@ -83,6 +83,10 @@ request_kinds! {
     Folder = 0x43,
     /// As `Promise`, for a promise that is saved. Sent while persistence is on.
     SavedPromise = 0x44,
+    /// As `Folder`, with the files that are final.
+    FolderWithFinals = 0x39,
+    /// Requests that a replica retires.
+    Retire = 0x3a,
     /// Requests the Sentinel port of a node.
     Sentinel = 0x45,
     /// A step of `MOVE`.

@@ -47,6 +47,7 @@ use crate::origin::Origin;
 use crate::server::clients::{BatchStats, Client};
 use crate::server::context::ServerContext;
 use crate::server::keyspace;
+use crate::server::persistence::disk_wait::EarlierWrites;
 use crate::stats::ErrorCode;
 use crate::users::Context;
 
@@ -90,6 +91,7 @@ pub(super) struct ConnectionState {
     last_request_at: usize,
     slow_requests: Vec<slowlog::SlowRequests>,
     export: export::ExportState,
+    pub(super) writes: EarlierWrites,
     /// Set while the client monitors other nodes.
     feed_readers: Option<DropGuard>,
 }
@@ -141,6 +143,7 @@ impl ConnectionState {
             last_request_at: 0,
             slow_requests: Vec::new(),
             export: export::ExportState::default(),
+            writes: EarlierWrites::default(),
             feed_readers: None,
         };
         state.log_out();
@@ -274,6 +277,7 @@ impl ConnectionState {
 
     /// The index in `runs` for a command that differs from the one before.
     fn find_run(&mut self, spec: &'static CommandSpec, request_at: usize) -> usize {
+        self.writes.record_command(&self.core, spec);
         let number = self.core.shared.stats.number(spec);
         let at = self.runs.iter().position(|run| run.number == number).unwrap_or_else(|| {
             if self.runs.len() == RUNS_COUNT_MAX {

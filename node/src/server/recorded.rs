@@ -20,12 +20,14 @@ fn kinds_of_requests_keep_their_numbers() {
     }
 }
 
-/// The other recordings of 5078941 have the bodies of the kinds that its traffic lacks.
+/// Other recordings have the bodies of the kinds that are only listed.
 #[test]
 fn every_kind_of_request_is_in_recorded_traffic() {
     let mut recorded = kinds_in("traffic.txt");
-    let mut first = Transcript::open("5078941/request-kinds.txt");
-    recorded.extend(first.blocks().flat_map(|block| block.bytes("number")));
+    for mut listed in ["5078941/request-kinds.txt", "0.1.2/request-kinds.txt"].map(Transcript::open)
+    {
+        recorded.extend(listed.blocks().flat_map(|block| block.bytes("number")));
+    }
     let others = (0..=u8::MAX).filter(|number| !recorded.contains(number));
     assert_eq!(Vec::from_iter(others.filter_map(RequestKind::from_number)), []);
 }

@@ -153,7 +153,9 @@ fn observe(core: &ServerContext, sentinel: &Sentinel) -> Option<Observation> {
     // An unsharded database needs only a majority of its own replicas.
     let leads_all_keys = leader == Some(shared.node) && database != Database::ZERO;
     let has_majority = leads_all_keys || !readiness::is_cut_off(&core.admin, &map);
-    Some(Observation { members: members.collect(), sentinels, leader, has_majority })
+    let is_led = leader.and_then(|node| map.members.get(&node)).is_some_and(is_alive);
+    let is_unserved = database != Database::ZERO && !is_led;
+    Some(Observation { members: members.collect(), sentinels, leader, has_majority, is_unserved })
 }
 
 fn instance_of(shared: &Shared, member: &Member, addr: SocketAddr) -> Instance {

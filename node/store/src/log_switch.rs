@@ -4,8 +4,9 @@
 //! and the write indexes of values with tags are reset, because all refer to indexes of the old log. This examines every
 //! item of the slots that have tags, so it is done in slices.
 
-use crate::Store;
+use crate::pending::PendingBuckets;
 use crate::slot_table::SwitchPhase;
+use crate::{Store, UnixMillis};
 
 /// A store that is being switched. It owns the store, which *must not* be used between two slices.
 pub struct LogSwitch {
@@ -38,6 +39,35 @@ impl Store {
     /// Switches to a new log in one step: see [`LogSwitch`].
     pub fn begin_log(&mut self) {
         self.continue_switch((&mut 0, &mut SwitchPhase::Start), usize::MAX);
+    }
+
+    /// The time in the last version. It is that of the last entry, unless that has been set back.
+    #[must_use]
+    pub fn version_time(&self) -> UnixMillis {
+        self.versions.time()
+    }
+
+    /// Omits all versions before this time. Like [`Self::set_time`], this is for a store that has no other replica yet.
+    pub fn skip_versions(&mut self, until: UnixMillis) {
+        self.versions.skip_to(until);
+    }
+
+    /// Sets the timestamp. No log has this change, so each replica and file must begin with a later snapshot.
+    ///
+    /// # Panics
+    /// The time goes back, and [expired keys](Self::run_active_expiry) are left. They would return.
+    pub fn set_time(&mut self, time: UnixMillis) {
+        let back_ms = self.stamp.millis().saturating_sub(time.millis());
+        if back_ms > 0 {
+            assert!(!self.may_reclaim(), "expired keys are removed before the time goes back");
+            for at in 0..self.slots.len() {
+                if self.slots[at].pending().is_some() {
+                    let set_back = |it: &mut PendingBuckets| it.set_time_back(back_ms);
+                    self.update_slot(at, |table| table.update_pending(set_back));
+                }
+            }
+        }
+        self.stamp = time;
     }
 
     fn continue_switch(

@@ -91,6 +91,10 @@ impl PendingBuckets {
         self.next_expiry_ms = now.plus(BUCKET_IDLE_MS).millis();
     }
 
+    pub(crate) fn set_time_back(&mut self, by_ms: u64) {
+        self.buckets.values_mut().for_each(|stored| stored.bucket.set_time_back(by_ms));
+    }
+
     /// Applies a request. `context` has the limit of the bucket, which is reduced if others use the slot's memory.
     fn apply(
         &mut self,

@@ -306,7 +306,7 @@ impl Store {
         }
     }
 
-    /// The latest timestamp that was applied or installed. It never decreases.
+    /// The latest timestamp that was applied or installed. It never decreases within a log.
     #[must_use]
     pub fn stamp(&self) -> UnixMillis {
         self.stamp

@@ -29,6 +29,16 @@ impl Versions {
         (self.last + 1).max(millis << SEQUENCE_BITS)
     }
 
+    /// The time in the last version.
+    pub(crate) fn time(self) -> UnixMillis {
+        UnixMillis::new(self.last >> SEQUENCE_BITS)
+    }
+
+    /// Omits all versions before this time.
+    pub(crate) fn skip_to(&mut self, time: UnixMillis) {
+        self.last = self.next(time);
+    }
+
     /// Records a log entry whose steps have the versions from `first` on.
     pub(crate) fn advance(&mut self, index: u64, first: u64, steps_count: u64) {
         if index > self.index {

@@ -79,7 +79,7 @@ fn parameter(parameter: Parameter) -> Value {
     let integer = |minimum: u64| json!({ "type": "integer", "minimum": minimum });
     let bounded = |minimum: u64, maximum: u64, default: u64| json!({ "type": "integer", "minimum": minimum, "maximum": maximum, "default": default });
     let mut described = match parameter {
-        P::ClusterReady | P::ClusterStatus | P::DryRun => {
+        P::ClusterReady | P::ClusterStatus | P::DryRun | P::Verbose => {
             json!({ "schema": text, "allowEmptyValue": true })
         }
         P::InvalidatedKey | P::Prefix | P::Tag => json!({ "schema": text }),

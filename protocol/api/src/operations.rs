@@ -125,6 +125,8 @@ pub enum Parameter {
     Partition,
     /// The mode of persistence.
     Mode,
+    /// Adds a line for each partition, with the further failures of nodes or disks that it survives.
+    Verbose,
 }
 
 impl Parameter {
@@ -147,6 +149,7 @@ impl Parameter {
             Self::AssumedPartitions => "partitions",
             Self::Partition => "partition",
             Self::Mode => "mode",
+            Self::Verbose => "verbose",
         }
     }
 }
@@ -214,7 +217,7 @@ impl Operation {
     pub fn parameters(self) -> &'static [Parameter] {
         use Parameter as P;
         match self {
-            Self::Ready => &[P::ClusterReady, P::Except],
+            Self::Ready => &[P::ClusterReady, P::Except, P::Verbose],
             Self::Status => &[P::ClusterStatus],
             Self::History => &[P::AfterMs],
             Self::Drain | Self::NodeEnded => &[P::Node],

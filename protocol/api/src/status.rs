@@ -278,6 +278,10 @@ pub struct Partition {
     pub transfers: Option<Vec<Transfer>>,
     /// True if it has too few voters.
     pub under_replicated: bool,
+    /// Further nodes or disks that may fail before it accepts no writes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "usize"))]
+    pub tolerated_failures: Option<usize>,
     /// Members that reject writes to the partition because they lack memory.
     pub full_on: Vec<String>,
     /// True if pending writes to databases are rejected because they use up their memory. Only the leader knows this.

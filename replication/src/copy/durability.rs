@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -118,13 +118,17 @@ pub(crate) struct Durability {
     pub(super) unlogged_count: AtomicU64,
     received_index: AtomicU64,
     is_discarded: AtomicBool,
+    /// The voters that a recovered group needs before its first write; 0 once it has had them.
+    pub(super) voters_count_min: AtomicUsize,
     /// Wakes the task that appends entries.
     pub(super) appended: Arc<Notify>,
     /// Wakes the task that writes new files.
     pub(super) requested: Notify,
+    /// Wakes the tasks that do not wait for a disk that hangs.
+    pub(super) stalled: Notify,
     /// Cancelled when the log gets no more entries, and when the writer has ended after that.
     pub(crate) closed: CancellationToken,
-    pub(super) finished: CancellationToken,
+    pub(crate) finished: CancellationToken,
 }
 
 #[derive(Default)]
@@ -160,8 +164,10 @@ impl Durability {
             unlogged_count: 0.into(),
             received_index: 0.into(),
             is_discarded: false.into(),
+            voters_count_min: 0.into(),
             appended: Arc::default(),
             requested: Notify::new(),
+            stalled: Notify::new(),
             closed: CancellationToken::new(),
             finished: CancellationToken::new(),
         }
@@ -195,6 +201,23 @@ impl Durability {
 
     pub(super) fn is_discarded(&self) -> bool {
         self.is_discarded.load(Ordering::SeqCst)
+    }
+
+    #[inline]
+    pub(crate) fn lacks_voters(&self) -> bool {
+        self.voters_count_min.load(Ordering::Relaxed) > 0
+    }
+
+    /// Records the number of voters in the newest membership. Each later entry needs a majority of them.
+    pub(crate) fn record_voters(&self, count: usize) {
+        if count >= self.voters_count_min.load(Ordering::Relaxed) {
+            self.voters_count_min.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns true if a follower has reported that it cannot write its file.
+    pub(crate) fn has_failed(&self, follower: ReplicaId) -> bool {
+        self.state.lock().followers.get(&follower).is_some_and(|(it, _)| it.has_failed)
     }
 
     pub(crate) fn record_report(&self, follower: ReplicaId, report: DiskReport) {
@@ -252,13 +275,14 @@ impl Durability {
             reports.wait_for(|it| it.synced >= entry.map(position) || !self.is_on()).await;
     }
 
-    /// As [`Self::sync`], but also returns if the disk fails.
+    /// As [`Self::sync`], but also returns if the disk fails or hangs.
     pub(crate) async fn try_sync(&self, entry: Option<LogId>) {
         let mut reports = self.own.subscribe();
         tokio::select! {
             biased;
             () = self.sync(entry) => {}
             _ = reports.wait_for(|it| it.has_failed) => {}
+            () = self.stalled.notified() => {}
         }
     }
 

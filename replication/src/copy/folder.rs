@@ -9,20 +9,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_ring::codec::encode;
-use scatterhoard_ring::{ClusterMap, CopyInfo, GroupId, NodeId, ReplicaId, ReplicaInfo, SlotRange};
+use scatterhoard_ring::{ClusterMap, GroupId, NodeId, ReplicaId};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 use tracing::{debug, error, warn};
 
+use super::durability::CHECK_INTERVAL;
 use super::inspection::{InspectedFile, Inspection, file_number};
 use super::node_file::{self, FileError, MAP_FILE, NEW_SUFFIX, NODE_FILE, NodeFile, SavedPromises};
+use super::stalls::Changes;
 use super::statistics::Counted;
-use super::{BasePart, Disk, DiskSpace, DiskStatistics, FileHeader, FileSummary};
+use super::{DataFile, Disk, DiskSpace, DiskStatistics};
 
 /// Number of the latest processes that a folder remembers, in addition to those in its map and its promises.
 const PROCESSES_COUNT: usize = 64;
@@ -33,86 +35,14 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum interval between two errors in the log. A failed disk fails every attempt.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A data file. It is not deleted while a reference to it exists.
-#[derive(Debug)]
-pub struct DataFile {
-    /// Its number in the folder.
-    pub number: u64,
-    /// Its name.
-    pub name: String,
-    /// Its header.
-    pub header: FileHeader,
-    /// Set if it has lost data that was synced.
-    pub damage: Option<FileError>,
-    /// The files that the header refers to, as far as they exist.
-    pub bases: Vec<Arc<Self>>,
-    /// The synced part.
-    pub(super) summary: Mutex<FileSummary>,
-    is_obsolete: AtomicBool,
-    /// Its writer still withdraws it if a write fails.
-    is_provisional: AtomicBool,
-    /// Somebody else has deleted it.
-    is_gone: AtomicBool,
-}
-
-impl DataFile {
-    /// The synced length.
-    pub fn bytes(&self) -> u64 {
-        self.summary.lock().bytes
-    }
-
-    /// A reference to these slots of the synced part.
-    pub fn part(&self, slots: SlotRange) -> BasePart {
-        BasePart { file: self.number, bytes: self.bytes(), slots }
-    }
-
-    /// The description for a recovery.
-    pub fn info(&self) -> CopyInfo {
-        let FileHeader { group, generation, replica, node, slots, .. } = self.header;
-        let FileSummary { position, configuration, is_complete, .. } = self.summary.lock().clone();
-        let (configurations, is_partial) = (vec![configuration], !is_complete);
-        let mut replica = ReplicaInfo {
-            group,
-            generation,
-            replica,
-            votes: false,
-            position,
-            configurations,
-            is_partial,
-        };
-        let mut damage = self.damage.as_ref().map(ToString::to_string);
-        if damage.is_none() && self.is_gone() {
-            (replica.position, damage) = (None, Some(format!("{}: deleted", self.name)));
-        }
-        CopyInfo { replica, slots, node, file: Some(self.number), damage }
-    }
-
-    /// Returns true if it is intact, and stays until a better file has replaced it.
-    pub fn is_reliable(&self) -> bool {
-        !self.is_provisional.load(Ordering::SeqCst) && self.damage.is_none() && !self.is_gone()
-    }
-
-    /// Records that other files have replaced this one.
-    pub fn set_obsolete(&self) {
-        self.is_obsolete.store(true, Ordering::SeqCst);
-    }
-
-    fn is_obsolete(&self) -> bool {
-        self.is_obsolete.load(Ordering::SeqCst)
-    }
-
-    pub(super) fn is_gone(&self) -> bool {
-        self.is_gone.load(Ordering::SeqCst) || self.bases.iter().any(|base| base.is_gone())
-    }
-}
-
 /// A locked data folder.
 pub struct Folder {
     pub(super) disk: Arc<dyn Disk>,
     /// Never held during an access to the disk.
     state: Mutex<State>,
     /// The content of the file `node`. Held by the thread that writes a small file.
-    saved: Mutex<Option<NodeFile>>,
+    pub(super) saved: Mutex<Option<NodeFile>>,
+    changes: Changes,
     pub(super) statistics: Mutex<DiskStatistics>,
     /// Permits one rewrite at a time, so that the disk needs room for only one more file.
     pub(super) rewrites: Semaphore,
@@ -150,6 +80,7 @@ impl State {
             is_obsolete,
             is_provisional: self.unverified.is_none().into(),
             is_gone,
+            is_final: false.into(),
         });
         self.files.insert(number, Arc::clone(&file));
         file
@@ -238,6 +169,7 @@ impl Folder {
                     ..State::default()
                 }),
                 saved: Mutex::default(),
+                changes: Changes::default(),
                 statistics: Mutex::default(),
                 rewrites: Semaphore::new(1),
             };
@@ -267,11 +199,9 @@ impl Folder {
                     this.named(&file.name, this.disk.sync_file(&file.name))?;
                 }
             }
-            {
-                let mut state = this.state.lock();
-                found.files.into_iter().for_each(|(number, file)| drop(state.add_file(number, file)));
-                state.unverified = None;
-            }
+            let add = |(number, file)| this.state.lock().add_file(number, file);
+            this.read_final_marks(Vec::from_iter(found.files.into_iter().map(add)).iter());
+            this.state.lock().unverified = None;
             // Files from before persistence was turned off must be gone before this node has another cluster.
             while this.remove_obsolete()? {}
             Ok(())
@@ -288,12 +218,31 @@ impl Folder {
         run_on(&*self.disk, move || work(&this)).await
     }
 
-    /// As [`Self::run`], and records a failure.
+    /// As [`Self::run`], for a change that takes a moment unless the disk hangs.
+    pub(super) async fn run_watched<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> T {
+        let _listed = self.changes.begin();
+        self.run(work).await
+    }
+
+    pub(super) fn stalled_for(&self) -> Option<Duration> {
+        self.changes.stalled_for()
+    }
+
+    pub(crate) async fn wait_until_stalled(&self) {
+        while self.stalled_for().is_none() {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// As [`Self::run_watched`], and records a failure.
     pub(super) async fn change<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, FileError> + Send + 'static,
     ) -> Result<T, FileError> {
-        self.run(work).await.inspect_err(|error| self.record_error(error))
+        self.run_watched(work).await.inspect_err(|error| self.record_error(error))
     }
 
     pub(super) fn record_error(&self, error: &FileError) {
@@ -364,7 +313,7 @@ impl Folder {
 
     /// The measurements so far.
     pub fn statistics(&self) -> DiskStatistics {
-        self.statistics.lock().clone()
+        DiskStatistics { stalled_for: self.stalled_for(), ..self.statistics.lock().clone() }
     }
 
     /// Saves a map, unless a newer one is saved, or persistence stays off.
@@ -569,6 +518,7 @@ impl Folder {
     pub async fn close(self: &Arc<Self>, has_left: bool) -> Result<(), FileError> {
         let close = move |this: &Self| {
             while this.remove_obsolete()? {}
+            this.write_final_marks()?;
             let is_empty = this.state.lock().node_file().files.is_empty();
             if has_left && is_empty && this.map().is_some() {
                 this.named("", this.disk.sync_folder())?;

@@ -86,7 +86,7 @@ impl OpenFile {
         let (mut file, mut encoder) = self.output.take().ok_or_else(closed)?;
         records.iter().for_each(|record| self.end.observe(record));
         let (start, bytes_before) = (Instant::now(), encoder.bytes);
-        let written = self.folder.run(move |_| {
+        let written = self.folder.run_watched(move |_| {
             if !records.is_empty() {
                 file.append(&encoder.encode(&records))?;
             }

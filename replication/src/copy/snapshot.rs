@@ -65,8 +65,10 @@ impl LocalSnapshot {
         changed: Arc<Notify>,
     ) -> Result<Self, Interrupted> {
         let meta = group.durability.applier.meta();
-        let tap =
-            group.log().last_log_id().and_then(|_| group.log().tap(meta.last_log_id, changed));
+        let tap = group
+            .log()
+            .last_log_id()
+            .and_then(|_| group.log().tap(&group.transport.taps, meta.last_log_id, changed));
         let snapshot = Self {
             group: Arc::clone(group),
             tap: tap.ok_or(Interrupted::Replaced)?,

@@ -29,6 +29,8 @@ pub struct DiskStatistics {
     pub last_error: Option<FileError>,
     /// True if the last round of maintenance has failed.
     pub is_failing: bool,
+    /// The duration of an operation that hangs.
+    pub stalled_for: Option<Duration>,
     /// True if a replica was closed with changes that it could not save.
     pub has_lost_changes: bool,
     /// The size of the file system, if it is known.

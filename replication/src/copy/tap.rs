@@ -1,6 +1,7 @@
-//! A queue of the entries that a log gets, for a file. The log is purged without regard to it.
+//! Queues of the entries that logs get, for files and backups. A log is purged without regard to them.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -10,45 +11,94 @@ use super::Interrupted;
 use crate::log::entry_bytes;
 use crate::raft::LogEntry;
 
-/// A file that lags more is given up, and replaced by a new snapshot.
-const QUEUE_BYTES_MAX: usize = 128 << 20;
+/// Limit of all queues of a node together. Beyond it, the longest one ends, and its file is replaced by a new snapshot.
+const QUEUED_BYTES_MAX: usize = 128 << 20;
 /// Size of the entries in one batch of a file, or that of a single larger entry.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
+/// The taps of one node.
+#[derive(Default)]
+pub(crate) struct Taps {
+    all: Mutex<Vec<Weak<Tap>>>,
+    bytes: AtomicUsize,
+}
+
 pub(crate) struct Tap {
+    taps: Arc<Taps>,
     queue: Mutex<Result<Queue, Interrupted>>,
     /// Notified when the queue is no longer empty, or has ended.
     changed: Arc<Notify>,
     _counted_by_log: Weak<()>,
 }
 
-#[derive(Default)]
 struct Queue {
+    taps: Arc<Taps>,
     entries: VecDeque<LogEntry>,
     bytes: usize,
 }
 
-impl Tap {
-    pub(crate) fn new(changed: Arc<Notify>, token: Weak<()>) -> Self {
-        Self { queue: Mutex::new(Ok(Queue::default())), changed, _counted_by_log: token }
+impl Taps {
+    pub(crate) fn add(self: &Arc<Self>, changed: Arc<Notify>, token: Weak<()>) -> Arc<Tap> {
+        let queue = Queue { taps: Arc::clone(self), entries: VecDeque::new(), bytes: 0 };
+        let queue = Mutex::new(Ok(queue));
+        let tap = Arc::new(Tap { taps: Arc::clone(self), queue, changed, _counted_by_log: token });
+        let mut all = self.all.lock();
+        all.retain(|it| it.strong_count() > 0);
+        all.push(Arc::downgrade(&tap));
+        tap
     }
 
+    /// The size of all queued entries.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    #[cold]
+    fn end_longest(&self) {
+        let all = self.all.lock();
+        let length = |tap: &Arc<Tap>| tap.queue.lock().as_ref().map_or(0, |queue| queue.bytes);
+        // Another thread may have made room.
+        let longest = all.iter().filter_map(Weak::upgrade).max_by_key(length);
+        if let Some(tap) = longest.filter(|_| self.bytes() > QUEUED_BYTES_MAX) {
+            tap.end(Interrupted::TooSlow);
+        }
+    }
+}
+
+impl Queue {
+    fn record_added(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        self.taps.bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    fn record_removed(&mut self, bytes: usize) {
+        self.bytes -= bytes;
+        self.taps.bytes.fetch_sub(bytes, Ordering::Relaxed);
+    }
+}
+
+impl Drop for Queue {
+    fn drop(&mut self) {
+        self.record_removed(self.bytes);
+    }
+}
+
+impl Tap {
     /// Adds an entry instead of all from its index on.
     pub(crate) fn push(&self, entry: &LogEntry) {
+        if self.taps.bytes() > QUEUED_BYTES_MAX {
+            self.taps.end_longest();
+        }
         let mut guard = self.queue.lock();
         let Ok(queue) = &mut *guard else { return };
-        if queue.bytes > QUEUE_BYTES_MAX {
-            drop(guard);
-            return self.end(Interrupted::TooSlow);
-        }
         while let Some(old) = queue.entries.pop_back_if(|it| it.log_id.index >= entry.log_id.index)
         {
-            queue.bytes -= entry_bytes(&old);
+            queue.record_removed(entry_bytes(&old));
         }
         if queue.entries.is_empty() {
             self.changed.notify_one();
         }
-        queue.bytes += entry_bytes(entry);
+        queue.record_added(entry_bytes(entry));
         queue.entries.push_back(entry.clone());
     }
 
@@ -65,7 +115,7 @@ impl Tap {
         while queue.bytes > bytes_min
             && let Some(entry) = queue.entries.pop_front_if(|it| it.log_id.index <= last)
         {
-            queue.bytes -= entry_bytes(&entry);
+            queue.record_removed(entry_bytes(&entry));
             taken.push(entry);
         }
         Ok((taken, queue.entries.front().is_some_and(|it| it.log_id.index <= last)))
@@ -75,5 +125,34 @@ impl Tap {
     pub(super) fn last_index(&self) -> Result<Option<u64>, Interrupted> {
         let guard = self.queue.lock();
         Ok(guard.as_ref().map_err(|reason| *reason)?.entries.back().map(|it| it.log_id.index))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use openraft::EntryPayload;
+
+    use super::*;
+    use crate::raft::{LeaderId, LogId, Payload};
+
+    #[test]
+    fn all_queues_of_a_node_share_one_limit_and_the_longest_ends() {
+        let (taps, payload) = (Arc::<Taps>::default(), Bytes::from(vec![0; 1 << 20]));
+        let entry = |index| LogEntry {
+            log_id: LogId::new(LeaderId { term: 1, node_id: Default::default() }, index),
+            payload: EntryPayload::Normal(Payload(payload.clone())),
+        };
+        let [idle, busy, healthy] = [(); 3].map(|()| taps.add(Arc::default(), Weak::new()));
+        (1..=100).for_each(|index| idle.push(&entry(index)));
+        for index in 1..=100 {
+            [&busy, &healthy].into_iter().for_each(|tap| tap.push(&entry(index)));
+            assert!(taps.bytes() <= QUEUED_BYTES_MAX + entry_bytes(&entry(1)));
+            assert_eq!(healthy.take(index).unwrap().0.len(), 1);
+        }
+        assert_eq!(idle.last_index(), Err(Interrupted::TooSlow));
+        assert_eq!(busy.last_index(), Ok(Some(100)));
+        drop(busy);
+        assert_eq!(taps.bytes(), 0);
     }
 }

@@ -84,10 +84,16 @@ pub(crate) fn start(
     (folder, maps): (Arc<Folder>, ClusterMapWatch),
     (slots, start): (SlotRange, FileStart),
 ) -> impl Future<Output = ()> + Send {
-    group.set_persistence(maps.newest().map(|map| map.persistence).unwrap_or_default());
+    let map = maps.newest();
+    group.set_persistence(map.as_ref().map(|map| map.persistence).unwrap_or_default());
+    let recovered = map.filter(|map| map.recovering_replica(group.spec().group).is_some());
+    let voters_count_min = recovered.map_or(0, |map| map.voters_after_recovery_count());
+    group.durability.voters_count_min.store(voters_count_min, Ordering::Relaxed);
     let (durability, meta) = (Arc::clone(&group.durability), group.durability.applier.meta());
     let has_base = durability.is_on() && !matches!(start, FileStart::Snapshot);
-    let tap = has_base.then(|| group.log().tap(meta.last_log_id, Arc::clone(&durability.appended)));
+    let tap = has_base.then(|| {
+        group.log().tap(&group.transport.taps, meta.last_log_id, Arc::clone(&durability.appended))
+    });
     let mut first = tap.flatten().map(|tap| (start, meta, tap));
     async move {
         let _finished = durability.finished.clone().drop_guard();
@@ -136,6 +142,15 @@ impl Writer<'_> {
         loop {
             let Some(map) = maps.borrow_and_update().clone() else { return };
             self.group.set_persistence(map.persistence);
+            let durability = &self.group.durability;
+            // Members may have left, or the mode may be weaker.
+            durability
+                .voters_count_min
+                .fetch_min(map.voters_after_recovery_count(), Ordering::Relaxed);
+            durability.record_voters(self.group.voters_count());
+            if self.folder.stalled_for().is_some() {
+                durability.stalled.notify_waiters();
+            }
             if !self.header.belongs_to(&map) {
                 return;
             }
@@ -164,9 +179,12 @@ impl Writer<'_> {
             self.folder.statistics.lock().has_lost_changes |= matches!(error, Failure::Disk(_));
             error!(group = %self.header.group, %error, "the last changes of a replica are not saved on this node");
         }
-        let number = self.current.lock().as_ref().map(|it| it.file.number);
-        let final_file = number.filter(|_| !self.has_changes());
-        durability.state.lock().final_file = final_file;
+        let file = self.current.lock().as_ref().map(|it| Arc::clone(&it.file));
+        let final_file = file.filter(|_| !self.has_changes());
+        if let Some(file) = final_file.as_ref().filter(|_| !durability.is_discarded()) {
+            file.set_final();
+        }
+        durability.state.lock().final_file = final_file.map(|it| it.number);
     }
 
     /// One replica after the other, since the disk may have room for only one more file.

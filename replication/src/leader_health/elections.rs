@@ -24,6 +24,10 @@ impl RaftReplica {
         *self.health.leader_contact.lock() = Instant::now();
     }
 
+    pub(crate) fn time_without_leader(&self) -> Duration {
+        self.health.leader_contact.lock().elapsed()
+    }
+
     /// Records that this replica has rejected a candidate because its log is behind.
     pub(crate) fn record_outdated_candidate(&self) {
         self.health.outdated_candidate.notify_one();

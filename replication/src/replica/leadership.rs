@@ -112,6 +112,7 @@ impl RaftReplica {
     fn update_leadership(&self, now: Instant) -> impl Future<Output = ()> {
         let observed = self.observe_leadership();
         self.voters_count.store(observed.voters_count, Ordering::Relaxed);
+        self.durability.record_voters(observed.voters_count);
         self.pressure.remove_expired_reports(now);
         let leads = observed.leadership.leader.is_some_and(|it| it.replica == self.spec.replica);
         self.leadership.send_if_modified(|before| {

@@ -111,6 +111,7 @@ impl<'a> ClusterLoad<'a> {
         let is_new =
             || matches!(group, GroupId::Partition(id) if !self.cluster_map.is_open(id.database()));
         self.candidates.contains(&node)
+            && !self.observed.failed_disks.contains(&node)
             && !(self.observed.disconnected.contains(&node) && is_new())
             && self.has_memory(node, bytes)
     }

@@ -1,5 +1,6 @@
-//! New unsharded databases. A database starts with one replica, and is opened for clients when it has all of them:
-//! a write to the first replica alone would not survive the loss of its node.
+//! New unsharded databases. A database starts with one replica, and is opened for clients when a majority of the
+//! planned ones vote: a write to the first replica alone would not survive the loss of its node. Its leader promotes all
+//! together, unless some fail or are late.
 
 use super::cluster_load::ClusterLoad;
 use crate::{Generation, GroupId, MapChange, Partition, PartitionId};
@@ -10,7 +11,9 @@ pub(super) fn restart_creation(load: &ClusterLoad<'_>) -> Option<MapChange> {
     unopened(load).find_map(|(id, Partition { generation, initial_replica, placement, .. })| {
         let is_intact = placement.nodes().all(|node| {
             load.eligible.contains(&node) && !load.observed.disconnected.contains(&node)
-        }) && placement.node_of(*initial_replica).is_some();
+        }) && placement
+            .node_of(*initial_replica)
+            .is_some_and(|node| !load.observed.failed_disks.contains(&node));
         if is_intact {
             return None;
         }
@@ -22,12 +25,16 @@ pub(super) fn restart_creation(load: &ClusterLoad<'_>) -> Option<MapChange> {
     })
 }
 
-/// Opens a database whose planned replicas are all voters.
+/// Opens a database if most of its planned replicas are voters.
 pub(super) fn open_database(load: &ClusterLoad<'_>) -> Option<MapChange> {
     let majority = usize::from(load.cluster_map.settings.replicas) / 2 + 1;
     unopened(load).find_map(|(id, Partition { generation, placement, .. })| {
-        let is_complete = placement.replicas.len() >= majority.min(load.eligible.len())
-            && load.is_settled(GroupId::Partition(id), placement);
+        let report =
+            load.report(GroupId::Partition(id)).filter(|it| it.epoch == placement.epoch)?;
+        let voters_count = placement.ids().filter(|id| report.voters.contains(id)).count();
+        let is_complete = voters_count == report.voters.len()
+            && voters_count >= majority.min(load.eligible.len())
+            && 2 * voters_count > placement.replicas.len();
         is_complete.then_some(MapChange::OpenDatabase { partition: id, generation: *generation })
     })
 }

@@ -3,8 +3,7 @@ use crate::fixture::{
     apply_change, cluster_map, member, node, partition, set_placement, try_apply_change,
 };
 use crate::{
-    ClusterReplicaInfo, ClusterVersion, LogPosition, MapChange, QuorumStatus, ReplicaInfo, Slot,
-    Versions, quorum_status,
+    ClusterVersion, Decision, Evidence, LogPosition, MapChange, ReplicaInfo, Slot, Versions, decide,
 };
 
 fn id(number: u16) -> PartitionId {
@@ -160,19 +159,18 @@ fn a_replica_of_a_parent_counts_as_a_copy_of_its_children() {
         configurations: Vec::new(),
         is_partial: false,
     };
-    let status = |late: &[u64], terminated: &[u64]| {
+    let status = |late: &[u64], ended: &[u64]| {
         let answers = late.iter().map(|&number| (node(number), vec![parent.clone()]));
-        let replicas_by_node = answers.chain([(node(4), Vec::new())]).collect();
-        let terminated = terminated.iter().copied().map(node).collect();
-        quorum_status(
-            &map,
-            partition(2),
-            &ClusterReplicaInfo { replicas_by_node, terminated, ..Default::default() },
-        )
+        let replicas = answers.chain([(node(4), Vec::new())]).collect();
+        let ended = ended.iter().copied().map(node).collect();
+        decide(&map, partition(2), &Evidence { replicas, ended, ..Default::default() })
     };
-    assert_eq!(status(&[2, 3], &[1]), Some(QuorumStatus::Available));
-    assert_eq!(status(&[3], &[1, 2]), Some(QuorumStatus::Lost { survivor: Some(node(3)) }));
-    assert_eq!(status(&[3], &[1]), Some(QuorumStatus::Unknown { missing: [node(2)].into() }));
+    assert_eq!(status(&[2, 3], &[1]), Some(Decision::Continue));
+    assert_eq!(status(&[3], &[1, 2]), Some(Decision::Recover(Some(node(3)))));
+    assert_eq!(
+        status(&[3], &[1]),
+        Some(Decision::AskOperator(crate::Reason::Absent([node(2)].into())))
+    );
 }
 
 #[test]

@@ -113,10 +113,10 @@ impl Appenders {
     }
 }
 
-async fn connect(client: usize, to: SocketAddr) -> Option<RedisConnection> {
+pub(super) async fn connect(database: &str, to: SocketAddr) -> Option<RedisConnection> {
     let connected = async {
         let mut connection = RedisConnection::open(to).await.ok()?;
-        let select = encode_command(&["SELECT", CLIENTS[client].0]);
+        let select = encode_command(&["SELECT", database]);
         let replies = connection.exchange(&select, 1).await.ok()?;
         matches!(replies[0], Value::Simple(_)).then_some(connection)
     };
@@ -142,7 +142,7 @@ async fn append(client: usize, state: Rc<RefCell<State>>) {
         let Some(open) = &mut connection else {
             attempt = (attempt + 1) % state.borrow().addresses.len();
             let to = state.borrow().addresses[attempt];
-            connection = connect(client, to).await;
+            connection = connect(CLIENTS[client].0, to).await;
             continue;
         };
         let number = state.borrow().appends[client].len();
@@ -163,7 +163,7 @@ async fn read(client: usize, addresses: Vec<SocketAddr>) -> Vec<String> {
     };
     loop {
         for &to in &addresses {
-            if let Some(mut connection) = connect(client, to).await
+            if let Some(mut connection) = connect(CLIENTS[client].0, to).await
                 && let Some(values) = execute(&mut connection, &commands).await
             {
                 return values.into_iter().map(text).collect();

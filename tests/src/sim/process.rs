@@ -254,13 +254,6 @@ async fn run_node(
     }
     info!(node = %node.id(), "a member");
     *lines.process_state.lock() = ProcessState::Member;
-    let requests = async {
-        tokio::select! {
-            biased;
-            () = lines.leave.notified() => {}
-            () = node.leave_requested() => {}
-        }
-    };
     let ended = tokio::select! {
         biased;
         () = node.stopped() => ProcessState::Removed,
@@ -268,8 +261,12 @@ async fn run_node(
             node.stop(timeout).await;
             ProcessState::Left
         }
-        () = requests => {
+        () = lines.leave.notified() => {
             node.leave(timeout).await;
+            ProcessState::Left
+        }
+        () = node.leave_requested() => {
+            node.leave_when_dispensable(timeout).await;
             ProcessState::Left
         }
     };

@@ -2,9 +2,11 @@
 //! faults end, the cluster must become stable, and the history is returned for checking.
 //!
 //! Faults stay within the product's guarantees: a host may lose its memory only while every voter of every
-//! group is alive. All other faults occur without this condition, and concurrently.
+//! group is alive. All other faults occur without this condition, and concurrently. [`run_combined`] adds outages of many
+//! nodes, and the other features.
 
-mod disks;
+mod combined;
+mod lasting;
 mod load;
 mod schedule;
 mod transactions;
@@ -24,7 +26,8 @@ use super::Coverage;
 use super::client::{CommandResult, Port};
 use super::cluster::{Cluster, Reshaper};
 use super::host::ProcessState;
-pub use disks::run_with_disks;
+use combined::OutageClients;
+pub use combined::run_combined;
 use load::{LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
 use scatterhoard_check::history::{Action, Answer, Operation, Outcome};
 use scatterhoard_check::linear::Rules;
@@ -81,6 +84,7 @@ struct RandomRun {
     faults_ended_at: Duration,
     /// Exists while faults are injected, if the plan has reshapes.
     reshaper: Option<Reshaper>,
+    outage_clients: OutageClients,
 }
 
 impl RandomRunResult {
@@ -116,9 +120,7 @@ pub fn run_random(seed: u64) -> RandomRunResult {
 
 fn run_plan(plan: Plan, mut rng: StdRng, seed: u64) -> RandomRunResult {
     let cluster = plan.create_cluster(CLIENTS_COUNT + 1, seed, &mut rng);
-    let shared = WorkloadState::new(&plan);
-    let mut run =
-        RandomRun { cluster, rng, plan, shared, faults_ended_at: Duration::ZERO, reshaper: None };
+    let mut run = RandomRun::new(cluster, rng, plan);
     if run.plan.starts_with_one {
         run.add_nodes();
     }
@@ -145,8 +147,8 @@ fn run_plan(plan: Plan, mut rng: StdRng, seed: u64) -> RandomRunResult {
     if run.plan.starts_with_one {
         run.isolate_bootstrap_node();
     }
-    match run.plan.persistence {
-        Some(mode) => run.inject_faults_with_disks(mode),
+    match run.plan.combination {
+        Some(combination) => run.inject_combined_faults(combination),
         None => run.inject_faults(),
     }
     run.repair_all();
@@ -164,6 +166,18 @@ fn run_plan(plan: Plan, mut rng: StdRng, seed: u64) -> RandomRunResult {
 }
 
 impl RandomRun {
+    fn new(cluster: Cluster, rng: StdRng, plan: Plan) -> Self {
+        Self {
+            shared: WorkloadState::new(&plan),
+            cluster,
+            rng,
+            plan,
+            faults_ended_at: Duration::ZERO,
+            reshaper: None,
+            outage_clients: OutageClients::default(),
+        }
+    }
+
     fn begin_pauses_and_reshapes(&mut self) {
         if let Some(point) = self.plan.pause_point {
             let seed = self.rng.random();
@@ -571,6 +585,10 @@ impl RandomRun {
     /// replicated: the surviving nodes have all data, and the cluster recovers from it.
     fn kill_majority(&mut self) {
         self.pause_clients();
+        self.kill_two();
+    }
+
+    fn kill_two(&mut self) {
         let one = self.random_node();
         let other = self.random_other_node(one);
         self.cluster.kill(one);
@@ -612,6 +630,7 @@ impl RandomRun {
         self.cluster.heal();
         self.faults_ended_at = self.cluster.elapsed();
         self.shared.phase.set(Phase::Paused);
+        self.outage_clients.set_paused(true);
         self.reshaper.iter().for_each(|reshaper| reshaper.set_active(false));
         let busy = std::rc::Rc::clone(&self.shared.active_count);
         self.cluster.wait_until("no request is open", |_| busy.get() == 0);
@@ -622,6 +641,7 @@ impl RandomRun {
 
     fn await_recovery(&mut self) {
         self.shared.phase.set(Phase::Running);
+        self.outage_clients.set_paused(false);
         self.cluster.wait_until("the cluster has recovered", |cluster| {
             let ended =
                 (1..=cluster.nodes_count()).find(|&node| has_exited(&cluster.process_state(node)));

@@ -58,6 +58,14 @@ impl Cluster {
         self.wait_task(&running)
     }
 
+    /// As [`Self::send_command`], on a new connection to the any-key port.
+    pub fn send_once(&mut self, node: usize, words: &str) -> String {
+        let connection = self.open_connection(node, Port::AnyKey);
+        let replies = self.send_command(&connection, words);
+        self.close_connection(&connection);
+        replies
+    }
+
     /// Sends a command that is answered only with push messages, such as `SUBSCRIBE`.
     pub fn send_without_reply(&mut self, connection: &Connection, words: &str) {
         let command = encode_command(&words.split(' ').collect::<Vec<_>>());

@@ -63,14 +63,15 @@ fn drained_and_leaving_nodes_lose_no_data() {
 }
 
 #[test]
-fn a_node_that_stops_without_a_handover_is_not_reported_as_left() {
+fn a_node_that_cannot_hand_over_is_not_reported_as_left_and_stays_until_a_signal() {
     let mut cluster = Cluster::with_flags(3, &["--leave-timeout", "500ms"]);
     cluster.kill(1);
     cluster.kill(2);
     let http = cluster.ports(0).http().to_string();
     let output = run(hoard_path(), ["leave", "--wait", "8s", "--http", &http]);
     assert!(!output.stdout.contains("has left"), "{}", output.stdout);
-    wait_until("it has stopped", TIMEOUT, || cluster.exit_status(0).is_some());
+    assert_eq!(cluster.exit_status(0), None, "it has the only copy");
+    cluster.stop(0);
 }
 
 /// Waits until a node has exited by itself, after it has handed over everything.

@@ -83,6 +83,21 @@ fn a_node_creates_no_cluster_while_known_members_are_unreachable() {
 }
 
 #[test]
+fn a_new_cluster_that_is_ready_survives_the_loss_of_its_creator() {
+    for seed in 70..74 {
+        let mut cluster = Cluster::builder(3).start(seed);
+        while !cluster.is_ready_as_seen_by(1) {
+            assert!(cluster.elapsed() < 60 * SECOND, "the cluster does not become ready");
+            cluster.wait(MS);
+        }
+        assert_eq!(cluster.send_once(1, "SET k v"), "OK");
+        cluster.crash(1);
+        cluster.wait_stable();
+        assert_eq!(cluster.get("k"), Some("v".to_owned()));
+    }
+}
+
+#[test]
 fn survivors_stay_ready_when_a_node_fails() {
     for seed in 66..69 {
         let mut cluster = Cluster::builder(3).replace_after(60 * SECOND).build(seed);

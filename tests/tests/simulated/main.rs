@@ -5,6 +5,7 @@ mod bootstrap;
 mod clock;
 mod cluster;
 mod collections;
+mod combined;
 mod connections;
 mod cores;
 mod databases;

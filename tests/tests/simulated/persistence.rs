@@ -7,13 +7,13 @@ mod faults;
 mod folders;
 mod modes;
 mod outages;
-mod random;
+mod overlapping;
 
 use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond, Off, Snapshot};
-use scatterhoard_tests::sim::{Appenders, Cluster, ClusterBuilder, Outage, Port, ProcessState};
+use scatterhoard_tests::sim::{Appenders, Cluster, ClusterBuilder, Outage, ProcessState};
 
 use crate::random::number;
 
@@ -155,8 +155,5 @@ fn fill(cluster: &mut Cluster, database: u8) {
 
 /// Sends commands, one in each line, on a new connection.
 fn send(cluster: &mut Cluster, node: usize, lines: &str) -> String {
-    let connection = cluster.open_connection(node, Port::AnyKey);
-    let replies = cluster.send_command(&connection, lines);
-    cluster.close_connection(&connection);
-    replies
+    cluster.send_once(node, lines)
 }

@@ -29,6 +29,8 @@ pub(super) fn write(page: &mut MetricsPage, core: &AdminContext) {
         "Age of the oldest change that is not synced.",
         lag(&status).as_secs_f64(),
     );
+    let queued_bytes = core.partitions.groups.queued_bytes();
+    page.gauge("hoard_disk_queued_bytes", "Memory of writes that wait for files.", queued_bytes);
     page.gauge("hoard_disk_damaged_files", "Damaged files that are not replaced.", damaged_count);
     page.gauge(
         "hoard_disk_rejecting_partitions",

@@ -65,6 +65,13 @@ pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<
             reasons.push(format!("{} is not connected", member.name));
         }
     }
+    let failed_disks = &health::members_with_failed_disks(&core.control) - ignored;
+    for member in failed_disks.iter().filter_map(|node| map.members.get(node)) {
+        reasons.push(format!("the disk of {} fails or hangs", member.name));
+    }
+    for addr in core.control.founders.missing(&map) {
+        reasons.push(format!("{addr} has agreed to create the cluster, and has not joined yet"));
+    }
     for (group, reason) in core.control.recovery.lost_groups() {
         reasons.push(format!("{group} has lost its quorum and {reason}"));
     }
@@ -200,19 +207,20 @@ pub(super) fn leaving_members(map: &ClusterMap, placement: &Placement) -> Vec<St
     leaving.map(|member| member.name.clone()).collect()
 }
 
-/// Failed replicas here that the cluster map still contains.
+/// Failed or retired replicas here that the cluster map still contains.
 fn failed_replicas(core: &AdminContext, map: &ClusterMap) -> Vec<String> {
-    let failed = core.partitions.replicas.failed().into_iter();
+    let failed = core.partitions.replicas.stopped().into_iter();
     let assigned = failed.filter(|local| {
         let spec = local.group.spec();
         map.replicas_on(core.shared.node).any(|(_, _, replica)| replica == spec.replica)
     });
     assigned
         .map(|local| {
-            format!(
-                "the Raft core of the replica of {} on this node failed",
-                local.group.spec().group
-            )
+            let group = local.group.spec().group;
+            match local.group.failure() {
+                Some(_) => format!("the Raft core of the replica of {group} on this node failed"),
+                None => format!("the replica of {group} on this node has retired for a recovery"),
+            }
         })
         .collect()
 }

@@ -4,31 +4,55 @@
 //! answered: to support no lower ballot. It re-creates the controller only if all have promised and it has
 //! not promised a higher ballot itself. If two such nodes know each other, each needs the other's promise,
 //! and a node that has begun to re-create the controller gives none.
+//!
+//! With persistence, the candidate may be a new process with the best file, and not all nodes may take part. So a node
+//! saves each candidate before it gives its promise. It supports another one for the same generation only if the
+//! folders of the earlier ones take part in that ballot. A candidate saves its new map before anybody sees it, so that
+//! folder refuses if the generation exists.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use scatterhoard_cluster::Target;
-use scatterhoard_replication::ControllerStateMachine;
-use scatterhoard_ring::{ClusterMap, Generation, NodeId};
-use scatterhoard_wire::encode;
+use scatterhoard_cluster::{RpcError, Target};
+use scatterhoard_replication::copy::{FileError, SavedPromises};
+use scatterhoard_ring::{Epoch, Generation, NodeId};
+use scatterhoard_wire::{Versioned, encode};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use tracing::{error, info, warn};
 
-use super::collect::ReplicaInfoCollection;
-use super::next_generation;
+use super::collect::Collection;
+use super::{next_generation, node_name};
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
 use crate::control::messages::PromiseRequest;
-use crate::partition::replicas;
 use crate::peer::kind::RequestKind;
 
-/// Timeout of a request for a promise.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeouts of a request for a promise, and for one that is saved.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const SAVED_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Reason why a node gives no promise, or does not get all.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PromiseError {
+    #[error("this node has cluster map {0}")]
+    NewerMap(Epoch),
+    #[error("the controller has a leader, or a higher ballot was promised")]
+    Superseded,
+    #[error("this node has no data folder with a cluster map")]
+    NoFolder,
+    #[error(
+        "{0} may have started the cluster; start it, or give it up with `hoard recover --ended`"
+    )]
+    AbsentCandidate(String),
+    #[error(transparent)]
+    Disk(#[from] FileError),
+    #[error("waits for the consent of {node}: {error}")]
+    NotGiven { node: String, error: RpcError },
+}
 
 /// A ballot for one generation. Of two ballots for the same generation, the higher one wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -105,89 +129,90 @@ impl PromiseState {
     }
 }
 
-/// Requests promises from all nodes that answered, and re-creates the controller if all of them promise.
-pub(super) async fn request_promises(
-    core: &Arc<ControlContext>,
-    collection: &ReplicaInfoCollection,
-) {
-    let map = &collection.cluster_map;
-    let Some(generation) = next_generation(Some(map.epoch.generation)) else { return };
-    let Some(ballot) = core.recovery.promise.next_ballot(generation, core.shared.node) else {
-        return;
-    };
-    core.shared.cluster_map.record_promise(generation);
-    let body = Bytes::from(encode(&PromiseRequest { ballot, epoch: map.epoch }));
-    let by = Instant::now() + TIMEOUT;
-    let request = |node: NodeId| {
-        let member = map.members.get(&node).map(|it| it.endpoints.peer);
-        let addr = member.or_else(|| map.removed_members.get(&node).map(|it| it.peer));
-        let call = addr
-            .map(|addr| core.call(Target { node, addr }, RequestKind::Promise, body.clone(), by));
-        async move { call?.await.ok() }
-    };
-    let nodes = collection.replica_info.replicas_by_node.keys().copied();
-    let promises = join_all(nodes.filter(|&node| node != core.shared.node).map(request)).await;
-    if promises.iter().any(Option::is_none) {
-        return info!("controller not recovered: not all nodes gave their promise");
-    }
-    if !core.recovery.promise.begin(ballot) {
-        return info!("controller not recovered here: another node has a higher ballot");
-    }
-    if !create_generation(core).await {
-        core.recovery.promise.abandon(ballot);
-    }
+/// Requests a promise that outlasts the process.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SavedPromiseRequest {
+    promise: PromiseRequest,
+    /// The members whose folder the candidate has.
+    members: BTreeSet<NodeId>,
+    /// The processes of all folders whose promise it needs.
+    present: BTreeSet<NodeId>,
+    /// The members whose folders an operator has given up.
+    given_up: BTreeSet<NodeId>,
+    /// Nodes with failed disks, which may promise in memory: the others have a majority of the folders.
+    excused: BTreeSet<NodeId>,
 }
 
-/// Creates the controller's next generation from the newest cluster map, with this node as its only voter.
-/// Returns false if that is not possible.
-async fn create_generation(core: &Arc<ControlContext>) -> bool {
-    if let Some(old) = core.partitions.replicas.controller() {
-        // The old log may contain acknowledged changes. They are applied to the cluster map before the old
-        // replica is closed.
-        replicas::close_and_apply_log(&core.partitions, &old).await;
-    }
-    let Some(map) = core.shared.cluster_map.newest() else { return false };
-    let new_map = match map.recover_controller(core.shared.node, 0) {
-        Ok(new_map) => Arc::new(new_map),
-        Err(error) => {
-            warn!(%error, "controller recovery failed");
-            return false;
+impl Versioned for SavedPromiseRequest {}
+
+impl SavedPromiseRequest {
+    fn new(collection: &Collection, ballot: Ballot, nodes: impl Iterator<Item = NodeId>) -> Self {
+        let (map, evidence) = (&collection.cluster_map, &collection.evidence);
+        let taking_part =
+            Vec::from_iter(nodes.filter_map(|it| evidence.folders.get_key_value(&it)));
+        let processes = |counts: &dyn Fn(NodeId) -> bool| -> BTreeSet<NodeId> {
+            taking_part
+                .iter()
+                .filter(|it| counts(*it.0))
+                .flat_map(|it| it.1.processes.clone())
+                .collect()
+        };
+        let failing = taking_part.iter().filter(|it| it.1.is_failing && *it.0 != ballot.node);
+        let mut excused = BTreeSet::from_iter(failing.map(|it| *it.0));
+        let saving = processes(&|node| !excused.contains(&node));
+        if 2 * map.members.keys().filter(|it| saving.contains(it)).count() <= map.members.len() {
+            excused.clear();
         }
-    };
-    let generation = new_map.epoch.generation;
-    error!(
-        %generation, from = %map.epoch,
-        "controller quorum permanently lost, recovering from this node's cluster map; changes that only the lost nodes had are lost"
-    );
-    start_generation(core, new_map).await;
-    core.shared.stats.count_recovered_group();
-    true
+        Self {
+            promise: PromiseRequest { ballot, epoch: map.epoch },
+            members: processes(&|node| node == ballot.node)
+                .into_iter()
+                .filter(|&it| map.lists(it))
+                .collect(),
+            present: processes(&|_| true),
+            given_up: evidence.given_up.clone(),
+            excused,
+        }
+    }
 }
 
-/// Starts the controller from the first map of its generation.
-pub(crate) async fn start_generation(core: &Arc<ControlContext>, new_map: Arc<ClusterMap>) {
-    let (generation, epoch) = (new_map.epoch.generation, new_map.epoch);
-    let replica = new_map.controller.replicas[0].id;
-    let machine = ControllerStateMachine::with_cluster_map(
-        Arc::clone(&new_map),
-        core.shared.cluster_map.clone(),
-    );
-    let group =
-        replicas::open_controller(&core.partitions, &new_map, generation, replica, machine).await;
-    // Adopted only now, because other tasks then open the replicas in the cluster map that are not open yet.
-    core.shared.cluster_map.adopt(Arc::clone(&new_map));
-    group.bootstrap(epoch).await;
-    controller_client::broadcast_map(core, &new_map);
+/// Requests the promises of all nodes that take part. `None`: this node has promised a higher ballot.
+pub(super) async fn win(
+    core: &ControlContext,
+    collection: &Collection,
+) -> Result<Option<Ballot>, PromiseError> {
+    let (map, state) = (&collection.cluster_map, &core.recovery.promise);
+    // A new process would otherwise need as many rounds as the earlier ones have had.
+    collection.answers.of(map.cluster).for_each(|(_, it)| state.observe(it.ballot));
+    let generation = next_generation(map.epoch.generation);
+    let Some(ballot) = generation.and_then(|it| state.next_ballot(it, core.shared.node)) else {
+        return Ok(None);
+    };
+    core.shared.cluster_map.record_promise(ballot.generation);
+    let mut nodes = collection.participants();
+    let request = SavedPromiseRequest::new(collection, ballot, nodes.keys().copied());
+    let (kind, body, timeout) = if map.persistence.is_on() {
+        save_promise(core, &request).await?;
+        (RequestKind::SavedPromise, encode(&request), SAVED_TIMEOUT)
+    } else {
+        (RequestKind::Promise, encode(&request.promise), TIMEOUT)
+    };
+    nodes.remove(&core.shared.node);
+    let (body, by) = (Bytes::from(body), Instant::now() + timeout);
+    let calls =
+        nodes.iter().map(|(&node, &addr)| core.call(Target { node, addr }, kind, body.clone(), by));
+    for (result, &node) in join_all(calls).await.into_iter().zip(nodes.keys()) {
+        result
+            .map_err(|error| PromiseError::NotGiven { node: collection.describe(node), error })?;
+    }
+    Ok(state.begin(ballot).then_some(ballot))
 }
 
 /// Gives a promise if that is possible.
-///
-/// # Errors
-/// The reason for rejecting the request, as text.
 pub(crate) fn handle_request(
     core: &ControlContext,
     request: &PromiseRequest,
-) -> Result<(), String> {
+) -> Result<(), PromiseError> {
     let PromiseRequest { ballot, epoch } = *request;
     let is_leader = controller_client::is_leader(core);
     if !is_leader {
@@ -195,10 +220,52 @@ pub(crate) fn handle_request(
     }
     let newest = core.shared.cluster_map.newest().map(|map| map.epoch).unwrap_or_default();
     if newest > epoch || newest.generation >= ballot.generation {
-        return Err(format!("this node has cluster map {newest}"));
+        return Err(PromiseError::NewerMap(newest));
     }
     if is_leader || !core.recovery.promise.promise(ballot) {
-        return Err("the controller has a leader, or a higher ballot was promised".to_owned());
+        return Err(PromiseError::Superseded);
+    }
+    Ok(())
+}
+
+/// As [`handle_request`], after the promise is saved.
+pub(crate) async fn handle_saved_request(
+    core: &ControlContext,
+    request: &SavedPromiseRequest,
+) -> Result<(), PromiseError> {
+    handle_request(core, &request.promise)?;
+    save_promise(core, request).await
+}
+
+async fn save_promise(
+    core: &ControlContext,
+    request: &SavedPromiseRequest,
+) -> Result<(), PromiseError> {
+    let Ballot { generation, node, .. } = request.promise.ballot;
+    let storage = core.shared.storage.as_ref().zip(core.shared.cluster_map.newest());
+    let (folder, map) = storage.map(|(it, map)| (&it.folder, map)).ok_or(PromiseError::NoFolder)?;
+    // A failed disk may hang. Its folder gets the map and the promise when it works again.
+    let must_save = !request.excused.contains(&core.shared.node);
+    if must_save {
+        // The next process must not take part in a ballot for an earlier generation.
+        folder.save_map(Arc::clone(&map)).await?;
+    }
+    folder.update_promises(|saved| {
+        if saved.generation < generation {
+            *saved = SavedPromises { generation, candidates: BTreeMap::new() };
+        }
+        let is_absent = |(node, members): &(&NodeId, &BTreeSet<NodeId>)| {
+            !request.present.contains(node) && members.is_disjoint(&request.given_up)
+        };
+        if let Some((node, members)) = saved.candidates.iter().find(is_absent) {
+            let name = node_name(&map, *members.first().unwrap_or(node));
+            return Err(PromiseError::AbsentCandidate(name));
+        }
+        saved.candidates.insert(node, request.members.clone());
+        Ok(())
+    })?;
+    if must_save {
+        folder.save().await?;
     }
     Ok(())
 }

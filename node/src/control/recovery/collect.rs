@@ -1,240 +1,227 @@
-//! Collection of replica information: each node reports the state of its replicas, and when it last saw each
-//! member.
+//! Collection of the [`Evidence`] for a recovery, from the answers of all nodes that this one knows of.
+//!
+//! The folders of nodes that are not members yet count, too. Otherwise the first one to join would win with an old copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
-use scatterhoard_cluster::Target;
-use scatterhoard_ring::{ClusterMap, ClusterReplicaInfo, Epoch, GroupId, NodeId};
-use scatterhoard_wire::decode;
+use scatterhoard_cluster::RpcError;
+use scatterhoard_ring::{
+    ClusterId, ClusterMap, Decision, Epoch, Evidence, GroupId, NodeId, PersistenceMode, decide,
+};
 use tokio::time::Instant;
 
-use super::folders::{self, Answers};
+use super::answer::{self, Answer, TIMEOUT};
+use super::{ended, listed, next_generation, node_name};
 use crate::control::context::ControlContext;
+use crate::control::join_list::Addresses;
 use crate::control::maintenance;
-use crate::control::messages::{LastSeen, ReplicaInfoResponse};
-use crate::peer::kind::RequestKind;
 
-/// Timeout of a request.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum error of the last contact time. A broken connection counts as alive for 3 s; the rest is a margin.
+const LAST_SEEN_ERROR_MAX: Duration = Duration::from_secs(5);
 
-/// Replica information from all nodes that answered.
-pub(crate) struct ReplicaInfoCollection {
+/// The answers of one round, and their meaning.
+pub(crate) struct Collection {
     /// The newest cluster map of any node that answered.
     pub(crate) cluster_map: Arc<ClusterMap>,
-    /// Input of the decision whether a quorum is lost.
-    pub(crate) replica_info: ClusterReplicaInfo,
-    /// For each ended member: uptime of the process that now has its address or exclusive name.
-    uptime: BTreeMap<NodeId, Duration>,
-    /// For each member: its last contact with each node that answered.
-    last_seen: BTreeMap<NodeId, Vec<LastSeen>>,
-    /// Names are exclusive, so that `--join` includes all nodes, and all of them have answered. None of them
-    /// has a newer cluster map.
-    pub(super) is_complete: bool,
-    /// With persistence: the answers of all nodes, including this one.
+    pub(crate) evidence: Evidence,
     pub(crate) answers: Answers,
 }
 
 /// Reason why no decision is possible yet.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum CollectError {
-    /// A newer cluster map had to be fetched first, there is none yet, or a node still verifies its files.
-    Fetched,
-    /// A node has received the epoch of a newer cluster map, but no node that answered has this map. The
-    /// nodes with the map may hold any data.
-    Unknown {
-        /// The node that received it, or the earlier process that this node replaces.
-        member: NodeId,
-        /// The newer epoch.
-        epoch: Epoch,
-    },
+    #[error("not a member of a cluster yet")]
+    NoMap,
+    /// A newer cluster map had to be fetched first, or a node still verifies its files.
+    #[error("nodes are starting, or the cluster map has just changed; retry")]
+    Changing,
+    /// No node that answered has that map. The nodes with it may hold any data.
+    #[error("waits for a node that has cluster map {epoch}; {name} has only received its epoch")]
+    UnknownMap { name: String, epoch: Epoch },
 }
 
-impl ReplicaInfoCollection {
-    /// Queries all members, removed members, and nodes that may have replaced one of them.
-    ///
-    /// # Errors
-    /// Another node knows a newer cluster map, or this node has none.
-    pub(crate) async fn collect(core: &Arc<ControlContext>) -> Result<Self, CollectError> {
-        let map = core.shared.cluster_map.newest().ok_or(CollectError::Fetched)?;
-        if map.persistence.is_on() {
-            let (replica_info, answers) = Box::pin(folders::collect(core, &map)).await?;
-            let (uptime, last_seen) = Default::default();
-            return Ok(Self {
-                cluster_map: map,
-                replica_info,
-                uptime,
-                last_seen,
-                is_complete: false,
-                answers,
-            });
-        }
-        let reported_ended = core.recovery.reported_ended();
-        let (responses, is_complete) = query_others(core, &map).await;
-        // If a member was reported as ended, epochs from its replacement are ignored: the newer cluster map
-        // counts as lost.
-        let newest = responses.iter().filter(|(member, _, response)| {
-            *member == response.node || !reported_ended.contains(member)
-        });
-        if let Some((member, addr, response)) = newest.max_by_key(|(.., response)| response.epoch)
-            && response.epoch > map.epoch
-        {
-            maintenance::fetch_map(core, *addr).await;
-            let is_fetched =
-                core.shared.cluster_map.newest().is_some_and(|now| now.epoch > map.epoch);
-            let unknown = CollectError::Unknown { member: *member, epoch: response.epoch };
-            return Err(if is_fetched { CollectError::Fetched } else { unknown });
-        }
-        let mut collection = Self {
-            cluster_map: map,
-            replica_info: ClusterReplicaInfo::default(),
-            uptime: BTreeMap::new(),
-            last_seen: BTreeMap::new(),
-            is_complete,
-            answers: Answers::default(),
-        };
-        collection.replica_info.terminated = reported_ended;
-        collection.add_response(handle_request(core));
-        for (member, _, response) in responses {
-            // Another process has its address or exclusive name, so it has ended.
-            let replaced = Some(member).filter(|&member| member != response.node);
-            for node in former_processes(&collection.cluster_map, &response).chain(replaced) {
-                collection.replica_info.terminated.insert(node);
-                collection.uptime.insert(node, response.uptime);
+/// The results of one round of queries, with that of this node.
+#[derive(Default)]
+pub(crate) struct Answers {
+    pub(crate) by_address: BTreeMap<SocketAddr, Answer>,
+    /// Addresses that do not talk to this node, with their reasons.
+    pub(crate) refusals: BTreeMap<SocketAddr, String>,
+    pub(crate) join_list: Addresses,
+}
+
+impl Answers {
+    /// The nodes that have a map of this cluster.
+    pub(crate) fn of(&self, cluster: ClusterId) -> impl Iterator<Item = (SocketAddr, &Answer)> {
+        self.by_address
+            .iter()
+            .filter(move |(_, it)| it.cluster == Some(cluster))
+            .map(|(&addr, it)| (addr, it))
+    }
+
+    async fn add(&mut self, core: &ControlContext, map: &ClusterMap, addresses: Vec<SocketAddr>) {
+        let results = join_all(addresses.iter().map(|&addr| answer::query(core, map, addr))).await;
+        for (addr, result) in addresses.into_iter().zip(results) {
+            match result {
+                Ok(response) => drop(self.by_address.insert(addr, response)),
+                Err(RpcError::Refused(reason)) => drop(self.refusals.insert(addr, reason)),
+                Err(_) => {}
             }
-            collection.add_response(response);
         }
-        Ok(collection)
     }
 
-    fn add_response(&mut self, response: ReplicaInfoResponse) {
-        let (node, map) = (response.node, &self.cluster_map);
-        if !map.members.contains_key(&node) && !map.removed_members.contains_key(&node) {
-            return;
+    async fn query_all(core: &ControlContext, map: &ClusterMap) -> Self {
+        let mut this = Self::default();
+        // Otherwise an answer from an address that is in no map would prove nothing.
+        if map.persistence.is_on() || core.shared.exclusive_name().is_some() {
+            this.join_list =
+                core.join_list.resolve(&core.shared.net, Instant::now() + TIMEOUT).await;
         }
-        for (member, last_seen) in response.last_seen {
-            self.last_seen.entry(member).or_default().push(last_seen);
-        }
-        self.replica_info.replicas_by_node.insert(node, response.replicas);
+        let mut known = &core.recovery.searching() | &this.join_list.resolved;
+        known.extend(listed(map).map(|(_, addr)| addr).chain([core.shared.endpoints.peer]));
+        this.add(core, map, known.iter().copied().collect()).await;
+        let contacts =
+            BTreeSet::from_iter(this.of(map.cluster).flat_map(|(_, it)| it.contacts.clone()));
+        this.add(core, map, contacts.difference(&known).copied().collect()).await;
+        this
     }
 
-    /// A voter of the controller that may have made decisions unknown to the nodes here: none of them saw it
-    /// for some time before it ended. It may have removed all of them and continued with others.
-    ///
-    /// The same applies to the node to which this node has promised the next generation: it may have created
-    /// it.
-    ///
-    /// A member is removed only after `unseen_max` without contact, so a voter with a later contact cannot
-    /// have done this. Nodes that were reported as ended are ignored.
-    pub(super) fn find_unseen_voter(
-        &self,
-        unseen_max: Duration,
-        reported_ended: &BTreeSet<NodeId>,
-        promised: Option<NodeId>,
-    ) -> Option<NodeId> {
-        let replicas = self.replica_info.replicas_by_node.values().flatten();
-        let of_controller = replicas.filter(|it| it.group == GroupId::Controller);
-        let halves = of_controller.flat_map(|it| &it.configurations).flat_map(|it| &it.halves);
-        let voters = halves.flat_map(|half| half.values().copied());
-        let controller_voters: BTreeSet<_> =
-            voters.chain(self.cluster_map.controller.nodes()).chain(promised).collect();
-        controller_voters.into_iter().find(|node| {
-            let has_ended = self.replica_info.terminated.contains(node);
-            has_ended && !reported_ended.contains(node) && !self.was_seen(*node, unseen_max)
+    /// The addresses of all nodes, if they are known: `--join` has them if names are exclusive, each entry has an address,
+    /// and this node is among them.
+    fn all_addresses(&self, core: &ControlContext) -> Option<&BTreeSet<SocketAddr>> {
+        let Addresses { resolved, unresolved } = &self.join_list;
+        core.shared.exclusive_name()?;
+        (unresolved.is_empty() && resolved.contains(&core.shared.endpoints.peer))
+            .then_some(resolved)
+    }
+
+    /// Drops the folders from a history that an operator has given up: they are newer than the running controller.
+    fn drop_abandoned(&mut self, core: &ControlContext, cluster: ClusterId) {
+        let leaders = self.of(cluster).filter(|(_, it)| it.leads_controller);
+        let Some(led) = leaders.map(|(_, it)| it.info.epoch).max() else { return };
+        let newest = core.shared.cluster_map.newest().map_or(led, |it| it.epoch.max(led));
+        self.by_address.retain(|_, it| {
+            it.is_admitted || it.cluster != Some(cluster) || it.info.epoch <= newest
+        });
+    }
+
+    /// The other node with the newest epoch of this cluster.
+    fn newest(&self, core: &ControlContext, map: &ClusterMap) -> Option<(SocketAddr, &Answer)> {
+        let given_up = core.recovery.reported_ended();
+        // A new process without a folder may have heard an epoch. It counts if that process belongs to this cluster, unless
+        // an operator has given up the one before it, and so the newer map.
+        let is_successor = |addr, it: &Answer| match it.predecessors(map, addr) {
+            none if none.is_empty() => {
+                self.all_addresses(core).is_some_and(|all| all.contains(&addr))
+            }
+            predecessors => !predecessors.is_subset(&given_up),
+        };
+        let others = self.by_address.iter().filter(|(_, it)| it.info.node != core.shared.node);
+        let relevant = others.map(|(&addr, it)| (addr, it)).filter(|&(addr, it)| {
+            it.cluster == Some(map.cluster) || !map.persistence.is_on() && is_successor(addr, it)
+        });
+        relevant.max_by_key(|(_, it)| it.info.epoch)
+    }
+
+    /// Returns true if a member was connected to an ended process until shortly before its end. Others remove a member only
+    /// after `--replace-after` without contact, so that process cannot have continued the cluster without it.
+    fn has_witness(&self, map: &ClusterMap, node: NodeId) -> bool {
+        let replace_after = Duration::from_millis(map.settings.replace_after_ms.into());
+        let successors = self
+            .by_address
+            .iter()
+            .filter(|(addr, it)| it.predecessors(map, **addr).contains(&node));
+        let uptime = successors.map(|(_, it)| it.info.uptime).max().unwrap_or_default();
+        let contacts = self.of(map.cluster).flat_map(|(_, it)| &it.info.last_seen);
+        contacts.filter(|(other, _)| *other == node).any(|(_, last_seen)| {
+            let ended_for_min = last_seen.refused.unwrap_or_default().max(uptime);
+            last_seen.connected.saturating_sub(ended_for_min)
+                < replace_after.saturating_sub(LAST_SEEN_ERROR_MAX)
         })
     }
 
-    fn was_seen(&self, node: NodeId, unseen_max: Duration) -> bool {
-        let uptime = self.uptime.get(&node).copied().unwrap_or_default();
-        self.last_seen.get(&node).into_iter().flatten().any(|last_seen| {
-            // Minimum time since it ended.
-            let ended = last_seen.refused.unwrap_or_default().max(uptime);
-            last_seen.connected.saturating_sub(ended) < unseen_max
-        })
+    fn evidence(&self, core: &ControlContext, map: &ClusterMap) -> Evidence {
+        let mut evidence = Evidence::default();
+        for (&addr, answer) in &self.by_address {
+            evidence.ended.extend(answer.predecessors(map, addr));
+            if answer.is_foreign(map) {
+                continue;
+            }
+            let node = answer.info.node;
+            ended::merge_decisions(core, map, answer);
+            evidence.accepts_damage |= answer.accepts_damage;
+            evidence.folders.extend(answer.folder.clone().map(|folder| (node, folder)));
+            if map.lists(node) {
+                evidence.replicas.insert(node, answer.info.replicas.clone());
+            }
+        }
+        evidence.given_up = core.recovery.reported_ended();
+        evidence.ended.extend(core.recovery.ended());
+        // Folders have the later maps. So has some node, if others have continued without this one and all have answered.
+        let has_answered = |addr| self.by_address.contains_key(addr);
+        if !map.persistence.is_on()
+            && !self.all_addresses(core).is_some_and(|all| all.iter().all(has_answered))
+        {
+            let ended = evidence.ended.difference(&evidence.given_up).copied();
+            evidence.unwitnessed = ended.filter(|&node| !self.has_witness(map, node)).collect();
+            let next = next_generation(map.epoch.generation);
+            evidence.promised_to = next.and_then(|it| core.recovery.promise.given(it));
+        }
+        evidence
     }
 }
 
-/// Queries all other nodes, as [`ReplicaInfoCollection::collect`] says. Returns the responses, each with the
-/// member that was expected at the address, and true if the collection is complete.
-async fn query_others(
-    core: &Arc<ControlContext>,
-    map: &ClusterMap,
-) -> (Vec<(NodeId, SocketAddr, ReplicaInfoResponse)>, bool) {
-    let members = map.members.values().map(|it| (Some(it.node), it.endpoints.peer));
-    let removed = map.removed_members.iter().map(|(&node, it)| (Some(node), it.peer));
-    let mut targets: Vec<_> =
-        members.chain(removed).filter(|&(node, _)| node != Some(core.shared.node)).collect();
-    let join_addresses = join_list_addresses(core).await;
-    let mut unknown = core.recovery.searching();
-    unknown.extend(join_addresses.iter().flatten());
-    unknown.remove(&core.shared.endpoints.peer);
-    targets.iter().for_each(|(_, addr)| _ = unknown.remove(addr));
-    targets.extend(unknown.into_iter().map(|addr| (None, addr)));
-    let all = join_addresses.as_ref();
-    let responses = join_all(targets.into_iter().map(|(node, addr)| async move {
-        let response = query(core, addr).await?;
-        let member = node.or_else(|| former_processes(map, &response).next());
-        // Other nodes that search for a cluster may have received epochs of any cluster.
-        let is_relevant = member.is_some() || all.is_some_and(|it| it.contains(&addr));
-        is_relevant.then_some((member.unwrap_or(response.node), addr, response))
-    }));
-    let responses: Vec<_> = responses.await.into_iter().flatten().collect();
-    let has_answered = |addr: &SocketAddr| {
-        *addr == core.shared.endpoints.peer || responses.iter().any(|(_, it, _)| it == addr)
-    };
-    let is_complete = join_addresses.is_some_and(|all| all.iter().all(has_answered));
-    (responses, is_complete)
-}
+impl Collection {
+    /// Queries all members, removed members, and nodes that may have replaced one of them.
+    pub(crate) async fn collect(core: &ControlContext) -> Result<Self, CollectError> {
+        let map = core.shared.cluster_map.newest().ok_or(CollectError::NoMap)?;
+        let mut answers = Box::pin(Answers::query_all(core, &map)).await;
+        answers.drop_abandoned(core, map.cluster);
+        if let Some((addr, newer)) =
+            answers.newest(core, &map).filter(|it| it.1.info.epoch > map.epoch)
+        {
+            maintenance::fetch_map(core, addr).await;
+            let is_fetched =
+                core.shared.cluster_map.newest().is_some_and(|it| it.epoch > map.epoch);
+            if is_fetched || map.persistence.is_on() {
+                return Err(CollectError::Changing);
+            }
+            let node = newer.predecessors(&map, addr).pop_first().unwrap_or(newer.info.node);
+            let name = node_name(&map, node);
+            return Err(CollectError::UnknownMap { name, epoch: newer.info.epoch });
+        }
+        // The answer of this node may be from a later map, too.
+        let is_changing = |it: &Answer| {
+            it.folder.is_none() && !it.path.is_empty()
+                || it.folder.is_some() && it.info.epoch > map.epoch
+        };
+        if answers.of(map.cluster).any(|(_, it)| is_changing(it)) {
+            return Err(CollectError::Changing);
+        }
+        Ok(Self { evidence: answers.evidence(core, &map), cluster_map: map, answers })
+    }
 
-/// Earlier processes that had the exclusive name of the answering node.
-pub(super) fn former_processes(
-    map: &ClusterMap,
-    response: &ReplicaInfoResponse,
-) -> impl Iterator<Item = NodeId> {
-    let members = map.members.iter().map(|(&node, it)| (node, &it.name));
-    let removed = map.removed_members.iter().map(|(&node, it)| (node, &it.name));
-    let had_name = move |&(node, name): &(NodeId, &String)| {
-        node != response.node && response.exclusive_name.as_ref() == Some(name)
-    };
-    members.chain(removed).filter(had_name).map(|(node, _)| node)
-}
+    /// Decides about a group that has had no leader for this time.
+    pub(crate) fn decide(&mut self, group: GroupId, leaderless_for: Duration) -> Decision {
+        self.evidence.leaderless_for = leaderless_for;
+        decide(&self.cluster_map, group, &self.evidence).unwrap_or(Decision::Continue)
+    }
 
-/// Addresses of all nodes. `None` if they are unknown: `--join` includes all nodes only if names are
-/// exclusive, all entries have an address, and this node is among them.
-async fn join_list_addresses(core: &ControlContext) -> Option<BTreeSet<SocketAddr>> {
-    core.shared.exclusive_name()?;
-    let list = core.join_list.resolve(&core.shared.net, Instant::now() + TIMEOUT).await;
-    let is_complete =
-        list.unresolved.is_empty() && list.resolved.contains(&core.shared.endpoints.peer);
-    is_complete.then_some(list.resolved)
-}
+    /// The nodes that take part in a recovery, with their addresses.
+    pub(super) fn participants(&self) -> BTreeMap<NodeId, SocketAddr> {
+        let own = self.answers.of(self.cluster_map.cluster);
+        let own =
+            own.filter(|(_, it)| it.folder.is_some() || !self.cluster_map.persistence.is_on());
+        own.map(|(addr, it)| (it.info.node, addr)).collect()
+    }
 
-async fn query(core: &Arc<ControlContext>, addr: SocketAddr) -> Option<ReplicaInfoResponse> {
-    // Accepts any node: the process that is bound there has to answer.
-    let to = Target { node: NodeId::new(0), addr };
-    let by = Instant::now() + TIMEOUT;
-    decode(&core.call(to, RequestKind::ReplicaInfo, Bytes::new(), by).await.ok()?).ok()
-}
-
-/// The replica information of this node.
-pub(crate) fn handle_request(core: &ControlContext) -> ReplicaInfoResponse {
-    let (now, map) = (Instant::now(), core.shared.cluster_map.newest());
-    let reported_epoch = *core.recovery.reported_epoch.lock();
-    let last_connected = core.recovery.last_connected.lock().clone();
-    let last_seen = last_connected.into_iter().filter_map(|(node, at)| {
-        let addr = map.as_ref()?.members.get(&node)?.endpoints.peer;
-        let refused = core.shared.peers.refused_since(addr).map(|since| now - since);
-        Some((node, LastSeen { connected: now - at, refused }))
-    });
-    ReplicaInfoResponse {
-        node: core.shared.node,
-        exclusive_name: core.shared.exclusive_name().map(str::to_owned),
-        epoch: map.as_ref().map(|map| map.epoch).unwrap_or_default().max(reported_epoch),
-        uptime: core.shared.started.elapsed(),
-        last_seen: last_seen.collect(),
-        replicas: core.partitions.replicas.all().iter().map(|it| it.group.replica_info()).collect(),
+    /// Returns true if a recovery keeps the promise of a mode: no folder was given up, and no damage accepted.
+    pub(super) fn keeps_promise(&self) -> bool {
+        self.cluster_map.persistence.promised != PersistenceMode::Off
+            && self.evidence.given_up.is_empty()
+            && !self.evidence.accepts_damage
     }
 }

@@ -74,8 +74,14 @@ impl ConnectionState {
                 reply.integer(acked_replicas_min(&self.core, self.origin))
             }
             SessionCommand::WaitForFiles => {
-                disk_wait::serve_at_once(&self.core, self.origin, DiskWait::default(), &mut reply)
-                    .await
+                disk_wait::serve_at_once(
+                    &self.core,
+                    self.origin,
+                    DiskWait::default(),
+                    &mut self.writes,
+                    &mut reply,
+                )
+                .await
             }
             SessionCommand::Probe => self.probe(out),
             SessionCommand::Subscribe { kind, names } => self.subscribe(kind, &names, out).await,

@@ -76,7 +76,8 @@ impl ConnectionState {
                 }
             }
             ServerCommand::WaitForDisks(wait) => {
-                disk_wait::serve_at_once(&self.core, self.origin, wait, &mut reply).await
+                let Self { core, origin, writes, .. } = self;
+                disk_wait::serve_at_once(core, *origin, wait, writes, &mut reply).await
             }
             ServerCommand::Export(command) => self.serve_export(command, &mut reply).await,
             ServerCommand::Modules => reply.array(0),

@@ -1,14 +1,16 @@
 //! `WAITAOF`: waits until leaders and followers have the earlier writes on their disks.
 //!
 //! A session does not record where its writes went, which would cost each `SET`. So the wait covers the current log of every
-//! partition that the port can write to, whoever leads it now, and reports the lowest counts.
+//! partition that the port can write to, whoever leads it now, and reports the lowest counts. If any partition was recovered
+//! since the first of these writes, that log may lack them, and the counts are zero.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use scatterhoard_command::DiskWait;
+use scatterhoard_command::{CommandSpec, DiskWait};
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Generation, GroupId, NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
@@ -44,6 +46,31 @@ pub(super) struct Progress {
     counts: DiskCounts,
 }
 
+/// The writes of a connection that no `WAITAOF` has confirmed.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::server) enum EarlierWrites {
+    #[default]
+    None,
+    /// The first was sent after this number of recoveries.
+    After(u64),
+    /// A `WAITAOF` has reported that they may be lost. The next write begins anew.
+    Doubtful,
+}
+
+impl EarlierWrites {
+    /// Must precede the command.
+    #[inline]
+    pub(in crate::server) fn record_command(&mut self, core: &ServerContext, spec: &CommandSpec) {
+        if !matches!(self, Self::After(_)) && spec.may_write() {
+            *self = Self::After(recoveries_count(core));
+        }
+    }
+}
+
+fn recoveries_count(core: &ServerContext) -> u64 {
+    core.partitions.routing.recoveries_count.load(Ordering::SeqCst)
+}
+
 /// The state of one `WAITAOF`.
 pub(in crate::server) struct Waiter<'c> {
     core: &'c Arc<ServerContext>,
@@ -51,7 +78,8 @@ pub(in crate::server) struct Waiter<'c> {
     wait: DiskWait,
     /// Each partition of the last poll, with the last answer of its leader.
     partitions: BTreeMap<PartitionId, (Generation, Option<Progress>)>,
-    /// A partition was recovered during the wait, perhaps without the writes.
+    writes: EarlierWrites,
+    /// A partition was recovered, perhaps without the writes.
     may_have_lost_writes: bool,
 }
 
@@ -60,8 +88,22 @@ impl<'c> Waiter<'c> {
         core: &'c Arc<ServerContext>,
         origin: Origin,
         wait: DiskWait,
+        writes: EarlierWrites,
     ) -> Self {
-        Self { core, origin, wait, partitions: BTreeMap::new(), may_have_lost_writes: false }
+        let may_have_lost_writes = writes == EarlierWrites::Doubtful;
+        Self { core, origin, wait, partitions: BTreeMap::new(), writes, may_have_lost_writes }
+    }
+
+    /// The state of the connection's writes after the reply.
+    pub(in crate::server) fn writes_after(&self) -> EarlierWrites {
+        let DiskCounts { has_leader, followers_count } = self.counts();
+        if self.may_have_lost_writes {
+            EarlierWrites::Doubtful
+        } else if has_leader || followers_count > 0 {
+            EarlierWrites::None
+        } else {
+            self.writes
+        }
     }
 
     /// Waits for the requested counts, or until the timeout. Returns at once if no disk will get the writes.
@@ -92,6 +134,8 @@ impl<'c> Waiter<'c> {
         let Some(map) = routes.cluster_map().filter(|_| is_append_only(core)) else {
             return self.partitions.clear();
         };
+        self.may_have_lost_writes |=
+            matches!(self.writes, EarlierWrites::After(count) if count != recoveries_count(core));
         // The children of a reshape start without an answer.
         self.partitions.retain(|id, _| map.partitions.contains_key(id));
         let mut requests = BTreeMap::<NodeId, Vec<_>>::new();
@@ -156,10 +200,12 @@ pub(in crate::server) async fn serve_at_once(
     core: &Arc<ServerContext>,
     origin: Origin,
     wait: DiskWait,
+    writes: &mut EarlierWrites,
     reply: &mut Encoder<'_>,
 ) {
-    let mut waiter = Waiter::new(core, origin, wait);
+    let mut waiter = Waiter::new(core, origin, wait, *writes);
     Box::pin(waiter.poll()).await;
+    *writes = waiter.writes_after();
     put_reply(core, wait, waiter.counts(), reply);
 }
 

@@ -46,6 +46,8 @@ pub(super) struct Observation {
     pub(super) leader: Option<NodeId>,
     /// False before this node has joined, and while it is cut off.
     pub(super) has_majority: bool,
+    /// True if one partition has all keys, and this node reaches no leader of it. No member could then serve them.
+    pub(super) is_unserved: bool,
 }
 
 impl Observation {
@@ -79,11 +81,13 @@ pub(super) struct Topology {
     pub(super) seen: Observation,
     /// The masters since the last switch, each once, the latest last.
     in_use: Vec<Instance>,
+    unserved_since: Option<Instant>,
 }
 
 impl Topology {
     /// Adopts an observation. `name` is the name of the master.
     pub(super) fn update(&mut self, seen: Observation, name: &str, now: Instant) -> Vec<Event> {
+        self.unserved_since = seen.is_unserved.then(|| self.unserved_since.unwrap_or(now));
         self.master = self.choose(&seen, now);
         let before = std::mem::replace(&mut self.seen, seen);
         let Master::Named(master) = &self.master else { return Vec::new() };
@@ -120,7 +124,8 @@ impl Topology {
     }
 
     fn choose(&self, seen: &Observation, now: Instant) -> Master {
-        if !seen.has_majority {
+        if !seen.has_majority || self.unserved_since.is_some_and(|it| now >= it + ELECTION_TIMEOUT)
+        {
             return Master::Unknown;
         }
         let mut candidates = seen.leader.into_iter().chain(self.in_use.last().map(|it| it.node));
@@ -159,6 +164,7 @@ mod tests {
             sentinels: Vec::new(),
             leader: Some(NodeId::new(leader)),
             has_majority: down.len() < 2,
+            is_unserved: false,
         }
     }
 
@@ -172,6 +178,22 @@ mod tests {
             let named = if let Master::Named(it) = &topology.master { Some(it.port) } else { None };
             assert_eq!(named, *port, "{second}");
         }
+    }
+
+    #[test]
+    fn no_master_is_named_while_the_only_partition_stays_without_a_leader() {
+        let unserved =
+            |down: &[u16]| Observation { leader: None, is_unserved: true, ..seen(1, down) };
+        check(&[
+            (0, seen(1, &[]), Some(1), ""),
+            (1, unserved(&[]), Some(1), ""),
+            (2, unserved(&[1]), None, ""),
+            (9, unserved(&[1]), None, ""),
+            (20, unserved(&[1]), None, ""),
+            (21, seen(2, &[1]), Some(2), "m h 1 h 2"),
+            (22, unserved(&[]), Some(2), ""),
+            (25, unserved(&[]), None, ""),
+        ]);
     }
 
     #[test]

@@ -15,8 +15,10 @@ use crate::server::persistence::disk_wait::{self, Waiter};
 impl Session {
     pub(super) async fn serve_disk_wait(&mut self, wait: DiskWait) -> NextAction {
         let (core, client) = (Arc::clone(self.control.core()), Arc::clone(self.control.client()));
-        let (mut waiter, mut signals) =
-            (Waiter::new(&core, self.control.origin(), wait), client.begin_blocking());
+        let (mut waiter, mut signals) = (
+            Waiter::new(&core, self.control.origin(), wait, self.control.writes),
+            client.begin_blocking(),
+        );
         client.set_blocked(true);
         let end = {
             let mut waiting = pin!(waiter.wait());
@@ -46,6 +48,7 @@ impl Session {
         match end {
             None => return NextAction::Close,
             Some(UnblockMode::Timeout) => {
+                self.control.writes = waiter.writes_after();
                 disk_wait::put_reply(&core, wait, waiter.counts(), &mut reply)
             }
             Some(UnblockMode::Error) => {

@@ -24,6 +24,13 @@ impl Cluster {
         self.spawn(MONITOR_HOST, async move { status::post(ip, "/api/bootstrap").await })
     }
 
+    /// Returns true if a node reports that the cluster is complete, as to `hoard ready`.
+    pub fn is_ready_as_seen_by(&mut self, node: usize) -> bool {
+        let ip = self.host(node).ip;
+        let status = self.run(MONITOR_HOST, async move { status::fetch_status(ip).await });
+        status.is_some_and(|it| it.is_ready())
+    }
+
     /// Returns true if a node reports that it can serve clients.
     pub fn is_node_ready(&mut self, node: usize) -> bool {
         let ip = self.host(node).ip;

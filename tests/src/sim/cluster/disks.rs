@@ -54,6 +54,24 @@ impl Cluster {
         new
     }
 
+    /// Gives the next processes of two hosts each other's names and disks.
+    pub fn swap_names_and_disks(&mut self, one: usize, other: usize) {
+        let [first, second] = [one, other].map(|it| (self.host(it).name.clone(), self.disk(it)));
+        for (node, (name, disk)) in [(one, second), (other, first)] {
+            self.host(node).configure(|config| config.name = Some(name));
+            self.mount(node, Some(disk));
+        }
+    }
+
+    /// Sends `hoard leave` to a node.
+    ///
+    /// # Errors
+    /// The response.
+    pub fn request_leave_by_http(&mut self, node: usize) -> Result<(), String> {
+        let request = self.request(node, "/api/leave".to_owned());
+        self.wait_task(&request)
+    }
+
     /// Sets the join addresses of a node's next process.
     pub fn set_join_list(&mut self, node: usize, others: &[usize]) {
         let address = |other: &usize| format!("{}:{}", self.ip_of(*other), super::PEER);

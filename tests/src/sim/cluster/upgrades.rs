@@ -23,6 +23,13 @@ impl Cluster {
         });
     }
 
+    /// Installs the latest release on all nodes, also on later ones. The cluster is upgraded when each has been restarted.
+    pub fn install_latest(&mut self) {
+        let (version, after) = (ClusterVersion::LATEST, Some(Duration::from_secs(1)));
+        (self.config.cluster_version_max, self.config.auto_upgrade_after) = (version, after);
+        self.nodes().into_iter().for_each(|node| self.install(node, version, after));
+    }
+
     /// Sends `hoard upgrade` to a node. The result is true if the node reports success.
     pub fn request_upgrade(&mut self, node: usize) -> Task<bool> {
         self.record_event(format!("n{node} is asked to upgrade the cluster"));

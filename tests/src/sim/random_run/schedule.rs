@@ -9,7 +9,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_ring::PersistenceMode;
+use scatterhoard_ring::{ClusterVersion, PersistenceMode};
 use scatterhoard_store::Policy;
 
 use super::load::{LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
@@ -190,6 +190,23 @@ impl Reshapes {
     }
 }
 
+/// The releases of the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Releases {
+    Latest,
+    /// All have the previous cluster version.
+    Previous,
+    /// As `Previous`, and each restart installs the latest release.
+    Upgrading,
+}
+
+/// The features that a run combines with the faults of its plan.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Combination {
+    pub(super) releases: Releases,
+    pub(super) has_moves: bool,
+}
+
 /// The configuration of a run.
 pub(super) struct Plan {
     /// The faults, in order.
@@ -208,6 +225,8 @@ pub(super) struct Plan {
     pub(super) nodes_count: usize,
     /// `None`: the nodes have no disks.
     pub(super) persistence: Option<PersistenceMode>,
+    /// If set, each fault is followed by an outage or faults of disks, and the run ends with a lasting fault.
+    pub(super) combination: Option<Combination>,
     partitions: u16,
     replicas: u8,
     replicas_min: u8,
@@ -250,6 +269,7 @@ impl Plan {
             starts_with_one: grows,
             nodes_count: count,
             persistence: None,
+            combination: None,
             partitions: rng.random_range(1..4),
             replicas: 3,
             replicas_min: if grows { 1 } else { rng.random_range(1..=2) },
@@ -265,11 +285,22 @@ impl Plan {
         Self { load: Load::Light, starts_with_one: false, replicas_min: 2, ..self }
     }
 
-    /// Adds disks. Their faults follow each of the others, so fewer remain. No key is evicted or flushed.
-    pub(super) fn with_disks(mut self, mode: PersistenceMode) -> Self {
-        self.faults.truncate(3);
-        let load = if self.load.has_collections() { self.load } else { Load::Light };
-        Self { persistence: Some(mode), load, ..self }
+    /// Adds further features, with or without disks. An outage follows each fault, so fewer remain.
+    pub(super) fn combined(
+        mut self,
+        persistence: Option<PersistenceMode>,
+        rng: &mut StdRng,
+    ) -> Self {
+        use Releases::{Latest, Previous, Upgrading};
+        self.faults.truncate(2);
+        let releases =
+            *[Latest, Latest, Latest, Previous, Upgrading].choose(rng).expect("there are some");
+        let combination = Some(Combination { releases, has_moves: rng.random() });
+        let replace_after = match persistence {
+            Some(_) => self.replace_after,
+            None => replace_after(&[Fault::Majority]),
+        };
+        Self { persistence, combination, replace_after, ..self }
     }
 
     /// Creates the cluster.
@@ -294,6 +325,9 @@ impl Plan {
         }
         if let Some(mode) = self.persistence {
             builder = builder.persistence(mode);
+        }
+        if self.combination.is_some_and(|it| it.releases != Releases::Latest) {
+            builder = builder.version_max(ClusterVersion::new(ClusterVersion::LATEST.number() - 1));
         }
         let mut cluster = builder.build(seed);
         if self.clocks_drift {

@@ -48,9 +48,7 @@ pub fn run_transactions(seed: u64) -> (RandomRunResult, TransactionReport) {
     let cluster = plan.create_cluster(1, seed, &mut rng);
     let first_uses = FIRST_USES_MS_MAX.map(|ms| cluster.elapsed() + random_duration(&mut rng, ms));
     let workload = Rc::new(TransactionWorkload::new(seed, first_uses));
-    let shared = WorkloadState::new(&plan);
-    let mut run =
-        RandomRun { cluster, rng, plan, shared, faults_ended_at: Duration::ZERO, reshaper: None };
+    let mut run = RandomRun::new(cluster, rng, plan);
     let mut clients = Vec::new();
     for number in 0..CLIENTS_COUNT {
         let transport = SimTransport::new(&run.cluster);

@@ -1,5 +1,7 @@
 //! The data that returns: all types, tags, users, pending writes and time, from logs and from snapshots.
 
+use std::time::Duration;
+
 use scatterhoard_resp::Value;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
 use scatterhoard_tests::sim::Outage::{PowerCut, Stop};
@@ -48,7 +50,8 @@ fn lost_fencing_tokens_are_not_issued_again_after_the_clocks_were_set_back() {
     for (count, mode) in sizes_and_modes() {
         let mut it = Scenario::new(count, mode);
         let nodes = it.cluster.nodes();
-        for _ in 0..2 {
+        // The later starts find tokens that are ahead of the time.
+        for days in [365, 365, 0, 0] {
             it.cluster.wait(4 * SECOND);
             if mode != Always {
                 nodes.iter().for_each(|&node| it.cluster.disk(node).fail(DiskFault::Stalled));
@@ -56,9 +59,50 @@ fn lost_fencing_tokens_are_not_issued_again_after_the_clocks_were_set_back() {
             }
             let before = token(&mut it.cluster);
             it.end(&nodes, PowerCut);
-            nodes.iter().for_each(|&node| it.cluster.clock(node).jump(365 * 86_400 * SECOND, true));
+            nodes
+                .iter()
+                .for_each(|&node| it.cluster.clock(node).jump(days * 86_400 * SECOND, true));
             it.verify_after_power_cut();
             assert!(token(&mut it.cluster) > before);
+        }
+    }
+}
+
+#[test]
+fn a_time_that_is_far_ahead_is_reported_and_goes_back_at_the_next_start() {
+    const HOUR: Duration = Duration::from_secs(3600);
+    for (count, mode) in sample([(1, EverySecond), (3, Always), (3, Snapshot)]) {
+        let mut it = Scenario::new(count, mode);
+        let nodes = it.cluster.nodes();
+        let restart = |it: &mut Scenario, by, is_back| {
+            it.end(&nodes, Stop);
+            nodes.iter().for_each(|&node| it.cluster.clock(node).jump(by, is_back));
+            it.verify_after_power_cut();
+        };
+        restart(&mut it, 2 * HOUR, false);
+        let writes =
+            "SET gone v PX 100\nSET kept v EX 60\nHSET hash f v g v\nHPEXPIRE hash 100 FIELDS 1 f";
+        send(&mut it.cluster, 1, writes);
+        let deadline = send(&mut it.cluster, 1, "PEXPIRETIME kept");
+        it.cluster.wait(SECOND);
+        if count == 3 {
+            nodes.iter().for_each(|&node| it.cluster.clock(node).jump(HOUR, true));
+            it.cluster.wait_until("a warning", |cluster| {
+                cluster.summary_of(1).contains("ahead of the clocks")
+            });
+        }
+        for by in [if count == 3 { HOUR } else { 2 * HOUR }, Duration::ZERO] {
+            restart(&mut it, by, true);
+            let time = send(&mut it.cluster, 1, "TIME");
+            let mut numbers = time.split(|it: char| !it.is_ascii_digit()).map(str::parse::<u64>);
+            let soon = numbers.find_map(Result::ok).unwrap() + 1800;
+            for database in [0, 3] {
+                let lines = format!("SELECT {database}\nSET session v EXAT {soon}\nGET session");
+                assert_eq!(send(&mut it.cluster, count, &lines), "OK\nOK\nv");
+            }
+            let reads = send(&mut it.cluster, 1, "GET gone\nHLEN hash\nPEXPIRETIME kept");
+            assert_eq!(reads, format!("nil\n1\n{deadline}"));
+            assert!(!it.cluster.summary_of(1).contains("ahead of the clocks"));
         }
     }
 }

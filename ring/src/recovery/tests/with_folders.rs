@@ -1,12 +1,14 @@
-use super::*;
+//! Cases with data folders.
+
 use crate::fixture::{
     apply_change, cluster_map, member, node, partition, set_placement, try_apply_change, upgraded,
 };
-use crate::{Configuration, LogPosition, MapChange, Member, quorum_status};
+use crate::recovery::*;
+use crate::{MapChange, Member};
 
 const VERSION: &str = "0.1.1+v1-2.disk";
 
-fn three_nodes(mode: PersistenceMode) -> ClusterMap {
+pub(super) fn three_nodes(mode: PersistenceMode) -> ClusterMap {
     let mut map = upgraded(cluster_map(3, 1));
     map.members.values_mut().for_each(|it| it.version = VERSION.to_owned());
     for group in [GroupId::Controller, partition(0)] {
@@ -15,7 +17,7 @@ fn three_nodes(mode: PersistenceMode) -> ClusterMap {
     map.with_persistence(mode).unwrap()
 }
 
-fn file(map: &ClusterMap, of: u64, index: u64) -> CopyInfo {
+pub(super) fn file(map: &ClusterMap, of: u64, index: u64) -> CopyInfo {
     let placement = &map.controller;
     let halves = vec![placement.replicas.iter().map(|it| (it.id, it.node)).collect()];
     let replica = ReplicaInfo {
@@ -27,11 +29,18 @@ fn file(map: &ClusterMap, of: u64, index: u64) -> CopyInfo {
         configurations: vec![Configuration { epoch: placement.epoch, halves }],
         is_partial: false,
     };
-    CopyInfo { replica, slots: SlotRange::ALL, node: node(of), file: Some(1), damage: None }
+    CopyInfo {
+        replica,
+        slots: SlotRange::ALL,
+        node: node(of),
+        file: Some(1),
+        damage: None,
+        is_final: false,
+    }
 }
 
 /// All members have ended. The processes from 11 on each have the folder of a member, with a log of this length.
-fn restarted(map: &ClusterMap, folders: &[(u64, u64)]) -> ClusterReplicaInfo {
+pub(super) fn restarted(map: &ClusterMap, folders: &[(u64, u64)]) -> Evidence {
     let folder = |(new, &(old, index))| {
         let (processes, copies) = ([node(old), node(new)].into(), vec![file(map, old, index)]);
         (
@@ -39,21 +48,20 @@ fn restarted(map: &ClusterMap, folders: &[(u64, u64)]) -> ClusterReplicaInfo {
             FolderInfo { processes, copies, uptime: Duration::from_secs(30), is_failing: false },
         )
     };
-    let folders =
-        Folders { by_node: (11..).zip(folders).map(folder).collect(), ..Folders::default() };
-    ClusterReplicaInfo { terminated: [1, 2, 3].map(node).into(), folders, ..Default::default() }
+    let folders = (11..).zip(folders).map(folder).collect();
+    Evidence { ended: [1, 2, 3].map(node).into(), folders, ..Default::default() }
 }
 
-fn status(map: &ClusterMap, evidence: &ClusterReplicaInfo) -> QuorumStatus {
-    quorum_status(map, GroupId::Controller, evidence).unwrap()
+pub(super) fn status(map: &ClusterMap, evidence: &Evidence) -> Decision {
+    decide(map, GroupId::Controller, evidence).unwrap()
 }
 
-fn starts_at(number: u64) -> QuorumStatus {
-    QuorumStatus::Lost { survivor: Some(node(number)) }
+pub(super) fn starts_at(number: u64) -> Decision {
+    Decision::Recover(Some(node(number)))
 }
 
-fn waits_for(numbers: &[u64]) -> QuorumStatus {
-    QuorumStatus::Unknown { missing: numbers.iter().copied().map(node).collect() }
+pub(super) fn waits_for(numbers: &[u64]) -> Decision {
+    Decision::AskOperator(Reason::Absent(numbers.iter().copied().map(node).collect()))
 }
 
 #[test]
@@ -62,9 +70,9 @@ fn a_recovery_waits_for_each_folder_that_is_not_given_up_and_takes_the_longest_l
     assert_eq!(status(&map, &restarted(&map, &[(2, 5), (3, 7), (1, 6)])), starts_at(12));
     let mut two = restarted(&map, &[(1, 6), (2, 5)]);
     assert_eq!(status(&map, &two), waits_for(&[3]));
-    two.folders.given_up.insert(node(3));
+    two.given_up.insert(node(3));
     assert_eq!(status(&map, &two), starts_at(11));
-    two.terminated.remove(&node(2));
+    two.ended.remove(&node(2));
     assert_eq!(
         status(&map, &two),
         waits_for(&[2]),
@@ -77,16 +85,16 @@ fn in_the_mode_always_a_majority_of_distinct_ended_and_intact_files_suffices_aft
     let map = three_nodes(PersistenceMode::Always);
     let with = |change: fn(&mut FolderInfo)| {
         let mut two = restarted(&map, &[(1, 5), (2, 6)]);
-        change(two.folders.by_node.get_mut(&node(12)).unwrap());
+        change(two.folders.get_mut(&node(12)).unwrap());
         status(&map, &two)
     };
     assert_eq!(with(|_| {}), starts_at(12));
-    assert_eq!(with(|it| it.uptime /= 2), waits_for(&[3]));
+    assert_eq!(with(|it| it.uptime /= 2), Decision::Wait(Reason::Expected([node(3)].into())));
     assert_eq!(with(|it| it.copies[0].damage = Some(String::new())), waits_for(&[3]));
     assert_eq!(with(|it| it.copies[0].replica.generation = Generation::new(0)), waits_for(&[3]));
     assert_eq!(status(&map, &restarted(&map, &[(1, 5), (1, 5)])), waits_for(&[2, 3]));
     let mut alive = restarted(&map, &[(1, 5), (2, 6)]);
-    alive.terminated.remove(&node(2));
+    alive.ended.remove(&node(2));
     assert_eq!(status(&map, &alive), waits_for(&[2, 3]));
 }
 
@@ -94,9 +102,9 @@ fn in_the_mode_always_a_majority_of_distinct_ended_and_intact_files_suffices_aft
 fn an_old_file_of_the_first_voter_does_not_win_against_a_running_replica() {
     let map = three_nodes(PersistenceMode::Always);
     let mut two = restarted(&map, &[(1, 2), (2, 9)]);
-    two.terminated.remove(&node(2));
-    two.replicas_by_node.insert(node(2), vec![file(&map, 2, 9).replica]);
-    let old = &mut two.folders.by_node.get_mut(&node(11)).unwrap().copies[0].replica;
+    two.ended.remove(&node(2));
+    two.replicas.insert(node(2), vec![file(&map, 2, 9).replica]);
+    let old = &mut two.folders.get_mut(&node(11)).unwrap().copies[0].replica;
     old.configurations[0].halves[0].retain(|_, it| *it == node(1));
     assert_eq!(status(&map, &two), waits_for(&[3]));
 }
@@ -105,9 +113,9 @@ fn an_old_file_of_the_first_voter_does_not_win_against_a_running_replica() {
 fn a_running_node_with_a_failed_disk_is_not_the_survivor() {
     let map = three_nodes(PersistenceMode::EverySecond);
     let mut all = restarted(&map, &[(1, 5), (2, 5), (3, 5)]);
-    let folder = all.folders.by_node.remove(&node(13)).unwrap();
-    all.folders.by_node.insert(node(3), FolderInfo { is_failing: true, ..folder });
-    all.replicas_by_node.insert(node(3), vec![file(&map, 3, 6).replica]);
+    let folder = all.folders.remove(&node(13)).unwrap();
+    all.folders.insert(node(3), FolderInfo { is_failing: true, ..folder });
+    all.replicas.insert(node(3), vec![file(&map, 3, 6).replica]);
     assert_eq!(status(&map, &all), starts_at(11));
 }
 
@@ -115,14 +123,16 @@ fn a_running_node_with_a_failed_disk_is_not_the_survivor() {
 fn damage_needs_an_operator_only_if_a_majority_has_it() {
     let map = three_nodes(PersistenceMode::Always);
     let mut all = restarted(&map, &[(1, 9), (2, 6), (3, 5)]);
-    let damage = |all: &mut ClusterReplicaInfo, at| {
-        all.folders.by_node.get_mut(&node(at)).unwrap().copies[0].damage = Some("torn".to_owned());
+    let damage = |all: &mut Evidence, at| {
+        all.folders.get_mut(&node(at)).unwrap().copies[0].damage = Some("torn".to_owned());
     };
     damage(&mut all, 11);
     assert_eq!(status(&map, &all), starts_at(12));
     damage(&mut all, 12);
-    assert!(matches!(status(&map, &all), QuorumStatus::Damaged { files } if files.len() == 2));
-    all.folders.accepts_damage = true;
+    assert!(
+        matches!(status(&map, &all), Decision::AskOperator(Reason::Damaged(files)) if files.len() == 2)
+    );
+    all.accepts_damage = true;
     assert_eq!(status(&map, &all), starts_at(11));
 }
 

@@ -1,0 +1,171 @@
+//! Recovery of the controller, by a member or by a process that starts from its data folder: the node with the best copy
+//! wins a [ballot](super::ballot), and makes the first map of the next generation.
+
+use std::io::Read as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use scatterhoard_cluster::{ConnectionClass, Target};
+use scatterhoard_replication::ControllerStateMachine;
+use scatterhoard_replication::copy::{FileError, FileReader, FormatError};
+use scatterhoard_ring::{ChangeError, ClusterMap, Decision, Generation, GroupId};
+use tracing::{error, warn};
+
+use super::ballot::{self, Ballot, PromiseError};
+use super::collect::Collection;
+use super::{next_generation, retire};
+use crate::control::context::ControlContext;
+use crate::control::controller_client;
+use crate::partition::copies;
+use crate::partition::replicas;
+use crate::peer::kind::RequestKind;
+
+/// Pause before the first map is saved again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Reason why this node has not recovered the controller. A later attempt may succeed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Obstacle {
+    /// The [explanation](Collection::explain) of a decision to wait.
+    #[error("{0}")]
+    Decided(String),
+    #[error(transparent)]
+    Promise(#[from] PromiseError),
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error("cannot be started by this node: {0}")]
+    Map(#[from] ChangeError),
+    #[error("was recovered by another node")]
+    Overtaken,
+    #[error("is not recovered by this node, which stops")]
+    Stopped,
+}
+
+/// Takes the step that the decision requires. Returns the first map of the next generation if this node must start it.
+/// `None`: the controller is not lost, or the next step is that of another node.
+pub(crate) async fn advance(
+    core: &ControlContext,
+    collection: &Collection,
+    decision: Decision,
+    make_map: impl FnOnce(&ClusterMap) -> Result<ClusterMap, ChangeError>,
+) -> Result<Option<Arc<ClusterMap>>, Obstacle> {
+    let survivor = match decision {
+        Decision::Continue => return Ok(None),
+        Decision::Wait(reason) | Decision::AskOperator(reason) => {
+            return Err(Obstacle::Decided(collection.explain(&reason)));
+        }
+        Decision::Retire { replicas, is_stalled } => {
+            retire::request(core, collection, &replicas, is_stalled);
+            return Ok(None);
+        }
+        Decision::Recover(survivor) => survivor,
+    };
+    let (map, nodes) = (&collection.cluster_map, collection.participants());
+    let lowest = nodes.keys().copied().find(|node| !map.removed_members.contains_key(node));
+    let Some((&node, &addr)) = survivor.or(lowest).and_then(|it| nodes.get_key_value(&it)) else {
+        return Ok(None);
+    };
+    if node != core.shared.node {
+        let kind = RequestKind::RecoverController.number();
+        core.shared.peers.send(Target { node, addr }, ConnectionClass::Control, kind, Bytes::new());
+        return Ok(None);
+    }
+    let Some(ballot) = ballot::win(core, collection).await? else { return Ok(None) };
+    let made = first_map(core, ballot, make_map).await;
+    let map = Arc::new(made.inspect_err(|_| core.recovery.promise.abandon(ballot))?);
+    save(core, &map).await?;
+    Ok(Some(map))
+}
+
+/// Recovers the controller, if that is the next step and this member is responsible.
+pub(super) async fn advance_as_member(
+    core: &Arc<ControlContext>,
+    collection: &Collection,
+    decision: Decision,
+) -> Result<(), Obstacle> {
+    let recover = |map: &ClusterMap| Ok(map.recover_controller(core.shared.node, 0)?);
+    let Some(map) = advance(core, collection, decision, recover).await? else { return Ok(()) };
+    let generation = map.epoch.generation;
+    if map.persistence.is_on() {
+        warn!(%generation, "controller quorum lost, recovering from the best copy, which this node has");
+    } else {
+        core.shared.stats.count_recovered_group();
+        error!(
+            %generation, from = %collection.cluster_map.epoch,
+            "controller quorum permanently lost, recovering from this node's cluster map; changes that only the lost nodes had are lost"
+        );
+    }
+    start_generation(core, map).await;
+    Ok(())
+}
+
+/// The newest map, with all entries of the best local copy of the controller if that is a file. They may have been
+/// acknowledged.
+pub(crate) async fn map_with_file(core: &ControlContext) -> Result<Arc<ClusterMap>, Obstacle> {
+    let map = core.shared.cluster_map.newest().ok_or(Obstacle::Stopped)?;
+    let before = next_generation(map.epoch.generation).unwrap_or(Generation::new(u32::MAX));
+    let file = copies::best_files(&core.partitions, &map, GroupId::Controller, before).pop();
+    let Some((storage, (file, part))) = core.shared.storage.as_ref().zip(file) else {
+        return Ok(map);
+    };
+    let known = Arc::clone(&map);
+    let logged = storage.folder.run(move |folder| {
+        let count = 0.into();
+        let input = folder.read(&file, &count).map_err(FormatError::from);
+        let reader = input.and_then(|input| FileReader::open(input.take(part.bytes)));
+        match reader.map(|reader| ControllerStateMachine::read_map(reader, part.bytes, &known)) {
+            Ok((map, None)) => Ok(map),
+            Ok((map, Some(_))) if file.damage.is_some() => Ok(map),
+            Ok((_, Some(error))) | Err(error) => Err(FileError {
+                path: folder.path(&file.name),
+                problem: format!("{error}; restart this node"),
+            }),
+        }
+    });
+    Ok(logged.await?.unwrap_or(map))
+}
+
+async fn first_map(
+    core: &ControlContext,
+    ballot: Ballot,
+    make: impl FnOnce(&ClusterMap) -> Result<ClusterMap, ChangeError>,
+) -> Result<ClusterMap, Obstacle> {
+    let with_file = map_with_file(core).await?;
+    if let Some(old) = core.partitions.replicas.controller() {
+        // Its log may have acknowledged changes. They are applied to the newest map.
+        replicas::close_and_apply_log(&core.partitions, &old).await;
+    }
+    let newest = core.shared.cluster_map.newest().filter(|it| it.epoch > with_file.epoch);
+    let map = make(&newest.unwrap_or(with_file))?;
+    (map.epoch.generation == ballot.generation).then_some(map).ok_or(Obstacle::Overtaken)
+}
+
+/// A write that has failed may still be durable, so the ballot cannot be abandoned.
+async fn save(core: &ControlContext, map: &Arc<ClusterMap>) -> Result<(), Obstacle> {
+    let Some(storage) = core.shared.storage.as_ref().filter(|_| map.persistence.is_on()) else {
+        return Ok(());
+    };
+    while let Err(error) = storage.folder.save_map(Arc::clone(map)).await {
+        core.bootstrap.set_wait_reason(&error.to_string());
+        let pause = tokio::time::sleep(RETRY_INTERVAL);
+        core.shared.shutdown.run_until_cancelled(pause).await.ok_or(Obstacle::Stopped)?;
+    }
+    Ok(())
+}
+
+/// Starts the controller from the first map of its generation.
+pub(crate) async fn start_generation(core: &Arc<ControlContext>, new_map: Arc<ClusterMap>) {
+    let (generation, epoch) = (new_map.epoch.generation, new_map.epoch);
+    let replica = new_map.controller.replicas[0].id;
+    let machine = ControllerStateMachine::with_cluster_map(
+        Arc::clone(&new_map),
+        core.shared.cluster_map.clone(),
+    );
+    let group =
+        replicas::open_controller(&core.partitions, &new_map, generation, replica, machine).await;
+    // Adopted only now, because other tasks then open the replicas in the cluster map that are not open yet.
+    core.shared.cluster_map.adopt(Arc::clone(&new_map));
+    group.bootstrap(epoch).await;
+    controller_client::broadcast_map(core, &new_map);
+}

@@ -1,0 +1,145 @@
+//! Reports that a process has ended: by itself when it leaves, or by an operator.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use scatterhoard_cluster::Target;
+use scatterhoard_ring::{ClusterMap, Evidence, MapChange, NodeId};
+use scatterhoard_wire::encode;
+use tokio::time::Instant;
+use tracing::{error, info, warn};
+
+use super::answer::Answer;
+use super::collect::{CollectError, Collection};
+use super::propose;
+use crate::control::context::ControlContext;
+use crate::control::messages::NodeEndedRequest;
+use crate::peer::kind::RequestKind;
+
+/// Timeout of the report that a node has ended.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Maximum number of nodes that are recorded as ended because of a report. Each was a member once.
+const ENDED_COUNT_MAX: usize = 1024;
+
+/// Reason why the confirmation of an operator is rejected. It has no effect.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConfirmError {
+    #[error("no node has the name {0}")]
+    Unknown(String),
+    #[error("{0} is alive")]
+    Alive(String),
+    #[error(transparent)]
+    Collect(#[from] CollectError),
+}
+
+/// Records an operator's confirmation that the node with this name or id has ended, and reports it to all
+/// members. This gives up its data folder, unless another process has that now.
+pub(crate) async fn confirm_ended(
+    core: &Arc<ControlContext>,
+    name: &str,
+) -> Result<NodeId, ConfirmError> {
+    let map = core.shared.cluster_map.newest().ok_or(CollectError::NoMap)?;
+    let members = map.members.iter().map(|(&node, it)| (node, &it.name));
+    let removed = map.removed_members.iter().map(|(&node, it)| (node, &it.name));
+    let found = members.chain(removed).filter(|(node, it)| *it == name || node.to_string() == name);
+    let mut found = Vec::from_iter(found.map(|(node, _)| node));
+    if found.is_empty() {
+        return Err(ConfirmError::Unknown(name.to_owned()));
+    }
+    let view = core.partitions.views.borrow().clone();
+    let is_alive = |node| {
+        node == core.shared.node
+            || view.alive.contains_key(&node)
+            || core.shared.peers.is_connected(node)
+    };
+    let mut evidence = Evidence::default();
+    if map.persistence.is_on() {
+        // A node that has returned without its folder has the name, too.
+        evidence = Collection::collect(core).await?.evidence;
+        found.retain(|&node| !evidence.folders.contains_key(&node));
+    } else {
+        found.truncate(1);
+    }
+    found.retain(|&node| !is_alive(node));
+    for &node in &found {
+        warn!(%node, name, "operator confirmed that the node has ended");
+        if evidence.has_folder_of(node) {
+            core.recovery.moved.lock().insert(node);
+        } else {
+            record_ended(core, node);
+            broadcast_ended(core, node).await;
+        }
+    }
+    found.first().copied().ok_or_else(|| ConfirmError::Alive(name.to_owned()))
+}
+
+/// Reports to all members that a node has ended: its process will never vote again.
+pub(crate) async fn broadcast_ended(core: &Arc<ControlContext>, node: NodeId) {
+    let Some(map) = core.shared.cluster_map.newest() else { return };
+    let body = Bytes::from(encode(&NodeEndedRequest { node }));
+    let others = map.members.values().filter(|it| it.node != core.shared.node && it.node != node);
+    let by = Instant::now() + REPORT_TIMEOUT;
+    let report = |addr| {
+        let to = Target { node: NodeId::new(0), addr };
+        core.call(to, RequestKind::NodeEnded, body.clone(), by)
+    };
+    join_all(others.map(|member| report(member.endpoints.peer))).await;
+}
+
+/// Records that a node has ended, as another node or an operator reported.
+pub(crate) fn record_ended(core: &ControlContext, node: NodeId) {
+    if node == core.shared.node {
+        return error!("this node was declared as ended; restart it if the cluster removes it");
+    }
+    let mut ended = core.recovery.reported_ended.lock();
+    if let Some(map) = core.shared.cluster_map.newest() {
+        ended.retain(|&it| map.lists(it));
+    }
+    if ended.len() < ENDED_COUNT_MAX && ended.insert(node) {
+        info!(%node, "node declared as ended");
+    }
+}
+
+/// Adopts the decisions that operators have made at another node.
+pub(crate) fn merge_decisions(core: &ControlContext, map: &ClusterMap, response: &Answer) {
+    let is_other = |node: &NodeId| map.lists(*node) && *node != core.shared.node;
+    response
+        .reported_ended
+        .iter()
+        .copied()
+        .filter(is_other)
+        .for_each(|node| record_ended(core, node));
+    core.recovery.moved.lock().extend(response.moved.iter().copied().filter(is_other));
+}
+
+/// Removes members that have ended, and purges removed members that no longer matter.
+pub(super) async fn remove_ended_members(core: &Arc<ControlContext>, map: &ClusterMap) {
+    let ended = core.recovery.reported_ended();
+    let change = if let Some(&node) = map.members.keys().find(|node| ended.contains(node)) {
+        MapChange::RemoveMember { node }
+    } else if let Some(&node) = map.removed_members.keys().find(|node| ended.contains(node)) {
+        MapChange::ForgetRemoved { node }
+    } else if let Some((&node, _)) = map.removed_members.first_key_value()
+        && voters_match_map(core, map)
+    {
+        MapChange::ForgetRemoved { node }
+    } else {
+        return;
+    };
+    propose(core, &change).await;
+}
+
+/// Returns true if the voters of every group match the cluster map. Then no other node has a vote.
+fn voters_match_map(core: &ControlContext, map: &ClusterMap) -> bool {
+    let reports = core.leader_reports.reports();
+    map.groups().all(|(group, generation, placement)| {
+        reports.get(&group).is_some_and(|report| {
+            let has_same_voters = report.voters.iter().copied().eq(placement.ids());
+            let is_current = (report.generation, report.epoch) == (generation, placement.epoch);
+            is_current && has_same_voters && report.learners.is_empty()
+        })
+    })
+}

@@ -1,0 +1,65 @@
+//! The small file `final`: the data files that have all of a replica that has retired, or whose node has stopped cleanly.
+//!
+//! A mark names one state of one file, so it stays true whatever happens later. Its loss only makes a recovery wait for
+//! more nodes.
+
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::sync::Arc;
+
+use scatterhoard_ring::codec::{Versioned, decode, encode};
+use scatterhoard_ring::{Feature, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::{DataFile, FileError, Folder, node_file};
+
+const FINAL_FILE: &str = "final";
+
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Mark {
+    /// The process that has written the file. Another one may use its number again.
+    node: NodeId,
+    file: u64,
+    bytes: u64,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Marks(BTreeSet<Mark>);
+
+impl Versioned for Marks {}
+
+fn mark_of(file: &DataFile) -> Mark {
+    Mark { node: file.header.node, file: file.number, bytes: file.bytes() }
+}
+
+impl Folder {
+    /// Saves which files are final, if the cluster version of the saved map has that.
+    ///
+    /// # Errors
+    /// The next start treats these files like those of a crash.
+    pub(crate) async fn save_final_marks(self: &Arc<Self>) -> Result<(), FileError> {
+        self.change(Self::write_final_marks).await
+    }
+
+    pub(super) fn write_final_marks(&self) -> Result<(), FileError> {
+        let _only_writer = self.saved.lock();
+        let map = self.map().filter(|map| map.versions.allows(Feature::Retiring));
+        let Some(files) = self.copies(map.as_deref()) else { return Ok(()) };
+        let marks = Marks(files.iter().filter(|it| it.is_final()).map(|it| mark_of(it)).collect());
+        let written = match marks.0.is_empty() {
+            true => self.disk.remove(FINAL_FILE).or_else(|error| match error.kind() {
+                ErrorKind::NotFound => Ok(()),
+                _ => Err(error),
+            }),
+            false => node_file::write(&*self.disk, FINAL_FILE, &encode(&marks)),
+        };
+        self.named(FINAL_FILE, written)
+    }
+
+    /// Blocks.
+    pub(super) fn read_final_marks<'a>(&self, files: impl Iterator<Item = &'a Arc<DataFile>>) {
+        let content = node_file::read(&*self.disk, FINAL_FILE).ok();
+        let Marks(marks) = content.and_then(|(bytes, _)| decode(&bytes).ok()).unwrap_or_default();
+        files.filter(|it| marks.contains(&mark_of(it))).for_each(|it| it.set_final());
+    }
+}

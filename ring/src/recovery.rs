@@ -1,0 +1,582 @@
+//! The decision about a Raft group without a leader: it continues, waits, or is recovered as a new generation.
+//!
+//! [`decide`] serves partitions and the controller, with and without data folders, in a running cluster and at a cold
+//! start. It reduces the [`Evidence`] to [`Facts`], and [`action`] is the table of their cases.
+//!
+//! A new generation needs two proofs: the old one can never commit again, and the survivor has what it has committed.
+//! Silence proves neither. There are two ways to them:
+//!
+//! - **Nobody is absent.** Each node that may have a vote has answered or ended, and its folder is back or given up. Votes
+//!   are in memory only, so replicas that elect no leader now never will. The best of all copies is the survivor.
+//! - **Final copies meet every quorum.** A copy is *final* if its replica never votes or acknowledges again, and if it has
+//!   all that the replica has acknowledged. Each commit needs one of them, so the best one has all commits, and the absent
+//!   nodes can make no further one. A live replica becomes final by *retiring*.
+//!
+//! Retiring is visible in the evidence, so any node can continue a recovery that another one has begun.
+
+mod copies;
+mod evidence;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+pub use self::copies::{CopyInfo, best_copies};
+pub use self::evidence::{Configuration, Evidence, FolderInfo, LogPosition, ReplicaInfo};
+use crate::{
+    ClusterMap, Feature, Generation, GroupId, NodeId, PersistenceMode, Placement, Replica,
+    ReplicaId, SlotRange,
+};
+
+/// The next step for a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Decision {
+    /// A quorum answers, or the initial replica is starting: the group needs no help.
+    Continue,
+    /// The group will be recovered without an operator, but not yet.
+    Wait(Reason),
+    /// These replicas must retire. A recovery follows.
+    Retire {
+        /// The live replicas with data.
+        replicas: Vec<Replica>,
+        /// True if they may have a leader, which cannot commit because of failed disks.
+        is_stalled: bool,
+    },
+    /// The next generation starts from the best copies of this node. `None`: no data is left, and any node may start it.
+    Recover(Option<NodeId>),
+    /// The group waits until a node or file returns, or an operator gives it up.
+    AskOperator(Reason),
+}
+
+/// The reason why a group is not recovered now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reason {
+    /// These nodes may be part of a quorum, or their folders may have the only copies of writes.
+    Absent(BTreeSet<NodeId>),
+    /// The present copies suffice. These nodes get `--replace-after` to return, which would save copying their data.
+    Expected(BTreeSet<NodeId>),
+    /// This node has the best copy, and is not a member.
+    NotMember(NodeId),
+    /// These files, each with its node, may have had writes that no intact copy has.
+    Damaged(Vec<(NodeId, String)>),
+    /// This voter of the controller may have made decisions that no node that answered knows.
+    Unwitnessed(NodeId),
+}
+
+/// Decides about a group. `None`: the map has no such group.
+///
+/// The map must be the newest one of all nodes that answered.
+#[must_use]
+pub fn decide(map: &ClusterMap, group: GroupId, evidence: &Evidence) -> Option<Decision> {
+    let case = Case::new(map, group, evidence)?;
+    let decision = case.decide();
+    case.assert_safe(&decision);
+    Some(decision)
+}
+
+/// The input of the table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Facts {
+    quorum: Quorum,
+    /// See [`Case::absent`].
+    has_absent: bool,
+    finals: Finals,
+    /// See [`Case::is_due`].
+    is_due: bool,
+    /// See [`Case::doubt`].
+    has_doubt: bool,
+}
+
+/// The ability of the current generation to commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Quorum {
+    /// It commits, or may begin to.
+    Present,
+    /// It elects a leader, but too few of its disks work to commit, or to replace a voter that has ended.
+    Stalled,
+    /// The replicas that answered elect no leader.
+    Missing,
+}
+
+/// The final copies of the current generation, compared with its quorums.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Finals {
+    Enough,
+    EnoughAfterRetiring,
+    TooFew,
+}
+
+/// The output of the table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    Continue,
+    Expect,
+    Retire,
+    RecoverFromAll,
+    RecoverFromFinals,
+    AskAboutAbsent,
+    AskAboutDoubt,
+}
+
+/// The table of cases.
+const fn action(facts: Facts) -> Action {
+    use Finals::{Enough, EnoughAfterRetiring, TooFew};
+    use Quorum::{Missing, Present, Stalled};
+    let Facts { quorum, has_absent, finals, is_due, has_doubt } = facts;
+    match (quorum, has_absent, finals, is_due, has_doubt) {
+        (Present, ..) => Action::Continue,
+        (Stalled, _, EnoughAfterRetiring, ..) => Action::Retire,
+        (Stalled, _, Enough | TooFew, ..) => Action::Continue,
+        (Missing, false, _, _, false) => Action::RecoverFromAll,
+        (Missing, false, _, _, true) => Action::AskAboutDoubt,
+        (Missing, true, TooFew, ..) => Action::AskAboutAbsent,
+        (Missing, true, Enough | EnoughAfterRetiring, false, _) => Action::Expect,
+        (Missing, true, EnoughAfterRetiring, true, _) => Action::Retire,
+        (Missing, true, Enough, true, _) => Action::RecoverFromFinals,
+    }
+}
+
+/// The part of each half of a membership that some copies must have.
+#[derive(Clone, Copy)]
+enum Share {
+    /// Every quorum includes one of them.
+    Half,
+    /// Also, no other nodes can have such a share.
+    Majority,
+}
+
+impl Share {
+    const fn is_reached(self, count: usize, voters_count: usize) -> bool {
+        match self {
+            Self::Half => 2 * count >= voters_count,
+            Self::Majority => 2 * count > voters_count,
+        }
+    }
+}
+
+/// A copy, and the node that has it now.
+struct Held {
+    holder: NodeId,
+    info: CopyInfo,
+}
+
+/// A node with its best copy for each range of slots.
+struct Survivor<'a> {
+    node: NodeId,
+    parts: Vec<(&'a CopyInfo, SlotRange)>,
+}
+
+/// The fitness of a node to be the survivor; the first field counts most.
+///
+/// Only before a merge can different nodes be best for different slots. The first voters of the child then have equal data,
+/// and differ in entries after the seal.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Fitness {
+    is_best_for_all_slots: bool,
+    slots_count: u16,
+    has_no_damage: bool,
+    best_slots_count: u16,
+    can_write: bool,
+    /// So that the nodes share the loading.
+    is_planned_leader: bool,
+    is_member: bool,
+    node: Reverse<NodeId>,
+}
+
+/// One group with all its copies.
+struct Case<'a> {
+    map: &'a ClusterMap,
+    evidence: &'a Evidence,
+    group: GroupId,
+    generation: Generation,
+    placement: &'a Placement,
+    slots: SlotRange,
+    copies: Vec<Held>,
+}
+
+impl<'a> Case<'a> {
+    fn new(map: &'a ClusterMap, group: GroupId, evidence: &'a Evidence) -> Option<Self> {
+        let (generation, slots) = (map.generation(group)?, map.slots_of(group)?);
+        let running = evidence.replicas_of(map, group).into_iter();
+        let running = running.map(|(node, info)| (node, CopyInfo::running(info, slots, node)));
+        let files = evidence
+            .folders
+            .iter()
+            .flat_map(|(&node, folder)| folder.copies.iter().map(move |file| (node, file.clone())));
+        let files = files
+            .filter(|(_, it)| map.is_copy_of(it, group) && it.replica.generation <= generation);
+        let copies = running.chain(files).map(|(holder, info)| Held { holder, info }).collect();
+        let placement = map.placement(group)?;
+        Some(Self { map, evidence, group, generation, placement, slots, copies })
+    }
+
+    fn decide(&self) -> Decision {
+        let absent = self.absent();
+        let finalist = self.finalist();
+        let live = Vec::from_iter(self.copies.iter().filter(|it| self.can_retire(it)));
+        let is_usable = |it: &Held| it.info.damage.is_none() || self.evidence.accepts_damage;
+        let best = self.survivor(is_usable);
+        let doubt = self.doubt(best.as_ref());
+        let facts = Facts {
+            quorum: self.quorum(),
+            has_absent: !absent.is_empty(),
+            finals: match finalist {
+                None => Finals::TooFew,
+                Some(_) if live.is_empty() => Finals::Enough,
+                Some(_) => Finals::EnoughAfterRetiring,
+            },
+            is_due: finalist.is_some_and(|it| self.is_due(&it, &absent)),
+            has_doubt: doubt.is_some(),
+        };
+        match action(facts) {
+            Action::Continue => Decision::Continue,
+            Action::Expect => Decision::Wait(Reason::Expected(absent)),
+            Action::Retire => {
+                let replica = |it: &Held| Replica { id: it.info.replica.replica, node: it.holder };
+                let replicas = live.into_iter().map(replica).collect();
+                Decision::Retire { replicas, is_stalled: facts.quorum == Quorum::Stalled }
+            }
+            Action::RecoverFromAll => self.recover(best),
+            Action::RecoverFromFinals => self.recover(self.survivor(|it| self.is_final(it))),
+            Action::AskAboutAbsent => Decision::AskOperator(Reason::Absent(absent)),
+            Action::AskAboutDoubt => Decision::AskOperator(doubt.expect("the facts have it")),
+        }
+    }
+
+    fn recover(&self, survivor: Option<Survivor<'_>>) -> Decision {
+        let Some(Survivor { node, .. }) = survivor else { return Decision::Recover(None) };
+        if self.map.removed_members.contains_key(&node) {
+            Decision::AskOperator(Reason::NotMember(node))
+        } else if self.map.members.contains_key(&node) || self.group == GroupId::Controller {
+            // A process that recovers the controller becomes a member by that.
+            Decision::Recover(Some(node))
+        } else {
+            Decision::Wait(Reason::NotMember(node))
+        }
+    }
+
+    /// Checks the rules that keep acknowledged writes, independently of the table.
+    fn assert_safe(&self, decision: &Decision) {
+        match decision {
+            Decision::Continue | Decision::Wait(_) | Decision::AskOperator(_) => return,
+            Decision::Retire { replicas, is_stalled } => {
+                assert!(self.map.versions.allows(Feature::Retiring), "all members can retire");
+                assert!(!replicas.is_empty(), "retiring makes progress");
+                assert!(*is_stalled || !self.elects(|_| true), "a working quorum never retires");
+            }
+            Decision::Recover(survivor) => {
+                assert!(!self.elects(|_| true), "a generation with a quorum is never replaced");
+                let is_ended = |half: &BTreeMap<_, _>| {
+                    Share::Half.is_reached(self.count(half, |it| self.is_final(it)), half.len())
+                };
+                let is_proof = |it: &Held| {
+                    Some(it.holder) == *survivor
+                        && self.is_final(it)
+                        && it.info.halves().iter().all(is_ended)
+                };
+                assert!(
+                    self.absent().is_empty() || self.copies.iter().any(is_proof),
+                    "absent nodes can never commit, and have no commit that the survivor lacks"
+                );
+                let has_data =
+                    |it: &Held| it.info.replica.position.is_some() && it.info.damage.is_none();
+                assert!(
+                    survivor.is_some() || !self.copies.iter().any(has_data),
+                    "a generation starts empty only if no copy is left"
+                );
+            }
+        }
+        assert!(!self.is_starting(), "a generation that can still begin to serve is left alone");
+    }
+
+    fn is_current(&self, copy: &Held) -> bool {
+        (copy.info.replica.group, copy.info.replica.generation) == (self.group, self.generation)
+    }
+
+    /// The replicas of the current generation that nodes have open.
+    fn running(&self) -> impl Iterator<Item = &Held> {
+        self.copies.iter().filter(|it| it.info.file.is_none() && self.is_current(it))
+    }
+
+    /// The memberships that these replicas know.
+    fn configurations(&self) -> impl Iterator<Item = &Configuration> {
+        self.running().flat_map(|it| &it.info.replica.configurations)
+    }
+
+    fn voters(&self) -> impl Iterator<Item = NodeId> {
+        self.configurations().flat_map(Configuration::nodes)
+    }
+
+    /// Returns true if each commit needs the files of a majority.
+    fn syncs_each(&self) -> bool {
+        let promised = self.map.persistence.promised;
+        promised == PersistenceMode::Always
+            || self.group == GroupId::Controller && promised != PersistenceMode::Off
+    }
+
+    // The quorum.
+
+    fn quorum(&self) -> Quorum {
+        let has_later_generation =
+            self.copies.iter().any(|it| it.info.replica.generation > self.generation);
+        if has_later_generation || self.is_starting() {
+            // In the first case, this map is too old to decide.
+            return Quorum::Present;
+        } else if !self.elects(|_| true) {
+            return Quorum::Missing;
+        }
+        let can_write = |node| !self.evidence.has_failed_disk(node);
+        let is_stalled = self.syncs_each()
+            && !self.elects(can_write)
+            && self.voters().any(|node| self.has_ended(node))
+            && self.has_most_members(can_write);
+        if is_stalled { Quorum::Stalled } else { Quorum::Present }
+    }
+
+    /// Returns true if a replica on these nodes can be elected by them: in its newest membership, committed or not, each
+    /// half has a majority of voters whose logs are not ahead of its own.
+    fn elects(&self, takes_part: impl Fn(NodeId) -> bool) -> bool {
+        let live = || {
+            let live = self.running().filter(|it| it.info.replica.votes && takes_part(it.holder));
+            live.map(|it| &it.info)
+        };
+        live().any(|candidate| {
+            let grants = |half: &BTreeMap<ReplicaId, NodeId>| {
+                let voters = live().map(|it| &it.replica).filter(|voter| {
+                    half.contains_key(&voter.replica)
+                        && voter.position <= candidate.replica.position
+                });
+                Share::Majority.is_reached(voters.count(), half.len())
+            };
+            !candidate.replica.configurations.is_empty() && candidate.halves().iter().all(grants)
+        })
+    }
+
+    /// Returns true if the node of the initial replica has answered before it has created the group.
+    fn is_starting(&self) -> bool {
+        let GroupId::Partition(id) = self.group else { return false };
+        let initial = self.placement.node_of(self.map.partitions[&id].initial_replica);
+        // The answers have different ages: a learner may know the group, although that node had not opened it yet.
+        let is_unopened =
+            |initial: Replica| self.running().all(|it| it.info.replica.replica != initial.id);
+        initial.is_some_and(|node| self.evidence.replicas.contains_key(&node))
+            && (self.configurations().next().is_none()
+                || self.map.recovering_replica(self.group).is_some_and(is_unopened))
+    }
+
+    // The absent nodes.
+
+    fn has_ended(&self, node: NodeId) -> bool {
+        // A newer membership than the placement is from a map that was lost with its controller, and had other members.
+        let knows_all_members = self.configurations().all(|it| it.epoch <= self.placement.epoch);
+        self.evidence.ended.contains(&node) || knows_all_members && !self.map.lists(node)
+    }
+
+    /// The nodes that may still vote and have not answered, and those whose folders may have a copy and are not back.
+    fn absent(&self) -> BTreeSet<NodeId> {
+        let (map, evidence) = (self.map, self.evidence);
+        let mut nodes = BTreeSet::from_iter(self.voters().chain(self.placement.nodes()));
+        // A group changes only to its placement, so there were no other voters after a membership with that epoch. The
+        // placement of the controller is from its own map, which may be old.
+        let known_epoch = self.configurations().map(|it| it.epoch).max();
+        if known_epoch != Some(self.placement.epoch) || self.group == GroupId::Controller {
+            nodes.extend(map.members.keys().chain(map.removed_members.keys()));
+        }
+        let may_vote = |node| !evidence.replicas.contains_key(&node) && !self.has_ended(node);
+        let lacks_folder = |node| {
+            map.persistence.is_on()
+                && !evidence.has_folder_of(node)
+                && !evidence.given_up.contains(&node)
+        };
+        nodes.retain(|&node| may_vote(node) || map.lists(node) && lacks_folder(node));
+        // The membership in a file can be newer than every saved map, and name nodes that this one lacks.
+        let all = self.copies.iter().flat_map(|it| &it.info.replica.configurations);
+        let newer = all.filter(|it| it.epoch > map.epoch).flat_map(Configuration::nodes);
+        nodes.extend(newer.filter(|&node| lacks_folder(node)));
+        nodes
+    }
+
+    /// Returns true if most members, or their folders, are at such nodes. An old copy of the folder of a first voter, who
+    /// was the only one, must not start a cluster alone.
+    fn has_most_members(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+        let Evidence { replicas, folders, .. } = self.evidence;
+        let is_present = |&&member: &&NodeId| {
+            replicas.contains_key(&member) && counts(member)
+                || folders.iter().any(|(&at, it)| it.processes.contains(&member) && counts(at))
+        };
+        let members = &self.map.members;
+        Share::Majority.is_reached(members.keys().filter(is_present).count(), members.len())
+    }
+
+    // The final copies.
+
+    fn is_final(&self, copy: &Held) -> bool {
+        let CopyInfo { replica, node, file, damage, is_final, .. } = &copy.info;
+        let has_ended = self.evidence.ended.contains(node)
+            || !self.map.lists(*node) && self.map.has_placed(replica.replica);
+        self.is_current(copy)
+            && damage.is_none()
+            && match file {
+                // Earlier releases report this while they may still acknowledge.
+                None => !replica.votes && self.map.versions.allows(Feature::Retiring),
+                Some(_) if *is_final => has_ended || *node == copy.holder,
+                Some(_) => has_ended && self.map.persistence.promised == PersistenceMode::Always,
+            }
+    }
+
+    fn can_retire(&self, copy: &Held) -> bool {
+        let ReplicaInfo { votes, position, .. } = copy.info.replica;
+        self.map.versions.allows(Feature::Retiring)
+            && self.is_current(copy)
+            && copy.info.file.is_none()
+            && votes
+            && position.is_some()
+    }
+
+    /// The best of the copies that are final or can become so, if they are enough for a recovery without the absent nodes.
+    fn finalist(&self) -> Option<Survivor<'_>> {
+        let share = match self.group {
+            // The controller orders the recoveries of a partition.
+            GroupId::Partition(_) => Share::Half,
+            // Its own recoveries meet only in a folder, which keeps its promise.
+            GroupId::Controller if self.map.persistence.is_on() => Share::Majority,
+            GroupId::Controller => return None,
+        };
+        let finalist = self.with_all_commits(|it| self.is_final(it) || self.can_retire(it), share);
+        finalist.filter(|_| self.has_most_members(|_| true))
+    }
+
+    /// Returns true if the absent nodes are not waited for any longer. They get `--replace-after` at a cold start, and if
+    /// nothing but their silence is wrong. They get no time in a running cluster if none is a voter, or if another voter is gone: the
+    /// outage has begun with that.
+    fn is_due(&self, finalist: &Survivor<'_>, absent: &BTreeSet<NodeId>) -> bool {
+        let wait = Duration::from_millis(self.map.settings.replace_after_ms.into());
+        let halves = finalist.parts[0].0.halves();
+        let lacks_voter = halves.iter().flat_map(BTreeMap::values).any(|it| absent.contains(it));
+        if !lacks_voter && !self.evidence.replicas.is_empty() {
+            true
+        } else if !self.running().any(|it| self.is_final(it) || self.can_retire(it)) {
+            self.evidence.folders.get(&finalist.node).is_some_and(|it| it.uptime >= wait)
+        } else {
+            halves.iter().any(|half| self.count(half, |it| self.is_final(it)) > 0)
+                || self.evidence.leaderless_for >= wait
+        }
+    }
+
+    /// The best of these copies of the current generation, if they have this share of its newest membership. It has every
+    /// committed entry, provided that each has all that its replica has acknowledged.
+    fn with_all_commits(
+        &self,
+        counts: impl Fn(&Held) -> bool,
+        share: Share,
+    ) -> Option<Survivor<'_>> {
+        let counts = |it: &Held| self.is_current(it) && counts(it);
+        let best = self.best(counts)?;
+        let (winner, halves) = (&best.parts[0].0.replica, best.parts[0].0.halves());
+        // The winner may be in an old copy of a folder.
+        let has_later_voters = |it: &Held| {
+            self.is_current(it)
+                && it.info.replica.position > winner.position
+                && it.info.halves() != halves
+        };
+        let is_complete = !halves.is_empty()
+            && !self.copies.iter().any(has_later_voters)
+            && halves.iter().all(|half| share.is_reached(self.count(half, counts), half.len()));
+        is_complete.then_some(best)
+    }
+
+    /// The number of voters that have such a copy with whole data, and no damaged one. Clones count once.
+    fn count(&self, voters: &BTreeMap<ReplicaId, NodeId>, counts: impl Fn(&Held) -> bool) -> usize {
+        let has_copy = |id: &&ReplicaId| {
+            let own = || self.copies.iter().filter(|it| it.info.replica.replica == **id);
+            own().all(|it| it.info.damage.is_none())
+                && own().any(|it| it.info.is_whole() && counts(it))
+        };
+        voters.keys().filter(has_copy).count()
+    }
+
+    // The survivor.
+
+    /// The node with the best of these copies. One with a failed disk may be unable to start a generation, so another one
+    /// is preferred if it has all commits.
+    fn survivor(&self, is_usable: impl Fn(&Held) -> bool) -> Option<Survivor<'_>> {
+        let best = self.best(&is_usable)?;
+        if !self.evidence.has_failed_disk(best.node) {
+            return Some(best);
+        }
+        let is_substitute = |it: &Held| {
+            let has_all_acknowledged =
+                it.info.file.is_none() || it.info.is_final || self.syncs_each();
+            is_usable(it) && has_all_acknowledged && !self.evidence.has_failed_disk(it.holder)
+        };
+        self.with_all_commits(is_substitute, Share::Half).or(Some(best))
+    }
+
+    fn best(&self, is_usable: impl Fn(&Held) -> bool) -> Option<Survivor<'_>> {
+        let usable = Vec::from_iter(self.copies.iter().filter(|it| is_usable(it)));
+        let ideal = best_copies(self.slots, usable.iter().map(|it| &it.info));
+        let holders = BTreeSet::from_iter(usable.iter().map(|it| it.holder));
+        let candidates = holders.into_iter().map(|node| {
+            let own = usable.iter().filter(|it| it.holder == node).map(|it| &it.info);
+            Survivor { node, parts: best_copies(self.slots, own) }
+        });
+        candidates.filter(|it| !it.parts.is_empty()).max_by_key(|Survivor { node, parts }| {
+            let as_good = parts.iter().flat_map(|(own, slots)| {
+                let equal = ideal.iter().filter(|(best, _)| best.rank() == own.rank());
+                equal.filter_map(|(_, best_slots)| best_slots.intersection(*slots))
+            });
+            let best_slots_count = as_good.map(SlotRange::len).sum();
+            let mut own = self.copies.iter().filter(|it| it.holder == *node);
+            let is_best_for_all_slots = best_slots_count == slots_count(&ideal);
+            Fitness {
+                is_best_for_all_slots,
+                slots_count: slots_count(parts),
+                has_no_damage: is_best_for_all_slots || own.all(|it| it.info.damage.is_none()),
+                best_slots_count,
+                can_write: !self.evidence.has_failed_disk(*node),
+                is_planned_leader: self.placement.leader_node() == Some(*node),
+                is_member: self.map.members.contains_key(node),
+                node: Reverse(*node),
+            }
+        })
+    }
+
+    /// A reason why even the best of all copies may lack commits, although nobody is absent.
+    fn doubt(&self, best: Option<&Survivor<'_>>) -> Option<Reason> {
+        let Evidence { accepts_damage, unwitnessed, promised_to, .. } = self.evidence;
+        let parts = best.map_or(&[][..], |it| &it.parts);
+        let damaged = self.copies.iter().filter_map(|it| Some((it, it.info.damage.clone()?)));
+        let needed = damaged.filter(|(it, _)| !accepts_damage && !self.is_covered(&it.info, parts));
+        let files = Vec::from_iter(needed.map(|(it, damage)| (it.holder, damage)));
+        if !files.is_empty() {
+            return Some(Reason::Damaged(files));
+        }
+        // The node with the promise may have created the next generation.
+        let voters = self.voters().chain(self.placement.nodes()).chain(*promised_to);
+        let unwitnessed = voters.filter(|node| unwitnessed.contains(node)).min();
+        unwitnessed.filter(|_| self.group == GroupId::Controller).map(Reason::Unwitnessed)
+    }
+
+    /// Returns true if the parts have all commits that a damaged copy may have had: they are of a later generation, or
+    /// every quorum of their voters includes one whose copy is intact.
+    fn is_covered(&self, damaged: &CopyInfo, parts: &[(&CopyInfo, SlotRange)]) -> bool {
+        let covers = |part: &CopyInfo| {
+            let is_intact = |half: &BTreeMap<_, _>| {
+                Share::Half.is_reached(self.count(half, |_| true), half.len())
+            };
+            part.replica.generation > damaged.replica.generation
+                || part.replica.generation == damaged.replica.generation
+                    && part.halves().iter().all(is_intact)
+        };
+        let shared = |slots: SlotRange| slots.intersection(damaged.slots).map_or(0, SlotRange::len);
+        let covered =
+            parts.iter().filter(|(part, _)| covers(part)).map(|&(_, slots)| shared(slots));
+        covered.sum::<u16>() == shared(self.slots)
+    }
+}
+
+fn slots_count(parts: &[(&CopyInfo, SlotRange)]) -> u16 {
+    parts.iter().map(|(_, slots)| slots.len()).sum()
+}

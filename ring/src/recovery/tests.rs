@@ -1,0 +1,3 @@
+mod in_memory;
+mod table;
+mod with_folders;

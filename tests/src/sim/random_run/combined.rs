@@ -1,0 +1,265 @@
+//! The random run for all features. Each seed combines the usual workload and faults with a mode of persistence or none,
+//! releases, eviction, reshapes, databases and `MOVE`. Between those faults, disks fail, and many nodes end while others
+//! join or leave. A [lasting fault](super::lasting) follows.
+//!
+//! The history must be linearizable in every mode. In `always`, its clients work through all outages. In the other modes
+//! they pause until their writes are saved, and only the [`Appenders`] and the [`Mover`] work through an outage. Without
+//! disks, all pause.
+
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{RngExt, SeedableRng};
+use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond, Snapshot};
+
+use super::schedule::{Combination, NODES_COUNT_MAX, Plan, Releases, random_duration};
+use super::{RandomRun, RandomRunResult, run_plan};
+use crate::sim::movers::Mover;
+use crate::sim::{Appenders, DiskFault, Outage, ProcessState};
+
+/// The promise of `everysec`.
+const LOSS_MAX: Duration = Duration::from_secs(2);
+
+const FAULTS: [DiskFault; 6] = [
+    DiskFault::Stalled,
+    DiskFault::ReadOnly,
+    DiskFault::Writes,
+    DiskFault::Syncs,
+    DiskFault::OneSync,
+    DiskFault::NewPartitionFiles,
+];
+
+/// The clients whose results are checked apart from the history.
+#[derive(Default)]
+pub(super) struct OutageClients {
+    appenders: Option<Appenders>,
+    mover: Option<Mover>,
+}
+
+impl OutageClients {
+    pub(super) fn set_paused(&self, is_paused: bool) {
+        self.appenders.iter().for_each(|it| it.set_paused(is_paused));
+        self.mover.iter().for_each(|it| it.set_paused(is_paused));
+    }
+
+    /// Permits an outage at the end of this period to lose its last writes.
+    pub(super) fn allow_loss(&self, from: Duration, to: Duration) {
+        self.appenders.iter().for_each(|it| it.allow_loss(from..=to));
+    }
+}
+
+/// Executes a run that combines all features.
+///
+/// # Panics
+/// As [`super::run_random`]; if a write is lost against the promise of the mode, or a file is damaged or never deleted; and
+/// if a healthy majority accepts no writes.
+#[must_use]
+pub fn run_combined(seed: u64) -> RandomRunResult {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mode =
+        [Some(Always), Some(EverySecond), Some(Always), Some(Snapshot), None][seed as usize % 5];
+    let plan = Plan::draw(&mut rng, seed).combined(mode, &mut rng);
+    run_plan(plan, rng, seed)
+}
+
+impl RandomRun {
+    /// Executes the faults of the plan, each followed by a fault of disks, an outage, or both.
+    pub(super) fn inject_combined_faults(&mut self, combination: Combination) {
+        self.repair_all();
+        self.start_outage_clients(combination);
+        if combination.releases == Releases::Upgrading {
+            self.cluster.install_latest();
+        }
+        self.begin_pauses_and_reshapes();
+        for fault in self.plan.faults.clone() {
+            self.change_memory_limit();
+            self.inject_fault(fault);
+            self.restart_exited_nodes();
+            match self.plan.persistence {
+                Some(_) if self.rng.random_range(0..4) == 0 => {
+                    self.disturb_disks();
+                    self.repair_disks();
+                }
+                Some(mode) => self.inject_outage(mode),
+                None => self.kill_majority_during_change(),
+            }
+        }
+        self.reshaper = None;
+        self.repair_all();
+        self.inject_lasting_fault();
+        self.repair_all();
+        let OutageClients { appenders, mover } = std::mem::take(&mut self.outage_clients);
+        mover.into_iter().for_each(|it| it.verify(&mut self.cluster));
+        if appenders.is_some_and(|it| !it.verify(&mut self.cluster).is_zero()) {
+            self.cluster.count("runs with a permitted loss");
+        }
+        if self.plan.persistence.is_some() {
+            self.cluster.wait_for_old_files_deleted();
+        }
+    }
+
+    fn start_outage_clients(&mut self, combination: Combination) {
+        self.cluster.count(&format!("runs with releases: {:?}", combination.releases));
+        // Otherwise their keys may be evicted or flushed.
+        if !self.plan.load.has_collections() {
+            return self.cluster.count("runs with outages and eviction or expiry");
+        }
+        self.outage_clients.appenders = Some(Appenders::start(&mut self.cluster));
+        if combination.has_moves {
+            self.outage_clients.mover = Some(Mover::start(&mut self.cluster));
+            self.cluster.count("runs with MOVE");
+        }
+    }
+
+    /// Pauses the clients of the history until an outage can lose none of their writes.
+    pub(super) fn make_history_durable(&mut self, mode: PersistenceMode) {
+        if mode != Always {
+            self.pause_clients();
+            if mode == Snapshot {
+                self.cluster.save_all()
+            } else {
+                self.cluster.wait(LOSS_MAX)
+            }
+            self.reshaper.iter().for_each(|reshaper| reshaper.set_active(true));
+            self.outage_clients.set_paused(false);
+        }
+    }
+
+    /// Lets a node join or leave, or neither. Returns the node that leaves, and the changes in progress.
+    fn begin_change(&mut self, may_leave: bool) -> (Option<usize>, Vec<&'static str>) {
+        let mut changes = Vec::from_iter(self.reshaper.as_ref().map(|_| "reshapes"));
+        changes.extend(self.outage_clients.mover.as_ref().map(|_| "moves"));
+        let node = self.random_node();
+        let leaving = match self.rng.random_range(0..4) {
+            0 if self.cluster.nodes_count() < NODES_COUNT_MAX => {
+                self.cluster.join();
+                changes.push("a join");
+                None
+            }
+            1 | 2 if may_leave && self.cluster.process_state(node) == ProcessState::Member => {
+                self.cluster.leave(node);
+                changes.push("a leave");
+                Some(node)
+            }
+            _ => None,
+        };
+        (leaving, changes)
+    }
+
+    fn count_overlaps(&mut self, event: &str, changes: &[&str]) {
+        changes.iter().for_each(|change| self.cluster.count(&format!("{event} during {change}")));
+    }
+
+    /// Without disks, one replica of each partition must remain.
+    fn kill_majority_during_change(&mut self) {
+        self.pause_clients();
+        self.reshaper.iter().for_each(|reshaper| reshaper.set_active(true));
+        let (_, changes) = self.begin_change(self.cluster.nodes_count() > 3);
+        self.wait_random(300);
+        self.count_overlaps("a lost majority", &changes);
+        self.kill_two();
+    }
+
+    fn inject_outage(&mut self, mode: PersistenceMode) {
+        self.make_history_durable(mode);
+        let saved_at = self.cluster.elapsed();
+        let has_faults = self.rng.random_range(0..3) == 0;
+        if has_faults {
+            self.disturb_disks()
+        } else {
+            self.wait_random(4000)
+        }
+        let (leaving, mut changes) = self.begin_change(true);
+        changes.extend(has_faults.then_some("faults of disks"));
+        for round in 0..self.rng.random_range(1..=3) {
+            let mut nodes = if round == 0 && mode != Always || self.rng.random() {
+                self.cluster.nodes()
+            } else {
+                self.random_nodes()
+            };
+            if nodes.len() > 1 && self.rng.random_range(0..4) > 0 {
+                nodes.retain(|&node| Some(node) != leaving);
+            }
+            let operations_count_max = if round == 0 && leaving.is_some() { 10 } else { 200 };
+            let at = self.end_at_random_operation(&nodes, operations_count_max);
+            self.count_overlaps("an outage", &std::mem::replace(&mut changes, vec!["a recovery"]));
+            match mode {
+                // A failed disk loses the last writes before the rejections, however long these have lasted. A later
+                // round can lose the writes that a kill has left in the page cache, but these are in its period.
+                EverySecond if !has_faults => self.outage_clients.allow_loss(at - LOSS_MAX, at),
+                EverySecond | Snapshot => self.outage_clients.allow_loss(saved_at, at),
+                _ => {}
+            }
+            self.cluster.assert_intact_folders();
+            self.repair_disks();
+            nodes.shuffle(&mut self.rng);
+            for node in nodes {
+                // Sometimes so late that a majority of the folders continues without it.
+                let ms_max = if self.rng.random_range(0..8) == 0 { 15_000 } else { 500 };
+                self.wait_random(ms_max);
+                self.cluster.restart(node);
+            }
+        }
+        self.cluster.heal();
+        self.faults_ended_at = self.cluster.elapsed();
+        self.reshaper.iter().for_each(|reshaper| reshaper.set_active(false));
+        // Each relapse doubles the time for which a node counts as slow.
+        self.cluster.disarm_pauses();
+        self.await_recovery();
+        if let Some(point) = self.plan.pause_point {
+            self.cluster.arm_pauses(point, self.rng.random());
+        }
+    }
+
+    /// Returns the time of the outage.
+    fn end_at_random_operation(&mut self, nodes: &[usize], operations_count_max: u64) -> Duration {
+        let outage = if self.rng.random_range(0..4) == 0 { Outage::Kill } else { Outage::PowerCut };
+        self.cluster.plan_outage(
+            nodes,
+            outage,
+            self.rng.random_range(0..operations_count_max) * nodes.len() as u64,
+        );
+        let latest = self.cluster.elapsed() + Duration::from_secs(6);
+        self.cluster.wait_for_outage(|cluster| cluster.elapsed() >= latest);
+        let part = if nodes.len() == self.cluster.nodes_count() { "all" } else { "some" };
+        self.cluster.count(&format!("{outage:?} of {part} nodes"));
+        self.cluster.outage_time()
+    }
+
+    /// Begins faults on some disks, and keeps them for a while.
+    fn disturb_disks(&mut self) {
+        for node in self.random_nodes() {
+            let disk = self.cluster.disk(node);
+            let name = match self.rng.random_range(0..5) {
+                0 => {
+                    disk.slow_down(random_duration(&mut self.rng, 1000));
+                    "Slow".to_owned()
+                }
+                1 => {
+                    disk.set_free_bytes(self.rng.random_range(0..20_000));
+                    "Full".to_owned()
+                }
+                _ => {
+                    let fault = *FAULTS.choose(&mut self.rng).expect("there are some");
+                    disk.fail(fault);
+                    format!("{fault:?}")
+                }
+            };
+            self.cluster.record_event(format!("disk of n{node}: {name}"));
+            self.cluster.count(&format!("disk: {name}"));
+        }
+        self.wait_random(5000);
+    }
+
+    pub(super) fn repair_disks(&mut self) {
+        self.cluster.record_event("all disks work".to_owned());
+        self.cluster.nodes().into_iter().for_each(|node| self.cluster.disk(node).repair());
+    }
+
+    fn random_nodes(&mut self) -> Vec<usize> {
+        let mut nodes = self.cluster.nodes();
+        nodes.shuffle(&mut self.rng);
+        nodes.split_off(self.rng.random_range(0..nodes.len()))
+    }
+}

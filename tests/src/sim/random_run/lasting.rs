@@ -1,0 +1,183 @@
+//! Progress with a lasting fault: one node stays dead, cut off, or with a failed disk, and something else happens to the
+//! others. They must then accept writes, unless the table of failures in `docs/recovery.md` says that they may wait.
+//!
+//! [`must_serve`] is a copy of that table, and does not ask the product. TigerBeetle, "Simulation Testing For Liveness", 2023.
+
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+use scatterhoard_check::history::Action;
+use scatterhoard_ring::PersistenceMode::{self, Always};
+
+use super::RandomRun;
+use super::workload::{KEYS, Phase};
+use crate::sim::{DiskFault, Outage, Port, ProcessState, SimDisk};
+
+/// The fault that stays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Lasting {
+    Dead,
+    CutOff,
+    HangingDisk,
+    FullDisk,
+    /// The disk has room only for its small files.
+    NearlyFullDisk,
+}
+
+/// The event that follows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Next {
+    Nothing,
+    RestartOfOne,
+    RestartOfOthers,
+    /// Also the node with the fault, if it can start.
+    RestartOfAll,
+}
+
+/// Returns true if the healthy nodes must accept writes without an operator.
+fn must_serve(
+    lasting: Lasting,
+    next: Next,
+    outage: Outage,
+    mode: Option<PersistenceMode>,
+    version: u64,
+) -> bool {
+    let is_absent = matches!(lasting, Lasting::Dead | Lasting::CutOff);
+    match next {
+        Next::Nothing => true,
+        Next::RestartOfAll if lasting == Lasting::NearlyFullDisk => version >= 3,
+        _ if version < 3 => is_absent && mode == Some(Always) && next != Next::RestartOfOne,
+        _ if is_absent => mode == Some(Always) || outage == Outage::Stop,
+        _ => true,
+    }
+}
+
+impl RandomRun {
+    /// Begins and ends with a stable cluster.
+    pub(super) fn inject_lasting_fault(&mut self) {
+        use Lasting::{CutOff, Dead, FullDisk, HangingDisk, NearlyFullDisk};
+        use Next::{Nothing, RestartOfAll, RestartOfOne, RestartOfOthers};
+        let mode = self.plan.persistence;
+        if mode == Some(Always) && self.rng.random_range(0..4) == 0 {
+            return self.lose_disk_after_start();
+        }
+        let (faults, events): (&[_], &[_]) = match mode {
+            Some(_) => (
+                &[Dead, Dead, CutOff, HangingDisk, FullDisk, NearlyFullDisk],
+                &[Nothing, RestartOfOne, RestartOfOne, RestartOfOthers, RestartOfAll],
+            ),
+            // A restart would be the loss of a second replica.
+            None => (&[Dead, CutOff], &[Nothing]),
+        };
+        let lasting = *faults.choose(&mut self.rng).expect("there are some");
+        let next = *events.choose(&mut self.rng).expect("there are some");
+        let outage = *[Outage::Stop, Outage::Kill, Outage::PowerCut]
+            .choose(&mut self.rng)
+            .expect("there are some");
+        mode.into_iter().for_each(|mode| self.make_history_durable(mode));
+        let (saved_at, (_, version)) = (self.cluster.elapsed(), self.cluster.versions(1));
+
+        let broken = self.random_node();
+        self.begin_lasting_fault(broken, lasting);
+        let ms_max = if self.rng.random() { 1000 } else { 8000 };
+        self.wait_random(ms_max);
+        let healthy = self.random_other_node(broken);
+        let mut restarted = self.cluster.nodes();
+        restarted.retain(|&node| match next {
+            Nothing => false,
+            RestartOfOne => node == healthy,
+            RestartOfOthers | RestartOfAll => {
+                node != broken || next == RestartOfAll && lasting == NearlyFullDisk
+            }
+        });
+        self.cluster.end_processes(&restarted, outage);
+        if mode != Some(Always)
+            && next != Nothing
+            && (outage != Outage::Stop || restarted.contains(&broken))
+        {
+            self.outage_clients.allow_loss(saved_at, self.cluster.elapsed());
+        }
+        for node in restarted {
+            self.wait_random(500);
+            self.cluster.restart(node);
+        }
+
+        if must_serve(lasting, next, outage, mode, version) {
+            self.write_through(healthy, version);
+            self.cluster.count(&format!("served with {lasting:?} and {next:?}"));
+        } else {
+            self.wait_random(10_000);
+            self.cluster.count("lasting faults that may wait");
+        }
+        if mode.is_some() {
+            self.repair_disks();
+        }
+        if lasting == Dead {
+            self.cluster.restart(broken);
+        }
+        self.cluster.heal();
+        self.faults_ended_at = self.cluster.elapsed();
+        self.await_recovery();
+    }
+
+    fn begin_lasting_fault(&mut self, broken: usize, lasting: Lasting) {
+        use Lasting::{CutOff, Dead, FullDisk, HangingDisk, NearlyFullDisk};
+        self.cluster.record_event(format!("n{broken} stays {lasting:?}"));
+        match lasting {
+            Dead => self.cluster.crash(broken),
+            CutOff => self.cluster.isolate(broken),
+            HangingDisk => self.cluster.disk(broken).fail(DiskFault::Stalled),
+            FullDisk => self.cluster.disk(broken).set_free_bytes(0),
+            NearlyFullDisk => self.cluster.disk(broken).fail(DiskFault::NewPartitionFiles),
+        }
+    }
+
+    /// Checks that a node accepts writes to all partitions, and to a new database.
+    fn write_through(&mut self, node: usize, version: u64) {
+        self.cluster.wait_until("a healthy node joins", |it| {
+            it.process_state(node) == ProcessState::Member
+        });
+        for key in KEYS {
+            let action = Action::set(format!("{{{key}}} lasting"), "served".to_owned());
+            self.cluster.wait_until("a healthy majority accepts writes", |cluster| {
+                cluster.execute_on(node, Port::AnyKey, action.clone()).is_acked()
+            });
+        }
+        // The controller of an earlier version does not know of failed disks.
+        if version >= 3 {
+            self.cluster.wait_until("a healthy majority creates a database", |cluster| {
+                cluster.send_once(node, "SELECT 5\nSET new 1") == "OK\nOK"
+            });
+        }
+    }
+
+    /// Restarts all nodes, and destroys the disk of the first that acknowledges a write. `always` must keep that write.
+    fn lose_disk_after_start(&mut self) {
+        let nodes = self.cluster.nodes();
+        self.cluster.end_processes(&nodes, Outage::PowerCut);
+        nodes.iter().for_each(|&node| self.cluster.restart(node));
+        self.shared.phase.set(Phase::Running);
+        let mut writer = None;
+        self.cluster.wait_until("a write is acknowledged", |cluster| {
+            let key = KEYS[0];
+            let is_acked =
+                cluster.execute(Action::set(key, format!("{:?}", cluster.elapsed()))).is_acked();
+            writer = is_acked.then(|| cluster.leader_of(key));
+            is_acked
+        });
+        let lost = writer.expect("it has acknowledged");
+        self.cluster.crash(lost);
+        self.cluster.mount(lost, Some(SimDisk::new(self.rng.random())));
+        self.cluster.count("disks lost soon after a start");
+        self.cluster.wait(Duration::from_secs(10));
+        let other = self.random_other_node(lost);
+        // It is rejected if the cluster has removed that node by itself.
+        let _optional = self.cluster.confirm_ended(other, &format!("n{lost}"));
+        let (_, version) = self.cluster.versions(other);
+        self.write_through(other, version);
+        self.cluster.restart(lost);
+        self.faults_ended_at = self.cluster.elapsed();
+        self.await_recovery();
+    }
+}

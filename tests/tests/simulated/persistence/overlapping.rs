@@ -1,0 +1,200 @@
+//! Faults that coincide: the healthy majority serves, and nothing is lost.
+
+use scatterhoard_check::failure::Failure::{Durability, Liveness};
+use scatterhoard_ring::ClusterVersion;
+use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
+use scatterhoard_tests::sim::DiskFault::{NewPartitionFiles, Stalled};
+use scatterhoard_tests::sim::Outage::{Kill, PowerCut, Stop};
+use scatterhoard_tests::sim::{Port, ProcessState, SimDisk};
+
+use super::{ALL, MODES, SECOND, Scenario, builder, fill, sample, seed, send};
+
+#[test]
+fn two_nodes_serve_if_one_is_restarted_while_the_third_is_dead() {
+    for (mode, outage) in [(Always, PowerCut), (EverySecond, Stop), (Snapshot, Stop)] {
+        // Longer than any wait of the test: nothing depends on the removal of the dead node.
+        let mut it =
+            Scenario::with(builder(3, mode).replace_after(600 * SECOND).build(seed()), mode);
+        it.cluster.crash(1);
+        for node in [2, 3] {
+            it.appenders.wait_for_progress(&mut it.cluster);
+            it.cluster.end_processes(&[node], outage);
+            it.start(&[node]);
+            it.appenders.verify(&mut it.cluster);
+        }
+        it.start(&[1]);
+        it.verify();
+        it.cluster.wait_for_old_files_deleted();
+    }
+}
+
+#[test]
+fn a_crash_beside_an_absent_node_waits_in_everysec_and_retires_nothing() {
+    let mut it = Scenario::with(
+        builder(3, EverySecond).replace_after(60 * SECOND).build(seed()),
+        EverySecond,
+    );
+    it.cluster.isolate(1);
+    it.cluster.wait(2 * SECOND);
+    it.cluster.end_processes(&[2], Kill);
+    it.start(&[2]);
+    it.assert_waits(3, "waits for n1");
+    it.cluster.heal();
+    it.verify();
+    assert_eq!(it.cluster.counts().get("partition generations created"), 0);
+}
+
+#[test]
+fn no_replica_retires_before_cluster_version_3() {
+    let builder = builder(3, Always).replace_after(60 * SECOND).version_max(ClusterVersion::new(2));
+    let mut it = Scenario::with(builder.build(seed()), Always);
+    it.cluster.crash(1);
+    it.end(&[2], Stop);
+    assert!(it.cluster.disk(2).names("final").is_empty());
+    it.start(&[2]);
+    it.assert_waits(3, "waits for n1");
+    it.start(&[1]);
+    it.verify();
+}
+
+#[test]
+fn a_restarted_node_that_cannot_reach_the_leader_does_not_end_a_working_quorum() {
+    let mut it =
+        Scenario::with(builder(3, Always).replace_after(60 * SECOND).build(seed()), Always);
+    let leader = it.cluster.controller_leader();
+    let node = leader % 3 + 1;
+    it.end(&[node], Kill);
+    it.cluster.split(&[node], &[leader]);
+    it.start(&[node]);
+    it.cluster.wait(20 * SECOND);
+    it.cluster.heal();
+    it.verify();
+    assert_eq!(it.cluster.counts().get("controller generations created"), 0);
+}
+
+#[test]
+fn a_recovery_is_continued_by_others_if_the_restarted_node_ends_after_a_retirement() {
+    let builder = builder(3, EverySecond).replace_after(600 * SECOND);
+    let mut it = Scenario::with(builder.build(seed()), EverySecond);
+    it.cluster.isolate(1);
+    it.appenders.wait_for_progress(&mut it.cluster);
+    it.end(&[2], Stop);
+    it.start(&[2]);
+    let disk = it.cluster.disk(3);
+    it.cluster.wait_until("a replica of n3 has retired", |_| !disk.names("final").is_empty());
+    it.cluster.crash(2);
+    it.cluster.heal();
+    it.appenders.verify(&mut it.cluster);
+    it.start(&[2]);
+    it.verify();
+}
+
+#[test]
+fn one_of_two_replicas_continues_a_partition_after_a_time() {
+    let mut it = Scenario::with(builder(3, EverySecond).replicas(2).build(seed()), EverySecond);
+    let node = it.cluster.leader_of("a");
+    it.cluster.isolate(node);
+    it.cluster.wait(4 * SECOND);
+    assert_eq!(it.cluster.counts().get("partition generations created"), 0);
+    it.appenders.verify(&mut it.cluster);
+}
+
+#[test]
+fn a_disk_without_room_for_new_files_stops_no_start_and_no_new_database() {
+    for mode in sample(MODES) {
+        let mut it = Scenario::with(builder(3, mode).replicas_min(2).build(seed()), mode);
+        it.end(&ALL, Stop);
+        it.cluster.disk(3).fail(NewPartitionFiles);
+        it.start(&ALL);
+        it.appenders.verify(&mut it.cluster);
+        for database in 2..8 {
+            let commands = format!("SELECT {database}\nSET a 1");
+            it.cluster.wait_until("a database opens", |it| send(it, 1, &commands) == "OK\nOK");
+        }
+        it.cluster.disk(3).repair();
+        it.verify();
+    }
+}
+
+#[test]
+fn in_the_mode_always_the_first_write_after_a_start_is_on_two_disks() {
+    let mut it = Scenario::new(3, Always);
+    it.end(&ALL, Stop);
+    ALL.into_iter().for_each(|node| it.cluster.disk(node).slow_down(SECOND / 10));
+    it.start(&ALL);
+    it.cluster.wait_until("a write is acknowledged", |it| it.set("first", "kept").is_acked());
+    let lost = it.cluster.leader_of("first");
+    it.cluster.crash(lost);
+    it.cluster.mount(lost, Some(SimDisk::new(seed())));
+    it.cluster.wait(10 * SECOND);
+    let _is_removed_already = it.cluster.confirm_ended(lost % 3 + 1, &format!("n{lost}"));
+    it.appenders.verify(&mut it.cluster);
+    assert_eq!(it.cluster.get("first").as_deref(), Some("kept"), "{Durability}");
+}
+
+#[test]
+fn nodes_start_at_each_others_addresses() {
+    let mut it = Scenario::new(3, EverySecond);
+    it.end(&ALL, Stop);
+    it.cluster.swap_names_and_disks(1, 2);
+    it.start(&ALL);
+    it.appenders.verify(&mut it.cluster);
+    it.cluster.wait_until("all are ready", |it| ALL.into_iter().all(|node| it.is_node_ready(node)));
+}
+
+#[test]
+fn two_nodes_serve_if_one_is_restarted_while_the_disk_of_the_third_hangs() {
+    for mode in [EverySecond, Always] {
+        let mut it = Scenario::new(3, mode);
+        it.cluster.disk(1).fail(Stalled);
+        it.cluster.wait(6 * SECOND);
+        assert!(!it.cluster.is_stable());
+        let summary = it.cluster.summary_of(3);
+        assert!(
+            summary.contains("folder of n1") && summary.contains("The next failure"),
+            "{summary}"
+        );
+        it.cluster.end_processes(&[2], PowerCut);
+        it.start(&[2]);
+        it.cluster.wait_until("n2 joins", |it| it.process_state(2) == ProcessState::Member);
+        it.cluster.wait(5 * SECOND);
+        it.appenders.verify(&mut it.cluster);
+        it.cluster.disk(1).repair();
+        it.verify();
+    }
+}
+
+#[test]
+fn a_node_that_is_asked_to_leave_stays_while_it_has_the_only_copy() {
+    let mut it = Scenario::with(builder(2, Always).replicas(1).build(seed()), Always);
+    fill(&mut it.cluster, 0);
+    it.cluster.disk(2).fail(NewPartitionFiles);
+    it.cluster.request_leave_by_http(1).unwrap();
+    it.cluster.wait(30 * SECOND);
+    assert_eq!(it.cluster.process_state(1), ProcessState::Member, "{Liveness} it has left");
+    assert_eq!(it.cluster.members_known_to(2), 2);
+    it.cluster.disk(2).repair();
+    it.cluster.wait_until("n1 leaves", |it| it.process_state(1) == ProcessState::Left);
+    it.verify();
+}
+
+#[test]
+fn waitaof_does_not_confirm_a_write_from_before_a_recovery() {
+    let mut cluster =
+        builder(4, EverySecond).partitions(1).replace_after(60 * SECOND).build(seed());
+    let voters = Vec::from_iter(cluster.voters_of("k").into_iter().map(|(node, _)| node));
+    let other = cluster.nodes().into_iter().find(|node| !voters.contains(node)).unwrap();
+    let [writer, idle] = [(); 2].map(|()| cluster.open_connection(other, Port::AnyKey));
+    assert_eq!(cluster.send_command(&idle, "SET early 1\nWAITAOF 1 2 0"), "OK\n[1 2]");
+    voters.iter().for_each(|&node| cluster.disk(node).fail(Stalled));
+    assert_eq!(cluster.send_command(&writer, "SET k lost"), "OK");
+    cluster.end_processes(&voters, PowerCut);
+    voters.iter().for_each(|&node| cluster.disk(node).repair());
+    voters.iter().for_each(|&node| cluster.restart(node));
+    cluster.wait_stable();
+    let replies = cluster.send_command(&writer, "GET k\nSET l 1\nWAITAOF 1 2 0\nWAITAOF 1 2 0");
+    assert_eq!(replies, "nil\nOK\n[0 0]\n[0 0]", "{Durability}");
+    for connection in [writer, idle] {
+        assert_eq!(cluster.send_command(&connection, "SET k again\nWAITAOF 1 2 0"), "OK\n[1 2]");
+    }
+}
