@@ -1,3 +1,4 @@
 mod in_memory;
+mod model;
 mod table;
 mod with_folders;

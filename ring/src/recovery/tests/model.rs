@@ -1,0 +1,123 @@
+//! A search through all orders of a few faults and of the steps of a cluster: four machines, one partition, one write.
+//!
+//! [`decide`], [`plan`] and the changes of the map are the real ones. The controller never fails, and a commit of Raft is one
+//! step of any quorum. One machine is slow: it joins and gets maps late, loads for long, misses entries, and its answers may be old
+//! or lost.
+//!
+//! Each single fault and some pairs are searched. `MODEL_FAULTS=2` searches all sets of that many faults.
+
+mod world;
+
+use std::collections::{HashMap, VecDeque};
+
+use self::world::{Fault, Rules, Step, Violation, World};
+use crate::PersistenceMode::{self, Always, EverySecond, Off};
+
+/// Returns the number of states, or the shortest way to a violation.
+fn search(
+    mode: PersistenceMode,
+    rules: Rules,
+    faults: &[Fault],
+) -> Result<usize, (Violation, Vec<Step>)> {
+    let mut world = World::new(mode, rules, faults);
+    let mut states = world.first_states();
+    let mut numbers: HashMap<_, _> = states.iter().copied().zip(0..).collect();
+    let mut reached_by: Vec<Option<(usize, Step)>> = vec![None; states.len()];
+    let mut repaired_from = vec![Vec::new(); states.len()];
+    let way_to = |reached_by: &[Option<(usize, Step)>], number: usize| {
+        let steps = std::iter::successors(reached_by[number], |&(before, _)| reached_by[before]);
+        steps.map(|(_, step)| step).collect::<Vec<_>>().into_iter().rev().collect()
+    };
+    let mut number = 0;
+    while let Some(&state) = states.get(number) {
+        world.check(&state).map_err(|it| (it, way_to(&reached_by, number)))?;
+        for (step, next) in world.successors(&state) {
+            let next_number = *numbers.entry(next).or_insert_with(|| {
+                states.push(next);
+                reached_by.push(Some((number, step)));
+                repaired_from.push(Vec::new());
+                states.len() - 1
+            });
+            if !matches!(step, Step::Fault(..)) {
+                repaired_from[next_number].push(number);
+            }
+        }
+        number += 1;
+    }
+
+    let mut can_serve = Vec::from_iter(states.iter().map(|it| world.serves(it)));
+    let mut open = VecDeque::from_iter((0..states.len()).filter(|&it| can_serve[it]));
+    while let Some(number) = open.pop_front() {
+        let earlier = repaired_from[number].iter().copied();
+        open.extend(earlier.filter(|&it| !std::mem::replace(&mut can_serve[it], true)));
+    }
+    match (0..states.len()).find(|&it| !can_serve[it] && world.must_serve(&states[it])) {
+        Some(stuck) => Err((Violation::NeverServes, way_to(&reached_by, stuck))),
+        None => Ok(states.len()),
+    }
+}
+
+fn assert_safe(mode: PersistenceMode, rules: Rules, faults: &[Fault]) {
+    match search(mode, rules, faults) {
+        Ok(count) => println!("{mode}, {faults:?}: {count} states"),
+        Err((violation, steps)) => panic!("{mode}, {rules:?}: {violation:?} after {steps:#?}"),
+    }
+}
+
+/// All sets of this many faults, with repetition.
+fn sets(kinds: &[Fault], count: usize) -> Vec<Vec<Fault>> {
+    let Some(rest) = count.checked_sub(1) else { return vec![Vec::new()] };
+    let with_first = |first: usize| {
+        sets(&kinds[first..], rest).into_iter().map(move |it| [&[kinds[first]], &it[..]].concat())
+    };
+    (0..kinds.len()).flat_map(with_first).collect()
+}
+
+fn assert_all_sets_safe(mode: PersistenceMode) {
+    let count = std::env::var("MODEL_FAULTS").map_or(1, |it| it.parse().expect("a number"));
+    for faults in sets(&Fault::ALL, count) {
+        assert_safe(mode, Rules::CURRENT, &faults);
+    }
+}
+
+/// Checks that the faults are safe, and that the search finds the violation with these wrong rules.
+fn assert_rule_needed(mode: PersistenceMode, wrong: Rules, faults: &[Fault], expected: Violation) {
+    assert_eq!(search(mode, wrong, faults).map_err(|(violation, _)| violation), Err(expected));
+    assert_safe(mode, Rules::CURRENT, faults);
+}
+
+#[test]
+fn no_order_of_faults_loses_a_write_in_the_mode_always() {
+    assert_all_sets_safe(Always);
+}
+
+#[test]
+fn no_order_of_faults_loses_a_write_that_a_file_has() {
+    assert_all_sets_safe(EverySecond);
+}
+
+#[test]
+fn no_order_of_faults_loses_a_write_that_a_replica_has() {
+    assert_all_sets_safe(Off);
+}
+
+#[test]
+fn a_survivor_that_leaves_keeps_its_generation() {
+    let wrong = Rules { keeps_initial_replica: false, ..Rules::CURRENT };
+    let faults = [Fault::RestartTwo, Fault::Leave];
+    assert_rule_needed(EverySecond, wrong, &faults, Violation::ReplacedGenerationCommits);
+    assert_safe(EverySecond, Rules { retires: false, ..Rules::CURRENT }, &faults);
+}
+
+#[test]
+fn a_restarted_node_and_a_running_one_serve_without_the_third() {
+    let wrong = Rules { retires: false, ..Rules::CURRENT };
+    assert_rule_needed(Always, wrong, &[Fault::Kill, Fault::Restart], Violation::NeverServes);
+}
+
+#[test]
+fn a_disk_that_is_lost_after_a_recovery_has_no_only_copy() {
+    let wrong = Rules { awaits_voters: false, ..Rules::CURRENT };
+    let faults = [Fault::RestartTwo, Fault::LoseDisk];
+    assert_rule_needed(Always, wrong, &faults, Violation::WriteInNoCopy);
+}

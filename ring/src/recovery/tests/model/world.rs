@@ -1,0 +1,687 @@
+//! The states of the model, and their successors.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::fixture::{
+    apply_change, cluster_map, member, node, partition, report, set_placement, try_apply_change,
+};
+use crate::recovery::*;
+use crate::{
+    ClusterVersion, LeaderReport, LeaderReports, MapChange, Member, MemberState, Observed,
+    PartitionId, Versions, plan,
+};
+
+const MACHINES: [usize; 4] = [0, 1, 2, 3];
+const ID: PartitionId = PartitionId::new(0);
+const GROUP: GroupId = GroupId::Partition(ID);
+
+/// The rules that can be turned off, to show that the search needs each.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rules {
+    pub(super) keeps_initial_replica: bool,
+    /// False: cluster version 2.
+    pub(super) retires: bool,
+    pub(super) awaits_voters: bool,
+}
+
+impl Rules {
+    pub(super) const CURRENT: Self =
+        Self { keeps_initial_replica: true, retires: true, awaits_voters: true };
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// `kill -9` and a new process.
+    Restart,
+    /// The same for two of the first replicas at once.
+    RestartTwo,
+    CleanRestart,
+    /// The machine stays down.
+    Kill,
+    /// The machine is destroyed, and an operator confirms that.
+    LoseDisk,
+    Leave,
+    /// The controller removes a member that it cannot reach, but that runs.
+    Remove,
+}
+
+impl Fault {
+    pub(super) const ALL: [Self; 7] = [
+        Self::Restart,
+        Self::RestartTwo,
+        Self::CleanRestart,
+        Self::Kill,
+        Self::LoseDisk,
+        Self::Leave,
+        Self::Remove,
+    ];
+}
+
+/// A step, with the machine that takes it, or the bits of a quorum.
+#[derive(Clone, Copy, Debug)]
+#[expect(dead_code, reason = "the fields are printed")]
+pub(super) enum Step {
+    Fault(Fault, usize),
+    SlowJoins,
+    Plan,
+    SlowGetsMap,
+    SlowHasLoaded,
+    SlowAnswers,
+    Waits,
+    Retire(usize),
+    Recover(NodeId),
+    Write(u8),
+    Reconfigure(u8),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Violation {
+    ReplacedGenerationCommits,
+    LeaderLacksWrite,
+    WriteInNoCopy,
+    NeverServes,
+}
+
+/// The index of a value in a list of the [`World`].
+type Number = u32;
+
+/// The content of a log. The first fields count most.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct Data {
+    generation: Generation,
+    index: u8,
+    has_write: bool,
+    membership: Number,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Phase {
+    Loading,
+    Running,
+    Retired,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Open {
+    id: ReplicaId,
+    generation: Generation,
+    phase: Phase,
+    data: Option<Data>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct File {
+    id: ReplicaId,
+    writer: NodeId,
+    data: Data,
+    is_final: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Health {
+    Up,
+    Down,
+    Destroyed,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+struct Machine {
+    /// The last digit is that of the machine, the others count its restarts.
+    process: NodeId,
+    health: Health,
+    map: Number,
+    replica: Option<Open>,
+    file: Option<File>,
+}
+
+impl Machine {
+    /// All processes that it has run.
+    fn processes(self) -> impl Iterator<Item = NodeId> {
+        (self.process.number() % 10..=self.process.number()).step_by(10).map(node)
+    }
+
+    fn running(self) -> Option<Open> {
+        self.replica.filter(|it| it.phase == Phase::Running)
+    }
+
+    fn data(self) -> impl Iterator<Item = Data> {
+        self.replica.and_then(|it| it.data).into_iter().chain(self.file.map(|it| it.data))
+    }
+
+    fn sync(&mut self, is_final: bool) {
+        if let Some(Open { id, phase: Phase::Running, data: Some(data), .. }) = self.replica {
+            self.file = Some(File { id, writer: self.process, data, is_final });
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Write {
+    Unsent,
+    Acknowledged,
+    /// All copies with it were lost, as the mode allows.
+    Gone,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct State {
+    map: Number,
+    machines: [Machine; 4],
+    slow: usize,
+    /// The slow machine when it answered a collection for this map.
+    old_answer: Option<Machine>,
+    write: Write,
+    faults_done_bits: u8,
+    /// True if a machine has failed while the partition had fewer than three voters.
+    has_failed_early: bool,
+}
+
+pub(super) struct World {
+    mode: PersistenceMode,
+    rules: Rules,
+    faults: Vec<Fault>,
+    maps: Vec<Rc<ClusterMap>>,
+    map_numbers: HashMap<String, Number>,
+    changed: HashMap<(Number, String), Option<Number>>,
+    planned: HashMap<(Number, Option<Number>, u8), Number>,
+    memberships: Vec<Configuration>,
+}
+
+impl World {
+    pub(super) fn new(mode: PersistenceMode, rules: Rules, faults: &[Fault]) -> Self {
+        Self {
+            mode,
+            rules,
+            faults: faults.to_vec(),
+            maps: Vec::new(),
+            map_numbers: HashMap::new(),
+            changed: HashMap::new(),
+            planned: HashMap::new(),
+            memberships: Vec::new(),
+        }
+    }
+
+    /// Three settled replicas and a spare machine. The slow one is the planned leader, a follower, or the spare one.
+    pub(super) fn first_states(&mut self) -> Vec<State> {
+        let mut map = cluster_map(4, 1);
+        map.members.values_mut().for_each(|it| *it = process(it.node));
+        map.versions = Versions::at(ClusterVersion::new(if self.rules.retires { 3 } else { 2 }));
+        apply_change(&mut map, set_placement(GroupId::Controller, &[1, 2, 3], None));
+        apply_change(&mut map, set_placement(partition(0), &[1, 2, 3], Some(1)));
+        let placement = map.partitions[&ID].placement.clone();
+        let membership = self.membership(&placement, |_| true);
+        let generation = Generation::new(1);
+        let data = Some(Data { generation, index: 1, has_write: false, membership });
+        let map = self.number_of(map.with_persistence(self.mode).unwrap());
+        let machines = [1, 2, 3, 4].map(node).map(|process| {
+            let open = |id| Open { id, generation, phase: Phase::Running, data };
+            let replica = placement.replica_on(process).map(open);
+            let mut machine = Machine { process, health: Health::Up, map, replica, file: None };
+            self.save(&mut machine, false);
+            machine
+        });
+        let state = |slow| State {
+            map,
+            machines,
+            slow,
+            old_answer: None,
+            write: Write::Unsent,
+            faults_done_bits: 0,
+            has_failed_early: false,
+        };
+        [0, 2, 3].map(state).into()
+    }
+
+    pub(super) fn check(&self, state: &State) -> Result<(), Violation> {
+        for (_, leader) in self.quorums(state) {
+            if leader.generation < self.map(state.map).partitions[&ID].generation {
+                return Err(Violation::ReplacedGenerationCommits);
+            } else if state.write == Write::Acknowledged && !leader.has_write {
+                return Err(Violation::LeaderLacksWrite);
+            }
+        }
+        let destroyed = state.machines.iter().filter(|it| it.health == Health::Destroyed);
+        let keeps_all = self.mode == PersistenceMode::Always && destroyed.count() <= 1;
+        if keeps_all && state.write == Write::Gone { Err(Violation::WriteInNoCopy) } else { Ok(()) }
+    }
+
+    pub(super) fn serves(&self, state: &State) -> bool {
+        self.quorums(state).iter().any(|(_, leader)| self.accepts_writes(state, *leader))
+    }
+
+    /// Returns true if the manual promises that the partition continues by itself.
+    pub(super) fn must_serve(&self, state: &State) -> bool {
+        let has = |fault| self.faults.contains(&fault);
+        let down_count = state.machines.iter().filter(|it| it.health == Health::Down).count();
+        let has_final_files = self.mode == PersistenceMode::Always
+            || self.mode != PersistenceMode::Off && !has(Fault::Restart) && !has(Fault::RestartTwo);
+        let survivor = self.map(state.map).recovering_replica(GROUP).map(|it| it.node);
+        let is_survivor = |it: &Machine| it.health == Health::Down && Some(it.process) == survivor;
+        !has(Fault::Remove)
+            && !state.machines.iter().any(is_survivor)
+            && (down_count == 0
+                || down_count == 1
+                    && has_final_files
+                    && !has(Fault::LoseDisk)
+                    && !state.has_failed_early)
+    }
+
+    pub(super) fn successors(&mut self, state: &State) -> Vec<(Step, State)> {
+        let mut steps = Vec::new();
+        self.add_faults(state, &mut steps);
+        self.add_controller_steps(state, &mut steps);
+        self.add_slow_steps(state, &mut steps);
+        self.add_commits(state, &mut steps);
+        self.add_decisions(state, &mut steps);
+        for (_, next) in &mut steps {
+            for at in MACHINES.into_iter().filter(|&at| at != state.slow) {
+                next.map = self.admit(next.map, next.machines[at]);
+            }
+            // A collection ends if an answer shows a newer map.
+            next.old_answer = next.old_answer.filter(|_| next.map == state.map);
+            for at in MACHINES.into_iter().filter(|&at| at != next.slow) {
+                self.adopt(&mut next.machines[at], next.map);
+                self.finish_loading(&mut next.machines[at]);
+            }
+            let has_write = next.machines.iter().flat_map(|it| it.data()).any(|it| it.has_write);
+            if next.write == Write::Acknowledged && !has_write {
+                next.write = Write::Gone;
+            }
+        }
+        steps
+    }
+
+    fn add_faults(&mut self, state: &State, steps: &mut Vec<(Step, State)>) {
+        let is_done = |index: usize| state.faults_done_bits >> index & 1 == 1;
+        let newest = state.machines.iter().flat_map(|it| it.data()).max();
+        let generation = self.map(state.map).partitions[&ID].generation;
+        let is_complete =
+            newest.is_some_and(|it| it.generation == generation && self.voters(it).len() >= 3);
+        for (index, fault) in self.faults.clone().into_iter().enumerate() {
+            if is_done(index) || (0..index).any(|it| !is_done(it) && self.faults[it] == fault) {
+                continue;
+            }
+            for at in MACHINES.into_iter().filter(|&at| state.machines[at].health == Health::Up) {
+                let mut next = *state;
+                next.faults_done_bits |= 1 << index;
+                next.has_failed_early |= !is_complete;
+                let outcomes = self.strike(next, fault, at).into_iter();
+                steps.extend(outcomes.map(|it| (Step::Fault(fault, at), it)));
+            }
+        }
+    }
+
+    fn strike(&mut self, mut state: State, fault: Fault, at: usize) -> Vec<State> {
+        let before = state.machines[at];
+        let mut synced = before;
+        self.save(&mut synced, fault == Fault::CleanRestart && self.rules.retires);
+        let restarted = Machine { process: node(before.process.number() + 10), ..before };
+        let (after, files) = match fault {
+            Fault::Restart => (restarted, vec![before.file, synced.file]),
+            Fault::RestartTwo => {
+                let other = (at + 1) % 3;
+                if at == 3 || state.machines[other].health != Health::Up {
+                    return Vec::new();
+                }
+                let first = self.strike(state, Fault::Restart, at).into_iter();
+                return first.flat_map(|it| self.strike(it, Fault::Restart, other)).collect();
+            }
+            Fault::CleanRestart => (restarted, vec![synced.file]),
+            Fault::Kill => (Machine { health: Health::Down, ..before }, vec![before.file]),
+            Fault::LoseDisk => (Machine { health: Health::Destroyed, ..before }, vec![None]),
+            Fault::Leave | Fault::Remove => {
+                let change = match fault {
+                    Fault::Leave => MapChange::MarkLeaving { node: before.process },
+                    _ => MapChange::RemoveMember { node: before.process },
+                };
+                let changed = self.apply(state.map, &change);
+                return Vec::from_iter(changed.map(|map| State { map, ..state }));
+            }
+        };
+        if fault == Fault::LoseDisk {
+            for node in before.processes() {
+                for change in [MapChange::RemoveMember { node }, MapChange::ForgetRemoved { node }]
+                {
+                    state.map = self.apply(state.map, &change).unwrap_or(state.map);
+                }
+            }
+        }
+        let with_file = |file| {
+            state.machines[at] = Machine { replica: None, file, ..after };
+            state
+        };
+        files.into_iter().map(with_file).collect()
+    }
+
+    /// The map with the process of this machine.
+    fn admit(&mut self, number: Number, machine: Machine) -> Number {
+        let map = self.map(number);
+        if machine.health != Health::Up || map.lists(machine.process) {
+            return number;
+        }
+        let member = process(machine.process);
+        let replaces = machine.processes().find(|it| map.members.contains_key(it));
+        let inherits = machine.processes().collect();
+        self.apply(number, &MapChange::AddMemberWithFolder { member, replaces, inherits }).unwrap()
+    }
+
+    fn add_controller_steps(&mut self, state: &State, steps: &mut Vec<(Step, State)>) {
+        let joined = self.admit(state.map, state.machines[state.slow]);
+        steps.push((Step::SlowJoins, State { map: joined, ..*state }));
+        let map = self.map(state.map);
+        let up = MACHINES.into_iter().filter(|&at| {
+            let Machine { process, health, .. } = state.machines[at];
+            health == Health::Up && map.members.contains_key(&process)
+        });
+        let up_bits = up.map(|at| 1 << at).sum();
+        let reported = self.quorums(state).iter().map(|(_, leader)| *leader).max();
+        let map = self.plan(state.map, reported.map(|it| it.membership), up_bits);
+        steps.push((Step::Plan, State { map, ..*state }));
+    }
+
+    /// The map after the next planned change of the partition.
+    fn plan(&mut self, number: Number, reported: Option<Number>, up_bits: u8) -> Number {
+        if let Some(&planned) = self.planned.get(&(number, reported, up_bits)) {
+            return planned;
+        }
+        let mut map = ClusterMap::clone(&self.map(number));
+        let known = BTreeSet::from_iter(map.members.keys().copied());
+        let is_up = |node: &NodeId| up_bits >> (node.number() % 10 - 1) & 1 == 1;
+        let alive = known.iter().copied().filter(is_up).collect();
+        let leaving = map.members.values().filter(|it| it.state == MemberState::Leaving);
+        let departing = leaving.map(|it| it.node).collect();
+        let observed = Observed { alive, known, departing, ..Observed::default() };
+        let before = map.partitions[&ID].clone();
+        let mut reports = LeaderReports::from_iter(reported.map(|it| {
+            let Configuration { epoch, halves } = &self.memberships[it as usize];
+            let voters = BTreeSet::from_iter(halves[0].keys().copied());
+            let (epoch, leader) = (*epoch, *voters.first().unwrap());
+            let settled = report(before.generation, &before.placement);
+            (GROUP, LeaderReport { epoch, leader, voters, ..settled })
+        }));
+        while map.partitions[&ID] == before {
+            reports.insert(GroupId::Controller, report(map.epoch.generation, &map.controller));
+            let mut seen = map.clone();
+            if !self.rules.keeps_initial_replica {
+                seen.partitions.get_mut(&ID).unwrap().initial_replica = ReplicaId::default();
+            }
+            let Some(change) = plan(&seen, &reports, &observed) else { break };
+            apply_change(&mut map, change);
+        }
+        let planned = if map.partitions[&ID] == before { number } else { self.number_of(map) };
+        self.planned.insert((number, reported, up_bits), planned);
+        planned
+    }
+
+    fn add_slow_steps(&mut self, state: &State, steps: &mut Vec<(Step, State)>) {
+        let (mut informed, mut loaded) = (*state, *state);
+        self.adopt(&mut informed.machines[state.slow], state.map);
+        self.finish_loading(&mut loaded.machines[state.slow]);
+        steps.extend([(Step::SlowGetsMap, informed), (Step::SlowHasLoaded, loaded)]);
+        // A collection begins only for a group without a leader.
+        if state.old_answer.is_none() && self.quorums(state).is_empty() {
+            let old_answer = Some(state.machines[state.slow]);
+            steps.push((Step::SlowAnswers, State { old_answer, ..*state }));
+        }
+    }
+
+    /// Closes a replica of a replaced generation, and opens the one that the map has for this process.
+    fn adopt(&mut self, machine: &mut Machine, number: Number) {
+        if machine.health != Health::Up || machine.map == number {
+            return;
+        }
+        machine.map = number;
+        let map = self.map(number);
+        let partition = &map.partitions[&ID];
+        let (generation, best) = (partition.generation, machine.data().max());
+        machine.replica = machine.replica.filter(|it| it.generation == generation);
+        let Some(id) = partition.placement.replica_on(machine.process) else { return };
+        if machine.replica.is_some() {
+            return;
+        }
+        let mut open = Open { id, generation, phase: Phase::Running, data: None };
+        if id == partition.initial_replica {
+            let membership = self.membership(&partition.placement, |it| it == id);
+            let has_write = best.is_some_and(|it| it.has_write);
+            open.data = Some(Data { generation, index: 1, has_write, membership });
+            open.phase = Phase::Loading;
+        }
+        machine.replica = Some(open);
+    }
+
+    fn finish_loading(&self, machine: &mut Machine) {
+        if let Some(open) = machine.replica.as_mut().filter(|it| it.phase == Phase::Loading) {
+            open.phase = Phase::Running;
+            self.save(machine, false);
+        }
+    }
+
+    fn add_commits(&mut self, state: &State, steps: &mut Vec<(Step, State)>) {
+        for (bits, leader) in self.quorums(state) {
+            let appended = Data { index: leader.index + 1, ..leader };
+            if state.write == Write::Unsent && self.accepts_writes(state, leader) {
+                let next = self.commit(state, bits, Data { has_write: true, ..appended });
+                steps.push((Step::Write(bits), State { write: Write::Acknowledged, ..next }));
+            }
+            let open = Vec::from_iter(in_set(state, bits).filter_map(Machine::running));
+            let is_leader = |it: &Machine| it.running().is_some_and(|it| it.data == Some(leader));
+            let newest = in_set(state, bits).filter(is_leader).map(|it| self.map(it.map));
+            let map = newest.max_by_key(|it| it.epoch).unwrap();
+            let (placement, voters) = (&map.partitions[&ID].placement, self.voters(leader).clone());
+            let is_present = |id| open.iter().any(|it| it.id == id);
+            // Learners that are late are left out, unless that would reduce the voters.
+            let membership =
+                self.membership(placement, |id| voters.contains_key(&id) || is_present(id));
+            let changed = Data { membership, ..appended };
+            let new_voters = self.voters(changed);
+            if placement.epoch >= self.memberships[leader.membership as usize].epoch
+                && membership != leader.membership
+                && new_voters.len() >= voters.len().min(placement.replicas.len())
+                && 2 * new_voters.keys().filter(|&&id| is_present(id)).count() > new_voters.len()
+            {
+                let mut next = self.commit(state, bits, changed);
+                for machine in &mut next.machines {
+                    let is_removed =
+                        |it: &Open| it.data == Some(changed) && placement.node_of(it.id).is_none();
+                    machine.replica = machine.replica.filter(|it| !is_removed(it));
+                }
+                steps.push((Step::Reconfigure(bits), next));
+            }
+        }
+    }
+
+    fn commit(&self, state: &State, bits: u8, data: Data) -> State {
+        let mut next = *state;
+        for at in MACHINES.into_iter().filter(|at| bits >> at & 1 == 1) {
+            let machine = &mut next.machines[at];
+            let open = machine.replica.as_mut().unwrap();
+            // A learner gets its data when it becomes a voter.
+            if open.data.is_none() && !self.voters(data).contains_key(&open.id) {
+                continue;
+            }
+            let is_first = open.data.replace(data).is_none();
+            if is_first || self.mode == PersistenceMode::Always {
+                self.save(machine, false);
+            }
+        }
+        next
+    }
+
+    /// The sets of machines that can commit together, with and without the slow one. Each has its longest log.
+    fn quorums(&self, state: &State) -> Vec<(u8, Data)> {
+        let running = state.machines.map(Machine::running);
+        let generations = BTreeSet::from_iter(running.iter().flatten().map(|it| it.generation));
+        let quorum = |(generation, without): (Generation, Option<usize>)| {
+            let takes_part = |&at: &usize| {
+                Some(at) != without && running[at].is_some_and(|it| it.generation == generation)
+            };
+            let all = || MACHINES.into_iter().filter(takes_part);
+            let leader = all().filter_map(|at| running[at]?.data).max()?;
+            let voters = self.voters(leader);
+            let votes = all().filter_map(|at| voters.get(&running[at]?.id));
+            (2 * votes.count() > voters.len()).then(|| (all().map(|at| 1 << at).sum(), leader))
+        };
+        let sets = generations.into_iter().flat_map(|it| [(it, None), (it, Some(state.slow))]);
+        sets.filter_map(quorum).collect()
+    }
+
+    fn accepts_writes(&self, state: &State, leader: Data) -> bool {
+        !self.rules.awaits_voters
+            || leader.generation == Generation::new(1)
+            || self.voters(leader).len() >= self.map(state.map).voters_after_recovery_count()
+    }
+
+    fn add_decisions(&mut self, state: &State, steps: &mut Vec<(Step, State)>) {
+        let (map, after) = (self.map(state.map), State { old_answer: None, ..*state });
+        let slow_answers = [None, Some(state.old_answer.unwrap_or(state.machines[state.slow]))];
+        for slow_answer in slow_answers {
+            let others = MACHINES.into_iter().filter(|&at| at != state.slow);
+            let answers = others.map(|at| state.machines[at]).chain(slow_answer);
+            let answers = Vec::from_iter(answers.filter(|it| it.health == Health::Up));
+            let evidence = self.evidence(&map, &answers);
+            self.execute(&after, &map, &evidence, decide(&map, GROUP, &evidence).unwrap(), steps);
+        }
+        steps.push((Step::Waits, after));
+    }
+
+    fn evidence(&self, map: &ClusterMap, answers: &[Machine]) -> Evidence {
+        let long = Duration::from_secs(3600);
+        let mut evidence = Evidence { leaderless_for: long, ..Evidence::default() };
+        for machine in answers {
+            let Machine { process, replica, file, .. } = *machine;
+            evidence.ended.extend(machine.processes().filter(|&it| it != process && map.lists(it)));
+            if map.lists(process) {
+                let open = replica.filter(|it| it.phase != Phase::Loading);
+                let info = |it: Open| self.info(it.id, it.generation, it.data, it.phase);
+                evidence.replicas.insert(process, open.map(info).into_iter().collect());
+            }
+            if map.persistence.is_on() {
+                let copy = |File { id, writer, data, is_final }| {
+                    let info = self.info(id, data.generation, Some(data), Phase::Retired);
+                    let running = CopyInfo::running(info, SlotRange::ALL, writer);
+                    CopyInfo { file: Some(1), is_final, ..running }
+                };
+                let (processes, copies) =
+                    (machine.processes().collect(), Vec::from_iter(file.map(copy)));
+                let folder = FolderInfo { processes, copies, uptime: long, is_failing: false };
+                evidence.folders.insert(process, folder);
+            }
+        }
+        evidence
+    }
+
+    fn info(
+        &self,
+        replica: ReplicaId,
+        generation: Generation,
+        data: Option<Data>,
+        phase: Phase,
+    ) -> ReplicaInfo {
+        let membership = |it: Data| self.memberships[it.membership as usize].clone();
+        ReplicaInfo {
+            group: GROUP,
+            generation,
+            replica,
+            votes: phase == Phase::Running,
+            position: data
+                .map(|it| LogPosition { index: it.index.into(), ..LogPosition::default() }),
+            configurations: Vec::from_iter(data.map(membership)),
+            is_partial: false,
+        }
+    }
+
+    fn execute(
+        &mut self,
+        state: &State,
+        map: &ClusterMap,
+        evidence: &Evidence,
+        decision: Decision,
+        steps: &mut Vec<(Step, State)>,
+    ) {
+        match decision {
+            Decision::Continue | Decision::Wait(_) | Decision::AskOperator(_) => {}
+            // A replica that has a leader refuses.
+            Decision::Retire { .. } if !self.quorums(state).is_empty() => {}
+            Decision::Retire { replicas, .. } => {
+                for at in MACHINES {
+                    let mut next = *state;
+                    let machine = &mut next.machines[at];
+                    if machine
+                        .running()
+                        .is_some_and(|open| replicas.iter().any(|it| it.id == open.id))
+                    {
+                        self.save(machine, true);
+                        machine.replica.as_mut().unwrap().phase = Phase::Retired;
+                        steps.push((Step::Retire(at), next));
+                    }
+                }
+            }
+            Decision::Recover(survivor) => {
+                let generation = Generation::new(map.partitions[&ID].generation.number() + 1);
+                let mut members =
+                    evidence.replicas.keys().filter(|it| map.members.contains_key(it));
+                let Some(survivor) = survivor.or_else(|| members.next().copied()) else { return };
+                let change = MapChange::RecoverPartition { partition: ID, generation, survivor };
+                let recovered = self.apply(state.map, &change);
+                steps.extend(
+                    recovered.map(|map| (Step::Recover(survivor), State { map, ..*state })),
+                );
+            }
+        }
+    }
+
+    fn save(&self, machine: &mut Machine, is_final: bool) {
+        if self.mode != PersistenceMode::Off {
+            machine.sync(is_final);
+        }
+    }
+
+    fn map(&self, number: Number) -> Rc<ClusterMap> {
+        Rc::clone(&self.maps[number as usize])
+    }
+
+    fn number_of(&mut self, map: ClusterMap) -> Number {
+        *self.map_numbers.entry(format!("{map:?}")).or_insert_with(|| {
+            self.maps.push(Rc::new(map));
+            Number::try_from(self.maps.len() - 1).unwrap()
+        })
+    }
+
+    /// `None`: the change is rejected.
+    fn apply(&mut self, number: Number, change: &MapChange) -> Option<Number> {
+        let key = (number, format!("{change:?}"));
+        if let Some(&changed) = self.changed.get(&key) {
+            return changed;
+        }
+        let mut map = ClusterMap::clone(&self.map(number));
+        let changed = try_apply_change(&mut map, change.clone()).ok().map(|()| self.number_of(map));
+        self.changed.insert(key, changed);
+        changed
+    }
+
+    /// The membership that has these replicas of a placement.
+    fn membership(&mut self, placement: &Placement, votes: impl Fn(ReplicaId) -> bool) -> Number {
+        let voters = placement.replicas.iter().filter(|it| votes(it.id));
+        let halves = vec![voters.map(|it| (it.id, it.node)).collect()];
+        let membership = Configuration { epoch: placement.epoch, halves };
+        let index = self.memberships.iter().position(|it| *it == membership).unwrap_or_else(|| {
+            self.memberships.push(membership);
+            self.memberships.len() - 1
+        });
+        Number::try_from(index).unwrap()
+    }
+
+    fn voters(&self, data: Data) -> &BTreeMap<ReplicaId, NodeId> {
+        &self.memberships[data.membership as usize].halves[0]
+    }
+}
+
+fn process(id: NodeId) -> Member {
+    Member { node: id, version: "0.1.2+v1-3.disk".to_owned(), ..member(id.number() % 10) }
+}
+
+fn in_set(state: &State, bits: u8) -> impl Iterator<Item = Machine> {
+    MACHINES.into_iter().filter(move |at| bits >> at & 1 == 1).map(|at| state.machines[at])
+}
