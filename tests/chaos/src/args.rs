@@ -37,12 +37,12 @@ pub struct ChaosArgs {
     pub seed: Option<u64>,
 
     /// Only these faults: kill, crash, pause, cut, island, one-way, loss, delay, reorder, bandwidth, clock,
-    /// memory, descriptors, leave, restart-all, join, slow, memory-limit, expiry, reshape; kill-all and disk-full, which
-    /// imply --data [default: all that this machine supports]
+    /// memory, descriptors, leave, restart-all, join, slow, memory-limit, expiry, reshape; kill-all, disk-full and overlap,
+    /// which imply --data [default: all that this machine supports]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub faults: Vec<FaultKind>,
 
-    /// Give the nodes data folders in the mode always, and add the faults kill-all and disk-full
+    /// Give the nodes data folders in the mode always, and add the faults kill-all, disk-full and overlap
     #[arg(long)]
     pub data: bool,
 

@@ -52,6 +52,8 @@ pub enum FaultKind {
     KillAll,
     /// The disk of one node, or those of all, are full.
     DiskFull,
+    /// Nodes are killed and started, and disks fill up, while others are down or recover.
+    Overlap,
 }
 
 /// Target of a fault.
@@ -65,7 +67,7 @@ pub enum FaultTarget {
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::Kill,
         Self::Crash,
         Self::Pause,
@@ -88,12 +90,13 @@ impl FaultKind {
         Self::Reshape,
         Self::KillAll,
         Self::DiskFull,
+        Self::Overlap,
     ];
 
     /// Returns true if the fault needs nodes with data folders.
     #[must_use]
     pub const fn needs_data(self) -> bool {
-        matches!(self, Self::KillAll | Self::DiskFull)
+        matches!(self, Self::KillAll | Self::DiskFull | Self::Overlap)
     }
 
     /// Returns true if the fault needs nodes with their own network namespaces.
@@ -121,12 +124,13 @@ impl FaultKind {
             | Self::Expiry
             | Self::KillAll
             | Self::DiskFull
+            | Self::Overlap
             | Self::Reshape => false,
         }
     }
 
-    /// Target of the fault. One fault per target is active at a time: faults overlap frequently, but never
-    /// two that lose memory.
+    /// Target of the fault. One fault per target is active at a time: faults overlap frequently, but only
+    /// those for data folders lose the memory of two nodes.
     #[must_use]
     pub const fn target(self) -> FaultTarget {
         match self {
@@ -151,6 +155,7 @@ impl FaultKind {
             | Self::RestartAll
             | Self::KillAll
             | Self::DiskFull
+            | Self::Overlap
             | Self::Join => FaultTarget::Nodes,
         }
     }
@@ -181,6 +186,7 @@ impl FaultKind {
             Self::Reshape => "reshape",
             Self::KillAll => "kill-all",
             Self::DiskFull => "disk-full",
+            Self::Overlap => "overlap",
         }
     }
 }

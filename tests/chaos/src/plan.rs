@@ -136,6 +136,7 @@ impl FaultPlan {
             FaultKind::Reshape => self.reshape(),
             FaultKind::KillAll => self.kill_all(),
             FaultKind::DiskFull => self.disk_full(node),
+            FaultKind::Overlap => self.overlap(),
         };
         Fault { kind, nodes, detail, actions }
     }
@@ -176,6 +177,35 @@ impl FaultPlan {
         actions.push(Action::Wait(ms));
         actions.extend(nodes.iter().copied().map(Action::FreeDisk));
         (nodes, format!("the disk of {owner} is full for {}", seconds(ms)), actions)
+    }
+
+    /// Begins with the loss of two nodes, so that the later events meet a recovery.
+    fn overlap(&mut self) -> FaultParts {
+        let mut nodes = Vec::from_iter(1..=self.targets_count);
+        nodes.shuffle(&mut self.rng);
+        let has_disks = self.weights.iter().any(|&(kind, _)| kind == FaultKind::DiskFull);
+        let mut actions = vec![Action::AwaitReplication];
+        actions.extend(nodes.iter().take(2).copied().map(Action::Kill));
+        let (count, mut full) = (self.rng.random_range(4..=8), None);
+        for _ in 0..count {
+            let node = self.rng.random_range(1..=self.targets_count);
+            actions.push(Action::Wait(self.rng.random_range(0..1500)));
+            match self.rng.random_range(0..6) {
+                0 => actions.push(Action::Kill(node)),
+                1 if has_disks && full.is_none() => {
+                    actions.push(Action::FillDisk(*full.insert(node)))
+                }
+                1..=3 => actions.extend([Action::Kill(node), Action::Start(node)]),
+                _ => actions.extend(nodes.iter().copied().map(Action::Start)),
+            }
+        }
+        actions.extend(full.map(Action::FreeDisk));
+        actions.extend(nodes.iter().copied().map(Action::Start));
+        (
+            nodes,
+            format!("two nodes killed, and {count} more events before the recovery ends"),
+            actions,
+        )
     }
 
     fn crash(&mut self, node: usize) -> FaultParts {
@@ -494,7 +524,7 @@ mod tests {
             for action in &fault.actions {
                 match action {
                     Action::AwaitReplication => replicated = true,
-                    Action::Kill(_) if fault.kind == FaultKind::KillAll => assert!(replicated),
+                    Action::Kill(_) if fault.kind.needs_data() => assert!(replicated),
                     Action::Kill(_) | Action::Terminate(_) | Action::LimitAddressSpace(_) => {
                         assert!(std::mem::take(&mut replicated), "{fault:?}");
                     }

@@ -174,6 +174,9 @@ impl<'a, 'b> Nemesis<'a, 'b> {
         }
         self.repair_all();
         self.await_recovery(&mut progress);
+        if self.options.kinds.contains(&FaultKind::Overlap) && self.log.complaints.is_empty() {
+            self.break_minority();
+        }
         progress.end();
         self.log.probed_ms = self.now_ms();
         self.log.packet_stats = self.testbed.packet_stats();
@@ -370,6 +373,7 @@ impl<'a, 'b> Nemesis<'a, 'b> {
                 | FaultKind::Slow
                 | FaultKind::MemoryLimit
                 | FaultKind::KillAll
+                | FaultKind::Overlap
                 | FaultKind::DiskFull
                 | FaultKind::Reshape
                 | FaultKind::Expiry => true,
@@ -499,15 +503,35 @@ impl<'a, 'b> Nemesis<'a, 'b> {
             progress.show(|| self.snapshot());
             thread::sleep(TICK);
         }
+        self.await_writes("all faults have ended");
+    }
+
+    /// Kills one node for good, and restarts another one. The two that run must serve, also the final reads.
+    fn break_minority(&mut self) {
+        let count = self.options.nodes_count;
+        let dead = self.options.slow_node.unwrap_or(self.options.seed as usize % count + 1);
+        let (restarted, from) = (dead % count + 1, self.now_ms());
+        for action in [Action::Kill(dead), Action::Kill(restarted), Action::Start(restarted)] {
+            if let Err(error) = self.execute(&action) {
+                self.add_complaint(format!("{action:?}: {error:#}"));
+            }
+        }
+        let detail = format!("n{dead} stays dead, and n{restarted} is restarted");
+        self.await_writes(&detail);
+        let (kind, nodes) = (FaultKind::Overlap.name().to_owned(), vec![dead, restarted]);
+        let until = Some(self.now_ms());
+        self.log.faults.push(run_result::FaultRecord { kind, from, until, nodes, detail });
+    }
+
+    /// Waits until every partition has accepted a write.
+    fn await_writes(&mut self, situation: &str) {
         let Some(last_writes) = self.workload.last_writes() else { return };
         let replicated_ns = self.workload.begun().elapsed().as_nanos();
         let replicated_at = Instant::now();
         while !last_writes.all_written_since(u64::try_from(replicated_ns).unwrap_or(u64::MAX)) {
             self.restart_exited_nodes();
             if replicated_at.elapsed() > WRITE_TIMEOUT {
-                self.add_complaint(
-                    "all faults have ended, but not every partition accepts writes".to_owned(),
-                );
+                self.add_complaint(format!("{situation}, but not every partition accepts writes"));
                 return;
             }
             thread::sleep(TICK);

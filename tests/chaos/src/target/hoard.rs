@@ -220,7 +220,7 @@ impl Target for Hoard {
             | FaultKind::Slow
             | FaultKind::Reshape
             | FaultKind::Expiry => None,
-            FaultKind::KillAll | FaultKind::DiskFull => {
+            FaultKind::KillAll | FaultKind::DiskFull | FaultKind::Overlap => {
                 (!self.has_data).then(|| "nodes have no data folders".to_owned())
             }
             FaultKind::MemoryLimit => {

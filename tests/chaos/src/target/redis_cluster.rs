@@ -159,7 +159,7 @@ impl Target for RedisCluster {
             | FaultKind::Descriptors
             | FaultKind::Slow
             | FaultKind::Expiry => None,
-            FaultKind::KillAll | FaultKind::DiskFull => {
+            FaultKind::KillAll | FaultKind::DiskFull | FaultKind::Overlap => {
                 Some("Redis is tested without files".to_owned())
             }
             FaultKind::Reshape => {
