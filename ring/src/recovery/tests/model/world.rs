@@ -331,6 +331,7 @@ impl World {
             Fault::CleanRestart => (restarted, vec![synced.file]),
             Fault::Kill => (Machine { health: Health::Down, ..before }, vec![before.file]),
             Fault::LoseDisk => (Machine { health: Health::Destroyed, ..before }, vec![None]),
+            Fault::Remove if !self.has_begun(&state) => return Vec::new(),
             Fault::Leave | Fault::Remove => {
                 let change = match fault {
                     Fault::Leave => MapChange::MarkLeaving { node: before.process },
@@ -353,6 +354,13 @@ impl World {
             state
         };
         files.into_iter().map(with_file).collect()
+    }
+
+    /// Returns true if the controller may have a report of the current generation. It removes no member without one.
+    fn has_begun(&self, state: &State) -> bool {
+        let generation = self.map(state.map).partitions[&ID].generation;
+        let running = state.machines.iter().filter_map(|it| it.running()?.data);
+        running.map(|it| it.generation).max() == Some(generation)
     }
 
     /// The map with the process of this machine.
