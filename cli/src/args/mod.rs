@@ -126,7 +126,7 @@ pub(crate) enum Command {
     ///
     /// With persistence, it also waits for their data folders, and for a decision about damaged files.
     ///
-    /// Without --ended or --accept-damage, nothing is changed.
+    /// Without --ended or --accept-damage, nothing is changed. Exits with 1 while a group waits.
     Recover(RecoverArgs),
     /// Show queues of pending database writes, and handle the rows that a database rejected
     ///

@@ -374,9 +374,14 @@ pub(crate) async fn collect_lost_groups(
         collection => collection?,
     };
     let map = Arc::clone(&collection.cluster_map);
+    let is_blocked =
+        matches!(collection.decide(GroupId::Controller, Duration::ZERO), Decision::AskOperator(_));
     let lost_groups = map.groups().filter_map(|(group, ..)| {
         let reason = match collection.decide(group, Duration::ZERO) {
             Decision::Continue => return None,
+            Decision::Wait(_) | Decision::Retire { .. } | Decision::Recover(_) if is_blocked => {
+                "waits for the controller, which recovers partitions".to_owned()
+            }
             Decision::Wait(reason) | Decision::AskOperator(reason) => collection.explain(&reason),
             Decision::Retire { .. } | Decision::Recover(_) => {
                 // Only the attempts of this node show whether the ballot fails.
