@@ -78,11 +78,15 @@ impl Facts {
         Summary { level: Level::Ok, text, command: None }
     }
 
-    fn end_of_wrong_time(&self) -> &'static str {
-        match self.is_persistent {
-            true => "until all nodes are stopped and started",
-            false => "until the clocks have caught up",
-        }
+    fn wrong_time(&self, ahead: Duration) -> String {
+        let end = match self.is_persistent {
+            true => "all nodes are stopped and started",
+            false => "the clocks have caught up",
+        };
+        format!(
+            "A partition is {} s ahead of the clocks: keys with EXAT expire early, and TTLs last twice as long, until {end}.",
+            ahead.as_secs()
+        )
     }
 
     fn tolerance(&self) -> String {
@@ -170,11 +174,7 @@ impl Facts {
             return Some((text, Some("hoard status")));
         }
         if let Some(ahead) = self.time_ahead {
-            let (seconds, end) = (ahead.as_secs(), self.end_of_wrong_time());
-            let text = format!(
-                "A partition is {seconds} s ahead of the clocks: keys with EXAT expire early, and TTLs last twice as long, {end}."
-            );
-            return Some((text, None));
+            return Some((self.wrong_time(ahead), None));
         }
         if self.missing_bytes > 0 {
             let mib = self.missing_bytes.div_ceil(1 << 20);
