@@ -820,7 +820,7 @@ impl Cluster {
                 return Some(format!("nodes disagree about slot {first}: {reports:?}"));
             }
         }
-        if let Err(reason) = self.invariants.check_readiness(running.len()) {
+        if let Err(reason) = self.invariants.check_readiness(statuses[0].1.active_count()) {
             panic!("{reason}");
         }
         None

@@ -161,6 +161,12 @@ impl Status {
         members.filter_map(|member| member["node"].as_str().map(str::to_owned)).collect()
     }
 
+    /// Number of members that are not leaving.
+    pub(super) fn active_count(&self) -> usize {
+        let members = self.0["members"].as_array().into_iter().flatten();
+        members.filter(|member| member["state"] == "active").count()
+    }
+
     /// The sentence that describes the health of the cluster.
     pub(super) fn summary(&self) -> &str {
         self.0["summary"]["text"].as_str().unwrap_or_default()
