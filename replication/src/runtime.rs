@@ -150,6 +150,7 @@ mod tests {
             tokio::task::yield_now().await;
             first.send(0).unwrap();
             assert_eq!(previous.await, Ok(200));
+            assert!(executor.has_ended());
         }
     }
 

@@ -103,6 +103,11 @@ impl Executor {
         .await
     }
 
+    #[cfg(test)]
+    pub(super) fn has_ended(&self) -> bool {
+        self.0.spawned.lock().is_none()
+    }
+
     fn enter(&self) -> Entered {
         Entered(CURRENT.with(|current| current.replace(Some(self.clone()))))
     }
