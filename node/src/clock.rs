@@ -45,9 +45,9 @@ impl WallClock for SystemClock {
 /// A new process has only its own clock, which may be wrong. It must not serve a partition before it is
 /// *synchronized*. It is synchronized by a median of enough clocks to outvote a wrong one, or by a member
 /// that is synchronized. It uses its own clock if it creates a cluster without at least two other nodes to
-/// query. If all members are reachable and none is synchronized, they agree on one of their clocks. Such a
-/// time counts as right until a third clock contradicts it: then the time jumps, which affects keys with
-/// deadlines.
+/// query. At a start from data folders, the saved time decides between two clocks. If all members are reachable
+/// and none is synchronized, they agree on one of their clocks. Such a time counts as right until a third clock
+/// contradicts it: then the time jumps, which affects keys with deadlines.
 pub(crate) struct SyncedClock {
     own: Arc<dyn WallClock>,
     /// A cluster time, and the instant at which that millisecond began.
@@ -86,6 +86,22 @@ impl SyncedClock {
     pub(crate) fn use_own_clock(&self, now: Instant) {
         let (own, fraction) = self.own.now_with_fraction();
         self.set_cluster_time(now.checked_sub(fraction).unwrap_or(now), own);
+    }
+
+    /// Sets the time of a cluster that starts from its folders, if [`Self::sync`] has too few clocks to outvote a wrong one.
+    /// The folders prove that the time `past` is over, so the earliest clock after it is the most likely one.
+    pub(crate) fn use_first_clock_after(
+        &self,
+        now: Instant,
+        others: &[ClockReading],
+        past: UnixMillis,
+    ) {
+        let own = self.own.now();
+        let clocks = others.iter().map(|other| other.own).chain([own]);
+        match clocks.filter(|&time| time >= past).min() {
+            Some(time) if time != own => self.set_cluster_time(now, time),
+            Some(_) | None => self.use_own_clock(now),
+        }
     }
 
     /// Synchronizes the clock with the readings of other members at `now`. `members_count` is the number of
@@ -220,9 +236,9 @@ impl PartitionClock {
         self.latest.load(Ordering::SeqCst) & HELD != 0
     }
 
-    /// Ends [`Self::hold`].
-    pub(crate) fn release(&self) {
-        self.latest.fetch_and(!HELD, Ordering::SeqCst);
+    /// Ends [`Self::hold`]. Returns false if the clock was not held.
+    pub(crate) fn release(&self) -> bool {
+        self.latest.fetch_and(!HELD, Ordering::SeqCst) & HELD != 0
     }
 
     /// Corrects the clock towards `correct_time` at `now`. Must be called every [`CORRECTION_INTERVAL`].
@@ -375,6 +391,17 @@ mod tests {
         let (_, other) = clocks(1_000_900);
         assert_eq!(one.sync(Instant::now(), &readings(&[1_000_900]), 2), Some(0));
         assert_eq!(other.sync(Instant::now(), &readings(&[1_000_000]), 2), Some(-900));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_saved_time_decides_between_two_clocks() {
+        let (behind, right, ahead) = (400_000, 1_000_000, 8_200_000);
+        for (own, other) in [(right, behind), (behind, right), (right, ahead), (ahead, right)] {
+            let (_, clock) = clocks(own);
+            let past = UnixMillis::new(990_000);
+            clock.use_first_clock_after(Instant::now(), &readings(&[other]), past);
+            assert_eq!(clock.now().millis(), right, "of {own} and {other}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -46,16 +46,22 @@ pub(crate) fn handle_request(core: &ControlContext) -> ClockResponse {
     }
 }
 
-/// Sets the time of a new cluster: from the nodes that will join it, if there are enough to outvote a wrong
-/// clock, otherwise from the clock of this node.
-pub(crate) async fn set_initial_time(core: &ControlContext, others: &BTreeSet<SocketAddr>) {
+/// Sets the time of a cluster that this node starts: from the nodes that will join it, if there are enough to outvote a
+/// wrong clock. Otherwise a new cluster gets the time of this node, and one with data the first time after `past`.
+pub(crate) async fn set_initial_time(
+    core: &ControlContext,
+    others: &BTreeSet<SocketAddr>,
+    past: Option<UnixMillis>,
+) {
     let targets = others.iter().map(|&addr| Target { node: NodeId::new(0), addr });
     let readings = query_all(core, targets, RESPONSE_TIMEOUT_INITIAL).await;
-    let now = Instant::now();
+    let (wall, now) = (&core.shared.wall, Instant::now());
     // With this number of members, the answers never count as complete, so the time is set only if there are
     // enough clocks.
-    if core.shared.wall.sync(now, &readings, usize::MAX).is_none() {
-        core.shared.wall.use_own_clock(now);
+    match (wall.sync(now, &readings, usize::MAX), past) {
+        (Some(_), _) => {}
+        (None, Some(past)) => wall.use_first_clock_after(now, &readings, past),
+        (None, None) => wall.use_own_clock(now),
     }
 }
 
@@ -123,7 +129,7 @@ async fn measure(core: &ControlContext, map: &ClusterMap) -> Option<i64> {
         others.map(|member| Target { node: member.node, addr: member.endpoints.peer }).collect();
     for timeout in [RESPONSE_TIMEOUT, RESPONSE_TIMEOUT_INITIAL] {
         let readings = query_all(core, targets.iter().copied(), timeout).await;
-        let median_ms = core.shared.wall.sync(Instant::now(), &readings, map.members.len());
+        let median_ms = core.shared.wall.sync(Instant::now(), &readings, targets.len() + 1);
         if median_ms.is_some() {
             return median_ms;
         }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use scatterhoard_ring::{
     ChangeError, ClusterId, ClusterMap, ColdStart, GroupId, Member, NodeId, Reason,
 };
+use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -25,6 +26,7 @@ use crate::control::recovery::{self, controller};
 use crate::control::state_file;
 use crate::control::takeover;
 use crate::partition::copies;
+use crate::partition::persistence::CEILING_AHEAD;
 use crate::start_error::StartError;
 use crate::storage::Storage;
 
@@ -347,7 +349,9 @@ impl<'a> Restart<'a> {
         others: &BTreeSet<SocketAddr>,
     ) -> Result<Round, StartError> {
         info!(cluster = %map.cluster, generation = %map.epoch.generation, "starting the cluster from its data folders");
-        clock_sync::set_initial_time(self.core, others).await;
+        let ahead_ms = CEILING_AHEAD.as_millis() as u64 + u64::from(map.settings.clock_skew_ms_max);
+        let past = UnixMillis::new(map.persistence.time_ms_min.saturating_sub(ahead_ms));
+        clock_sync::set_initial_time(self.core, others, Some(past)).await;
         self.core.shared.cluster_map.restart(Arc::clone(&map));
         membership::start_membership(self.core, &map).await?;
         controller::start_generation(self.core, map).await;

@@ -376,7 +376,7 @@ async fn create_cluster(
         .map_err(|error| StartError::Refused(error.to_string()))?;
     let map = Arc::new(takeover::mark(core, map)?);
     info!(%cluster, partitions = %map.partitioning.count, "cluster created");
-    clock_sync::set_initial_time(core, others).await;
+    clock_sync::set_initial_time(core, others, None).await;
     start_membership(core, &map).await?;
 
     let replica = map.controller.ids().next().expect("the first cluster map places the controller");
