@@ -235,12 +235,11 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
     }
 }
 
-/// Returns true if every Raft group of an unresponsive member works without it: the group's leader has had
-/// recent contact with a quorum. Otherwise the member may have the last copy of some data, and a timeout is
-/// no reason to drop that copy.
+/// Returns true if every Raft group works without an unresponsive member: the group's leader has had recent contact with a
+/// quorum. Otherwise the member may have the last copy of some data, also one that no placement lists any more, and a
+/// timeout is no reason to drop that copy.
 fn is_dispensable(map: &ClusterMap, reports: &LeaderReports, node: NodeId) -> bool {
-    let mut groups = map.groups().filter(|(_, _, placement)| placement.replica_on(node).is_some());
-    groups.all(|(group, generation, placement)| {
+    map.groups().all(|(group, generation, placement)| {
         let has_others = placement.nodes().any(|other| other != node);
         has_others && reports.get(&group).is_some_and(|report| report.generation == generation)
     })
@@ -332,6 +331,28 @@ mod tests {
         let epoch = Epoch { generation: Generation::new(1), index: 0 };
         ClusterMap::create(ClusterId::new(1), ClusterSettings::default(), member, 1, epoch)
             .expect("the settings are valid")
+    }
+
+    #[test]
+    fn no_member_is_removed_while_any_group_lacks_a_leader() {
+        let (map, unplaced) = (map(), NodeId::new(2));
+        let report = |(group, generation, placement): (_, _, &scatterhoard_ring::Placement)| {
+            let report = scatterhoard_ring::LeaderReport {
+                generation,
+                term: 1,
+                leader: placement.replicas[0].id,
+                epoch: placement.epoch,
+                voters: placement.ids().collect(),
+                learners: BTreeSet::new(),
+                index: 1,
+                bytes: 0,
+            };
+            (group, report)
+        };
+        let mut reports = LeaderReports::from_iter(map.groups().map(report));
+        assert!(is_dispensable(&map, &reports, unplaced));
+        reports.pop_last();
+        assert!(!is_dispensable(&map, &reports, unplaced), "it may have an earlier generation");
     }
 
     #[tokio::test(start_paused = true)]
