@@ -2,6 +2,7 @@
 //! returns their results. An entry has evictions, then the effects of jobs, then other writes.
 
 mod evaluation;
+mod in_flight;
 mod seal;
 
 use std::sync::Arc;
@@ -10,8 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
-use futures_util::stream::{FuturesOrdered, StreamExt};
+use futures_util::stream::StreamExt;
 use scatterhoard_cluster::{RarelyReady, prefault};
 use scatterhoard_replication::failpoints::{self, Failpoint, GroupIncarnation, TraceEvent};
 use scatterhoard_replication::{ApplyResult, ProposeError};
@@ -24,6 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use self::evaluation::Jobs;
+use self::in_flight::{InFlight, release_clock_late};
 use crate::partition::context::PartitionContext;
 use crate::partition::job::{BackgroundGuard, Job};
 use crate::partition::listener::{ProposedEntry, TrackingId};
@@ -91,7 +92,7 @@ pub(crate) async fn serve(
     partition: Arc<Partition>,
     mut queue: mpsc::Receiver<WriteBatch>,
 ) {
-    let mut pending = FuturesOrdered::<BoxFuture<'static, ()>>::new();
+    let mut pending = InFlight::default();
     let mut batches = Vec::with_capacity(BATCHES_COUNT_MAX);
     let mut jobs = Jobs::default();
     // Created once for the whole loop: a new future in each round would register and deregister each time.
@@ -104,19 +105,22 @@ pub(crate) async fn serve(
     let mut waiting_since: Option<Instant> = None;
     loop {
         if pending.is_empty() {
-            partition.clock.release();
+            pending.finish(&partition);
         }
         let has_leftovers =
             waiting_since.is_none() && (!jobs.queue.is_empty() || !batches.is_empty());
+        let is_idle = pending.is_empty();
         tokio::select! {
             biased;
             () = &mut closed => break,
-            Some(()) = pending.next() => continue,
+            Some(()) = pending.completions.next() => continue,
+            () = release_clock_late(&partition, &pending.entries),
+                if !is_idle && partition.clock.is_held() => continue,
             count = queue.recv_many(&mut batches, BATCHES_COUNT_MAX),
-                if pending.is_empty() => if count == 0 { break },
-            () = std::future::ready(()), if pending.is_empty() && has_leftovers => {}
-            () = partition.over_limit.notified(), if pending.is_empty() && !is_over_limit => {}
-            () = tokio::time::sleep(EVICT_PAUSE), if pending.is_empty() && is_over_limit => {}
+                if is_idle => if count == 0 { break },
+            () = std::future::ready(()), if is_idle && has_leftovers => {}
+            () = partition.over_limit.notified(), if is_idle && !is_over_limit => {}
+            () = tokio::time::sleep(EVICT_PAUSE), if is_idle && is_over_limit => {}
         }
         if batches_count_before.max(batches.len()) > 1 || !jobs.queue.is_empty() {
             collect_ready(&mut queue, &mut batches).await;
@@ -129,7 +133,12 @@ pub(crate) async fn serve(
             continue;
         };
         if let Some(at) = batches.iter().position(|batch| batch.is_seal) {
-            Box::pin(seal::log_seal(&partition, batches.remove(at))).await;
+            let mut sealing = Box::pin(seal::log_seal(&partition, batches.remove(at)));
+            tokio::select! {
+                biased;
+                () = &mut sealing => {}
+                () = release_clock_late(&partition, &[]) => sealing.await,
+            }
             continue;
         }
         if partition.demands.must_wait()
@@ -148,7 +157,7 @@ pub(crate) async fn serve(
     while let Some(batch) = queue.recv().await {
         reject_all(std::iter::once(batch));
     }
-    while pending.next().await.is_some() {}
+    while pending.completions.next().await.is_some() {}
 }
 
 /// Proposes entries for the write batches with steps, for the first jobs, and for the next evictions. No entry may
@@ -159,7 +168,7 @@ async fn propose(
     core: &PartitionContext,
     (partition, term): (&Partition, u64),
     (batches, jobs): (&mut Vec<WriteBatch>, &mut Jobs),
-    pending: &mut FuturesOrdered<BoxFuture<'static, ()>>,
+    pending: &mut InFlight,
 ) -> bool {
     assert!(pending.is_empty(), "jobs and evictions read the state after all earlier entries");
     let added_bytes =
@@ -198,7 +207,7 @@ async fn propose(
         {
             send_replies(replies, entry.waiters, entry.evictions_count);
         } else {
-            pending.extend(submit(partition, entry).await);
+            submit(partition, entry, pending).await;
         }
         if remaining.peek().is_none() {
             return has_evicted;
@@ -214,20 +223,19 @@ async fn propose(
     }
 }
 
-/// Proposes an entry, if it is needed. Returns a future that sends the results.
-async fn submit(partition: &Partition, entry: NewEntry) -> Option<BoxFuture<'static, ()>> {
+/// Proposes an entry, if it is needed.
+async fn submit(partition: &Partition, entry: NewEntry, pending: &mut InFlight) {
     let NewEntry { bytes, evictions_count: skipped, waiters, term, background, .. } = entry;
     let incarnation = partition.group.spec().incarnation();
     // Jobs without effects are reads: they need no entry if the lease is valid after their evaluation. There are no
     // waiters at all if they have cancelled their writes.
     if skipped == 0 && waiters.iter().all(|it| it.job.is_some() && it.steps_count == 0) {
         if waiters.is_empty() {
-            return None;
+            return;
         }
         if partition.term(Instant::now()) == term {
             failpoints::emit(|| TraceEvent::ServedRead { group: incarnation, by_lease: true });
-            send_replies(Ok(Vec::new()), waiters, 0);
-            return None;
+            return send_replies(Ok(Vec::new()), waiters, 0);
         }
     }
     let entry = Bytes::from(bytes);
@@ -235,6 +243,7 @@ async fn submit(partition: &Partition, entry: NewEntry) -> Option<BoxFuture<'sta
         let writers = waiters.iter().map(|waiter| (waiter.steps_count, waiter.writer)).collect();
         partition.listener.entry_proposed(ProposedEntry { entry: entry.clone(), skipped, writers });
     }
+    pending.entries.push(entry.clone());
     failpoints::failpoint(Failpoint::BeforePropose).await;
     match partition.group.propose_in(entry, term).await {
         Ok(outcome) => {
@@ -248,12 +257,9 @@ async fn submit(partition: &Partition, entry: NewEntry) -> Option<BoxFuture<'sta
                 send_results(incarnation, outcome, waiters, skipped);
                 drop(background);
             };
-            Some(completion.boxed())
+            pending.completions.push_back(completion.boxed());
         }
-        Err(error) => {
-            send_results(incarnation, Err(error), waiters, skipped);
-            None
-        }
+        Err(error) => send_results(incarnation, Err(error), waiters, skipped),
     }
 }
 

@@ -71,6 +71,7 @@ impl Partition {
             && !self.listener.is_active()
             && !store.is_between_slices()
             && !store.has_move_locks()
+            && !store.has_undecided()
             && !self.group.needs_log()
     }
 

@@ -47,7 +47,7 @@ pub struct DetachedKeys {
 
 impl Store {
     /// As [`Self::read`]; without a slot, as [`Self::read_across_slots`]. `None`: the read is long, or must wait for
-    /// the slices of an entry, or a move of its key.
+    /// the slices of an entry, or [is delayed](Self::delays_read).
     #[must_use]
     #[inline]
     pub fn try_read(
@@ -56,18 +56,20 @@ impl Store {
         read: &Read<'_>,
         now: UnixMillis,
     ) -> Option<MeasuredReply<'_>> {
-        if self.is_between_slices() || self.reads_moving_key(read) {
+        if self.is_between_slices() || self.delays_read(read) {
             return None;
         }
         let tables = slot.map_or(Tables::Store(self), |slot| Tables::Slot(self.slot_table(slot)));
         self.reader(tables, now).attempt(read, SHORT_READ_ELEMENTS_MAX)
     }
 
-    /// Returns true if a read has to wait, because its key may already be in another database.
+    /// Returns true if a read has to wait, because its key may already be in another database, or is
+    /// [undecided](Self::set_undecided).
     #[must_use]
     #[inline]
-    pub fn reads_moving_key(&self, read: &Read<'_>) -> bool {
-        self.has_move_locks() && keys_of_read(read).any(|key| self.is_moving(key))
+    pub fn delays_read(&self, read: &Read<'_>) -> bool {
+        let is_delayed = |key| self.is_moving(key) || self.is_undecided(Slot::for_key(key));
+        (self.has_move_locks() || self.has_undecided()) && keys_of_read(read).any(is_delayed)
     }
 
     /// Copies the keys of a read, without those of the patterns of `SORT`.

@@ -60,6 +60,7 @@ mod store;
 mod stored;
 mod time;
 mod types;
+mod undecided;
 mod unlogged;
 mod value_type;
 mod version;

@@ -1,5 +1,6 @@
 //! State of one partition: its slots and its current time.
 
+use std::collections::BTreeSet;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
@@ -53,6 +54,8 @@ pub struct Store {
     pub(crate) removals: Removals,
     pub(crate) receipts: Receipts,
     pub(crate) moves: MoveRecords,
+    /// See [`Self::set_undecided`]. Not part of the replicated state.
+    pub(crate) undecided: Option<BTreeSet<Slot>>,
     /// `None` until a key is watched.
     pub(crate) watches: Option<Box<Watches>>,
     /// `None` while no client is blocked.
@@ -131,6 +134,7 @@ impl Store {
             removals: Removals::default(),
             receipts: Receipts::default(),
             moves: MoveRecords::default(),
+            undecided: None,
             watches: None,
             awaited: None,
             draws_count: AtomicU64::new(0),

@@ -205,12 +205,12 @@ impl ServedLoad<'_> {
         let (time, running_time) = (partition.time(now), partition.clock.running_at(now));
         let (mut loaded, mut bytes) = (Vec::with_capacity(indexes.len()), 0);
         for &at in indexes {
-            if self.bytes + bytes >= REPLIES_BYTES_MAX {
+            let key = &self.load.keys[at];
+            let slot = Slot::for_key(key);
+            if self.bytes + bytes >= REPLIES_BYTES_MAX || store.is_undecided(slot) {
                 loaded.push(LoadedValue::Unavailable);
                 continue;
             }
-            let key = &self.load.keys[at];
-            let slot = Slot::for_key(key);
             subscribers_of(partition).register(self.subscriber, slot, key);
             let reply = store.read(slot, &Read::Get { key }, time);
             self.core.shared.stats.count_hits(&reply);

@@ -29,7 +29,7 @@ impl RetryingExecutor {
         let deadline = (Instant::now() + LEADER_TIMEOUT).min(self.deadlines().start);
         let query = |store: &Store, now| {
             let read_now = || self.read_now(partition, store, (slot, read), now);
-            (!store.reads_moving_key(read))
+            (!store.delays_read(read))
                 .then(|| store.untouched_if(self.requester.no_touch, read_now))
         };
         partition.read(deadline, query).await?
