@@ -127,6 +127,11 @@ pub enum TraceEvent<'a> {
         /// The Raft group.
         group: GroupIncarnation,
     },
+    /// A leader is about to append an entry.
+    Proposes {
+        /// The Raft group.
+        group: GroupIncarnation,
+    },
     /// A client's write was acknowledged.
     Acknowledged {
         /// The Raft group.
@@ -217,7 +222,7 @@ mod hooked {
     use std::pin::Pin;
     use std::rc::Rc;
 
-    use super::{Failpoint, TraceEvent};
+    use super::{Failpoint, GroupId, TraceEvent};
 
     /// Observer that a simulation installs.
     pub trait Observer {
@@ -227,6 +232,9 @@ mod hooked {
         /// Called when a process reaches a failpoint. The process continues when the returned future
         /// completes, or at once for `None`.
         fn on_failpoint(&self, at: Failpoint) -> Option<Pin<Box<dyn Future<Output = ()> + Send>>>;
+
+        /// Called before an entry of this group is applied. With true, that fails, and so does the Raft core.
+        fn fails_apply(&self, group: GroupId) -> bool;
     }
 
     thread_local! {
@@ -266,4 +274,16 @@ pub async fn failpoint(point: Failpoint) {
     }
     #[cfg(not(feature = "simulated"))]
     let _unused = point;
+}
+
+/// Returns true if the simulation lets the next entry of a group fail.
+#[inline]
+pub(crate) fn fails_apply(group: GroupId) -> bool {
+    #[cfg(feature = "simulated")]
+    return hooked::observer().is_some_and(|probe| probe.fails_apply(group));
+    #[cfg(not(feature = "simulated"))]
+    {
+        let _unused = group;
+        false
+    }
 }

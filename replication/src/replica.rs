@@ -295,8 +295,7 @@ impl RaftReplica {
             warn!(group = %self.spec.group, %error, "Raft group bootstrap rejected");
             return;
         }
-        // After a failure, other nodes must get the data. Writes are rejected until a majority has its files.
-        self.stop_token.run_until_cancelled(self.durability.try_sync(self.log.last_log_id())).await;
+        self.stop_token.run_until_cancelled(self.save_bootstrap()).await;
         let mut leadership = self.leadership.subscribe();
         // Drop the guard at once: it blocks every update of the leadership.
         tokio::select! {
@@ -316,6 +315,16 @@ impl RaftReplica {
                 return;
             }
         }
+    }
+
+    /// Waits until a file has the first entry of this leader. If the disk fails or hangs, that entry is committed without it,
+    /// so that learners get the data. No write can follow before a majority has its files.
+    async fn save_bootstrap(&self) {
+        self.log.wait_for_entry_after(0).await;
+        let first = self.log.last_log_id().map(|last| raft::LogId { index: 1, ..last });
+        self.durability.try_sync(first).await;
+        self.durability.record_bootstrap();
+        self.log.record_synced(first.map(position));
     }
 
     /// Returns true while the bootstrap is in progress. The membership must not change during that time.
@@ -362,6 +371,7 @@ impl RaftReplica {
         term: Option<u64>,
     ) -> Result<impl Future<Output = Result<ApplyResult, ProposeError>> + Send + use<>, ProposeError>
     {
+        failpoints::emit(|| TraceEvent::Proposes { group: self.spec.incarnation() });
         let (responder, outcome) = ProgressResponder::complete_only();
         let mut write = self.raft.write(Payload(payload)).responder(responder);
         if let Some(term) = term {
@@ -404,6 +414,9 @@ impl RaftReplica {
     #[must_use]
     pub fn read_index(&self, deadline: Instant) -> BoxFuture<'_, Result<(), ReadError>> {
         Box::pin(async move {
+            if self.durability.is_volatile() {
+                return Err(ReadError::Deadline);
+            }
             let left = deadline.saturating_duration_since(Instant::now());
             let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(left);
             let confirmed = tokio::time::timeout_at(deadline, async {

@@ -247,6 +247,9 @@ impl RaftStateMachine<Types> for Applier {
         Entries: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
     {
         while let Some((entry, responder)) = entries.try_next().await? {
+            if failpoints::fails_apply(self.group.group) {
+                return Err(io::Error::other(Corrupt("injected failure")));
+            }
             let mut result = ApplyResult::NONE;
             if let EntryPayload::Normal(payload) = &entry.payload {
                 let entry = (entry.log_id.index, &payload.0);

@@ -94,7 +94,7 @@ struct Facts {
 enum Quorum {
     /// It commits, or may begin to.
     Present,
-    /// It elects a leader, but too few of its disks work to commit, or to replace a voter that has ended.
+    /// It elects a leader, but too few of its disks work to commit, and so to add the voters that it needs.
     Stalled,
     /// The replicas that answered elect no leader.
     Missing,
@@ -179,6 +179,8 @@ struct Fitness {
     has_no_damage: bool,
     best_slots_count: u16,
     can_write: bool,
+    /// A disk that cannot create files shows no failure while nothing tries that.
+    has_file: bool,
     /// So that the nodes share the loading.
     is_planned_leader: bool,
     is_member: bool,
@@ -328,9 +330,12 @@ impl<'a> Case<'a> {
             return Quorum::Missing;
         }
         let can_write = |node| !self.evidence.has_failed_disk(node);
+        // Such a node can continue in place of the voters that cannot write.
+        let has_heir = self.survivor(|it| self.is_current(it)).is_some_and(|it| can_write(it.node));
+        let lacks_voter = self.placement.nodes().any(|node| self.voters().all(|it| it != node));
         let is_stalled = self.syncs_each()
             && !self.elects(can_write)
-            && self.voters().any(|node| self.has_ended(node))
+            && (self.voters().any(|node| self.has_ended(node)) || lacks_voter && has_heir)
             && self.has_most_members(can_write);
         if is_stalled { Quorum::Stalled } else { Quorum::Present }
     }
@@ -522,6 +527,7 @@ impl<'a> Case<'a> {
             let own = usable.iter().filter(|it| it.holder == node).map(|it| &it.info);
             Survivor { node, parts: best_copies(self.slots, own) }
         });
+        let is_saved = |it: &Held| it.info.file.is_some() && self.is_current(it);
         candidates.filter(|it| !it.parts.is_empty()).max_by_key(|Survivor { node, parts }| {
             let as_good = parts.iter().flat_map(|(own, slots)| {
                 let equal = ideal.iter().filter(|(best, _)| best.rank() == own.rank());
@@ -536,6 +542,7 @@ impl<'a> Case<'a> {
                 has_no_damage: is_best_for_all_slots || own.all(|it| it.info.damage.is_none()),
                 best_slots_count,
                 can_write: !self.evidence.has_failed_disk(*node),
+                has_file: self.copies.iter().any(|it| it.holder == *node && is_saved(it)),
                 is_planned_leader: self.placement.leader_node() == Some(*node),
                 is_member: self.map.members.contains_key(node),
                 node: Reverse(*node),

@@ -15,7 +15,6 @@
 
 mod appenders;
 mod application;
-mod byzantine_peer;
 mod client;
 mod clock;
 mod cluster;

@@ -118,6 +118,7 @@ pub(crate) struct Durability {
     pub(super) unlogged_count: AtomicU64,
     received_index: AtomicU64,
     is_discarded: AtomicBool,
+    has_unsaved_bootstrap: AtomicBool,
     /// The voters that a recovered group needs before its first write; 0 once it has had them.
     pub(super) voters_count_min: AtomicUsize,
     /// Wakes the task that appends entries.
@@ -164,6 +165,7 @@ impl Durability {
             unlogged_count: 0.into(),
             received_index: 0.into(),
             is_discarded: false.into(),
+            has_unsaved_bootstrap: false.into(),
             voters_count_min: 0.into(),
             appended: Arc::default(),
             requested: Notify::new(),
@@ -201,6 +203,21 @@ impl Durability {
 
     pub(super) fn is_discarded(&self) -> bool {
         self.is_discarded.load(Ordering::SeqCst)
+    }
+
+    /// Must precede the commit of the first entry of a generation.
+    pub(crate) fn record_bootstrap(&self) {
+        let is_always = self.persistence().enforced == PersistenceMode::Always;
+        let is_unsaved = is_always && self.report().synced.is_none();
+        self.has_unsaved_bootstrap.store(is_unsaved, Ordering::SeqCst);
+    }
+
+    /// Returns true if the mode is `always`, and the initial state is in no file of this replica. It may have writes of the
+    /// previous generation that were never committed. No read may see them, because a crash would undo them.
+    pub(crate) fn is_volatile(&self) -> bool {
+        self.has_unsaved_bootstrap.load(Ordering::SeqCst)
+            && self.is_on()
+            && self.report().synced.is_none()
     }
 
     #[inline]

@@ -29,7 +29,7 @@ use scatterhoard_check::failure::Failure;
 use scatterhoard_replication::failpoints::{
     self, Failpoint, GroupIncarnation, Observer, TraceEvent,
 };
-use scatterhoard_ring::{ClusterVersion, ReplicaId};
+use scatterhoard_ring::{ClusterVersion, GroupId, ReplicaId};
 
 use super::clock::elapsed;
 use super::process;
@@ -72,6 +72,8 @@ struct State {
     /// The host that last acknowledged a write. The next field: the host that last began a handover.
     acknowledged_by: Option<usize>,
     handed_over_by: Option<usize>,
+    /// A host, and the group whose next entry fails there.
+    failing_core: Option<(usize, GroupId)>,
     handovers: handovers::Handovers,
     memberships: memberships::Memberships,
     replicas: replicas::Replicas,
@@ -102,6 +104,7 @@ impl Invariants {
             counts: Coverage::default(),
             acknowledged_by: None,
             handed_over_by: None,
+            failing_core: None,
             handovers: handovers::Handovers::default(),
             memberships: memberships::Memberships::default(),
             replicas: replicas::Replicas::default(),
@@ -203,6 +206,11 @@ impl Invariants {
         state.handed_over_by = None;
     }
 
+    /// Lets the next entry of a group fail on a host, or none. Returns true if an earlier request is still open.
+    pub(super) fn set_failing_core(&self, core: Option<(usize, GroupId)>) -> bool {
+        std::mem::replace(&mut self.0.borrow_mut().failing_core, core).is_some()
+    }
+
     /// Event counts so far.
     pub(super) fn counts(&self) -> Coverage {
         self.0.borrow().counts.clone()
@@ -252,6 +260,11 @@ impl Observer for Invariants {
         let stopped = process::suspend_at(at)?;
         self.count(&format!("held at {at:?}"));
         Some(stopped)
+    }
+
+    fn fails_apply(&self, group: GroupId) -> bool {
+        let core = process::running_host().map(|host| (host, group));
+        self.0.borrow_mut().failing_core.take_if(|it| Some(*it) == core).is_some()
     }
 }
 

@@ -21,6 +21,7 @@ pub(super) struct Status(Value);
 /// The state of a partition as reported by one node.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionStatus {
+    pub(super) id: u64,
     /// The number of an unsharded database; `None` for the partitions of the sharded one.
     pub(super) database: Option<u64>,
     pub(super) leader: Option<String>,
@@ -185,6 +186,7 @@ impl Status {
         let of = |partition: &Value| {
             let slots = &partition["slots"];
             let found = PartitionStatus {
+                id: partition["id"].as_u64().unwrap_or(0),
                 database: partition["database"].as_u64(),
                 leader: partition["leader"].as_str().map(str::to_owned),
                 term: partition["term"].as_u64(),

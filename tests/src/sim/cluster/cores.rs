@@ -1,28 +1,31 @@
 //! Failures of single Raft cores on a running node.
 
-use std::net::IpAddr;
+use std::time::Duration;
 
-use scatterhoard_ring::{ClusterMap, GroupId, Slot};
+use scatterhoard_ring::{GroupId, PartitionId, Slot};
 
-use super::{Cluster, MONITOR_HOST};
-use crate::sim::byzantine_peer::ByzantinePeer;
+use super::Cluster;
 
-/// A Raft group of the cluster.
-#[derive(Clone, Copy, Debug)]
-enum Which {
-    Controller,
-    Partition(Slot),
-}
+/// Time for a follower to apply a committed entry.
+const APPLY_WAIT: Duration = Duration::from_millis(200);
 
 impl Cluster {
-    /// Causes the Raft core of a node's replica to fail, by an entry that it cannot apply. The replica is
-    /// that of the key's partition.
+    /// Causes the Raft core of a node's replica to fail, while it applies an entry. The replica is that of the key's
+    /// partition.
     ///
     /// # Panics
     /// If the node has no such replica, or its core does not fail.
     #[track_caller]
     pub fn kill_core(&mut self, node: usize, key: &str) {
-        self.kill_group_core(node, Which::Partition(Slot::for_key(key.as_bytes())));
+        let slot = Slot::for_key(key.as_bytes()).number().into();
+        self.kill_group_core(node, |cluster| {
+            let statuses = cluster.statuses();
+            let id = statuses.iter().find_map(|(_, status)| status.partition_of(slot))?.id;
+            let group = GroupId::Partition(PartitionId::new(id.try_into().ok()?));
+            cluster.invariants.set_failing_core(Some((node, group)));
+            // Even a sole replica logs this.
+            Some(cluster.send_once(node, "HOARD.INVALIDATE TAG unused"))
+        });
     }
 
     /// Causes the Raft core of a node's replica of the controller to fail.
@@ -31,7 +34,11 @@ impl Cluster {
     /// If the node has no such replica, or its core does not fail.
     #[track_caller]
     pub fn kill_controller_core(&mut self, node: usize) {
-        self.kill_group_core(node, Which::Controller);
+        self.kill_group_core(node, |cluster| {
+            let count = cluster.partitions_count().to_string();
+            cluster.invariants.set_failing_core(Some((node, GroupId::Controller)));
+            ["auto", &count].map(|count| cluster.set_partitions(node, count))
+        });
     }
 
     /// Returns the groups of a node's replicas with a failed core, each with the reason why the replica is
@@ -53,36 +60,21 @@ impl Cluster {
         self.statuses().iter().map(|(_, status)| status.failed_cores_count()).sum()
     }
 
+    /// `attempt` names the core, and causes an entry in its group.
     #[track_caller]
-    fn kill_group_core(&mut self, node: usize, which: Which) {
-        self.record_event(format!("a core of n{node} dies: {which:?}"));
+    fn kill_group_core<T>(&mut self, node: usize, attempt: impl Fn(&mut Self) -> T) {
+        self.record_event(format!("a core of n{node} dies"));
         self.killed_cores_count += 1;
-        let (ip, before) = (self.host(node).ip, self.failed_cores(node).len());
+        let count = |cluster: &Self| cluster.counts().get("Raft cores that died");
+        let before = count(self);
         self.wait_until("a core has died", |cluster| {
-            // If another entry was appended in between, the injected one is outdated; then retry.
-            cluster.run(MONITOR_HOST, append_invalid_entry(ip, which));
-            cluster.failed_cores(node).len() > before
+            attempt(cluster);
+            cluster.wait(APPLY_WAIT);
+            let is_alive = cluster.invariants.set_failing_core(None);
+            if !is_alive {
+                cluster.wait(APPLY_WAIT);
+            }
+            count(cluster) > before
         });
-    }
-}
-
-async fn append_invalid_entry(victim: IpAddr, which: Which) {
-    let peer = ByzantinePeer::new(victim);
-    if let Some(map) = peer.fetch_cluster_map().await {
-        let group = group_id(&map, which);
-        let me = map.members.values().find(|member| member.endpoints.peer.ip() == victim);
-        let placement = map.placement(group);
-        let replica = me.and_then(|me| placement?.replica_on(me.node));
-        if let Some(replica) = replica {
-            peer.append_invalid_entry(&map, group, replica).await;
-        }
-    }
-    peer.close().await;
-}
-
-fn group_id(map: &ClusterMap, which: Which) -> GroupId {
-    match which {
-        Which::Controller => GroupId::Controller,
-        Which::Partition(slot) => GroupId::Partition(map.partition_of(slot)),
     }
 }

@@ -1,6 +1,6 @@
 //! Faults that coincide: the healthy majority serves, and nothing is lost.
 
-use scatterhoard_check::failure::Failure::{Durability, Liveness};
+use scatterhoard_check::failure::Failure::{Durability, History, Liveness};
 use scatterhoard_ring::ClusterVersion;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
 use scatterhoard_tests::sim::DiskFault::{NewPartitionFiles, Stalled};
@@ -114,6 +114,73 @@ fn a_disk_without_room_for_new_files_stops_no_start_and_no_new_database() {
         it.cluster.disk(3).repair();
         it.verify();
     }
+}
+
+#[test]
+fn a_survivor_that_cannot_write_its_first_file_hands_its_data_on() {
+    for node in sample(ALL) {
+        let mut it = Scenario::new(3, Always);
+        let others = Vec::from_iter(ALL.into_iter().filter(|&it| it != node));
+        it.cluster.disk(node).fail(NewPartitionFiles);
+        it.end(&others, PowerCut);
+        it.start(&others);
+        it.appenders.verify(&mut it.cluster);
+        it.cluster.disk(node).repair();
+        it.verify_after_power_cut();
+    }
+}
+
+#[test]
+fn a_survivor_without_a_file_serves_no_reads_in_the_mode_always() {
+    let mut it = Scenario::new(1, Always);
+    it.cluster.set("k", "v").acked();
+    it.end(&[1], Stop);
+    it.cluster.disk(1).fail(NewPartitionFiles);
+    it.start(&[1]);
+    it.cluster.wait(10 * SECOND);
+    assert!(send(&mut it.cluster, 1, "GET k").starts_with('-'), "{Durability} it is read");
+    it.cluster.disk(1).repair();
+    it.verify();
+    assert_eq!(it.cluster.get("k").as_deref(), Some("v"));
+}
+
+#[test]
+fn two_nodes_that_start_without_the_third_do_not_use_a_wrong_clock() {
+    for (wrong, is_back) in [(2, false), (2, true), (3, false), (3, true)] {
+        let mut it = Scenario::new(3, Always);
+        let seconds = |it: &mut Scenario| {
+            let time = send(&mut it.cluster, 2, "TIME");
+            let mut numbers = time.split(|it: char| !it.is_ascii_digit());
+            numbers.find_map(|it| it.parse::<u64>().ok()).unwrap() - it.cluster.elapsed().as_secs()
+        };
+        let before = seconds(&mut it);
+        it.cluster.clock(wrong).jump(3600 * SECOND, is_back);
+        it.end(&ALL, PowerCut);
+        it.start(&[2, 3]);
+        it.appenders.verify(&mut it.cluster);
+        assert!(
+            seconds(&mut it).abs_diff(before) <= 1,
+            "{Durability} the clock of n{wrong} counts"
+        );
+    }
+}
+
+#[test]
+fn keys_expire_while_hanging_disks_delay_a_commit() {
+    let mut cluster = builder(3, Always).partitions(1).build(seed());
+    let leader = cluster.leader_of("k");
+    let writes = "SET expires v PX 2000\nSET extended v PX 2000\nSET kept v";
+    assert_eq!(send(&mut cluster, leader, writes), "OK\nOK\nOK");
+    ALL.into_iter().for_each(|node| cluster.disk(node).fail(Stalled));
+    assert!(send(&mut cluster, leader, "PERSIST extended").starts_with("-INDOUBT"));
+    cluster.wait(3 * SECOND);
+    let reads = send(&mut cluster, leader, "GET expires\nGET kept");
+    assert_eq!(reads, "nil\nv", "{History} an expired key is read");
+    let read = send(&mut cluster, leader, "GET extended");
+    assert!(read.starts_with("-CLUSTERDOWN"), "{History} the write in doubt decides: {read}");
+    ALL.into_iter().for_each(|node| cluster.disk(node).repair());
+    cluster.wait_stable();
+    assert_eq!(send(&mut cluster, leader, "GET expires\nGET extended"), "nil\nv");
 }
 
 #[test]
