@@ -901,11 +901,11 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        if !std::thread::panicking() {
-            return;
-        }
         let Self { seed, events, trace, .. } = self;
-        eprintln!("actions (seed {seed}):\n{}", events.join("\n"));
+        if std::thread::panicking() {
+            eprintln!("actions (seed {seed}):\n{}", events.join("\n"));
+        }
+        // Also without a panic: a history is checked after the end of its cluster.
         if let Some(trace) = trace {
             eprintln!("trace:\n{}", trace.text());
         }

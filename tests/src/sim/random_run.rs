@@ -3,7 +3,7 @@
 //!
 //! Faults stay within the product's guarantees: a host may lose its memory only while every voter of every
 //! group is alive. All other faults occur without this condition, and concurrently. [`run_combined`] adds outages of many
-//! nodes, and the other features.
+//! nodes, and the other features. [`run_random`] and [`run_transactions`] are presets with one workload each, and more faults.
 
 mod combined;
 mod lasting;
@@ -18,20 +18,21 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
+use scatterhoard_chaos::transactions::TransactionReport;
 use scatterhoard_check::failure::Failure::{History, Invariant, Liveness};
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_store::Policy;
 
-use super::Coverage;
 use super::client::{CommandResult, Port};
 use super::cluster::{Cluster, Reshaper};
 use super::host::ProcessState;
+use super::{Coverage, Task};
 use combined::OutageClients;
 pub use combined::run_combined;
 use load::{LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
 use scatterhoard_check::history::{Action, Answer, Operation, Outcome};
 use scatterhoard_check::linear::Rules;
-use schedule::{FREQUENT, Fault, NODES_COUNT_MAX, Plan, Reshapes, random_duration};
+use schedule::{FREQUENT, Fault, NODES_COUNT_MAX, Plan, Reshapes, Workloads, random_duration};
 pub use transactions::run_transactions;
 use workload::{
     APPEND_KEY, COUNTER_KEY, EVICTABLE_TTL_NS, KEYS, Phase, WorkloadState, run_client, run_observer,
@@ -67,6 +68,8 @@ pub struct RandomRunResult {
     pub history: Vec<Operation>,
     /// Rules for checking the history.
     pub rules: Rules,
+    /// The checked history of the transactions, if the run has them.
+    pub transactions: Option<TransactionReport>,
     /// Actions on the cluster.
     pub events: Vec<String>,
     /// Counts of the events that really occurred.
@@ -125,25 +128,11 @@ fn run_plan(plan: Plan, mut rng: StdRng, seed: u64) -> RandomRunResult {
         run.add_nodes();
     }
     let mut running = Vec::new();
-    for number in CLIENTS_FIRST..CLIENTS_FIRST + CLIENTS_COUNT {
-        let port = if number % 2 == 0 { Port::Cluster } else { Port::AnyKey };
-        let client = run.cluster.client(number, port);
-        // Every second client of the cluster port uses tracking.
-        let client = if number % 4 == 0 { client.with_tracking() } else { client };
-        let rng = StdRng::seed_from_u64(run.rng.random());
-        running.push(run.cluster.spawn(number, run_client(client, rng, run.shared.clone())));
+    if run.plan.workloads != Workloads::Transactions {
+        run.start_key_clients(seed, &mut running);
     }
-    for node in 1..=run.cluster.nodes_count() {
-        let client = run.cluster.client_for_node(OBSERVERS_HOST, node, Port::Cluster);
-        let rng = StdRng::seed_from_u64(run.rng.random());
-        let looks = run_observer(client, rng, run.shared.clone());
-        running.push(run.cluster.spawn(OBSERVERS_HOST, looks));
-    }
-    if run.plan.load != Load::Light {
-        let client = run.cluster.client(OBSERVERS_HOST, Port::AnyKey);
-        let fills = load::fill(client, StdRng::seed_from_u64(!seed), run.shared.clone());
-        running.push(run.cluster.spawn(OBSERVERS_HOST, fills));
-    }
+    let transactions =
+        (run.plan.workloads != Workloads::Keys).then(|| run.start_transactions(&mut running));
     if run.plan.starts_with_one {
         run.isolate_bootstrap_node();
     }
@@ -152,6 +141,7 @@ fn run_plan(plan: Plan, mut rng: StdRng, seed: u64) -> RandomRunResult {
         None => run.inject_faults(),
     }
     run.repair_all();
+    transactions.iter().for_each(|workload| run.hold_proposers(workload));
     run.shared.phase.set(Phase::Stopped);
     for client in &running {
         run.cluster.wait_task(client);
@@ -162,7 +152,8 @@ fn run_plan(plan: Plan, mut rng: StdRng, seed: u64) -> RandomRunResult {
     if run.shared.oom_count.get() > 0 {
         run.cluster.count("runs with writes refused by the memory limit");
     }
-    run.finish()
+    let report = transactions.map(|workload| run.check_transactions(workload));
+    run.finish(report)
 }
 
 impl RandomRun {
@@ -175,6 +166,29 @@ impl RandomRun {
             faults_ended_at: Duration::ZERO,
             reshaper: None,
             outage_clients: OutageClients::default(),
+        }
+    }
+
+    /// Starts the clients of the linearizable history and the background load, and adds their tasks to `running`.
+    fn start_key_clients(&mut self, seed: u64, running: &mut Vec<Task<()>>) {
+        for number in CLIENTS_FIRST..CLIENTS_FIRST + CLIENTS_COUNT {
+            let port = if number % 2 == 0 { Port::Cluster } else { Port::AnyKey };
+            let client = self.cluster.client(number, port);
+            // Every second client of the cluster port uses tracking.
+            let client = if number % 4 == 0 { client.with_tracking() } else { client };
+            let rng = StdRng::seed_from_u64(self.rng.random());
+            running.push(self.cluster.spawn(number, run_client(client, rng, self.shared.clone())));
+        }
+        for node in 1..=self.cluster.nodes_count() {
+            let client = self.cluster.client_for_node(OBSERVERS_HOST, node, Port::Cluster);
+            let rng = StdRng::seed_from_u64(self.rng.random());
+            let looks = run_observer(client, rng, self.shared.clone());
+            running.push(self.cluster.spawn(OBSERVERS_HOST, looks));
+        }
+        if self.plan.load != Load::Light {
+            let client = self.cluster.client(OBSERVERS_HOST, Port::AnyKey);
+            let fills = load::fill(client, StdRng::seed_from_u64(!seed), self.shared.clone());
+            running.push(self.cluster.spawn(OBSERVERS_HOST, fills));
         }
     }
 
@@ -307,7 +321,7 @@ impl RandomRun {
     }
 
     /// Reads the final value of every key, and checks that all replicas agree.
-    fn finish(mut self) -> RandomRunResult {
+    fn finish(mut self, transactions: Option<TransactionReport>) -> RandomRunResult {
         self.read_collections();
         let cluster = &mut self.cluster;
         for key in KEYS.into_iter().chain([COUNTER_KEY, APPEND_KEY]) {
@@ -341,11 +355,16 @@ impl RandomRun {
         cluster.wait_reclaimed();
         let tolerance = EXPIRY_TOLERANCE_NS;
         let early = if self.plan.load.evicts() { EVICTABLE_TTL_NS } else { tolerance };
+        let mut counts = cluster.counts();
+        for (name, count) in transactions.iter().flat_map(|it| &it.counters) {
+            counts.add_many(name, *count);
+        }
         RandomRunResult {
+            transactions,
             history: cluster.history(),
             rules: Rules { expiry_early: early, expiry_late: Some(tolerance), ..Rules::default() },
             events: cluster.events().to_vec(),
-            counts: cluster.counts(),
+            counts,
             elapsed: cluster.elapsed(),
         }
     }
@@ -635,14 +654,14 @@ impl RandomRun {
         let busy = std::rc::Rc::clone(&self.shared.active_count);
         self.cluster.wait_until("no request is open", |_| busy.get() == 0);
         self.raise_memory_limit();
-        self.cluster.wait_stable();
+        self.cluster.wait_through_pauses("the cluster is stable", Cluster::is_stable);
         self.cluster.wait_converged();
     }
 
     fn await_recovery(&mut self) {
         self.shared.phase.set(Phase::Running);
         self.outage_clients.set_paused(false);
-        self.cluster.wait_until("the cluster has recovered", |cluster| {
+        self.cluster.wait_through_pauses("the cluster has recovered", |cluster| {
             let ended =
                 (1..=cluster.nodes_count()).find(|&node| has_exited(&cluster.process_state(node)));
             if let Some(node) = ended {

@@ -10,7 +10,8 @@ use crate::random::{check_run, run_campaign, seeds};
 const SEEDS_COUNT: u64 = 10;
 
 /// Events that must occur, unless there are fewer runs than the default.
-const PLANNED: [&str; 22] = [
+const PLANNED: [&str; 23] = [
+    "runs with transactions",
     "power cuts with unsynced writes",
     "controller generations created",
     "PowerCut of all nodes",

@@ -184,6 +184,13 @@ pub(super) fn check_run(run: fn(u64) -> random_run::RandomRunResult) {
         let failure =
             if matches!(verdict, linear::Verdict::TooHard { .. }) { Inconclusive } else { History };
         assert!(verdict.is_linearizable(), "{failure} seed {seed}: {verdict}");
+        if let Some(report) = &result.transactions {
+            let violation = report.violation.iter().map(|it| format!("{History} {it}"));
+            // The campaign requires that each kind of transaction has succeeded.
+            let complaints = report.complaints.iter().filter(|it| !it.contains("not tested"));
+            let problems = Vec::from_iter(violation.chain(complaints.cloned()));
+            assert!(problems.is_empty(), "seed {seed}: {}", problems.join("\n"));
+        }
         assert!(result.was_served(), "{Liveness} less than a third was done");
     });
 }

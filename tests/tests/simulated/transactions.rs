@@ -3,16 +3,26 @@
 //!
 //! `TRANSACTION_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
 
-use scatterhoard_check::failure::Failure::History;
-use scatterhoard_tests::sim::{getrandom, random_run};
+use scatterhoard_tests::sim::random_run;
 
-use super::random::{run_campaign, seeds, single_seed};
+use super::random::{check_run, run_campaign, seeds};
 
 /// Default number of runs. `scripts/test --long` executes more.
 const SEEDS_COUNT: u64 = 6;
 
 /// Events that must occur, unless there are fewer runs than the default.
-const PLANNED: [&str; 4] = [
+const PLANNED: [&str; 15] = [
+    "transactions done with GET or APPEND",
+    "transactions done with MGET",
+    "transactions done with MULTI",
+    "transactions done with WATCH",
+    "transactions done with EVAL",
+    "transactions done with EVALSHA",
+    "transactions done with EVAL_RO",
+    "transactions that changed database 0",
+    "transactions that changed database 1",
+    "transactions that changed database 2",
+    "transactions aborted by an expired key",
     "proposers held past deadlines",
     "proposers held across terms",
     "transactions refused",
@@ -29,17 +39,5 @@ fn random_runs_are_strictly_serializable() {
 /// The test above and `scripts/mutants` run this in separate processes.
 #[test]
 fn the_run_of_one_seed_passes() {
-    let seed = single_seed();
-    getrandom::run_seeded(seed, move || {
-        let (mut result, report) = random_run::run_transactions(seed);
-        println!("seed {seed}: {} transactions in {:?}", report.history.len(), result.elapsed);
-        println!("{}", result.events.join("\n"));
-        for (name, count) in &report.counters {
-            result.counts.add_many(name, *count);
-        }
-        println!("counts: {}", result.counts);
-        let violation = report.violation.map(|it| format!("{History} {it}"));
-        let problems: Vec<_> = violation.into_iter().chain(report.complaints).collect();
-        assert!(problems.is_empty(), "seed {seed}: {}", problems.join("\n"));
-    });
+    check_run(random_run::run_transactions);
 }

@@ -17,6 +17,9 @@ const PAUSE_MS: std::ops::Range<u64> = 300..3000;
 /// Time in milliseconds for which the process is not suspended again.
 const PAUSE_GAP_MS: std::ops::Range<u64> = 500..6000;
 
+/// Time for which suspensions disturb a cluster that is to become stable.
+const PAUSED_WAIT_MAX: Duration = Duration::from_secs(8);
+
 /// A failpoint at which processes are suspended.
 pub(super) struct ArmedPause {
     point: Failpoint,
@@ -41,6 +44,27 @@ impl Cluster {
                 host.with_process(Process::resume);
             }
         }
+    }
+
+    /// As [`Self::wait_until`]. Suspensions end after a while, because no progress is promised while they go on, and begin
+    /// again afterwards.
+    #[track_caller]
+    pub fn wait_through_pauses(
+        &mut self,
+        what: &str,
+        mut condition: impl FnMut(&mut Self) -> bool,
+    ) {
+        let (end, mut disarmed) = (self.elapsed() + PAUSED_WAIT_MAX, None);
+        self.wait_until(what, |cluster| {
+            if cluster.elapsed() >= end
+                && let Some(ArmedPause { point, rng, .. }) = &mut cluster.armed_pause
+            {
+                disarmed = Some((*point, rng.random()));
+                cluster.disarm_pauses();
+            }
+            condition(cluster)
+        });
+        disarmed.into_iter().for_each(|(point, seed)| self.arm_pauses(point, seed));
     }
 
     pub(super) fn step_pauses(&mut self) {

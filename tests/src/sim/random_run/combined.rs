@@ -1,5 +1,5 @@
 //! The random run for all features. Each seed combines the usual workload and faults with a mode of persistence or none,
-//! releases, eviction, reshapes, databases and `MOVE`. Between those faults, disks fail, and many nodes end while others
+//! releases, eviction, reshapes, databases, transactions and `MOVE`. Between those faults, disks fail, and many nodes end while others
 //! join or leave. A [lasting fault](super::lasting) follows.
 //!
 //! The history must be linearizable in every mode. In `always`, its clients work through all outages. In the other modes
@@ -204,12 +204,7 @@ impl RandomRun {
         self.cluster.heal();
         self.faults_ended_at = self.cluster.elapsed();
         self.reshaper.iter().for_each(|reshaper| reshaper.set_active(false));
-        // Each relapse doubles the time for which a node counts as slow.
-        self.cluster.disarm_pauses();
         self.await_recovery();
-        if let Some(point) = self.plan.pause_point {
-            self.cluster.arm_pauses(point, self.rng.random());
-        }
     }
 
     /// Returns the time of the outage.

@@ -207,8 +207,19 @@ pub(super) struct Combination {
     pub(super) has_moves: bool,
 }
 
+/// The clients whose results are checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Workloads {
+    /// Single commands and pipelines, for a linearizable history.
+    Keys,
+    /// Transactions and scripts in several databases, for a strictly serializable history.
+    Transactions,
+    Both,
+}
+
 /// The configuration of a run.
 pub(super) struct Plan {
+    pub(super) workloads: Workloads,
     /// The faults, in order.
     pub(super) faults: Vec<Fault>,
     /// If true, clients also use keys with a deadline.
@@ -260,6 +271,7 @@ impl Plan {
         let replace_after = replace_after(&faults);
         let grows = rng.random_range(0..10) == 0;
         Self {
+            workloads: Workloads::Keys,
             faults,
             expiring_keys,
             load: Load::draw(seed, special == 2),
@@ -279,10 +291,16 @@ impl Plan {
         }
     }
 
-    /// Adapts the plan to the transaction workload. Its lists must not be evicted. A database that is created
-    /// during a crash loop must not accept writes while it has only one replica.
+    /// Adapts the plan to the transaction workload alone.
     pub(super) fn for_transactions(self) -> Self {
-        Self { load: Load::Light, starts_with_one: false, replicas_min: 2, ..self }
+        let workloads = Workloads::Transactions;
+        Self { workloads, load: Load::Light, starts_with_one: false, replicas_min: 2, ..self }
+    }
+
+    /// Returns true if the results of transactions can be checked. Their lists must not be evicted or flushed. A database
+    /// that is created during a crash loop must not accept writes while it has only one replica.
+    fn keeps_lists(&self) -> bool {
+        self.load.has_collections() && self.replicas_min > 1
     }
 
     /// Adds further features, with or without disks. An outage follows each fault, so fewer remain.
@@ -300,7 +318,9 @@ impl Plan {
             Some(_) => self.replace_after,
             None => replace_after(&[Fault::Majority]),
         };
-        Self { persistence, combination, replace_after, ..self }
+        let workloads =
+            if rng.random() && self.keeps_lists() { Workloads::Both } else { Workloads::Keys };
+        Self { workloads, persistence, combination, replace_after, ..self }
     }
 
     /// Creates the cluster.

@@ -1,5 +1,5 @@
-//! Random runs with the transaction workload: the usual faults, then proposers that are suspended between the
-//! evaluation of requests and their proposal.
+//! The transaction workload of a random run, and its own faults: proposers that are suspended between the evaluation of
+//! requests and their proposal.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use scatterhoard_replication::failpoints::Failpoint;
 
 use super::schedule::{Plan, random_duration};
 use super::workload::{Phase, WorkloadState};
-use super::{CLIENTS_FIRST, RandomRun, RandomRunResult};
+use super::{CLIENTS_FIRST, RandomRun, RandomRunResult, run_plan};
+use crate::sim::Task;
 use crate::sim::transaction_transport::SimTransport;
 
 /// Number of clients: about two per database. They share one host.
@@ -42,34 +43,9 @@ const WRITES_COUNT: u64 = 4;
 /// # Panics
 /// As [`super::run_random`].
 #[must_use]
-pub fn run_transactions(seed: u64) -> (RandomRunResult, TransactionReport) {
+pub fn run_transactions(seed: u64) -> RandomRunResult {
     let mut rng = StdRng::seed_from_u64(seed);
-    let plan = Plan::draw(&mut rng, seed).for_transactions();
-    let cluster = plan.create_cluster(1, seed, &mut rng);
-    let first_uses = FIRST_USES_MS_MAX.map(|ms| cluster.elapsed() + random_duration(&mut rng, ms));
-    let workload = Rc::new(TransactionWorkload::new(seed, first_uses));
-    let mut run = RandomRun::new(cluster, rng, plan);
-    let mut clients = Vec::new();
-    for number in 0..CLIENTS_COUNT {
-        let transport = SimTransport::new(&run.cluster);
-        let client = run_client(Rc::clone(&workload), number, transport, run.shared.clone());
-        clients.push(run.cluster.spawn(CLIENTS_FIRST, client));
-    }
-    run.inject_faults();
-    run.repair_all();
-    run.hold_proposer_past_deadlines(&workload);
-    run.hold_proposer_across_terms(&workload);
-    run.repair_all();
-    run.shared.phase.set(Phase::Stopped);
-    for client in &clients {
-        run.cluster.wait_task(client);
-    }
-    let transport = SimTransport::new(&run.cluster);
-    let report = run.cluster.run(CLIENTS_FIRST, async move {
-        TransactionClient::new(&workload, CLIENTS_COUNT, transport).read_all().await;
-        workload.finish()
-    });
-    (run.finish(), report)
+    run_plan(Plan::draw(&mut rng, seed).for_transactions(), rng, seed)
 }
 
 async fn run_client(
@@ -90,6 +66,42 @@ async fn run_client(
 }
 
 impl RandomRun {
+    /// Starts the clients, and adds their tasks to `running`.
+    pub(super) fn start_transactions(
+        &mut self,
+        running: &mut Vec<Task<()>>,
+    ) -> Rc<TransactionWorkload> {
+        let now = self.cluster.elapsed();
+        let first_uses = FIRST_USES_MS_MAX.map(|ms| now + random_duration(&mut self.rng, ms));
+        let workload = Rc::new(TransactionWorkload::new(self.rng.random(), first_uses));
+        for number in 0..CLIENTS_COUNT {
+            let transport = SimTransport::new(&self.cluster);
+            let client = run_client(Rc::clone(&workload), number, transport, self.shared.clone());
+            running.push(self.cluster.spawn(CLIENTS_FIRST, client));
+        }
+        self.cluster.count("runs with transactions");
+        workload
+    }
+
+    /// Begins and ends with a stable cluster.
+    pub(super) fn hold_proposers(&mut self, workload: &TransactionWorkload) {
+        self.hold_proposer_past_deadlines(workload);
+        self.hold_proposer_across_terms(workload);
+        self.repair_all();
+    }
+
+    /// Reads all lists, and checks the history. The clients have ended.
+    pub(super) fn check_transactions(
+        &mut self,
+        workload: Rc<TransactionWorkload>,
+    ) -> TransactionReport {
+        let transport = SimTransport::new(&self.cluster);
+        self.cluster.run(CLIENTS_FIRST, async move {
+            TransactionClient::new(&workload, CLIENTS_COUNT, transport).read_all().await;
+            workload.finish()
+        })
+    }
+
     /// Suspends a proposer until the requests in its queue are cancelled. Its node still leads afterwards.
     fn hold_proposer_past_deadlines(&mut self, workload: &TransactionWorkload) {
         let Some((_, node)) = self.hold_proposer(workload) else { return };
