@@ -8,7 +8,7 @@ use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_check::history::{Action, Answer};
 use scatterhoard_check::linear;
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_ring::{ClusterVersion, PersistenceMode};
+use scatterhoard_ring::{ClusterSettings, ClusterVersion, PersistenceMode};
 use scatterhoard_tests::sim::{Cluster, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -106,6 +106,26 @@ fn a_survivor_that_leaves_before_its_generation_serves_is_not_replaced() {
         assert_eq!(cluster.get("k"), Some("v".to_owned()));
         assert_eq!(cluster.generation_of("k"), 2);
     }
+}
+
+#[test]
+fn a_new_generation_serves_only_after_the_longest_lease_of_the_old_one() {
+    let lease = Duration::from_millis(ClusterSettings::default().election_ms_max.into());
+    let mut cluster = Cluster::builder(3).partitions(1).replace_after(60 * SECOND).build(47);
+    cluster.set("k", "v").acked();
+    cluster.wait(SECOND);
+    [1, 2].into_iter().for_each(|node| cluster.kill(node));
+    [1, 2].into_iter().for_each(|node| cluster.restart(node));
+    let mut undecided_at = cluster.elapsed();
+    cluster.wait_until("the partition is recovered", |it| {
+        let (now, is_decided) = (it.elapsed(), it.generation_of("k") == 2);
+        undecided_at = if is_decided { undecided_at } else { now };
+        is_decided
+    });
+    cluster.wait_until("the generation begins", |it| {
+        it.counts().get("partition generations created") > 0
+    });
+    assert!(cluster.elapsed() - undecided_at >= lease, "{Durability} an old lease may be valid");
 }
 
 #[test]
