@@ -106,7 +106,7 @@ fn controller_problem(
 ) -> Option<String> {
     let (placed, required) = (map.controller.replicas.len(), controller_voters_count(active_count));
     if placed < required {
-        return Some(format!("the controller is placed on {placed} nodes of {required}"));
+        return Some(format!("the controller is placed on {placed} of {required} nodes"));
     }
     map.controller.replica_on(core.shared.node)?;
     let Some(group) = core.partitions.replicas.controller() else {
@@ -190,7 +190,7 @@ fn placement_problems(
     let mut reasons = Vec::new();
     let placed = partition.placement.replicas.len();
     if placed < required {
-        reasons.push(format!("partition {id} is placed on {placed} nodes of {required}"));
+        reasons.push(format!("partition {id} is placed on {placed} of {required} nodes"));
     }
     for name in leaving_members(map, &partition.placement) {
         reasons.push(format!(
