@@ -1,5 +1,5 @@
 # The binary `hoard` in a small image, which runs a node: docker build -t hoard:0.1.2 .
-# docs/kubernetes.md shows how to run it in Kubernetes.
+# docs/operate/kubernetes.md shows how to run it in Kubernetes.
 
 FROM rust:1.95-slim-bookworm AS build
 # jemalloc is built with make.

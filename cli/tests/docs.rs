@@ -239,7 +239,7 @@ fn flags_in_help() -> BTreeMap<String, String> {
 fn the_configuration_page_has_the_flags_and_defaults_of_the_help() {
     let mut help = flags_in_help();
     assert_eq!(help["--replicas"], "3");
-    let page = Page::read(&root().join("docs/configuration.md"));
+    let page = Page::read(&root().join("docs/reference/configuration.md"));
     let mut problems = Vec::new();
     for row in page.rows.iter().filter(|row| row[0].starts_with("--")) {
         let flag = row[0].split(' ').next().unwrap();

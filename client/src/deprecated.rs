@@ -1,5 +1,5 @@
-//! Deprecated names of release e9a73d1, hidden from the documentation. `docs/upgrading.md` lists those that cannot
-//! exist beside today's names.
+//! Deprecated names of release e9a73d1, hidden from the documentation. `docs/operate/upgrading.md` lists those that
+//! cannot exist beside today's names.
 //!
 //! Each module here is re-exported by the public module that had its names. The compiler warns about type aliases, but
 //! not about re-exports. Still, traits, enums, and structs with a public constructor are re-exported: an alias allows

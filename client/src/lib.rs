@@ -21,7 +21,7 @@
 //! # }
 //! ```
 //!
-//! The guide with more examples is `docs/client.md` in the repository.
+//! The guide with more examples is `docs/library/client.md` in the repository.
 //!
 //! # Features
 //!
@@ -94,10 +94,10 @@ pub use value::Value;
 
 /// The examples of the guide, compiled as doctests.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/client.md")]
+#[doc = include_str!("../../docs/library/client.md")]
 mod guide {}
 
 /// The examples of the guide that needs the `embedded` feature.
 #[cfg(all(doctest, feature = "embedded"))]
-#[doc = include_str!("../../docs/embedded.md")]
+#[doc = include_str!("../../docs/library/embedded.md")]
 mod guide_to_embedded_nodes {}

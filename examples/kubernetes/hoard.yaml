@@ -1,4 +1,4 @@
-# A cluster of three nodes. docs/kubernetes.md explains what is here, and what to change.
+# A cluster of three nodes. docs/operate/kubernetes.md explains what is here, and what to change.
 #
 # It needs an image of the Dockerfile in this repository, and a Secret:
 #   kubectl create secret generic hoard \
@@ -159,7 +159,7 @@ spec:
           secret:
             secretName: hoard
             items: [{key: peers, path: peers}]
-  # An existing StatefulSet cannot get this by `kubectl apply`: see docs/kubernetes.md.
+  # An existing StatefulSet cannot get this by `kubectl apply`: see docs/operate/kubernetes.md.
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

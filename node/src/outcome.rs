@@ -1,4 +1,4 @@
-//! Outcomes of commands, see "Outcome of a write" in `docs/guarantees.md`.
+//! Outcomes of commands, see "Outcome of a write" in `docs/use/guarantees.md`.
 //!
 //! They accompany a reply from the leader to the client's connection, so that no decision depends on its text. A script
 //! can return any text.

@@ -1,4 +1,4 @@
-//! Publish and subscribe across the cluster, and keyspace notifications. Guarantees: `docs/pubsub.md`.
+//! Publish and subscribe across the cluster, and keyspace notifications. Guarantees: `docs/use/pubsub.md`.
 //!
 //! Each node replicates the numbers of its subscribers to all members. So a publisher counts the receivers
 //! without a round trip, and sends a message only to the nodes that need it. Raft is not involved. Nothing is

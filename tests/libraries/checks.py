@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 LOCK_SECONDS = 3
 RATE_LIMIT = 3
-# After a failover, a key may expire this much too early (docs/guarantees.md, "Expiry and clocks").
+# After a failover, a key may expire this much too early (docs/use/guarantees.md, "Expiry and clocks").
 EARLY_EXPIRY_SECONDS = 0.25
 # Successful operations of each workload, at each node and in each phase.
 PROGRESS_COUNT_MIN = 5

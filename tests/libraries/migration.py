@@ -1,4 +1,4 @@
-"""Follows docs/migration.md with real processes. No job and no key may be lost.
+"""Follows docs/migrate/migration.md with real processes. No job and no key may be lost.
 
 A Redis with a Celery worker is replaced by one node, two more join, the first is killed, and the keys go back to Redis.
 The commands come from the page. Each of its machines is a loopback address and a folder here.
@@ -28,7 +28,7 @@ from celery import Celery
 from checks import require
 
 HERE = Path(__file__).resolve().parent
-PAGE = (HERE / "../../docs/migration.md").read_text()
+PAGE = (HERE / "../../docs/migrate/migration.md").read_text()
 PASSWORD = "password"
 TIMEOUT_SECONDS = 120
 JOBS_COUNT = 20

@@ -58,7 +58,7 @@ const FIXED: [(&str, &str, &str); 10] = [
 const REFUSED: [(&str, &str); 2] = [
     (
         "loadmodule",
-        "modules are not supported; remove this line if docs/commands.md has the commands that you use",
+        "modules are not supported; remove this line if docs/use/commands.md has the commands that you use",
     ),
     (
         "sentinel",

@@ -1,7 +1,7 @@
 //! Cluster level in a Scatterhoard cluster.
 //!
 //! The nodes implement single-flight loading, deadlines, tags and load leases, with the commands in
-//! `docs/extensions.md`. This module only sends them.
+//! `docs/use/extensions.md`. This module only sends them.
 //!
 //! # Freshness
 //! All connections use `CLIENT TRACKING ON`: the leader of a key's partition records who reads the key, and

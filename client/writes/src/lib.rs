@@ -35,7 +35,7 @@
 //! # }
 //! ```
 //!
-//! The guide is `docs/writes.md` in the repository.
+//! The guide is `docs/library/writes.md` in the repository.
 //!
 //! # Failures
 //!
@@ -139,5 +139,5 @@ pub use writes::{
 
 /// The examples of the guide, compiled as doctests.
 #[cfg(all(doctest, feature = "cache", feature = "sqlite"))]
-#[doc = include_str!("../../../docs/writes.md")]
+#[doc = include_str!("../../../docs/library/writes.md")]
 mod guide {}

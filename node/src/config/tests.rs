@@ -129,7 +129,7 @@ fn the_options_of_a_program_have_the_bounds_of_the_flags() {
 
 #[test]
 fn the_configuration_page_names_every_setting_that_can_change() {
-    let page = include_str!("../../../docs/configuration.md");
+    let page = include_str!("../../../docs/reference/configuration.md");
     let (_, section) = page.split_once("## Settings at run time").unwrap();
     let (section, _) = section.split_once("\n## ").unwrap();
     for (name, _) in parameters().filter(|(_, parameter)| parameter.set.is_some()) {

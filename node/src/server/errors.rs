@@ -1,6 +1,6 @@
 //! Error replies to rejected commands, with the error codes that Redis clients know.
 //!
-//! Clear outcomes (`docs/guarantees.md`) depend on the first word: clients automatically retry after MOVED,
+//! Clear outcomes (`docs/use/guarantees.md`) depend on the first word: clients automatically retry after MOVED,
 //! TRYAGAIN and CLUSTERDOWN, so these are returned only for commands that certainly had no effect.
 
 use scatterhoard_replication::copy::DiskProblem;

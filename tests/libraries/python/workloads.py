@@ -138,7 +138,8 @@ def django_incr():
     return lambda: [caches["default"].incr("incr")]
 
 
-# A shared counter loses increments: after INDOUBT, django-redis uses GET and SET (docs/migration.md, "Libraries").
+# A shared counter loses increments: after INDOUBT, django-redis uses GET and SET
+# (docs/migrate/migration.md, "Libraries").
 @workload("django-redis incr", "session")
 def django_redis_incr():
     caches["django-redis"].add(f"incr:{NODE}", 0)

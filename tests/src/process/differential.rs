@@ -1,7 +1,7 @@
 //! Differential test: sends the same commands to a real `redis-server` and to a node, and compares the
 //! replies byte for byte.
 //!
-//! `docs/redis-differences.md` lists the intended differences: [`Differences`] reads it, and has a rule for
+//! `docs/use/redis-differences.md` lists the intended differences: [`Differences`] reads it, and has a rule for
 //! each row. A difference that no rule allows is a failure, and so is an unused row.
 
 mod conversation;
@@ -32,7 +32,7 @@ pub struct Pair {
 pub enum Mismatch {
     /// The replies differ, and no row of the table allows it.
     #[error(
-        "{request}\n    redis: {redis}\n    hoard: {hoard}\n    no row of docs/redis-differences.md allows this"
+        "{request}\n    redis: {redis}\n    hoard: {hoard}\n    no row of docs/use/redis-differences.md allows this"
     )]
     Reply {
         /// The command.

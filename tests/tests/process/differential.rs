@@ -1,5 +1,5 @@
 //! Sends random commands to a real `redis-server` and to a node, and checks that the replies are equal byte
-//! for byte, except for the differences in `docs/redis-differences.md`.
+//! for byte, except for the differences in `docs/use/redis-differences.md`.
 //!
 //! `PROPTEST_CASES` and `PROPTEST_RNG_SEED` set the number and the seed of the scripts.
 

@@ -95,7 +95,7 @@ fn clients_that_do_not_read_replies_cannot_exhaust_memory() {
 
 #[test]
 fn full_nodes_stay_within_the_documented_memory_while_one_is_paused() {
-    // docs/sizing.md, "Memory".
+    // docs/operate/sizing.md, "Memory".
     const MAXMEMORY_KIB: u64 = 100 << 10;
     const RESIDENT_KIB_MAX: u64 = MAXMEMORY_KIB * 18 / 10 + (256 << 10);
     // The paused node stays a member, however long the writes take.

@@ -1,4 +1,4 @@
-//! Keeps the lists of commands in `docs/commands.md` in agreement with the command table.
+//! Keeps the lists of commands in `docs/use/commands.md` in agreement with the command table.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use scatterhoard_command::{CommandError, commands, parse};
 use scatterhoard_resp::Args;
 use scatterhoard_store::UnixMillis;
 
-const PAGE: &str = include_str!("../../../../docs/commands.md");
+const PAGE: &str = include_str!("../../../../docs/use/commands.md");
 
 /// The cells of each row in the table of a section, without its header.
 fn rows(heading: &str) -> Vec<Vec<&'static str>> {

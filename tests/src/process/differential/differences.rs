@@ -48,7 +48,7 @@ pub struct Differences {
     rows: Vec<Row>,
 }
 
-const TABLE: &str = include_str!("../../../../docs/redis-differences.md");
+const TABLE: &str = include_str!("../../../../docs/use/redis-differences.md");
 
 type Rule = fn(&Exchange<'_>) -> Option<AfterDifference>;
 

@@ -1,5 +1,6 @@
 //! Progress with a lasting fault: one node stays dead, cut off, or with a failed disk, and something else happens to the
-//! others. They must then accept writes, unless the table of failures in `docs/recovery.md` says that they may wait.
+//! others. They must then accept writes, unless the table of failures in `docs/operate/recovery.md` says that they
+//! may wait.
 //!
 //! [`must_serve`] is a copy of that table, and does not ask the product. TigerBeetle, "Simulation Testing For Liveness", 2023.
 
