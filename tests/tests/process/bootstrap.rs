@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn a_killed_first_node_returns_to_its_cluster() {
-    // As in the README, "By hand": the first node has no join addresses.
+    // As in docs/operate/operation.md, "Start nodes by hand": the first node has no join addresses.
     let mut cluster = Cluster::new(1);
     let first = cluster.ports(0).peer();
     for _ in 0..2 {

@@ -48,7 +48,7 @@ impl ClusterBuilder {
         Self { count, clients: 0, config, by_hand: false, pods: false }
     }
 
-    /// Gives the first node no join addresses, and the others only the first node's: README, "By hand".
+    /// Gives the first node no join addresses, and the others only the first node's.
     #[must_use]
     pub fn by_hand(mut self) -> Self {
         self.by_hand = true;
