@@ -97,6 +97,11 @@ pub use value::Value;
 #[doc = include_str!("../../docs/library/client.md")]
 mod guide {}
 
+/// The program of the tutorial.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/getting-started.md")]
+mod tutorial {}
+
 /// The examples of the guide that needs the `embedded` feature.
 #[cfg(all(doctest, feature = "embedded"))]
 #[doc = include_str!("../../docs/library/embedded.md")]

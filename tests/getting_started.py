@@ -1,0 +1,74 @@
+"""Runs the commands of docs/getting-started.md, and compares their output with the page.
+
+Only ports, the folder of the cluster and the path of the example differ. The line `…` stands for any lines.
+HOARD_BIN is the path of hoard.
+"""
+
+import argparse
+import re
+import shlex
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+PAGE = (ROOT / "docs/getting-started.md").read_text(encoding="utf-8")
+EXAMPLE = ROOT / "client/examples/cached.rs"
+CARGO_RUN = "cargo run -q -p scatterhoard-client --example cached --"
+TIMEOUT_SECONDS = 120
+# On a busy machine, a failover can take longer than the second for which a command waits.
+FAILOVER_SECONDS = 15
+
+
+def blocks(language: str) -> list[str]:
+    return re.findall(f"```{language}\n(.*?)```", PAGE, re.DOTALL)
+
+
+def steps() -> list[tuple[str, str]]:
+    """Returns each command with its expected output."""
+    return re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", "".join(blocks("console")), re.MULTILINE)
+
+
+def adapt(command: str, port: int, folder: str, example: str) -> list[str]:
+    command = re.sub(r"\b[789]00\d\b", lambda it: str(int(it[0]) - 7001 + port), command)
+    words = shlex.split(command.replace(CARGO_RUN, shlex.quote(example)))
+    if words[0] == "scripts/cluster":
+        return [*words, "--dir", folder, *(["--port", str(port)] if words[1] == "up" else [])]
+    if words[0] == "redis-cli":
+        return [words[0], "--no-raw", *words[1:]]
+    return words
+
+
+def run(words: list[str]) -> str:
+    deadline = time.monotonic() + FAILOVER_SECONDS
+    while True:
+        done = subprocess.run(words, cwd=ROOT, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_SECONDS, check=True)
+        if not done.stdout.startswith("(error) CLUSTERDOWN") or time.monotonic() > deadline:
+            return done.stdout
+        time.sleep(0.2)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--port", type=int, required=True, help="the first port of the cluster")
+    parser.add_argument("--example", required=True, help="the built example")
+    args = parser.parse_args()
+    if blocks("rust,no_run") != [EXAMPLE.read_text(encoding="utf-8").split("\n\n", 1)[1]]:
+        sys.exit(f"the program of the page differs from {EXAMPLE}")
+    if not steps():
+        sys.exit("the page has no commands")
+    with tempfile.TemporaryDirectory() as folder:
+        try:
+            for command, expected in steps():
+                print(f"$ {command}", flush=True)
+                output = run(adapt(command, args.port, folder, args.example))
+                if not re.fullmatch(re.escape(expected).replace(re.escape("…\n"), "(?:.*\n)*"), output):
+                    sys.exit(f"the page has:\n{expected}the output is:\n{output}")
+        finally:
+            run(["scripts/cluster", "down", "--dir", folder])
+
+
+if __name__ == "__main__":
+    main()
