@@ -414,7 +414,7 @@ impl RaftReplica {
     #[must_use]
     pub fn read_index(&self, deadline: Instant) -> BoxFuture<'_, Result<(), ReadError>> {
         Box::pin(async move {
-            if self.durability.is_volatile() {
+            if self.is_volatile() {
                 return Err(ReadError::Deadline);
             }
             let left = deadline.saturating_duration_since(Instant::now());
@@ -489,7 +489,7 @@ impl RaftReplica {
         let alone = newest.voter_ids().eq([self.spec.replica]);
         let has_quorum = alone || metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < recent);
         // Until the first file is complete, the folders of former members are still needed.
-        let is_unsaved = self.is_bootstrapping() && self.durability.is_on();
+        let is_unsaved = self.is_bootstrapping() && self.durability.is_on() || self.is_unsaved();
         (metrics.state == ServerState::Leader && has_quorum && !is_unsaved).then(|| LeaderReport {
             generation: self.spec.generation,
             term: metrics.current_term,

@@ -118,7 +118,8 @@ pub(crate) struct Durability {
     pub(super) unlogged_count: AtomicU64,
     received_index: AtomicU64,
     is_discarded: AtomicBool,
-    has_unsaved_bootstrap: AtomicBool,
+    /// True from a bootstrap without a file until the first one.
+    pub(super) has_unsaved_bootstrap: AtomicBool,
     /// The voters that a recovered group needs before its first write; 0 once it has had them.
     pub(super) voters_count_min: AtomicUsize,
     /// Wakes the task that appends entries.
@@ -207,17 +208,10 @@ impl Durability {
 
     /// Must precede the commit of the first entry of a generation.
     pub(crate) fn record_bootstrap(&self) {
-        let is_always = self.persistence().enforced == PersistenceMode::Always;
-        let is_unsaved = is_always && self.report().synced.is_none();
-        self.has_unsaved_bootstrap.store(is_unsaved, Ordering::SeqCst);
-    }
-
-    /// Returns true if the mode is `always`, and the initial state is in no file of this replica. It may have writes of the
-    /// previous generation that were never committed. No read may see them, because a crash would undo them.
-    pub(crate) fn is_volatile(&self) -> bool {
-        self.has_unsaved_bootstrap.load(Ordering::SeqCst)
-            && self.is_on()
-            && self.report().synced.is_none()
+        self.has_unsaved_bootstrap.store(self.is_on(), Ordering::SeqCst);
+        if self.report().synced.is_some() {
+            self.has_unsaved_bootstrap.store(false, Ordering::SeqCst);
+        }
     }
 
     #[inline]
@@ -343,6 +337,19 @@ impl RaftReplica {
         }
         durability.appended.notify_one();
         durability.requested.notify_one();
+    }
+
+    /// Returns true if this replica has begun its generation, and no voter has a file of it.
+    pub(crate) fn is_unsaved(&self) -> bool {
+        self.durability.has_unsaved_bootstrap.load(Ordering::SeqCst)
+            && self.durability.is_on()
+            && self.voters_count() <= 1
+    }
+
+    /// Returns true if it [is unsaved](Self::is_unsaved) in the mode `always`. Its state may have writes of the previous
+    /// generation that were never committed. No read may see them, because a crash would undo them.
+    pub(crate) fn is_volatile(&self) -> bool {
+        self.is_unsaved() && self.durability.persistence().enforced == PersistenceMode::Always
     }
 
     /// Measures the lag of the files, and decides whether this replica would accept writes as the leader.

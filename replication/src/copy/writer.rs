@@ -269,6 +269,7 @@ impl Writer<'_> {
     fn publish(&self, file: &DataFile) {
         let synced = file.summary.lock().position;
         self.update_report(|it| it.synced = synced);
+        self.group.durability.has_unsaved_bootstrap.store(false, Ordering::SeqCst);
         self.group.log().record_synced(synced);
     }
 

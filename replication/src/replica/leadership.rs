@@ -180,7 +180,7 @@ impl RaftReplica {
             !self.is_lease_revoked(term)
                 && (!sole || self.sole_lease_revoked_term.load(Ordering::SeqCst) < term)
         };
-        if !observed.leadership.ready || self.durability.is_volatile() || !allowed() {
+        if !observed.leadership.ready || self.is_volatile() || !allowed() {
             return self.lease.revoke();
         }
         match observed.lease {

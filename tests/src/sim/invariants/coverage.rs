@@ -90,6 +90,7 @@ impl Coverage {
             TraceEvent::Dropped { .. } => self.add("replicas dropped"),
             TraceEvent::MapChanged { .. }
             | TraceEvent::Opened { .. }
+            | TraceEvent::Proposes { .. }
             | TraceEvent::OpenedChild { .. }
             | TraceEvent::HoldsState { .. }
             | TraceEvent::Applied { .. }
