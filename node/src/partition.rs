@@ -432,6 +432,11 @@ impl Partition {
         self.clock.at(now)
     }
 
+    /// The time of a read that may cover any key of the locked store.
+    pub(crate) fn time_of_scan(&self, store: &Store, now: Instant) -> UnixMillis {
+        store.undecided_time().unwrap_or_else(|| self.time(now))
+    }
+
     /// Returns true if writes that need more memory have to be rejected, because this node or a follower's
     /// node is full.
     pub(crate) fn is_full(&self) -> bool {

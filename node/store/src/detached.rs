@@ -15,8 +15,8 @@ use crate::reader::{Reader, Tables};
 use crate::slot_table::SlotTable;
 use crate::work::ReadCost;
 use crate::{
-    LONG_REPLY_BYTES_MAX, MANY_KEYS_COUNT, OpError, Overlay, Read, Reply, SLICE_KEYS_COUNT, Sort,
-    SortPhase, SortedList, Store, UnixMillis, keys_of_read, reply_bytes,
+    LONG_REPLY_BYTES_MAX, MANY_KEYS_COUNT, MultiKeyRead, OpError, Overlay, Read, Reply,
+    SLICE_KEYS_COUNT, Sort, SortPhase, SortedList, Store, UnixMillis, keys_of_read, reply_bytes,
 };
 
 /// Elements that a read may process while the store is locked: a few milliseconds if they are combined.
@@ -68,8 +68,16 @@ impl Store {
     #[must_use]
     #[inline]
     pub fn delays_read(&self, read: &Read<'_>) -> bool {
-        let is_delayed = |key| self.is_moving(key) || self.is_undecided(Slot::for_key(key));
-        (self.has_move_locks() || self.has_undecided()) && keys_of_read(read).any(is_delayed)
+        (self.has_move_locks() || self.has_undecided()) && self.has_delayed_key(read)
+    }
+
+    #[cold]
+    fn has_delayed_key(&self, read: &Read<'_>) -> bool {
+        // Its patterns may name any key.
+        let is_sort = matches!(read, Read::MultiKey(MultiKeyRead::Sort(_)));
+        is_sort && self.undecided_time().is_some()
+            || keys_of_read(read)
+                .any(|it| self.is_moving(it) || self.is_undecided(Slot::for_key(it)))
     }
 
     /// Copies the keys of a read, without those of the patterns of `SORT`.

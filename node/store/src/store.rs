@@ -1,6 +1,5 @@
 //! State of one partition: its slots and its current time.
 
-use std::collections::BTreeSet;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
@@ -20,6 +19,7 @@ use crate::removals::{Removal, RemovalCause, Removals};
 use crate::slices::SlicedEntry;
 use crate::slot_table::{SlotTable, Usage};
 use crate::snapshot::{SnapshotCursors, SnapshotInstall};
+use crate::undecided::Undecided;
 use crate::version::Versions;
 use crate::watch::Watches;
 use crate::writer::Writer;
@@ -55,7 +55,7 @@ pub struct Store {
     pub(crate) receipts: Receipts,
     pub(crate) moves: MoveRecords,
     /// See [`Self::set_undecided`]. Not part of the replicated state.
-    pub(crate) undecided: Option<BTreeSet<Slot>>,
+    pub(crate) undecided: Option<Undecided>,
     /// `None` until a key is watched.
     pub(crate) watches: Option<Box<Watches>>,
     /// `None` while no client is blocked.

@@ -1,13 +1,20 @@
 //! Slots whose keys may or may not expire, depending on entries that are not committed yet.
 
+use std::collections::BTreeSet;
+
 use scatterhoard_ring::Slot;
 
-use crate::{LogEntry, LoggedStep, Store};
+use crate::{LogEntry, LoggedStep, Store, UnixMillis};
+
+/// The time of the entries, and the slots that they write.
+pub(crate) struct Undecided {
+    time: UnixMillis,
+    slots: BTreeSet<Slot>,
+}
 
 impl Store {
-    /// Marks the slots with deadlines that these entries write. The entries have an earlier time than reads, so they may
-    /// extend a deadline that a read would see as passed.
-    pub fn set_undecided<'e>(&mut self, entries: impl Iterator<Item = &'e [u8]>) {
+    /// Records entries with an earlier time than reads. They may extend a deadline that a read would see as passed.
+    pub fn set_undecided<'e>(&mut self, time: UnixMillis, entries: impl Iterator<Item = &'e [u8]>) {
         let entries = entries.filter_map(|entry| LogEntry::parse(entry).ok());
         let slots =
             entries.flat_map(|entry| entry.steps().flatten()).filter_map(|step| match step {
@@ -17,8 +24,7 @@ impl Store {
                 | LoggedStep::InvalidatePrefix { .. }
                 | LoggedStep::Receipt(_) => None,
             });
-        let slots = slots.filter(|&slot| self.slot_table(slot).deadline_min() < u64::MAX);
-        self.undecided = Some(slots.collect());
+        self.undecided = Some(Undecided { time, slots: slots.collect() });
     }
 
     /// Ends [`Self::set_undecided`].
@@ -36,6 +42,14 @@ impl Store {
     /// Returns true if reads of this slot must wait.
     #[must_use]
     pub fn is_undecided(&self, slot: Slot) -> bool {
-        self.undecided.as_ref().is_some_and(|slots| slots.contains(&slot))
+        self.undecided.as_ref().is_some_and(|it| it.slots.contains(&slot))
+            && self.slot_table(slot).deadline_min() < u64::MAX
+    }
+
+    /// The time of the entries, if any slot is undecided. A read of many slots that uses it omits no key that may stay.
+    #[must_use]
+    pub fn undecided_time(&self) -> Option<UnixMillis> {
+        let Undecided { time, slots } = self.undecided.as_ref()?;
+        slots.iter().any(|&slot| self.is_undecided(slot)).then_some(*time)
     }
 }

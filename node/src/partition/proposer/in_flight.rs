@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
+use tokio::time::Instant;
 
 use crate::partition::Partition;
 
@@ -40,7 +41,8 @@ impl InFlight {
 pub(super) async fn release_clock_late(partition: &Partition, entries: &[Bytes]) {
     tokio::time::sleep(HOLD_TIME_MAX).await;
     if !partition.long_writes().delay_others() {
-        partition.store.lock().set_undecided(entries.iter().map(|entry| &entry[..]));
+        let time = partition.time(Instant::now());
+        partition.store.lock().set_undecided(time, entries.iter().map(|entry| &entry[..]));
         partition.clock.release();
     }
 }

@@ -69,7 +69,8 @@ impl PageReader {
         let version = RdbVersion::from_number(request.version)?;
         let pass = if request.is_survey { Pass::Survey } else { Pass::Write };
         let read = partition.read(Instant::now() + READ_TIMEOUT, |store, now| {
-            store.export_page(Cursor::new(request.cursor), request.last, pass, partition.time(now))
+            let time = partition.time_of_scan(store, now);
+            store.export_page(Cursor::new(request.cursor), request.last, pass, time)
         });
         let page = read.await?;
         let (pieces, receiver) = mpsc::channel(1);

@@ -101,7 +101,8 @@ pub(super) async fn read<T>(
     deadline: Instant,
     query: impl Fn(&Store, UnixMillis) -> T,
 ) -> Result<T, KeyspaceError> {
-    let read = partition.read(deadline, |store, now| query(store, partition.time(now)));
+    let read =
+        partition.read(deadline, |store, now| query(store, partition.time_of_scan(store, now)));
     read.await.ok_or(KeyspaceError::NotDone)
 }
 

@@ -178,6 +178,7 @@ fn keys_expire_while_hanging_disks_delay_a_commit() {
     assert_eq!(reads, "nil\nv", "{History} an expired key is read");
     let read = send(&mut cluster, leader, "GET extended");
     assert!(read.starts_with("-CLUSTERDOWN"), "{History} the write in doubt decides: {read}");
+    assert_eq!(send(&mut cluster, leader, "KEYS ext*"), "[extended]");
     ALL.into_iter().for_each(|node| cluster.disk(node).repair());
     cluster.wait_stable();
     assert_eq!(send(&mut cluster, leader, "GET expires\nGET extended"), "nil\nv");
