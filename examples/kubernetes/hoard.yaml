@@ -1,5 +1,7 @@
 # A cluster of three nodes. docs/operate/kubernetes.md explains what is here, and what to change.
 #
+# The Helm chart in packaging/helm creates the same cluster, and has more options.
+#
 # It needs an image of the Dockerfile in this repository, and a Secret:
 #   kubectl create secret generic hoard \
 #     --from-literal=password="$(openssl rand -hex 32)" --from-literal=peers="$(openssl rand -hex 32)"
@@ -71,10 +73,19 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      # Not a second spread constraint: the scheduler would ignore both on machines without a zone.
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app.kubernetes.io/name: hoard}
       topologySpreadConstraints:
         - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          # DoNotSchedule if a machine must never have two pods.
+          topologyKey: topology.kubernetes.io/zone
+          # DoNotSchedule if the machines have zones, and pods must be spread evenly over them.
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app.kubernetes.io/name: hoard}
@@ -88,6 +99,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: HOARD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            # Kubernetes 1.35 copies this label from the machine. Without it, the zone is unknown.
+            - name: HOARD_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             # A StatefulSet never runs two pods of one name, so a new pod replaces the old one at once.
             # This is wrong after `kubectl delete pod --force`, unless the old pod's machine is off.
             - {name: HOARD_EXCLUSIVE_NAME, value: "yes"}
@@ -98,10 +112,12 @@ spec:
               valueFrom: {secretKeyRef: {name: hoard, key: password}}
             - {name: HOARD_SECRET_FILE, value: /etc/hoard/peers}
             - {name: HOARD_DATA_DIR, value: /var/lib/hoard/data}
+            - {name: HOARD_FSYNC, value: everysec}
             - {name: HOARD_LEAVE_TIMEOUT, value: 50s}
+            - {name: HOARD_REPLICAS, value: "3"}
             - {name: HOARD_MIN_REPLICAS, value: "2"}
             # The container's memory is 1.8 times this, and 256 MiB.
-            - {name: HOARD_MAXMEMORY, value: 1gb}
+            - {name: HOARD_MAXMEMORY, value: 1024mb}
             - {name: HOARD_MAXMEMORY_POLICY, value: allkeys-lru}
             # For users, from the Secret hoard-users:
             #- {name: HOARD_ACL_FILE, value: /etc/hoard-users/users.acl}
