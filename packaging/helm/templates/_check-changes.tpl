@@ -1,0 +1,216 @@
+{{/* Compares the values with the running cluster, and fails for changes that are not safe or would be ignored.
+
+`lookup` returns nothing in `helm template`, so nothing is compared there. Each check gets one dict:
+
+  root, name, kubectl  the context of the chart, the name of the StatefulSet, and the command with its namespace
+  set                  the running StatefulSet; empty after `kubectl delete --cascade=orphan`
+  count, isChanging    the number of its pods, and true while it adds, removes or replaces some
+  old, new             the running pod and the rendered one; oldEnv and newEnv have their variables by name
+  refused, unconfirmed the messages so far. The value `confirm` accepts the second kind.
+*/}}
+{{- define "hoard.checkChanges" -}}
+{{- $name := include "hoard.name" . }}
+{{- $check := dict "root" . "name" $name "kubectl" (print "kubectl -n " .Release.Namespace) "refused" list "unconfirmed" list }}
+{{- $selector := include "hoard.nodeLabels" . | fromYaml }}
+{{- $set := dict }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+  {{- if deepEqual .spec.selector.matchLabels $selector }}{{ $set = . }}{{ end }}
+{{- end }}
+{{- $pods := list }}
+{{- if not $set }}
+  {{- range (lookup "v1" "Pod" .Release.Namespace "").items }}
+    {{- $labels := pick (.metadata.labels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
+    {{- if and (deepEqual $labels $selector) (not .metadata.deletionTimestamp) }}{{ $pods = append $pods . }}{{ end }}
+  {{- end }}
+{{- end }}
+
+{{- if or $set $pods }}
+  {{- $old := dig "spec" "template" (first $pods) $set }}
+  {{- $new := include "hoard.pod" . | fromYaml }}
+  {{- $count := dig "spec" "replicas" (len $pods) $set | int }}
+  {{- $isChanging := or (ne (dig "status" "replicas" 0 $set | int) $count) (ne (dig "status" "updatedReplicas" 0 $set | int) $count) }}
+  {{- range $key, $value := dict "set" $set "count" $count "isChanging" $isChanging "old" $old "new" $new }}
+    {{- $_ := set $check $key $value }}
+  {{- end }}
+  {{- range $key, $pod := dict "oldEnv" $old "newEnv" $new }}
+    {{- $env := dict }}
+    {{- range $pod.spec.containers }}
+      {{- if eq .name "hoard" }}
+        {{- range .env }}{{ $_ := set $env .name (.value | default .valueFrom) }}{{ end }}
+      {{- end }}
+    {{- end }}
+    {{- $_ := set $check $key $env }}
+  {{- end }}
+
+  {{- $oldName := dig "metadata" "name" ($old.metadata.generateName | default "" | trimSuffix "-") $set }}
+  {{- if ne $oldName $name }}
+    {{- include "hoard.refuse" (list $check (printf "The name would change from %s to %s, which replaces the cluster by an empty one. Set fullnameOverride=%s." $oldName $name $oldName)) }}
+  {{- else }}
+    {{- include "hoard.checkNodes" $check }}
+    {{- include "hoard.checkVolumes" $check }}
+    {{- include "hoard.checkSettings" $check }}
+    {{- include "hoard.checkSecrets" $check }}
+  {{- end }}
+{{- end }}
+
+{{- $messages := $check.refused }}
+{{- if and $check.unconfirmed (ne (int .Values.confirm) .Release.Revision) }}
+  {{- $messages = append (concat $messages $check.unconfirmed) (printf "To confirm, repeat this command with --set confirm=%d." .Release.Revision) }}
+{{- end }}
+{{- with $messages }}
+  {{- printf "nothing was changed.\n\n%s" (join "\n\n" .) | fail }}
+{{- end }}
+{{- end }}
+
+{{/* These two take a list: the dict of the checks, and a message. */}}
+{{- define "hoard.refuse" -}}
+{{- $_ := set (first .) "refused" (append (first .).refused (last .)) }}
+{{- end }}
+
+{{- define "hoard.askToConfirm" -}}
+{{- $_ := set (first .) "unconfirmed" (append (first .).unconfirmed (last .)) }}
+{{- end }}
+
+{{- define "hoard.checkNodes" -}}
+{{- $values := .root.Values }}
+{{- $count := int $values.replicaCount }}
+{{- $replacesPods := ne (dig "metadata" "annotations" "checksum/pod" "" .set) (include "hoard.pod" .root | sha256sum) }}
+{{- /* The hook does not cover this: a cluster is ready again when it has removed the missing node. */}}
+{{- $ready := dig "status" "readyReplicas" 0 .set | int }}
+{{- if and .set (lt $ready .count) (or $replacesPods (lt $count .count)) }}
+  {{- include "hoard.askToConfirm" (list . (printf "Only %d of %d pods are ready, and this may stop another one. Wait for them, unless this upgrade is the repair." $ready .count)) }}
+{{- end }}
+{{- if ge $count .count }}
+  {{- if and (eq $count 1) $replacesPods (not .oldEnv.HOARD_DATA_DIR) }}
+    {{- include "hoard.askToConfirm" (list . "This restarts the only node, which has no volume: all keys are lost. To keep them, first upgrade with replicaCount=3.") }}
+  {{- end }}
+{{- else if lt $count 3 }}
+  {{- include "hoard.refuse" (list . (printf "replicaCount cannot fall below %d: a pod that starts waits for the first ones. %s" (min 3 .count) (include "hoard.stepsToReplace" .))) }}
+{{- else if lt $count (sub .count 1) }}
+  {{- include "hoard.refuse" (list . (printf "replicaCount would fall from %d to %d, and a partition could lose its majority. Remove one node in each upgrade: first set replicaCount=%d." .count $count (sub .count 1))) }}
+{{- else if $replacesPods }}
+  {{- include "hoard.refuse" (list . (printf "This removes a node and restarts the others, so two would stop at once. First upgrade with replicaCount=%d, and then change only replicaCount." .count)) }}
+{{- else if .isChanging }}
+  {{- include "hoard.refuse" (list . (print "No node can be removed yet. " (include "hoard.stepsToWait" .))) }}
+{{- end }}
+{{- end }}
+
+{{- define "hoard.checkVolumes" -}}
+{{- $new := .root.Values.persistence }}
+{{- $orphan := printf "%s delete statefulset %s --cascade=orphan" .kubectl .name }}
+{{- if not .oldEnv.HOARD_DATA_DIR }}
+  {{- if and $new.enabled .set (eq .count 1) }}
+    {{- include "hoard.refuse" (list . "The only node would lose its keys when it gets a volume. First upgrade with replicaCount=3 and persistence.enabled=false.") }}
+  {{- else if and $new.enabled .set }}
+    {{- include "hoard.refuse" (list . (printf "Kubernetes cannot add volumes to a StatefulSet. Delete it without its pods:\n\n  %s\n\nThen repeat this command without --wait, and follow the steps that it prints." $orphan)) }}
+  {{- end }}
+{{- else if not $new.enabled }}
+  {{- include "hoard.refuse" (list . (print "persistence.enabled cannot be turned off: the cluster refuses nodes without a volume. " (include "hoard.stepsToReplace" .))) }}
+{{- else }}
+  {{- /* Without a StatefulSet, the new template is accepted, but applies only to new claims. */}}
+  {{- $claim := lookup "v1" "PersistentVolumeClaim" .root.Release.Namespace (printf "data-%s-0" .name) }}
+  {{- $old := (dig "spec" "volumeClaimTemplates" (list $claim) .set | first).spec }}
+  {{- $size := $old.resources.requests.storage }}
+  {{- $growth := sub (include "hoard.mebibytes" $new.size) (include "hoard.mebibytes" $size) }}
+  {{- if and (ne ($old.storageClassName | default "") $new.storageClass) (or .set $new.storageClass) }}
+    {{- include "hoard.refuse" (list . (print "persistence.storageClass of existing volumes cannot change. " (include "hoard.stepsToReplace" .))) }}
+  {{- else if and (lt $growth 0) .set }}
+    {{- include "hoard.refuse" (list . (printf "persistence.size cannot fall below %s: volumes do not shrink. %s" $size (include "hoard.stepsToReplace" .))) }}
+  {{- else if gt $growth 0 }}
+    {{- $patch := dict "spec" (dict "resources" (dict "requests" (dict "storage" $new.size))) | toJson }}
+    {{- $expand := printf "for n in $(seq 0 %d); do %s patch pvc data-%s-$n --patch '%s'; done" (sub .count 1) .kubectl .name $patch }}
+    {{- include "hoard.refuse" (list . (printf "A StatefulSet does not expand its volumes of %s. Expand the claims, and delete it without its pods:\n\n  %s\n  %s --ignore-not-found\n\nThen repeat this command." $size $expand $orphan)) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "hoard.checkSettings" -}}
+{{- $values := .root.Values }}
+{{- $hoard := printf "%s exec %s-0 -- hoard" .kubectl .name }}
+{{- $fixed := dict "HOARD_REPLICAS" "cluster.replicas" "HOARD_MIN_REPLICAS" "cluster.minReplicas" "HOARD_STANDALONE" "standalone" }}
+{{- range list "HOARD_ANY_KEY_DATABASE_0" "HOARD_VIRTUAL_NODES" "HOARD_REPLACE_AFTER" "HOARD_MAX_VALUE" }}
+  {{- $_ := set $fixed . (print . " in extraEnv") }}
+{{- end }}
+{{- range $variable, $value := $fixed }}
+  {{- if not (deepEqual (get $.oldEnv $variable) (get $.newEnv $variable)) }}
+    {{- include "hoard.refuse" (list $ (printf "%s cannot change: a cluster keeps the setting of its creation (%v). %s" $value (get $.oldEnv $variable | default "the default") (include "hoard.stepsToReplace" $))) }}
+  {{- end }}
+{{- end }}
+{{- if and $values.restore.from .set (ne $values.restore.from (dig "metadata" "annotations" "scatterhoard/restored-from" "" .set)) }}
+  {{- include "hoard.refuse" (list . "restore.from applies only to `helm install`. Remove it, or install another release with it.") }}
+{{- end }}
+
+{{- if and .oldEnv.HOARD_FSYNC .newEnv.HOARD_FSYNC (ne .oldEnv.HOARD_FSYNC .newEnv.HOARD_FSYNC) }}
+  {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores persistence.mode. First run:\n\n  %s persistence %s" $hoard .newEnv.HOARD_FSYNC)) }}
+{{- end }}
+{{- if not (deepEqual .oldEnv.HOARD_PARTITIONS .newEnv.HOARD_PARTITIONS) }}
+  {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores HOARD_PARTITIONS. First run:\n\n  %s partitions %v" $hoard (.newEnv.HOARD_PARTITIONS | default "auto"))) }}
+{{- end }}
+{{- if ne (dig "annotations" "checksum/users" "" .old.metadata) (dig "annotations" "checksum/users" "" .new.metadata) }}
+  {{- $command := .newEnv.HOARD_ACL_FILE | empty | ternary "ACL DELUSER for each user" "ACL LOAD" }}
+  {{- include "hoard.askToConfirm" (list . (printf "A running cluster keeps its users. When this upgrade has replaced all pods, send %s with a Redis client." $command)) }}
+{{- end }}
+
+{{- if lt (trimSuffix "mb" .newEnv.HOARD_MAXMEMORY | int) (trimSuffix "mb" .oldEnv.HOARD_MAXMEMORY | int) }}
+  {{- include "hoard.askToConfirm" (list . (printf "maxmemory would fall from %s to %s. A node with more data evicts keys, or cannot load its replicas. First check the memory in use:\n\n  %s top --once" .oldEnv.HOARD_MAXMEMORY .newEnv.HOARD_MAXMEMORY $hoard)) }}
+{{- end }}
+{{- $evicts := dict "noeviction" 0 "volatile" 1 "allkeys" 2 }}
+{{- if gt (splitList "-" $values.maxmemoryPolicy | first | get $evicts) (splitList "-" .oldEnv.HOARD_MAXMEMORY_POLICY | first | get $evicts) }}
+  {{- include "hoard.askToConfirm" (list . (printf "With maxmemoryPolicy=%s, a full node evicts keys that %s keeps." $values.maxmemoryPolicy .oldEnv.HOARD_MAXMEMORY_POLICY)) }}
+{{- end }}
+{{- if and (not .oldEnv.HOARD_TLS) (eq (toString .newEnv.HOARD_TLS) "required") }}
+  {{- include "hoard.askToConfirm" (list . "Required TLS locks out the present clients. To avoid that, set tls.mode=optional until all of them use TLS.") }}
+{{- end }}
+{{- end }}
+
+{{- define "hoard.checkSecrets" -}}
+{{- $values := .root.Values }}
+{{- $namespace := .root.Release.Namespace }}
+{{- range $value := list "auth" "peers" "users" }}
+  {{- with (get $values $value).existingSecret }}
+    {{- $secret := lookup "v1" "Secret" $namespace . }}
+    {{- $generated := print $.name (eq $value "auth" | ternary "" (print "-" $value)) }}
+    {{- if not $secret }}
+      {{- include "hoard.refuse" (list $ (printf "%s.existingSecret names the Secret %s, which does not exist, so a replaced pod would not start. Create it first." $value .)) }}
+    {{- else if and (eq . $generated) (hasKey ($secret.metadata.labels | default dict) "helm.sh/chart") }}
+      {{- include "hoard.refuse" (list $ (printf "%s.existingSecret names the Secret of the chart, which Helm would then delete. Copy it to another name, and set that one." $value)) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- $password := .newEnv.HOARD_REQUIREPASS }}
+{{- if and (deepEqual $password .oldEnv.HOARD_REQUIREPASS) (not $values.auth.existingSecret) (not $values.auth.password) }}
+  {{- if not (lookup "v1" "Secret" $namespace .name) }}
+    {{- include "hoard.refuse" (list . (printf "The Secret %s was deleted, and a new password would lock out the clients. Create it again from `helm get manifest`, or set auth.password." .name)) }}
+  {{- end }}
+{{- end }}
+
+{{- /* For each pod, the secret that it uses, and then the one that it also accepts. */}}
+{{- $secrets := dict }}
+{{- range $age, $pod := pick . "old" "new" }}
+  {{- range $pod.spec.volumes }}
+    {{- if eq .name "secret" }}
+      {{- $stored := lookup "v1" "Secret" $namespace .secret.secretName }}
+      {{- $found := list }}
+      {{- range .secret.items }}{{ $found = append $found (dig "data" .key "" $stored | b64dec | trim) }}{{ end }}
+      {{- $_ := set $secrets $age $found }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- $print := printf "%s exec %s-0 -- cat /etc/hoard/peers" .kubectl .name }}
+{{- if not (first $secrets.old) }}
+  {{- include "hoard.refuse" (list . (printf "The Secret with the secret of the running nodes was deleted. Create it again from `helm get manifest`, or from the output of:\n\n  %s" $print)) }}
+{{- else if or (has "" $secrets.new) (not (has (first $secrets.old) $secrets.new)) (not (has (first $secrets.new) $secrets.old)) }}
+  {{- include "hoard.refuse" (list . (printf "With these values of `peers`, new pods and running ones would reject each other. Put the present secret into the key `old` of peers.existingSecret, and another one into `new`. Then upgrade three times, and wait for the pods each time:\n\n  peers.key=old,peers.otherKey=new\n  peers.key=new,peers.otherKey=old\n  peers.key=new,peers.otherKey=\n\nTo print the present secret: %s" $print)) }}
+{{- else if and .isChanging (not (deepEqual $secrets.old $secrets.new)) }}
+  {{- include "hoard.refuse" (list . (print "The values of `peers` cannot change yet. " (include "hoard.stepsToWait" .))) }}
+{{- end }}
+{{- end }}
+
+{{- define "hoard.stepsToReplace" -}}
+Keep the present value, or make a backup, and install another release with the new value and restore.from.
+{{- end }}
+
+{{- define "hoard.stepsToWait" -}}
+Pods are being added, removed or replaced. Repeat this command when `{{ .kubectl }} rollout status statefulset/{{ .name }}` has ended, and no pod is terminating.
+{{- end }}

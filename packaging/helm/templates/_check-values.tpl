@@ -1,0 +1,73 @@
+{{/* Fails for values that cannot work, as far as the schema cannot say why. */}}
+{{- define "hoard.checkValues" -}}
+{{- $values := .Values }}
+{{- $errors := list }}
+
+{{- if not $values.image.repository }}
+  {{- $errors = append $errors "image.repository is not set. Build the Dockerfile of Scatterhoard, push the image to your registry, and add --set image.repository=registry.example.com/hoard." }}
+{{- end }}
+
+{{- /* The name of a CronJob has at most 52 characters. A truncated name could be that of another release. */}}
+{{- $name := include "hoard.name" . }}
+{{- if not (regexMatch "^[a-z]([-a-z0-9]{0,43}[a-z0-9])?$" $name) }}
+  {{- $errors = append $errors (printf "The name %q must begin with a letter, and have at most 45 lowercase letters, digits and hyphens. Use another release name, or set fullnameOverride." $name) }}
+{{- end }}
+
+{{- $minimumMax := min $values.replicaCount $values.cluster.replicas }}
+{{- if gt (int $values.cluster.minReplicas) $minimumMax }}
+  {{- $errors = append $errors (printf "cluster.minReplicas is above replicaCount or cluster.replicas, so no write would be accepted. Raise these, or set cluster.minReplicas=%d for a new cluster." $minimumMax) }}
+{{- end }}
+
+{{- $maxmemory := include "hoard.maxmemory" . | int }}
+{{- if lt $maxmemory 32 }}
+  {{- $errors = append $errors "resources.limits.memory leaves too little for keys: the process itself needs 256Mi. Set at least 320Mi." }}
+{{- end }}
+
+{{- $sizeMin := add (mul 3 $maxmemory) 1024 }}
+{{- if and $values.persistence.enabled (lt (include "hoard.mebibytes" $values.persistence.size | int) $sizeMin) }}
+  {{- $errors = append $errors (printf "persistence.size is too small for resources.limits.memory=%s: a full disk rejects writes. Set at least %dGi." $values.resources.limits.memory (div (add $sizeMin 1023) 1024)) }}
+{{- end }}
+
+{{- if and $values.auth.password $values.auth.existingSecret }}
+  {{- $errors = append $errors "auth.password and auth.existingSecret are both set. Remove one." }}
+{{- end }}
+{{- if and $values.users.acl $values.users.existingSecret }}
+  {{- $errors = append $errors "users.acl and users.existingSecret are both set. Remove one." }}
+{{- end }}
+{{- if and $values.peers.otherKey (not $values.peers.existingSecret) }}
+  {{- $errors = append $errors "peers.otherKey needs peers.existingSecret, a Secret with both keys." }}
+{{- end }}
+
+{{- $sources := list $values.tls.existingSecret $values.tls.certManager.enabled | compact | len }}
+{{- if and $values.tls.enabled (ne $sources 1) }}
+  {{- $errors = append $errors "tls.enabled needs one source of the certificate. Set either tls.existingSecret or tls.certManager.enabled=true." }}
+{{- else if and $sources (not $values.tls.enabled) }}
+  {{- $errors = append $errors "tls.existingSecret and tls.certManager.enabled have no effect without tls.enabled=true. Set it, or remove them." }}
+{{- end }}
+
+{{- if and (or $values.backup.enabled $values.restore.from) (not $values.backup.existingClaim) }}
+  {{- $errors = append $errors "backup.enabled and restore.from need backup.existingClaim. Create a PersistentVolumeClaim for the backups, and set its name." }}
+{{- end }}
+{{- if ne (empty $values.backup.user) (empty $values.backup.existingSecret) }}
+  {{- $errors = append $errors "backup.user and backup.existingSecret, which has its password, need each other. Set both, or neither." }}
+{{- end }}
+
+{{- if and $values.networkPolicy.enabled $values.metrics.serviceMonitor.enabled (not $values.networkPolicy.httpFrom) }}
+  {{- $errors = append $errors "The NetworkPolicy would block Prometheus. Select its pods in networkPolicy.httpFrom." }}
+{{- end }}
+
+{{- /* The ports and the data folder are reserved even if this release has no variable for them. */}}
+{{- $reserved := list "HOARD_STANDALONE" "HOARD_LISTEN" "HOARD_ANY_KEY" "HOARD_HTTP" "HOARD_PEER" "HOARD_DATA_DIR" "HOARD_FSYNC" }}
+{{- range include "hoard.env" . | fromYamlArray }}
+  {{- $reserved = append $reserved .name }}
+{{- end }}
+{{- range $values.extraEnv }}
+  {{- if has .name $reserved }}
+    {{- $errors = append $errors (printf "extraEnv has %s, which the chart controls. Remove it; `helm show values` lists the values to use." .name) }}
+  {{- end }}
+{{- end }}
+
+{{- with $errors }}
+  {{- printf "invalid values:\n\n- %s" (join "\n- " .) | fail }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,50 @@
+{{/* The spec of a Job that runs a script of files/ against the cluster.
+
+Arguments: root; script, its name; retries; and `backups`, the arguments of a script that needs the backups and a login.
+*/}}
+{{- define "hoard.job" -}}
+{{- $values := .root.Values }}
+{{- $command := list "sh" "-c" (printf "files/%s.sh" .script | .root.Files.Get) .script -}}
+backoffLimit: {{ .retries }}
+template:
+  metadata:
+    labels:
+      {{- include "hoard.releaseLabels" .root | nindent 6 }}
+      app.kubernetes.io/component: {{ quote .script }}
+  spec:
+    {{- include "hoard.podFields" .root | nindent 4 }}
+    restartPolicy: Never
+    containers:
+      - {{- include "hoard.containerFields" .root | nindent 8 }}
+        command:
+          {{- /* Kubernetes expands $(NAME), and turns $$ into $. */}}
+          {{- range concat $command (.backups | default list) }}
+          - {{ replace "$" "$$" . | quote }}
+          {{- end }}
+        resources: {{- toYaml $values.backup.resources | nindent 10 }}
+        env:
+          - {name: HOARD_HTTP, value: {{ print (include "hoard.name" .root) "-pods:8379" | quote }}}
+    {{- if .backups }}
+          {{- if $values.backup.user }}
+          - {name: HOARD_USER, value: {{ $values.backup.user | replace "$" "$$" | quote }}}
+          - name: HOARD_REQUIREPASS
+            valueFrom: {secretKeyRef: {name: {{ $values.backup.existingSecret | quote }}, key: password}}
+          {{- else }}
+          - {name: HOARD_REQUIREPASS, valueFrom: {secretKeyRef: {{ include "hoard.passwordRef" .root }}}}
+          {{- end }}
+          {{- if $values.tls.enabled }}
+          {{- include "hoard.commandTlsEnv" .root | nindent 10 }}
+          {{- end }}
+        volumeMounts:
+          - {name: backups, mountPath: /backups}
+          {{- if $values.tls.enabled }}
+          - {name: tls, mountPath: /etc/hoard-tls, readOnly: true}
+          {{- end }}
+    volumes:
+      - {name: backups, persistentVolumeClaim: {claimName: {{ $values.backup.existingClaim | quote }}}}
+      {{- if $values.tls.enabled }}
+      - name: tls
+        secret: {secretName: {{ include "hoard.tlsSecret" .root | quote }}, items: [{key: ca.crt, path: ca.crt}]}
+      {{- end }}
+    {{- end }}
+{{- end }}

@@ -1,0 +1,57 @@
+{{/* Names, labels and ports that several objects share. */}}
+
+{{- define "hoard.name" -}}
+{{- if .Values.fullnameOverride }}{{ .Values.fullnameOverride }}
+{{- else if contains .Chart.Name .Release.Name }}{{ .Release.Name }}
+{{- else }}{{ .Release.Name }}-{{ .Chart.Name }}
+{{- end }}
+{{- end }}
+
+{{/* The name of the client Service in DNS. Commands expect it in the certificate. */}}
+{{- define "hoard.host" -}}
+{{ include "hoard.name" . }}.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{- define "hoard.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
+{{/* The labels of all pods, including those of Jobs. */}}
+{{- define "hoard.releaseLabels" -}}
+app.kubernetes.io/name: {{ .Chart.Name | quote }}
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "hoard.nodeLabels" -}}
+{{ include "hoard.releaseLabels" . }}
+app.kubernetes.io/component: node
+{{- end }}
+
+{{/* The name, namespace and labels of an object. Arguments: root; optionally the suffix of the name, and more labels. */}}
+{{- define "hoard.metadata" -}}
+{{- $chart := printf "%s-%s" .root.Chart.Name .root.Chart.Version | replace "+" "_" }}
+{{- $labels := dict "helm.sh/chart" $chart "app.kubernetes.io/managed-by" .root.Release.Service -}}
+name: {{ print (include "hoard.name" .root) (.suffix | default "") | quote }}
+namespace: {{ .root.Release.Namespace | quote }}
+labels: {{- merge $labels (include "hoard.releaseLabels" .root | fromYaml) (.labels | default dict) | toYaml | nindent 2 }}
+{{- end }}
+
+{{- define "hoard.passwordRef" -}}
+{{- if .Values.auth.existingSecret -}}
+{name: {{ .Values.auth.existingSecret | quote }}, key: {{ .Values.auth.existingSecretPasswordKey | quote }}}
+{{- else -}}
+{name: {{ include "hoard.name" . | quote }}, key: password}
+{{- end }}
+{{- end }}
+
+{{- define "hoard.peersSecret" -}}
+{{ .Values.peers.existingSecret | default (print (include "hoard.name" .) "-peers") }}
+{{- end }}
+
+{{- define "hoard.tlsSecret" -}}
+{{ .Values.tls.existingSecret | default (print (include "hoard.name" .) "-tls") }}
+{{- end }}
+
+{{- define "hoard.anyKeyPort" }}{{ ternary 6379 7379 .Values.standalone }}{{ end }}
+
+{{- define "hoard.clusterPort" }}{{ ternary 7379 6379 .Values.standalone }}{{ end }}

@@ -1,0 +1,154 @@
+image:
+  # Required: an image of the Dockerfile in this repository.
+  repository: ""
+  # Default: the appVersion of the chart.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# The prefix of all names. Default: RELEASE-scatterhoard.
+fullnameOverride: ""
+
+# The number of nodes.
+replicaCount: 3
+
+# A cluster keeps these settings, and `standalone`, from its creation.
+cluster:
+  # Copies of each partition.
+  replicas: 3
+  # Copies without which a partition rejects writes. A single node needs 1.
+  minReplicas: 2
+
+# Behave as a single Redis: port 6379 serves all keys, and transactions and scripts may use any keys.
+standalone: false
+
+resources:
+  requests:
+    cpu: "1"
+  limits:
+    # Also the default of the request. maxmemory is this, less 256Mi, divided by 1.8.
+    memory: 2100Mi
+
+# `noeviction` if keys must not be evicted.
+maxmemoryPolicy: allkeys-lru
+
+persistence:
+  enabled: true
+  # always, everysec or snapshot.
+  mode: everysec
+  # At least three times maxmemory, and 1Gi.
+  size: 5Gi
+  # Default: the default class of the Kubernetes cluster.
+  storageClass: ""
+
+# The password of the user `default`. Without these values, it is generated.
+auth:
+  password: ""
+  existingSecret: ""
+  existingSecretPasswordKey: password
+
+# The secret that authenticates the nodes, and encrypts their traffic. Without an existing Secret, it is generated.
+peers:
+  existingSecret: ""
+  key: peers
+  # A second key of the existing Secret that is also accepted, while the secret is changed.
+  otherKey: ""
+
+# Users in the format of Redis: the text, or a Secret with the key users.acl.
+users:
+  acl: ""
+  existingSecret: ""
+
+tls:
+  enabled: false
+  # `optional` also serves plain clients.
+  mode: required
+  # A Secret with tls.crt, tls.key and ca.crt.
+  existingSecret: ""
+  certManager:
+    enabled: false
+    # An issuer that provides ca.crt. Default: a new private authority.
+    issuerRef: {}
+# For the names in the certificate.
+clusterDomain: cluster.local
+
+# Port 26379, for clients that are configured for Redis Sentinel.
+sentinel:
+  enabled: false
+  masterName: mymaster
+  # false for clients that send no password to Sentinel.
+  auth: true
+
+# Other settings of the nodes, for example [{name: HOARD_THREADS, value: "2"}].
+extraEnv: []
+
+# A terminating node may use all but 10 seconds of this to hand over its data.
+terminationGracePeriodSeconds: 60
+
+# `soft` prefers to spread the pods. With `hard`, a pod stays pending until it can be placed so.
+spread:
+  # `hard` needs the label topology.kubernetes.io/zone on the machines.
+  zones: soft
+  # `hard` is one pod for each machine.
+  machines: soft
+# These three also apply to Jobs.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+# A podAntiAffinity replaces spread.machines.
+affinity: {}
+# Replaces spread.zones.
+topologySpreadConstraints: []
+podAnnotations: {}
+podLabels: {}
+# Also for Jobs. On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+metrics:
+  # For the Prometheus Operator. The labels are those that its Prometheus selects.
+  serviceMonitor:
+    enabled: false
+    interval: 30s
+    labels: {}
+  # The alerts and the dashboard cover all clusters, so one release with them suffices.
+  prometheusRule:
+    enabled: false
+    labels: {}
+  # A ConfigMap for the sidecar of Grafana.
+  dashboard:
+    enabled: false
+    labels: {grafana_dashboard: "1"}
+
+networkPolicy:
+  enabled: false
+  # Sources for the Redis and Sentinel ports, as in `from` of a NetworkPolicy. Default: all pods of the namespace.
+  clientsFrom:
+    - podSelector: {}
+  # Sources for the HTTP port, such as Prometheus.
+  httpFrom: []
+
+backup:
+  enabled: false
+  # Required for backups and restores: a PersistentVolumeClaim that outlives the release.
+  existingClaim: ""
+  schedule: "0 3 * * *"
+  # The number of backups to keep.
+  keep: 7
+  # If `default` may not make backups or restore: another user, and a Secret with its password in the key `password`.
+  user: ""
+  existingSecret: ""
+  resources:
+    requests: {cpu: 100m, memory: 128Mi}
+
+restore:
+  # A folder in backup.existingClaim that `helm install` restores, such as cache-scatterhoard/20260131T030000Z.
+  from: ""
+
+# Confirms a change that `helm upgrade` has refused. Its message has the number, which is valid for one revision.
+confirm: 0
