@@ -1,0 +1,208 @@
+"""Checks the Helm chart without Kubernetes. Needs `helm`, and the path of hoard in HOARD_BIN."""
+
+import json
+import os
+import subprocess
+import tempfile
+import tomllib
+import unittest
+from pathlib import Path
+from typing import Any
+
+import container
+import yaml
+from container import Object
+
+ROOT = Path(__file__).resolve().parents[2]
+CHART = ROOT / "packaging/helm"
+EXAMPLE = "examples/kubernetes/hoard.yaml"
+EVERYTHING = ROOT / "tests/kubernetes/everything.yaml"
+VALUES = {
+    "default": [],
+    "everything": [f"--values={EVERYTHING}"],
+    "one node": ["--set=replicaCount=1,cluster.minReplicas=1,persistence.enabled=false,resources.limits.memory=320Mi"],
+    "sentinel": ["--set=sentinel.enabled=true,persistence.mode=snapshot,maxmemoryPolicy=volatile-ttl"],
+    "existing secrets": [
+        "--set=auth.existingSecret=mine,auth.existingSecretPasswordKey=old,users.existingSecret=mine",
+        "--set=peers.existingSecret=mine,peers.key=old,peers.otherKey=new,tls.enabled=true,tls.existingSecret=mine",
+    ],
+    "nulls": ["--set=podAnnotations=null,podLabels=null,affinity=null,extraEnv=null,podSecurityContext.runAsUser=null"],
+    "issuer": ["--set=tls.enabled=true,tls.certManager.enabled=true,tls.certManager.issuerRef.name=ours"],
+}
+
+
+def helm(*arguments: str) -> subprocess.CompletedProcess[str]:
+    command = ["helm", *arguments[:1], "--set=image.repository=hoard", *arguments[1:], CHART]
+    return subprocess.run(command, capture_output=True, text=True, check=False)
+
+
+def parse(text: str) -> dict[str, Object]:
+    """Returns the objects by KIND/NAME."""
+    return {f"{it['kind']}/{it['metadata']['name']}": it for it in yaml.safe_load_all(text) if it}
+
+
+def render(*arguments: str, release: str = "cache") -> dict[str, Object]:
+    result = helm("template", release, *arguments)
+    assert result.returncode == 0, result.stderr
+    return parse(result.stdout)
+
+
+def pod_templates(objects: dict[str, Object]) -> list[Object]:
+    specs = (it.get("spec", {}) for it in objects.values())
+    specs = (it.get("jobTemplate", {"spec": it})["spec"] for it in specs)
+    return [it["template"] for it in specs if "template" in it]
+
+
+def find_all(tree: Any, key: str) -> list[Any]:
+    if isinstance(tree, dict):
+        return ([tree[key]] if key in tree else []) + find_all(list(tree.values()), key)
+    return [found for it in tree for found in find_all(it, key)] if isinstance(tree, list) else []
+
+
+class ChartTest(unittest.TestCase):
+    maxDiff = None
+
+    def setUp(self) -> None:
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def node_environment(self, objects: dict[str, Object]) -> dict[str, str]:
+        """Returns the variables of the first node. Their paths lead to its files in a temporary folder."""
+        root = Path(tempfile.mkdtemp(dir=self.folder))
+        data = {"old": "a" * 32, "new": "b" * 32, "users.acl": "user a on >b\n"} | container.certificate("node", root)
+        names = ["mine", *(it["spec"]["secretName"] for it in objects.values() if it["kind"] == "Certificate")]
+        secrets = {name: container.secret(name, data) for name in names}
+        secrets |= {it["metadata"]["name"]: it for it in objects.values() if it["kind"] == "Secret"}
+        pod = objects["StatefulSet/cache-scatterhoard"]["spec"]["template"]
+        pod["metadata"]["name"] = "cache-scatterhoard-0"
+        pod["metadata"]["labels"]["topology.kubernetes.io/zone"] = "zone-a"
+        volumes = {it["name"]: it["secret"] for it in pod["spec"]["volumes"] if "secret" in it}
+        for mount in pod["spec"]["containers"][0]["volumeMounts"]:
+            if mount["name"] in volumes:
+                container.write_secret_volume(volumes[mount["name"]], secrets.get, root / mount["mountPath"][1:])
+        variables = container.environment(pod, "192.0.2.1", secrets.get)
+        return {name: f"{root}{value}" if value.startswith("/") else value for name, value in variables.items()}
+
+    def run_hoard(self, variables: dict[str, str], *arguments: str) -> str:
+        command = [os.environ["HOARD_BIN"], *arguments]
+        result = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        return result.stdout
+
+    def test_the_chart_passes_helm_lint(self) -> None:
+        for name, values in VALUES.items():
+            with self.subTest(name):
+                result = helm("lint", "--strict", *values)
+                self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
+    def test_the_node_accepts_each_environment_and_listens_on_the_ports_of_the_services(self) -> None:
+        config = self.folder / "empty.toml"
+        config.touch()
+        known = self.run_hoard({}, "node", "--help") + self.run_hoard({}, "status", "--help")
+        for name, values in VALUES.items():
+            with self.subTest(name):
+                objects = render(*values)
+                variables = self.node_environment(objects)
+                # The node would ignore a misspelled variable.
+                self.assertEqual([it for it in variables if f"[env: {it}" not in known], [])
+                summary = " ".join(self.run_hoard(variables, "check-config", str(config)).split())
+                ports = {it["name"]: it["containerPort"] for it in find_all(pod_templates(objects), "ports")[0]}
+                for port in find_all([it for it in objects.values() if it["kind"] == "Service"], "ports"):
+                    self.assertEqual([it["port"] for it in port], [ports[it["targetPort"]] for it in port])
+                titles = {"cluster": "redis, cluster", "any-key": "redis, any key", "gossip": "peers"}
+                for port, number in ports.items():
+                    self.assertIn(f"{titles.get(port, port)} 0.0.0.0:{number}", summary)
+
+    def test_maxmemory_follows_from_the_memory_limit(self) -> None:
+        for memory, expected in {"2100Mi": "1024mb", "1.5Gi": "711mb", "4G": "1976mb", "1Ti": "582400mb"}.items():
+            objects = render(f"--set=resources.limits.memory={memory},persistence.size=2Ti")
+            self.assertEqual(self.node_environment(objects)["HOARD_MAXMEMORY"], expected)
+
+    def test_texts_arrive_unchanged(self) -> None:
+        values = yaml.safe_load(EVERYTHING.read_text())
+        objects = render(*VALUES["everything"])
+        variables = self.node_environment(objects)
+        self.assertEqual(variables["HOARD_REQUIREPASS"], values["auth"]["password"])
+        self.assertEqual(variables["HOARD_SENTINEL_NAME"], "no")
+        self.assertEqual(Path(variables["HOARD_ACL_FILE"]).read_text(), values["users"]["acl"])
+        self.assertEqual(find_all(objects, "storageClassName"), ["123"])
+        self.assertEqual(find_all(objects, "priorityClassName"), ["null"] * 3)
+        command = find_all(objects["Job/cache-scatterhoard-restore"], "command")[0]
+        self.assertEqual(container.expand(command[-1], {"HOARD_HTTP": "wrong"}), values["restore"]["from"])
+
+    def test_invalid_values_are_refused_with_their_names(self) -> None:
+        for values, message in {
+            "image.repository=": "image.repository is not set",
+            "replicas=5": "replicas",
+            "replicaCount=0": "replicaCount",
+            "replicaCount=1": "set cluster.minReplicas=1",
+            "cluster.replicas=1": "set cluster.minReplicas=1",
+            "maxmemoryPolicy=lru": "maxmemoryPolicy",
+            "resources.limits.memory=2gb": "memory",
+            "resources.limits.memory=256Mi": "Set at least 320Mi",
+            "resources.limits.memory=8Gi": "Set at least 14Gi",
+            f"fullnameOverride={'a' * 46}": "at most 45",
+            "auth.password=a,auth.existingSecret=b": "auth.password and auth.existingSecret",
+            "users.acl=a,users.existingSecret=b": "users.acl and users.existingSecret",
+            "peers.otherKey=a": "needs peers.existingSecret",
+            "tls.enabled=true": "needs one source",
+            "tls.existingSecret=a": "without tls.enabled",
+            "backup.enabled=true": "need backup.existingClaim",
+            "restore.from=a": "need backup.existingClaim",
+            "backup.user=a": "need each other",
+            "networkPolicy.enabled=true,metrics.serviceMonitor.enabled=true": "networkPolicy.httpFrom",
+            "extraEnv[0].name=HOARD_MAXMEMORY,extraEnv[0].value=1gb": "extraEnv has HOARD_MAXMEMORY",
+        }.items():
+            with self.subTest(values):
+                result = helm("template", "cache", f"--set={values}")
+                self.assertNotEqual(result.returncode, 0)
+                self.assertIn(message, result.stderr)
+
+    def test_a_release_shares_no_name_and_no_pod_with_another_or_with_the_example(self) -> None:
+        ours = render(*VALUES["everything"])
+        for theirs in [render(*VALUES["everything"], release="other"), parse((ROOT / EXAMPLE).read_text())]:
+            self.assertEqual(ours.keys() & theirs.keys(), set())
+            for selecting, selected in [(ours, theirs), (theirs, ours)]:
+                selectors = [it.get("matchLabels", it) for it in find_all(selecting, "selector")]
+                for selector in selectors + find_all(selecting, "matchLabels"):
+                    for pod in pod_templates(selected):
+                        self.assertFalse(selector.items() <= pod["metadata"]["labels"].items(), selector)
+
+    def test_each_rule_of_the_network_policy_has_sources(self) -> None:
+        for values in [VALUES["everything"], ["--set=networkPolicy.enabled=true"]]:
+            rules = render(*values)["NetworkPolicy/cache-scatterhoard"]["spec"]["ingress"]
+            self.assertEqual([bool(it["from"]) for it in rules], [True] * 3)
+
+    def test_the_alerts_and_the_dashboard_are_those_of_the_manual(self) -> None:
+        objects = render(*VALUES["everything"])
+        hint = "copy the file to packaging/helm/files"
+        (alerts,), (dashboard,) = ROOT.glob("docs/**/alerts.yml"), ROOT.glob("docs/**/dashboard.json")
+        self.assertEqual(objects["PrometheusRule/cache-scatterhoard"]["spec"], yaml.safe_load(alerts.read_text()), hint)
+        rendered = objects["ConfigMap/cache-scatterhoard-dashboard"]["data"]["scatterhoard.json"]
+        self.assertEqual(json.loads(rendered), json.loads(dashboard.read_text()), hint)
+
+    def test_the_chart_has_the_version_of_the_release(self) -> None:
+        version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+        chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+        self.assertEqual([chart["version"], chart["appVersion"]], [version] * 2)
+
+    def test_the_example_agrees_with_the_chart(self) -> None:
+        example = parse((ROOT / EXAMPLE).read_text())
+        chart = render("--set=fullnameOverride=hoard,auth.existingSecret=hoard,peers.existingSecret=hoard")
+        # The example has one label, and optional volumes for the variables in its comments.
+        for labels in [it for key in ["labels", "matchLabels", "selector"] for it in find_all(chart, key)]:
+            if "app.kubernetes.io/name" in labels:
+                labels.clear()
+                labels["app.kubernetes.io/name"] = "hoard"
+        for volumes in find_all(example, "volumes") + find_all(example, "volumeMounts"):
+            volumes[:] = [it for it in volumes if it["name"] not in ["tls", "users"]]
+        find_all(example, "containers")[0][0]["imagePullPolicy"] = "IfNotPresent"
+        self.assertEqual(*({name: it["spec"] for name, it in objects.items()} for objects in [example, chart]))
+
+    def test_the_example_keeps_the_immutable_fields_of_release_5a03514(self) -> None:
+        released = subprocess.check_output(["git", "show", f"5a03514:{EXAMPLE}"], cwd=ROOT, text=True)
+        specs = [parse(it)["StatefulSet/hoard"]["spec"] for it in [released, (ROOT / EXAMPLE).read_text()]]
+        self.assertEqual(*(spec | {"template": None} for spec in specs))
+
+
+if __name__ == "__main__":
+    unittest.main()
