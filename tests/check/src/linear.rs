@@ -15,6 +15,7 @@ mod brute;
 mod explain;
 mod model;
 mod object;
+mod read_texts;
 mod search;
 #[cfg(test)]
 mod stateright;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::Rules;
 use super::model::{self, Cell, State};
+use super::read_texts::ReadTexts;
 use crate::history::{Action, Answer, Operation, Outcome, When};
 
 /// One operation of an object.
@@ -51,6 +52,8 @@ pub(super) struct Object {
     unread_value: Bytes,
     leases: HashMap<u32, Lease>,
     growth: Growth,
+    /// Set for [`Growth::FlushedText`].
+    read_texts: Option<ReadTexts>,
 }
 
 /// Monotonic growth of the value, for objects with a single key. Allows early rejection of states.
@@ -144,8 +147,12 @@ impl Object {
             unread_value: Bytes::new(),
             leases: leases(rules, &ops),
             growth: growth(&ops),
+            read_texts: None,
             ops,
         };
+        if matches!(object.growth, Growth::FlushedText(_)) {
+            object.read_texts = ReadTexts::new(object.ops.iter().flat_map(values_observed));
+        }
         object.merge_equivalent();
         object
     }
@@ -156,7 +163,10 @@ impl Object {
         if !self.leases.is_empty() && self.is_overdue(state, op.invoked) {
             return Effect::Illegal;
         }
-        let (answer, next) = model::apply(state, &op.action, &op.slots, index);
+        let (answer, mut next) = model::apply(state, &op.action, &op.slots, index);
+        if let (Some(texts), Some([Some(cell)])) = (&self.read_texts, next.as_deref_mut()) {
+            texts.mask_value(&mut cell.value);
+        }
         match (&op.answer, next) {
             (Some(observed), _) if *observed != answer => Effect::Illegal,
             (_, Some(next)) if next != *state => Effect::Next(next),
@@ -288,12 +298,18 @@ impl Object {
                 Action::GetDelete { key } | Action::Flush { key } => {
                     op.action = Action::delete(key.clone());
                 }
+                Action::Append { key, value } => {
+                    if let Some(masked) =
+                        self.read_texts.as_ref().and_then(|it| it.masked_part(value))
+                    {
+                        op.action = Action::append(key.clone(), masked);
+                    }
+                }
                 Action::Get { .. }
                 | Action::GetMany { .. }
                 | Action::Set { .. }
                 | Action::SetMany { .. }
                 | Action::Incr { .. }
-                | Action::Append { .. }
                 | Action::Delete { .. }
                 | Action::Rename { .. }
                 | Action::Copy { .. }

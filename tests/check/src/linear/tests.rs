@@ -407,6 +407,20 @@ fn many_appends_in_doubt_between_flushes_are_checked() {
 }
 
 #[test]
+fn many_appends_in_doubt_are_checked_beside_a_flush_in_doubt() {
+    let history = |length| {
+        let append = |it: HistoryBuilder, letter: char| {
+            it.doubtful(2, Action::append("k", letter.to_string()))
+        };
+        let appended = ('a'..='p').fold(builder().doubtful(0, Action::flush("k")), append);
+        let ended = appended.done((3, 4), Action::append("k", "z"), Answer::Number(length));
+        ended.reads_nothing((5, 6)).history
+    };
+    assert!(check(&history(13)).is_linearizable());
+    assert!(matches!(check(&history(18)), Verdict::Violation(_)));
+}
+
+#[test]
 fn an_answer_of_the_wrong_type_is_detected() {
     builder().done((0, 1), Action::set("k", "a"), Answer::Number(1)).assert_violation_at(0);
 }
