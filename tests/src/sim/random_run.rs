@@ -33,6 +33,7 @@ use load::{LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
 use scatterhoard_check::history::{Action, Answer, Operation, Outcome};
 use scatterhoard_check::linear::Rules;
 use schedule::{FREQUENT, Fault, NODES_COUNT_MAX, Plan, Reshapes, Workloads, random_duration};
+use transactions::PROPOSER_HOLD_MAX;
 pub use transactions::run_transactions;
 use workload::{
     APPEND_KEY, COUNTER_KEY, EVICTABLE_TTL_NS, KEYS, Phase, WorkloadState, run_client, run_observer,
@@ -275,12 +276,7 @@ impl RandomRun {
             self.cluster.resume(node);
         }
         self.cluster.wait_until("all processes run", |cluster| {
-            let ended =
-                (1..=cluster.nodes_count()).find(|&node| has_exited(&cluster.process_state(node)));
-            if let Some(node) = ended {
-                cluster.restart(node);
-            }
-            ended.is_none() && cluster.is_stable()
+            !restart_exited(cluster) && cluster.is_stable()
         });
         self.write_all("mended");
         self.raise_memory_limit();
@@ -290,7 +286,7 @@ impl RandomRun {
     }
 
     /// Checks that every partition of a healthy cluster accepts writes, and that none has an unknown outcome.
-    /// An unknown outcome is allowed shortly after messages were lost: turmoil's TCP does not retransmit, so
+    /// An unknown outcome is allowed while processes are suspended, and shortly after messages were lost: turmoil's TCP does not retransmit, so
     /// connections between peers may stall undetected for a while.
     fn write_all(&mut self, value: &str) {
         let certain_from = self.faults_ended_at + STALL_MAX;
@@ -299,9 +295,13 @@ impl RandomRun {
             self.cluster.wait_until("every partition accepts writes", |cluster| {
                 let result = cluster.execute(Action::set(key.clone(), value.to_owned()));
                 if let CommandResult::InDoubt(reason) = &result {
-                    let certain = cluster.elapsed() >= certain_from;
+                    let certain = cluster.elapsed() >= certain_from && !cluster.has_pauses();
                     let doubted = reason.starts_with("INDOUBT") && certain;
                     assert!(!doubted, "{Liveness} the cluster is whole, and yet {reason}");
+                }
+                // A node that leaves may have been the only one that the client knows.
+                if !result.is_acked() {
+                    restart_exited(cluster);
                 }
                 result.is_acked()
             });
@@ -355,6 +355,9 @@ impl RandomRun {
         cluster.wait_reclaimed();
         let tolerance = EXPIRY_TOLERANCE_NS;
         let early = if self.plan.load.evicts() { EVICTABLE_TTL_NS } else { tolerance };
+        // The time of reads stands still while a proposer evaluates requests, as during a long script.
+        let held = transactions.as_ref().map_or(Duration::ZERO, |_| PROPOSER_HOLD_MAX);
+        let late = tolerance + held.as_nanos() as u64;
         let mut counts = cluster.counts();
         for (name, count) in transactions.iter().flat_map(|it| &it.counters) {
             counts.add_many(name, *count);
@@ -362,7 +365,7 @@ impl RandomRun {
         RandomRunResult {
             transactions,
             history: cluster.history(),
-            rules: Rules { expiry_early: early, expiry_late: Some(tolerance), ..Rules::default() },
+            rules: Rules { expiry_early: early, expiry_late: Some(late), ..Rules::default() },
             events: cluster.events().to_vec(),
             counts,
             elapsed: cluster.elapsed(),
@@ -662,11 +665,7 @@ impl RandomRun {
         self.shared.phase.set(Phase::Running);
         self.outage_clients.set_paused(false);
         self.cluster.wait_through_pauses("the cluster has recovered", |cluster| {
-            let ended =
-                (1..=cluster.nodes_count()).find(|&node| has_exited(&cluster.process_state(node)));
-            if let Some(node) = ended {
-                cluster.restart(node);
-            }
+            restart_exited(cluster);
             cluster.is_stable()
         });
         self.write_all("recovered");
@@ -776,6 +775,12 @@ impl RandomRun {
             self.cluster.heal();
         }
     }
+}
+
+/// Restarts one process that has exited. Returns false if there is none.
+fn restart_exited(cluster: &mut Cluster) -> bool {
+    let ended = cluster.nodes().into_iter().find(|&node| has_exited(&cluster.process_state(node)));
+    ended.inspect(|&node| cluster.restart(node)).is_some()
 }
 
 fn has_exited(state: &ProcessState) -> bool {

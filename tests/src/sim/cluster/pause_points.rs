@@ -36,6 +36,12 @@ impl Cluster {
         self.armed_pause = Some(ArmedPause { point, rng, next_changes: BTreeMap::new() });
     }
 
+    /// Returns true between [`Self::arm_pauses`] and [`Self::disarm_pauses`].
+    #[must_use]
+    pub fn has_pauses(&self) -> bool {
+        self.armed_pause.is_some()
+    }
+
     /// Resumes all processes that are suspended this way.
     pub fn disarm_pauses(&mut self) {
         if self.armed_pause.take().is_some() {

@@ -34,6 +34,11 @@ impl Invariant for PrematureDrops {
                 }
                 Ok(())
             }
+            // It has taken over the state, and its map is saved.
+            TraceEvent::Bootstrapped { group: of } if of.group == GroupId::Controller => {
+                self.members.entry(*of).or_default();
+                Ok(())
+            }
             TraceEvent::OpenedChild { group: of, origin, .. } => {
                 let voters = origin.voters.iter().map(|voter| voter.id).collect();
                 self.members.entry(*of).or_insert((origin.start_index, voters));

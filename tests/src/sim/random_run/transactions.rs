@@ -29,6 +29,10 @@ const FIRST_USES_MS_MAX: [u64; 2] = [1000, 8000];
 /// Longer than the write timeout, after which queued requests are cancelled.
 const CANCELLATION_WAIT: Duration = Duration::from_secs(3);
 
+/// The longest time for which a proposer is suspended while its node leads.
+pub(super) const PROPOSER_HOLD_MAX: Duration =
+    CANCELLATION_WAIT.saturating_add(Duration::from_millis(4 * PAUSE_MS_MAX));
+
 /// Timeout for an election and the writes after it. Shorter than the time after which a member is removed.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(4);
 
