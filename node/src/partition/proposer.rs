@@ -133,12 +133,7 @@ pub(crate) async fn serve(
             continue;
         };
         if let Some(at) = batches.iter().position(|batch| batch.is_seal) {
-            let mut sealing = Box::pin(seal::log_seal(&partition, batches.remove(at)));
-            tokio::select! {
-                biased;
-                () = &mut sealing => {}
-                () = release_clock_late(&partition, &[]) => sealing.await,
-            }
+            Box::pin(seal::log_seal(&partition, batches.remove(at))).await;
             continue;
         }
         if partition.demands.must_wait()

@@ -1,11 +1,13 @@
 //! Logs the seal of a reshape. No entry is in progress, and none follows until a cluster map ends the seal.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
 use scatterhoard_store::encode_seal;
 use tokio::time::Instant;
 
+use super::in_flight::release_clock_late;
 use crate::partition::{Partition, Payload, WriteBatch, WriteError};
 
 /// Maximum pause between two checks whether the replica has stopped serving.
@@ -31,6 +33,11 @@ pub(super) async fn log_seal(partition: &Partition, batch: WriteBatch) {
         }
         Ok(Vec::new())
     };
-    let outcome = outcome.await;
+    let mut outcome = pin!(outcome);
+    let outcome = tokio::select! {
+        biased;
+        outcome = &mut outcome => outcome,
+        () = release_clock_late(partition, &[]) => outcome.await,
+    };
     let _ignored = batch.result_sender.send(outcome);
 }
