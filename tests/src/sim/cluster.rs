@@ -286,6 +286,12 @@ impl Cluster {
         self.host(node).request_leave();
     }
 
+    /// Returns true if a node was requested to [leave](Self::leave), and has not been restarted since.
+    #[must_use]
+    pub fn has_leaving_node(&self) -> bool {
+        self.hosts.iter().any(|host| host.is_leaving.get())
+    }
+
     /// Requests one node to drain another. Returns true if it accepts.
     pub fn drain(&mut self, requested_node: usize, node: usize) -> bool {
         self.record_event(format!("n{requested_node} is asked to drain n{node}"));

@@ -67,6 +67,8 @@ pub(super) struct Host {
     process: RefCell<Option<Process<ProcessState>>>,
     process_state: Arc<Mutex<ProcessState>>,
     leave: RefCell<Arc<Notify>>,
+    /// True if the present or last process was requested to leave.
+    pub(super) is_leaving: Cell<bool>,
     stop: RefCell<Arc<Notify>>,
 }
 
@@ -108,6 +110,7 @@ impl Host {
             process: RefCell::default(),
             process_state: Arc::new(Mutex::new(ProcessState::Joining)),
             leave: RefCell::default(),
+            is_leaving: Cell::default(),
             stop: RefCell::default(),
         })
     }
@@ -131,6 +134,7 @@ impl Host {
 
     /// Requests the process to leave.
     pub(super) fn request_leave(&self) {
+        self.is_leaving.set(true);
         self.leave.borrow().notify_one();
     }
 
@@ -229,6 +233,7 @@ impl Host {
         let (leave, stop) = (Arc::default(), Arc::default());
         self.stop.replace(Arc::clone(&stop));
         self.leave.replace(Arc::clone(&leave));
+        self.is_leaving.set(false);
         let lines = Channels { leave, stop, process_state: Arc::clone(&self.process_state) };
         let config = self.config.borrow().clone();
         Some(Process::start_node(

@@ -276,7 +276,7 @@ impl RandomRun {
             self.cluster.resume(node);
         }
         self.cluster.wait_until("all processes run", |cluster| {
-            !restart_exited(cluster) && cluster.is_stable()
+            !restart_exited(cluster) && cluster.is_stable() && !cluster.has_leaving_node()
         });
         self.write_all("mended");
         self.raise_memory_limit();
