@@ -331,11 +331,12 @@ impl<'a> Case<'a> {
         }
         let can_write = |node| !self.evidence.has_failed_disk(node);
         // Such a node can continue in place of the voters that cannot write.
-        let has_heir = self.survivor(|it| self.is_current(it)).is_some_and(|it| can_write(it.node));
+        let has_successor =
+            self.survivor(|it| self.is_current(it)).is_some_and(|it| can_write(it.node));
         let lacks_voter = self.placement.nodes().any(|node| self.voters().all(|it| it != node));
         let is_stalled = self.syncs_each()
             && !self.elects(can_write)
-            && (self.voters().any(|node| self.has_ended(node)) || lacks_voter && has_heir)
+            && (self.voters().any(|node| self.has_ended(node)) || lacks_voter && has_successor)
             && self.has_most_members(can_write);
         if is_stalled { Quorum::Stalled } else { Quorum::Present }
     }
