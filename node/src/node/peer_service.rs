@@ -27,18 +27,18 @@ use crate::partition::eviction::demand;
 use crate::peer::forward::Senders;
 use crate::peer::kind::RequestKind;
 use crate::pubsub;
-use crate::server::blocking;
 use crate::server::clients::message::ClientsRequest;
+use crate::server::clients::monitoring;
+use crate::server::commands::blocking;
+use crate::server::commands::export;
+use crate::server::commands::key_move;
+use crate::server::commands::keyspace;
+use crate::server::commands::persistence;
+use crate::server::commands::scripts;
+use crate::server::connection::sentinel;
 use crate::server::context::ServerContext;
-use crate::server::export;
-use crate::server::forwarded;
-use crate::server::forwarding;
-use crate::server::key_move;
-use crate::server::keyspace;
-use crate::server::monitoring;
-use crate::server::persistence;
-use crate::server::scripts;
-use crate::server::sentinel;
+use crate::server::dispatch::forwarded;
+use crate::server::forward;
 
 /// Passes messages from peers to their handlers.
 pub(crate) struct PeerService(pub(crate) Arc<ServerContext>);
@@ -174,7 +174,7 @@ impl PeerService {
             }
             RequestKind::CancelForward => core.forwarded.cancel(from, body),
             RequestKind::ContinueForward => core.continued.poll(from, body, reply),
-            RequestKind::Receipts => respond(reply, forwarding::serve_receipts(&core, body)),
+            RequestKind::Receipts => respond(reply, forward::serve_receipts(&core, body)),
             RequestKind::Evict => {
                 let handle =
                     |request| encode(&demand::handle_request(&core.partitions, from, &request));
@@ -185,7 +185,7 @@ impl PeerService {
             }
             RequestKind::Tracking => relay::handle_request(&core.invalidation, from, &body, reply),
             RequestKind::RedirectTracking => {
-                self.respond_later(reply, forwarding::tracked::serve_redirect(core, from, body));
+                self.respond_later(reply, forward::tracked::serve_redirect(core, from, body));
             }
             RequestKind::Load => {
                 core.shared.tasks.spawn(near_cache::serve_load(

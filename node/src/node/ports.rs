@@ -12,10 +12,10 @@ use crate::admin::http;
 use crate::bind;
 use crate::config::{Config, Requirement};
 use crate::origin::Origin;
+use crate::server::connection::internal::InternalExecutor;
+use crate::server::connection::listener::{self, Acceptor, Port, PortKind};
+use crate::server::connection::sentinel::{self, Sentinel};
 use crate::server::context::ServerContext;
-use crate::server::internal::InternalExecutor;
-use crate::server::listener::{self, Acceptor, Port, PortKind};
-use crate::server::sentinel::{self, Sentinel};
 use crate::start_error::StartError;
 
 pub(super) struct Ports {

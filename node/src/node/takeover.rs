@@ -8,7 +8,7 @@ use scatterhoard_cluster::BoxStream;
 use super::Node;
 use crate::control::takeover;
 use crate::origin::Origin;
-use crate::server::session;
+use crate::server::connection::session;
 use crate::start_error::StartError;
 
 impl Node {

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use tracing::warn;
 
-use super::session::IDLE_BYTES_MAX;
 use crate::server::clients::Client;
+use crate::server::connection::session::IDLE_BYTES_MAX;
 
 /// Bytes that each connection may use outside the budget: three buffers that are kept while it is idle.
 pub(super) const FREE_BYTES: usize = 256 * 1024;

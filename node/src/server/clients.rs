@@ -7,7 +7,10 @@
 mod description;
 pub(super) mod fan_out;
 pub(crate) mod ids;
+pub(crate) mod login;
 pub(crate) mod message;
+pub(crate) mod monitoring;
+pub(crate) mod push_turns;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,14 +36,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use self::login::Login;
+use self::push_turns::PushTurns;
 use crate::admin::context::{ClientRegistry, ClientStats};
 use crate::invalidation::tracking::{Outbox, TrackingClient, TrackingMode};
 use crate::origin::Origin;
 use crate::pubsub::{Monitors, Scope, Subscriber};
 use crate::server::buffer::BufferBudget;
-use crate::server::login::Login;
-use crate::server::push_turns::PushTurns;
-use crate::server::transaction::Transaction;
+use crate::server::commands::transaction::Transaction;
 use crate::stats::Stats;
 
 /// The maximum number of clients is reached. The new client was not added.

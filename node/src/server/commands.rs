@@ -8,20 +8,30 @@
 //! divided evenly among them. Only commands that are served alone and may take long are timed individually.
 
 mod acl;
+pub(crate) mod blocking;
 mod client;
 mod cluster;
 mod config;
-mod export;
+pub(crate) mod export;
+pub(crate) mod functions;
 mod handshake;
+pub(crate) mod key_move;
+pub(crate) mod keyspace;
+mod metadata_change;
+mod migrate;
 mod monitor;
 mod other_clients;
+pub(crate) mod persistence;
 pub(super) mod pubsub;
+pub(crate) mod scripts;
 mod server;
 mod slot_stats;
 mod slowlog;
 #[cfg(test)]
 mod tests;
 mod tracking;
+pub(crate) mod transaction;
+pub(crate) mod wait;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -36,18 +46,17 @@ use scatterhoard_ring::{Database, Feature};
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 
+use self::persistence::disk_wait::EarlierWrites;
 pub(super) use self::server::{put_time, serve_memory};
 pub(super) use self::slowlog::serve_slow_log;
-use super::retry;
-use super::session::NextAction;
-use super::transaction::Transaction;
+use self::transaction::Transaction;
 use crate::clock::WallClock as _;
 use crate::invalidation::tracking::TrackingClient;
 use crate::origin::Origin;
 use crate::server::clients::{BatchStats, Client};
+use crate::server::connection::session::NextAction;
 use crate::server::context::ServerContext;
-use crate::server::keyspace;
-use crate::server::persistence::disk_wait::EarlierWrites;
+use crate::server::dispatch::retry;
 use crate::stats::ErrorCode;
 use crate::users::Context;
 
@@ -157,7 +166,7 @@ impl ConnectionState {
         } else {
             AuthState::Unauthenticated
         };
-        super::session::limits(self.value_bytes_max, auth_state)
+        crate::server::connection::session::limits(self.value_bytes_max, auth_state)
     }
 
     /// The protocol version of the connection.

@@ -7,17 +7,6 @@ use scatterhoard_ring::{Database, DatabaseSlot, Endpoints, NodeId, Slot, SlotRan
 use scatterhoard_store::Store;
 use tokio::time::Instant;
 
-use super::clients::{Client, Clients, TooMany};
-use super::errors::ErrorReply;
-use super::export::Exports;
-use super::forwarded::ForwardedRequests;
-use super::forwarding::combined::OpenRequests;
-use super::forwarding::continued::ContinuedRequests;
-use super::functions::FunctionCache;
-use super::long_reads::LongReads;
-use super::long_runs::LongRuns;
-use super::persistence::saves::Saves;
-use super::scripts::ScriptCache;
 use crate::admin::cluster_view::endpoint_of;
 use crate::admin::context::AdminContext;
 use crate::admin::readiness;
@@ -27,6 +16,17 @@ use crate::invalidation::context::InvalidationContext;
 use crate::origin::Origin;
 use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
+use crate::server::clients::{Client, Clients, TooMany};
+use crate::server::commands::export::Exports;
+use crate::server::commands::functions::FunctionCache;
+use crate::server::commands::persistence::saves::Saves;
+use crate::server::commands::scripts::ScriptCache;
+use crate::server::dispatch::forwarded::ForwardedRequests;
+use crate::server::errors::ErrorReply;
+use crate::server::execute::long_reads::LongReads;
+use crate::server::execute::long_runs::LongRuns;
+use crate::server::forward::combined::OpenRequests;
+use crate::server::forward::continued::ContinuedRequests;
 use crate::shared::Shared;
 
 /// State of the server layer.

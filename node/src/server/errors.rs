@@ -7,8 +7,8 @@ use scatterhoard_replication::copy::DiskProblem;
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Feature, Slot};
 
-use super::buffer::BudgetExceeded;
 use crate::outcome::{ErrorKind, ReplyKind};
+use crate::server::buffer::BudgetExceeded;
 
 /// Reason why a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,11 +5,11 @@ use scatterhoard_recorded::{Transcript, Variants, kinds_in, of_all_releases};
 use scatterhoard_wire::{decode, encode};
 use serde_json::{Value, json};
 
-use super::clients::message::{ClientsRequest, ClientsResponse};
-use super::scripts::{ScriptRequest, ScriptResponse};
 use crate::admin::status::PartitionReport;
 use crate::partition::eviction::demand::{EvictRequest, EvictResponse};
 use crate::peer::kind::RequestKind;
+use crate::server::clients::message::{ClientsRequest, ClientsResponse};
+use crate::server::commands::scripts::{ScriptRequest, ScriptResponse};
 
 #[test]
 fn kinds_of_requests_keep_their_numbers() {

@@ -11,13 +11,13 @@ use scatterhoard_ring::{ClusterMap, Feature};
 use tracing::info;
 
 use super::ConnectionState;
+use super::metadata_change;
 use crate::clock::WallClock as _;
 use crate::control::messages::MetadataAction;
 use crate::partition::long_work::off_loop;
 use crate::runtime_config::SettingError;
+use crate::server::connection::session::NextAction;
 use crate::server::errors::{ErrorReply, put_error_reply};
-use crate::server::metadata_change;
-use crate::server::session::NextAction;
 use crate::users;
 
 const NO_FILE: &str = "This Redis instance is not configured to use an ACL file. Start the node with --acl-file, or use ACL SETUSER";

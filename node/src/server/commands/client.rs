@@ -10,8 +10,8 @@ use super::other_clients::KillForm;
 use super::{ConnectionState, SuppressedReplies};
 use crate::config::AnyKeyReads;
 use crate::origin::Origin;
+use crate::server::connection::session::NextAction;
 use crate::server::context::ServerContext;
-use crate::server::session::NextAction;
 
 /// Maximum duration of a pause. A longer one is a mistake.
 const PAUSE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);

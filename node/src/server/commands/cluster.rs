@@ -10,11 +10,11 @@ use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Slot;
 
 use super::ConnectionState;
+use super::keyspace;
 use super::slot_stats::put_slot_stats;
 use crate::admin::cluster_view::{ClusterView, hex_of, info_text_without_cluster, node_of};
 use crate::origin::Origin;
-use crate::server::keyspace;
-use crate::server::session::NextAction;
+use crate::server::connection::session::NextAction;
 
 /// Maximum number of keys of one slot in a reply. Redis has no limit; tools that move slots request a few
 /// hundred.

@@ -11,12 +11,12 @@ use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Database, PersistenceMode};
 
 use super::ConnectionState;
+use super::persistence;
 use crate::clock::WallClock as _;
 use crate::config::{self, Setter};
 use crate::origin::Origin;
 use crate::runtime_config::{SettingError, encoding_limits, parse_integer, parse_output_limit};
 use crate::server::context::ServerContext;
-use crate::server::persistence;
 
 /// Stores a value that has been checked.
 type Change = Box<dyn FnOnce(&mut ConnectionState) + Send>;

@@ -1,87 +1,288 @@
-//! `REPLCONF` and `HOARD.EXPORT`. The session itself sends the file of `SYNC`.
+//! Export of keys and functions as an RDB file, for `SYNC` and `HOARD.EXPORT`.
+//!
+//! A task reads the keys page by page from their leaders, in the order of a scan. So each key is consistent and appears
+//! once, also if leaders change or partitions are reshaped, but the file is not of one point in time. The task waits for its
+//! reader, and holds only one page.
+//!
+//! A survey of all keys comes first: the version is at the start of a file, and `SYNC` has no errors after its first byte.
 
-use scatterhoard_command::{CommandError, ExportCommand, ExportContent, ExportOptions, SyncOption};
-use scatterhoard_resp::Encoder;
+mod command;
+mod message;
+mod pages;
+#[cfg(test)]
+mod recorded;
 
-use super::ConnectionState;
-use crate::server::export::{Chunk, Export};
+use std::sync::Arc;
+use std::time::Duration;
 
-/// A replica would replace its data, report its link as up, and never get a write.
-const NO_REPLICAS: &str = "Scatterhoard replicates only between its own nodes; `hoard export` and `redis-cli --rdb` write an RDB file";
+use bytes::Bytes;
+use scatterhoard_command::{ExportContent, ExportOptions};
+use scatterhoard_ring::{ClusterMap, Database, GroupId, SlotRange};
+use scatterhoard_store::Cursor;
+use scatterhoard_store::dump::export::{RdbVersion, Trailer, database_header, file_header};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::{Instant, timeout};
 
-/// The options of a connection for `SYNC`, and its running `HOARD.EXPORT`.
+pub(super) use self::command::ExportState;
+use self::message::{PageEnd, PageRequest};
+pub(crate) use self::pages::handle_request;
+use self::pages::{PageReader, ServedPages};
+use crate::clock::WallClock as _;
+use crate::control::metadata;
+use crate::origin::Origin;
+use crate::server::context::ServerContext;
+
+/// Each export of a node may hold a thread, and the copy of a large value.
+const EXPORTS_COUNT_MAX: usize = 8;
+
+/// An export ends if its reader takes nothing for this long, as any connection that does not read its replies.
+const READER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Time that an export waits for a leader. Longer than a failover, because the client would have to start again.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A reader gets an empty chunk or piece after this time, so that it can tell long work from a failure.
+pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The exports of a node's clients, and the pages that it serves for those of other nodes.
+pub(crate) struct Exports {
+    turns: Arc<Semaphore>,
+    pages: ServedPages,
+}
+
+impl Default for Exports {
+    fn default() -> Self {
+        Self { turns: Arc::new(Semaphore::new(EXPORTS_COUNT_MAX)), pages: ServedPages::default() }
+    }
+}
+
+/// The file is incomplete. No data has changed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ExportError {
+    #[error("this node already runs {EXPORTS_COUNT_MAX} exports; try again later")]
+    TooMany,
+    #[error("{0}; `hoard export --skip-unsupported` leaves it out")]
+    Unsupported(String),
+    #[error("the export found no leader for {0}; see `hoard status`, and try again")]
+    NoLeader(String),
+    #[error("the export lost a leader in the middle of a large value; try again")]
+    Interrupted,
+    #[error(
+        "an export from several nodes needs cluster version 2: upgrade all nodes, then run `hoard upgrade`"
+    )]
+    NeedsUpgrade,
+    #[error("the export has ended, because it was not read for a minute or the node stops")]
+    Abandoned,
+}
+
+/// The next bytes of a file, and the progress since the previous chunk.
 #[derive(Default)]
-pub(super) struct ExportState {
-    is_server: bool,
-    wants_only_file: bool,
-    content: ExportContent,
-    running: Option<Export>,
+pub(crate) struct Chunk {
+    /// Empty during the survey.
+    pub(crate) bytes: Bytes,
+    /// Keys that the survey has found.
+    pub(crate) found_count: u32,
+    pub(crate) written_count: u32,
+    pub(crate) tagged_count: u32,
+    /// A sentence for each key that is left out.
+    pub(crate) skipped: Vec<Bytes>,
+    /// The bytes are the trailer.
+    pub(crate) is_last: bool,
 }
 
-impl ConnectionState {
-    pub(super) async fn serve_export(&mut self, command: ExportCommand, reply: &mut Encoder<'_>) {
-        match command {
-            ExportCommand::Configure(options) => {
-                for option in options {
-                    match option {
-                        SyncOption::ListeningPort => self.export.is_server = true,
-                        SyncOption::FileOnly(is_on) => self.export.wants_only_file = is_on,
-                        SyncOption::Content(content) => self.export.content = content,
-                    }
-                }
-                reply.ok();
+/// A running export. It is cancelled when it is dropped.
+pub(crate) struct Export(mpsc::Receiver<Result<Chunk, ExportError>>);
+
+impl Export {
+    /// Starts to export the keys that a port covers.
+    pub(crate) fn begin(
+        core: &Arc<ServerContext>,
+        origin: Origin,
+        content: ExportContent,
+        options: ExportOptions,
+    ) -> Result<Self, ExportError> {
+        let turn = Arc::clone(&core.exports.turns).try_acquire_owned();
+        let turn = turn.map_err(|_| ExportError::TooMany)?;
+        let (chunks, receiver) = mpsc::channel(1);
+        let (closed, shutdown) = (chunks.clone(), core.shared.shutdown.clone());
+        let mut writer =
+            Writer { core: Arc::clone(core), options, chunks, trailer: Trailer::default() };
+        let writing = async move {
+            if let Err(error) = writer.write_file(origin, content).await {
+                drop(turn);
+                let _unread = writer.chunks.send(Err(error)).await;
             }
-            ExportCommand::Acknowledge => {}
-            ExportCommand::Sync => self.put_error(reply, &CommandError::NotInTransaction),
-            ExportCommand::Begin(options) => {
-                self.export.running = None;
-                match Export::begin(&self.core, self.client.origin, ExportContent::All, options) {
-                    Ok(export) => self.export.running = Some(export),
-                    Err(error) => return self.put_error_text(reply, &error.to_string()),
-                }
-                reply.ok();
+        };
+        core.shared.tasks.spawn(async move {
+            tokio::select! {
+                biased;
+                () = shutdown.cancelled() => {}
+                () = closed.closed() => {}
+                () = writing => {}
             }
-            ExportCommand::Next => {
-                let Some(mut export) = self.export.running.take() else {
-                    return self
-                        .put_error_text(reply, "no export is running; send HOARD.EXPORT BEGIN");
-                };
-                match export.next().await {
-                    Ok(chunk) => {
-                        put_chunk(reply, &chunk);
-                        self.export.running = (!chunk.is_last).then_some(export);
-                    }
-                    Err(error) => self.put_error_text(reply, &error.to_string()),
-                }
+        });
+        Ok(Self(receiver))
+    }
+
+    pub(crate) async fn next(&mut self) -> Result<Chunk, ExportError> {
+        match timeout(KEEP_ALIVE_INTERVAL, self.0.recv()).await {
+            Ok(chunk) => chunk.unwrap_or(Err(ExportError::Abandoned)),
+            Err(_) => Ok(Chunk::default()),
+        }
+    }
+}
+
+struct Writer {
+    core: Arc<ServerContext>,
+    options: ExportOptions,
+    chunks: mpsc::Sender<Result<Chunk, ExportError>>,
+    trailer: Trailer,
+}
+
+impl Writer {
+    async fn write_file(
+        &mut self,
+        origin: Origin,
+        content: ExportContent,
+    ) -> Result<(), ExportError> {
+        // Another node may have just created a database or a library.
+        let map = metadata::current_map(&self.core.control, Instant::now() + LEADER_TIMEOUT);
+        let map =
+            Box::pin(map).await.ok_or_else(|| ExportError::NoLeader("the controller".into()))?;
+        let (ranges, libraries) = match content {
+            ExportContent::All => {
+                (ranges(&self.core, &map, origin).await?, &map.libraries.sources[..])
+            }
+            ExportContent::Functions => (Vec::new(), &map.libraries.sources[..]),
+            ExportContent::Nothing => (Vec::new(), &[][..]),
+        };
+        let first_page =
+            |(database, slots): (Database, SlotRange), version: RdbVersion| PageRequest {
+                database,
+                cursor: Cursor::at_slot(slots.first()).number(),
+                last: slots.last(),
+                version: version.number(),
+                is_survey: false,
+            };
+        let mut version = self.options.version.unwrap_or(RdbVersion::Redis7_0);
+        let mut has_streams = false;
+        for &range in &ranges {
+            has_streams |= self
+                .read_range(PageRequest { is_survey: true, ..first_page(range, version) })
+                .await?;
+        }
+        if self.options.version.is_none() && !has_streams && libraries.is_empty() {
+            version = RdbVersion::Redis5;
+        }
+        self.send_bytes(file_header(version, self.core.shared.wall.now(), libraries).into())
+            .await?;
+        for of_database in ranges.chunk_by(|one, other| one.0 == other.0) {
+            self.send_bytes(database_header(of_database[0].0.index()).into()).await?;
+            for &range in of_database {
+                self.read_range(first_page(range, version)).await?;
+            }
+        }
+        let bytes = Bytes::copy_from_slice(&self.trailer.clone().finish());
+        self.send(Chunk { bytes, is_last: true, ..Chunk::default() }).await
+    }
+
+    /// Passes on this page and all later ones. Returns true if they have a stream.
+    async fn read_range(&mut self, mut page: PageRequest) -> Result<bool, ExportError> {
+        let mut has_streams = false;
+        loop {
+            let (bytes, end) = self.read_page(page).await?;
+            if let Some(first) = end.unsupported.first().filter(|_| !self.options.skips_unsupported)
+            {
+                return Err(ExportError::Unsupported(String::from_utf8_lossy(first).into_owned()));
+            }
+            has_streams |= end.has_streams;
+            let mut chunk = Chunk { bytes, ..Chunk::default() };
+            if page.is_survey {
+                chunk.found_count = end.keys_count;
+            } else {
+                chunk.written_count = end.keys_count.saturating_sub(end.unsupported.len() as u32);
+                (chunk.tagged_count, chunk.skipped) = (end.tagged_count, end.unsupported);
+            }
+            self.send(chunk).await?;
+            match end.next {
+                None => return Ok(has_streams),
+                Some(next) if next > page.cursor => page.cursor = next,
+                Some(_) => return Err(ExportError::Interrupted),
             }
         }
     }
 
-    /// Starts the export for `SYNC`, or returns the text of an error.
-    pub(in crate::server) fn begin_sync(&self) -> Result<Export, String> {
-        if self.export.is_server && !self.export.wants_only_file {
-            return Err(NO_REPLICAS.to_owned());
+    /// Passes on the pieces of a page, and returns its last one. Retries unless a part of the page is in the file.
+    async fn read_page(&mut self, page: PageRequest) -> Result<(Bytes, PageEnd), ExportError> {
+        let (mut deadline, mut has_begun) = (None, false);
+        loop {
+            if let Some(mut reader) = PageReader::open(&self.core, page).await? {
+                while let Some(piece) = reader.next(&self.core).await {
+                    if let Some(end) = piece.end {
+                        return Ok((piece.bytes, end));
+                    }
+                    has_begun |= !piece.bytes.is_empty();
+                    self.send_bytes(piece.bytes).await?;
+                }
+            }
+            if has_begun {
+                return Err(ExportError::Interrupted);
+            }
+            if Instant::now() >= *deadline.get_or_insert(Instant::now() + LEADER_TIMEOUT) {
+                let (slot, index) = (page.start().slot.number(), page.database.index());
+                return Err(ExportError::NoLeader(format!("slot {slot} of database {index}")));
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
-        Export::begin(&self.core, self.client.origin, self.export.content, ExportOptions::default())
-            .map_err(|error| error.to_string())
+    }
+
+    async fn send_bytes(&mut self, bytes: Bytes) -> Result<(), ExportError> {
+        self.send(Chunk { bytes, ..Chunk::default() }).await
+    }
+
+    async fn send(&mut self, chunk: Chunk) -> Result<(), ExportError> {
+        self.trailer.update(&chunk.bytes);
+        // The other thread may have the next piece ready at once.
+        tokio::task::yield_now().await;
+        self.chunks
+            .send_timeout(Ok(chunk), READER_TIMEOUT)
+            .await
+            .map_err(|_| ExportError::Abandoned)
     }
 }
 
-fn put_chunk(reply: &mut Encoder<'_>, chunk: &Chunk) {
-    let numbers = [
-        ("found", chunk.found_count),
-        ("written", chunk.written_count),
-        ("tagged", chunk.tagged_count),
-        ("last", chunk.is_last.into()),
-    ];
-    reply.map(numbers.len() + 2);
-    for (name, number) in numbers {
-        reply.bulk(name.as_bytes());
-        reply.integer(number.into());
+/// The slots of the file: all on the any-key port, and on the cluster port those that this node leads now.
+async fn ranges(
+    core: &ServerContext,
+    map: &ClusterMap,
+    origin: Origin,
+) -> Result<Vec<(Database, SlotRange)>, ExportError> {
+    if origin == Origin::AnyKey {
+        let all = (0..).map_while(Database::with_index).map(|it| map.any_key_database(it));
+        return Ok(all.filter(|&it| map.is_open(it)).map(|it| (it, SlotRange::ALL)).collect());
     }
-    reply.bulk(b"skipped");
-    reply.array(chunk.skipped.len());
-    chunk.skipped.iter().for_each(|sentence| reply.bulk(sentence));
-    reply.bulk(b"bytes");
-    reply.bulk(&chunk.bytes);
+    // A client asks each node in turn. A partition without a leader would be in none of the files.
+    let deadline = Instant::now() + LEADER_TIMEOUT;
+    loop {
+        let routes = core.partitions.routing.load();
+        let map = routes.cluster_map().map_or(map, |map| &**map);
+        let unserved = map.partitions_of(Database::ZERO).map(|(&id, _)| id).find(|&id| {
+            map.partitioning.reshape_of(id).is_some()
+                || routes.leader_of(GroupId::Partition(id)).is_none()
+        });
+        match unserved {
+            None => {
+                return Ok(routes
+                    .led_shards()
+                    .iter()
+                    .map(|it| (Database::ZERO, it.slots))
+                    .collect());
+            }
+            Some(id) if Instant::now() >= deadline => {
+                return Err(ExportError::NoLeader(format!("partition {}", id.number())));
+            }
+            Some(_) => tokio::time::sleep(RETRY_INTERVAL).await,
+        }
+    }
 }

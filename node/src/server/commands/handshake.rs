@@ -10,14 +10,14 @@ use scatterhoard_script::REDIS_VERSION;
 use tokio::time::Instant;
 
 use super::client::uses_near_cache;
+use super::persistence::disk_wait;
+use super::transaction::Transaction;
 use super::{ConnectionState, SuppressedReplies};
 use crate::admin::auth_throttle::Attempt;
 use crate::origin::Origin;
 use crate::server::clients::scope_of;
+use crate::server::connection::session::NextAction;
 use crate::server::context::ServerContext;
-use crate::server::persistence::disk_wait;
-use crate::server::session::NextAction;
-use crate::server::transaction::Transaction;
 use crate::stats::ErrorCode;
 use crate::users::Context;
 
@@ -203,7 +203,7 @@ impl ConnectionState {
 
     /// Changes to the user that a client certificate names, if it exists and is enabled. Returns false if the users are not
     /// known yet.
-    pub(in crate::server) async fn log_in_by_certificate(&mut self, name: &[u8]) -> bool {
+    pub(crate) async fn log_in_by_certificate(&mut self, name: &[u8]) -> bool {
         let users = &self.core.shared.users;
         let is_known = users.wait_until_known().await;
         if is_known

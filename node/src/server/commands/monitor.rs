@@ -7,7 +7,7 @@ use scatterhoard_ring::Database;
 use super::ConnectionState;
 use crate::clock::WallClock as _;
 use crate::pubsub::{Scope, TooManyMonitors};
-use crate::server::monitoring;
+use crate::server::clients::monitoring;
 
 impl ConnectionState {
     pub(super) async fn start_monitor(&mut self, reply: &mut Encoder<'_>) {
@@ -48,7 +48,7 @@ impl ConnectionState {
     }
 
     /// Shows a command to the monitors, before it is executed. Costs one atomic load if there are none.
-    pub(in crate::server) fn feed_monitors(&self, spec: &CommandSpec, args: Args<'_>) {
+    pub(crate) fn feed_monitors(&self, spec: &CommandSpec, args: Args<'_>) {
         if self.core.clients.monitors.is_active() {
             self.send_lines(spec, args);
         }

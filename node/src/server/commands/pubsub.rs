@@ -14,7 +14,7 @@ use super::ConnectionState;
 use crate::pubsub::{Matcher, Name, SLICE_WORK_MAX, Scope, Version};
 use crate::server::context::{Route, ServerContext};
 use crate::server::errors::{ErrorReply, put_error_reply};
-use crate::server::reply_size::reply_bytes_max;
+use crate::server::execute::reply_size::reply_bytes_max;
 
 /// Maximum wait for the leader of a shard channel, as for a key.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -217,7 +217,7 @@ impl ConnectionState {
     }
 
     /// Waits until there may be push messages to send.
-    pub(in crate::server) async fn wait_for_pushes(&self) {
+    pub(crate) async fn wait_for_pushes(&self) {
         if !self.subscribed && !self.client.is_monitor() {
             return self.client.outbox.wait_until_filled().await;
         }
@@ -229,13 +229,13 @@ impl ConnectionState {
     }
 
     /// Returns true if [`Self::sync_subscriptions`] must be called before replies are sent.
-    pub(in crate::server) fn must_sync_subscriptions(&self) -> bool {
+    pub(crate) fn must_sync_subscriptions(&self) -> bool {
         self.subscriptions.unconfirmed.is_some() || self.client.subscriber.must_check()
     }
 
     /// Waits until the peers know the changes of this connection. Ends the subscriptions to shard channels
     /// whose slots this node no longer serves, and closes the connection if its user has lost a channel.
-    pub(in crate::server) async fn sync_subscriptions(&mut self, out: &mut Vec<u8>) {
+    pub(crate) async fn sync_subscriptions(&mut self, out: &mut Vec<u8>) {
         if let Some(version) = self.subscriptions.unconfirmed {
             self.core.partitions.pubsub.confirm(version).await;
         }
@@ -344,7 +344,7 @@ impl ConnectionState {
     }
 
     /// The part of a suppressed reply that is sent nevertheless: `CLIENT REPLY` does not apply to pushes.
-    pub(in crate::server) fn take_kept_pushes(&mut self) -> Vec<u8> {
+    pub(crate) fn take_kept_pushes(&mut self) -> Vec<u8> {
         std::mem::take(&mut self.subscriptions.kept_pushes)
     }
 

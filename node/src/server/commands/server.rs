@@ -9,13 +9,16 @@ use scatterhoard_resp::Encoder;
 use scatterhoard_script::REDIS_VERSION;
 use scatterhoard_store::UnixMillis;
 
+use super::functions;
+use super::keyspace;
+use super::migrate;
+use super::persistence::{disk_wait, saves};
+use super::scripts;
 use super::{ConnectionState, serve_slow_log};
 use crate::admin::info;
 use crate::clock::WallClock as _;
+use crate::server::connection::session::NextAction;
 use crate::server::context::ServerContext;
-use crate::server::persistence::{disk_wait, saves};
-use crate::server::session::NextAction;
-use crate::server::{functions, keyspace, migrate, scripts};
 use crate::shared::VERSION;
 
 /// Maximum sleep. A longer one is a mistake, and would block a connection for nothing.
@@ -112,11 +115,7 @@ impl ConnectionState {
 }
 
 /// Serves `MEMORY` without a key.
-pub(in crate::server) fn serve_memory(
-    core: &ServerContext,
-    command: MemoryCommand,
-    reply: &mut Encoder<'_>,
-) {
+pub(crate) fn serve_memory(core: &ServerContext, command: MemoryCommand, reply: &mut Encoder<'_>) {
     match command {
         MemoryCommand::Doctor => reply.verbatim(&info::memory_advice(&core.admin)),
         MemoryCommand::Stats => memory_stats::put_memory_stats(core, reply),
@@ -129,7 +128,7 @@ pub(in crate::server) fn serve_memory(
 }
 
 /// Writes the reply to `TIME`.
-pub(in crate::server) fn put_time(reply: &mut Encoder<'_>, now: UnixMillis) {
+pub(crate) fn put_time(reply: &mut Encoder<'_>, now: UnixMillis) {
     reply.array(2);
     reply.bulk((now.millis() / 1000).to_string().as_bytes());
     reply.bulk((now.millis() % 1000 * 1000).to_string().as_bytes());

@@ -20,7 +20,7 @@ pub(super) struct SlowRequests {
 
 impl ConnectionState {
     /// Adds the slow commands to the log. Must be called before the request buffer changes.
-    pub(in crate::server) fn log_slow_commands(&mut self, buffer: &[u8]) {
+    pub(crate) fn log_slow_commands(&mut self, buffer: &[u8]) {
         if !self.slow_requests.is_empty() {
             self.add_to_slow_log(buffer);
         }
@@ -120,7 +120,7 @@ impl ConnectionState {
 }
 
 /// Serves `SLOWLOG`.
-pub(in crate::server) fn serve_slow_log(
+pub(crate) fn serve_slow_log(
     core: &ServerContext,
     command: SlowLogCommand,
     reply: &mut Encoder<'_>,

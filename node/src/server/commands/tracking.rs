@@ -17,9 +17,9 @@ use crate::invalidation::tracking::{
 };
 use crate::origin::Origin;
 use crate::server::clients::ids;
+use crate::server::dispatch::retry::RetryingExecutor;
 use crate::server::errors::{ErrorReply, put_error_reply};
-use crate::server::forwarding::tracked;
-use crate::server::retry::RetryingExecutor;
+use crate::server::forward::tracked;
 
 /// Maximum number of broadcast prefixes of one client: each is compared with all others, and every write is
 /// checked against them. Redis has no limit.
@@ -70,7 +70,7 @@ enum TrackingError {
 
 impl ConnectionState {
     /// The tracking and near-cache options that apply to the next command.
-    pub(in crate::server) fn requester(&mut self, command: &Command<'_>) -> Requester {
+    pub(crate) fn requester(&mut self, command: &Command<'_>) -> Requester {
         let no_touch = self.client.is_no_touch();
         let Some(tracker) = &self.tracker else {
             // The value of a watched key must not be older than its `WATCH`.
@@ -98,7 +98,7 @@ impl ConnectionState {
     }
 
     /// The executor for the next lookup of `HOARD.WAIT`. Each may be the last, whose reply no invalidation may overtake.
-    pub(in crate::server) fn lookup_executor(&self, requester: Requester) -> RetryingExecutor {
+    pub(crate) fn lookup_executor(&self, requester: Requester) -> RetryingExecutor {
         if self.tracker.is_some() && self.origin == Origin::AnyKey {
             self.client.outbox.release_redirected();
             self.client.outbox.hold_redirected();
@@ -107,12 +107,12 @@ impl ConnectionState {
     }
 
     /// A command was not executed. As in Redis, it still uses up `CLIENT CACHING`, unless it is `CLIENT` itself.
-    pub(in crate::server) fn skip_caching(&mut self, args: Args<'_>) {
+    pub(crate) fn skip_caching(&mut self, args: Args<'_>) {
         self.caching &= self.transaction.is_open || args[0].eq_ignore_ascii_case(b"client");
     }
 
     /// Ends the session: its tracking and subscriptions end, and no invalidations are sent through it.
-    pub(in crate::server) fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.client.outbox.close();
         self.close_subscriptions();
         self.close_monitor();

@@ -5,8 +5,8 @@ use scatterhoard_ring::SlotRange;
 
 use super::*;
 use crate::partition::slot_stats::{busiest, in_range};
-use crate::server::batch::tests::request;
-use crate::server::retry::RetryingExecutor;
+use crate::server::dispatch::batch::tests::request;
+use crate::server::dispatch::retry::RetryingExecutor;
 
 /// The slots of the keys `a`, `b` and `c`.
 const A: i64 = 15_495;

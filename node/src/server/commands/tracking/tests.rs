@@ -10,8 +10,8 @@ use scatterhoard_resp::{ReplyLimits, Value};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::node::Node;
-use crate::server::batch::tests::node;
 use crate::server::context::ServerContext;
+use crate::server::dispatch::batch::tests::node;
 
 /// Sent last on a connection: its reply shows that everything before it has arrived.
 const MARK: &str = "end-of-it";

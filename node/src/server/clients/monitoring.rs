@@ -1,0 +1,234 @@
+//! `MONITOR` across nodes: the node of a monitor polls each other member for its lines. Nothing runs without a monitor.
+//!
+//! The lines of one node arrive once and in order. The calls of a forwarded script return to the node of its client
+//! before the reply is sent, so they stand between its `EVAL` and the next request.
+//!
+//! Rejected: merging the lines of all nodes by their times, because clocks differ by more than a round trip.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use scatterhoard_cluster::{ConnectionClass, Responder, Target};
+use scatterhoard_ring::{Feature, NodeId};
+use scatterhoard_store::RequestId;
+use scatterhoard_wire::field::Field;
+use scatterhoard_wire::layout;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio_util::sync::DropGuard;
+
+use super::fan_out::{ANSWER_TIMEOUT, other_members, target_of};
+use crate::outcome::Outcome;
+use crate::peer::forward::Replies;
+use crate::peer::kind::RequestKind;
+use crate::pubsub::{FeedError, Scope};
+use crate::server::context::ServerContext;
+
+/// A poll gets an empty response after this time.
+const POLL_WAIT: Duration = Duration::from_millis(500);
+
+/// Time for a poll and the transfer of a full page.
+const POLL_TIMEOUT: Duration = Duration::from_secs(3);
+
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+layout! {
+    struct MonitorRequest (version 1) {
+        /// A random number: the id of a reader of the feed, or the nonce of a forwarded request.
+        id: u64,
+        action: Action,
+    }
+
+    enum Action {
+        Open = 0,
+        Poll { offset: u64 } = 1,
+        Close = 2,
+        /// Takes the calls of the scripts of a forwarded request.
+        TakeCalls = 3,
+    }
+
+    enum MonitorResponse {
+        Opened { offset: u64 } = 0,
+        Lines { lines: Bytes } = 1,
+        UnknownReader = 2,
+        TooSlow = 3,
+    }
+}
+
+/// Passes the lines of all present and future members to a monitor, until the guard is dropped. Returns when the present
+/// ones record their lines, or after [`ANSWER_TIMEOUT`].
+pub(crate) async fn follow_members(core: &Arc<ServerContext>, client: u64) -> DropGuard {
+    // Nothing is sent: the channel closes when each reader has dropped its sender.
+    let (opening, mut all_open) = mpsc::channel(1);
+    let guard = spawn(core, keep_readers(Arc::clone(core), client, Some(opening)));
+    let _late = timeout(ANSWER_TIMEOUT, all_open.recv()).await;
+    guard
+}
+
+fn spawn(core: &ServerContext, task: impl Future<Output = ()> + Send + 'static) -> DropGuard {
+    let stop = core.shared.shutdown.child_token();
+    let guard = stop.clone().drop_guard();
+    core.shared.tasks.spawn(async move {
+        tokio::select! {
+            biased;
+            () = stop.cancelled() => {}
+            () = task => {}
+        }
+    });
+    guard
+}
+
+async fn keep_readers(
+    core: Arc<ServerContext>,
+    client: u64,
+    mut opening: Option<mpsc::Sender<()>>,
+) {
+    let (mut maps, mut readers) = (core.shared.cluster_map.subscribe(), BTreeMap::new());
+    loop {
+        let mut earlier = std::mem::take(&mut readers);
+        for member in other_members(&core, Scope::Cluster) {
+            let guard = earlier.remove(&member.node).unwrap_or_else(|| {
+                let (from, id) = (target_of(&member), core.shared.rng.next_u64());
+                let is_awaited = !core.shared.peers.is_unresponsive(from.node);
+                let reader = FeedReader { core: Arc::clone(&core), from, id, client };
+                spawn(&core, reader.run(opening.clone().filter(|_| is_awaited)))
+            });
+            readers.insert(member.node, guard);
+        }
+        drop((earlier, opening.take()));
+        while timeout(POLL_WAIT, maps.changed()).await.is_err() {
+            core.clients.monitors.release_old_calls();
+        }
+    }
+}
+
+/// Follows the feed of one member for one monitor.
+struct FeedReader {
+    core: Arc<ServerContext>,
+    from: Target,
+    id: u64,
+    client: u64,
+}
+
+impl FeedReader {
+    async fn run(self, mut opening: Option<mpsc::Sender<()>>) {
+        let (monitors, mut next) = (&self.core.clients.monitors, None);
+        loop {
+            let action = next.map_or(Action::Open, |offset| Action::Poll { offset });
+            let request = MonitorRequest { id: self.id, action };
+            match call(&self.core, self.from, request, Instant::now() + POLL_TIMEOUT).await {
+                Some(MonitorResponse::Opened { offset }) => (next, opening) = (Some(offset), None),
+                Some(MonitorResponse::Lines { lines }) => {
+                    next = next.map(|offset| offset.saturating_add(lines.len() as u64));
+                    monitors.send_to(self.client, lines.into());
+                }
+                Some(MonitorResponse::UnknownReader) => next = None,
+                Some(MonitorResponse::TooSlow) => return monitors.close_slow(self.client),
+                None => {
+                    opening.take_if(|_| self.core.shared.peers.is_refusing(self.from.addr));
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+    }
+}
+
+impl Drop for FeedReader {
+    fn drop(&mut self) {
+        if !self.core.shared.shutdown.is_cancelled() {
+            let body = MonitorRequest { id: self.id, action: Action::Close }.encode();
+            let kind = RequestKind::Monitor.number();
+            self.core.shared.peers.send(self.from, ConnectionClass::Bulk, kind, body);
+        }
+    }
+}
+
+/// Shows the calls of the scripts that a leader has run for a forwarded request, as lines of this node.
+pub(crate) async fn fetch_calls(
+    core: &ServerContext,
+    (node, request): (NodeId, RequestId),
+    replies: &Replies,
+) {
+    if !core.clients.monitors.serves_cluster()
+        || core.shared.peers.is_unresponsive(node)
+        || !replies.iter().any(|(outcome, _)| matches!(outcome, Outcome::Done(_)))
+    {
+        return;
+    }
+    let map = core.shared.cluster_map.newest();
+    let map = map.filter(|map| map.versions.allows(Feature::OneServer));
+    let Some(to) = map.and_then(|map| map.members.get(&node).map(target_of)) else { return };
+    let request = MonitorRequest { id: request.nonce, action: Action::TakeCalls };
+    if let Some(MonitorResponse::Lines { lines }) =
+        call(core, to, request, Instant::now() + ANSWER_TIMEOUT).await
+    {
+        core.clients.monitors.send_fetched_calls(lines.into());
+    }
+}
+
+async fn call(
+    core: &ServerContext,
+    to: Target,
+    request: MonitorRequest,
+    deadline: Instant,
+) -> Option<MonitorResponse> {
+    let (kind, body) = (RequestKind::Monitor.number(), request.encode());
+    let response = core.shared.peers.call(to, ConnectionClass::Bulk, kind, body, deadline).await;
+    MonitorResponse::decode(&response.ok()?)
+}
+
+/// Handles the request of another node.
+pub(crate) fn handle_request(core: Arc<ServerContext>, body: &Bytes, reply: Responder) {
+    let Some(MonitorRequest { id, action }) = MonitorRequest::decode(body) else {
+        return reply.refuse("malformed Monitor request");
+    };
+    let (monitors, tasks) = (&core.clients.monitors, core.shared.tasks.clone());
+    match action {
+        Action::Open => {
+            let (existed, offset) =
+                monitors.with_feed(|feed| (feed.contains(id), feed.open(id, Instant::now())));
+            let Some(offset) = offset else { return reply.refuse("too many monitors") };
+            reply.send(MonitorResponse::Opened { offset }.encode());
+            if !existed {
+                tasks.spawn(expire_reader(core, id));
+            }
+        }
+        Action::Poll { offset } => {
+            tasks.spawn(async move { reply.send(poll(&core, id, offset).await.encode()) });
+        }
+        Action::Close => monitors.with_feed(|feed| feed.close(id)),
+        Action::TakeCalls => {
+            reply.send(MonitorResponse::Lines { lines: monitors.take_calls(id).into() }.encode());
+        }
+    }
+}
+
+/// Removes a reader whose node has failed.
+async fn expire_reader(core: Arc<ServerContext>, id: u64) {
+    while let Some(deadline) = core.clients.monitors.with_feed(|it| it.expire(id, Instant::now())) {
+        if core.shared.shutdown.run_until_cancelled(sleep_until(deadline)).await.is_none() {
+            return;
+        }
+    }
+}
+
+async fn poll(core: &ServerContext, id: u64, offset: u64) -> MonitorResponse {
+    let (monitors, deadline) = (&core.clients.monitors, Instant::now() + POLL_WAIT);
+    monitors.release_old_calls();
+    loop {
+        let fed = monitors.fed.notified();
+        let lines = match monitors.with_feed(|feed| feed.read(id, offset, Instant::now())) {
+            Ok(lines) => lines,
+            Err(FeedError::UnknownReader) => return MonitorResponse::UnknownReader,
+            Err(FeedError::TooSlow) => return MonitorResponse::TooSlow,
+        };
+        if !lines.is_empty() || timeout_at(deadline, fed).await.is_err() {
+            return MonitorResponse::Lines { lines: lines.into() };
+        }
+    }
+}
+
+#[cfg(test)]
+mod recorded;

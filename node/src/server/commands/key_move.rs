@@ -1,0 +1,276 @@
+//! `MOVE`: a two-phase commit between the partitions of two databases, which the leader of the source executes.
+//!
+//! 1. The source logs a lock. Commands for the key wait from then on, as they do during an election.
+//! 2. The target logs its decision, with the value if it takes it. This is the commit point.
+//! 3. The source logs the end of the lock, with the removal of the key if the target has it.
+//!
+//! A leader that finds a lock without a task continues at step 2, without the value: the target repeats its decision, or
+//! declines for good. With persistence, steps 1 and 2 are synced before the next one. Otherwise a power cut could keep a
+//! later step without an earlier one, because each partition has its own files.
+//!
+//! Rejected: a copy and a delete, which lose a write in between, and leave both keys after a crash.
+
+mod message;
+#[cfg(test)]
+mod recorded;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use scatterhoard_cluster::{ConnectionClass, Responder, RpcError};
+use scatterhoard_command::Command;
+use scatterhoard_ring::{Database, DatabaseSlot, Feature, NodeId, Slot};
+use scatterhoard_store::{MoveDecision, MoveLock, ReplaceCause, Store, Write};
+use scatterhoard_wire::field::Field as _;
+use tokio::time::{Instant, sleep, timeout};
+
+use self::message::{Action, Request, Response};
+use super::blocking::Order;
+use crate::control::metadata;
+use crate::invalidation::tracking::relay;
+use crate::partition::Partition;
+use crate::partition::key_move::{Locking, Offer};
+use crate::peer::forward::target_of;
+use crate::peer::kind::RequestKind;
+use crate::server::context::{Route, ServerContext};
+use crate::server::dispatch::batch::{begin_near_write, rejection_reason};
+use crate::server::errors::ErrorReply;
+
+/// Limit for a client's move while the leaders stay the same.
+const MOVE_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Limit for all other work. In the mode `snapshot`, no attempt ends a lock unless it outlasts two new files.
+const REQUEST_TIME_MAX: Duration = Duration::from_hours(1);
+
+/// Interval between two searches for abandoned locks, and between two checks of a leader that has not answered.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The pause before a retry is random, so that opposite moves do not decline each other again.
+const RETRY_PAUSE_MS_MAX: u64 = 16;
+
+/// Size of a moved value beyond `--max-value`. Messages between nodes have room for twice this.
+const IMAGE_EXTRA_BYTES: usize = 8 << 20;
+
+/// Moves a key for a client of this node, and returns the encoded reply.
+pub(crate) async fn serve(
+    core: &Arc<ServerContext>,
+    key: &[u8],
+    from: Database,
+    to: Database,
+) -> Bytes {
+    let request = |database, action| Request { database, key: Bytes::copy_from_slice(key), action };
+    // A key must not be locked for a target that is known to be unavailable.
+    let mut response = match core.shared.allows(Feature::KeyMoves) {
+        true => call_with_retries(core, &request(to, Action::Probe)).await,
+        false => Response::error(&ErrorReply::NeedsUpgrade(Feature::KeyMoves)),
+    };
+    if matches!(response, Response::Ready) {
+        let barriers = [from, to].map(|database| {
+            let location = DatabaseSlot { database, slot: Slot::for_key(key) };
+            let partition = core.partitions.routing.load().partition_of(location)?.id;
+            begin_near_write(core, partition, &Command::Write(Write::GetDelete { key }))
+        });
+        response = call_with_retries(core, &request(from, Action::Move { to })).await;
+        barriers.iter().flatten().for_each(|it| core.invalidation.near.end_write(it));
+        relay::catch_up(&core.invalidation).await;
+    }
+    response.into_reply()
+}
+
+/// Handles the request of another node.
+pub(crate) fn handle_request(core: &Arc<ServerContext>, body: &Bytes, reply: Responder) {
+    let Some(request) = Request::decode(body) else {
+        return reply.refuse("malformed MOVE request");
+    };
+    let core = Arc::clone(core);
+    core.shared.tasks.clone().spawn(async move {
+        let response = match core.route(request.location()) {
+            Route::Local(partition) => execute(&core, &partition, &request).await,
+            Route::Remote { .. } | Route::Electing | Route::Down | Route::Absent => Response::Retry,
+        };
+        reply.send(response.encode());
+    });
+}
+
+/// Ends the moves that an earlier leader or a failed task has left, until shutdown.
+pub(crate) async fn end_abandoned_moves(core: Arc<ServerContext>) {
+    let shared = &core.shared;
+    while shared.shutdown.run_until_cancelled(shared.tick(CHECK_INTERVAL)).await.is_some() {
+        for partition in core.partitions.routing.load().all_led() {
+            let locks = partition.store.lock().move_locks().clone();
+            for (slot, lock) in locks {
+                let Some(turn) = partition.take_move_turn(slot) else { continue };
+                let (core, partition) = (Arc::clone(&core), Arc::clone(&partition));
+                shared.tasks.spawn(async move {
+                    let work = complete(&core, &partition, lock, Bytes::new());
+                    run_while(&core, || partition.leads(), work).await;
+                    drop(turn);
+                });
+            }
+        }
+    }
+}
+
+fn write_deadline(core: &ServerContext) -> Instant {
+    Instant::now() + core.shared.config.write_timeout
+}
+
+/// Runs a part of a move, which is safe to drop at any point. `None`: the condition or the time has ended.
+async fn run_while<T>(
+    core: &ServerContext,
+    condition: impl Fn() -> bool,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let checks = async {
+        while condition() {
+            sleep(CHECK_INTERVAL).await;
+        }
+        // A leader that has handed over may still answer.
+        sleep(CHECK_INTERVAL).await;
+    };
+    tokio::select! {
+        biased;
+        () = core.shared.shutdown.cancelled() => None,
+        result = timeout(REQUEST_TIME_MAX, work) => result.ok(),
+        () = checks => None,
+    }
+}
+
+/// Sends a request to its leader, and repeats it for the time of a write.
+async fn call_with_retries(core: &Arc<ServerContext>, request: &Request) -> Response {
+    let deadline = write_deadline(core);
+    loop {
+        let response = match core.route_to_forward(request.location()) {
+            Route::Local(partition) => execute(core, &partition, request).await,
+            Route::Remote { node, .. } => call(core, node, request).await,
+            Route::Absent => {
+                Box::pin(metadata::create_database(&core.control, request.database, deadline))
+                    .await;
+                Response::Retry
+            }
+            Route::Electing | Route::Down => Response::Retry,
+        };
+        if !matches!(response, Response::Retry) || Instant::now() >= deadline {
+            return response;
+        }
+        sleep(Duration::from_millis(1 + core.shared.rng.next_u64() % RETRY_PAUSE_MS_MAX)).await;
+    }
+}
+
+async fn call(core: &ServerContext, leader: NodeId, request: &Request) -> Response {
+    let Some(target) = target_of(&core.shared, leader) else { return Response::Retry };
+    let (kind, deadline) = (RequestKind::KeyMove.number(), Instant::now() + REQUEST_TIME_MAX);
+    let call =
+        core.shared.peers.call(target, ConnectionClass::Bulk, kind, request.encode(), deadline);
+    let still_leads = || matches!(core.route_to_forward(request.location()), Route::Remote { node, .. } if node == leader);
+    match run_while(core, still_leads, call).await {
+        Some(Ok(body)) => Response::decode(&body).unwrap_or_else(|| request.unanswered()),
+        Some(Err(RpcError::NotSent(_) | RpcError::Refused(_))) => Response::Retry,
+        Some(Err(RpcError::NoReply | RpcError::DeadlineExceeded { .. })) | None => {
+            request.unanswered()
+        }
+    }
+}
+
+/// Executes a request at its leader. Boxed, because the source may also lead the target.
+fn execute<'a>(
+    core: &'a Arc<ServerContext>,
+    partition: &'a Arc<Partition>,
+    request: &'a Request,
+) -> BoxFuture<'a, Response> {
+    let Request { key, action, .. } = request.clone();
+    let work = async move {
+        let write = match action {
+            Action::Move { .. } => Write::GetDelete { key: &key },
+            Action::Probe | Action::Offer { .. } => {
+                Write::Replace { cause: ReplaceCause::Move, key: &key, image: &[] }
+            }
+        };
+        let rejection = rejection_reason(core, partition, &write, Instant::now());
+        match (action, rejection) {
+            _ if !core.shared.allows(Feature::KeyMoves) => Response::Retry,
+            (Action::Probe | Action::Move { .. }, Some(error)) => Response::error(&error),
+            (Action::Probe, None) => probe(core, partition, &key).await,
+            (Action::Move { to }, None) => {
+                timeout(MOVE_TIME_MAX, move_key(core, partition, key, to))
+                    .await
+                    .unwrap_or_else(|_| request.unanswered())
+            }
+            (Action::Offer { from, id, image }, rejection) => {
+                let image = if rejection.is_some() { Bytes::new() } else { image };
+                decide(core, partition, Offer { from, id, key, image }).await
+            }
+        }
+    };
+    Box::pin(async move {
+        run_while(core, || partition.leads(), work).await.unwrap_or_else(|| request.unanswered())
+    })
+}
+
+async fn probe(core: &ServerContext, target: &Partition, key: &[u8]) -> Response {
+    let query = |store: &Store, now| match store.value_type(key, target.time(now)) {
+        _ if store.is_moving(key) => Response::Retry,
+        Some(_) => Response::count(0),
+        None => Response::Ready,
+    };
+    target.read(write_deadline(core), query).await.unwrap_or(Response::Retry)
+}
+
+async fn move_key(
+    core: &Arc<ServerContext>,
+    source: &Arc<Partition>,
+    key: Bytes,
+    to: Database,
+) -> Response {
+    if source.may_have_waiters() {
+        let Order { hold, .. } =
+            Order::of(source, None, &Command::Write(Write::GetDelete { key: &key }));
+        source.hold_if_needed(&hold, None).await;
+    }
+    let Some(_permit) = source.admit_move().await else { return Response::Retry };
+    let Some(_turn) = source.take_move_turn(Slot::for_key(&key)) else { return Response::Retry };
+    // The entry of the target has the key twice.
+    let bytes_max =
+        (core.shared.value_bytes_max() + IMAGE_EXTRA_BYTES).saturating_sub(2 * key.len());
+    match source.lock_for_move(key, to, bytes_max, write_deadline(core)).await {
+        // A lock in doubt has no effect either, because nobody offers its value.
+        None | Some(Locking::Busy) => Response::Retry,
+        Some(Locking::Missing) => Response::count(0),
+        Some(Locking::TooLarge) => Response::reply(|out| {
+            out.error(
+                "ERR",
+                "the value is too large for MOVE: the limit is --max-value plus 8 MiB",
+            );
+        }),
+        Some(Locking::Locked(lock, image)) => match complete(core, source, lock, image).await {
+            Some(MoveDecision::Inserted) => Response::count(1),
+            Some(MoveDecision::Exists) => Response::count(0),
+            Some(MoveDecision::Declined) => Response::Retry,
+            None => Response::error(&ErrorReply::InDoubt),
+        },
+    }
+}
+
+async fn decide(core: &ServerContext, target: &Partition, offer: Offer) -> Response {
+    let Some(decision) = target.decide_move(offer, write_deadline(core)).await else {
+        return Response::Retry;
+    };
+    target.group.sync_majority().await;
+    Response::Decided { decision }
+}
+
+/// Executes the steps after the lock. `None`: the result is unknown, and the lock may remain.
+async fn complete(
+    core: &Arc<ServerContext>,
+    source: &Partition,
+    lock: MoveLock,
+    image: Bytes,
+) -> Option<MoveDecision> {
+    source.group.sync_majority().await;
+    let action = Action::Offer { from: source.id.database(), id: lock.id, image };
+    let offer = Request { database: lock.to, key: Bytes::copy_from_slice(&lock.key), action };
+    let Response::Decided { decision } = call_with_retries(core, &offer).await else { return None };
+    source.end_move(lock, decision, write_deadline(core)).await?.then_some(decision)
+}

@@ -1,0 +1,450 @@
+//! Keyspace commands: `DBSIZE`, `KEYS`, `SCAN`, `RANDOMKEY`, `FLUSHALL`, `HOARD.QUEUES`, and information about
+//! keys.
+//!
+//! On the cluster port they cover the partitions that this node leads, as in Redis, and clients send them to
+//! every node. On the any-key port they cover the selected database: other leaders are queried for each of their
+//! partitions. A store is locked at most for one page of keys, so `KEYS` and `SCAN` see concurrent changes.
+
+mod databases;
+mod inspect;
+mod message;
+mod partition;
+mod query;
+mod queues;
+#[cfg(test)]
+mod recorded;
+mod scan;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use scatterhoard_cluster::Responder;
+use scatterhoard_command::{Invalidate, KeyspaceCommand};
+use scatterhoard_replication::copy::DiskProblem;
+use scatterhoard_resp::{Encoder, Protocol};
+use scatterhoard_ring::{Database, DatabaseSlot, Slot, SlotRange};
+use scatterhoard_store::Cursor;
+use scatterhoard_store::ValueType;
+use tokio::time::Instant;
+
+pub(crate) use self::databases::database_sizes;
+pub(crate) use self::inspect::count_tagged;
+use self::inspect::{Fields, TopKeys, put_fields, put_top_keys};
+use self::queues::put_queues;
+use crate::admin::context::DatabaseChoice;
+use crate::clock::WallClock as _;
+use crate::origin::Origin;
+use crate::outcome::ReplyKind;
+use crate::partition::queues::QueueStatistics;
+use crate::peer::forward;
+use crate::server::context::ServerContext;
+use crate::server::errors::ErrorReply;
+use crate::server::errors::put_error_reply;
+use crate::stats::ErrorCode;
+
+/// Timeout of a request to a partition. Clients time out after about the same time.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Pause before a partition without a known leader is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A request to one partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum KeyspaceRequest {
+    /// Returns the number of keys.
+    Count,
+    /// Returns the number of keys with a deadline.
+    CountExpiring,
+    /// Returns one page of keys.
+    Page { cursor: Cursor, count: u32, filter: KeyFilter },
+    /// Returns one key, selected by a random number.
+    Random { random_number: u64 },
+    /// Removes all keys.
+    Flush,
+    /// Invalidates some entries.
+    Invalidate(InvalidateScope),
+    /// Returns the statistics of all queues, or of the buckets of one.
+    Queues { queue: Option<Bytes> },
+    /// Returns information about a key.
+    Inspect { key: Bytes },
+    /// Returns this number of the largest and of the most used keys.
+    TopKeys { count: u32 },
+    /// Returns the number of values with a tag.
+    CountTagged { tag: Bytes },
+    /// A flush or an invalidation of only these slots. The others have had it, before they were merged with these.
+    Limited { slots: SlotRange, change: Box<Self> },
+}
+
+/// The entries to invalidate in the slots of a partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum InvalidateScope {
+    /// Entries with one of these tags.
+    Tags(Vec<Bytes>),
+    /// Keys with this prefix.
+    Prefix(Bytes),
+}
+
+impl InvalidateScope {
+    fn from_command(scope: &Invalidate<'_>) -> Self {
+        match scope {
+            Invalidate::Tags { tags } => {
+                Self::Tags(tags.iter().map(|tag| Bytes::copy_from_slice(tag)).collect())
+            }
+            Invalidate::Prefix { prefix } => Self::Prefix(Bytes::copy_from_slice(prefix)),
+        }
+    }
+}
+
+/// Selects the keys of a page.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct KeyFilter {
+    pattern: Bytes,
+    /// `None`: any type.
+    value_type: Option<ValueType>,
+}
+
+impl KeyspaceRequest {
+    /// Returns true if the request changes data. The outcome is unknown then if the response is lost.
+    fn is_change(&self) -> bool {
+        match self {
+            Self::Count
+            | Self::CountExpiring
+            | Self::Page { .. }
+            | Self::Random { .. }
+            | Self::Queues { .. }
+            | Self::Inspect { .. }
+            | Self::CountTagged { .. }
+            | Self::TopKeys { .. } => false,
+            Self::Flush | Self::Invalidate(_) | Self::Limited { .. } => true,
+        }
+    }
+}
+
+/// The response of a partition.
+#[derive(Clone, Debug, PartialEq)]
+enum KeyspaceReply {
+    Count(u64),
+    /// `next` is [`Cursor::START`] after the last page.
+    Page {
+        next: Cursor,
+        keys: Vec<Vec<u8>>,
+    },
+    Random(Option<Vec<u8>>),
+    Flushed,
+    /// Number of removed keys.
+    Invalidated(u64),
+    Queues(QueueStatistics),
+    Fields(Fields),
+    TopKeys(TopKeys),
+}
+
+/// Reason for a missing response of a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum KeyspaceError {
+    /// No effect: another node leads it, there is no leader, or no quorum confirms it.
+    NotDone,
+    /// No effect: it has too few replicas for writes.
+    TooFewReplicas,
+    /// No effect: its disks fail or are too slow.
+    DisksBehind,
+    /// Cancelled at its deadline; a change was not proposed. No effect, and it is not retried.
+    Cancelled,
+    /// No effect: there is no leader, and none is expected soon.
+    Down,
+    /// Unknown outcome.
+    InDoubt,
+    /// Another node leads it, which the client can query itself.
+    OtherLeader,
+    /// No effect: no partition has the requested slots any more.
+    Reshaped,
+    /// The partitions that this node leads have changed since the scan began.
+    Moved,
+}
+
+/// Serves a client's command and appends the reply.
+pub(crate) async fn serve_client(
+    core: &Arc<ServerContext>,
+    (port, selected): (Origin, Database),
+    command: &KeyspaceCommand<'_>,
+    protocol: Protocol,
+    out: &mut Vec<u8>,
+) {
+    let client = KeyspaceClient::new(core, port.in_database(selected), selected);
+    serve_with(core, (port, client), command, protocol, out).await;
+}
+
+/// Serves a command of the HTTP interface and appends the reply.
+pub(crate) async fn serve_admin(
+    core: &Arc<ServerContext>,
+    database: DatabaseChoice,
+    command: &KeyspaceCommand<'_>,
+    protocol: Protocol,
+    out: &mut Vec<u8>,
+) -> ReplyKind {
+    let client = KeyspaceClient::for_admin(core, database);
+    serve_with(core, (Origin::AnyKey, client), command, protocol, out).await
+}
+
+async fn serve_with(
+    core: &ServerContext,
+    (port, client): (Origin, Option<KeyspaceClient>),
+    command: &KeyspaceCommand<'_>,
+    protocol: Protocol,
+    out: &mut Vec<u8>,
+) -> ReplyKind {
+    let Some(client) = client else {
+        return put_keyspace_error(core, KeyspaceError::NotDone, &mut Encoder::new(out, protocol));
+    };
+    let start = out.len();
+    let result = match command {
+        KeyspaceCommand::Count => client.count_all().await.map(|count| {
+            Encoder::new(out, protocol).integer(i64::try_from(count).unwrap_or(i64::MAX));
+        }),
+        KeyspaceCommand::Keys { pattern } => client.keys(pattern, protocol, out).await,
+        KeyspaceCommand::Scan(scan) => client.scan(scan).await.map(|(next, keys)| {
+            put_page(&mut Encoder::new(out, protocol), next, &keys);
+        }),
+        KeyspaceCommand::RandomKey => client.random_key().await.map(|key| {
+            let mut reply = Encoder::new(out, protocol);
+            match key {
+                Some(key) => reply.bulk(&key),
+                None => reply.null(),
+            }
+        }),
+        KeyspaceCommand::Flush(_) => {
+            client.flush().await.map(|()| Encoder::new(out, protocol).ok())
+        }
+        KeyspaceCommand::FlushAll(_) => {
+            client.flush_all(port).await.map(|()| Encoder::new(out, protocol).ok())
+        }
+        KeyspaceCommand::Invalidate(scope) => client.invalidate(scope).await.map(|removed| {
+            let mut reply = Encoder::new(out, protocol);
+            match scope {
+                Invalidate::Tags { .. } => reply.ok(),
+                Invalidate::Prefix { .. } => {
+                    reply.integer(i64::try_from(removed).unwrap_or(i64::MAX))
+                }
+            }
+        }),
+        KeyspaceCommand::Queues { queue } => client.queues(*queue).await.map(|queues| {
+            put_queues(&mut Encoder::new(out, protocol), &queues, core.shared.wall.now());
+        }),
+        KeyspaceCommand::Inspect { key } => client.inspect(key).await.map(|fields| {
+            put_fields(&mut Encoder::new(out, protocol), &fields);
+        }),
+        KeyspaceCommand::TopKeys { count } => client.top_keys(*count).await.map(|top| {
+            put_top_keys(&mut Encoder::new(out, protocol), &top);
+        }),
+    };
+    let Err(error) = result else { return ReplyKind::of_encoded(&out[start..]) };
+    out.truncate(start);
+    put_keyspace_error(core, error, &mut Encoder::new(out, protocol))
+}
+
+/// Writes the reply to `SCAN`.
+pub(crate) fn put_page(reply: &mut Encoder<'_>, next: u64, keys: &[impl AsRef<[u8]>]) {
+    reply.array(2);
+    reply.bulk(next.to_string().as_bytes());
+    reply.array(keys.len());
+    keys.iter().for_each(|key| reply.bulk(key.as_ref()));
+}
+
+/// Serves a request from another node to a partition that this node leads.
+pub(crate) async fn serve(core: Arc<ServerContext>, body: Bytes, responder: Responder) {
+    let Some((id, remaining_ms, request)) = message::decode_request(body) else {
+        return responder.refuse("malformed keyspace request");
+    };
+    let routes = core.partitions.routing.load();
+    let response = match routes.led(id) {
+        Some(partition) => {
+            let deadline = forward::deadline_after(remaining_ms);
+            partition::execute(&core, partition, &request, deadline).await
+        }
+        None => Err(KeyspaceError::NotDone),
+    };
+    responder.send(message::encode_response(&response));
+}
+
+/// `CLUSTER COUNTKEYSINSLOT`: as in Redis 0 for a slot that this node does not lead.
+pub(crate) async fn put_slot_count(core: &ServerContext, slot: Slot, reply: &mut Encoder<'_>) {
+    let routes = core.partitions.routing.load();
+    let counted = match routes.led_partition_of(DatabaseSlot { database: Database::ZERO, slot }) {
+        None => Ok(0),
+        Some(partition) => {
+            let deadline = Instant::now() + TIMEOUT;
+            partition::read(partition, deadline, |store, _| store.count_in_slot(slot)).await
+        }
+    };
+    match counted {
+        Ok(count) => reply.integer(count as i64),
+        Err(error) => {
+            put_keyspace_error(core, error, reply);
+        }
+    }
+}
+
+/// `CLUSTER GETKEYSINSLOT`: as in Redis none for a slot that this node does not lead.
+pub(crate) async fn put_slot_keys(
+    core: &ServerContext,
+    slot: Slot,
+    count: usize,
+    reply: &mut Encoder<'_>,
+) {
+    let routes = core.partitions.routing.load();
+    let result = match routes.led_partition_of(DatabaseSlot { database: Database::ZERO, slot }) {
+        None => Ok(Vec::new()),
+        Some(partition) => {
+            let deadline = Instant::now() + TIMEOUT;
+            let keys = partition::read(partition, deadline, |store, time| {
+                store.keys_in_slot(slot, count, time).into_iter().map(<[u8]>::to_vec).collect()
+            });
+            keys.await
+        }
+    };
+    match result {
+        Ok(keys) => {
+            let keys: Vec<Vec<u8>> = keys;
+            reply.array(keys.len());
+            keys.iter().for_each(|key| reply.bulk(key));
+        }
+        Err(error) => {
+            put_keyspace_error(core, error, reply);
+        }
+    }
+}
+
+fn put_keyspace_error(
+    core: &ServerContext,
+    error: KeyspaceError,
+    reply: &mut Encoder<'_>,
+) -> ReplyKind {
+    let (error_reply, code) = match error {
+        KeyspaceError::NotDone
+        | KeyspaceError::Cancelled
+        | KeyspaceError::Down
+        | KeyspaceError::Reshaped
+        | KeyspaceError::OtherLeader => (ErrorReply::ClusterDown, ErrorCode::ClusterDown),
+        KeyspaceError::Moved => (ErrorReply::ScanOutdated, ErrorCode::Err),
+        KeyspaceError::TooFewReplicas => (ErrorReply::TooFewReplicas, ErrorCode::NoReplicas),
+        KeyspaceError::DisksBehind => {
+            (ErrorReply::Disk(DiskProblem::Behind), ErrorCode::from_text("MISCONF"))
+        }
+        KeyspaceError::InDoubt => (ErrorReply::InDoubt, ErrorCode::InDoubt),
+    };
+    core.shared.stats.count_error(code);
+    put_error_reply(reply, &error_reply);
+    error_reply.kind()
+}
+
+/// Queries partitions on behalf of a client.
+#[derive(Clone)]
+struct KeyspaceClient {
+    core: Arc<ServerContext>,
+    origin: Origin,
+    database: Database,
+}
+
+impl KeyspaceClient {
+    /// `None` on the any-key port until the node has a cluster map, which determines its database 0.
+    fn new(core: &Arc<ServerContext>, origin: Origin, selected: Database) -> Option<Self> {
+        let database = match origin {
+            Origin::AnyKey => core.shared.cluster_map.newest()?.any_key_database(selected),
+            Origin::Cluster | Origin::Peer => selected,
+        };
+        Some(Self { core: Arc::clone(core), origin, database })
+    }
+
+    fn for_admin(core: &Arc<ServerContext>, database: DatabaseChoice) -> Option<Self> {
+        let origin = Origin::AnyKey;
+        match database {
+            DatabaseChoice::Selected(selected) => Self::new(core, origin, selected),
+            DatabaseChoice::Sharded => {
+                Some(Self { core: Arc::clone(core), origin, database: Database::ZERO })
+            }
+        }
+    }
+
+    /// Number of keys in each partition. Partitions that another node now leads are left out.
+    async fn counts(&self) -> Result<Vec<(SlotRange, u64)>, KeyspaceError> {
+        let responses = self.query_all(KeyspaceRequest::Count).await?;
+        let counts = responses.into_iter().filter_map(|(range, response)| match response {
+            Ok(KeyspaceReply::Count(count)) => Some(Ok((range, count))),
+            Ok(_) | Err(KeyspaceError::OtherLeader) => None,
+            Err(error) => Some(Err(error)),
+        });
+        counts.collect()
+    }
+
+    async fn count_all(&self) -> Result<u64, KeyspaceError> {
+        Ok(self.counts().await?.iter().map(|(_, count)| count).sum())
+    }
+
+    /// A random key. All keys have about the same probability.
+    async fn random_key(&self) -> Result<Option<Vec<u8>>, KeyspaceError> {
+        let mut counts = self.counts().await?;
+        loop {
+            counts.retain(|&(_, count)| count > 0);
+            let sum: u64 = counts.iter().map(|&(_, count)| count).sum();
+            if sum == 0 {
+                return Ok(None);
+            }
+            let mut rank = self.core.shared.rng.next_u64() % sum;
+            let chosen = counts.iter().position(|&(_, count)| {
+                let is_here = rank < count;
+                rank = rank.saturating_sub(count);
+                is_here
+            });
+            let chosen = chosen.expect("the rank is below the sum of all counts");
+            let request =
+                KeyspaceRequest::Random { random_number: self.core.shared.rng.next_u64() };
+            match self.query(counts[chosen].0, &request).await {
+                Ok(KeyspaceReply::Random(Some(key))) => return Ok(Some(key)),
+                // The counted keys have expired, or are no longer here.
+                Ok(_) | Err(KeyspaceError::OtherLeader) => counts[chosen].1 = 0,
+                Err(KeyspaceError::Reshaped) => counts = self.counts().await?,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Done if all partitions are done, not done if none is. Otherwise the outcome is unknown.
+    async fn flush(&self) -> Result<(), KeyspaceError> {
+        self.change_all(KeyspaceRequest::Flush).await.map(|_| ())
+    }
+
+    /// Covers all partitions on every port: the command names no key, so a client could not find out which leaders
+    /// to query.
+    async fn invalidate(&self, scope: &Invalidate<'_>) -> Result<u64, KeyspaceError> {
+        let client = Self { origin: Origin::AnyKey, ..self.clone() };
+        client.change_all(KeyspaceRequest::Invalidate(InvalidateScope::from_command(scope))).await
+    }
+
+    /// Like [`KeyspaceClient::flush`]. Returns the number of removed keys, if the partitions report it.
+    async fn change_all(&self, request: KeyspaceRequest) -> Result<u64, KeyspaceError> {
+        let invalidate_near_cache = || {
+            if self.database.is_sharded() {
+                self.core.invalidation.near.invalidate_all();
+            }
+        };
+        invalidate_near_cache();
+        let responses = self.query_all(request).await;
+        invalidate_near_cache();
+        let counts = responses?.into_iter().map(|(_, response)| match response? {
+            KeyspaceReply::Invalidated(count) => Ok(count),
+            _ => Ok(0),
+        });
+        merge_changes(&counts.collect::<Vec<_>>())
+    }
+}
+
+/// The outcome of a change that consists of these parts, and the sum of their counts.
+fn merge_changes(parts: &[Result<u64, KeyspaceError>]) -> Result<u64, KeyspaceError> {
+    let errors: Vec<_> = parts.iter().filter_map(|part| part.err()).collect();
+    match errors.first() {
+        None => Ok(parts.iter().flatten().sum()),
+        Some(_) if errors.len() < parts.len() => Err(KeyspaceError::InDoubt),
+        Some(_) if errors.contains(&KeyspaceError::InDoubt) => Err(KeyspaceError::InDoubt),
+        Some(&error) => Err(error),
+    }
+}

@@ -1,0 +1,418 @@
+//! Messages of keyspace commands between nodes, encoded by [`scatterhoard_wire`].
+//!
+//! They borrow keys and patterns, which may be as long as values.
+
+use bytes::Bytes;
+use scatterhoard_command::KeyspaceCommand;
+use scatterhoard_pending::{Answer, Statistics};
+use scatterhoard_ring::{PartitionId, SlotRange};
+use scatterhoard_store::Cursor;
+use scatterhoard_store::ValueType;
+use scatterhoard_wire::{Versioned, decode_up_to, encode};
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::inspect::{Fields, TopKeys};
+use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
+
+/// Maximum length of a message. Connections have a lower limit, which depends on the largest value.
+const MESSAGE_BYTES_MAX: usize = 1 << 30;
+
+#[derive(Serialize, Deserialize)]
+struct Request<'a> {
+    partition: PartitionId,
+    remaining_ms: u32,
+    #[serde(borrow)]
+    command: Command<'a>,
+}
+
+impl Versioned for Request<'_> {
+    const VERSION: u8 = 2;
+}
+
+#[derive(Serialize, Deserialize)]
+enum Command<'a> {
+    Count,
+    Page {
+        cursor: u64,
+        count: u32,
+        #[serde(borrow)]
+        pattern: ByteString<'a>,
+        /// The name of a type; empty: any.
+        value_type: ByteString<'a>,
+    },
+    Random {
+        random_number: u64,
+    },
+    Flush,
+    InvalidateTags(Vec<ByteString<'a>>),
+    InvalidatePrefix(ByteString<'a>),
+    Queues(Option<ByteString<'a>>),
+    Inspect(ByteString<'a>),
+    TopKeys(u32),
+    CountTagged(ByteString<'a>),
+    CountExpiring,
+    /// Sent only after a reshape, so all members can read it.
+    Limited(SlotRange, Option<Scope<'a>>),
+}
+
+/// The scope of an invalidation.
+#[derive(Serialize, Deserialize)]
+enum Scope<'a> {
+    Tags(#[serde(borrow)] Vec<ByteString<'a>>),
+    Prefix(ByteString<'a>),
+}
+
+#[derive(Serialize, Deserialize)]
+enum Response<'a> {
+    Count(u64),
+    Page {
+        next: u64,
+        #[serde(borrow)]
+        keys: Vec<ByteString<'a>>,
+    },
+    Random(Option<ByteString<'a>>),
+    Flushed,
+    Invalidated(u64),
+    NotDone,
+    TooFewReplicas,
+    InDoubt,
+    Cancelled,
+    /// Names, and statistics as an encoded [`Answer`].
+    Queues(Vec<(&'a str, ByteString<'a>)>),
+    Fields(Fields),
+    TopKeys(TopKeys),
+    /// Sent only with persistence, so all members can read it.
+    DisksBehind,
+}
+
+impl Versioned for Response<'_> {}
+
+/// A byte string that is encoded as a whole. serde encodes a slice one byte at a time.
+#[derive(Deserialize)]
+struct ByteString<'a>(&'a [u8]);
+
+impl Serialize for ByteString<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
+    }
+}
+
+pub(super) fn encode_request(
+    partition: PartitionId,
+    remaining_ms: u32,
+    request: &KeyspaceRequest,
+) -> Bytes {
+    let command = match request {
+        KeyspaceRequest::Count => Command::Count,
+        KeyspaceRequest::CountExpiring => Command::CountExpiring,
+        KeyspaceRequest::Page { cursor, count, filter } => {
+            let value_type = ByteString(filter.value_type.map_or("", ValueType::name).as_bytes());
+            Command::Page {
+                cursor: cursor.number(),
+                count: *count,
+                pattern: ByteString(&filter.pattern),
+                value_type,
+            }
+        }
+        KeyspaceRequest::Random { random_number } => {
+            Command::Random { random_number: *random_number }
+        }
+        KeyspaceRequest::Flush => Command::Flush,
+        KeyspaceRequest::Invalidate(InvalidateScope::Tags(tags)) => {
+            Command::InvalidateTags(tags.iter().map(|tag| ByteString(tag)).collect())
+        }
+        KeyspaceRequest::Invalidate(InvalidateScope::Prefix(prefix)) => {
+            Command::InvalidatePrefix(ByteString(prefix))
+        }
+        KeyspaceRequest::Queues { queue } => Command::Queues(queue.as_deref().map(ByteString)),
+        KeyspaceRequest::Inspect { key } => Command::Inspect(ByteString(key)),
+        KeyspaceRequest::TopKeys { count } => Command::TopKeys(*count),
+        KeyspaceRequest::CountTagged { tag } => Command::CountTagged(ByteString(tag)),
+        KeyspaceRequest::Limited { slots, change } => {
+            let scope = match &**change {
+                KeyspaceRequest::Invalidate(InvalidateScope::Tags(tags)) => {
+                    Some(Scope::Tags(tags.iter().map(|tag| ByteString(tag)).collect()))
+                }
+                KeyspaceRequest::Invalidate(InvalidateScope::Prefix(prefix)) => {
+                    Some(Scope::Prefix(ByteString(prefix)))
+                }
+                KeyspaceRequest::Flush => None,
+                _ => unreachable!("only changes are limited"),
+            };
+            Command::Limited(*slots, scope)
+        }
+    };
+    Bytes::from(encode(&Request { partition, remaining_ms, command }))
+}
+
+/// The partition, the remaining time in milliseconds, and the request. `None`: invalid request.
+pub(super) fn decode_request(body: Bytes) -> Option<(PartitionId, u32, KeyspaceRequest)> {
+    let Request { partition, remaining_ms, command } =
+        decode_up_to::<_, MESSAGE_BYTES_MAX>(&body).ok()?;
+    let owned = |bytes: ByteString<'_>| body.slice_ref(bytes.0);
+    let request = match command {
+        Command::Count => KeyspaceRequest::Count,
+        Command::CountExpiring => KeyspaceRequest::CountExpiring,
+        Command::Page { cursor, count, pattern, value_type } => {
+            let filter = KeyFilter {
+                pattern: owned(pattern),
+                value_type: ValueType::from_name(value_type.0),
+            };
+            KeyspaceRequest::Page { cursor: Cursor::new(cursor), count, filter }
+        }
+        Command::Random { random_number } => KeyspaceRequest::Random { random_number },
+        Command::Flush => KeyspaceRequest::Flush,
+        Command::InvalidateTags(tags) => {
+            let tags = tags.into_iter().map(owned).collect();
+            KeyspaceRequest::Invalidate(InvalidateScope::Tags(tags))
+        }
+        Command::InvalidatePrefix(prefix) => {
+            KeyspaceRequest::Invalidate(InvalidateScope::Prefix(owned(prefix)))
+        }
+        Command::Queues(queue) => KeyspaceRequest::Queues { queue: queue.map(owned) },
+        Command::Inspect(key) => KeyspaceRequest::Inspect { key: owned(key) },
+        Command::TopKeys(count) if count > KeyspaceCommand::TOP_KEYS_COUNT_MAX => return None,
+        Command::TopKeys(count) => KeyspaceRequest::TopKeys { count },
+        Command::CountTagged(tag) => KeyspaceRequest::CountTagged { tag: owned(tag) },
+        Command::Limited(slots, scope) => {
+            let scope = scope.map(|scope| match scope {
+                Scope::Tags(tags) => InvalidateScope::Tags(tags.into_iter().map(owned).collect()),
+                Scope::Prefix(prefix) => InvalidateScope::Prefix(owned(prefix)),
+            });
+            let change =
+                Box::new(scope.map_or(KeyspaceRequest::Flush, KeyspaceRequest::Invalidate));
+            KeyspaceRequest::Limited { slots, change }
+        }
+    };
+    Some((partition, remaining_ms, request))
+}
+
+pub(super) fn encode_response(result: &Result<KeyspaceReply, KeyspaceError>) -> Bytes {
+    let encoded_queues: Vec<_> = match result {
+        Ok(KeyspaceReply::Queues(queues)) => queues.iter().map(encode_queue).collect(),
+        Ok(_) | Err(_) => Vec::new(),
+    };
+    let response = match result {
+        Ok(KeyspaceReply::Count(count)) => Response::Count(*count),
+        Ok(KeyspaceReply::Page { next, keys }) => {
+            let keys = keys.iter().map(|key| ByteString(key)).collect();
+            Response::Page { next: next.number(), keys }
+        }
+        Ok(KeyspaceReply::Random(key)) => Response::Random(key.as_deref().map(ByteString)),
+        Ok(KeyspaceReply::Flushed) => Response::Flushed,
+        Ok(KeyspaceReply::Invalidated(count)) => Response::Invalidated(*count),
+        Ok(KeyspaceReply::Queues(_)) => {
+            let queues = encoded_queues.iter().map(|(name, answer)| (*name, ByteString(answer)));
+            Response::Queues(queues.collect())
+        }
+        Ok(KeyspaceReply::Fields(fields)) => Response::Fields(fields.clone()),
+        Ok(KeyspaceReply::TopKeys(top)) => Response::TopKeys(top.clone()),
+        Err(
+            KeyspaceError::NotDone
+            | KeyspaceError::Down
+            | KeyspaceError::OtherLeader
+            | KeyspaceError::Reshaped
+            | KeyspaceError::Moved,
+        ) => Response::NotDone,
+        Err(KeyspaceError::TooFewReplicas) => Response::TooFewReplicas,
+        Err(KeyspaceError::DisksBehind) => Response::DisksBehind,
+        Err(KeyspaceError::InDoubt) => Response::InDoubt,
+        Err(KeyspaceError::Cancelled) => Response::Cancelled,
+    };
+    Bytes::from(encode(&response))
+}
+
+fn encode_queue<'q>((name, statistics): (&'q String, &Statistics)) -> (&'q str, Vec<u8>) {
+    let mut out = Vec::new();
+    Answer::Statistics(statistics.clone()).encode(&mut out);
+    (name, out)
+}
+
+fn decode_queue((name, answer): (&str, ByteString<'_>)) -> Option<(String, Statistics)> {
+    match Answer::decode(answer.0).ok()? {
+        Answer::Statistics(statistics) => Some((name.to_owned(), statistics)),
+        Answer::Row(_) | Answer::DeadLetters(_) => None,
+    }
+}
+
+/// `None`: not a valid response to this request.
+pub(super) fn decode_response(
+    body: Bytes,
+    request: &KeyspaceRequest,
+) -> Option<Result<KeyspaceReply, KeyspaceError>> {
+    if let KeyspaceRequest::Limited { change, .. } = request {
+        return decode_response(body, change);
+    }
+    Some(match (decode_up_to::<_, MESSAGE_BYTES_MAX>(&body).ok()?, request) {
+        (
+            Response::Count(count),
+            KeyspaceRequest::Count
+            | KeyspaceRequest::CountExpiring
+            | KeyspaceRequest::CountTagged { .. },
+        ) => Ok(KeyspaceReply::Count(count)),
+        (Response::Page { next, keys }, KeyspaceRequest::Page { .. }) => {
+            let keys = keys.iter().map(|key| key.0.to_vec()).collect();
+            Ok(KeyspaceReply::Page { next: Cursor::new(next), keys })
+        }
+        (Response::Random(key), KeyspaceRequest::Random { .. }) => {
+            Ok(KeyspaceReply::Random(key.map(|key| key.0.to_vec())))
+        }
+        (Response::Flushed, KeyspaceRequest::Flush) => Ok(KeyspaceReply::Flushed),
+        (Response::Invalidated(count), KeyspaceRequest::Invalidate(_)) => {
+            Ok(KeyspaceReply::Invalidated(count))
+        }
+        (Response::Queues(queues), KeyspaceRequest::Queues { .. }) => {
+            Ok(KeyspaceReply::Queues(queues.into_iter().map(decode_queue).collect::<Option<_>>()?))
+        }
+        (Response::Fields(fields), KeyspaceRequest::Inspect { .. }) => {
+            Ok(KeyspaceReply::Fields(fields))
+        }
+        (Response::TopKeys(top), KeyspaceRequest::TopKeys { .. }) => {
+            Ok(KeyspaceReply::TopKeys(top))
+        }
+        (Response::NotDone, _) => Err(KeyspaceError::NotDone),
+        (Response::TooFewReplicas, _) => Err(KeyspaceError::TooFewReplicas),
+        (Response::DisksBehind, _) => Err(KeyspaceError::DisksBehind),
+        (Response::InDoubt, _) => Err(KeyspaceError::InDoubt),
+        (Response::Cancelled, _) => Err(KeyspaceError::Cancelled),
+        (
+            Response::Count(_)
+            | Response::Page { .. }
+            | Response::Random(_)
+            | Response::Flushed
+            | Response::Invalidated(_)
+            | Response::Queues(_)
+            | Response::Fields(_)
+            | Response::TopKeys(_),
+            _,
+        ) => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::server::commands::keyspace::inspect::Field;
+
+    fn requests() -> [KeyspaceRequest; 13] {
+        let limited = |change| KeyspaceRequest::Limited {
+            slots: SlotRange::new(7, 300).unwrap(),
+            change: Box::new(change),
+        };
+        let cursor = Cursor::new(0x0123_4567_89ab_cdef);
+        [
+            KeyspaceRequest::Count,
+            KeyspaceRequest::Page {
+                cursor,
+                count: 100,
+                filter: KeyFilter {
+                    pattern: Bytes::from_static(b"user:*"),
+                    value_type: Some(ValueType::List),
+                },
+            },
+            KeyspaceRequest::Random { random_number: 42 },
+            KeyspaceRequest::Flush,
+            KeyspaceRequest::Invalidate(InvalidateScope::Tags(vec![
+                Bytes::from_static(b"t"),
+                Bytes::new(),
+            ])),
+            KeyspaceRequest::Invalidate(InvalidateScope::Prefix(Bytes::from_static(b"user:"))),
+            KeyspaceRequest::Queues { queue: None },
+            KeyspaceRequest::Queues { queue: Some(Bytes::from_static(b"likes")) },
+            KeyspaceRequest::Inspect { key: Bytes::from_static(b"k") },
+            KeyspaceRequest::TopKeys { count: 20 },
+            limited(KeyspaceRequest::Flush),
+            limited(KeyspaceRequest::Invalidate(InvalidateScope::Tags(vec!["t".into()]))),
+            limited(KeyspaceRequest::Invalidate(InvalidateScope::Prefix("user:".into()))),
+        ]
+    }
+
+    #[test]
+    fn requests_are_decoded_as_they_were_encoded() {
+        for request in requests() {
+            let body = encode_request(PartitionId::new(513), 1750, &request);
+            assert_eq!(decode_request(body), Some((PartitionId::new(513), 1750, request)));
+        }
+    }
+
+    #[test]
+    fn responses_are_decoded_as_they_were_encoded() {
+        let [count, page, random, flush, tags, prefix, queues, _, inspect, top, limited, ..] =
+            requests();
+        let statistics = Statistics { rows_count: 7, oldest_ms: Some(5), ..Statistics::default() };
+        let statistics = [("likes".to_owned(), statistics)].into();
+        let keys = vec![b"a".to_vec(), Vec::new(), vec![0; 300]];
+        let responses = [
+            (&count, Ok(KeyspaceReply::Count(7))),
+            (&page, Ok(KeyspaceReply::Page { next: Cursor::START, keys })),
+            (&limited, Ok(KeyspaceReply::Flushed)),
+            (&random, Ok(KeyspaceReply::Random(None))),
+            (&random, Ok(KeyspaceReply::Random(Some(Vec::new())))),
+            (&random, Ok(KeyspaceReply::Random(Some(b"key".to_vec())))),
+            (&flush, Ok(KeyspaceReply::Flushed)),
+            (&tags, Ok(KeyspaceReply::Invalidated(0))),
+            (&prefix, Ok(KeyspaceReply::Invalidated(300))),
+            (&queues, Ok(KeyspaceReply::Queues(statistics))),
+            (&inspect, Ok(KeyspaceReply::Fields(vec![("type".to_owned(), Field::Missing)]))),
+            (&top, Ok(KeyspaceReply::TopKeys(TopKeys::default()))),
+            (&count, Err(KeyspaceError::NotDone)),
+            (&flush, Err(KeyspaceError::TooFewReplicas)),
+            (&flush, Err(KeyspaceError::DisksBehind)),
+            (&flush, Err(KeyspaceError::InDoubt)),
+            (&flush, Err(KeyspaceError::Cancelled)),
+        ];
+        for (request, response) in responses {
+            let body = encode_response(&response);
+            assert_eq!(decode_response(body, request), Some(response));
+        }
+        let count_response = encode_response(&Ok(KeyspaceReply::Count(7)));
+        assert_eq!(
+            decode_response(count_response, &flush),
+            None,
+            "the response belongs to another request"
+        );
+    }
+
+    #[test]
+    fn the_encoding_of_a_request_does_not_change() {
+        let [_, page, ..] = requests();
+        let body = encode_request(PartitionId::new(513), 1750, &page);
+        let golden =
+            b"\x02\xfb\x01\x02\xfb\xd6\x06\x01\xfd\xef\xcd\xab\x89\x67\x45\x23\x01\x64\x06user:*\x04list";
+        assert_eq!(body.escape_ascii().to_string(), golden.escape_ascii().to_string());
+    }
+
+    #[test]
+    fn keys_may_be_longer_than_other_messages() {
+        let keys = vec![vec![b'k'; scatterhoard_wire::ENCODED_BYTES_MAX + 1]];
+        let response = Ok(KeyspaceReply::Page { next: Cursor::START, keys });
+        let [_, page, ..] = requests();
+        assert!(decode_response(encode_response(&response), &page) == Some(response));
+    }
+
+    #[test]
+    fn truncated_requests_are_rejected() {
+        for request in requests() {
+            let body = encode_request(PartitionId::new(513), 1750, &request);
+            assert!((0..body.len()).all(|end| decode_request(body.slice(..end)).is_none()));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn no_message_is_accepted_with_a_byte_more(bytes in prop::collection::vec(any::<u8>(), 0..64), version in any::<bool>()) {
+            let mut body = bytes;
+            if version && let Some(first) = body.first_mut() {
+                *first = 1 + *first % 2;
+            }
+            let (longer, body) = (Bytes::from([&body[..], &[0]].concat()), Bytes::from(body));
+            prop_assert!(decode_request(body.clone()).and(decode_request(longer.clone())).is_none());
+            for request in requests() {
+                let [one, other] = [&body, &longer].map(|it| decode_response(it.clone(), &request));
+                prop_assert!(one.and(other).is_none());
+            }
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Commands about the disks of the nodes, and their messages.
+
+pub(crate) mod disk_wait;
+#[cfg(test)]
+mod recorded;
+pub(crate) mod saves;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use scatterhoard_ring::{NodeId, PartitionId, PersistenceMode};
+use scatterhoard_wire::{Versioned, decode, encode};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use self::disk_wait::Progress;
+use self::saves::{SaveRequest, SaveState};
+use crate::peer::forward::target_of;
+use crate::peer::kind::RequestKind;
+use crate::server::context::ServerContext;
+
+/// No request waits for a disk.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Sent only while the cluster has a mode of persistence, so all members can read it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct DiskRequest(Request);
+
+#[derive(Serialize, Deserialize)]
+enum Request {
+    BeginSave(SaveRequest),
+    /// Requests the state of the save with this number.
+    PollSave(u64),
+    /// Asks who has the logs of partitions on disk, up to an index or up to their end.
+    Synced(Vec<(PartitionId, Option<u64>)>),
+}
+
+#[derive(Serialize, Deserialize)]
+enum Response {
+    Save(SaveState),
+    /// Omits the partitions that the node does not lead.
+    Synced(Vec<(PartitionId, Progress)>),
+}
+
+impl Versioned for DiskRequest {}
+impl Versioned for Response {}
+
+pub(crate) fn mode(core: &ServerContext) -> PersistenceMode {
+    core.shared.cluster_map.newest().map_or(PersistenceMode::Off, |map| map.persistence.mode)
+}
+
+/// Returns true if each write goes to disk: `appendonly yes` in Redis.
+pub(crate) fn is_append_only(core: &ServerContext) -> bool {
+    matches!(mode(core), PersistenceMode::EverySecond | PersistenceMode::Always)
+}
+
+/// Handles the request of another node, and returns the encoded response.
+pub(crate) async fn handle_request(core: &Arc<ServerContext>, request: DiskRequest) -> Vec<u8> {
+    encode(&execute(core, request.0).await)
+}
+
+async fn execute(core: &Arc<ServerContext>, request: Request) -> Response {
+    match request {
+        Request::BeginSave(request) => Response::Save(saves::begin_local(core, request)),
+        Request::PollSave(number) => Response::Save(core.saves.state_of(number)),
+        Request::Synced(indexes) => Response::Synced(disk_wait::report(core, &indexes).await),
+    }
+}
+
+/// Executes a request on a member, which may be this node. `None`: it did not answer.
+async fn call(core: &Arc<ServerContext>, node: NodeId, request: Request) -> Option<Response> {
+    if node == core.shared.node {
+        return Some(execute(core, request).await);
+    }
+    let target =
+        target_of(&core.shared, node).filter(|_| !core.shared.peers.is_unresponsive(node))?;
+    let (body, deadline) = (encode(&DiskRequest(request)).into(), Instant::now() + REQUEST_TIMEOUT);
+    decode(&core.control.call(target, RequestKind::Disk, body, deadline).await.ok()?).ok()
+}

@@ -1,0 +1,73 @@
+//! Commands that the HTTP interface executes, like those of a client on the any-key port.
+
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use scatterhoard_command::Command;
+use scatterhoard_resp::{Args, Protocol, ReplyLimits, Value};
+
+use crate::admin::context::{CommandExecutor, CommandFailure, DatabaseChoice};
+use crate::clock::WallClock as _;
+use crate::origin::Origin;
+use crate::outcome::{ErrorKind, Outcome, ReplyKind};
+use crate::server::commands::keyspace;
+use crate::server::context::ServerContext;
+use crate::server::dispatch::retry::RetryingExecutor;
+
+/// Executes the commands of the HTTP interface.
+pub(crate) struct InternalExecutor(pub(crate) Arc<ServerContext>);
+
+impl CommandExecutor for InternalExecutor {
+    fn execute<'a>(
+        &'a self,
+        database: DatabaseChoice,
+        words: &'a [&'a [u8]],
+    ) -> BoxFuture<'a, Result<Value, CommandFailure>> {
+        async move {
+            let (args, protocol, mut reply) = (Args::from(words), Protocol::Resp3, Vec::new());
+            if words.iter().any(|word| word.len() > self.0.shared.value_bytes_max()) {
+                return Err(failure("ERR an argument is longer than --max-value"));
+            }
+            let command = scatterhoard_command::parse(args, self.0.shared.wall.now());
+            if let Ok(command) = &command {
+                self.0.clients.wait_until_unpaused(command).await;
+            }
+            let executor = RetryingExecutor::new(&self.0, Origin::AnyKey, protocol);
+            let executor = match database {
+                DatabaseChoice::Selected(selected) => executor.with_database(selected),
+                DatabaseChoice::Sharded => executor.with_sharded_database(),
+            };
+            let kind = match command {
+                Ok(Command::Keyspace(command)) => {
+                    keyspace::serve_admin(&self.0, database, &command, protocol, &mut reply).await
+                }
+                Ok(command) => match executor.serve_command(args, command, &mut reply).await {
+                    Outcome::Done(kind) => kind,
+                    _ => return Err(failure("ERR this command needs a connection")),
+                },
+                Err(error) => return Err(failure(&error.to_string())),
+            };
+            match (Value::decode(&reply, ReplyLimits::DEFAULT), kind) {
+                (Ok(Some((Value::Error(text), _))), ReplyKind::Error(kind)) => {
+                    Err(CommandFailure { kind, text })
+                }
+                (Ok(Some((value, _))), _) => Ok(value),
+                (Ok(None) | Err(_), _) => Err(failure("ERR the reply is too large")),
+            }
+        }
+        .boxed()
+    }
+
+    fn count_tagged<'a>(
+        &'a self,
+        database: DatabaseChoice,
+        tag: &'a [u8],
+    ) -> BoxFuture<'a, Option<u64>> {
+        keyspace::count_tagged(&self.0, database, tag).boxed()
+    }
+}
+
+fn failure(text: &str) -> CommandFailure {
+    CommandFailure { kind: ErrorKind::Other, text: text.to_owned() }
+}

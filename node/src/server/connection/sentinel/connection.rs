@@ -1,0 +1,359 @@
+//! A connection to the Sentinel port: its requests, one at a time, and its authentication.
+
+use std::future::pending;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use scatterhoard_cluster::{Admission, BoxStream};
+use scatterhoard_command::acl::{DEFAULT_USER, PasswordHash};
+use scatterhoard_command::{
+    ClientCommand, Command, Credentials, Hello, SessionCommand, encode_error, parse,
+};
+use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
+use scatterhoard_script::REDIS_VERSION;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::Sentinel;
+use super::queries::Queries;
+use super::subscriptions::Subscriptions;
+use super::topology::{ELECTION_TIMEOUT, Event, Master};
+use crate::admin::auth_throttle::Attempt;
+use crate::clock::WallClock as _;
+use crate::runtime_config::constant_time_eq;
+use crate::server::clients::Client;
+use crate::server::context::ServerContext;
+use crate::tls::close_with;
+use crate::users::Context;
+
+/// Requests have only names and passwords.
+const REQUEST_BYTES_MAX: usize = 8 << 10;
+const LIMITS: Limits = Limits {
+    bulk_bytes_max: REQUEST_BYTES_MAX,
+    args_count_max: 128,
+    inline_bytes_max: REQUEST_BYTES_MAX,
+    request_bytes_max: REQUEST_BYTES_MAX,
+    ..Limits::DEFAULT
+};
+
+const READ_BYTES: usize = 512;
+
+/// Time after which a client that does not read is closed.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The source of the passwords of this port.
+#[derive(Clone, Copy)]
+enum Access<'a> {
+    Users,
+    Password(&'a str),
+    Open,
+}
+
+struct Connection<'a> {
+    core: &'a ServerContext,
+    sentinel: &'a Sentinel,
+    client: &'a Arc<Client>,
+    access: Access<'a>,
+    /// Held until the client has proven who it is.
+    admission: Option<Admission>,
+    is_authorized: bool,
+    has_failed_auth: bool,
+    has_quit: bool,
+    protocol: Protocol,
+    /// Not in `CLIENT LIST`, where programs count their workers by name.
+    name: Vec<u8>,
+    subscriptions: Subscriptions,
+    out: Vec<u8>,
+}
+
+/// Serves a client until it disconnects or is killed. `user` is the one that its certificate names.
+pub(crate) async fn serve(
+    (core, sentinel): (&ServerContext, &Sentinel),
+    client: Arc<Client>,
+    mut stream: BoxStream,
+    user: Option<Vec<u8>>,
+) {
+    sentinel.has_had_clients.store(true, Ordering::Relaxed);
+    let users = &core.shared.users;
+    let (access, is_authorized) = match core.shared.config.sentinel_password.as_deref() {
+        None | Some("") => (Access::Users, users.is_open()),
+        Some("none") => (Access::Open, true),
+        Some(password) => (Access::Password(password), false),
+    };
+    let mut connection = Connection {
+        core,
+        sentinel,
+        client: &client,
+        access,
+        admission: Some(sentinel.anonymous.admit(client.addr.ip())),
+        is_authorized,
+        has_failed_auth: false,
+        has_quit: false,
+        protocol: Protocol::Resp2,
+        name: Vec::new(),
+        subscriptions: Subscriptions::default(),
+        out: Vec::new(),
+    };
+    let served = async {
+        if let (Access::Users, Some(name)) = (access, user)
+            && users.wait_until_known().await
+            && client
+                .login
+                .change_to(|| users.table().get(&name).filter(|it| it.is_enabled).cloned())
+        {
+            connection.set_authenticated();
+        }
+        if connection.run(&mut stream).await.is_ok() {
+            close_with(stream, &connection.out).await;
+        }
+    };
+    client.killed.run_until_cancelled(served).await;
+    core.clients.remove(client.id);
+}
+
+/// Cancel safe.
+async fn take_when_due(next: &mut Option<(Instant, Event)>) -> Option<Event> {
+    sleep_until(next.as_ref()?.0).await;
+    next.take().map(|(_, event)| event)
+}
+
+impl Connection<'_> {
+    /// Leaves the last reply in `out`.
+    async fn run(&mut self, stream: &mut BoxStream) -> io::Result<()> {
+        let (mut decoder, mut received) = (Decoder::new(LIMITS), Vec::new());
+        let (mut events, mut chunk) = (self.sentinel.events.subscribe(), [0; READ_BYTES]);
+        let mut next_event: Option<(Instant, Event)> = None;
+        while !self.has_quit {
+            self.send(stream).await?;
+            let (consumed, is_incomplete) = match decoder.decode(&received) {
+                Ok(Decoded::Request(request)) => {
+                    self.execute(request.args()).await;
+                    (request.bytes_consumed(), false)
+                }
+                Ok(Decoded::Incomplete { bytes_consumed, .. }) => (bytes_consumed, true),
+                Err(error) => {
+                    self.reply().error("ERR", error);
+                    break;
+                }
+            };
+            received.drain(..consumed);
+            // A pipeline must not hold the event loop.
+            tokio::task::yield_now().await;
+            if !is_incomplete {
+                continue;
+            }
+            tokio::select! {
+                biased;
+                error = self.evicted() => return Err(error),
+                event = events.recv(), if next_event.is_none() => {
+                    next_event = Some(event.map_err(io::Error::other)?);
+                }
+                Some(event) = take_when_due(&mut next_event) => {
+                    self.subscriptions.deliver(&event, &mut Encoder::new(&mut self.out, self.protocol));
+                }
+                count = stream.read(&mut chunk) => match count? {
+                    0 => break,
+                    count => received.extend_from_slice(&chunk[..count]),
+                },
+            }
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, stream: &mut BoxStream) -> io::Result<()> {
+        let out = std::mem::take(&mut self.out);
+        let write = async {
+            stream.write_all(&out).await?;
+            stream.flush().await
+        };
+        tokio::select! {
+            biased;
+            error = self.evicted() => Err(error),
+            written = timeout(WRITE_TIMEOUT, write) => written?,
+        }
+    }
+
+    async fn evicted(&self) -> io::Error {
+        match &self.admission {
+            Some(admission) => admission.evicted().await,
+            None => pending().await,
+        }
+        io::ErrorKind::ConnectionAborted.into()
+    }
+
+    fn reply(&mut self) -> Encoder<'_> {
+        Encoder::new(&mut self.out, self.protocol)
+    }
+
+    async fn execute(&mut self, args: Args<'_>) {
+        let (shared, name) = (&*self.core.shared, args[0].to_ascii_lowercase());
+        if !self.is_authorized && !matches!(name.as_slice(), b"auth" | b"hello" | b"quit") {
+            return self.demand_password();
+        }
+        let mut out = Encoder::new(&mut self.out, self.protocol);
+        match name.as_slice() {
+            b"sentinel" => {
+                let mut changes = self.sentinel.topology.subscribe();
+                let elected = changes.wait_for(|topology| match &topology.master {
+                    Master::Unknown => true,
+                    Master::Electing { .. } => false,
+                    // The clients of a killed node ask before the next observation, and many try only once.
+                    Master::Named(it) => {
+                        it.node == shared.node || shared.peers.is_connected(it.node)
+                    }
+                });
+                drop(timeout(2 * ELECTION_TIMEOUT, elected).await);
+                Queries { shared, topology: &changes.borrow() }.sentinel(args, &mut out);
+            }
+            b"info" => {
+                Queries { shared, topology: &self.sentinel.topology.borrow() }.info(args, &mut out)
+            }
+            b"role" => {
+                out.array(2);
+                out.bulk(b"sentinel");
+                out.array(1);
+                out.bulk(shared.config.sentinel_name.as_bytes());
+            }
+            b"auth" | b"hello" | b"quit" | b"ping" | b"echo" | b"client" | b"subscribe"
+            | b"psubscribe" | b"unsubscribe" | b"punsubscribe" => {
+                match parse(args, shared.wall.now()) {
+                    Ok(Command::Session(command)) => self.execute_session(command, args).await,
+                    Ok(_) => self.refuse(args),
+                    Err(error) => encode_error(&mut out, &error),
+                }
+            }
+            _ => self.refuse(args),
+        }
+    }
+
+    async fn execute_session(&mut self, command: SessionCommand<'_>, args: Args<'_>) {
+        let only_listens = !self.subscriptions.is_empty() && self.protocol == Protocol::Resp2;
+        let mut out = Encoder::new(&mut self.out, self.protocol);
+        match command {
+            SessionCommand::Ping { message } if only_listens => {
+                out.array(2);
+                out.bulk(b"pong");
+                out.bulk(message.unwrap_or_default());
+            }
+            SessionCommand::Ping { message: None } => out.simple("PONG"),
+            SessionCommand::Ping { message: Some(message) } | SessionCommand::Echo { message } => {
+                out.bulk(message)
+            }
+            SessionCommand::Hello(hello) => self.hello(&hello).await,
+            SessionCommand::Auth(credentials) => {
+                if self.authenticate(credentials).await {
+                    self.reply().ok();
+                }
+            }
+            SessionCommand::Quit => {
+                self.has_quit = true;
+                out.ok();
+            }
+            SessionCommand::Subscribe { kind, names } => {
+                self.subscriptions.add(kind, &names, &mut out)
+            }
+            SessionCommand::Unsubscribe { kind, names } => {
+                self.subscriptions.remove(kind, &names, &mut out)
+            }
+            SessionCommand::Client(ClientCommand::Id) => out.integer(self.client.id.cast_signed()),
+            SessionCommand::Client(ClientCommand::GetName) if self.name.is_empty() => out.null(),
+            SessionCommand::Client(ClientCommand::GetName) => out.bulk(&self.name),
+            SessionCommand::Client(ClientCommand::SetName { name }) => {
+                self.name = name.to_vec();
+                out.ok();
+            }
+            SessionCommand::Client(ClientCommand::SetInfo { .. }) => out.ok(),
+            _ => self.refuse(args),
+        }
+    }
+
+    fn refuse(&mut self, args: Args<'_>) {
+        let (name, addr) = (args[0].escape_ascii().to_string(), self.core.shared.endpoints.any_key);
+        let text = format!("unknown command '{name:.64}' on the Sentinel port: send it to {addr}");
+        self.reply().error("ERR", text);
+    }
+
+    fn demand_password(&mut self) {
+        let text = match self.access {
+            Access::Users => {
+                "Authentication required. Give the client the password also for Sentinel, or start the \
+                 nodes with --sentinel-password none"
+            }
+            Access::Password(_) | Access::Open => {
+                "Authentication required. This port needs the --sentinel-password"
+            }
+        };
+        self.reply().error("NOAUTH", text);
+    }
+
+    async fn hello(&mut self, hello: &Hello<'_>) {
+        if let Some(credentials) = hello.credentials
+            && !self.authenticate(credentials).await
+        {
+            return;
+        }
+        if let Some(error) = &hello.option_error {
+            return encode_error(&mut self.reply(), error);
+        }
+        if !self.is_authorized {
+            return self.demand_password();
+        }
+        if let Some(name) = hello.name {
+            self.name = name.to_vec();
+        }
+        self.protocol = hello.version.unwrap_or(self.protocol);
+        let mut out = Encoder::new(&mut self.out, self.protocol);
+        out.map(6);
+        for word in ["server", "redis", "version", REDIS_VERSION, "proto"] {
+            out.bulk(word.as_bytes());
+        }
+        out.integer(if self.protocol == Protocol::Resp2 { 2 } else { 3 });
+        out.bulk(b"id");
+        out.integer(self.client.id.cast_signed());
+        for word in ["mode", "sentinel", "modules"] {
+            out.bulk(word.as_bytes());
+        }
+        out.array(0);
+    }
+
+    /// Returns false after it has written an error.
+    async fn authenticate(&mut self, Credentials { user, password }: Credentials<'_>) -> bool {
+        let Self { core, client, .. } = *self;
+        let (users, name) = (&core.shared.users, user.unwrap_or(DEFAULT_USER));
+        let attempt = Attempt { from: client.addr, password, failed_before: self.has_failed_auth };
+        let throttle = &core.admin.auth_throttle;
+        let is_correct = match self.access {
+            // Some clients send the password of the data to Sentinel, too.
+            Access::Open => return true,
+            Access::Password(own) => {
+                throttle.check(attempt, || constant_time_eq(own.as_bytes(), password)).await
+            }
+            Access::Users => {
+                if name != DEFAULT_USER && !users.wait_until_known().await {
+                    self.reply().error(
+                        "ERR",
+                        "this node has not joined its cluster yet, and knows no users",
+                    );
+                    return false;
+                }
+                let find = || users.authenticate(name, PasswordHash::of(password));
+                throttle.check(attempt, || client.login.change_to(find)).await
+            }
+        };
+        if is_correct {
+            self.set_authenticated();
+        } else {
+            self.has_failed_auth = true;
+            client.log_denied(core, name, None, Context::TopLevel);
+            self.reply().error("WRONGPASS", "invalid username-password pair or user is disabled.");
+        }
+        is_correct
+    }
+
+    fn set_authenticated(&mut self) {
+        (self.is_authorized, self.admission) = (true, None);
+        self.core.clients.set_authenticated(self.client, true);
+    }
+}

@@ -1,0 +1,93 @@
+//! Looks up the next keys of a pipeline, or of several clients, together, so that their memory latencies overlap. It only
+//! affects speed.
+
+use std::sync::Arc;
+
+use scatterhoard_resp::peek_words;
+use scatterhoard_ring::{Database, DatabaseSlot, Slot};
+use scatterhoard_store::{PREFETCH_KEYS_MAX, PrefetchedAccess, prefetch_keys};
+
+use super::Batch;
+use crate::partition::routing_table::RoutingTable;
+use crate::server::clients::Client;
+use crate::server::context::ServerContext;
+
+/// Hashing a longer key or name twice costs more than a prefetch saves.
+const KEY_BYTES_MAX: usize = 256;
+
+impl Batch {
+    /// Prefetches for the first requests in `buffer`, and returns their length.
+    pub(crate) fn prefetch(&self, buffer: &[u8]) -> usize {
+        let mut end = 0;
+        let requests = std::iter::from_fn(|| {
+            let (words, length) = peek_words(&buffer[end..])?;
+            end += length;
+            Some((self.database, words))
+        });
+        prefetch(&self.core, &self.routes, requests);
+        end
+    }
+}
+
+/// Prefetches for the clients that have sent one request each. A session does that itself for a pipeline.
+pub(crate) fn prefetch_for_clients(
+    core: &ServerContext,
+    received: &mut dyn Iterator<Item = (&Arc<Client>, &[u8])>,
+) {
+    let routes = core.partitions.routing.load();
+    let mut requests = received.filter_map(|(client, bytes)| {
+        let (words, _) = peek_words(bytes).filter(|&(_, length)| length == bytes.len())?;
+        Some((routes.database(client.origin, client.database()?), words))
+    });
+    while let Some(first) = requests.next() {
+        prefetch(core, &routes, std::iter::once(first).chain(&mut requests));
+    }
+}
+
+/// Prefetches for the next [`PREFETCH_KEYS_MAX`] requests. The first argument of most commands is a key; a wrong guess is
+/// harmless.
+fn prefetch<'r>(
+    core: &ServerContext,
+    routes: &RoutingTable,
+    requests: impl Iterator<Item = (Database, [&'r [u8]; 4])>,
+) {
+    let mut keys = [None; PREFETCH_KEYS_MAX];
+    let mut partitions = [None; PREFETCH_KEYS_MAX];
+    let mut previous = None;
+    for (located, (database, words @ [_, key, ..])) in keys.iter_mut().zip(requests) {
+        if key.len() > KEY_BYTES_MAX {
+            continue;
+        }
+        let name = name_in(words);
+        if let Some((at, _)) = previous.filter(|&(_, previous)| is_equal(previous, key)) {
+            *located = Some((at, PrefetchedAccess { key: None, name }));
+            continue;
+        }
+        let location = DatabaseSlot { database, slot: Slot::for_key(key) };
+        let Some(partition) = routes.led_partition_of(location) else { continue };
+        core.shared.stats.slots.prefetch(location.slot);
+        // Of partitions that share a position, only the first one is prefetched.
+        let at = usize::from(partition.id.number()) % PREFETCH_KEYS_MAX;
+        if Arc::ptr_eq(partitions[at].get_or_insert(partition), partition) {
+            *located = Some((at, PrefetchedAccess { key: Some((location.slot, key)), name }));
+            previous = Some((at, key));
+        }
+    }
+    if previous.is_some() {
+        // Waiting for a lock while others are held could cause a deadlock.
+        let stores = partitions.map(|partition| partition?.store.try_lock());
+        let keys = keys.iter().flatten();
+        prefetch_keys(keys.filter_map(|(at, key)| Some((stores[*at].as_deref()?, key))));
+    }
+}
+
+/// Compares the last bytes first, because keys often differ only there.
+fn is_equal(key: &[u8], other: &[u8]) -> bool {
+    key.last() == other.last() && key == other
+}
+
+/// The word that is probably a field or a member: the one after the key, or after the score of a sorted set command.
+fn name_in(words: [&[u8]; 4]) -> &[u8] {
+    let ([[b'Z' | b'z', ..], _, _, name @ [_, ..]] | [_, _, name, _]) = words;
+    if name.len() > KEY_BYTES_MAX { &[] } else { name }
+}

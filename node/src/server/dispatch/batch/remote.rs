@@ -1,0 +1,210 @@
+//! Commands for keys that another node leads: redirected (`MOVED`), answered from the near cache, or grouped
+//! by node.
+
+use std::ops::Range;
+
+use scatterhoard_command::{Command, keys_of_write};
+use scatterhoard_resp::{Encoder, Protocol};
+use scatterhoard_ring::{DatabaseSlot, NodeId, PartitionId, Slot};
+
+use super::{Batch, BatchRequest, Effect, PartKind, Queued};
+use crate::invalidation::near_cache::WriteBarrier;
+use crate::origin::Origin;
+use crate::peer::forward::Senders;
+use crate::server::context::{Route, ServerContext};
+use crate::server::execute::job_request::JobRequest;
+use crate::server::forward::no_touch;
+use crate::server::forward::{Pipeline, combined, tracked};
+
+impl Batch {
+    pub(super) fn add_nonlocal(
+        &mut self,
+        command: BatchRequest<'_>,
+        slot: DatabaseSlot,
+        request: Range<usize>,
+    ) -> Queued {
+        let Some(partition) = self.routes.partition_of(slot).map(|partition| partition.id) else {
+            if self.routes.cluster_map().is_some() {
+                // The database may be created by this command, and the next ones can then share a batch.
+                return Queued::FinishFirst;
+            }
+            self.push(request, PartKind::Slow);
+            return Queued::Added;
+        };
+        if self.postponed.contains(&partition) {
+            self.push(request, PartKind::Slow);
+            return Queued::Added;
+        }
+        if self.writes.iter().any(|writes| writes.partition.id == partition)
+            || self.leases.iter().any(|(read, _)| read.id == partition)
+        {
+            // This node was the leader a moment ago. An earlier read may have to be served again before the
+            // next command.
+            return Queued::FinishFirst;
+        }
+        if let BatchRequest::Command(_, Command::Read(read)) = command
+            && self.requester.near
+            && slot.database.is_sharded()
+            && !self.forwarded_writes.contains(&partition)
+            && let Some(queued) = self.add_near(partition, slot, read, request.clone())
+        {
+            return queued;
+        }
+        if self.origin == Origin::AnyKey
+            && let Some(&(_, node)) = self.forwarded.iter().find(|&&(id, _)| id == partition)
+        {
+            // Even if the leader has changed since: at another node, this command could arrive first.
+            self.add_remote((partition, node), command, request);
+            return Queued::Added;
+        }
+        let route = match self.origin {
+            Origin::Cluster | Origin::Peer => self.core.route(slot),
+            Origin::AnyKey => self.core.route_to_forward(slot),
+        };
+        match (route, self.origin) {
+            (Route::Remote { node, .. }, Origin::Cluster) => {
+                let error = self.core.moved(slot.slot, node);
+                self.put_rejection(request, &error);
+            }
+            (Route::Remote { node, .. }, Origin::AnyKey) => {
+                self.forwarded.push((partition, node));
+                self.add_remote((partition, node), command, request);
+            }
+            // This node has just become the leader, or no leader is known.
+            (
+                Route::Local(_)
+                | Route::Electing
+                | Route::Down
+                | Route::Absent
+                | Route::Remote { .. },
+                _,
+            ) => {
+                self.postpone(partition, request);
+            }
+        }
+        Queued::Added
+    }
+
+    fn add_remote(
+        &mut self,
+        (partition, node): (PartitionId, NodeId),
+        command: BatchRequest<'_>,
+        request: Range<usize>,
+    ) {
+        let effect = match command {
+            BatchRequest::Command(_, command) => Effect::of(command),
+            BatchRequest::Atomic(atomic) => atomic.effect(),
+        };
+        if effect == Effect::Writes
+            && self.requester.near
+            && !self.forwarded_writes.contains(&partition)
+        {
+            self.forward_near_reads(partition, node);
+            self.forwarded_writes.push(partition);
+        }
+        let (batch, index) = match command {
+            BatchRequest::Command(args, command) => {
+                self.write_barriers.extend(begin_near_write(&self.core, partition, command));
+                let request = (effect, combined::is_short(command));
+                self.push_remote((partition, node), request, |out| out.request(args))
+            }
+            BatchRequest::Atomic(atomic) => {
+                self.write_barriers.extend(begin_near_job(&self.core, partition, atomic));
+                self.core.scripts.load_sources(atomic);
+                let pushed =
+                    self.push_remote((partition, node), (effect, false), |out| atomic.encode(out));
+                self.remotes[pushed.0].has_atomic = true;
+                pushed
+            }
+        };
+        self.push(request, PartKind::Remote { batch, index });
+    }
+
+    /// Adds a request to a node. Returns the position of its response.
+    pub(super) fn push_remote(
+        &mut self,
+        (partition, node): (PartitionId, NodeId),
+        (effect, is_short): (Effect, bool),
+        encode: impl FnOnce(&mut Encoder<'_>),
+    ) -> (usize, usize) {
+        let batch = match self.remotes.iter().position(|remote| remote.node == node) {
+            Some(batch) => batch,
+            None => {
+                let (requests, commands) = (Vec::with_capacity(256), Vec::new());
+                let (has_atomic, senders) = (false, Senders::Several);
+                self.remotes.push(Pipeline { node, requests, commands, has_atomic, senders });
+                self.remotes.len() - 1
+            }
+        };
+        let remote = &mut self.remotes[batch];
+        let before = remote.requests.len();
+        if self.requester.no_touch && before == 0 {
+            no_touch::put_marker(&self.core, &mut remote.requests);
+            remote.senders = Senders::One;
+        }
+        let last = self.markers.get(&node).copied();
+        let reader = self.requester.reader.filter(|_| effect == Effect::Reads || !is_short);
+        if reader.or(self.requester.writer).is_some() || last.is_some() {
+            let command = ((partition, node), self.requester);
+            self.markers
+                .insert(node, tracked::put_marker(&self.core, command, last, &mut remote.requests));
+            remote.senders = Senders::One;
+        }
+        encode(&mut Encoder::new(&mut remote.requests, Protocol::Resp2));
+        remote.commands.push((partition, effect));
+        if !is_short
+            || (partition, effect) != remote.commands[0]
+            || remote.requests.len() > combined::PIPELINE_BYTES_MAX
+        {
+            remote.senders = Senders::One;
+        }
+        self.writes_bytes += remote.requests.len() - before;
+        (batch, remote.commands.len() - 1)
+    }
+}
+
+/// Invalidates the cached values of keys that are about to be written on another node.
+pub(crate) fn begin_near_write(
+    core: &ServerContext,
+    partition: PartitionId,
+    command: &Command<'_>,
+) -> Option<WriteBarrier> {
+    let Command::Write(write) = command else { return None };
+    may_cache(core, partition)
+        .then(|| core.invalidation.near.begin_write(partition, keys_of_write(write)))
+}
+
+/// The same for a request that another node evaluates. A script may write any key of its slot.
+pub(crate) fn begin_near_job(
+    core: &ServerContext,
+    partition: PartitionId,
+    request: &JobRequest,
+) -> Option<WriteBarrier> {
+    if let Some((_, command @ Command::Write(_))) = request.single() {
+        return begin_near_write(core, partition, command);
+    }
+    (may_cache(core, partition) && request.effect() == Effect::Writes).then(|| {
+        let slot = request.keys().first().map(|key| Slot::for_key(key));
+        core.invalidation.near.begin_slot_write(partition, slot)
+    })
+}
+
+fn may_cache(core: &ServerContext, partition: PartitionId) -> bool {
+    core.invalidation.near.is_enabled() && partition.database().is_sharded()
+}
+
+/// Records that a command for a partition is forwarded to a node. Returns false if an earlier one was
+/// forwarded to another node, because this one could arrive first.
+pub(super) fn keeps_order(
+    forwarded: &mut Vec<(PartitionId, NodeId)>,
+    partition: PartitionId,
+    node: NodeId,
+) -> bool {
+    match forwarded.iter().find(|&&(id, _)| id == partition) {
+        Some(&(_, previous)) => previous == node,
+        None => {
+            forwarded.push((partition, node));
+            true
+        }
+    }
+}

@@ -1,0 +1,236 @@
+//! Executes the commands that other nodes forward to this one (the other side is [`crate::peer::forward`]).
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use scatterhoard_cluster::Responder;
+use scatterhoard_command::Command;
+use scatterhoard_resp::{Args, Decoded, Decoder, Limits, Protocol};
+use scatterhoard_ring::{Feature, NodeId};
+use scatterhoard_wire::field::Field;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until};
+
+use super::batch::{Batch, BatchRequest, Effect, Queued};
+use crate::invalidation::tracking::{Requester, relay};
+use crate::origin::Origin;
+use crate::outcome::Outcome;
+use crate::peer::forward::message::{CancelRequest, ForwardRequest, ForwardResponse, OutcomeForm};
+use crate::peer::forward::{REPLIES_BYTES_MAX, Senders, deadline_after};
+use crate::server::context::ServerContext;
+use crate::server::execute::job_request::JobRequest;
+use crate::server::execute::script_user::ScriptUser;
+use crate::server::forward::no_touch;
+use crate::server::forward::{continued, tracked};
+
+/// The requests in progress, by their sender and nonce. Removing one cancels it.
+#[derive(Default)]
+pub(crate) struct ForwardedRequests(Mutex<BTreeMap<(NodeId, u64), oneshot::Sender<()>>>);
+
+impl ForwardedRequests {
+    /// Handles a message that cancels a request. Writes that the proposer has claimed still take effect.
+    pub(crate) fn cancel(&self, sender: NodeId, body: Bytes) {
+        if let Some(CancelRequest { nonce }) = CancelRequest::decode(&body) {
+            self.0.lock().remove(&(sender, nonce));
+        }
+    }
+}
+
+/// Starts to execute commands that another node has forwarded to this leader.
+pub(crate) fn start(
+    core: &Arc<ServerContext>,
+    (sender, senders): (NodeId, Senders),
+    body: Bytes,
+    responder: Responder,
+) {
+    let Some(ForwardRequest { database, protocol, remaining_ms, fence, commands }) =
+        ForwardRequest::decode(&body)
+    else {
+        return responder.refuse("malformed forwarded request, or an unsupported version");
+    };
+    let (fence, body) = (fence.into_owned(), body.slice_ref(commands));
+    let (key, (registration, cancelled)) = ((sender, fence.request.nonce), oneshot::channel());
+    core.forwarded.0.lock().insert(key, registration);
+    let (core, deadline) = (Arc::clone(core), deadline_after(remaining_ms));
+    core.shared.tasks.clone().spawn(async move {
+        let mut batch = Batch::new(&core, Origin::Peer);
+        batch.set_forwarded((fence, senders), deadline);
+        batch.select(database);
+        let execution = execute(&core, (sender, batch), (protocol, deadline), &body);
+        // Between the deadline of the commands and that of the sender.
+        let respond_by = deadline + Duration::from_millis((remaining_ms / 16).into());
+        tokio::select! {
+            biased;
+            _ = cancelled => {}
+            () = respond(&core, (key, responder), execution, respond_by) => {
+                core.forwarded.0.lock().remove(&key);
+            }
+        }
+    });
+}
+
+/// Sends the parts of a response as one message, unless they are late or too large.
+async fn respond(
+    core: &ServerContext,
+    (key, responder): ((NodeId, u64), Responder),
+    execution: impl Future<Output = Vec<Bytes>>,
+    respond_by: Instant,
+) {
+    let mut execution = pin!(execution);
+    let is_late = async {
+        sleep_until(respond_by).await;
+        if !core.shared.allows(Feature::LongCommands) {
+            std::future::pending().await
+        }
+    };
+    let mut parts = tokio::select! {
+        biased;
+        parts = &mut execution => parts,
+        () = is_late => return Box::pin(continued::serve(core, (key, responder), execution)).await,
+    };
+    if parts.len() == 1 {
+        responder.send(parts.remove(0));
+    } else if core.shared.allows(Feature::LongCommands) {
+        Box::pin(continued::serve(core, (key, responder), std::future::ready(parts))).await;
+    } else {
+        responder.send(parts.concat().into());
+    }
+}
+
+/// Executes the requests in order, and returns the parts of the response: one, unless it has a large reply.
+async fn execute(
+    core: &ServerContext,
+    (sender, mut batch): (NodeId, Batch),
+    (protocol, deadline): (Protocol, Instant),
+    body: &[u8],
+) -> Vec<Bytes> {
+    let mut decoder = decoder(core);
+    let mut replies = ForwardedReplies::new(core);
+    let (mut at, mut prefetched, mut user, mut has_writes) = (0, 0, None, false);
+    batch.begin(protocol);
+    while let Ok(Decoded::Request(request)) = decoder.decode(&body[at..]) {
+        let range = at..at + request.bytes_consumed();
+        if at >= prefetched && range.end < body.len() {
+            prefetched = at + batch.prefetch(&body[at..]);
+        }
+        at = range.end;
+        let args = request.args();
+        let parsed = scatterhoard_command::parse(args, batch.wall());
+        if apply_marker(core, (sender, &mut batch), args, parsed.as_ref().ok()) {
+            continue;
+        }
+        let Ok(command) = parsed else {
+            user = Box::pin(ScriptUser::decode(core, args, deadline)).await;
+            if user.is_some() { continue } else { break }
+        };
+        has_writes |= Effect::of(&command) == Effect::Writes;
+        let atomic = match &command {
+            Command::Atomic(atomic) => {
+                match JobRequest::of_atomic(core, (args, atomic), user.take()).await {
+                    Ok(request) => Some(request),
+                    Err(error) => {
+                        batch.put_rejection(range, &error);
+                        break;
+                    }
+                }
+            }
+            _ => None,
+        };
+        let request =
+            atomic.as_ref().map_or(BatchRequest::Command(args, &command), BatchRequest::Atomic);
+        if let Queued::FinishFirst = batch.add(request, range.clone()) {
+            replies.finish(&mut batch, body, protocol).await;
+            if replies.must_stop(deadline) {
+                break;
+            }
+            // An empty batch accepts every command that this node can execute.
+            if let Queued::FinishFirst = batch.add(request, range) {
+                break;
+            }
+        }
+        if batch.is_full() {
+            replies.finish(&mut batch, body, protocol).await;
+            if replies.must_stop(deadline) {
+                break;
+            }
+        }
+    }
+    replies.finish(&mut batch, body, protocol).await;
+    if has_writes && let Some(wait) = relay::wait_for_delivery(&core.invalidation, sender, deadline)
+    {
+        wait.await;
+    }
+    replies.response.into_parts()
+}
+
+/// Returns true if a request only sets options of the next commands.
+fn apply_marker(
+    core: &ServerContext,
+    (sender, batch): (NodeId, &mut Batch),
+    args: Args<'_>,
+    command: Option<&Command<'_>>,
+) -> bool {
+    let requester = match command {
+        Some(command) => {
+            no_touch::is_marker(command).then(|| Requester { no_touch: true, ..batch.requester() })
+        }
+        None => tracked::marker_of(args).map(|marker| {
+            relay::requester_for(&core.invalidation, (sender, marker), batch.requester())
+        }),
+    };
+    requester.inspect(|&requester| batch.set_requester(requester)).is_some()
+}
+
+/// A decoder without a limit for requests: the size of their message was limited already.
+fn decoder(core: &ServerContext) -> Decoder {
+    Decoder::new(Limits {
+        // The payload of `RESTORE` is a little longer than its value.
+        bulk_bytes_max: core.shared.value_bytes_max() + 64,
+        request_bytes_max: usize::MAX,
+        ..Limits::DEFAULT
+    })
+}
+
+struct ForwardedReplies {
+    response: ForwardResponse,
+    /// True if a command was not executed. Then no later command may be executed, to keep the order.
+    refused: bool,
+    /// True if a command has no reply.
+    has_failed: bool,
+}
+
+impl ForwardedReplies {
+    fn new(core: &ServerContext) -> Self {
+        let is_typed = core.shared.allows(Feature::TypedOutcomes);
+        let form = if is_typed { OutcomeForm::Typed } else { OutcomeForm::Untyped };
+        Self { response: ForwardResponse::new(form), refused: false, has_failed: false }
+    }
+
+    /// Returns true if no more commands may be executed, because of the order or of the size of the response. After a
+    /// long command, the sender retries the others with a new deadline.
+    fn must_stop(&self, deadline: Instant) -> bool {
+        self.refused
+            || self.response.is_full(REPLIES_BYTES_MAX)
+            || !self.has_failed && Instant::now() >= deadline
+    }
+
+    async fn finish(&mut self, batch: &mut Batch, buffer: &[u8], protocol: Protocol) {
+        let (mut replies, mut outcomes) = (Vec::new(), Vec::new());
+        batch
+            .finish(buffer, &mut replies, |outcome, length| outcomes.push((outcome, length)))
+            .await;
+        let mut replies = Bytes::from(replies);
+        self.response.reserve(outcomes.len(), replies.len());
+        for (outcome, length) in outcomes {
+            self.refused |= matches!(outcome, Outcome::NotDone);
+            self.has_failed |= !matches!(outcome, Outcome::Done(_) | Outcome::Redirect(_));
+            self.response.push(outcome, &mut replies, length);
+        }
+        batch.begin(protocol);
+    }
+}

@@ -1,0 +1,506 @@
+//! Evaluation of scripts, transactions, and writes to several slots of an unsharded database, by the leader.
+//!
+//! The requests of a session are a job of the partition's proposer ([`crate::partition::job`]). Their replies and
+//! messages are kept until the entry with their effects is committed. An aborted request has no effect.
+
+mod commands;
+mod long_commands;
+mod script;
+mod transaction;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use scatterhoard_command::{
+    AtomicCommand, ChannelKind, Command, CommandError, ProgramName, encode_error,
+};
+use scatterhoard_resp::{Encoder, Protocol};
+use scatterhoard_ring::Slot;
+use scatterhoard_store::RequestId;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+pub(crate) use self::commands::check_keyspace_command;
+use super::job_request::{Body, JobRequest};
+use super::local_read::Room;
+use super::reply_size::evaluated_bytes_max;
+use super::script_user::ScriptUser;
+use crate::invalidation::tracking::{Requester, TrackingId};
+use crate::origin::Origin;
+use crate::outcome::{ErrorKind, ReplyKind};
+use crate::partition::draft::{Draft, DraftSize};
+use crate::partition::job::{Job, Place, Progress};
+use crate::partition::{ForwardedWrites, Partition, PendingWrite, Source, WriteError};
+use crate::peer::forward::version_1;
+use crate::server::buffer::BudgetShare;
+use crate::server::context::ServerContext;
+use crate::server::errors::{ErrorReply, put_error_reply};
+
+/// A job starts no further request when its entry or its replies have this size. With one more request, each
+/// still fits into a message to a peer.
+const JOB_BYTES_MAX: usize = 3 << 20;
+
+/// A background job starts no further request after this time, because other sessions wait.
+const JOB_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// Time that a transaction gets for long commands, in addition to `--script-timeout`. Other writes wait meanwhile.
+const LONG_TIME_MAX: Duration = Duration::from_mins(5);
+
+/// Maximum size of the effects of one request, in addition to one value.
+const EFFECTS_EXTRA_BYTES: usize = 8 << 20;
+
+/// Maximum weight of the effects of one request. Replicas apply them without interruption: about 100 ms.
+const EFFECTS_WEIGHT_MAX: usize = 64 << 20;
+
+/// Maximum size of all values that one request changes, in addition to two of the largest. They are copied.
+const COPIES_EXTRA_BYTES: usize = 128 << 20;
+
+/// A request with more words starts in the background: it cannot be interrupted while its keys are checked and passed to Lua.
+const INLINE_WORDS_MAX: usize = 16_384;
+
+/// The connection whose requests are evaluated.
+#[derive(Clone, Copy)]
+pub(crate) struct Caller {
+    pub(crate) origin: Origin,
+    pub(crate) protocol: Protocol,
+    pub(crate) requester: Requester,
+}
+
+/// The result of one request.
+pub(crate) enum JobResult {
+    /// Its encoded reply.
+    Reply(ReplyKind, Vec<u8>),
+    /// No effect: its first key is in this slot of another partition.
+    Redirect(Slot),
+}
+
+impl JobResult {
+    pub(crate) fn bytes(&self) -> usize {
+        match self {
+            Self::Reply(_, reply) => reply.len(),
+            Self::Redirect(_) => 0,
+        }
+    }
+}
+
+/// The results of a job that was submitted.
+pub(crate) struct PendingResults(oneshot::Receiver<Vec<JobResult>>);
+
+impl PendingResults {
+    /// The results of the first requests, given the outcome of the job's [`PendingWrite`]. The other requests were not
+    /// executed.
+    pub(crate) fn after<T>(
+        mut self,
+        outcome: &Result<T, WriteError>,
+    ) -> Result<Vec<JobResult>, WriteError> {
+        match outcome {
+            Ok(_) => self.0.try_recv().map_err(|_| WriteError::InDoubt),
+            Err(error) => Err(*error),
+        }
+    }
+}
+
+/// Queues requests for evaluation.
+pub(crate) fn submit(
+    core: &Arc<ServerContext>,
+    partition: &Arc<Partition>,
+    caller: Caller,
+    requests: Vec<Arc<JobRequest>>,
+    forwarded: Option<ForwardedWrites>,
+) -> (PendingWrite, PendingResults) {
+    let bytes = requests.iter().map(|request| request.words_bytes()).sum();
+    let (sender, receiver) = oneshot::channel();
+    let job = Evaluation {
+        core: Arc::clone(core),
+        partition: Arc::clone(partition),
+        caller,
+        forwarded: forwarded.as_ref().map(|it| it.request),
+        results: Vec::with_capacity(requests.len()),
+        requests,
+        sender,
+        messages: Vec::new(),
+        commands_counts: Vec::new(),
+        held_bytes: 0,
+        has_tracked_keys: false,
+        share: BudgetShare::new(&core.clients.buffers),
+    };
+    let source = Source { writer: caller.requester.writer, forwarded };
+    (partition.submit_job(bytes, Box::new(job), source), PendingResults(receiver))
+}
+
+struct Evaluation {
+    core: Arc<ServerContext>,
+    partition: Arc<Partition>,
+    caller: Caller,
+    forwarded: Option<RequestId>,
+    requests: Vec<Arc<JobRequest>>,
+    /// The results of the first requests.
+    results: Vec<JobResult>,
+    sender: oneshot::Sender<Vec<JobResult>>,
+    messages: Vec<Message>,
+    /// For each request with a slot: the number of its commands with keys. They are counted after the commit.
+    commands_counts: Vec<(Slot, u64)>,
+    /// Size of the replies and the messages.
+    held_bytes: usize,
+    has_tracked_keys: bool,
+    share: BudgetShare,
+}
+
+/// A message to publish after the commit.
+struct Message {
+    kind: ChannelKind,
+    channel: Vec<u8>,
+    payload: Vec<u8>,
+}
+
+/// Reason why a request is rolled back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Abort {
+    Timeout,
+    Killed,
+    /// As `Killed`, during a function.
+    FunctionKilled,
+    /// A script needs too much memory.
+    OutOfMemory,
+    TooManyWrites,
+    ReplyTooBig,
+    /// The first key is in another partition.
+    Redirect(Slot),
+    /// The sender can retry it: with a script that is missing here, after a `MOVE`, or at the next leader.
+    NotDone,
+    /// Its effects cannot be logged while a snapshot is sent.
+    DuringSnapshot,
+}
+
+impl Job for Evaluation {
+    fn evaluate(&mut self, draft: &mut Draft, term: u64, place: Place) -> Progress {
+        let background_start = (place == Place::Background).then(Instant::now);
+        while let Some(request) = self.requests.get(self.results.len()) {
+            let (start, mut reply) = (draft.size(), Vec::new());
+            let mut evaluator = Evaluator::new(self, draft, term, place);
+            let result = evaluator.evaluate(request, self.caller.protocol, &mut reply);
+            let commands_count = evaluator.slot.map(|slot| (slot, evaluator.commands_count));
+            let (messages, bytes) = (evaluator.messages, reply.len() + evaluator.messages_bytes);
+            self.has_tracked_keys |= evaluator.has_tracked_keys;
+            let has_room = self.share.resize(self.held_bytes + bytes);
+            let own =
+                match result.and_then(|kind| has_room.map(|()| kind).or(Err(Abort::ReplyTooBig))) {
+                    Ok(kind) => {
+                        self.messages.extend(messages);
+                        self.commands_counts.extend(commands_count);
+                        self.held_bytes += bytes;
+                        JobResult::Reply(kind, reply)
+                    }
+                    Err(abort) => {
+                        draft.roll_back(start);
+                        match (abort, place) {
+                            (Abort::Timeout | Abort::OutOfMemory, Place::Inline { .. }) => {
+                                return Progress::Interrupted;
+                            }
+                            (Abort::DuringSnapshot, _) if self.results.is_empty() => {
+                                return Progress::Deferred;
+                            }
+                            (Abort::NotDone | Abort::DuringSnapshot, _) => break,
+                            _ => abort.result(),
+                        }
+                    }
+                };
+            self.results.push(own);
+            let DraftSize { bytes, weight, copied_bytes, long_bytes, .. } = draft.size();
+            if result.is_err()
+                || self.held_bytes.max(bytes) >= JOB_BYTES_MAX
+                || weight >= EFFECTS_WEIGHT_MAX / 4
+                || copied_bytes + long_bytes >= COPIES_EXTRA_BYTES
+                || background_start.is_some_and(|start| start.elapsed() >= JOB_TIME_MAX)
+            {
+                break;
+            }
+        }
+        Progress::Done
+    }
+
+    fn recorded_replies(&self) -> Vec<Cow<'_, [u8]>> {
+        let replies = self.results.iter().map(|result| match result {
+            JobResult::Reply(_, reply) => version_1::escaped(reply),
+            JobResult::Redirect(slot) => version_1::redirection(*slot).into(),
+        });
+        replies.collect()
+    }
+
+    fn has_messages(&self) -> bool {
+        !self.messages.is_empty()
+    }
+
+    fn has_tracked_keys(&self) -> bool {
+        self.has_tracked_keys
+    }
+
+    fn complete(self: Box<Self>) {
+        for Message { kind, channel, payload } in &self.messages {
+            self.core.partitions.pubsub.publish(*kind, channel, payload);
+        }
+        for &(slot, count) in &self.commands_counts {
+            self.core.shared.stats.slots.add(slot, count);
+        }
+        // A session that has ended does not need its results.
+        let _ignored = self.sender.send(self.results);
+    }
+}
+
+impl Abort {
+    fn result(self) -> JobResult {
+        let mut reply = Vec::new();
+        let mut out = Encoder::new(&mut reply, Protocol::Resp2);
+        match self {
+            Self::Timeout => {
+                out.error("ERR", "stopped after --script-timeout; nothing was changed")
+            }
+            Self::Killed => {
+                out.error("ERR", "Script killed by user with SCRIPT KILL... Nothing was changed")
+            }
+            Self::FunctionKilled => {
+                out.error("ERR", "Script killed by user with FUNCTION KILL... Nothing was changed")
+            }
+            Self::OutOfMemory => {
+                out.error("ERR", "the script needs too much memory; nothing was changed")
+            }
+            Self::TooManyWrites => {
+                out.error(
+                    "ERR",
+                    "too many or too large writes for one atomic operation; nothing was changed",
+                );
+            }
+            Self::ReplyTooBig => put_error_reply(&mut out, &ErrorReply::ReplyTooBig),
+            Self::Redirect(slot) => return JobResult::Redirect(slot),
+            Self::NotDone | Self::DuringSnapshot => unreachable!("such requests get no result"),
+        }
+        JobResult::Reply(ReplyKind::Error(ErrorKind::Other), reply)
+    }
+}
+
+/// The state of one request.
+struct Evaluator<'e> {
+    core: &'e ServerContext,
+    partition: &'e Partition,
+    origin: Origin,
+    user: Option<&'e ScriptUser>,
+    /// The client, if it tracks the keys that it reads.
+    reader: Option<TrackingId>,
+    has_tracked_keys: bool,
+    draft: &'e mut Draft,
+    /// The size of the draft before the request.
+    start: DraftSize,
+    term: u64,
+    place: Place,
+    deadline: Instant,
+    /// Time of the long commands so far.
+    long_time: Duration,
+    value_bytes_max: usize,
+    reply_bytes_max: usize,
+    /// In the sharded database: the slot of the first key, which all others must share.
+    slot: Option<Slot>,
+    /// Number of executed commands with keys.
+    commands_count: u64,
+    /// The kind of the reply to the last write.
+    write_kind: Option<ReplyKind>,
+    messages: Vec<Message>,
+    messages_bytes: usize,
+    /// The calls of scripts. Monitors get them only if the request is not aborted, because it may run again.
+    monitor_lines: Vec<u8>,
+    forwarded: Option<RequestId>,
+}
+
+impl<'e> Evaluator<'e> {
+    /// For the first request without a result.
+    fn new(job: &'e Evaluation, draft: &'e mut Draft, term: u64, place: Place) -> Self {
+        draft.no_touch = job.caller.requester.no_touch;
+        let deadline = match place {
+            Place::Inline { until } => until,
+            Place::Background => Instant::now() + job.core.shared.config.script_timeout,
+        };
+        Self {
+            core: &job.core,
+            partition: &job.partition,
+            origin: job.caller.origin,
+            user: job.requests[job.results.len()].user.as_ref(),
+            reader: job.caller.requester.reader,
+            has_tracked_keys: false,
+            start: draft.size(),
+            draft,
+            term,
+            place,
+            deadline,
+            long_time: Duration::ZERO,
+            value_bytes_max: job.core.shared.value_bytes_max(),
+            reply_bytes_max: evaluated_bytes_max(&job.core, job.caller.origin),
+            slot: None,
+            commands_count: 0,
+            write_kind: None,
+            messages: Vec::new(),
+            messages_bytes: 0,
+            monitor_lines: Vec::new(),
+            forwarded: job.forwarded,
+        }
+    }
+
+    /// Executes a request, and returns the kind of its reply.
+    fn evaluate(
+        &mut self,
+        request: &JobRequest,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Result<ReplyKind, Abort> {
+        if self.place != Place::Background && request.words_count() > INLINE_WORDS_MAX {
+            return Err(Abort::Timeout);
+        }
+        self.check_time()?;
+        if let Some(routing) = &request.routing {
+            for source in &routing.scripts {
+                self.check_time()?;
+                self.core.scripts.load_unchecked(source);
+            }
+        } else if self.origin == Origin::Peer && self.lacks_script(request) {
+            return Err(Abort::NotDone);
+        }
+        let kind = match &request.body {
+            Body::Command(command) => self.execute_single(command.command(), protocol, out)?,
+            Body::Transaction { watched, commands } => {
+                self.exec(watched, commands, protocol, out).map(|()| None)?
+            }
+        };
+        self.check_size(out.len())?;
+        self.core
+            .clients
+            .monitors
+            .send_calls(std::mem::take(&mut self.monitor_lines), self.forwarded);
+        Ok(kind.unwrap_or_else(|| ReplyKind::of_encoded(out)))
+    }
+
+    fn lacks_script(&self, request: &JobRequest) -> bool {
+        let is_missing =
+            |it| matches!(it, ProgramName::Sha(sha) if self.core.scripts.get(sha).is_none());
+        request.programs().any(is_missing)
+    }
+
+    /// Executes a request that is no transaction. Returns the kind of the reply to a write.
+    fn execute_single(
+        &mut self,
+        parsed: Result<&Command<'_>, &CommandError>,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Result<Option<ReplyKind>, Abort> {
+        match parsed {
+            Ok(Command::Atomic(AtomicCommand::Watch { keys })) => {
+                self.watch(keys, &mut Encoder::new(out, protocol)).map(|()| None)
+            }
+            Ok(Command::Write(write))
+                if let Some(error) = self.write_rejection(write.needs_memory()) =>
+            {
+                put_error_reply(&mut Encoder::new(out, protocol), &error);
+                Ok(Some(error.kind()))
+            }
+            Ok(Command::Write(_)) => {
+                self.execute_parsed(parsed, protocol, out).map(|()| self.write_kind)
+            }
+            _ => self.execute_parsed(parsed, protocol, out).map(|()| None),
+        }
+    }
+
+    /// Executes a script or a single command.
+    fn execute_parsed(
+        &mut self,
+        parsed: Result<&Command<'_>, &CommandError>,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Abort> {
+        match parsed {
+            Ok(Command::Atomic(AtomicCommand::Script(call))) => {
+                self.run_script(call, protocol, out)
+            }
+            Ok(command) => {
+                // Outside of scripts, long commands do not count towards the timeout.
+                let long_time = self.long_time.min(LONG_TIME_MAX);
+                let result = self.execute(command, &mut Encoder::new(out, protocol));
+                self.deadline += self.long_time.min(LONG_TIME_MAX) - long_time;
+                result
+            }
+            Err(error) => {
+                encode_error(&mut Encoder::new(out, protocol), error);
+                Ok(())
+            }
+        }
+    }
+
+    fn check_time(&self) -> Result<(), Abort> {
+        if self.place == Place::Background {
+            if self.partition.background.is_killed() {
+                return Err(Abort::Killed);
+            }
+            if self.partition.group.leader_term() != Some(self.term) {
+                return Err(Abort::NotDone);
+            }
+        }
+        if Instant::now() >= self.deadline { Err(Abort::Timeout) } else { Ok(()) }
+    }
+
+    fn copied_bytes_max(&self) -> usize {
+        self.start.copied_bytes + 2 * self.value_bytes_max + COPIES_EXTRA_BYTES
+    }
+
+    fn check_size(&self, reply_bytes: usize) -> Result<(), Abort> {
+        let (now, start) = (self.draft.size(), self.start);
+        if now.bytes - start.bytes + self.messages_bytes
+            > self.value_bytes_max + EFFECTS_EXTRA_BYTES
+            || now.weight - start.weight > EFFECTS_WEIGHT_MAX
+                && now.steps_count > start.steps_count + 1
+            || now.copied_bytes > self.copied_bytes_max()
+        {
+            return Err(Abort::TooManyWrites);
+        }
+        if reply_bytes > self.reply_bytes_max { Err(Abort::ReplyTooBig) } else { Ok(()) }
+    }
+
+    /// The decision about the reply to a read.
+    fn room_for(&self, reply_bytes: usize) -> Room {
+        Room::enough_if(reply_bytes <= self.reply_bytes_max)
+    }
+
+    /// Returns true if the request may use these keys. Otherwise writes the error.
+    fn admit_keys<'k>(
+        &mut self,
+        keys: impl IntoIterator<Item = &'k [u8]>,
+        out: &mut Encoder<'_>,
+    ) -> Result<bool, Abort> {
+        let is_sharded = self.partition.id.database().is_sharded();
+        for key in keys {
+            if self.draft.is_moving(key) {
+                return Err(Abort::NotDone);
+            }
+            let Some(slot) = is_sharded.then(|| Slot::for_key(key)) else { continue };
+            if self.slot.is_none() && !self.partition.slots.contains(slot) {
+                return Err(Abort::Redirect(slot));
+            }
+            if *self.slot.get_or_insert(slot) != slot {
+                put_error_reply(out, &ErrorReply::CrossSlot);
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Reason to reject a write. As in Redis, a request that has written continues even if memory is full.
+    fn write_rejection(&self, needs_memory: bool) -> Option<ErrorReply> {
+        let has_written = self.draft.size().steps_count > self.start.steps_count;
+        if has_written {
+            return None;
+        }
+        if self.partition.has_too_few_replicas() {
+            return Some(ErrorReply::TooFewReplicas);
+        }
+        if let Some(problem) = self.partition.disk_problem(|| needs_memory) {
+            return Some(ErrorReply::Disk(problem));
+        }
+        (needs_memory && self.partition.is_full()).then_some(ErrorReply::OutOfMemory)
+    }
+}

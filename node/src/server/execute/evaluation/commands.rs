@@ -1,0 +1,338 @@
+//! Single commands inside scripts and transactions.
+
+use scatterhoard_command::{
+    Command, CommandError, DiskWait, Glob, KeyspaceCommand, PubSubQuery, ScanKind, ServerCommand,
+    SessionCommand, TopicKind, encode_error, encode_reply, keys_of_read, keys_of_write, write_help,
+    write_query,
+};
+use scatterhoard_resp::Encoder;
+use scatterhoard_ring::{Database, Slot};
+use scatterhoard_store::{Cursor, Overlay, Read, Reply, Sort, Trim, ValueType, Write};
+use tokio::time::Instant;
+
+use super::{Abort, Evaluator, Message};
+use crate::admin::info;
+use crate::origin::Origin;
+use crate::outcome::ReplyKind;
+use crate::pubsub::{Name, Scope};
+use crate::server::commands::keyspace::put_page;
+use crate::server::commands::persistence::disk_wait::{self, DiskCounts};
+use crate::server::commands::persistence::saves;
+use crate::server::commands::{put_time, serve_memory, serve_slow_log};
+use crate::server::dispatch::batch::{rewritten, upgrade_error};
+use crate::server::errors::put_error_reply;
+use crate::server::execute::local_read::{LocalRead, NotServed, View};
+
+/// Number of keys that are examined while the store is locked.
+const PAGE_KEYS_COUNT: usize = 2048;
+
+const NOT_ALLOWED: CommandError =
+    CommandError::Unsupported("This Redis command is not allowed from script");
+
+const NOT_ATOMIC: CommandError = CommandError::Unsupported(
+    "this command needs several partitions, so it cannot be a part of an atomic operation. KEYS, SCAN, DBSIZE, \
+     RANDOMKEY and FLUSHDB can in databases 1 to 15",
+);
+
+/// Checks that a keyspace command can be a part of a script or a transaction in this database.
+pub(crate) fn check_keyspace_command(
+    command: &KeyspaceCommand<'_>,
+    database: Database,
+) -> Result<(), CommandError> {
+    use KeyspaceCommand::{Count, Flush, Keys, RandomKey, Scan};
+    match command {
+        Count | Keys { .. } | Scan(_) | RandomKey | Flush(_) if !database.is_sharded() => Ok(()),
+        _ => Err(NOT_ATOMIC),
+    }
+}
+
+impl Evaluator<'_> {
+    /// Executes a command that is not a script or a transaction.
+    pub(super) fn execute(
+        &mut self,
+        command: &Command<'_>,
+        out: &mut Encoder<'_>,
+    ) -> Result<(), Abort> {
+        let database = self.partition.id.database();
+        match command {
+            Command::Read(read) if !Overlay::supports_read(read) => encode_error(out, &NOT_ALLOWED),
+            Command::Read(read) => self.read(read, out)?,
+            Command::Write(write) if Overlay::supports(write) => self.write(write, out)?,
+            Command::Database(command) => match command.within(database) {
+                Ok(Some(write)) => self.write(&write, out)?,
+                Ok(None) => out.ok(),
+                Err(error) => encode_error(out, &error),
+            },
+            Command::Keyspace(command) => match check_keyspace_command(command, database) {
+                Ok(()) => self.keyspace(command, out)?,
+                Err(error) => encode_error(out, &error),
+            },
+            Command::Session(SessionCommand::PubSub(query)) => self.query_pubsub(query, out)?,
+            Command::Session(command) => self.session(command, out),
+            Command::Server(ServerCommand::Time) => {
+                put_time(out, self.partition.clock.running_at(Instant::now()))
+            }
+            Command::Server(ServerCommand::LastSave) => {
+                out.integer(saves::last_save_secs(self.core) as i64)
+            }
+            // The writes of this script are not even in the log yet.
+            Command::Server(ServerCommand::WaitForDisks(wait)) => {
+                disk_wait::put_reply(self.core, *wait, DiskCounts::default(), out)
+            }
+            Command::Server(ServerCommand::Info { sections }) => {
+                out.verbatim(&info::text(&self.core.admin, self.origin, sections));
+            }
+            Command::Server(ServerCommand::Command(query)) => write_query(out, query),
+            Command::Server(ServerCommand::Help(topic)) => write_help(out, topic),
+            Command::Server(ServerCommand::Memory(command)) => {
+                serve_memory(self.core, *command, out)
+            }
+            Command::Server(ServerCommand::SlowLog(command)) => {
+                serve_slow_log(self.core, *command, out)
+            }
+            Command::Write(_)
+            | Command::Lease(_)
+            | Command::Atomic(_)
+            | Command::Transaction(_)
+            | Command::Server(_) => encode_error(out, &NOT_ALLOWED),
+        }
+        Ok(())
+    }
+
+    fn read(&mut self, read: &Read<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
+        if !self.admit_patterns(read.sort_with_patterns(), out)
+            || !self.admit_keys(keys_of_read(read), out)?
+        {
+            return Ok(());
+        }
+        self.commands_count += 1;
+        self.has_tracked_keys |= self.reader.is_some();
+        let local = LocalRead {
+            core: self.core,
+            partition: self.partition,
+            slot: self.slot.unwrap_or(Slot::FIRST),
+            read,
+            reader: self.reader,
+        };
+        let served = self.draft.view(|overlay, store| {
+            let read = || local.execute(View::Draft(store, overlay), |bytes| self.room_for(bytes));
+            let reply = store.untouched_if(self.draft.no_touch, read)?;
+            encode_reply(out, &reply);
+            Ok(())
+        });
+        match served {
+            Ok(()) => Ok(()),
+            Err(NotServed::TooLong) => self.read_long(read, out),
+            Err(NotServed::TooBig | NotServed::Later) => Err(Abort::ReplyTooBig),
+        }
+    }
+
+    fn write(&mut self, write: &Write<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
+        if let Some(error) = upgrade_error(self.core, write) {
+            put_error_reply(out, &error);
+        } else if self.admit_patterns(write.sort_with_patterns(), out)
+            && self.admit_keys(keys_of_write(write), out)?
+        {
+            self.commands_count += 1;
+            let buffer = &mut Vec::new();
+            let rewritten = match write.has_long_conversion() {
+                true => self.run_long(|evaluator| Ok(rewritten(evaluator.core, write, buffer)))?,
+                false => rewritten(self.core, write, buffer),
+            };
+            let write = rewritten.as_ref().unwrap_or(write);
+            let reply = match self.core.shared.settings.stream_block_entries_count() {
+                // Saves a copy.
+                Trim::BLOCK_ENTRIES_COUNT_MAX => self.write_to_draft(write)?,
+                count => self.write_to_draft(&write.clone().with_trim_block(count))?,
+            };
+            self.write_kind = Some(ReplyKind::of(&reply));
+            encode_reply(out, &reply);
+        }
+        Ok(())
+    }
+
+    /// Returns true if the request may use the keys of the patterns of `SORT`. Otherwise writes the error.
+    fn admit_patterns(&self, sort: Option<&Sort<'_>>, out: &mut Encoder<'_>) -> bool {
+        let sort = sort.filter(|_| self.partition.id.database().is_sharded());
+        let checked = sort.map_or(Ok(()), Sort::check_single_slot);
+        checked.map_err(|error| encode_reply(out, &Reply::Error(error))).is_ok()
+    }
+
+    fn session(&mut self, command: &SessionCommand<'_>, out: &mut Encoder<'_>) {
+        match *command {
+            SessionCommand::Ping { message: None } => out.simple("PONG"),
+            SessionCommand::Ping { message: Some(message) } | SessionCommand::Echo { message } => {
+                out.bulk(message)
+            }
+            SessionCommand::Select { database }
+                if database == i32::from(self.partition.id.database().index()) =>
+            {
+                out.ok()
+            }
+            SessionCommand::Select { database } if Database::with_index(database).is_none() => {
+                encode_error(out, &CommandError::DatabaseOutOfRange)
+            }
+            SessionCommand::Select { .. } => {
+                out.error(
+                    "ERR",
+                    "a script cannot select another database: databases are replicated separately",
+                );
+            }
+            // A committed entry is on at least this many followers.
+            SessionCommand::Wait { .. } => {
+                out.integer((self.partition.group.voters_count() / 2) as i64)
+            }
+            SessionCommand::WaitForFiles => {
+                disk_wait::put_reply(self.core, DiskWait::default(), DiskCounts::default(), out)
+            }
+            SessionCommand::Publish { kind, channel, message } => {
+                let receivers_count = self.core.partitions.pubsub.receivers_count(kind, channel);
+                out.integer(i64::try_from(receivers_count).unwrap_or(i64::MAX));
+                self.messages_bytes += size_of::<Message>() + channel.len() + message.len();
+                self.messages.push(Message {
+                    kind,
+                    channel: channel.to_vec(),
+                    payload: message.to_vec(),
+                });
+            }
+            _ => encode_error(out, &NOT_ALLOWED),
+        }
+    }
+
+    fn query_pubsub(&self, query: &PubSubQuery<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
+        // Requests from peers come from the any-key port.
+        let scope = if self.origin == Origin::Cluster { Scope::Node } else { Scope::Cluster };
+        match query {
+            PubSubQuery::SubscribersCounts { kind, channels } => {
+                out.array(2 * channels.len());
+                for channel in channels.iter() {
+                    out.bulk(channel);
+                    out.integer(
+                        self.core.partitions.pubsub.subscribers_count(scope, *kind, channel) as i64,
+                    );
+                }
+            }
+            PubSubQuery::PatternsCount => {
+                out.integer(self.list_topics(scope, TopicKind::Pattern, None)?.len() as i64);
+            }
+            PubSubQuery::Channels { kind, pattern } => {
+                let names = self.list_topics(scope, *kind, *pattern)?;
+                out.array(names.len());
+                names.iter().for_each(|name| out.bulk(name));
+            }
+        }
+        Ok(())
+    }
+
+    fn list_topics(
+        &self,
+        scope: Scope,
+        kind: TopicKind,
+        pattern: Option<Glob<'_>>,
+    ) -> Result<Vec<Name>, Abort> {
+        let (mut names, mut last, mut bytes) = (Vec::new(), None::<Name>, 0);
+        loop {
+            let page = self.core.partitions.pubsub.names_after(scope, kind, last.as_deref());
+            let Some(end) = page.last() else { return Ok(names) };
+            last = Some(end.clone());
+            for name in page {
+                self.check_time()?;
+                if pattern.is_none_or(|pattern| pattern.matches(&name)) {
+                    bytes += name.len();
+                    self.check_size(bytes)?;
+                    names.push(name);
+                }
+            }
+        }
+    }
+
+    fn keyspace(
+        &mut self,
+        command: &KeyspaceCommand<'_>,
+        out: &mut Encoder<'_>,
+    ) -> Result<(), Abort> {
+        match command {
+            KeyspaceCommand::Count => {
+                out.integer(self.draft.view(|overlay, store| overlay.keys_count(store)) as i64);
+            }
+            KeyspaceCommand::Keys { pattern } => {
+                let (_, keys) = self.scan(Cursor::START, usize::MAX, Some(*pattern), None)?;
+                out.array(keys.len());
+                keys.iter().for_each(|key| out.bulk(key));
+            }
+            KeyspaceCommand::Scan(scan) => {
+                let count = usize::try_from(scan.count).unwrap_or(usize::MAX);
+                let (next, keys) = match scan.kind {
+                    ScanKind::Any | ScanKind::Only(_) => self.scan(
+                        Cursor::new(scan.cursor),
+                        count,
+                        scan.pattern,
+                        scan.kind.value_type(),
+                    )?,
+                    ScanKind::Absent => (Cursor::START, Vec::new()),
+                };
+                put_page(out, next.number(), &keys);
+            }
+            KeyspaceCommand::RandomKey => match self.random_key()? {
+                Some(key) => out.bulk(&key),
+                None => out.null(),
+            },
+            KeyspaceCommand::Flush(_)
+                if self.partition.delays_removal_from(self.partition.slots) =>
+            {
+                return Err(Abort::NotDone);
+            }
+            KeyspaceCommand::Flush(_) => {
+                self.draft.flush();
+                out.ok();
+            }
+            _ => encode_error(out, &NOT_ATOMIC),
+        }
+        Ok(())
+    }
+
+    /// Examines about `count` keys. Returns the next cursor, and the keys that match.
+    fn scan(
+        &self,
+        mut cursor: Cursor,
+        mut count: usize,
+        pattern: Option<Glob<'_>>,
+        value_type: Option<ValueType>,
+    ) -> Result<(Cursor, Vec<Vec<u8>>), Abort> {
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        loop {
+            self.check_time()?;
+            self.draft.view(|overlay, store| {
+                let matches = |key: &[u8]| {
+                    pattern.is_none_or(|pattern| pattern.matches(key))
+                        && value_type
+                            .is_none_or(|wanted| overlay.value_type(store, key) == Some(wanted))
+                };
+                let page = overlay.scan(store, cursor, count.min(PAGE_KEYS_COUNT), &matches);
+                bytes +=
+                    page.keys.iter().map(|key| key.len() + size_of::<Vec<u8>>()).sum::<usize>();
+                self.check_size(bytes)?;
+                keys.extend(page.keys.into_iter().map(<[u8]>::to_vec));
+                (cursor, count) = (page.next, count.saturating_sub(page.live_count));
+                Ok(())
+            })?;
+            if cursor == Cursor::START || count == 0 {
+                return Ok((cursor, keys));
+            }
+        }
+    }
+
+    /// A random key of the store, or else the first key that exists.
+    fn random_key(&self) -> Result<Option<Vec<u8>>, Abort> {
+        let mut key = self.draft.view(|overlay, store| {
+            let drawn = store.random_key(self.core.shared.rng.next_u64(), overlay.stamp());
+            drawn.filter(|key| overlay.exists(store, key)).map(<[u8]>::to_vec)
+        });
+        let mut next = Some(Cursor::START);
+        while let (None, Some(cursor)) = (&key, next) {
+            let (after, mut keys) = self.scan(cursor, PAGE_KEYS_COUNT, None, None)?;
+            (key, next) = (keys.pop(), Some(after).filter(|&it| it != Cursor::START));
+        }
+        Ok(key)
+    }
+}

@@ -1,0 +1,119 @@
+//! Long commands inside scripts and transactions. They move their job to the background, and run without the lock of the
+//! store.
+
+use scatterhoard_command::{encode_reply, keys_of_read, keys_of_write};
+use scatterhoard_resp::Encoder;
+use scatterhoard_store::{Division, Read, Reply, SLICE_KEYS_COUNT, Sort, Write, reply_bytes};
+use tokio::time::Instant;
+
+use super::{Abort, Evaluator};
+use crate::partition::draft::{Draft, NotLogged};
+use crate::partition::job::Place;
+use crate::server::execute::local_read::admit;
+
+impl Evaluator<'_> {
+    /// Executes a read whose attempt was too long.
+    pub(super) fn read_long(
+        &mut self,
+        read: &Read<'_>,
+        out: &mut Encoder<'_>,
+    ) -> Result<(), Abort> {
+        if read.has_many_keys() {
+            return self.run_long(|evaluator| evaluator.read_in_slices(read, out));
+        }
+        let sort = read.sort_with_patterns();
+        self.run_long(|evaluator| {
+            let keys = evaluator.draft.detach(keys_of_read(read), sort);
+            let measured = match &keys {
+                Ok(keys) => keys.read(read),
+                Err(error) => (Reply::Error(*error), 0),
+            };
+            let reply = admit(evaluator.core, read, measured, |bytes| evaluator.room_for(bytes));
+            encode_reply(out, &reply.or(Err(Abort::ReplyTooBig))?);
+            Ok(())
+        })
+    }
+
+    /// Executes a read of many keys. No entry is applied during a job, so all slices see the same state.
+    fn read_in_slices(&self, read: &Read<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
+        let division = read.division().expect("a read of many keys can be divided");
+        let (mut found_count, mut bytes) = (None, 0);
+        if let Division::Listed(_, keys, _) = division {
+            out.array(keys.len());
+        }
+        for slice in division.slices(SLICE_KEYS_COUNT) {
+            self.draft.view_slice(|overlay, store| {
+                let reply = overlay.read(store, &slice);
+                bytes += reply_bytes(&reply);
+                let reply = admit(self.core, &slice, (reply, bytes), |bytes| self.room_for(bytes));
+                match reply.or(Err(Abort::ReplyTooBig))? {
+                    Reply::Array(values) => values.iter().for_each(|it| encode_reply(out, it)),
+                    Reply::Int(count) => *found_count.get_or_insert(0) += count,
+                    _ => unreachable!("these reads cannot fail"),
+                }
+                Ok(())
+            })?;
+        }
+        found_count.into_iter().for_each(|count| out.integer(count));
+        Ok(())
+    }
+
+    /// Adds a write of any length to the draft.
+    pub(super) fn write_to_draft(&mut self, write: &Write<'_>) -> Result<Reply<'static>, Abort> {
+        if let Some((sort, to)) = write.sort_with_patterns().zip(keys_of_write(write).next()) {
+            return self.store_sorted(sort, to);
+        }
+        let add = |evaluator: &mut Self| {
+            let bytes_max = evaluator.copied_bytes_max();
+            evaluator.draft.write(write, bytes_max).map_err(|error| match error {
+                NotLogged::TooLarge => Abort::TooManyWrites,
+                NotLogged::DuringSnapshot => Abort::DuringSnapshot,
+            })
+        };
+        if write.has_many_keys()
+            || self.draft.copies_long_strings(write)
+            || self.draft.is_long(write)
+        {
+            self.check_long_bytes()?;
+            self.run_long(add)
+        } else {
+            add(self)
+        }
+    }
+
+    /// Checks that the request may start another long write. Replicas keep the results of all until its entry is applied.
+    fn check_long_bytes(&self) -> Result<(), Abort> {
+        let store_bytes = self.draft.view(|_, store| store.bytes()) as usize;
+        let bytes_max = (2 * store_bytes).max(self.copied_bytes_max());
+        let is_allowed = self.draft.size().long_bytes - self.start.long_bytes <= bytes_max;
+        is_allowed.then_some(()).ok_or(Abort::TooManyWrites)
+    }
+
+    /// A step sees only its own keys, so the result of a sort with patterns is logged.
+    fn store_sorted(&mut self, sort: &Sort<'_>, to: &[u8]) -> Result<Reply<'static>, Abort> {
+        let evaluate =
+            |draft: &Draft| draft.detach([sort.key].into_iter(), Some(sort))?.evaluate(sort);
+        let sorted = match self.draft.view(|overlay, store| overlay.evaluate(store, sort)) {
+            Ok(Some(list)) => Ok(list),
+            Ok(None) => self.run_long(|evaluator| Ok(evaluate(evaluator.draft)))?,
+            Err(error) => Err(error),
+        };
+        match sorted {
+            Ok(list) => self.write_to_draft(&list.store_to(to)),
+            Err(error) => Ok(Reply::Error(error)),
+        }
+    }
+
+    pub(super) fn run_long<T>(
+        &mut self,
+        run: impl FnOnce(&mut Self) -> Result<T, Abort>,
+    ) -> Result<T, Abort> {
+        if self.place != Place::Background {
+            return Err(Abort::Timeout);
+        }
+        let (start, _guard) = (Instant::now(), self.partition.long_writes().begin());
+        let result = run(self);
+        self.long_time += start.elapsed();
+        result
+    }
+}

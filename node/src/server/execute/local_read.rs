@@ -1,0 +1,109 @@
+//! A read at its leader, the same for batches, retries, scripts and transactions: registers its keys for tracking, reads
+//! them, checks the size of the reply, and counts hits and misses.
+//!
+//! The caller must not send the reply before it has [confirmed the lease](Partition::confirm_lease), or a majority has
+//! confirmed this leader. A batch and a job do that once for all their reads.
+
+use scatterhoard_ring::Slot;
+use scatterhoard_store::{MeasuredReply, Overlay, Read, Reply, Store, UnixMillis};
+
+use crate::invalidation::tracking::TrackingId;
+use crate::partition::Partition;
+use crate::server::context::ServerContext;
+
+/// The state that a read sees.
+#[derive(Clone, Copy)]
+pub(crate) enum View<'s> {
+    /// The locked store, at this time.
+    Store(&'s Store, UnixMillis),
+    /// The same with the writes of a job.
+    Draft(&'s Store, &'s Overlay),
+}
+
+/// The caller's decision about a reply of some size. It comes before values are copied, so that one request cannot use
+/// all memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Room {
+    Enough,
+    Exceeded,
+    /// The caller prepares memory, and reads again.
+    Later,
+}
+
+impl Room {
+    pub(crate) fn enough_if(fits: bool) -> Self {
+        if fits { Self::Enough } else { Self::Exceeded }
+    }
+}
+
+/// Reason why a read has no reply yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NotServed {
+    /// It would block the event loop.
+    TooLong,
+    /// After [`Room::Exceeded`].
+    TooBig,
+    /// After [`Room::Later`].
+    Later,
+}
+
+/// A read of a partition that this node leads.
+pub(crate) struct LocalRead<'r> {
+    pub(crate) core: &'r ServerContext,
+    pub(crate) partition: &'r Partition,
+    /// The slot of its keys, unless the database is unsharded.
+    pub(crate) slot: Slot,
+    pub(crate) read: &'r Read<'r>,
+    /// The client, if it tracks the keys that it reads.
+    pub(crate) reader: Option<TrackingId>,
+}
+
+impl LocalRead<'_> {
+    /// Executes the read. `room_for` gets the size of the reply.
+    #[inline]
+    pub(crate) fn execute<'s>(
+        &self,
+        view: View<'s>,
+        room_for: impl FnOnce(usize) -> Room,
+    ) -> Result<Reply<'s>, NotServed> {
+        let measured = match view {
+            View::Store(store, time) => {
+                self.track(store, time);
+                self.partition.try_read(store, (self.slot, self.read), time)
+            }
+            View::Draft(store, overlay) => {
+                self.track(store, overlay.stamp());
+                overlay.try_read(store, self.read)
+            }
+        };
+        admit(self.core, self.read, measured.ok_or(NotServed::TooLong)?, room_for)
+    }
+
+    /// Registers the keys while the store is locked, so that the client gets an invalidation for each later change.
+    #[inline]
+    pub(crate) fn track(&self, store: &Store, time: UnixMillis) {
+        if let Some(reader) = self.reader {
+            let ids = (self.partition.replica(), reader);
+            self.core.invalidation.tracking.register(ids, store, self.read, time);
+        }
+    }
+}
+
+/// Checks the size of a reply, and counts it. A long read ends with this, after it has run on copies of its keys.
+#[inline]
+pub(crate) fn admit<'s>(
+    core: &ServerContext,
+    read: &Read<'_>,
+    (reply, bytes): MeasuredReply<'s>,
+    room_for: impl FnOnce(usize) -> Room,
+) -> Result<Reply<'s>, NotServed> {
+    let room = room_for(bytes);
+    if room != Room::Later && !matches!(read, Read::Pending { .. }) {
+        core.shared.stats.count_hits(&reply);
+    }
+    match room {
+        Room::Enough => Ok(reply),
+        Room::Exceeded => Err(NotServed::TooBig),
+        Room::Later => Err(NotServed::Later),
+    }
+}

@@ -1,0 +1,83 @@
+//! Size limits of replies. A request of a few bytes can contain the same key of a large value a thousand
+//! times, so the size of a reply is measured before its values are copied.
+
+use scatterhoard_ring::Feature;
+use scatterhoard_store::LONG_REPLY_BYTES_MAX;
+pub(crate) use scatterhoard_store::reply_bytes;
+
+use crate::origin::Origin;
+#[cfg(doc)]
+use crate::peer::forward::REPLIES_BYTES_MAX;
+use crate::server::context::ServerContext;
+
+/// Maximum memory for the replies of one batch, or of one command over several slots. It is the size that
+/// [`ReplyLimits`](scatterhoard_resp::ReplyLimits) allows to a client library. The memory that a node has
+/// besides its keys is enough for a few such clients at once.
+const REPLY_BYTES_MAX: usize = 256 << 20;
+
+/// Maximum size of one reply to a peer, in addition to its value. The same message may contain
+/// [`REPLIES_BYTES_MAX`] of earlier replies, and those of a batch. Together they fit into a message, which
+/// may be 16 MiB larger than a value.
+const PEER_REPLY_EXTRA_BYTES: usize = 8 << 20;
+
+/// Maximum size of the replies of a batch on this port.
+pub(crate) fn reply_bytes_max(core: &ServerContext, origin: Origin) -> usize {
+    match origin {
+        Origin::Cluster | Origin::AnyKey => REPLY_BYTES_MAX,
+        Origin::Peer => {
+            (core.shared.value_bytes_max() + PEER_REPLY_EXTRA_BYTES).min(REPLY_BYTES_MAX)
+        }
+    }
+}
+
+/// Maximum size of the reply to one long read on this port.
+pub(crate) fn long_reply_bytes_max(core: &ServerContext, origin: Origin) -> usize {
+    match origin {
+        Origin::Peer if !core.shared.allows(Feature::LongCommands) => reply_bytes_max(core, origin),
+        Origin::Cluster | Origin::AnyKey | Origin::Peer => LONG_REPLY_BYTES_MAX,
+    }
+}
+
+/// Maximum size of the reply to a script or a transaction on this port.
+pub(crate) fn evaluated_bytes_max(core: &ServerContext, origin: Origin) -> usize {
+    long_reply_bytes_max(core, origin).min(REPLY_BYTES_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::borrow::Cow;
+
+    use scatterhoard_command::encode_reply;
+    use scatterhoard_resp::{Encoder, Protocol};
+    use scatterhoard_store::{OpError, Reply};
+
+    use super::*;
+
+    #[track_caller]
+    fn check(reply: &Reply<'_>, length: usize) {
+        let mut out = Vec::new();
+        encode_reply(&mut Encoder::new(&mut out, Protocol::Resp2), reply);
+        assert_eq!(out.len(), length);
+        assert!(length <= reply_bytes(reply), "{} of {length}", reply_bytes(reply));
+        assert!(reply_bytes(reply) < length + 32 * 5, "{} of {length}", reply_bytes(reply));
+    }
+
+    #[test]
+    fn the_estimated_size_is_an_upper_bound() {
+        let value = vec![b'v'; 1000];
+        let value = || Reply::Bulk(Cow::Borrowed(&value[..]));
+        check(&Reply::Ok, 5);
+        check(&Reply::Int(i64::MIN), 23);
+        check(&value(), 1009);
+        check(&Reply::Array(vec![value(), Reply::Nil, value()]), 4 + 1009 + 5 + 1009);
+        check(&Reply::Error(OpError::InDoubt), 65);
+    }
+
+    #[test]
+    fn a_repeated_value_counts_each_time() {
+        let value = vec![b'v'; 8 << 20];
+        let many = Reply::Array(vec![Reply::Bulk(Cow::Borrowed(&value[..])); 1000]);
+        assert!(reply_bytes(&many) > 1000 * value.len());
+        assert!(reply_bytes(&many) > REPLY_BYTES_MAX);
+    }
+}

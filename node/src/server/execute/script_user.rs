@@ -1,0 +1,94 @@
+//! The restricted user of a script. The calls of a script are not known in advance, so its leader checks them.
+//!
+//! A forwarded script follows the request `HOARD.USER name generation index`, which has no reply. It is not in the command
+//! table, so no client can send it. The leader uses the rules of that epoch, or later ones.
+
+use std::sync::Arc;
+
+use scatterhoard_command::acl::User;
+use scatterhoard_command::{CommandError, CommandSpec};
+use scatterhoard_resp::{Args, Encoder};
+use scatterhoard_ring::{Epoch, Generation};
+use tokio::time::Instant;
+
+use crate::control::metadata;
+use crate::server::clients::Client;
+use crate::server::context::ServerContext;
+use crate::users::{Context, Denied};
+
+const PREAMBLE: &[u8] = b"HOARD.USER";
+
+pub(crate) struct ScriptUser {
+    pub(crate) user: Arc<User>,
+    epoch: Epoch,
+    /// `None` if another node has it.
+    client: Option<Arc<Client>>,
+}
+
+impl ScriptUser {
+    /// `None`: the client has all permissions.
+    pub(crate) fn of(core: &ServerContext, client: &Arc<Client>) -> Option<Self> {
+        (!client.login.is_unrestricted()).then(|| Self {
+            user: client.login.user(),
+            epoch: core.shared.users.epoch().unwrap_or_default(),
+            client: Some(Arc::clone(client)),
+        })
+    }
+
+    pub(crate) fn encode(&self, out: &mut Encoder<'_>) {
+        let (generation, index) =
+            (self.epoch.generation.number().to_string(), self.epoch.index.to_string());
+        out.request(Args::from(&[
+            PREAMBLE,
+            &self.user.name,
+            generation.as_bytes(),
+            index.as_bytes(),
+        ]));
+    }
+
+    /// Reverses [`Self::encode`]. `None`: this is another request, or this node cannot get the rules in time.
+    pub(crate) async fn decode(
+        core: &ServerContext,
+        args: Args<'_>,
+        deadline: Instant,
+    ) -> Option<Self> {
+        let [PREAMBLE, name, generation, index] = Vec::from_iter(args.iter().take(5))[..] else {
+            return None;
+        };
+        let generation = Generation::new(str::from_utf8(generation).ok()?.parse().ok()?);
+        let epoch = Epoch { generation, index: str::from_utf8(index).ok()?.parse().ok()? };
+        if core.shared.cluster_map.newest()?.epoch < epoch {
+            metadata::current_map(&core.control, deadline)
+                .await
+                .filter(|map| map.epoch >= epoch)?;
+        }
+        let user = core.shared.users.table().get(name).cloned();
+        Some(Self {
+            user: user.unwrap_or_else(|| Arc::new(User::new(name, 0))),
+            epoch,
+            client: None,
+        })
+    }
+
+    /// Checks a call with a valid number of words, and logs a denial.
+    pub(crate) fn authorize(
+        &self,
+        core: &ServerContext,
+        spec: &'static CommandSpec,
+        args: Args<'_>,
+    ) -> Result<(), CommandError> {
+        let (user, context) = (&self.user.name, Context::Script);
+        self.user.check(spec, args).map_err(|denial| {
+            match &self.client {
+                Some(client) => client.log_denied(core, user, Some(denial), context),
+                None => core.shared.log_denied(&Denied {
+                    denial: Some(denial),
+                    context,
+                    user,
+                    client: "cmd=eval",
+                }),
+            }
+            denial.error_in_script(user)
+        })
+    }
+}

@@ -1,0 +1,155 @@
+//! Responses to forwarded commands that take longer than the sender's timeout, or do not fit into a message.
+//!
+//! The leader responds with [`CONTINUED`] instead, and the sender polls for the actual response, piece by piece. It waits
+//! as long as the leader answers, so a long command runs only once.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::future::Future;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use scatterhoard_cluster::{ConnectionClass, Responder};
+use scatterhoard_ring::NodeId;
+use scatterhoard_wire::field::{Field, Rest, Trailing};
+use scatterhoard_wire::layout;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+
+use crate::peer::forward::{CONTINUED, VERSION, target_of};
+use crate::peer::kind::RequestKind;
+use crate::server::buffer::{BudgetShare, SHARED_BYTES_MAX};
+use crate::server::context::ServerContext;
+use crate::server::execute::long_replies::SPARE_BYTES;
+
+/// A piece is copied in about a millisecond.
+const PIECE_BYTES: usize = 2 << 20;
+
+/// The leader answers a poll after this time at the latest.
+const POLL_TIME_MAX: Duration = Duration::from_millis(500);
+
+/// Without a poll for this long, the leader drops the request.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
+
+layout! {
+    /// A poll for the response to the forwarded request with this nonce.
+    struct ContinueRequest (version VERSION) {
+        nonce: u64,
+    }
+
+    struct ContinueResponse {
+        /// `None`: the commands are still running.
+        piece: Option<Piece> as Trailing,
+    }
+
+    struct Piece {
+        /// Length of the whole response.
+        response_bytes: u64,
+        /// Its next bytes. The receiver gets them as one part.
+        parts: Vec<Bytes> as Rest<Rest>,
+    }
+}
+
+/// The polls for the continued requests of other nodes, by their sender and nonce.
+#[derive(Default)]
+pub(crate) struct ContinuedRequests(Mutex<BTreeMap<(NodeId, u64), mpsc::Sender<Responder>>>);
+
+impl ContinuedRequests {
+    /// Handles a poll. One for an unknown request gets no answer.
+    pub(crate) fn poll(&self, sender: NodeId, body: Bytes, responder: Responder) {
+        if let Some(ContinueRequest { nonce }) = ContinueRequest::decode(&body)
+            && let Some(polls) = self.0.lock().get(&(sender, nonce))
+        {
+            let _unanswered = polls.try_send(responder);
+        }
+    }
+}
+
+/// Removes a request when it is dropped.
+struct Registration<'c>(&'c ContinuedRequests, (NodeId, u64));
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.0.0.lock().remove(&self.1);
+    }
+}
+
+/// Responds that a request continues, and answers its polls with the parts that `response` returns.
+pub(crate) async fn serve(
+    core: &ServerContext,
+    (key, responder): ((NodeId, u64), Responder),
+    response: impl Future<Output = Vec<Bytes>>,
+) {
+    let (sender, mut polls) = mpsc::channel(1);
+    core.continued.0.lock().insert(key, sender);
+    let _registration = Registration(&core.continued, key);
+    responder.send(Bytes::from_static(CONTINUED));
+
+    let mut waiting = None;
+    let answer_empty = async {
+        while let Ok(Some(poll)) = timeout(IDLE_TIME_MAX, polls.recv()).await {
+            waiting = Some(poll);
+            tokio::time::sleep(POLL_TIME_MAX).await;
+            if let Some(poll) = waiting.take() {
+                poll.send(ContinueResponse { piece: None }.encode());
+            }
+        }
+    };
+    let mut parts: VecDeque<_> = tokio::select! {
+        biased;
+        parts = response => parts.into(),
+        () = answer_empty => return,
+    };
+    let length = parts.iter().map(Bytes::len).sum();
+    let mut share = BudgetShare::new(&core.clients.buffers);
+    if share.resize(length).is_err() {
+        return;
+    }
+    loop {
+        if waiting.is_none() {
+            waiting = timeout(IDLE_TIME_MAX, polls.recv()).await.ok().flatten();
+        }
+        let Some(poll) = waiting.take() else { return };
+        let piece = Piece { response_bytes: length as u64, parts: next_parts(&mut parts) };
+        poll.send(ContinueResponse { piece: Some(piece) }.encode());
+        if parts.is_empty() {
+            return;
+        }
+    }
+}
+
+/// Removes the parts of the next piece.
+fn next_parts(parts: &mut VecDeque<Bytes>) -> Vec<Bytes> {
+    let (mut next, mut room) = (Vec::new(), PIECE_BYTES);
+    while let Some(part) = parts.front_mut().filter(|_| room > 0) {
+        let piece = part.split_to(part.len().min(room));
+        room -= piece.len();
+        next.push(piece);
+        parts.pop_front_if(|part| part.is_empty());
+    }
+    next
+}
+
+/// Fetches the response to a continued request. `None`: it is lost, or there is no memory for it.
+pub(super) async fn fetch(core: &ServerContext, node: NodeId, nonce: u64) -> Option<Bytes> {
+    let poll = ContinueRequest { nonce }.encode();
+    let (mut response, mut share) = (Vec::new(), BudgetShare::new(&core.clients.buffers));
+    loop {
+        let (target, kind) =
+            (target_of(&core.shared, node)?, RequestKind::ContinueForward.number());
+        let deadline = Instant::now() + POLL_TIME_MAX + core.shared.config.write_timeout;
+        let call =
+            core.shared.peers.call(target, ConnectionClass::Bulk, kind, poll.clone(), deadline);
+        let Some(piece) = ContinueResponse::decode(&call.await.ok()?)?.piece else { continue };
+        let length = usize::try_from(piece.response_bytes).ok()?;
+        share.resize(length).ok().filter(|()| length <= SHARED_BYTES_MAX)?;
+        response.reserve_exact(length.checked_sub(response.len())? + SPARE_BYTES);
+        piece.parts.iter().for_each(|part| response.extend_from_slice(part));
+        if response.len() >= length {
+            return Some(response.into());
+        }
+    }
+}
+
+#[cfg(test)]
+mod recorded;
