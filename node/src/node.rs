@@ -61,7 +61,7 @@ use crate::pubsub;
 use crate::rng::Rng;
 use crate::runtime_config::log_level::LogLevel;
 use crate::server::clients::Clients;
-use crate::server::commands::key_move;
+use crate::server::commands::{key_move, serve_at_once};
 use crate::server::connection::session;
 use crate::server::context::ServerContext;
 use crate::server::{watch_shard_channels, watch_users};
@@ -483,7 +483,7 @@ fn connect_layers(
     let control = Arc::new(ControlContext::new(invalidation, state_dir));
     let registry = Arc::<Clients>::clone(&clients);
     let admin = Arc::new(AdminContext::new(control, registry));
-    Arc::new(ServerContext::new(admin, clients))
+    Arc::new(ServerContext::new(admin, clients, serve_at_once))
 }
 
 /// Opens the data folder, and adopts its map: its users apply from the first connection on.

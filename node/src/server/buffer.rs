@@ -13,7 +13,9 @@ use parking_lot::Mutex;
 use tracing::warn;
 
 use crate::server::clients::Client;
-use crate::server::connection::session::IDLE_BYTES_MAX;
+
+/// A larger buffer is freed once it is empty.
+pub(crate) const IDLE_BYTES_MAX: usize = 64 * 1024;
 
 /// Bytes that each connection may use outside the budget: three buffers that are kept while it is idle.
 pub(super) const FREE_BYTES: usize = 256 * 1024;

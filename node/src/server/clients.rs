@@ -43,7 +43,6 @@ use crate::invalidation::tracking::{Outbox, TrackingClient, TrackingMode};
 use crate::origin::Origin;
 use crate::pubsub::{Monitors, Scope, Subscriber};
 use crate::server::buffer::BufferBudget;
-use crate::server::commands::transaction::Transaction;
 use crate::stats::Stats;
 
 /// The maximum number of clients is reached. The new client was not added.
@@ -455,10 +454,9 @@ impl Client {
         self.last_command.store(command, Ordering::Relaxed);
     }
 
-    pub(super) fn record_transaction(&self, transaction: &Transaction) {
-        let queued_count = if transaction.is_open { transaction.commands_count as i64 } else { -1 };
-        self.queued_count.store(queued_count, Ordering::Relaxed);
-        self.watched_count.store(transaction.watched_count() as i64, Ordering::Relaxed);
+    pub(super) fn record_transaction(&self, queued_count: Option<usize>, watched_count: usize) {
+        self.queued_count.store(queued_count.map_or(-1, |it| it as i64), Ordering::Relaxed);
+        self.watched_count.store(watched_count as i64, Ordering::Relaxed);
     }
 
     /// Records whether the client is blocked until other clients act.

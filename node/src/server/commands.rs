@@ -47,14 +47,12 @@ use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 
 use self::persistence::disk_wait::EarlierWrites;
-pub(super) use self::server::{put_time, serve_memory};
-pub(super) use self::slowlog::serve_slow_log;
+pub(crate) use self::server::serve_at_once;
 use self::transaction::Transaction;
 use crate::clock::WallClock as _;
 use crate::invalidation::tracking::TrackingClient;
 use crate::origin::Origin;
 use crate::server::clients::{BatchStats, Client};
-use crate::server::connection::session::NextAction;
 use crate::server::context::ServerContext;
 use crate::server::dispatch::retry;
 use crate::stats::ErrorCode;
@@ -63,6 +61,16 @@ use crate::users::Context;
 /// Maximum number of different commands that are counted separately in a batch. A batch with more is counted
 /// in parts.
 const RUNS_COUNT_MAX: usize = 16;
+
+/// Maximum size of a request in addition to its value.
+const REQUEST_EXTRA_BYTES: usize = 8 << 20;
+
+/// State of a connection after a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NextAction {
+    Continue,
+    Close,
+}
 
 /// State of one connection, and the commands about the connection, the node and the cluster.
 pub(super) struct ConnectionState {
@@ -166,7 +174,11 @@ impl ConnectionState {
         } else {
             AuthState::Unauthenticated
         };
-        crate::server::connection::session::limits(self.value_bytes_max, auth_state)
+        // Peers accept messages that are 16 MiB larger than a value. A client's request has to fit into one,
+        // together with the earlier commands of its batch, whether it is forwarded or replicated.
+        let bulk_bytes_max = self.value_bytes_max;
+        let request_bytes_max = bulk_bytes_max.saturating_add(REQUEST_EXTRA_BYTES);
+        Limits { bulk_bytes_max, request_bytes_max, auth_state, ..Limits::DEFAULT }
     }
 
     /// The protocol version of the connection.
@@ -204,7 +216,7 @@ impl ConnectionState {
     pub(super) fn end_batch(&mut self, bytes: usize) {
         if !self.runs.is_empty() {
             self.count_so_far();
-            self.client.record_transaction(&self.transaction);
+            self.record_transaction();
         }
         if bytes > 0 {
             self.core.shared.stats.count_bytes_out(bytes as u64);
@@ -214,8 +226,13 @@ impl ConnectionState {
 
     /// Records that all replies are sent, and the session waits for the next request.
     pub(super) fn begin_wait(&self) {
-        self.client.record_transaction(&self.transaction);
+        self.record_transaction();
         self.client.record_served(self.began);
+    }
+
+    fn record_transaction(&self) {
+        let queued_count = self.transaction.is_open.then_some(self.transaction.commands_count);
+        self.client.record_transaction(queued_count, self.transaction.watched_count());
     }
 
     /// Returns an error if the client may not use this command.

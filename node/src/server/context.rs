@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 
+use scatterhoard_command::ServerCommand;
+use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Database, DatabaseSlot, Endpoints, NodeId, Slot, SlotRange};
 use scatterhoard_store::Store;
 use tokio::time::Instant;
@@ -18,16 +20,20 @@ use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
 use crate::server::clients::{Client, Clients, TooMany};
 use crate::server::commands::export::Exports;
-use crate::server::commands::functions::FunctionCache;
 use crate::server::commands::persistence::saves::Saves;
-use crate::server::commands::scripts::ScriptCache;
 use crate::server::dispatch::forwarded::ForwardedRequests;
 use crate::server::errors::ErrorReply;
+use crate::server::execute::function_cache::FunctionCache;
 use crate::server::execute::long_reads::LongReads;
 use crate::server::execute::long_runs::LongRuns;
+use crate::server::execute::script_cache::ScriptCache;
 use crate::server::forward::combined::OpenRequests;
 use crate::server::forward::continued::ContinuedRequests;
 use crate::shared::Shared;
+
+/// Serves a command about the node inside a job. Returns false if it is not allowed there.
+pub(crate) type NodeCommands =
+    fn(&ServerContext, Origin, &ServerCommand<'_>, &mut Encoder<'_>) -> bool;
 
 /// State of the server layer.
 pub(crate) struct ServerContext {
@@ -46,6 +52,7 @@ pub(crate) struct ServerContext {
     pub(super) long_runs: LongRuns,
     pub(super) exports: Exports,
     pub(super) saves: Saves,
+    pub(super) node_commands: NodeCommands,
 }
 
 /// The route of a slot.
@@ -64,7 +71,11 @@ pub(crate) enum Route {
 }
 
 impl ServerContext {
-    pub(crate) fn new(admin: Arc<AdminContext>, clients: Arc<Clients>) -> Self {
+    pub(crate) fn new(
+        admin: Arc<AdminContext>,
+        clients: Arc<Clients>,
+        node_commands: NodeCommands,
+    ) -> Self {
         Self {
             shared: Arc::clone(&admin.shared),
             partitions: Arc::clone(&admin.partitions),
@@ -81,6 +92,7 @@ impl ServerContext {
             long_runs: LongRuns::default(),
             exports: Exports::default(),
             saves: Saves::default(),
+            node_commands,
         }
     }
 

@@ -16,7 +16,7 @@ use crate::clock::WallClock as _;
 use crate::control::messages::MetadataAction;
 use crate::partition::long_work::off_loop;
 use crate::runtime_config::SettingError;
-use crate::server::connection::session::NextAction;
+use crate::server::commands::NextAction;
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::users;
 

@@ -12,7 +12,6 @@
 //! 5. Meanwhile, other commands for the key are [held](crate::partition::wait_queue::Hold), so that they find the state
 //!    after the pop, as in Redis.
 
-mod order;
 mod streams;
 mod ticket;
 
@@ -28,7 +27,6 @@ use scatterhoard_store::{
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-pub(crate) use self::order::Order;
 pub(crate) use self::ticket::handle_message;
 use self::ticket::{Leader, Ticket};
 use crate::invalidation::tracking::Requester;

@@ -10,7 +10,7 @@ use super::other_clients::KillForm;
 use super::{ConnectionState, SuppressedReplies};
 use crate::config::AnyKeyReads;
 use crate::origin::Origin;
-use crate::server::connection::session::NextAction;
+use crate::server::commands::NextAction;
 use crate::server::context::ServerContext;
 
 /// Maximum duration of a pause. A longer one is a mistake.

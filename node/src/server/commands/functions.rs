@@ -1,73 +1,26 @@
 //! Function libraries: `FUNCTION …`. Their source code is in the cluster map, so a change applies to the whole
 //! cluster, on either port. It is acknowledged when it is committed and all responsive members have it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use scatterhoard_command::{CommandError, FunctionCommand, LoadPolicy, encode_error};
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::{ClusterMap, Epoch, Feature, Libraries};
+use scatterhoard_ring::{ClusterMap, Feature, Libraries};
 use scatterhoard_script::{Library, needs_patched_lua};
 use scatterhoard_store::dump::{dump_functions, restore_functions};
 use tokio::time::Instant;
 
 use super::metadata_change;
-use super::scripts::with_engine;
 use crate::control::messages::MetadataAction;
 use crate::origin::Origin;
 use crate::server::context::ServerContext;
 use crate::server::errors::{ErrorReply, put_error_reply};
+use crate::server::execute::function_cache::Compiled;
+use crate::server::execute::script_cache::with_engine;
 
 /// Maximum time to compile a new library and to run its top level, as in Redis.
 const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The compiled libraries of the cluster map that was used last.
-#[derive(Clone, Default)]
-pub(crate) struct FunctionCache(Arc<Mutex<Arc<Compiled>>>);
-
-#[derive(Default)]
-struct Compiled {
-    epoch: Epoch,
-    libraries: Vec<Arc<Library>>,
-    /// The library of each function and its index there, by its name in lower case.
-    functions: BTreeMap<Vec<u8>, (Arc<Library>, usize)>,
-}
-
-impl FunctionCache {
-    /// Returns true if [`Self::find`] has nothing to compile.
-    pub(crate) fn is_compiled(&self, libraries: &Libraries) -> bool {
-        self.0.lock().epoch == libraries.epoch
-    }
-
-    /// The library of a function, and its index there. Ignores the case.
-    pub(crate) fn find(&self, libraries: &Libraries, name: &[u8]) -> Option<(Arc<Library>, usize)> {
-        self.compile(libraries).functions.get(&name.to_ascii_lowercase()).cloned()
-    }
-
-    fn compile(&self, libraries: &Libraries) -> Arc<Compiled> {
-        let known = Arc::clone(&self.0.lock());
-        if known.epoch == libraries.epoch {
-            return known;
-        }
-        let mut compiled = Compiled { epoch: libraries.epoch, ..Compiled::default() };
-        for source in &libraries.sources {
-            let same = known.libraries.iter().find(|library| library.source() == source).cloned();
-            // It was checked before it was added. With a time limit, a busy node would lose it.
-            let reload = || with_engine(|engine| engine.load_library(source)).ok().map(Arc::new);
-            let Some(library) = same.or_else(reload) else { continue };
-            for (index, function) in library.functions().iter().enumerate() {
-                let name = function.name.to_ascii_lowercase().into_bytes();
-                compiled.functions.insert(name, (Arc::clone(&library), index));
-            }
-            compiled.libraries.push(library);
-        }
-        let compiled = Arc::new(compiled);
-        *self.0.lock() = Arc::clone(&compiled);
-        compiled
-    }
-}
 
 /// Reason why a command failed.
 enum FunctionError {

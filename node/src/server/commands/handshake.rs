@@ -16,7 +16,7 @@ use super::{ConnectionState, SuppressedReplies};
 use crate::admin::auth_throttle::Attempt;
 use crate::origin::Origin;
 use crate::server::clients::scope_of;
-use crate::server::connection::session::NextAction;
+use crate::server::commands::NextAction;
 use crate::server::context::ServerContext;
 use crate::stats::ErrorCode;
 use crate::users::Context;

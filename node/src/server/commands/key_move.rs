@@ -27,7 +27,6 @@ use scatterhoard_wire::field::Field as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::message::{Action, Request, Response};
-use super::blocking::Order;
 use crate::control::metadata;
 use crate::invalidation::tracking::relay;
 use crate::partition::Partition;
@@ -37,6 +36,7 @@ use crate::peer::kind::RequestKind;
 use crate::server::context::{Route, ServerContext};
 use crate::server::dispatch::batch::{begin_near_write, rejection_reason};
 use crate::server::errors::ErrorReply;
+use crate::server::execute::order::Order;
 
 /// Limit for a client's move while the leaders stay the same.
 const MOVE_TIME_MAX: Duration = Duration::from_secs(60);

@@ -39,8 +39,8 @@ use crate::outcome::ReplyKind;
 use crate::partition::queues::QueueStatistics;
 use crate::peer::forward;
 use crate::server::context::ServerContext;
-use crate::server::errors::ErrorReply;
-use crate::server::errors::put_error_reply;
+use crate::server::errors::{ErrorReply, put_error_reply};
+use crate::server::execute::evaluation::put_page;
 use crate::stats::ErrorCode;
 
 /// Timeout of a request to a partition. Clients time out after about the same time.
@@ -240,14 +240,6 @@ async fn serve_with(
     let Err(error) = result else { return ReplyKind::of_encoded(&out[start..]) };
     out.truncate(start);
     put_keyspace_error(core, error, &mut Encoder::new(out, protocol))
-}
-
-/// Writes the reply to `SCAN`.
-pub(crate) fn put_page(reply: &mut Encoder<'_>, next: u64, keys: &[impl AsRef<[u8]>]) {
-    reply.array(2);
-    reply.bulk(next.to_string().as_bytes());
-    reply.array(keys.len());
-    keys.iter().for_each(|key| reply.bulk(key.as_ref()));
 }
 
 /// Serves a request from another node to a partition that this node leads.

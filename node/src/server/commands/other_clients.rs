@@ -6,7 +6,7 @@ use scatterhoard_resp::Encoder;
 use super::ConnectionState;
 use crate::server::clients::fan_out::{self, Affected};
 use crate::server::clients::message::{Action, ClientsRequest, Condition};
-use crate::server::connection::session::NextAction;
+use crate::server::commands::NextAction;
 use crate::server::errors::ErrorReply;
 use crate::server::execute::reply_size::reply_bytes_max;
 

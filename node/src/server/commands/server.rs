@@ -7,18 +7,20 @@ use std::time::Duration;
 use scatterhoard_command::{MemoryCommand, Migration, ServerCommand, write_help, write_query};
 use scatterhoard_resp::Encoder;
 use scatterhoard_script::REDIS_VERSION;
-use scatterhoard_store::UnixMillis;
 
+use super::ConnectionState;
 use super::functions;
 use super::keyspace;
 use super::migrate;
 use super::persistence::{disk_wait, saves};
 use super::scripts;
-use super::{ConnectionState, serve_slow_log};
+use super::slowlog::serve_slow_log;
 use crate::admin::info;
 use crate::clock::WallClock as _;
-use crate::server::connection::session::NextAction;
+use crate::origin::Origin;
+use crate::server::commands::NextAction;
 use crate::server::context::ServerContext;
+use crate::server::execute::evaluation::put_time;
 use crate::shared::VERSION;
 
 /// Maximum sleep. A longer one is a mistake, and would block a connection for nothing.
@@ -114,8 +116,33 @@ impl ConnectionState {
     }
 }
 
+/// Serves a command about the node inside a script or a transaction. Returns false if it is not allowed there.
+pub(crate) fn serve_at_once(
+    core: &ServerContext,
+    origin: Origin,
+    command: &ServerCommand<'_>,
+    reply: &mut Encoder<'_>,
+) -> bool {
+    match command {
+        ServerCommand::LastSave => reply.integer(saves::last_save_secs(core) as i64),
+        // The writes of a script are not even in the log yet.
+        ServerCommand::WaitForDisks(wait) => {
+            disk_wait::put_reply(core, *wait, disk_wait::DiskCounts::default(), reply)
+        }
+        ServerCommand::Info { sections } => {
+            reply.verbatim(&info::text(&core.admin, origin, sections))
+        }
+        ServerCommand::Command(query) => write_query(reply, query),
+        ServerCommand::Help(topic) => write_help(reply, topic),
+        ServerCommand::Memory(command) => serve_memory(core, *command, reply),
+        ServerCommand::SlowLog(command) => serve_slow_log(core, *command, reply),
+        _ => return false,
+    }
+    true
+}
+
 /// Serves `MEMORY` without a key.
-pub(crate) fn serve_memory(core: &ServerContext, command: MemoryCommand, reply: &mut Encoder<'_>) {
+fn serve_memory(core: &ServerContext, command: MemoryCommand, reply: &mut Encoder<'_>) {
     match command {
         MemoryCommand::Doctor => reply.verbatim(&info::memory_advice(&core.admin)),
         MemoryCommand::Stats => memory_stats::put_memory_stats(core, reply),
@@ -125,11 +152,4 @@ pub(crate) fn serve_memory(core: &ServerContext, command: MemoryCommand, reply: 
             reply.bulk(b"Stats not supported for the current allocator");
         }
     }
-}
-
-/// Writes the reply to `TIME`.
-pub(crate) fn put_time(reply: &mut Encoder<'_>, now: UnixMillis) {
-    reply.array(2);
-    reply.bulk((now.millis() / 1000).to_string().as_bytes());
-    reply.bulk((now.millis() % 1000 * 1000).to_string().as_bytes());
 }

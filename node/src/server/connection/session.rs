@@ -18,15 +18,15 @@ use std::time::Duration;
 
 use scatterhoard_cluster::{BoxStream, PREFAULT_BYTES_MIN, RarelyReady};
 use scatterhoard_command::{Command, CommandError, CommandSpec, LeaseCommand, resolve};
-use scatterhoard_resp::{Args, AuthState, Decoded, Decoder, Encoder, Limits};
+use scatterhoard_resp::{Args, Decoded, Decoder, Encoder};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::server::buffer::{self, BudgetShare};
+use crate::server::buffer::{self, BudgetShare, IDLE_BYTES_MAX};
 use crate::server::clients::Client;
-use crate::server::commands::ConnectionState;
 use crate::server::commands::wait;
+use crate::server::commands::{ConnectionState, NextAction};
 use crate::server::context::ServerContext;
 use crate::server::dispatch::batch::{Batch, BatchRequest, Queued};
 
@@ -36,24 +36,11 @@ const READ_BYTES: usize = 16 * 1024;
 /// Maximum growth of a buffer before the data arrives. A client can announce any length.
 const READ_BYTES_MAX: usize = 1 << 20;
 
-/// A larger buffer is freed once it is empty.
-pub(crate) const IDLE_BYTES_MAX: usize = 64 * 1024;
-
 /// Replies are sent at this size even if the pipeline continues: a short request can have a long reply.
 const OUT_BYTES_MAX: usize = 1 << 20;
 
 /// Timeout for a client that does not read its replies.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Maximum size of a request in addition to its value.
-const REQUEST_EXTRA_BYTES: usize = 8 << 20;
-
-/// State of a connection after a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NextAction {
-    Continue,
-    Close,
-}
 
 /// Serves a client until it disconnects, violates the protocol, or is killed. `user` is the name in its certificate.
 pub(crate) async fn serve(
@@ -574,14 +561,6 @@ fn poll_write_all(
     // Its first poll schedules this task after the next turn of the event loop.
     let _pending = pin!(tokio::task::yield_now()).poll(cx);
     Poll::Pending
-}
-
-/// Limits for a client's requests. They are higher after authentication.
-pub(crate) fn limits(value_bytes_max: usize, auth_state: AuthState) -> Limits {
-    // Peers accept messages that are 16 MiB larger than a value. A client's request has to fit into one,
-    // together with the earlier commands of its batch, whether it is forwarded or replicated.
-    let request_bytes_max = value_bytes_max.saturating_add(REQUEST_EXTRA_BYTES);
-    Limits { bulk_bytes_max: value_bytes_max, request_bytes_max, auth_state, ..Limits::DEFAULT }
 }
 
 #[cfg(test)]

@@ -35,12 +35,12 @@ use crate::outcome::{Outcome, ReplyKind};
 use crate::partition::{ForwardedWrites, Partition, Source, WriteError};
 use crate::peer::forward::{self, Fence, REPLIES_BYTES_MAX, Senders};
 use crate::server::buffer::BudgetShare;
-use crate::server::commands::blocking::Order;
 use crate::server::context::Route;
 use crate::server::context::ServerContext;
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::execute::job_request::JobRequest;
 use crate::server::execute::long_replies;
+use crate::server::execute::order::Order;
 use crate::server::execute::reply_size::{reply_bytes, reply_bytes_max};
 use crate::server::forward::{self as forwarding, Pipeline};
 

@@ -21,7 +21,7 @@ use scatterhoard_store::RequestId;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-pub(crate) use self::commands::check_keyspace_command;
+pub(crate) use self::commands::{check_keyspace_command, put_page, put_time};
 use super::job_request::{Body, JobRequest};
 use super::local_read::Room;
 use super::reply_size::evaluated_bytes_max;

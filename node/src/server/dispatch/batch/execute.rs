@@ -20,7 +20,7 @@ use crate::origin::Origin;
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::partition::{PendingWrite, Source, WriteError};
 use crate::peer::forward::{Replies, Senders};
-use crate::server::connection::session::IDLE_BYTES_MAX;
+use crate::server::buffer::IDLE_BYTES_MAX;
 use crate::server::dispatch::retry;
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::execute::evaluation::{self, Caller, PendingResults};

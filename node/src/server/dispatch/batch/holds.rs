@@ -11,7 +11,7 @@ use super::{Batch, BatchRequest, PartKind, Queued};
 use crate::partition::Partition;
 use crate::partition::wait_queue::Hold;
 use crate::peer::forward::Senders;
-use crate::server::commands::blocking::Order;
+use crate::server::execute::order::Order;
 
 /// The state of a batch for partitions with blocked clients.
 #[derive(Default)]

@@ -2,23 +2,17 @@
 
 use scatterhoard_command::{
     Command, CommandError, DiskWait, Glob, KeyspaceCommand, PubSubQuery, ScanKind, ServerCommand,
-    SessionCommand, TopicKind, encode_error, encode_reply, keys_of_read, keys_of_write, write_help,
-    write_query,
+    SessionCommand, TopicKind, encode_error, encode_reply, keys_of_read, keys_of_write,
 };
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Database, Slot};
-use scatterhoard_store::{Cursor, Overlay, Read, Reply, Sort, Trim, ValueType, Write};
+use scatterhoard_store::{Cursor, Overlay, Read, Reply, Sort, Trim, UnixMillis, ValueType, Write};
 use tokio::time::Instant;
 
 use super::{Abort, Evaluator, Message};
-use crate::admin::info;
 use crate::origin::Origin;
 use crate::outcome::ReplyKind;
 use crate::pubsub::{Name, Scope};
-use crate::server::commands::keyspace::put_page;
-use crate::server::commands::persistence::disk_wait::{self, DiskCounts};
-use crate::server::commands::persistence::saves;
-use crate::server::commands::{put_time, serve_memory, serve_slow_log};
 use crate::server::dispatch::batch::{rewritten, upgrade_error};
 use crate::server::errors::put_error_reply;
 use crate::server::execute::local_read::{LocalRead, NotServed, View};
@@ -44,6 +38,21 @@ pub(crate) fn check_keyspace_command(
         Count | Keys { .. } | Scan(_) | RandomKey | Flush(_) if !database.is_sharded() => Ok(()),
         _ => Err(NOT_ATOMIC),
     }
+}
+
+/// Writes the reply to `TIME`.
+pub(crate) fn put_time(reply: &mut Encoder<'_>, now: UnixMillis) {
+    reply.array(2);
+    reply.bulk((now.millis() / 1000).to_string().as_bytes());
+    reply.bulk((now.millis() % 1000 * 1000).to_string().as_bytes());
+}
+
+/// Writes the reply to `SCAN`.
+pub(crate) fn put_page(reply: &mut Encoder<'_>, next: u64, keys: &[impl AsRef<[u8]>]) {
+    reply.array(2);
+    reply.bulk(next.to_string().as_bytes());
+    reply.array(keys.len());
+    keys.iter().for_each(|key| reply.bulk(key.as_ref()));
 }
 
 impl Evaluator<'_> {
@@ -72,24 +81,7 @@ impl Evaluator<'_> {
             Command::Server(ServerCommand::Time) => {
                 put_time(out, self.partition.clock.running_at(Instant::now()))
             }
-            Command::Server(ServerCommand::LastSave) => {
-                out.integer(saves::last_save_secs(self.core) as i64)
-            }
-            // The writes of this script are not even in the log yet.
-            Command::Server(ServerCommand::WaitForDisks(wait)) => {
-                disk_wait::put_reply(self.core, *wait, DiskCounts::default(), out)
-            }
-            Command::Server(ServerCommand::Info { sections }) => {
-                out.verbatim(&info::text(&self.core.admin, self.origin, sections));
-            }
-            Command::Server(ServerCommand::Command(query)) => write_query(out, query),
-            Command::Server(ServerCommand::Help(topic)) => write_help(out, topic),
-            Command::Server(ServerCommand::Memory(command)) => {
-                serve_memory(self.core, *command, out)
-            }
-            Command::Server(ServerCommand::SlowLog(command)) => {
-                serve_slow_log(self.core, *command, out)
-            }
+            Command::Server(command) if self.serve_node(command, out) => {}
             Command::Write(_)
             | Command::Lease(_)
             | Command::Atomic(_)
@@ -97,6 +89,10 @@ impl Evaluator<'_> {
             | Command::Server(_) => encode_error(out, &NOT_ALLOWED),
         }
         Ok(())
+    }
+
+    fn serve_node(&self, command: &ServerCommand<'_>, out: &mut Encoder<'_>) -> bool {
+        (self.core.node_commands)(self.core, self.origin, command, out)
     }
 
     fn read(&mut self, read: &Read<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
@@ -183,7 +179,7 @@ impl Evaluator<'_> {
                 out.integer((self.partition.group.voters_count() / 2) as i64)
             }
             SessionCommand::WaitForFiles => {
-                disk_wait::put_reply(self.core, DiskWait::default(), DiskCounts::default(), out)
+                self.serve_node(&ServerCommand::WaitForDisks(DiskWait::default()), out);
             }
             SessionCommand::Publish { kind, channel, message } => {
                 let receivers_count = self.core.partitions.pubsub.receivers_count(kind, channel);

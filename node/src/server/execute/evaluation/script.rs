@@ -15,8 +15,8 @@ use super::{Abort, Evaluator};
 use crate::clock::WallClock as _;
 use crate::origin::Origin;
 use crate::partition::job::Place;
-use crate::server::commands::scripts::with_engine;
 use crate::server::errors::put_error_reply;
+use crate::server::execute::script_cache::with_engine;
 use crate::stats::ErrorCode;
 
 /// Memory of a script on the thread of the proposer. A single Lua instruction can copy that much, or compare it:
