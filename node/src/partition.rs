@@ -1,5 +1,6 @@
 //! One replica of a partition on this node: its Raft group, its store, and the queue of writes for its log.
 
+pub(crate) mod admission;
 pub(crate) mod context;
 pub(crate) mod copies;
 pub(crate) mod draft;
@@ -24,23 +25,20 @@ pub(crate) mod sweeper;
 mod unlogged;
 pub(crate) mod wait_queue;
 
-use std::borrow::Cow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use scatterhoard_replication::copy::DiskProblem;
 use scatterhoard_replication::{LeaderLease, RaftReplica, ReadError};
 use scatterhoard_ring::{Epoch, PartitionId, ReplicaId, Slot, SlotRange};
-use scatterhoard_store::{
-    MeasuredReply, Read, Reply, RequestId, Step, Store, Trim, UnixMillis, Write,
-};
+use scatterhoard_store::{MeasuredReply, Read, Reply, RequestId, Store, UnixMillis, Write};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::clock::PartitionClock;
+use crate::partition::admission::AdmittedSteps;
 use crate::partition::eviction::demand::Demands;
 use crate::partition::job::{BackgroundJob, Job};
 use crate::partition::listener::{ReplicaListener, TrackingId};
@@ -346,13 +344,9 @@ impl Partition {
     }
 
     /// Queues a write batch. Batches keep the order of the calls as long as there is room.
-    pub(crate) fn submit(
-        &self,
-        steps: Vec<u8>,
-        (steps_count, weight): (usize, usize),
-        source: Source,
-    ) -> PendingWrite {
-        self.enqueue(steps.len(), Payload::Steps(steps), (steps_count, weight), source)
+    pub(crate) fn submit(&self, steps: AdmittedSteps, source: Source) -> PendingWrite {
+        let AdmittedSteps { bytes, count, weight } = steps;
+        self.enqueue(bytes.len(), Payload::Steps(bytes), (count, weight), source)
     }
 
     /// Queues a job whose requests have this length. Jobs keep their order, but may overtake other write batches.
@@ -441,35 +435,6 @@ impl Partition {
     /// node is full.
     pub(crate) fn is_full(&self) -> bool {
         self.memory.pressure().is_full || self.group.is_any_follower_full()
-    }
-
-    /// The reason why disks cannot take a write. One that needs no memory may free space.
-    #[inline]
-    pub(crate) fn disk_problem(&self, needs_memory: impl FnOnce() -> bool) -> Option<DiskProblem> {
-        self.group.disk_problem().filter(|&it| it == DiskProblem::Behind || needs_memory())
-    }
-
-    /// The step of a write for the log.
-    pub(crate) fn step<'a>(&self, slot: Slot, write: &Write<'a>) -> Step<'a> {
-        Step { slot, write: self.prepare(write).into_owned() }
-    }
-
-    /// The write as it is applied. The leader sets the memory limit of pending writes, random numbers, and the size of
-    /// the blocks in which streams are trimmed.
-    fn prepare<'w, 'a>(&self, write: &'w Write<'a>) -> Cow<'w, Write<'a>> {
-        let block_count = self.memory.settings().stream_block_entries_count();
-        Cow::Owned(match *write {
-            Write::UpdatePending { bucket, request, .. } => Write::UpdatePending {
-                bucket,
-                request,
-                bytes_max: self.memory.pending_bucket_bytes_max(),
-            },
-            _ if write.needs_nonce() || block_count != Trim::BLOCK_ENTRIES_COUNT_MAX => write
-                .clone()
-                .with_nonce(|| self.nonces_count.fetch_add(1, Ordering::Relaxed))
-                .with_trim_block(block_count),
-            _ => return Cow::Borrowed(write),
-        })
     }
 
     /// The [`weight`] of a write with the current size of its collections, and the size of their elements in its

@@ -19,6 +19,7 @@ use scatterhoard_store::{
     Write, encode_flush, encode_receipt, encode_step,
 };
 
+use super::admission::Admitted;
 use super::weight;
 
 /// The time to apply a write to one key, as a [`weight`].
@@ -192,6 +193,15 @@ impl Draft {
 
     /// Adds a write that overlays [support](Overlay::supports) and that has no patterns, and returns its reply.
     pub(crate) fn write(
+        &mut self,
+        write: &Admitted<'_, '_>,
+        copied_bytes_max: usize,
+    ) -> Result<Reply<'static>, NotLogged> {
+        self.add(write.write(), copied_bytes_max)
+    }
+
+    /// The same for a write of the partition itself.
+    pub(super) fn add(
         &mut self,
         write: &Write<'_>,
         copied_bytes_max: usize,

@@ -203,7 +203,7 @@ fn check_place(place: Place, bytes: usize) -> Option<()> {
 
 fn replace(draft: &mut Draft, key: &[u8], image: &[u8]) {
     let write = Write::Replace { cause: ReplaceCause::Move, key, image };
-    draft.write(&write, usize::MAX).expect("a write to one key is logged as it is");
+    draft.add(&write, usize::MAX).expect("a write to one key is logged as it is");
 }
 
 struct MoveJob<F, T> {

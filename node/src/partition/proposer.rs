@@ -25,6 +25,7 @@ use tokio::time::Instant;
 
 use self::evaluation::Jobs;
 use self::in_flight::{InFlight, release_clock_late};
+use crate::partition::admission::AdmittedSteps;
 use crate::partition::context::PartitionContext;
 use crate::partition::job::{BackgroundGuard, Job};
 use crate::partition::listener::{ProposedEntry, TrackingId};
@@ -289,7 +290,7 @@ async fn yield_to_ready_tasks() {
 /// Requests an entry, even if it contains only the time, so that replicas may remove expired keys.
 pub(crate) async fn propose_time(partition: &Partition, deadline: Instant) {
     let _ignored =
-        partition.submit(Vec::new(), (0, 0), Source::default()).outcome_by(deadline).await;
+        partition.submit(AdmittedSteps::default(), Source::default()).outcome_by(deadline).await;
 }
 
 /// An entry without steps, and its time. Reads use that time, too, until no entry is in progress.

@@ -6,9 +6,10 @@
 
 use scatterhoard_replication::failpoints::{self, TraceEvent};
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{LogEntry, OpError, Reply, Store, Write};
+use scatterhoard_store::{LogEntry, OpError, Reply, Store};
 use tokio::time::Instant;
 
+use super::admission::Admitted;
 use super::{Partition, WriteError};
 use crate::peer::forward::Fence;
 
@@ -25,7 +26,7 @@ impl Partition {
     pub(crate) fn write_unlogged(
         &self,
         slot: Slot,
-        write: &Write<'_>,
+        admitted: &Admitted<'_, '_>,
         (fence, now): (Option<&Fence>, Instant),
     ) -> Option<Reply<'static>> {
         self.group.sole_after().filter(|_| !self.group.needs_log())?;
@@ -35,6 +36,7 @@ impl Partition {
         if !fence.is_none_or(is_expected) {
             return None;
         }
+        let write = admitted.write();
         let mut store = self.store.lock();
         // The proposer holds the clock while it depends on the state, and only the proposer evicts.
         let needs_proposer = self.clock.is_held() || self.memory.pressure().excess_bytes > 0;
@@ -47,8 +49,8 @@ impl Partition {
         if let Some(fence) = fence {
             store.skip_receipts(fence.request.time);
         }
-        let (write, time) = (self.prepare(write), self.time(now));
-        let reply = self.change(&mut store, |store| store.write_unlogged(slot, &write, time));
+        let time = self.time(now);
+        let reply = self.change(&mut store, |store| store.write_unlogged(slot, write, time));
         Some(reply.unwrap_or(Reply::Error(OpError::InDoubt)))
     }
 

@@ -8,6 +8,7 @@ use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Feature, Slot};
 
 use crate::outcome::{ErrorKind, ReplyKind};
+use crate::partition::admission::Rejection;
 use crate::server::buffer::BudgetExceeded;
 
 /// Reason why a command was rejected.
@@ -43,6 +44,18 @@ pub(crate) enum ErrorReply {
     /// Unknown outcome: the write may be applied, now or later. The only error that no client retries
     /// automatically.
     InDoubt,
+}
+
+impl From<Rejection> for ErrorReply {
+    fn from(rejection: Rejection) -> Self {
+        match rejection {
+            Rejection::Busy => Self::Busy,
+            Rejection::TooFewReplicas => Self::TooFewReplicas,
+            Rejection::Disk(problem) => Self::Disk(problem),
+            Rejection::OutOfMemory => Self::OutOfMemory,
+            Rejection::NeedsUpgrade(feature) => Self::NeedsUpgrade(feature),
+        }
+    }
 }
 
 impl ErrorReply {

@@ -75,7 +75,7 @@ proptest! {
             let mut draft = Draft::new(Arc::clone(&store), header(10 * index));
             for (line, keys, is_rolled_back) in writes {
                 let (line, size) = (WRITES[line], draft.size());
-                let reply = with_write(line, keys.map(|it| KEYS[it].to_owned()), |it| draft.write(it, usize::MAX));
+                let reply = with_write(line, keys.map(|it| KEYS[it].to_owned()), |it| draft.add(it, usize::MAX));
                 if is_rolled_back {
                     draft.roll_back(size);
                     continue;
@@ -113,7 +113,7 @@ fn a_watched_key_is_changed_by_writes_and_expiry_but_not_by_failed_writes() {
         let draft_at = |millis| Draft::new(Arc::clone(&store), header(millis));
         let written = |millis, line| {
             let mut draft = draft_at(millis);
-            with_write(line, ["a", "b"].map(String::from), |it| draft.write(it, usize::MAX))
+            with_write(line, ["a", "b"].map(String::from), |it| draft.add(it, usize::MAX))
                 .unwrap()
                 .unwrap();
             draft

@@ -34,7 +34,7 @@ use crate::partition::key_move::{Locking, Offer};
 use crate::peer::forward::target_of;
 use crate::peer::kind::RequestKind;
 use crate::server::context::{Route, ServerContext};
-use crate::server::dispatch::batch::{begin_near_write, rejection_reason};
+use crate::server::dispatch::batch::begin_near_write;
 use crate::server::errors::ErrorReply;
 use crate::server::execute::order::Order;
 
@@ -188,10 +188,10 @@ fn execute<'a>(
                 Write::Replace { cause: ReplaceCause::Move, key: &key, image: &[] }
             }
         };
-        let rejection = rejection_reason(core, partition, &write, Instant::now());
+        let rejection = partition.admit(&write, &mut Vec::new()).err();
         match (action, rejection) {
             _ if !core.shared.allows(Feature::KeyMoves) => Response::Retry,
-            (Action::Probe | Action::Move { .. }, Some(error)) => Response::error(&error),
+            (Action::Probe | Action::Move { .. }, Some(error)) => Response::error(&error.into()),
             (Action::Probe, None) => probe(core, partition, &key).await,
             (Action::Move { to }, None) => {
                 timeout(MOVE_TIME_MAX, move_key(core, partition, key, to))

@@ -5,7 +5,6 @@
 //! and writes the replies in the order of the requests. Commands that could not be served this way, because a
 //! lease expired or leadership moved, are served one by one in [`crate::server::dispatch::retry`].
 
-mod admission;
 mod execute;
 mod holds;
 mod near_reads;
@@ -29,7 +28,6 @@ use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
 use scatterhoard_store::{LeaseToken, Overlay, Read, Reply, UnixMillis};
 use tokio::time::{Instant, Sleep};
 
-pub(crate) use self::admission::{rejection_reason, rewritten, unavailability, upgrade_error};
 use self::holds::{BatchHolds, waits_for_job};
 pub(crate) use self::near_reads::value_of;
 use self::near_reads::{NEAR_KEYS_COUNT_MAX, NearRead};
@@ -365,9 +363,10 @@ impl Batch {
         let location = DatabaseSlot { database: self.database, slot };
         let Some(partition) = routes.led_partition_of(location) else {
             if let Some(Command::Write(write)) = command
-                && let Some(error) = upgrade_error(&self.core, write)
+                && let Some(feature) = write.feature().filter(|&it| !self.core.shared.allows(it))
             {
-                self.put_rejection(position, &error);
+                // Its leader may not know it.
+                self.put_rejection(position, &ErrorReply::NeedsUpgrade(feature));
                 return Queued::Added;
             }
             return self.add_nonlocal(request, location, position);
@@ -380,6 +379,10 @@ impl Batch {
             // This node has just become the leader, but an earlier command is being forwarded to the previous
             // leader.
             return Queued::FinishFirst;
+        }
+        if !matches!(direct, Some(Command::Read(_))) && partition.has_lost_quorum(self.now) {
+            self.put_rejection(position, &ErrorReply::ClusterDown);
+            return Queued::Added;
         }
         let is_held = partition.may_have_waiters() && self.request_hold(partition, request);
         match self.senders {
@@ -468,17 +471,16 @@ impl Batch {
         match command {
             Command::Read(read) => self.add_read(partition, slot, read, request),
             Command::Write(write) => {
-                let mut buffer = Vec::new();
-                let rewritten = rewritten(&self.core, write, &mut buffer);
-                let write = rewritten.as_ref().unwrap_or(write);
-                if let Some(error) = rejection_reason(&self.core, partition, write, self.now) {
-                    self.put_rejection(request, &error);
-                } else if let Some(reply) = self.write_unlogged(partition, slot, write) {
-                    self.count_command(slot);
-                    self.put_reply(request, PartKind::Ready, &reply);
-                } else {
-                    self.count_command(slot);
-                    self.add_write(partition, slot, write, request);
+                match partition.admit(write, &mut Vec::new()) {
+                    Err(rejection) => self.put_rejection(request, &rejection.into()),
+                    Ok(write) if let Some(reply) = self.write_unlogged(partition, slot, &write) => {
+                        self.count_command(slot);
+                        self.put_reply(request, PartKind::Ready, &reply);
+                    }
+                    Ok(admitted) => {
+                        self.count_command(slot);
+                        self.add_write(partition, slot, (write, admitted), request);
+                    }
                 }
                 Queued::Added
             }

@@ -18,13 +18,13 @@ use parking_lot::Mutex;
 use scatterhoard_command::{AtomicCommand, Command};
 use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
-use scatterhoard_store::{LeaseToken, Lookup, LookupMode, Read, Write, encode_step};
+use scatterhoard_store::{LeaseToken, Lookup, LookupMode, Read, Write};
 use tokio::time::Instant;
 
 use self::op::{Op, OpOutcome};
 use self::reads::ReadState;
 use self::split::command_words;
-use super::batch::{begin_near_job, begin_near_write, register_lease, rejection_reason, rewritten};
+use super::batch::{begin_near_job, begin_near_write, register_lease};
 use super::plan::{Plan, plan, plan_atomic};
 use crate::clock::WallClock as _;
 use crate::control::metadata;
@@ -32,6 +32,7 @@ use crate::invalidation::near_cache::WriteBarrier;
 use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
 use crate::outcome::{Outcome, ReplyKind};
+use crate::partition::admission::AdmittedSteps;
 use crate::partition::{ForwardedWrites, Partition, Source, WriteError};
 use crate::peer::forward::{self, Fence, REPLIES_BYTES_MAX, Senders};
 use crate::server::buffer::BudgetShare;
@@ -508,20 +509,18 @@ impl RetryingExecutor {
                     let read = Read::Lookup { key, mode: *mode };
                     register_lease(&self.core, partition, reader, (slot, &read));
                 }
-                if let Some(error) = rejection_reason(&self.core, partition, write, Instant::now())
-                {
-                    return Some(OpOutcome::Refused(error));
-                }
                 if !self.has_room(0) {
                     return Some(OpOutcome::Refused(ErrorReply::ReplyTooBig));
                 }
-                let (mut steps, mut buffer) = (Vec::with_capacity(256), Vec::new());
-                let rewritten = rewritten(&self.core, write, &mut buffer);
-                let write = rewritten.as_ref().unwrap_or(write);
-                encode_step(&mut steps, &partition.step(slot, write));
+                let mut steps = AdmittedSteps::default();
+                match partition.admit(write, &mut Vec::new()) {
+                    Ok(admitted) => steps.push(slot, admitted, 0),
+                    Err(rejection) => return Some(OpOutcome::Refused(rejection.into())),
+                }
+                steps.add_weight(partition.cost(write).0);
                 let forwarded = self.forwarded_write(partition);
                 let source = Source { writer: self.requester.writer, forwarded };
-                let pending = partition.submit(steps, (1, partition.cost(write).0), source);
+                let pending = partition.submit(steps, source);
                 match pending.outcome_by(self.write_deadline()).await {
                     // The write was applied, but its result is missing. It must not be repeated.
                     Ok(replies) => Some(match replies.into_iter().next() {

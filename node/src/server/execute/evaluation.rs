@@ -492,15 +492,7 @@ impl<'e> Evaluator<'e> {
     /// Reason to reject a write. As in Redis, a request that has written continues even if memory is full.
     fn write_rejection(&self, needs_memory: bool) -> Option<ErrorReply> {
         let has_written = self.draft.size().steps_count > self.start.steps_count;
-        if has_written {
-            return None;
-        }
-        if self.partition.has_too_few_replicas() {
-            return Some(ErrorReply::TooFewReplicas);
-        }
-        if let Some(problem) = self.partition.disk_problem(|| needs_memory) {
-            return Some(ErrorReply::Disk(problem));
-        }
-        (needs_memory && self.partition.is_full()).then_some(ErrorReply::OutOfMemory)
+        let checked = (!has_written).then(|| self.partition.check_resources(|| needs_memory))?;
+        checked.err().map(ErrorReply::from)
     }
 }

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::inspect::{count_tagged_in, key_fields, top_keys};
 use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
+use crate::partition::admission::Rejection;
 use crate::partition::wait_queue::Hold;
 use crate::partition::{Partition, Source, WriteError, queues};
 use crate::server::context::ServerContext;
@@ -271,13 +272,11 @@ async fn change(
     (steps, steps_count): (Vec<u8>, usize),
     deadline: Instant,
 ) -> Result<Vec<Reply<'static>>, KeyspaceError> {
-    if partition.has_too_few_replicas() {
-        return Err(KeyspaceError::TooFewReplicas);
-    }
-    if partition.disk_problem(|| false).is_some() {
-        return Err(KeyspaceError::DisksBehind);
-    }
-    match partition.submit(steps, (steps_count, 0), Source::default()).outcome_by(deadline).await {
+    let steps = partition.admit_removals(steps, steps_count).map_err(|it| match it {
+        Rejection::Disk(_) => KeyspaceError::DisksBehind,
+        _ => KeyspaceError::TooFewReplicas,
+    })?;
+    match partition.submit(steps, Source::default()).outcome_by(deadline).await {
         Ok(replies) => Ok(replies),
         Err(WriteError::NotDone) => Err(KeyspaceError::NotDone),
         Err(WriteError::Cancelled | WriteError::Busy) => Err(KeyspaceError::Cancelled),

@@ -247,8 +247,7 @@ impl Batch {
             let PartitionWrites { partition, content, writer, forwarded } = writes;
             (!delayed.contains(&partition.id)).then(|| match content {
                 Content::Steps(steps) => {
-                    let size = (steps.count, steps.weight);
-                    partition.submit(steps.bytes, size, Source { writer, forwarded })
+                    partition.submit(steps.admitted, Source { writer, forwarded })
                 }
                 Content::Job(requests) => {
                     let (pending, results) =

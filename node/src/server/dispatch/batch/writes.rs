@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use scatterhoard_command::Command;
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{Read, Reply, Write, encode_step};
+use scatterhoard_store::{Read, Reply, Write};
 
-use super::{Batch, BatchRequest, PartKind, Queued, unavailability};
+use super::{Batch, BatchRequest, PartKind, Queued};
 use crate::invalidation::tracking::TrackingId;
+use crate::partition::admission::{Admitted, AdmittedSteps};
 use crate::partition::{ForwardedWrites, Partition, weight};
 use crate::server::execute::job_request::JobRequest;
 
@@ -29,9 +30,7 @@ pub(super) enum Content {
 /// Encoded steps of the log.
 #[derive(Default)]
 pub(super) struct Steps {
-    pub(super) bytes: Vec<u8>,
-    pub(super) count: usize,
-    pub(super) weight: usize,
+    pub(super) admitted: AdmittedSteps,
     /// True if a step may create a collection that is much larger than the step.
     creates_collection: bool,
 }
@@ -50,12 +49,12 @@ impl Batch {
         &self,
         partition: &Partition,
         slot: Slot,
-        write: &Write<'_>,
+        write: &Admitted<'_, '_>,
     ) -> Option<Reply<'static>> {
         // It must not overtake a queued write, or a read that may have to be repeated.
         let must_wait = self.writes.iter().any(|writes| writes.partition.id == partition.id)
             || self.leases.iter().any(|(leased, _)| leased.id == partition.id);
-        if must_wait || weight(write) > 0 {
+        if must_wait || weight(write.write()) > 0 {
             None
         } else {
             partition.write_unlogged(slot, write, (self.fence.as_deref(), self.now))
@@ -68,8 +67,8 @@ impl Batch {
         request: BatchRequest<'_>,
         position: Range<usize>,
     ) -> Queued {
-        if let Some(error) = unavailability(&self.core, partition, self.now) {
-            self.put_rejection(position, &error);
+        if let Err(rejection) = partition.check_queue() {
+            self.put_rejection(position, &rejection.into());
             return Queued::Added;
         }
         let request = match request {
@@ -117,25 +116,23 @@ impl Batch {
         &mut self,
         partition: &Arc<Partition>,
         slot: Slot,
-        write: &Write<'_>,
+        (write, admitted): (&Write<'_>, Admitted<'_, '_>),
         request: Range<usize>,
     ) {
-        let empty = || Content::Steps(Steps { bytes: Vec::with_capacity(256), ..Steps::default() });
+        let empty = || Content::Steps(Steps::default());
         let batch = self.join_writes(partition, empty);
         let Content::Steps(writes) = &mut self.writes[batch].content else {
             unreachable!("steps do not follow a job")
         };
-        let (index, before) = (writes.count, writes.bytes.len());
-        writes.bytes.reserve(request.len());
-        encode_step(&mut writes.bytes, &partition.step(slot, write));
-        writes.count += 1;
+        let (index, before) = (writes.admitted.count(), writes.admitted.bytes());
+        writes.admitted.push(slot, admitted, request.len());
         let (weight, reply_bytes) = partition.cost(write);
         // The estimate does not know the elements that earlier steps add.
         let weight = weight + if write.depends_on_size() { before / 8 } else { 0 };
-        writes.weight += weight;
+        writes.admitted.add_weight(weight);
         self.ends_with_long_command = weight >= super::WRITES_BYTES_MAX;
         writes.creates_collection |= write.creates_collection();
-        self.writes_bytes += writes.bytes.len() - before + weight + reply_bytes;
+        self.writes_bytes += writes.admitted.bytes() - before + weight + reply_bytes;
         if let Some(key) = write.replied_key() {
             let length = Read::Length { key };
             let reply =

@@ -6,11 +6,9 @@ use std::sync::Arc;
 use scatterhoard_command::{AtomicCommand, Command, ProgramName};
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Slot;
-use tokio::time::Instant;
 
 use super::{Op, OpOutcome, RetryingExecutor};
 use crate::partition::Partition;
-use crate::server::dispatch::batch::unavailability;
 use crate::server::errors::ErrorReply;
 use crate::server::execute::evaluation::{self, Caller, JobResult};
 use crate::server::execute::job_request::JobRequest;
@@ -40,8 +38,8 @@ impl RetryingExecutor {
         op: &Op<'_>,
         request: Arc<JobRequest>,
     ) -> Option<OpOutcome> {
-        if let Some(error) = unavailability(&self.core, partition, Instant::now()) {
-            return Some(OpOutcome::Refused(error));
+        if let Err(rejection) = partition.check_queue() {
+            return Some(OpOutcome::Refused(rejection.into()));
         }
         if !self.has_room(0) {
             return Some(OpOutcome::Refused(ErrorReply::ReplyTooBig));

@@ -6,14 +6,14 @@ use scatterhoard_command::{
 };
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Database, Slot};
-use scatterhoard_store::{Cursor, Overlay, Read, Reply, Sort, Trim, UnixMillis, ValueType, Write};
+use scatterhoard_store::{Cursor, Overlay, Read, Reply, Sort, UnixMillis, ValueType, Write};
 use tokio::time::Instant;
 
 use super::{Abort, Evaluator, Message};
 use crate::origin::Origin;
 use crate::outcome::ReplyKind;
+use crate::partition::admission::Admitted;
 use crate::pubsub::{Name, Scope};
-use crate::server::dispatch::batch::{rewritten, upgrade_error};
 use crate::server::errors::put_error_reply;
 use crate::server::execute::local_read::{LocalRead, NotServed, View};
 
@@ -124,23 +124,29 @@ impl Evaluator<'_> {
     }
 
     fn write(&mut self, write: &Write<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
-        if let Some(error) = upgrade_error(self.core, write) {
-            put_error_reply(out, &error);
-        } else if self.admit_patterns(write.sort_with_patterns(), out)
+        let (partition, buffer) = (self.partition, &mut Vec::new());
+        let admitted = match write.has_long_conversion() {
+            true => self.run_long(|_| Ok(partition.admit_in_job(write, buffer)))?,
+            false => partition.admit_in_job(write, buffer),
+        };
+        match admitted {
+            Ok(admitted) => self.write_admitted(&admitted, out)?,
+            Err(rejection) => put_error_reply(out, &rejection.into()),
+        }
+        Ok(())
+    }
+
+    pub(super) fn write_admitted(
+        &mut self,
+        admitted: &Admitted<'_, '_>,
+        out: &mut Encoder<'_>,
+    ) -> Result<(), Abort> {
+        let write = admitted.write();
+        if self.admit_patterns(write.sort_with_patterns(), out)
             && self.admit_keys(keys_of_write(write), out)?
         {
             self.commands_count += 1;
-            let buffer = &mut Vec::new();
-            let rewritten = match write.has_long_conversion() {
-                true => self.run_long(|evaluator| Ok(rewritten(evaluator.core, write, buffer)))?,
-                false => rewritten(self.core, write, buffer),
-            };
-            let write = rewritten.as_ref().unwrap_or(write);
-            let reply = match self.core.shared.settings.stream_block_entries_count() {
-                // Saves a copy.
-                Trim::BLOCK_ENTRIES_COUNT_MAX => self.write_to_draft(write)?,
-                count => self.write_to_draft(&write.clone().with_trim_block(count))?,
-            };
+            let reply = self.write_to_draft(admitted)?;
             self.write_kind = Some(ReplyKind::of(&reply));
             encode_reply(out, &reply);
         }

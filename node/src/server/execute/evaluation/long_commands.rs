@@ -3,10 +3,11 @@
 
 use scatterhoard_command::{encode_reply, keys_of_read, keys_of_write};
 use scatterhoard_resp::Encoder;
-use scatterhoard_store::{Division, Read, Reply, SLICE_KEYS_COUNT, Sort, Write, reply_bytes};
+use scatterhoard_store::{Division, Read, Reply, SLICE_KEYS_COUNT, Sort, reply_bytes};
 use tokio::time::Instant;
 
 use super::{Abort, Evaluator};
+use crate::partition::admission::Admitted;
 use crate::partition::draft::{Draft, NotLogged};
 use crate::partition::job::Place;
 use crate::server::execute::local_read::admit;
@@ -59,13 +60,17 @@ impl Evaluator<'_> {
     }
 
     /// Adds a write of any length to the draft.
-    pub(super) fn write_to_draft(&mut self, write: &Write<'_>) -> Result<Reply<'static>, Abort> {
+    pub(super) fn write_to_draft(
+        &mut self,
+        admitted: &Admitted<'_, '_>,
+    ) -> Result<Reply<'static>, Abort> {
+        let write = admitted.write();
         if let Some((sort, to)) = write.sort_with_patterns().zip(keys_of_write(write).next()) {
             return self.store_sorted(sort, to);
         }
         let add = |evaluator: &mut Self| {
             let bytes_max = evaluator.copied_bytes_max();
-            evaluator.draft.write(write, bytes_max).map_err(|error| match error {
+            evaluator.draft.write(admitted, bytes_max).map_err(|error| match error {
                 NotLogged::TooLarge => Abort::TooManyWrites,
                 NotLogged::DuringSnapshot => Abort::DuringSnapshot,
             })
@@ -99,7 +104,11 @@ impl Evaluator<'_> {
             Err(error) => Err(error),
         };
         match sorted {
-            Ok(list) => self.write_to_draft(&list.store_to(to)),
+            Ok(list) => {
+                let (write, buffer) = (list.store_to(to), &mut Vec::new());
+                let admitted = self.partition.admit_in_job(&write, buffer);
+                self.write_to_draft(&admitted.expect("every version can store a list"))
+            }
             Err(error) => Ok(Reply::Error(error)),
         }
     }

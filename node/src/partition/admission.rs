@@ -1,0 +1,161 @@
+//! Admission of writes: all errors about resources, which come before the proposal, and all changes that the leader
+//! makes to a write. Only an admitted write reaches the log or the store.
+
+use std::borrow::Cow;
+use std::sync::atomic::Ordering;
+
+use scatterhoard_replication::copy::DiskProblem;
+use scatterhoard_ring::{Feature, Slot};
+use scatterhoard_store::{Step, Trim, Write, dump, encode_step};
+
+use super::Partition;
+
+/// Reason why a write has no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rejection {
+    /// A long script blocks the writes of the partition.
+    Busy,
+    /// The partition has fewer voters than the cluster requires.
+    TooFewReplicas,
+    /// Too few disks could take the write.
+    Disk(DiskProblem),
+    /// Memory is full, and nothing may be evicted.
+    OutOfMemory,
+    /// Not all members could apply the write.
+    NeedsUpgrade(Feature),
+}
+
+/// A write as it is applied.
+pub(crate) struct Admitted<'w, 'a>(pub(super) Cow<'w, Write<'a>>);
+
+impl<'a> Admitted<'_, 'a> {
+    pub(crate) fn write(&self) -> &Write<'a> {
+        &self.0
+    }
+}
+
+/// Encoded steps for the log.
+#[derive(Default)]
+pub(crate) struct AdmittedSteps {
+    pub(super) bytes: Vec<u8>,
+    pub(super) count: usize,
+    /// See [`weight`](super::weight).
+    pub(super) weight: usize,
+}
+
+impl AdmittedSteps {
+    /// Appends a write of about this size.
+    #[inline]
+    pub(crate) fn push(&mut self, slot: Slot, write: Admitted<'_, '_>, bytes: usize) {
+        const CAPACITY_MIN: usize = 256;
+        self.bytes.reserve(if self.count == 0 { bytes.max(CAPACITY_MIN) } else { bytes });
+        encode_step(&mut self.bytes, &Step { slot, write: write.0.into_owned() });
+        self.count += 1;
+    }
+
+    pub(crate) fn add_weight(&mut self, weight: usize) {
+        self.weight += weight;
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.count
+    }
+}
+
+impl Partition {
+    /// Admits a write for the queue. The result may borrow from `buffer`.
+    #[inline]
+    pub(crate) fn admit<'w, 'a>(
+        &self,
+        write: &'w Write<'a>,
+        buffer: &'a mut Vec<u8>,
+    ) -> Result<Admitted<'w, 'a>, Rejection> {
+        self.check_queue()?;
+        self.check_resources(|| write.needs_memory())?;
+        self.admit_in_job(write, buffer)
+    }
+
+    /// Admits a write of a request that has passed [`Self::check_resources`]. As in Redis, such a request continues even
+    /// if memory is full.
+    #[inline]
+    pub(crate) fn admit_in_job<'w, 'a>(
+        &self,
+        write: &'w Write<'a>,
+        buffer: &'a mut Vec<u8>,
+    ) -> Result<Admitted<'w, 'a>, Rejection> {
+        match write.feature() {
+            Some(feature) if !self.allows(feature) => Err(Rejection::NeedsUpgrade(feature)),
+            Some(_) | None => Ok(Admitted(self.prepare(write, buffer))),
+        }
+    }
+
+    /// Admits this many encoded flushes or invalidations.
+    pub(crate) fn admit_removals(
+        &self,
+        bytes: Vec<u8>,
+        count: usize,
+    ) -> Result<AdmittedSteps, Rejection> {
+        self.check_resources(|| false).map(|()| AdmittedSteps { bytes, count, weight: 0 })
+    }
+
+    /// Checks that the queue does not wait for a long script. As in Redis, clients do wait for a long command.
+    #[inline]
+    pub(crate) fn check_queue(&self) -> Result<(), Rejection> {
+        let elapsed = self.background.elapsed().filter(|_| !self.long_writes().delay_others());
+        let is_busy = elapsed.is_some_and(|elapsed| {
+            let threshold_ms = self.memory.settings().busy_threshold_ms();
+            threshold_ms > 0 && elapsed.as_millis() >= threshold_ms.into()
+        });
+        if is_busy { Err(Rejection::Busy) } else { Ok(()) }
+    }
+
+    /// Checks the replicas, disks and memory for a request. One that needs no memory may free space on disks.
+    #[inline]
+    pub(crate) fn check_resources(&self, needs_memory: impl Fn() -> bool) -> Result<(), Rejection> {
+        if self.has_too_few_replicas() {
+            return Err(Rejection::TooFewReplicas);
+        }
+        let problem = self.group.disk_problem();
+        if let Some(problem) = problem.filter(|&it| it == DiskProblem::Behind || needs_memory()) {
+            return Err(Rejection::Disk(problem));
+        }
+        if needs_memory() && self.is_full() { Err(Rejection::OutOfMemory) } else { Ok(()) }
+    }
+
+    fn allows(&self, feature: Feature) -> bool {
+        self.state_machine.cluster_map.newest().is_some_and(|map| map.versions.allows(feature))
+    }
+
+    /// The leader converts payloads, and sets the memory limit of pending writes, random numbers, and the size of the
+    /// blocks in which streams are trimmed.
+    #[inline]
+    fn prepare<'w, 'a>(&self, write: &'w Write<'a>, buffer: &'a mut Vec<u8>) -> Cow<'w, Write<'a>> {
+        let block_count = self.memory.settings().stream_block_entries_count();
+        Cow::Owned(match *write {
+            Write::Restore { key, payload, expiry, replace, access } => {
+                let Some(converted) = dump::convert(payload) else { return Cow::Borrowed(write) };
+                *buffer = converted;
+                Write::Restore { key, payload: buffer, expiry, replace, access }
+            }
+            Write::UpdatePending { bucket, request, .. } => Write::UpdatePending {
+                bucket,
+                request,
+                bytes_max: self.memory.pending_bucket_bytes_max(),
+            },
+            _ if let Some(checked) = write.with_checked_bounds()
+                && self.allows(Feature::CheckedLexBounds) =>
+            {
+                checked
+            }
+            _ if write.needs_nonce() || block_count != Trim::BLOCK_ENTRIES_COUNT_MAX => write
+                .clone()
+                .with_nonce(|| self.nonces_count.fetch_add(1, Ordering::Relaxed))
+                .with_trim_block(block_count),
+            _ => return Cow::Borrowed(write),
+        })
+    }
+}
