@@ -12,3 +12,4 @@ pub(crate) mod context;
 pub(crate) mod listener;
 pub(crate) mod near_cache;
 pub(crate) mod tracking;
+pub(crate) mod write_guard;

@@ -89,14 +89,13 @@ pub(crate) struct NearCacheStats {
     pub(crate) bytes: u64,
 }
 
-/// Keys that a write through this node may change. Their cached values are invalidated before the write is
-/// sent ([`NearCache::begin_write`]), and again when its reply arrives ([`NearCache::end_write`]). So after
-/// the reply to its write, a client never reads an older value through the same node.
-pub(crate) enum WriteBarrier {
+/// Keys that a write through this node may change: see [`WriteGuard`](super::write_guard::WriteGuard).
+pub(super) enum WriteBarrier {
     Keys(Arc<CachedPartition>, Vec<KeyHash>),
     Slot(Arc<CachedPartition>, Slot),
     /// The partition had no cached values before the write; it may have some when the reply arrives.
     All(PartitionId),
+    Everything,
 }
 
 impl NearCache {
@@ -140,7 +139,7 @@ impl NearCache {
 
     /// Invalidates the cached values of these keys, before they are written in a partition that another node
     /// leads.
-    pub(crate) fn begin_write<'a>(
+    pub(super) fn begin_write<'a>(
         &self,
         partition: PartitionId,
         keys: impl IntoIterator<Item = &'a [u8]>,
@@ -158,7 +157,7 @@ impl NearCache {
 
     /// As [`Self::begin_write`], for a script or a transaction, which may write any key of its slot. Without
     /// `slot`: any key of the partition.
-    pub(crate) fn begin_slot_write(
+    pub(super) fn begin_slot_write(
         &self,
         partition: PartitionId,
         slot: Option<Slot>,
@@ -173,13 +172,14 @@ impl NearCache {
     }
 
     /// Invalidates them again after the write succeeded, failed, or had an unknown outcome.
-    pub(crate) fn end_write(&self, barrier: &WriteBarrier) {
+    pub(super) fn end_write(&self, barrier: &WriteBarrier) {
         match barrier {
             WriteBarrier::Keys(cached, keys) => {
                 keys.iter().for_each(|&key| cached.freshness.invalidate_key(key));
             }
             WriteBarrier::Slot(cached, slot) => cached.freshness.invalidate_slot(*slot),
             WriteBarrier::All(partition) => self.invalidate_partition(*partition),
+            WriteBarrier::Everything => self.invalidate_all(),
         }
     }
 
@@ -200,7 +200,7 @@ impl NearCache {
     }
 
     /// Invalidates all cached values.
-    pub(crate) fn invalidate_all(&self) {
+    fn invalidate_all(&self) {
         if let Some(cache) = self.state.get() {
             cache.schedule.all().iter().for_each(|cached| cached.freshness.reset());
         }

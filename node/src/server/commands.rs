@@ -396,7 +396,6 @@ impl ConnectionState {
             out,
         )
         .await;
-        self.fetch_invalidations(&command).await;
         self.record_single(began);
     }
 

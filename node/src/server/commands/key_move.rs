@@ -28,13 +28,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::message::{Action, Request, Response};
 use crate::control::metadata;
-use crate::invalidation::tracking::relay;
+use crate::invalidation::write_guard::WriteGuard;
 use crate::partition::Partition;
 use crate::partition::key_move::{Locking, Offer};
 use crate::peer::forward::target_of;
 use crate::peer::kind::RequestKind;
 use crate::server::context::{Route, ServerContext};
-use crate::server::dispatch::batch::begin_near_write;
 use crate::server::errors::ErrorReply;
 use crate::server::execute::order::Order;
 
@@ -67,14 +66,16 @@ pub(crate) async fn serve(
         false => Response::error(&ErrorReply::NeedsUpgrade(Feature::KeyMoves)),
     };
     if matches!(response, Response::Ready) {
-        let barriers = [from, to].map(|database| {
-            let location = DatabaseSlot { database, slot: Slot::for_key(key) };
-            let partition = core.partitions.routing.load().partition_of(location)?.id;
-            begin_near_write(core, partition, &Command::Write(Write::GetDelete { key }))
-        });
+        let (mut guard, routes) =
+            (WriteGuard::new(&core.invalidation), core.partitions.routing.load());
+        let locations =
+            [from, to].map(|database| DatabaseSlot { database, slot: Slot::for_key(key) });
+        for partition in locations.into_iter().filter_map(|it| routes.partition_of(it)) {
+            guard.add_keys(partition.id, [key]);
+        }
+        drop(routes);
         response = call_with_retries(core, &request(from, Action::Move { to })).await;
-        barriers.iter().flatten().for_each(|it| core.invalidation.near.end_write(it));
-        relay::catch_up(&core.invalidation).await;
+        guard.finish().await;
     }
     response.into_reply()
 }

@@ -34,6 +34,7 @@ use self::inspect::{Fields, TopKeys, put_fields, put_top_keys};
 use self::queues::put_queues;
 use crate::admin::context::DatabaseChoice;
 use crate::clock::WallClock as _;
+use crate::invalidation::write_guard::WriteGuard;
 use crate::origin::Origin;
 use crate::outcome::ReplyKind;
 use crate::partition::queues::QueueStatistics;
@@ -414,14 +415,10 @@ impl KeyspaceClient {
 
     /// Like [`KeyspaceClient::flush`]. Returns the number of removed keys, if the partitions report it.
     async fn change_all(&self, request: KeyspaceRequest) -> Result<u64, KeyspaceError> {
-        let invalidate_near_cache = || {
-            if self.database.is_sharded() {
-                self.core.invalidation.near.invalidate_all();
-            }
-        };
-        invalidate_near_cache();
+        let mut guard = WriteGuard::new(&self.core.invalidation);
+        guard.add_database(self.database);
         let responses = self.query_all(request).await;
-        invalidate_near_cache();
+        guard.finish().await;
         let counts = responses?.into_iter().map(|(_, response)| match response? {
             KeyspaceReply::Invalidated(count) => Ok(count),
             _ => Ok(0),

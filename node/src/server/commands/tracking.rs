@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use scatterhoard_command::{
-    Command, CommandError, KeyspaceCommand, SessionCommand, TrackingOptions,
-};
+use scatterhoard_command::{Command, CommandError, SessionCommand, TrackingOptions};
 use scatterhoard_resp::{Args, Encoder};
 use scatterhoard_ring::Feature;
 use tokio::time::Instant;
@@ -190,14 +188,6 @@ impl ConnectionState {
             self.start_tracker(tracker.with_scope(Scope::Cluster)).await;
             // A transaction executes its reads before its `SELECT`.
             tracker.invalidate_all();
-        }
-    }
-
-    /// Waits until the clients of this node have the invalidations that a command has caused on other nodes.
-    pub(super) async fn fetch_invalidations(&self, command: &KeyspaceCommand<'_>) {
-        use KeyspaceCommand::{Flush, FlushAll, Invalidate};
-        if matches!(command, Flush(_) | FlushAll(_) | Invalidate(_)) {
-            relay::catch_up(&self.core.invalidation).await;
         }
     }
 

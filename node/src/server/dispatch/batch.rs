@@ -32,13 +32,13 @@ use self::holds::{BatchHolds, waits_for_job};
 pub(crate) use self::near_reads::value_of;
 use self::near_reads::{NEAR_KEYS_COUNT_MAX, NearRead};
 pub(crate) use self::prefetch::prefetch_for_clients;
-pub(crate) use self::remote::{begin_near_job, begin_near_write};
+pub(crate) use self::remote::guard_writes;
 use self::writes::{Content, PartitionWrites};
 use super::plan::{Plan, plan, plan_atomic};
 use crate::clock::WallClock as _;
-use crate::invalidation::near_cache::WriteBarrier;
 use crate::invalidation::tracking::relay::Marker;
 use crate::invalidation::tracking::{Requester, TrackingId};
+use crate::invalidation::write_guard::WriteGuard;
 use crate::origin::Origin;
 use crate::outcome::ReplyKind;
 use crate::partition::Partition;
@@ -177,8 +177,7 @@ pub(crate) struct Batch {
     near_reads: Vec<Option<NearRead>>,
     /// Number of keys in these reads.
     near_keys_count: usize,
-    /// Cached values that are invalidated again when the replies to the forwarded writes arrive.
-    write_barriers: Vec<WriteBarrier>,
+    guard: WriteGuard,
     writes_bytes: usize,
     read_work_bytes: usize,
     /// True if the last command alone fills the batch with its work.
@@ -229,7 +228,7 @@ impl Batch {
             forwarded_writes: Vec::new(),
             near_reads: Vec::new(),
             near_keys_count: 0,
-            write_barriers: Vec::new(),
+            guard: WriteGuard::new(&core.invalidation),
             writes_bytes: 0,
             read_work_bytes: 0,
             ends_with_long_command: false,

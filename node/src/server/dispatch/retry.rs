@@ -17,19 +17,19 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use scatterhoard_command::{AtomicCommand, Command};
 use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
-use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
+use scatterhoard_ring::{Database, DatabaseSlot, NodeId, Slot};
 use scatterhoard_store::{LeaseToken, Lookup, LookupMode, Read, Write};
 use tokio::time::Instant;
 
 use self::op::{Op, OpOutcome};
 use self::reads::ReadState;
 use self::split::command_words;
-use super::batch::{begin_near_job, begin_near_write, register_lease};
+use super::batch::{BatchRequest, guard_writes, register_lease};
 use super::plan::{Plan, plan, plan_atomic};
 use crate::clock::WallClock as _;
 use crate::control::metadata;
-use crate::invalidation::near_cache::WriteBarrier;
 use crate::invalidation::tracking::Requester;
+use crate::invalidation::write_guard::WriteGuard;
 use crate::origin::Origin;
 use crate::outcome::{Outcome, ReplyKind};
 use crate::partition::admission::AdmittedSteps;
@@ -581,13 +581,18 @@ impl RetryingExecutor {
         let (commands, has_atomic) =
             (vec![(partition, op.effect())], matches!(op, Op::Evaluated(_)));
         let pipeline = Pipeline { node, requests, commands, has_atomic, senders: Senders::One };
-        let (barrier, settings) =
-            (self.begin_near_write(partition, op), (self.database(), self.protocol));
+        let (mut guard, settings) =
+            (WriteGuard::new(&self.core.invalidation), (self.database(), self.protocol));
+        match op {
+            Op::Read(_) => {}
+            Op::Write(write) => {
+                guard.add_keys(partition, scatterhoard_command::keys_of_write(write))
+            }
+            Op::Evaluated(job) => guard_writes(&mut guard, partition, BatchRequest::Atomic(job)),
+        }
         let mut replies =
             forwarding::send(&self.core, settings, pipeline, self.write_deadline()).await;
-        if let Some(barrier) = barrier {
-            self.core.invalidation.near.end_write(&barrier);
-        }
+        guard.release();
         match replies.pop() {
             Some((Outcome::Done(kind), reply)) => {
                 // The leader has limited the size of a whole reply.
@@ -608,16 +613,6 @@ impl RetryingExecutor {
             }
             Some((Outcome::Cancelled, _)) => Some(OpOutcome::Cancelled),
             Some((Outcome::InDoubt, _)) | None => op.failure(WriteError::InDoubt),
-        }
-    }
-
-    fn begin_near_write(&self, partition: PartitionId, op: &Op<'_>) -> Option<WriteBarrier> {
-        match op {
-            Op::Read(_) => None,
-            Op::Write(write) => {
-                begin_near_write(&self.core, partition, &Command::Write(write.clone()))
-            }
-            Op::Evaluated(request) => begin_near_job(&self.core, partition, request),
         }
     }
 }

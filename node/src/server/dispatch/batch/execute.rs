@@ -311,9 +311,7 @@ impl Batch {
         self.near_keys_count = 0;
         self.read_work_bytes = 0;
         self.ends_with_long_command = false;
-        for barrier in self.write_barriers.drain(..) {
-            self.core.invalidation.near.end_write(&barrier);
-        }
+        self.guard.release();
         self.writes_bytes = 0;
     }
 }

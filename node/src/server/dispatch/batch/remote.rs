@@ -8,11 +8,10 @@ use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_ring::{DatabaseSlot, NodeId, PartitionId, Slot};
 
 use super::{Batch, BatchRequest, Effect, PartKind, Queued};
-use crate::invalidation::near_cache::WriteBarrier;
+use crate::invalidation::write_guard::WriteGuard;
 use crate::origin::Origin;
 use crate::peer::forward::Senders;
-use crate::server::context::{Route, ServerContext};
-use crate::server::execute::job_request::JobRequest;
+use crate::server::context::Route;
 use crate::server::forward::no_touch;
 use crate::server::forward::{Pipeline, combined, tracked};
 
@@ -102,14 +101,13 @@ impl Batch {
             self.forward_near_reads(partition, node);
             self.forwarded_writes.push(partition);
         }
+        guard_writes(&mut self.guard, partition, command);
         let (batch, index) = match command {
             BatchRequest::Command(args, command) => {
-                self.write_barriers.extend(begin_near_write(&self.core, partition, command));
                 let request = (effect, combined::is_short(command));
                 self.push_remote((partition, node), request, |out| out.request(args))
             }
             BatchRequest::Atomic(atomic) => {
-                self.write_barriers.extend(begin_near_job(&self.core, partition, atomic));
                 self.core.scripts.load_sources(atomic);
                 let pushed =
                     self.push_remote((partition, node), (effect, false), |out| atomic.encode(out));
@@ -163,34 +161,24 @@ impl Batch {
     }
 }
 
-/// Invalidates the cached values of keys that are about to be written on another node.
-pub(crate) fn begin_near_write(
-    core: &ServerContext,
+/// Adds the keys that a request may write. A script may write any key of its slot.
+pub(crate) fn guard_writes(
+    guard: &mut WriteGuard,
     partition: PartitionId,
-    command: &Command<'_>,
-) -> Option<WriteBarrier> {
-    let Command::Write(write) = command else { return None };
-    may_cache(core, partition)
-        .then(|| core.invalidation.near.begin_write(partition, keys_of_write(write)))
-}
-
-/// The same for a request that another node evaluates. A script may write any key of its slot.
-pub(crate) fn begin_near_job(
-    core: &ServerContext,
-    partition: PartitionId,
-    request: &JobRequest,
-) -> Option<WriteBarrier> {
-    if let Some((_, command @ Command::Write(_))) = request.single() {
-        return begin_near_write(core, partition, command);
+    request: BatchRequest<'_>,
+) {
+    match request {
+        BatchRequest::Command(_, Command::Write(write)) => {
+            guard.add_keys(partition, keys_of_write(write))
+        }
+        BatchRequest::Atomic(job) if let Some((_, Command::Write(write))) = job.single() => {
+            guard.add_keys(partition, keys_of_write(write));
+        }
+        BatchRequest::Atomic(job) if job.effect() == Effect::Writes => {
+            guard.add_slot(partition, || job.keys().first().map(|key| Slot::for_key(key)));
+        }
+        BatchRequest::Command(..) | BatchRequest::Atomic(_) => {}
     }
-    (may_cache(core, partition) && request.effect() == Effect::Writes).then(|| {
-        let slot = request.keys().first().map(|key| Slot::for_key(key));
-        core.invalidation.near.begin_slot_write(partition, slot)
-    })
-}
-
-fn may_cache(core: &ServerContext, partition: PartitionId) -> bool {
-    core.invalidation.near.is_enabled() && partition.database().is_sharded()
 }
 
 /// Records that a command for a partition is forwarded to a node. Returns false if an earlier one was
