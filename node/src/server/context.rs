@@ -147,10 +147,12 @@ impl ServerContext {
         }
     }
 
-    /// The route to a slot for a command that this node forwards: an unresponsive leader does not count.
-    pub(crate) fn route_to_forward(&self, slot: DatabaseSlot) -> Route {
+    /// The route for a command from this port. If this node forwards it, an unresponsive leader does not count.
+    pub(crate) fn route_for(&self, origin: Origin, slot: DatabaseSlot) -> Route {
         match self.route(slot) {
-            Route::Remote { node, .. } if self.shared.peers.is_unresponsive(node) => {
+            Route::Remote { node, .. }
+                if origin == Origin::AnyKey && self.shared.peers.is_unresponsive(node) =>
+            {
                 let map = self.shared.cluster_map.newest();
                 match map.is_some_and(|map| readiness::is_cut_off(&self.admin, &map)) {
                     true => Route::Down,

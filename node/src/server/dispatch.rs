@@ -2,5 +2,6 @@
 
 pub(crate) mod batch;
 pub(crate) mod forwarded;
+pub(crate) mod leader;
 pub(crate) mod plan;
 pub(crate) mod retry;

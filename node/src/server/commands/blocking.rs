@@ -214,10 +214,7 @@ impl Blocking<'_> {
     }
 
     fn route(&self, location: DatabaseSlot) -> Route {
-        match self.origin {
-            Origin::Cluster => self.core.route(location),
-            Origin::AnyKey | Origin::Peer => self.core.route_to_forward(location),
-        }
+        self.core.route_for(self.origin, location)
     }
 
     fn is_redirected(&self, route: &Route) -> bool {

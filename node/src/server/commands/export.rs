@@ -31,6 +31,7 @@ use crate::clock::WallClock as _;
 use crate::control::metadata;
 use crate::origin::Origin;
 use crate::server::context::ServerContext;
+use crate::server::dispatch::leader::LeaderSearch;
 
 /// Each export of a node may hold a thread, and the copy of a large value.
 const EXPORTS_COUNT_MAX: usize = 8;
@@ -215,9 +216,10 @@ impl Writer {
 
     /// Passes on the pieces of a page, and returns its last one. Retries unless a part of the page is in the file.
     async fn read_page(&mut self, page: PageRequest) -> Result<(Bytes, PageEnd), ExportError> {
-        let (mut deadline, mut has_begun) = (None, false);
-        loop {
-            if let Some(mut reader) = PageReader::open(&self.core, page).await? {
+        let (core, mut has_begun) = (Arc::clone(&self.core), false);
+        let mut search = LeaderSearch::patient(&core, Instant::now() + LEADER_TIMEOUT);
+        while let Ok(destination) = search.next(page.start()).await {
+            if let Some(mut reader) = PageReader::open(&core, destination, page).await? {
                 while let Some(piece) = reader.next(&self.core).await {
                     if let Some(end) = piece.end {
                         return Ok((piece.bytes, end));
@@ -229,12 +231,9 @@ impl Writer {
             if has_begun {
                 return Err(ExportError::Interrupted);
             }
-            if Instant::now() >= *deadline.get_or_insert(Instant::now() + LEADER_TIMEOUT) {
-                let (slot, index) = (page.start().slot.number(), page.database.index());
-                return Err(ExportError::NoLeader(format!("slot {slot} of database {index}")));
-            }
-            tokio::time::sleep(RETRY_INTERVAL).await;
         }
+        let (slot, index) = (page.start().slot.number(), page.database.index());
+        Err(ExportError::NoLeader(format!("slot {slot} of database {index}")))
     }
 
     async fn send_bytes(&mut self, bytes: Bytes) -> Result<(), ExportError> {

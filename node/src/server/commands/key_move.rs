@@ -19,9 +19,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use scatterhoard_cluster::{ConnectionClass, Responder, RpcError};
+use scatterhoard_cluster::{ConnectionClass, Responder, RpcError, Target};
 use scatterhoard_command::Command;
-use scatterhoard_ring::{Database, DatabaseSlot, Feature, NodeId, Slot};
+use scatterhoard_ring::{Database, DatabaseSlot, Feature, Slot};
 use scatterhoard_store::{MoveDecision, MoveLock, ReplaceCause, Store, Write};
 use scatterhoard_wire::field::Field as _;
 use tokio::time::{Instant, sleep, timeout};
@@ -29,11 +29,12 @@ use tokio::time::{Instant, sleep, timeout};
 use self::message::{Action, Request, Response};
 use crate::control::metadata;
 use crate::invalidation::write_guard::WriteGuard;
+use crate::origin::Origin;
 use crate::partition::Partition;
 use crate::partition::key_move::{Locking, Offer};
-use crate::peer::forward::target_of;
 use crate::peer::kind::RequestKind;
 use crate::server::context::{Route, ServerContext};
+use crate::server::dispatch::leader::{Destination, LeaderSearch};
 use crate::server::errors::ErrorReply;
 use crate::server::execute::order::Order;
 
@@ -142,30 +143,31 @@ async fn run_while<T>(
 /// Sends a request to its leader, and repeats it for the time of a write.
 async fn call_with_retries(core: &Arc<ServerContext>, request: &Request) -> Response {
     let deadline = write_deadline(core);
-    loop {
-        let response = match core.route_to_forward(request.location()) {
-            Route::Local(partition) => execute(core, &partition, request).await,
-            Route::Remote { node, .. } => call(core, node, request).await,
-            Route::Absent => {
+    let attempt = |destination| async move {
+        let response = match destination {
+            Destination::Local(partition) => execute(core, &partition, request).await,
+            Destination::Remote(target) => call(core, target, request).await,
+            Destination::Absent => {
                 Box::pin(metadata::create_database(&core.control, request.database, deadline))
                     .await;
-                Response::Retry
+                return None;
             }
-            Route::Electing | Route::Down => Response::Retry,
         };
-        if !matches!(response, Response::Retry) || Instant::now() >= deadline {
-            return response;
+        if !matches!(response, Response::Retry) {
+            return Some(response);
         }
-        sleep(Duration::from_millis(1 + core.shared.rng.next_u64() % RETRY_PAUSE_MS_MAX)).await;
-    }
+        sleep(Duration::from_millis(core.shared.rng.next_u64() % RETRY_PAUSE_MS_MAX)).await;
+        None
+    };
+    let search = LeaderSearch::patient(core, deadline);
+    search.at_leader(request.location(), attempt).await.unwrap_or(Response::Retry)
 }
 
-async fn call(core: &ServerContext, leader: NodeId, request: &Request) -> Response {
-    let Some(target) = target_of(&core.shared, leader) else { return Response::Retry };
+async fn call(core: &ServerContext, target: Target, request: &Request) -> Response {
     let (kind, deadline) = (RequestKind::KeyMove.number(), Instant::now() + REQUEST_TIME_MAX);
     let call =
         core.shared.peers.call(target, ConnectionClass::Bulk, kind, request.encode(), deadline);
-    let still_leads = || matches!(core.route_to_forward(request.location()), Route::Remote { node, .. } if node == leader);
+    let still_leads = || matches!(core.route_for(Origin::AnyKey, request.location()), Route::Remote { node, .. } if node == target.node);
     match run_while(core, still_leads, call).await {
         Some(Ok(body)) => Response::decode(&body).unwrap_or_else(|| request.unanswered()),
         Some(Err(RpcError::NotSent(_) | RpcError::Refused(_))) => Response::Retry,

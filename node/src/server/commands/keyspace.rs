@@ -47,9 +47,6 @@ use crate::stats::ErrorCode;
 /// Timeout of a request to a partition. Clients time out after about the same time.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Pause before a partition without a known leader is tried again.
-const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-
 /// A request to one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum KeyspaceRequest {

@@ -2,22 +2,20 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use scatterhoard_command::{ChannelKind, Command, Glob, PubSubQuery, SessionCommand, TopicKind};
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Database, DatabaseSlot, Slot};
 use tokio::task::coop::consume_budget;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::ConnectionState;
+use crate::origin::Origin;
 use crate::pubsub::{Matcher, Name, SLICE_WORK_MAX, Scope, Version};
 use crate::server::context::{Route, ServerContext};
+use crate::server::dispatch::leader::{LEADER_TIMEOUT, LeaderSearch};
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::execute::reply_size::reply_bytes_max;
-
-/// Maximum wait for the leader of a shard channel, as for a key.
-const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// First words of the confirmations, for each kind of topic.
 const SUBSCRIBED: [&str; 3] = ["subscribe", "psubscribe", "ssubscribe"];
@@ -297,18 +295,10 @@ impl ConnectionState {
         if is_cross_slot(channels) {
             return Err(ErrorReply::CrossSlot);
         }
-        let (location, deadline) = (slot_of(first), Instant::now() + ELECTION_TIMEOUT);
-        let mut routes = self.core.partitions.routing.subscribe();
-        loop {
-            match self.core.route(location) {
-                Route::Local(_) => return Ok(()),
-                Route::Remote { node, .. } => return Err(self.core.moved(location.slot, node)),
-                Route::Electing if timeout_at(deadline, routes.changed()).await.is_ok() => {}
-                Route::Electing | Route::Down | Route::Absent => {
-                    return Err(ErrorReply::ClusterDown);
-                }
-            }
-        }
+        let location = slot_of(first);
+        let mut search =
+            LeaderSearch::new(&self.core, Origin::Cluster, Instant::now() + LEADER_TIMEOUT);
+        search.next(location).await.map(drop).map_err(|it| it.reply(&self.core, location.slot))
     }
 
     fn update_subscribed(&mut self) {

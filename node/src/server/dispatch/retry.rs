@@ -422,10 +422,7 @@ impl RetryingExecutor {
                 return OpOutcome::Refused(ErrorReply::ClusterDown);
             }
             routes.mark_unchanged();
-            let route = match self.origin {
-                Origin::Cluster => self.core.route(self.locate(slot)),
-                Origin::AnyKey | Origin::Peer => self.core.route_to_forward(self.locate(slot)),
-            };
+            let route = self.core.route_for(self.origin, self.locate(slot));
             let result = match route {
                 Route::Local(partition) => self.serve_local(&partition, slot, op, args).await,
                 Route::Remote { node, .. } => match self.origin {

@@ -19,6 +19,7 @@ use super::{ExportError, KEEP_ALIVE_INTERVAL, READER_TIMEOUT};
 use crate::partition::long_work::off_loop;
 use crate::peer::kind::RequestKind;
 use crate::server::context::{Route, ServerContext};
+use crate::server::dispatch::leader::Destination;
 
 /// Each holds a thread, until its reader times out if that has gone. Further requests are retried.
 const SERVED_PAGES_COUNT_MAX: usize = 32;
@@ -49,18 +50,19 @@ impl PageReader {
     /// `None`: the page has no leader now.
     pub(super) async fn open(
         core: &ServerContext,
+        destination: Destination,
         page: PageRequest,
     ) -> Result<Option<Self>, ExportError> {
-        match core.route_to_forward(page.start()) {
-            Route::Local(_) => Ok(Self::open_local(core, page).await),
-            Route::Remote { .. } if !core.shared.allows(Feature::Persistence) => {
+        match destination {
+            Destination::Local(_) => Ok(Self::open_local(core, page).await),
+            Destination::Remote(_) if !core.shared.allows(Feature::Persistence) => {
                 Err(ExportError::NeedsUpgrade)
             }
-            Route::Remote { node, endpoints } => {
+            Destination::Remote(target) => {
                 let request = PieceRequest { nonce: core.shared.rng.next_u64(), number: 0, page };
-                Ok(Some(Self::Remote(Target { node, addr: endpoints.peer }, request)))
+                Ok(Some(Self::Remote(target, request)))
             }
-            Route::Electing | Route::Down | Route::Absent => Ok(None),
+            Destination::Absent => Ok(None),
         }
     }
 

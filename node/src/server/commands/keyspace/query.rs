@@ -6,20 +6,20 @@
 use futures_util::stream::{self, StreamExt};
 use scatterhoard_cluster::{ConnectionClass, RpcError, Target};
 use scatterhoard_ring::{
-    ClusterMap, Database, DatabaseSlot, Endpoints, GroupId, NodeId, PartitionId, Slot, SlotRange,
+    ClusterMap, Database, DatabaseSlot, GroupId, PartitionId, Slot, SlotRange,
 };
 use tokio::time::Instant;
 
 use super::{
-    KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, RETRY_INTERVAL, TIMEOUT,
-    databases, message, partition,
+    KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, TIMEOUT, databases, message,
+    partition,
 };
 use crate::admin::readiness;
 use crate::origin::Origin;
 use crate::partition::persistence;
 use crate::peer::forward;
 use crate::peer::kind::RequestKind;
-use crate::server::context::Route;
+use crate::server::dispatch::leader::{Destination, LeaderSearch, NoLeader, RETRY_INTERVAL};
 
 /// Maximum number of partitions that are queried concurrently.
 const REQUESTS_COUNT_MAX: usize = 16;
@@ -152,41 +152,39 @@ impl KeyspaceClient {
         request: &KeyspaceRequest,
     ) -> Result<KeyspaceReply, KeyspaceError> {
         let deadline = Instant::now() + TIMEOUT;
-        let mut routes = self.core.partitions.routing.subscribe();
+        let attempt = |destination| async move {
+            let result = self.attempt(destination, range, request, deadline).await;
+            (result != Err(KeyspaceError::NotDone)).then_some(result)
+        };
         let first = DatabaseSlot { database: self.database, slot: range.first() };
-        loop {
-            routes.mark_unchanged();
-            let route = match self.origin {
-                Origin::Cluster | Origin::Peer => self.core.route(first),
-                Origin::AnyKey => self.core.route_to_forward(first),
-            };
-            let result = match (route, self.origin) {
-                (Route::Local(partition), _) => {
-                    let deadline = self.response_deadline(request, deadline);
-                    let request = request.for_partition(range, partition.slots)?;
-                    partition::execute(&self.core, &partition, &request, deadline).await
-                }
-                (Route::Remote { node, endpoints }, Origin::AnyKey) => {
-                    let deadline = self.response_deadline(request, deadline);
-                    self.query_remote(node, &endpoints, range, request, deadline).await
-                }
-                (Route::Remote { .. }, Origin::Cluster | Origin::Peer) => {
-                    Err(KeyspaceError::OtherLeader)
-                }
-                (Route::Absent, _) => {
-                    let empty = self.core.confirm_absent(self.database, deadline).await;
-                    empty
-                        .map(|it| databases::empty_reply(it, request))
-                        .ok_or(KeyspaceError::NotDone)
-                }
-                (Route::Electing, _) => Err(KeyspaceError::NotDone),
-                (Route::Down, _) => Err(KeyspaceError::Down),
-            };
-            if result != Err(KeyspaceError::NotDone) || Instant::now() >= deadline {
-                return result;
+        let search = LeaderSearch::new(&self.core, self.origin, deadline);
+        search.at_leader(first, attempt).await.map_err(|error| match error {
+            NoLeader::Elsewhere(_) => KeyspaceError::OtherLeader,
+            NoLeader::Down => KeyspaceError::Down,
+            NoLeader::Late => KeyspaceError::NotDone,
+        })?
+    }
+
+    async fn attempt(
+        &self,
+        destination: Destination,
+        range: SlotRange,
+        request: &KeyspaceRequest,
+        deadline: Instant,
+    ) -> Result<KeyspaceReply, KeyspaceError> {
+        let respond_by = self.response_deadline(request, deadline);
+        match destination {
+            Destination::Local(partition) => {
+                let request = request.for_partition(range, partition.slots)?;
+                partition::execute(&self.core, &partition, &request, respond_by).await
             }
-            let retry_at = (Instant::now() + RETRY_INTERVAL).min(deadline);
-            let _changed_or_timeout = tokio::time::timeout_at(retry_at, routes.changed()).await;
+            Destination::Remote(target) => {
+                self.query_remote(target, range, request, respond_by).await
+            }
+            Destination::Absent => {
+                let empty = self.core.confirm_absent(self.database, deadline).await;
+                empty.map(|it| databases::empty_reply(it, request)).ok_or(KeyspaceError::NotDone)
+            }
         }
     }
 
@@ -200,8 +198,7 @@ impl KeyspaceClient {
 
     async fn query_remote(
         &self,
-        node: NodeId,
-        endpoints: &Endpoints,
+        target: Target,
         range: SlotRange,
         request: &KeyspaceRequest,
         deadline: Instant,
@@ -212,7 +209,6 @@ impl KeyspaceClient {
         let slots = map.partitions.get(&id).ok_or(KeyspaceError::NotDone)?.slots;
         let request = &request.for_partition(range, slots)?;
         let body = message::encode_request(id, forward::remaining_ms(deadline), request);
-        let target = Target { node, addr: endpoints.peer };
         let call = self.core.shared.peers.call(
             target,
             ConnectionClass::Bulk,

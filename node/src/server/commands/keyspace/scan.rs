@@ -16,11 +16,11 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    KeyFilter, KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, RETRY_INTERVAL,
-    TIMEOUT, partition,
+    KeyFilter, KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, TIMEOUT, partition,
 };
 use crate::admin::readiness;
 use crate::origin::Origin;
+use crate::server::dispatch::leader::RETRY_INTERVAL;
 
 /// Maximum number of partitions that one `SCAN` examines: most of a large cluster may be empty.
 const SCANNED_PARTITIONS_MAX: usize = 64;

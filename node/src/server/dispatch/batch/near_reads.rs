@@ -79,7 +79,10 @@ impl Batch {
             self.put_reply(request, PartKind::Ready, &reply);
             return Some(Queued::Added);
         }
-        let Route::Remote { node, .. } = self.core.route_to_forward(slot) else { return None };
+        let Route::Remote { node, .. } = self.core.route_for(crate::origin::Origin::AnyKey, slot)
+        else {
+            return None;
+        };
         if !keeps_order(&mut self.forwarded, partition, node) {
             return Some(Queued::FinishFirst);
         }

@@ -56,10 +56,7 @@ impl Batch {
             self.add_remote((partition, node), command, request);
             return Queued::Added;
         }
-        let route = match self.origin {
-            Origin::Cluster | Origin::Peer => self.core.route(slot),
-            Origin::AnyKey => self.core.route_to_forward(slot),
-        };
+        let route = self.core.route_for(self.origin, slot);
         match (route, self.origin) {
             (Route::Remote { node, .. }, Origin::Cluster) => {
                 let error = self.core.moved(slot.slot, node);

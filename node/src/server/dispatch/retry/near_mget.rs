@@ -49,7 +49,9 @@ impl RetryingExecutor {
             if is_local || values[index].is_some() {
                 continue;
             }
-            if let Route::Remote { node, .. } = self.core.route_to_forward(self.locate(slot)) {
+            if let Route::Remote { node, .. } =
+                self.core.route_for(crate::origin::Origin::AnyKey, self.locate(slot))
+            {
                 indexes.push(index);
                 to_load.push(KeyToLoad { key: Bytes::copy_from_slice(key), slot, node });
             }
