@@ -14,6 +14,7 @@ mod execute;
 pub(crate) mod forward;
 #[cfg(test)]
 mod recorded;
+mod request;
 
 pub(crate) use clients::login::watch_users;
 pub(crate) use commands::pubsub::watch_shard_channels;

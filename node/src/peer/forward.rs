@@ -66,12 +66,22 @@ pub(crate) enum ResponseDeadline {
     AfterScripts(Instant),
 }
 
+/// Commands for the node that leads their keys.
+pub(crate) struct Outgoing<'a> {
+    pub(crate) node: NodeId,
+    pub(crate) database: Database,
+    pub(crate) protocol: Protocol,
+    pub(crate) senders: Senders,
+    /// The number of commands with a reply.
+    pub(crate) count: usize,
+    /// In RESP.
+    pub(crate) commands: &'a [u8],
+}
+
 /// Sends commands to the node that leads their keys. The future returns `None` for [`CONTINUED`].
 pub(crate) fn send(
     core: &Shared,
-    (node, database): (NodeId, Database),
-    (protocol, senders): (Protocol, Senders),
-    (count, requests): (usize, &[u8]),
+    Outgoing { node, database, protocol, senders, count, commands }: Outgoing<'_>,
     fence: &Fence,
     deadline: ResponseDeadline,
 ) -> impl Future<Output = Option<Replies>> + Send + use<> {
@@ -85,8 +95,7 @@ pub(crate) fn send(
     };
     let call = target_of(core, node).map(|target| {
         let (remaining_ms, fence) = (remaining_ms(deadline), Cow::Borrowed(fence));
-        let request =
-            ForwardRequest { database, protocol, remaining_ms, fence, commands: requests };
+        let request = ForwardRequest { database, protocol, remaining_ms, fence, commands };
         let kind = match senders {
             Senders::One => RequestKind::Forward,
             Senders::Several => RequestKind::ForwardCombined,

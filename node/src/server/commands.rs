@@ -54,7 +54,7 @@ use crate::invalidation::tracking::TrackingClient;
 use crate::origin::Origin;
 use crate::server::clients::{BatchStats, Client};
 use crate::server::context::ServerContext;
-use crate::server::dispatch::retry;
+use crate::server::request::RequestContext;
 use crate::stats::ErrorCode;
 use crate::users::Context;
 
@@ -334,16 +334,9 @@ impl ConnectionState {
         &self.core
     }
 
-    pub(super) fn retrying_executor(&self) -> retry::RetryingExecutor {
-        self.retrying_executor_in(self.database)
-    }
-
-    /// The same for a transaction, which may have selected another database.
-    pub(super) fn retrying_executor_in(&self, database: Database) -> retry::RetryingExecutor {
-        let port = self.client.origin;
-        retry::RetryingExecutor::new(&self.core, port.in_database(database), self.protocol)
-            .with_port(port)
-            .with_database(database)
+    /// The context of a command without options.
+    pub(super) fn context(&self) -> RequestContext {
+        RequestContext::new(self.client.origin, self.database, self.protocol)
     }
 
     /// Returns true if this command has to wait for the end of `CLIENT PAUSE`, or for a flush that confirms

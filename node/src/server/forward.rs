@@ -8,7 +8,7 @@
 
 pub(super) mod combined;
 pub(super) mod continued;
-pub(crate) mod no_touch;
+pub(crate) mod options;
 mod receipts;
 pub(crate) mod tracked;
 
@@ -22,15 +22,16 @@ use scatterhoard_ring::{Database, NodeId, PartitionId};
 use scatterhoard_store::RequestId;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use self::options::SentOptions;
 pub(crate) use self::receipts::serve_receipts;
 use self::receipts::{Answer, Certainty};
 use crate::clock::WallClock as _;
 use crate::outcome::Outcome;
 use crate::peer::forward::{
-    self, Fence, LeaderTerm, Replies, ResponseDeadline, Senders, all_with, version_1,
+    self, Fence, LeaderTerm, Outgoing, Replies, ResponseDeadline, Senders, all_with, version_1,
 };
 use crate::server::context::ServerContext;
-use crate::server::dispatch::batch::Effect;
+use crate::server::request::Effect;
 
 /// A request that takes longer starts to watch for a new leader. Also the maximum pause between two requests for
 /// receipts.
@@ -45,6 +46,24 @@ pub(super) struct Pipeline {
     /// True if the node evaluates some of them, which may take long.
     pub(super) has_atomic: bool,
     pub(super) senders: Senders,
+    database: Database,
+    protocol: Protocol,
+    options: SentOptions,
+}
+
+impl Pipeline {
+    pub(super) fn new(node: NodeId, database: Database, protocol: Protocol) -> Self {
+        Self {
+            node,
+            requests: Vec::with_capacity(256),
+            commands: Vec::new(),
+            has_atomic: false,
+            senders: Senders::Several,
+            database,
+            protocol,
+            options: SentOptions::default(),
+        }
+    }
 }
 
 /// Sends a pipeline at once. The caller retries the commands that are `NotDone` or `NotCommitted`, in order. No read is
@@ -53,24 +72,19 @@ pub(super) struct Pipeline {
 /// Dropping the future cancels the commands that are still queued at the leader, if it gets the message in time.
 pub(super) fn send(
     core: &Arc<ServerContext>,
-    (database, protocol): (Database, Protocol),
-    Pipeline { node, requests, commands, has_atomic, senders }: Pipeline,
+    pipeline: Pipeline,
     deadline: Instant,
 ) -> impl Future<Output = Replies> + Send + use<> {
+    let Pipeline { node, requests, commands, has_atomic, senders, database, protocol, .. } =
+        pipeline;
     let count = commands.len();
     let sent = fence_for(core, &commands).map(|fence| {
         let respond_by = match has_atomic {
             true => ResponseDeadline::AfterScripts(deadline),
             false => ResponseDeadline::At(deadline),
         };
-        let response = forward::send(
-            &core.shared,
-            (node, database),
-            (protocol, senders),
-            (count, &requests),
-            &fence,
-            respond_by,
-        );
+        let outgoing = Outgoing { node, database, protocol, senders, count, commands: &requests };
+        let response = forward::send(&core.shared, outgoing, &fence, respond_by);
         (
             Request { core: Arc::clone(core), protocol, fence, commands, awaited_node: Some(node) },
             response,

@@ -19,8 +19,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_command::{BlockTimeout, Command, UnblockMode, encode_error};
-use scatterhoard_resp::{Args, Encoder, Protocol};
-use scatterhoard_ring::{Database, DatabaseSlot, Epoch};
+use scatterhoard_resp::{Args, Encoder};
+use scatterhoard_ring::{DatabaseSlot, Epoch};
 use scatterhoard_store::{
     Awaited, MultiKeyRead, MultiKeyWrite, Read, StreamCursor, StreamId, Write,
 };
@@ -29,7 +29,6 @@ use tokio::time::Instant;
 
 pub(crate) use self::ticket::handle_message;
 use self::ticket::{Leader, Ticket};
-use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::partition::wait_queue::{RENEWAL_INTERVAL, Stage, Turn};
@@ -37,6 +36,7 @@ use crate::server::clients::{Client, Signal};
 use crate::server::context::{Route, ServerContext};
 use crate::server::dispatch::plan::{Plan, plan};
 use crate::server::dispatch::retry::RetryingExecutor;
+use crate::server::request::RequestContext;
 use crate::users::Context;
 
 /// A client keeps waiting for this time while it finds no leader. Then it gets `CLUSTERDOWN`, and can try another node.
@@ -89,11 +89,7 @@ fn awaited_keys(command: &Command<'_>) -> Vec<(Arc<[u8]>, Awaited)> {
 pub(crate) struct Blocking<'a> {
     pub(crate) core: Arc<ServerContext>,
     pub(crate) client: Arc<Client>,
-    pub(crate) origin: Origin,
-    pub(crate) protocol: Protocol,
-    /// The selected database.
-    pub(crate) database: Database,
-    pub(crate) requester: Requester,
+    pub(crate) context: RequestContext,
     pub(crate) args: Args<'a>,
     pub(crate) command: Command<'a>,
     pub(crate) timeout: BlockTimeout,
@@ -206,7 +202,7 @@ impl Blocking<'_> {
 
     /// `None`: the keys are in several slots of the sharded database.
     fn location(&self) -> Option<DatabaseSlot> {
-        let database = self.core.partitions.routing.load().database(self.origin, self.database);
+        let database = self.context.database(&self.core.partitions.routing.load());
         match plan(&self.command, database)? {
             Plan::Direct(slot) | Plan::Evaluated(slot) => Some(DatabaseSlot { database, slot }),
             Plan::EvaluatedAnywhere | Plan::CrossSlot => None,
@@ -214,11 +210,11 @@ impl Blocking<'_> {
     }
 
     fn route(&self, location: DatabaseSlot) -> Route {
-        self.core.route_for(self.origin, location)
+        self.core.route_for(self.context.origin, location)
     }
 
     fn is_redirected(&self, route: &Route) -> bool {
-        self.origin == Origin::Cluster && matches!(route, Route::Remote { .. })
+        self.context.origin == Origin::Cluster && matches!(route, Route::Remote { .. })
     }
 
     fn epoch(&self) -> Option<Epoch> {
@@ -260,11 +256,10 @@ impl Blocking<'_> {
     /// Executes the command with these arguments, which differ at most in the timeout.
     async fn execute(&self, args: Args<'_>) -> (Outcome, Vec<u8>) {
         self.core.clients.wait_until_unpaused(&self.command).await;
-        let executor = RetryingExecutor::new(&self.core, self.origin, self.protocol);
-        let executor = executor.with_database(self.database).with_requester(self.requester);
+        let executor = RetryingExecutor::new(&self.core, self.context.clone());
         let mut reply = Vec::new();
         if let Err(error) = self.client.authorize_again(&self.core, args, Context::TopLevel) {
-            encode_error(&mut Encoder::new(&mut reply, self.protocol), &error);
+            encode_error(&mut Encoder::new(&mut reply, self.context.protocol), &error);
             return (Outcome::Done(ReplyKind::Error(ErrorKind::Other)), reply);
         }
         (executor.serve_command(args, self.command.clone(), &mut reply).await, reply)
@@ -272,7 +267,7 @@ impl Blocking<'_> {
 
     fn end_reply(&self, mode: UnblockMode) -> Vec<u8> {
         let mut reply = Vec::new();
-        let mut out = Encoder::new(&mut reply, self.protocol);
+        let mut out = Encoder::new(&mut reply, self.context.protocol);
         match mode {
             UnblockMode::Timeout => out.null_array(),
             UnblockMode::Error => out.error("UNBLOCKED", "client unblocked via CLIENT UNBLOCK"),

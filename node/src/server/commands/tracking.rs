@@ -101,7 +101,7 @@ impl ConnectionState {
             self.client.outbox.release_redirected();
             self.client.outbox.hold_redirected();
         }
-        self.retrying_executor().with_requester(requester)
+        RetryingExecutor::new(&self.core, self.context().with_requester(requester))
     }
 
     /// A command was not executed. As in Redis, it still uses up `CLIENT CACHING`, unless it is `CLIENT` itself.

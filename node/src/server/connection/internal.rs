@@ -6,6 +6,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use scatterhoard_command::Command;
 use scatterhoard_resp::{Args, Protocol, ReplyLimits, Value};
+use scatterhoard_ring::Database;
 
 use crate::admin::context::{CommandExecutor, CommandFailure, DatabaseChoice};
 use crate::clock::WallClock as _;
@@ -14,6 +15,7 @@ use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::server::commands::keyspace;
 use crate::server::context::ServerContext;
 use crate::server::dispatch::retry::RetryingExecutor;
+use crate::server::request::RequestContext;
 
 /// Executes the commands of the HTTP interface.
 pub(crate) struct InternalExecutor(pub(crate) Arc<ServerContext>);
@@ -33,11 +35,12 @@ impl CommandExecutor for InternalExecutor {
             if let Ok(command) = &command {
                 self.0.clients.wait_until_unpaused(command).await;
             }
-            let executor = RetryingExecutor::new(&self.0, Origin::AnyKey, protocol);
-            let executor = match database {
-                DatabaseChoice::Selected(selected) => executor.with_database(selected),
-                DatabaseChoice::Sharded => executor.with_sharded_database(),
+            let any_key = RequestContext::new(Origin::AnyKey, Database::ZERO, protocol);
+            let context = match database {
+                DatabaseChoice::Selected(selected) => any_key.with_database(selected),
+                DatabaseChoice::Sharded => RequestContext { port: Origin::Cluster, ..any_key },
             };
+            let executor = RetryingExecutor::new(&self.0, context);
             let kind = match command {
                 Ok(Command::Keyspace(command)) => {
                     keyspace::serve_admin(&self.0, database, &command, protocol, &mut reply).await

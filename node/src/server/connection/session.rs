@@ -29,6 +29,7 @@ use crate::server::commands::wait;
 use crate::server::commands::{ConnectionState, NextAction};
 use crate::server::context::ServerContext;
 use crate::server::dispatch::batch::{Batch, BatchRequest, Queued};
+use crate::server::dispatch::retry::RetryingExecutor;
 
 /// Bytes read at once. Pipelines of small commands fill it; larger values grow the buffer in steps.
 const READ_BYTES: usize = 16 * 1024;
@@ -50,9 +51,10 @@ pub(crate) async fn serve(
     user: Option<Vec<u8>>,
 ) {
     let origin = client.origin;
+    let control = ConnectionState::new(Arc::clone(&core), Arc::clone(&client), origin);
     let mut session = Session {
-        control: ConnectionState::new(Arc::clone(&core), Arc::clone(&client), origin),
-        batch: Batch::new(&core, origin),
+        batch: Batch::new(&core, control.context()),
+        control,
         out: Vec::new(),
         share: BudgetShare::new(&core.clients.buffers),
         input_bytes: 0,
@@ -295,7 +297,7 @@ impl Session {
         if let Some(timeout) = spec.block_timeout(args) {
             return Box::pin(self.serve_blocking((args, command), timeout, buffer)).await;
         }
-        self.batch.set_requester(self.control.requester(&command));
+        self.batch.context.requester = self.control.requester(&command);
         if let Command::Atomic(atomic) = &command {
             Box::pin(self.serve_atomic((args, atomic), range, buffer)).await;
             return NextAction::Continue;
@@ -336,6 +338,11 @@ impl Session {
         matches!(self.batch.add(request, range), Queued::Added)
     }
 
+    fn executor(&self) -> RetryingExecutor {
+        let context = self.control.context().with_requester(self.batch.context.requester);
+        RetryingExecutor::new(self.control.core(), context)
+    }
+
     fn begin_batch(&mut self) {
         self.batch.select(self.control.database());
         self.batch.begin(self.control.protocol());
@@ -359,7 +366,7 @@ impl Session {
             // It has waited for the earlier commands.
             _ if self.put_denial(args) => NextAction::Continue,
             Command::Lease(LeaseCommand::Wait { key, timeout_ms }) => {
-                let requester = self.batch.requester();
+                let requester = self.batch.context.requester;
                 let waits = wait::Wait { key, timeout: Duration::from_millis(timeout_ms) };
                 let executor = || self.control.lookup_executor(requester);
                 self.control.client().set_blocked(true);
@@ -377,8 +384,7 @@ impl Session {
             | Command::Lease(_)
             | Command::Atomic(_)
             | Command::Database(_) => {
-                let executor =
-                    self.control.retrying_executor().with_requester(self.batch.requester());
+                let executor = self.executor();
                 if let Command::Database(command) = command {
                     Box::pin(executor.serve_database(args, command, &mut self.out)).await;
                 } else {

@@ -13,7 +13,6 @@ mod remote;
 mod results;
 mod writes;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -36,20 +35,19 @@ pub(crate) use self::remote::guard_writes;
 use self::writes::{Content, PartitionWrites};
 use super::plan::{Plan, plan, plan_atomic};
 use crate::clock::WallClock as _;
-use crate::invalidation::tracking::relay::Marker;
-use crate::invalidation::tracking::{Requester, TrackingId};
+use crate::invalidation::tracking::TrackingId;
 use crate::invalidation::write_guard::WriteGuard;
 use crate::origin::Origin;
 use crate::outcome::ReplyKind;
 use crate::partition::Partition;
 use crate::partition::routing_table::RoutingTable;
-use crate::peer::forward::{Fence, Senders};
 use crate::server::context::ServerContext;
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::execute::job_request::JobRequest;
 use crate::server::execute::local_read::{LocalRead, NotServed, Room, View};
 use crate::server::execute::reply_size::reply_bytes_max;
 use crate::server::forward::{Pipeline, combined};
+use crate::server::request::{Effect, RequestContext};
 
 /// A batch is finished early at this size of its replies, so that a pipeline of large reads cannot keep all
 /// of them in memory.
@@ -120,40 +118,17 @@ impl PartKind {
     }
 }
 
-/// Possible effect of a forwarded command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
-    Reads,
-    Writes,
-}
-
-impl Effect {
-    pub(crate) fn of(command: &Command<'_>) -> Self {
-        match command {
-            Command::Read(_) => Self::Reads,
-            Command::Atomic(atomic) if atomic.is_read_only() => Self::Reads,
-            _ => Self::Writes,
-        }
-    }
-}
-
 /// A batch of pipelined commands.
 pub(crate) struct Batch {
     core: Arc<ServerContext>,
     routes: Arc<RoutingTable>,
     /// The same table. A command borrows it, because a clone would cost two atomic operations.
     spare_routes: Option<Arc<RoutingTable>>,
-    origin: Origin,
-    /// The port of the client, which determines its database 0.
-    port: Origin,
-    selected: Database,
+    pub(crate) context: RequestContext,
     /// The database that all commands of the batch use: the selected one, resolved for the port.
     database: Database,
-    protocol: Protocol,
     now: Instant,
     wall: UnixMillis,
-    /// Tracking and near-cache options of the next command.
-    requester: Requester,
     /// The next command, if it is counted on this node.
     spec: Option<&'static CommandSpec>,
     /// The client, if it tracks keys that are read in this batch.
@@ -165,8 +140,6 @@ pub(crate) struct Batch {
     leases: Vec<(Arc<Partition>, LeaderLease)>,
     writes: Vec<PartitionWrites>,
     remotes: Vec<Pipeline>,
-    /// The last tracking marker in the pipeline for each node.
-    markers: BTreeMap<NodeId, Marker>,
     /// Partitions with a postponed command. Later commands for them have to follow it.
     postponed: Vec<PartitionId>,
     /// Partitions with a forwarded command. Later commands for them have to go to the same node.
@@ -187,11 +160,6 @@ pub(crate) struct Batch {
     holds: BatchHolds,
     /// Calls of [`Self::add`] for the current command. The second one must not fail.
     attempts_count: u32,
-    /// The deadline of the node that sent the commands, if it was a node.
-    deadline: Option<Instant>,
-    /// The fence of its request.
-    fence: Option<Arc<Fence>>,
-    senders: Senders,
     /// True if the last replies from other nodes were too long to be combined with those for other clients.
     has_long_replies: bool,
     /// Number of commands in earlier batches.
@@ -201,19 +169,15 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    pub(crate) fn new(core: &Arc<ServerContext>, origin: Origin) -> Self {
+    pub(crate) fn new(core: &Arc<ServerContext>, context: RequestContext) -> Self {
         Self {
             core: Arc::clone(core),
             routes: core.partitions.routing.load(),
             spare_routes: None,
-            origin,
-            port: origin,
-            selected: Database::ZERO,
+            context,
             database: Database::ZERO,
-            protocol: Protocol::Resp2,
             now: Instant::now(),
             wall: core.shared.wall.now(),
-            requester: Requester::default(),
             spec: None,
             reader: None,
             ready: Vec::new(),
@@ -222,7 +186,6 @@ impl Batch {
             leases: Vec::new(),
             writes: Vec::new(),
             remotes: Vec::new(),
-            markers: BTreeMap::new(),
             postponed: Vec::new(),
             forwarded: Vec::new(),
             forwarded_writes: Vec::new(),
@@ -235,9 +198,6 @@ impl Batch {
             prefault_bytes: 0,
             holds: BatchHolds::default(),
             attempts_count: 0,
-            deadline: None,
-            fence: None,
-            senders: Senders::One,
             has_long_replies: false,
             finished_count: 0,
             timer: None,
@@ -246,20 +206,13 @@ impl Batch {
 
     /// Selects the database from the next [`Self::begin`] on. Initially, it is database 0.
     pub(crate) fn select(&mut self, database: Database) {
-        self.selected = database;
-        self.origin = self.port.in_database(database);
+        self.context.selected = database;
+        self.context.origin = self.context.port.in_database(database);
     }
 
     /// The database that a client of this port uses after it has selected this one.
     pub(crate) fn resolve(&self, selected: Database) -> Database {
-        self.routes.database(self.port, selected)
-    }
-
-    /// Marks all commands as those of one request of a peer. Commands that still wait at its deadline are cancelled,
-    /// even if the timeout of this node is later.
-    pub(crate) fn set_forwarded(&mut self, (fence, senders): (Fence, Senders), deadline: Instant) {
-        (self.fence, self.senders, self.deadline) =
-            (Some(Arc::new(fence)), senders, Some(deadline));
+        self.routes.database(self.context.port, selected)
     }
 
     /// The position of a part of this batch in the request of a peer.
@@ -277,26 +230,16 @@ impl Batch {
         debug_assert!(self.parts.is_empty(), "the previous batch must be finished");
         self.core.partitions.routing.refresh(&mut self.routes);
         self.spare_routes.take_if(|spare| !Arc::ptr_eq(spare, &self.routes));
-        self.database = self.resolve(self.selected);
-        self.protocol = protocol;
+        self.database = self.resolve(self.context.selected);
+        self.context.protocol = protocol;
         self.now = now;
         self.wall = self.core.shared.wall.time_at(self.now);
         self.holds.begin_batch();
     }
 
-    /// Sets the tracking and near-cache options of the next commands. Initially, nothing is tracked.
-    pub(crate) fn set_requester(&mut self, requester: Requester) {
-        self.requester = requester;
-    }
-
     /// Sets the command for which an error reply to the next request is counted.
     pub(crate) fn set_spec(&mut self, spec: &'static CommandSpec) {
         self.spec = Some(spec);
-    }
-
-    /// Tracking and near-cache options of the next command.
-    pub(crate) fn requester(&self) -> Requester {
-        self.requester
     }
 
     /// The wall time for parsing absolute deadlines. Only range checks depend on it.
@@ -348,7 +291,7 @@ impl Batch {
         let (slot, direct) = match plan {
             Some(Plan::Direct(slot)) => (slot, command),
             Some(Plan::Evaluated(slot)) => (slot, None),
-            Some(Plan::CrossSlot) if self.origin != Origin::AnyKey => {
+            Some(Plan::CrossSlot) if self.context.origin != Origin::AnyKey => {
                 self.put_rejection(position, &ErrorReply::CrossSlot);
                 return Queued::Added;
             }
@@ -358,7 +301,7 @@ impl Batch {
         if self.request_prefault(position.len()) {
             return Queued::FinishFirst;
         }
-        self.reader = self.reader.or(self.requester.reader);
+        self.reader = self.reader.or(self.context.requester.reader);
         let location = DatabaseSlot { database: self.database, slot };
         let Some(partition) = routes.led_partition_of(location) else {
             if let Some(Command::Write(write)) = command
@@ -384,12 +327,12 @@ impl Batch {
             return Queued::Added;
         }
         let is_held = partition.may_have_waiters() && self.request_hold(partition, request);
-        match self.senders {
-            Senders::One if is_held => return Queued::FinishFirst,
-            Senders::Several if is_held || waits_for_job(partition, direct) => {
+        match self.context.is_combined() {
+            false if is_held => return Queued::FinishFirst,
+            true if is_held || waits_for_job(partition, direct) => {
                 return self.decline(partition.id, direct, position);
             }
-            Senders::One | Senders::Several => {}
+            _ => {}
         }
         // A session has either steps or a job in the queue of a partition, because a job may overtake steps.
         let earlier = self.writes.iter().find(|writes| writes.partition.id == partition.id);
@@ -417,20 +360,20 @@ impl Batch {
         encode: impl FnOnce(&mut Encoder<'_>),
     ) {
         let start = self.ready.len();
-        encode(&mut Encoder::new(&mut self.ready, self.protocol));
+        encode(&mut Encoder::new(&mut self.ready, self.context.protocol));
         self.push_ready(request, PartKind::Ready, ReplyKind::of_encoded(&self.ready[start..]));
     }
 
     /// Adds a reply of the store.
     #[inline]
     fn put_reply(&mut self, request: Range<usize>, kind: PartKind, reply: &Reply<'_>) {
-        encode_reply(&mut Encoder::new(&mut self.ready, self.protocol), reply);
+        encode_reply(&mut Encoder::new(&mut self.ready, self.context.protocol), reply);
         self.push_ready(request, kind, ReplyKind::of(reply));
     }
 
     /// Adds the error reply to a command that is not executed.
     pub(crate) fn put_rejection(&mut self, request: Range<usize>, error: &ErrorReply) {
-        put_error_reply(&mut Encoder::new(&mut self.ready, self.protocol), error);
+        put_error_reply(&mut Encoder::new(&mut self.ready, self.context.protocol), error);
         self.push_ready(request, PartKind::Ready, error.kind());
     }
 
@@ -504,16 +447,16 @@ impl Batch {
         // The key is tracked before the earlier writes of the batch are applied, and such a write ends the
         // tracking. With NOLOOP, the client would not be notified of its own write, and would never get
         // another invalidation for the key.
-        if has_earlier_write && self.requester.writer.is_some() {
+        if has_earlier_write && self.context.requester.writer.is_some() {
             return Queued::FinishFirst;
         }
         let has_reply = !has_earlier_write && {
             let store = partition.store.lock();
             let lookup = || store.lookup(slot, load.key(), time).reply(load.mode()).is_some();
-            store.untouched_if(self.requester.no_touch, lookup)
+            store.untouched_if(self.context.requester.no_touch, lookup)
         };
         let write = load.write(LeaseToken(self.core.shared.rng.next_u64())).filter(|_| !has_reply);
-        if let (Some(reader), Some(_)) = (self.requester.reader, &write) {
+        if let (Some(reader), Some(_)) = (self.context.requester.reader, &write) {
             register_lease(&self.core, partition, reader, (slot, &load.read()));
         }
         match write {
@@ -543,27 +486,32 @@ impl Batch {
             return Queued::Added;
         };
         let time = partition.time(self.now);
-        let local =
-            LocalRead { core: &self.core, partition, slot, read, reader: self.requester.reader };
+        let local = LocalRead {
+            core: &self.core,
+            partition,
+            slot,
+            read,
+            reader: self.context.requester.reader,
+        };
         let room_for = |bytes| match bytes {
-            _ if bytes > reply_bytes_max(&self.core, self.origin) => Room::Exceeded,
-            combined::REPLY_BYTES_MAX.. if self.senders == Senders::Several => Room::Later,
+            _ if bytes > reply_bytes_max(&self.core, self.context.origin) => Room::Exceeded,
+            combined::REPLY_BYTES_MAX.. if self.context.is_combined() => Room::Later,
             PREFAULT_BYTES_MIN.. if self.attempts_count == 1 => {
                 self.prefault_bytes = bytes;
                 Room::Later
             }
             _ => Room::Enough,
         };
-        match store.untouched_if(self.requester.no_touch, || {
+        match store.untouched_if(self.context.requester.no_touch, || {
             local.execute(View::Store(&store, time), room_for)
         }) {
             Ok(reply) => self.put_reply(request, kind, &reply),
             Err(NotServed::TooBig) => {
                 let error = ErrorReply::ReplyTooBig;
-                put_error_reply(&mut Encoder::new(&mut self.ready, self.protocol), &error);
+                put_error_reply(&mut Encoder::new(&mut self.ready, self.context.protocol), &error);
                 self.push_ready(request, kind, error.kind());
             }
-            Err(NotServed::Later | NotServed::TooLong) if self.senders == Senders::Several => {
+            Err(NotServed::Later | NotServed::TooLong) if self.context.is_combined() => {
                 self.push(request, PartKind::Slow);
                 return Queued::Added;
             }

@@ -10,23 +10,23 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use scatterhoard_cluster::Responder;
 use scatterhoard_command::Command;
-use scatterhoard_resp::{Args, Decoded, Decoder, Limits, Protocol};
+use scatterhoard_resp::{Decoded, Decoder, Limits, Protocol};
 use scatterhoard_ring::{Feature, NodeId};
 use scatterhoard_wire::field::Field;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
-use super::batch::{Batch, BatchRequest, Effect, Queued};
-use crate::invalidation::tracking::{Requester, relay};
+use super::batch::{Batch, BatchRequest, Queued};
+use crate::invalidation::tracking::relay;
 use crate::origin::Origin;
 use crate::outcome::Outcome;
 use crate::peer::forward::message::{CancelRequest, ForwardRequest, ForwardResponse, OutcomeForm};
 use crate::peer::forward::{REPLIES_BYTES_MAX, Senders, deadline_after};
 use crate::server::context::ServerContext;
 use crate::server::execute::job_request::JobRequest;
-use crate::server::execute::script_user::ScriptUser;
-use crate::server::forward::no_touch;
-use crate::server::forward::{continued, tracked};
+use crate::server::forward::continued;
+use crate::server::forward::options::{self, ReceivedOptions};
+use crate::server::request::{Effect, Forwarder, RequestContext};
 
 /// The requests in progress, by their sender and nonce. Removing one cancels it.
 #[derive(Default)]
@@ -58,9 +58,10 @@ pub(crate) fn start(
     core.forwarded.0.lock().insert(key, registration);
     let (core, deadline) = (Arc::clone(core), deadline_after(remaining_ms));
     core.shared.tasks.clone().spawn(async move {
-        let mut batch = Batch::new(&core, Origin::Peer);
-        batch.set_forwarded((fence, senders), deadline);
-        batch.select(database);
+        let peer = Some(Arc::new(Forwarder { fence, senders, deadline }));
+        let context =
+            RequestContext { peer, ..RequestContext::new(Origin::Peer, database, protocol) };
+        let batch = Batch::new(&core, context);
         let execution = execute(&core, (sender, batch), (protocol, deadline), &body);
         // Between the deadline of the commands and that of the sender.
         let respond_by = deadline + Duration::from_millis((remaining_ms / 16).into());
@@ -111,7 +112,8 @@ async fn execute(
 ) -> Vec<Bytes> {
     let mut decoder = decoder(core);
     let mut replies = ForwardedReplies::new(core);
-    let (mut at, mut prefetched, mut user, mut has_writes) = (0, 0, None, false);
+    let mut options = ReceivedOptions { sender, user: None };
+    let (mut at, mut prefetched, mut has_writes) = (0, 0, false);
     batch.begin(protocol);
     while let Ok(Decoded::Request(request)) = decoder.decode(&body[at..]) {
         let range = at..at + request.bytes_consumed();
@@ -121,17 +123,16 @@ async fn execute(
         at = range.end;
         let args = request.args();
         let parsed = scatterhoard_command::parse(args, batch.wall());
-        if apply_marker(core, (sender, &mut batch), args, parsed.as_ref().ok()) {
-            continue;
-        }
-        let Ok(command) = parsed else {
-            user = Box::pin(ScriptUser::decode(core, args, deadline)).await;
-            if user.is_some() { continue } else { break }
+        let Some(command) = parsed.ok().filter(|it| !options::is_marker(it)) else {
+            match Box::pin(options.apply(core, &mut batch.context, args)).await {
+                Some(()) => continue,
+                None => break,
+            }
         };
         has_writes |= Effect::of(&command) == Effect::Writes;
         let atomic = match &command {
             Command::Atomic(atomic) => {
-                match JobRequest::of_atomic(core, (args, atomic), user.take()).await {
+                match JobRequest::of_atomic(core, (args, atomic), options.user.take()).await {
                     Ok(request) => Some(request),
                     Err(error) => {
                         batch.put_rejection(range, &error);
@@ -166,24 +167,6 @@ async fn execute(
         wait.await;
     }
     replies.response.into_parts()
-}
-
-/// Returns true if a request only sets options of the next commands.
-fn apply_marker(
-    core: &ServerContext,
-    (sender, batch): (NodeId, &mut Batch),
-    args: Args<'_>,
-    command: Option<&Command<'_>>,
-) -> bool {
-    let requester = match command {
-        Some(command) => {
-            no_touch::is_marker(command).then(|| Requester { no_touch: true, ..batch.requester() })
-        }
-        None => tracked::marker_of(args).map(|marker| {
-            relay::requester_for(&core.invalidation, (sender, marker), batch.requester())
-        }),
-    };
-    requester.inspect(|&requester| batch.set_requester(requester)).is_some()
 }
 
 /// A decoder without a limit for requests: the size of their message was limited already.

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_command::{AtomicCommand, Command};
-use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
+use scatterhoard_resp::{Args, Decoded, Encoder, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, Slot};
 use scatterhoard_store::{LeaseToken, Lookup, LookupMode, Read, Write};
 use tokio::time::Instant;
@@ -28,13 +28,12 @@ use super::batch::{BatchRequest, guard_writes, register_lease};
 use super::plan::{Plan, plan, plan_atomic};
 use crate::clock::WallClock as _;
 use crate::control::metadata;
-use crate::invalidation::tracking::Requester;
 use crate::invalidation::write_guard::WriteGuard;
 use crate::origin::Origin;
 use crate::outcome::{Outcome, ReplyKind};
 use crate::partition::admission::AdmittedSteps;
 use crate::partition::{ForwardedWrites, Partition, Source, WriteError};
-use crate::peer::forward::{self, Fence, REPLIES_BYTES_MAX, Senders};
+use crate::peer::forward::{self, REPLIES_BYTES_MAX, Senders};
 use crate::server::buffer::BudgetShare;
 use crate::server::context::Route;
 use crate::server::context::ServerContext;
@@ -44,6 +43,7 @@ use crate::server::execute::long_replies;
 use crate::server::execute::order::Order;
 use crate::server::execute::reply_size::{reply_bytes, reply_bytes_max};
 use crate::server::forward::{self as forwarding, Pipeline};
+use crate::server::request::{RequestContext, decoder};
 
 /// A longer reply to `HOARD.WAIT` contains a value, and is not decoded.
 const WAIT_REPLY_BYTES_MAX: usize = 64;
@@ -57,19 +57,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// Serves commands one by one, with a shared deadline.
 pub(crate) struct RetryingExecutor {
     core: Arc<ServerContext>,
-    origin: Origin,
-    /// The port of the client, which determines its database 0.
-    port: Origin,
-    selected: Database,
-    /// True if the sharded database is used, whichever database 0 the port has.
-    uses_sharded: bool,
-    protocol: Protocol,
-    requester: Requester,
+    context: RequestContext,
     deadlines: Mutex<Deadlines>,
-    /// The deadline of the node that sent the commands, if it was a node.
-    deadline: Option<Instant>,
-    /// The fence of its request, and the position of the current command in it.
-    forwarded: Option<(Arc<Fence>, u32)>,
+    /// The position of the current command in the request of a peer.
+    pub(crate) position: u32,
     /// Size of the replies so far, which are all kept in memory.
     held_bytes: AtomicUsize,
     /// The largest of them that exceeds the limit alone, as that of a long command may. Later commands are still served.
@@ -104,17 +95,8 @@ impl Deadlines {
     }
 }
 
-/// A decoder for requests that were decoded before.
-pub(crate) fn decoder() -> Decoder {
-    Decoder::new(Limits {
-        bulk_bytes_max: usize::MAX,
-        request_bytes_max: usize::MAX,
-        ..Limits::DEFAULT
-    })
-}
-
 impl RetryingExecutor {
-    pub(crate) fn new(core: &Arc<ServerContext>, origin: Origin, protocol: Protocol) -> Self {
+    pub(crate) fn new(core: &Arc<ServerContext>, context: RequestContext) -> Self {
         // A node that has just started may not have a cluster yet.
         let entering = core
             .shared
@@ -125,15 +107,9 @@ impl RetryingExecutor {
         let timeout = LEADER_TIMEOUT + entering.unwrap_or_default();
         Self {
             core: Arc::clone(core),
-            origin,
-            port: origin,
-            selected: Database::ZERO,
-            uses_sharded: false,
-            protocol,
-            requester: Requester::default(),
+            context,
             deadlines: Mutex::new(Deadlines::from_now(core, timeout)),
-            deadline: None,
-            forwarded: None,
+            position: 0,
             held_bytes: AtomicUsize::new(0),
             long_reply_bytes: AtomicUsize::new(0),
             share: Mutex::new(BudgetShare::new(&core.clients.buffers)),
@@ -143,51 +119,17 @@ impl RetryingExecutor {
         }
     }
 
-    /// Sets the tracking and near-cache options.
-    pub(crate) fn with_requester(self, requester: Requester) -> Self {
-        Self { requester, ..self }
-    }
-
-    /// Selects a database other than 0.
-    pub(crate) fn with_database(self, database: Database) -> Self {
-        Self { selected: database, ..self }
-    }
-
-    /// For a client that `SELECT` has given another origin than its port.
-    pub(crate) fn with_port(self, port: Origin) -> Self {
-        Self { port, ..self }
-    }
-
-    /// Selects the database of the cluster port.
-    pub(crate) fn with_sharded_database(self) -> Self {
-        Self { uses_sharded: true, ..self }
-    }
-
     /// The database that all commands use.
     fn database(&self) -> Database {
-        if self.uses_sharded {
-            return Database::ZERO;
-        }
-        self.core.partitions.routing.load().database(self.port, self.selected)
+        self.core.partitions.routing.load().database(self.context.port, self.context.selected)
     }
 
     pub(crate) fn locate(&self, slot: Slot) -> DatabaseSlot {
         DatabaseSlot { database: self.database(), slot }
     }
 
-    /// Sets the deadline, if there is one. Nothing waits longer.
-    pub(crate) fn with_deadline(self, deadline: Option<Instant>) -> Self {
-        Self { deadline, ..self }
-    }
-
-    /// Marks the next command as the one at this position in the request of a peer.
-    pub(crate) fn set_forwarded(&mut self, fence: &Arc<Fence>, position: u32) {
-        self.forwarded = Some((Arc::clone(fence), position));
-    }
-
     fn forwarded_write(&self, partition: &Partition) -> Option<ForwardedWrites> {
-        let (fence, position) = self.forwarded.as_ref()?;
-        Some(partition.forwarded_writes(fence, vec![*position]))
+        Some(partition.forwarded_writes(&self.context.peer.as_ref()?.fence, vec![self.position]))
     }
 
     /// Gives the next commands their full time, after one was served. A pipeline of scripts may take long.
@@ -208,13 +150,15 @@ impl RetryingExecutor {
     /// Deadline of a write that is submitted now.
     fn write_deadline(&self) -> Instant {
         let write_by = Instant::now() + self.core.shared.config.write_timeout;
-        self.deadline.map_or(write_by, |deadline| deadline.min(write_by))
+        self.context.deadline().map_or(write_by, |deadline| deadline.min(write_by))
     }
 
     /// Adds to the size of the replies in memory.
     pub(crate) fn add_held_bytes(&self, bytes: usize) {
         self.held_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if self.origin != Origin::Peer && bytes > reply_bytes_max(&self.core, self.origin) {
+        if self.context.origin != Origin::Peer
+            && bytes > reply_bytes_max(&self.core, self.context.origin)
+        {
             self.long_reply_bytes.fetch_max(bytes, Ordering::Relaxed);
         }
     }
@@ -224,7 +168,7 @@ impl RetryingExecutor {
     fn has_room(&self, more: usize) -> bool {
         let held_bytes = self.held_bytes.load(Ordering::Relaxed).saturating_add(more);
         held_bytes
-            <= reply_bytes_max(&self.core, self.origin)
+            <= reply_bytes_max(&self.core, self.context.origin)
                 + self.long_reply_bytes.load(Ordering::Relaxed)
             && self.share.lock().resize(held_bytes).is_ok()
     }
@@ -300,7 +244,7 @@ impl RetryingExecutor {
         args: Option<Args<'_>>,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        let served = match (plan, self.origin) {
+        let served = match (plan, self.context.origin) {
             (Plan::Direct(slot) | Plan::Evaluated(slot), Origin::Peer) => {
                 return self.serve_peer(slot, (&op, args), out).await;
             }
@@ -320,7 +264,7 @@ impl RetryingExecutor {
     /// On the any-key port, waits for the first cluster map, which determines database 0. Returns false after the
     /// timeout.
     async fn wait_for_map(&self) -> bool {
-        if self.origin != Origin::AnyKey {
+        if self.context.origin != Origin::AnyKey {
             return true;
         }
         let mut routes = self.core.partitions.routing.subscribe();
@@ -339,7 +283,7 @@ impl RetryingExecutor {
     ) -> Outcome {
         let now = Instant::now();
         if !self.has_rejected.load(Ordering::Relaxed)
-            && self.deadline.is_some_and(|deadline| now >= deadline)
+            && self.context.deadline().is_some_and(|deadline| now >= deadline)
         {
             return Outcome::Cancelled;
         }
@@ -387,13 +331,16 @@ impl RetryingExecutor {
 
     async fn put_outcome(&self, served: OpOutcome, out: &mut Vec<u8>) -> Outcome {
         let kind = served.kind();
-        let mut put_error = |error| put_error_reply(&mut Encoder::new(out, self.protocol), &error);
+        let mut put_error =
+            |error| put_error_reply(&mut Encoder::new(out, self.context.protocol), &error);
         match served {
             OpOutcome::Refused(error) => put_error(error),
             // Its declared keys are in another slot than the first one that it has used.
             OpOutcome::Redirect(_) => put_error(ErrorReply::CrossSlot),
             OpOutcome::Cancelled => put_error(ErrorReply::ClusterDown),
-            OpOutcome::Reply(reply) => long_replies::encode(out, self.protocol, reply).await,
+            OpOutcome::Reply(reply) => {
+                long_replies::encode(out, self.context.protocol, reply).await
+            }
             OpOutcome::Encoded(_, bytes) => long_replies::append(out, bytes).await,
         }
         Outcome::Done(kind)
@@ -422,10 +369,10 @@ impl RetryingExecutor {
                 return OpOutcome::Refused(ErrorReply::ClusterDown);
             }
             routes.mark_unchanged();
-            let route = self.core.route_for(self.origin, self.locate(slot));
+            let route = self.core.route_for(self.context.origin, self.locate(slot));
             let result = match route {
                 Route::Local(partition) => self.serve_local(&partition, slot, op, args).await,
-                Route::Remote { node, .. } => match self.origin {
+                Route::Remote { node, .. } => match self.context.origin {
                     Origin::Cluster => Some(OpOutcome::Refused(self.core.moved(slot, node))),
                     Origin::AnyKey | Origin::Peer => {
                         match self.serve_remote((node, slot), op, args, may_be_logged).await {
@@ -456,7 +403,7 @@ impl RetryingExecutor {
     /// Answers a read of a database that has not been created. Other operations create it, and are retried. So does a
     /// tracked read, because only a leader registers keys.
     async fn serve_absent(&self, op: &Op<'_>) -> Option<OpOutcome> {
-        let (Op::Read(read), None) = (op, self.requester.reader) else {
+        let (Op::Read(read), None) = (op, self.context.requester.reader) else {
             Box::pin(metadata::create_database(
                 &self.core.control,
                 self.database(),
@@ -480,7 +427,7 @@ impl RetryingExecutor {
     ) -> Option<OpOutcome> {
         if partition.may_have_waiters() {
             let Order { hold, .. } = op.order(partition, args);
-            Box::pin(partition.hold_if_needed(&hold, self.deadline)).await;
+            Box::pin(partition.hold_if_needed(&hold, self.context.deadline())).await;
         }
         let copy = |args: Args<'_>| JobRequest::of_command(args, self.core.shared.wall.now());
         match op {
@@ -501,7 +448,7 @@ impl RetryingExecutor {
             },
             Op::Write(write) => {
                 if let (Some(reader), Write::AcquireLease { key, mode, .. }) =
-                    (self.requester.reader, write)
+                    (self.context.requester.reader, write)
                 {
                     let read = Read::Lookup { key, mode: *mode };
                     register_lease(&self.core, partition, reader, (slot, &read));
@@ -516,7 +463,7 @@ impl RetryingExecutor {
                 }
                 steps.add_weight(partition.cost(write).0);
                 let forwarded = self.forwarded_write(partition);
-                let source = Source { writer: self.requester.writer, forwarded };
+                let source = Source { writer: self.context.requester.writer, forwarded };
                 let pending = partition.submit(steps, source);
                 match pending.outcome_by(self.write_deadline()).await {
                     // The write was applied, but its result is missing. It must not be repeated.
@@ -559,27 +506,18 @@ impl RetryingExecutor {
             return Some(OpOutcome::Refused(ErrorReply::ReplyTooBig));
         }
         let partition = self.core.partitions.routing.load().partition_of(self.locate(slot))?.id;
-        let mut requests = Vec::new();
-        if self.requester.no_touch {
-            crate::server::forward::no_touch::put_marker(&self.core, &mut requests);
-        }
-        forwarding::tracked::put_marker(
-            &self.core,
-            ((partition, node), self.requester),
-            None,
-            &mut requests,
-        );
-        let mut encoder = Encoder::new(&mut requests, Protocol::Resp2);
+        let mut pipeline = Pipeline::new(node, self.database(), self.context.protocol);
+        let job = if let Op::Evaluated(request) = op { Some(&**request) } else { None };
+        pipeline.put_options(&self.core, &self.context, partition, job);
+        let mut encoder = Encoder::new(&mut pipeline.requests, Protocol::Resp2);
         match (op, args) {
             (Op::Evaluated(request), _) => self.encode_routed(slot, request, &mut encoder),
             (_, Some(args)) => encoder.request(args),
             (_, None) => encoder.request(Args::from(&command_words(op))),
         }
-        let (commands, has_atomic) =
-            (vec![(partition, op.effect())], matches!(op, Op::Evaluated(_)));
-        let pipeline = Pipeline { node, requests, commands, has_atomic, senders: Senders::One };
-        let (mut guard, settings) =
-            (WriteGuard::new(&self.core.invalidation), (self.database(), self.protocol));
+        pipeline.commands.push((partition, op.effect()));
+        (pipeline.has_atomic, pipeline.senders) = (job.is_some(), Senders::One);
+        let mut guard = WriteGuard::new(&self.core.invalidation);
         match op {
             Op::Read(_) => {}
             Op::Write(write) => {
@@ -587,8 +525,7 @@ impl RetryingExecutor {
             }
             Op::Evaluated(job) => guard_writes(&mut guard, partition, BatchRequest::Atomic(job)),
         }
-        let mut replies =
-            forwarding::send(&self.core, settings, pipeline, self.write_deadline()).await;
+        let mut replies = forwarding::send(&self.core, pipeline, self.write_deadline()).await;
         guard.release();
         match replies.pop() {
             Some((Outcome::Done(kind), reply)) => {

@@ -26,7 +26,7 @@ use super::job_request::{Body, JobRequest};
 use super::local_read::Room;
 use super::reply_size::evaluated_bytes_max;
 use super::script_user::ScriptUser;
-use crate::invalidation::tracking::{Requester, TrackingId};
+use crate::invalidation::tracking::TrackingId;
 use crate::origin::Origin;
 use crate::outcome::{ErrorKind, ReplyKind};
 use crate::partition::draft::{Draft, DraftSize};
@@ -36,6 +36,7 @@ use crate::peer::forward::version_1;
 use crate::server::buffer::BudgetShare;
 use crate::server::context::ServerContext;
 use crate::server::errors::{ErrorReply, put_error_reply};
+use crate::server::request::RequestContext;
 
 /// A job starts no further request when its entry or its replies have this size. With one more request, each
 /// still fits into a message to a peer.
@@ -58,14 +59,6 @@ const COPIES_EXTRA_BYTES: usize = 128 << 20;
 
 /// A request with more words starts in the background: it cannot be interrupted while its keys are checked and passed to Lua.
 const INLINE_WORDS_MAX: usize = 16_384;
-
-/// The connection whose requests are evaluated.
-#[derive(Clone, Copy)]
-pub(crate) struct Caller {
-    pub(crate) origin: Origin,
-    pub(crate) protocol: Protocol,
-    pub(crate) requester: Requester,
-}
 
 /// The result of one request.
 pub(crate) enum JobResult {
@@ -105,12 +98,13 @@ impl PendingResults {
 pub(crate) fn submit(
     core: &Arc<ServerContext>,
     partition: &Arc<Partition>,
-    caller: Caller,
+    caller: RequestContext,
     requests: Vec<Arc<JobRequest>>,
     forwarded: Option<ForwardedWrites>,
 ) -> (PendingWrite, PendingResults) {
     let bytes = requests.iter().map(|request| request.words_bytes()).sum();
     let (sender, receiver) = oneshot::channel();
+    let writer = caller.requester.writer;
     let job = Evaluation {
         core: Arc::clone(core),
         partition: Arc::clone(partition),
@@ -125,14 +119,14 @@ pub(crate) fn submit(
         has_tracked_keys: false,
         share: BudgetShare::new(&core.clients.buffers),
     };
-    let source = Source { writer: caller.requester.writer, forwarded };
+    let source = Source { writer, forwarded };
     (partition.submit_job(bytes, Box::new(job), source), PendingResults(receiver))
 }
 
 struct Evaluation {
     core: Arc<ServerContext>,
     partition: Arc<Partition>,
-    caller: Caller,
+    caller: RequestContext,
     forwarded: Option<RequestId>,
     requests: Vec<Arc<JobRequest>>,
     /// The results of the first requests.

@@ -17,8 +17,8 @@ use super::script_user::ScriptUser;
 use crate::clock::WallClock as _;
 use crate::server::buffer::BudgetShare;
 use crate::server::context::ServerContext;
-use crate::server::dispatch::batch::Effect;
 use crate::server::errors::ErrorReply;
+use crate::server::request::Effect;
 
 /// Number of commands of a transaction that are parsed in about a millisecond. Other tasks run in between.
 const SLICE_COMMANDS_COUNT: usize = 2048;
@@ -207,7 +207,6 @@ impl JobRequest {
         if let Some(Routing { slot, scripts }) = &self.routing {
             return self.encode_routed(*slot, scripts.iter().map(Vec::as_slice), out);
         }
-        self.encode_user(out);
         out.array(self.words_count());
         self.encode_body(out);
     }
@@ -219,20 +218,11 @@ impl JobRequest {
         scripts: impl ExactSizeIterator<Item = &'s [u8]>,
         out: &mut Encoder<'_>,
     ) {
-        self.encode_user(out);
         out.array(3 + scripts.len() + self.words_count());
         out.bulk(b"HOARD.ROUTE");
         out.bulk(slot.to_string().as_bytes());
         encode_counted(scripts.len(), scripts, out);
         self.encode_body(out);
-    }
-
-    fn encode_user(&self, out: &mut Encoder<'_>) {
-        if let Some(user) = &self.user
-            && self.programs().next().is_some()
-        {
-            user.encode(out);
-        }
     }
 
     fn encode_body(&self, out: &mut Encoder<'_>) {

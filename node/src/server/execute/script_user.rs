@@ -1,14 +1,11 @@
 //! The restricted user of a script. The calls of a script are not known in advance, so its leader checks them.
-//!
-//! A forwarded script follows the request `HOARD.USER name generation index`, which has no reply. It is not in the command
-//! table, so no client can send it. The leader uses the rules of that epoch, or later ones.
 
 use std::sync::Arc;
 
 use scatterhoard_command::acl::User;
 use scatterhoard_command::{CommandError, CommandSpec};
-use scatterhoard_resp::{Args, Encoder};
-use scatterhoard_ring::{Epoch, Generation};
+use scatterhoard_resp::Args;
+use scatterhoard_ring::Epoch;
 use tokio::time::Instant;
 
 use crate::control::metadata;
@@ -16,11 +13,9 @@ use crate::server::clients::Client;
 use crate::server::context::ServerContext;
 use crate::users::{Context, Denied};
 
-const PREAMBLE: &[u8] = b"HOARD.USER";
-
 pub(crate) struct ScriptUser {
     pub(crate) user: Arc<User>,
-    epoch: Epoch,
+    pub(crate) epoch: Epoch,
     /// `None` if another node has it.
     client: Option<Arc<Client>>,
 }
@@ -35,28 +30,13 @@ impl ScriptUser {
         })
     }
 
-    pub(crate) fn encode(&self, out: &mut Encoder<'_>) {
-        let (generation, index) =
-            (self.epoch.generation.number().to_string(), self.epoch.index.to_string());
-        out.request(Args::from(&[
-            PREAMBLE,
-            &self.user.name,
-            generation.as_bytes(),
-            index.as_bytes(),
-        ]));
-    }
-
-    /// Reverses [`Self::encode`]. `None`: this is another request, or this node cannot get the rules in time.
-    pub(crate) async fn decode(
+    /// The user of a forwarded script. `None`: this node cannot get the rules of that epoch in time.
+    pub(crate) async fn at_epoch(
         core: &ServerContext,
-        args: Args<'_>,
+        name: &[u8],
+        epoch: Epoch,
         deadline: Instant,
     ) -> Option<Self> {
-        let [PREAMBLE, name, generation, index] = Vec::from_iter(args.iter().take(5))[..] else {
-            return None;
-        };
-        let generation = Generation::new(str::from_utf8(generation).ok()?.parse().ok()?);
-        let epoch = Epoch { generation, index: str::from_utf8(index).ok()?.parse().ok()? };
         if core.shared.cluster_map.newest()?.epoch < epoch {
             metadata::current_map(&core.control, deadline)
                 .await

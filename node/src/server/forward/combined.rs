@@ -13,7 +13,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use scatterhoard_command::Command;
 use scatterhoard_resp::Protocol;
-use scatterhoard_ring::{Database, NodeId, PartitionId};
+use scatterhoard_ring::{NodeId, PartitionId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -22,7 +22,7 @@ use crate::outcome::Outcome;
 use crate::partition::weight;
 use crate::peer::forward::{Replies, Senders, all_with};
 use crate::server::context::ServerContext;
-use crate::server::dispatch::batch::Effect;
+use crate::server::request::Effect;
 
 /// A longer pipeline is worth its own request. The same holds for a session whose last replies were longer.
 pub(crate) const PIPELINE_BYTES_MAX: usize = 8 << 10;
@@ -41,7 +41,7 @@ const DEADLINE_DISTANCE_MAX: Duration = Duration::from_millis(20);
 pub(crate) struct OpenRequests(Mutex<Vec<OpenRequest>>);
 
 /// The properties that the pipelines of a request share.
-type Class = (NodeId, (PartitionId, Effect), (Database, Protocol));
+type Class = (NodeId, (PartitionId, Effect), Protocol);
 
 struct OpenRequest {
     class: Class,
@@ -82,12 +82,12 @@ pub(crate) fn are_long(replies: &[Replies]) -> Option<bool> {
 /// same partition and effect.
 pub(crate) fn send(
     core: &Arc<ServerContext>,
-    settings: (Database, Protocol),
     pipeline: Pipeline,
     deadline: Instant,
 ) -> impl Future<Output = Replies> + Send + use<> {
     let (count, first @ (_, effect)) = (pipeline.commands.len(), pipeline.commands[0]);
-    let (class, (sender, replies)) = ((pipeline.node, first, settings), oneshot::channel());
+    let (class, (sender, replies)) =
+        ((pipeline.node, first, pipeline.protocol), oneshot::channel());
     let mut open = core.combined.0.lock();
     match open.iter_mut().rfind(|request| request.class == class).filter(|it| it.accepts(deadline))
     {
@@ -123,11 +123,10 @@ impl OpenRequest {
 }
 
 async fn send_first(core: Arc<ServerContext>) {
-    let OpenRequest {
-        class: (_, (_, effect), settings), mut pipeline, deadline, mut sessions, ..
-    } = core.combined.0.lock().remove(0);
+    let OpenRequest { class: (_, (_, effect), _), mut pipeline, deadline, mut sessions, .. } =
+        core.combined.0.lock().remove(0);
     pipeline.senders = if sessions.len() == 1 { Senders::One } else { Senders::Several };
-    let sent = super::send(&core, settings, pipeline, deadline);
+    let sent = super::send(&core, pipeline, deadline);
     let all_gone = async {
         for (_, session) in &mut sessions {
             session.closed().await;

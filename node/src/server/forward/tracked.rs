@@ -1,26 +1,19 @@
-//! Requests that a tracking client causes at other nodes.
-//!
-//! Its forwarded commands follow the request `HOARD.TRACK marker`, which has no reply. It is not in the command table, so
-//! no client can send it.
+//! Requests to the node of the target of `CLIENT TRACKING … REDIRECT`.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use scatterhoard_cluster::ConnectionClass;
-use scatterhoard_resp::{Args, Encoder, Protocol};
-use scatterhoard_ring::{NodeId, PartitionId};
+use scatterhoard_ring::NodeId;
 use scatterhoard_wire::field::Field;
 use scatterhoard_wire::layout;
 use tokio::time::Instant;
 
-use crate::invalidation::tracking::Requester;
-use crate::invalidation::tracking::relay::{self, Marker};
+use crate::invalidation::tracking::relay;
 use crate::peer::forward::target_of;
 use crate::peer::kind::RequestKind;
 use crate::server::context::ServerContext;
-
-const PREAMBLE: &[u8] = b"HOARD.TRACK";
 
 /// Time for a request to the node of a redirection's target, and for its first poll.
 const REDIRECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,25 +27,6 @@ layout! {
     struct RedirectResponse (version 1) {
         exists: bool,
     }
-}
-
-/// Appends the marker for the next command, unless it equals the last one of the request. Returns the marker.
-pub(crate) fn put_marker(
-    core: &ServerContext,
-    (leader, requester): ((PartitionId, NodeId), Requester),
-    last: Option<Marker>,
-    requests: &mut Vec<u8>,
-) -> Marker {
-    let marker = relay::mark(&core.invalidation, leader, requester);
-    if marker != last.unwrap_or_default() {
-        Encoder::new(requests, Protocol::Resp2).request(Args::from(&[PREAMBLE, &marker.encode()]));
-    }
-    marker
-}
-
-/// Reverses [`put_marker`]. `None`: this is another request.
-pub(crate) fn marker_of(args: Args<'_>) -> Option<Marker> {
-    Marker::decode(args.get(1).filter(|_| args.get(0) == Some(PREAMBLE))?)
 }
 
 /// Starts a redirection to a connection of another node. Returns false if it does not exist, and `None` if that is unknown.

@@ -11,6 +11,7 @@ use crate::clock::WallClock as _;
 use crate::outcome::Outcome;
 use crate::peer::forward::decode_reply;
 use crate::server::dispatch::retry::RetryingExecutor;
+use crate::server::request::RequestContext;
 
 impl Blocking<'_> {
     /// Returns the reply. If the future is dropped while the client waits, the command pops nothing.
@@ -68,7 +69,9 @@ impl Blocking<'_> {
         let args = Args::from(&words);
         let command =
             parse(args, self.core.shared.wall.now()).expect("only valid IDs were inserted");
-        Blocking { args, command, core: self.core.clone(), client: self.client.clone(), ..*self }
+        let (core, client, context) =
+            (self.core.clone(), self.client.clone(), self.context.clone());
+        Blocking { core, client, context, args, command, timeout: self.timeout }
             .wait_and_attempt()
             .await
     }
@@ -78,8 +81,9 @@ impl Blocking<'_> {
         let words: [&[u8]; 6] = [b"XREVRANGE", key, b"+", b"-", b"COUNT", b"1"];
         let (args, mut reply) = (Args::from(&words), Vec::new());
         let command = parse(args, self.core.shared.wall.now()).expect("a valid command");
-        let executor = RetryingExecutor::new(&self.core, self.origin, Protocol::Resp2)
-            .with_database(self.database);
+        let context =
+            RequestContext::new(self.context.port, self.context.selected, Protocol::Resp2);
+        let executor = RetryingExecutor::new(&self.core, context);
         executor.serve_command(args, command, &mut reply).await;
         let Some(Value::Array(entries)) = decode_reply(&reply) else { return Err(reply) };
         Ok(match entries.first() {

@@ -24,7 +24,7 @@ use crate::peer::kind::RequestKind;
 use crate::server::clients::Signal;
 use crate::server::context::{Route, ServerContext};
 use crate::server::dispatch::plan::{Plan, plan};
-use crate::server::dispatch::retry::decoder;
+use crate::server::request::decoder;
 
 layout! {
     struct TicketRequest<'a> (version 1) {

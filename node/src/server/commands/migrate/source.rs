@@ -16,6 +16,7 @@ use crate::peer::forward::decode_reply;
 use crate::server::context::ServerContext;
 use crate::server::dispatch::retry::RetryingExecutor;
 use crate::server::execute::job_request::{Body, JobRequest, WatchedKey};
+use crate::server::request::RequestContext;
 
 /// The database of the client.
 pub(super) struct Source<'a> {
@@ -109,8 +110,8 @@ impl Source<'_> {
 
     /// Each request has its own executor, so that the wait for the target does not use up its deadlines.
     async fn evaluate(&self, body: Body) -> (Outcome, Option<Value>) {
-        let executor = RetryingExecutor::new(self.core, self.origin, Protocol::Resp3)
-            .with_database(self.selected);
+        let context = RequestContext::new(self.origin, self.selected, Protocol::Resp3);
+        let executor = RetryingExecutor::new(self.core, context);
         let mut reply = Vec::new();
         let outcome =
             Box::pin(executor.serve_atomic(JobRequest::new(body, None), &mut reply)).await;

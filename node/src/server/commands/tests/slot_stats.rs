@@ -115,7 +115,14 @@ async fn each_command_of_the_sharded_database_is_counted_once() {
 async fn a_retry_is_counted_unless_its_batch_has_counted_it() {
     let node = leading_node().await;
     let origin = crate::origin::Origin::Cluster;
-    let mut executor = RetryingExecutor::new(&node.core, origin, Protocol::Resp2);
+    let mut executor = RetryingExecutor::new(
+        &node.core,
+        crate::server::request::RequestContext::new(
+            origin,
+            scatterhoard_ring::Database::ZERO,
+            Protocol::Resp2,
+        ),
+    );
     for is_counted in [false, true] {
         executor.is_counted = is_counted;
         let mut out = Vec::new();

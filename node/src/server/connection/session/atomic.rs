@@ -39,7 +39,7 @@ impl Session {
         self.control.log_slow_commands(buffer);
         self.control.publish_command();
         let before = self.out.len();
-        let executor = self.control.retrying_executor().with_requester(self.batch.requester());
+        let executor = self.executor();
         Box::pin(executor.serve_atomic(request, &mut self.out)).await;
         self.control.count_error_reply(&self.out[before..]);
         self.control.count_call_error(args, &self.out[before..]);

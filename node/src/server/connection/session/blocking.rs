@@ -32,14 +32,12 @@ impl Session {
             return NextAction::Close;
         }
         let client = Arc::clone(self.control.client());
+        // Not tracked: an invalidation could be sent before the reply.
+        let requester = Requester { reader: None, ..self.control.requester(&command) };
         let blocking = Blocking {
             core: Arc::clone(self.control.core()),
             client: Arc::clone(&client),
-            origin: self.control.origin(),
-            protocol: self.control.protocol(),
-            database: self.control.database(),
-            // Not tracked: an invalidation could be sent before the reply.
-            requester: Requester { reader: None, ..self.control.requester(&command) },
+            context: self.control.context().with_requester(requester),
             args,
             command,
             timeout,

@@ -16,6 +16,7 @@ use crate::origin::Origin;
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::server::commands::transaction::Transaction;
 use crate::server::context::Route;
+use crate::server::dispatch::retry::RetryingExecutor;
 use crate::server::errors::ErrorReply;
 use crate::server::execute::script_user::ScriptUser;
 use crate::users::Context;
@@ -142,9 +143,7 @@ impl Session {
         let words: Vec<_> =
             std::iter::once(&b"HOARD.WATCH"[..]).chain(keys.iter().copied()).collect();
         let (command, before) = (Command::Atomic(AtomicCommand::Watch { keys }), self.out.len());
-        let outcome = self
-            .control
-            .retrying_executor()
+        let outcome = RetryingExecutor::new(self.control.core(), self.control.context())
             .serve_command(Args::from(&words), command, &mut self.out)
             .await;
         self.begin_batch();
@@ -178,8 +177,8 @@ impl Session {
         range: Range<usize>,
         buffer: &[u8],
     ) -> NextAction {
-        self.batch
-            .set_requester(self.control.requester(&Command::Transaction(TransactionCommand::Exec)));
+        self.batch.context.requester =
+            self.control.requester(&Command::Transaction(TransactionCommand::Exec));
         if transaction.is_aborted || transaction.has_failed_watch {
             self.batch.put_ready(range, |out| match transaction.is_aborted {
                 true => encode_error(out, &CommandError::ExecAborted),
@@ -213,8 +212,9 @@ impl Session {
                     // After its `SELECT`, even a transaction of the cluster port may be forwarded.
                     self.control.client().outbox.hold_redirected();
                 }
-                let executor = self.control.retrying_executor_in(database);
-                let executor = executor.with_requester(self.batch.requester());
+                let context = self.control.context().with_requester(self.batch.context.requester);
+                let executor =
+                    RetryingExecutor::new(self.control.core(), context.with_database(database));
                 executor.serve_atomic(request, &mut replies).await
                     == Outcome::Done(ReplyKind::Value)
             }

@@ -23,9 +23,10 @@ use crate::peer::forward::{Replies, Senders};
 use crate::server::buffer::IDLE_BYTES_MAX;
 use crate::server::dispatch::retry;
 use crate::server::errors::{ErrorReply, put_error_reply};
-use crate::server::execute::evaluation::{self, Caller, PendingResults};
+use crate::server::execute::evaluation::{self, PendingResults};
 use crate::server::execute::long_replies;
 use crate::server::forward::{self, Pipeline, combined};
+use crate::server::request::RequestContext;
 
 impl Batch {
     /// Executes the batch and appends the replies to `out`, in the order of the requests. `buffer` contains
@@ -85,7 +86,7 @@ impl Batch {
         each: &mut impl FnMut(Outcome, usize),
     ) {
         let write_by = self.now + self.core.shared.config.write_timeout;
-        let write_by = self.deadline.map_or(write_by, |deadline| deadline.min(write_by));
+        let write_by = self.context.deadline().map_or(write_by, |deadline| deadline.min(write_by));
         // Submitted before the first await: the order of the sessions' calls is the order in the log.
         let (pending, jobs) = self.submit_writes(valid_leases);
         let sent = self.send_remotes(write_by);
@@ -116,16 +117,16 @@ impl Batch {
                     Outcome::Done(part.ready_kind)
                 }
                 PartKind::Near { read } => {
-                    self.put_near_reply(near_reads[read].as_ref(), self.protocol, out)
+                    self.put_near_reply(near_reads[read].as_ref(), self.context.protocol, out)
                 }
                 PartKind::Slow => Outcome::NotDone,
                 PartKind::Write { .. } | PartKind::Evaluated { .. } | PartKind::Remote { .. } => {
                     let result = results.take(&part.kind);
                     let outcome = result.outcome();
                     if may_have_large {
-                        Box::pin(result.put_large(out, self.protocol)).await;
+                        Box::pin(result.put_large(out, self.context.protocol)).await;
                     } else {
-                        result.put(out, self.protocol);
+                        result.put(out, self.context.protocol);
                     }
                     outcome
                 }
@@ -148,8 +149,7 @@ impl Batch {
 
     /// Returns true if the retry of a part is left to its sender, because it would delay other clients.
     fn is_declined(&self, part: &BatchPart) -> bool {
-        self.senders == Senders::Several
-            && matches!(part.kind, PartKind::Slow | PartKind::Read { .. })
+        self.context.is_combined() && matches!(part.kind, PartKind::Slow | PartKind::Read { .. })
     }
 
     /// Returns true if a job has ended early, or the proposer has rejected writes, as it does while a key moves. The peer
@@ -157,7 +157,7 @@ impl Batch {
     fn is_returned(&self, part: &BatchPart, valid_leases: &[bool]) -> bool {
         let was_submitted =
             matches!(part.kind, PartKind::Write { .. }) && !valid_leases.contains(&false);
-        self.origin == Origin::Peer
+        self.context.origin == Origin::Peer
             && (was_submitted || matches!(part.kind, PartKind::Evaluated { .. }))
     }
 
@@ -173,9 +173,7 @@ impl Batch {
         if self.is_returned(part, valid_leases) {
             return executor.reject_remaining();
         }
-        if let Some(fence) = &self.fence {
-            executor.set_forwarded(fence, self.position_of(number));
-        }
+        executor.position = self.position_of(number);
         executor.is_counted = matches!(part.kind, PartKind::Read { .. } | PartKind::Write { .. });
         let outcome = match self.atomic_requests.binary_search_by_key(&number, |it| it.0) {
             Ok(at) => executor.serve_atomic(Arc::clone(&self.atomic_requests[at].1), out).await,
@@ -187,43 +185,45 @@ impl Batch {
                 ErrorKind::Unavailable | ErrorKind::InDoubt | ErrorKind::Busy
             ))
         );
-        if self.origin != Origin::Peer && !is_late {
+        if self.context.origin != Origin::Peer && !is_late {
             executor.renew_deadlines();
         }
         outcome
     }
 
     /// A client that selects its tracked reads may track a few more. Each costs it only one additional invalidation.
-    fn caller(&self) -> Caller {
-        let requester = Requester { reader: self.reader, ..self.requester };
-        Caller { origin: self.origin, protocol: self.protocol, requester }
+    fn caller(&self) -> RequestContext {
+        self.context
+            .clone()
+            .with_requester(Requester { reader: self.reader, ..self.context.requester })
     }
 
     fn retrying_executor(&self, held_bytes: usize) -> Box<retry::RetryingExecutor> {
-        let executor = retry::RetryingExecutor::new(&self.core, self.origin, self.protocol);
-        let executor = executor.with_requester(self.caller().requester);
+        let executor = retry::RetryingExecutor::new(&self.core, self.caller());
         executor.add_held_bytes(held_bytes);
-        Box::new(executor.with_deadline(self.deadline).with_database(self.database))
+        Box::new(executor)
     }
 
     /// Replies to a command that has failed without a reply, and is not retried.
     fn put_unserved(&self, outcome: Outcome, out: &mut Vec<u8>) -> Outcome {
         let error = match outcome {
             // Peers get the outcome itself, and reply to their clients.
-            _ if self.origin == Origin::Peer => return outcome,
+            _ if self.context.origin == Origin::Peer => return outcome,
             Outcome::Redirect(_) => &ErrorReply::CrossSlot,
             Outcome::Cancelled => &ErrorReply::ClusterDown,
             Outcome::InDoubt => &ErrorReply::InDoubt,
             Outcome::Done(_) | Outcome::NotDone | Outcome::NotCommitted => return outcome,
         };
-        put_error_reply(&mut Encoder::new(out, self.protocol), error);
+        put_error_reply(&mut Encoder::new(out, self.context.protocol), error);
         Outcome::Done(error.kind())
     }
 
     /// Counts an error reply. Errors are counted on the node of the client: a peer counts them when it passes
     /// the reply on.
     fn count_reply(&self, outcome: Outcome, reply: &[u8], spec: Option<&'static CommandSpec>) {
-        if !matches!(outcome, Outcome::Done(ReplyKind::Error(_))) || self.origin == Origin::Peer {
+        if !matches!(outcome, Outcome::Done(ReplyKind::Error(_)))
+            || self.context.origin == Origin::Peer
+        {
             return;
         }
         self.core.shared.stats.count_error_reply(reply);
@@ -251,7 +251,7 @@ impl Batch {
                 }
                 Content::Job(requests) => {
                     let (pending, results) =
-                        evaluation::submit(core, &partition, caller, requests, forwarded);
+                        evaluation::submit(core, &partition, caller.clone(), requests, forwarded);
                     jobs.push((batch, results));
                     pending
                 }
@@ -265,20 +265,19 @@ impl Batch {
         &mut self,
         deadline: Instant,
     ) -> Vec<impl Future<Output = Replies> + Send + use<>> {
-        let (core, settings) = (&self.core, (self.database, self.protocol));
+        let core = &self.core;
         let may_combine = !self.remotes.is_empty()
             && !self.has_long_replies
             && core.shared.allows(Feature::CombinedForwarding);
-        let send = |pipeline: Pipeline| match pipeline.senders {
+        let send = |mut pipeline: Pipeline| match pipeline.senders {
             Senders::Several if may_combine => {
-                Either::Left(combined::send(core, settings, pipeline, deadline))
+                Either::Left(combined::send(core, pipeline, deadline))
             }
             Senders::Several | Senders::One => {
-                let pipeline = Pipeline { senders: Senders::One, ..pipeline };
-                Either::Right(Box::pin(forward::send(core, settings, pipeline, deadline)))
+                pipeline.senders = Senders::One;
+                Either::Right(Box::pin(forward::send(core, pipeline, deadline)))
             }
         };
-        self.markers.clear();
         self.remotes.drain(..).map(send).collect()
     }
 

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 use super::{Batch, BatchRequest, PartKind, Queued};
 use crate::partition::Partition;
 use crate::partition::wait_queue::Hold;
-use crate::peer::forward::Senders;
 use crate::server::execute::order::Order;
 
 /// The state of a batch for partitions with blocked clients.
@@ -59,7 +58,7 @@ impl Batch {
             false => partition.is_held(&hold, began),
         };
         self.holds.may_wake |= may_wake;
-        if is_held && self.senders == Senders::One {
+        if is_held && !self.context.is_combined() {
             self.holds.next = Some(Box::new((Arc::clone(partition), hold)));
         }
         is_held
@@ -83,7 +82,7 @@ impl Batch {
     pub(super) async fn hold_next(&mut self) {
         let Some((partition, hold)) = self.holds.next.take().map(|next| *next) else { return };
         let began = self.holds.began.unwrap_or(self.now);
-        partition.hold(&hold, (began, self.now), self.deadline).await;
+        partition.hold(&hold, (began, self.now), self.context.deadline()).await;
         self.holds.next_began = Some(began);
     }
 }

@@ -73,7 +73,7 @@ impl Batch {
         }
         if values.iter().all(Option::is_some) {
             let reply = reply_of(&values, shape)?;
-            if reply_bytes(&reply) > reply_bytes_max(&self.core, self.origin) {
+            if reply_bytes(&reply) > reply_bytes_max(&self.core, self.context.origin) {
                 return None;
             }
             self.put_reply(request, PartKind::Ready, &reply);
@@ -116,7 +116,7 @@ impl Batch {
             let keys = near_read.keys.iter().map(|key| &key[..]);
             let args: Vec<_> = std::iter::once(name).chain(keys).collect();
             let (batch, index) =
-                self.push_remote((partition, node), (Effect::Reads, false), |out| {
+                self.push_remote((partition, node), (Effect::Reads, false), None, |out| {
                     out.request(Args::from(&args))
                 });
             self.parts[part].kind = PartKind::Remote { batch, index };
@@ -163,7 +163,9 @@ impl Batch {
         let reply =
             near_reads.and_then(|near_reads| reply_of(&near_reads.values, near_reads.shape));
         match reply {
-            Some(reply) if reply_bytes(&reply) <= reply_bytes_max(&self.core, self.origin) => {
+            Some(reply)
+                if reply_bytes(&reply) <= reply_bytes_max(&self.core, self.context.origin) =>
+            {
                 encode_reply(&mut Encoder::new(out, protocol), &reply);
                 Outcome::Done(ReplyKind::of(&reply))
             }

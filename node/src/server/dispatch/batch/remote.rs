@@ -12,8 +12,8 @@ use crate::invalidation::write_guard::WriteGuard;
 use crate::origin::Origin;
 use crate::peer::forward::Senders;
 use crate::server::context::Route;
-use crate::server::forward::no_touch;
-use crate::server::forward::{Pipeline, combined, tracked};
+use crate::server::execute::job_request::JobRequest;
+use crate::server::forward::{Pipeline, combined};
 
 impl Batch {
     pub(super) fn add_nonlocal(
@@ -42,22 +42,22 @@ impl Batch {
             return Queued::FinishFirst;
         }
         if let BatchRequest::Command(_, Command::Read(read)) = command
-            && self.requester.near
+            && self.context.requester.near
             && slot.database.is_sharded()
             && !self.forwarded_writes.contains(&partition)
             && let Some(queued) = self.add_near(partition, slot, read, request.clone())
         {
             return queued;
         }
-        if self.origin == Origin::AnyKey
+        if self.context.origin == Origin::AnyKey
             && let Some(&(_, node)) = self.forwarded.iter().find(|&&(id, _)| id == partition)
         {
             // Even if the leader has changed since: at another node, this command could arrive first.
             self.add_remote((partition, node), command, request);
             return Queued::Added;
         }
-        let route = self.core.route_for(self.origin, slot);
-        match (route, self.origin) {
+        let route = self.core.route_for(self.context.origin, slot);
+        match (route, self.context.origin) {
             (Route::Remote { node, .. }, Origin::Cluster) => {
                 let error = self.core.moved(slot.slot, node);
                 self.put_rejection(request, &error);
@@ -92,7 +92,7 @@ impl Batch {
             BatchRequest::Atomic(atomic) => atomic.effect(),
         };
         if effect == Effect::Writes
-            && self.requester.near
+            && self.context.requester.near
             && !self.forwarded_writes.contains(&partition)
         {
             self.forward_near_reads(partition, node);
@@ -102,12 +102,14 @@ impl Batch {
         let (batch, index) = match command {
             BatchRequest::Command(args, command) => {
                 let request = (effect, combined::is_short(command));
-                self.push_remote((partition, node), request, |out| out.request(args))
+                self.push_remote((partition, node), request, None, |out| out.request(args))
             }
             BatchRequest::Atomic(atomic) => {
                 self.core.scripts.load_sources(atomic);
                 let pushed =
-                    self.push_remote((partition, node), (effect, false), |out| atomic.encode(out));
+                    self.push_remote((partition, node), (effect, false), Some(atomic), |out| {
+                        atomic.encode(out)
+                    });
                 self.remotes[pushed.0].has_atomic = true;
                 pushed
             }
@@ -120,31 +122,19 @@ impl Batch {
         &mut self,
         (partition, node): (PartitionId, NodeId),
         (effect, is_short): (Effect, bool),
+        job: Option<&JobRequest>,
         encode: impl FnOnce(&mut Encoder<'_>),
     ) -> (usize, usize) {
         let batch = match self.remotes.iter().position(|remote| remote.node == node) {
             Some(batch) => batch,
             None => {
-                let (requests, commands) = (Vec::with_capacity(256), Vec::new());
-                let (has_atomic, senders) = (false, Senders::Several);
-                self.remotes.push(Pipeline { node, requests, commands, has_atomic, senders });
+                self.remotes.push(Pipeline::new(node, self.database, self.context.protocol));
                 self.remotes.len() - 1
             }
         };
         let remote = &mut self.remotes[batch];
         let before = remote.requests.len();
-        if self.requester.no_touch && before == 0 {
-            no_touch::put_marker(&self.core, &mut remote.requests);
-            remote.senders = Senders::One;
-        }
-        let last = self.markers.get(&node).copied();
-        let reader = self.requester.reader.filter(|_| effect == Effect::Reads || !is_short);
-        if reader.or(self.requester.writer).is_some() || last.is_some() {
-            let command = ((partition, node), self.requester);
-            self.markers
-                .insert(node, tracked::put_marker(&self.core, command, last, &mut remote.requests));
-            remote.senders = Senders::One;
-        }
+        remote.put_options(&self.core, &self.context, partition, job);
         encode(&mut Encoder::new(&mut remote.requests, Protocol::Resp2));
         remote.commands.push((partition, effect));
         if !is_short

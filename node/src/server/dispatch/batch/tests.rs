@@ -18,8 +18,8 @@ use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::node::{Environment, Node};
 use crate::outcome::Outcome;
-use crate::peer::forward::LeaderTerm;
 use crate::peer::forward::message::ForwardRequest;
+use crate::peer::forward::{Fence, LeaderTerm, Senders};
 use crate::server::dispatch::forwarded;
 
 pub(crate) async fn node() -> Node {
@@ -48,7 +48,7 @@ pub(crate) fn request(args: &[&[u8]]) -> Vec<u8> {
 
 /// Adds all requests of a buffer to a new batch, with a lease for the key `k`: as if it had several replicas.
 fn new_batch(core: &Arc<ServerContext>, origin: Origin, buffer: &[u8]) -> Batch {
-    let mut batch = Batch::new(core, origin);
+    let mut batch = Batch::new(core, RequestContext::new(origin, Database::ZERO, Protocol::Resp2));
     batch.begin(Protocol::Resp2);
     let location = DatabaseSlot { database: batch.database, slot: Slot::for_key(b"k") };
     batch.lease(core.partitions.routing.load().led_partition_of(location).unwrap()).unwrap();

@@ -57,7 +57,11 @@ impl Batch {
         if must_wait || weight(write.write()) > 0 {
             None
         } else {
-            partition.write_unlogged(slot, write, (self.fence.as_deref(), self.now))
+            partition.write_unlogged(
+                slot,
+                write,
+                (self.context.peer.as_ref().map(|it| &it.fence), self.now),
+            )
         }
     }
 
@@ -100,12 +104,16 @@ impl Batch {
             self.writes.push(PartitionWrites {
                 partition: Arc::clone(partition),
                 content: empty(),
-                writer: self.requester.writer,
-                forwarded: self.fence.as_ref().map(|it| partition.forwarded_writes(it, Vec::new())),
+                writer: self.context.requester.writer,
+                forwarded: self
+                    .context
+                    .peer
+                    .as_ref()
+                    .map(|it| partition.forwarded_writes(&it.fence, Vec::new())),
             });
             self.writes.len() - 1
         });
-        let position = self.fence.is_some().then(|| self.position_of(self.parts.len()));
+        let position = self.context.peer.is_some().then(|| self.position_of(self.parts.len()));
         if let Some(forwarded) = &mut self.writes[batch].forwarded {
             forwarded.positions.extend(position);
         }

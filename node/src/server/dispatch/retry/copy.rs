@@ -13,6 +13,7 @@ use crate::peer::forward::decode_reply;
 use crate::server::commands::key_move;
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::execute::job_request::{Body, JobRequest};
+use crate::server::request::RequestContext;
 
 /// The destination of `COPY`.
 struct Destination<'a> {
@@ -29,39 +30,41 @@ impl RetryingExecutor {
         command: DatabaseCommand<'_>,
         out: &mut Vec<u8>,
     ) {
-        match (command.within(self.selected), command) {
+        match (command.within(self.context.selected), command) {
             (Ok(Some(_)), DatabaseCommand::Copy { from, to, replace, .. }) => {
                 let words = [b"COPY", from, to, b"REPLACE"];
                 self.call(&words[..3 + usize::from(replace)], out).await;
             }
-            (Ok(_), _) => Encoder::new(out, self.protocol).ok(),
+            (Ok(_), _) => Encoder::new(out, self.context.protocol).ok(),
             (Err(_), DatabaseCommand::Copy { from, to, database, replace })
-                if self.origin == Origin::AnyKey =>
+                if self.context.origin == Origin::AnyKey =>
             {
                 match self.copy(from, Destination { database, key: to, replace }).await {
-                    Ok(reply) => encode_reply(&mut Encoder::new(out, self.protocol), &reply),
+                    Ok(reply) => {
+                        encode_reply(&mut Encoder::new(out, self.context.protocol), &reply)
+                    }
                     Err(encoded) => out.extend(encoded),
                 }
             }
             (Err(_), DatabaseCommand::Move { database })
-                if self.origin == Origin::AnyKey
-                    && database != self.selected
+                if self.context.origin == Origin::AnyKey
+                    && database != self.context.selected
                     && let Some(key) = args.get(1) =>
             {
                 self.move_key(key, database, out).await;
             }
-            (Err(error), _) => encode_error(&mut Encoder::new(out, self.protocol), &error),
+            (Err(error), _) => encode_error(&mut Encoder::new(out, self.context.protocol), &error),
         }
     }
 
     async fn move_key(&self, key: &[u8], selected: Database, out: &mut Vec<u8>) {
         if !self.wait_for_map().await {
             return put_error_reply(
-                &mut Encoder::new(out, self.protocol),
+                &mut Encoder::new(out, self.context.protocol),
                 &ErrorReply::ClusterDown,
             );
         }
-        let to = self.core.partitions.routing.load().database(self.port, selected);
+        let to = self.core.partitions.routing.load().database(self.context.port, selected);
         out.extend(key_move::serve(&self.core, key, self.database(), to).await);
     }
 
@@ -85,9 +88,8 @@ impl RetryingExecutor {
             return Ok(Reply::Error(OpError::TooLong));
         }
         let words = [b"RESTORE", to.key, deadline.as_bytes(), payload, b"ABSTTL", b"REPLACE"];
-        let writer = Self::new(&self.core, self.origin, self.protocol)
-            .with_port(self.port)
-            .with_database(to.database);
+        let context = RequestContext::new(self.context.port, to.database, self.context.protocol);
+        let writer = Self::new(&self.core, RequestContext { origin: Origin::AnyKey, ..context });
         let mut written = Vec::new();
         match writer.call(&words[..5 + usize::from(to.replace)], &mut written).await {
             Outcome::Done(ReplyKind::Value) => Ok(Reply::Int(1)),
@@ -101,7 +103,7 @@ impl RetryingExecutor {
         match parse(args, self.core.shared.wall.now()) {
             Ok(command) => self.serve_command(args, command, out).await,
             Err(error) => {
-                encode_error(&mut Encoder::new(out, self.protocol), &error);
+                encode_error(&mut Encoder::new(out, self.context.protocol), &error);
                 Outcome::Done(ReplyKind::Error(ErrorKind::Other))
             }
         }

@@ -10,7 +10,7 @@ use scatterhoard_ring::Slot;
 use super::{Op, OpOutcome, RetryingExecutor};
 use crate::partition::Partition;
 use crate::server::errors::ErrorReply;
-use crate::server::execute::evaluation::{self, Caller, JobResult};
+use crate::server::execute::evaluation::{self, JobResult};
 use crate::server::execute::job_request::JobRequest;
 
 /// Maximum number of partitions that are tried for a script without declared keys. More than two are needed only if
@@ -44,8 +44,7 @@ impl RetryingExecutor {
         if !self.has_room(0) {
             return Some(OpOutcome::Refused(ErrorReply::ReplyTooBig));
         }
-        let caller =
-            Caller { origin: self.origin, protocol: self.protocol, requester: self.requester };
+        let caller = self.context.clone();
         let forwarded = self.forwarded_write(partition);
         let (pending, results) =
             evaluation::submit(&self.core, partition, caller, vec![request], forwarded);

@@ -12,9 +12,10 @@ use super::{Op, OpOutcome, RetryingExecutor};
 use crate::invalidation::near_cache::{self, CachedValue, KeyToLoad};
 use crate::peer::forward;
 use crate::server::context::Route;
-use crate::server::dispatch::batch::{Effect, value_of};
+use crate::server::dispatch::batch::value_of;
 use crate::server::errors::ErrorReply;
 use crate::server::execute::reply_size::reply_bytes;
+use crate::server::request::Effect;
 
 impl RetryingExecutor {
     /// Returns fresh cached values, and loads missing ones. The remaining keys are read from their leaders.

@@ -10,10 +10,10 @@ use scatterhoard_store::{Read, Reply, Write};
 
 use crate::outcome::ReplyKind;
 use crate::partition::{Partition, WriteError};
-use crate::server::dispatch::batch::Effect;
 use crate::server::errors::ErrorReply;
 use crate::server::execute::job_request::JobRequest;
 use crate::server::execute::order::Order;
+use crate::server::request::Effect;
 
 /// An operation of one partition.
 pub(super) enum Op<'a> {

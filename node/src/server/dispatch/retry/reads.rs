@@ -30,7 +30,7 @@ impl RetryingExecutor {
         let query = |store: &Store, now| {
             let read_now = || self.read_now(partition, store, (slot, read), now);
             (!store.delays_read(read))
-                .then(|| store.untouched_if(self.requester.no_touch, read_now))
+                .then(|| store.untouched_if(self.context.requester.no_touch, read_now))
         };
         partition.read(deadline, query).await?
     }
@@ -43,8 +43,13 @@ impl RetryingExecutor {
         now: Instant,
     ) -> ReadState {
         let time = partition.time(now);
-        let local =
-            LocalRead { core: &self.core, partition, slot, read, reader: self.requester.reader };
+        let local = LocalRead {
+            core: &self.core,
+            partition,
+            slot,
+            read,
+            reader: self.context.requester.reader,
+        };
         match local.execute(View::Store(store, time), |bytes| Room::enough_if(self.has_room(bytes)))
         {
             Ok(reply) => ReadState::Served(OpOutcome::Reply(reply.into_owned())),
@@ -60,8 +65,8 @@ impl RetryingExecutor {
         if !self.has_room(0) {
             return OpOutcome::Refused(ErrorReply::ReplyTooBig);
         }
-        let bytes_max = long_reply_bytes_max(&self.core, self.origin);
-        let read = LongRead::new(&self.core, (keys, args), self.protocol, bytes_max);
+        let bytes_max = long_reply_bytes_max(&self.core, self.context.origin);
+        let read = LongRead::new(&self.core, (keys, args), self.context.protocol, bytes_max);
         match Box::pin(read.run()).await {
             Ok((kind, reply)) if self.share.lock().resize(reply.len()).is_ok() => {
                 self.add_held_bytes(reply.len());

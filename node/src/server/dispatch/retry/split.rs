@@ -12,8 +12,8 @@ use super::{Op, OpOutcome, RetryingExecutor};
 use crate::outcome::{ErrorKind, ReplyKind};
 use crate::partition::long_work::{off_loop, pause_between_slices};
 use crate::peer::forward;
-use crate::server::dispatch::batch::Effect;
 use crate::server::errors::ErrorReply;
+use crate::server::request::Effect;
 
 /// To route a part takes about as long as to read this many keys.
 const PART_COST: usize = 7;
@@ -26,7 +26,7 @@ impl RetryingExecutor {
         let effect = op.effect();
         let split = match op {
             Op::Read(Read::GetMany { keys })
-                if self.requester.near && keys.len() < MANY_KEYS_COUNT =>
+                if self.context.requester.near && keys.len() < MANY_KEYS_COUNT =>
             {
                 return self.serve_near(&keys).await;
             }

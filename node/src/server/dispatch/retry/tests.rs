@@ -7,8 +7,8 @@ use scatterhoard_store::{OpError, Reply};
 use super::split::merge_outcomes;
 use super::*;
 use crate::peer::forward::version_1;
-use crate::server::dispatch::batch::Effect;
 use crate::server::dispatch::batch::tests::{node, request};
+use crate::server::request::Effect;
 
 const OOM: &[u8] = b"-OOM command not allowed when used memory > 'maxmemory'.\r\n";
 
@@ -69,13 +69,19 @@ async fn serve(executor: &RetryingExecutor, args: &[&[u8]]) -> (&'static str, Ve
 #[tokio::test]
 async fn no_command_starts_after_the_deadline() {
     let node = node().await;
-    let mut executor = RetryingExecutor::new(&node.core, Origin::AnyKey, Protocol::Resp2);
+    let mut executor = RetryingExecutor::new(
+        &node.core,
+        RequestContext::new(Origin::AnyKey, Database::ZERO, Protocol::Resp2),
+    );
     assert_eq!(serve(&executor, &[b"SET", b"k", b"1"]).await, ("done", b"+OK\r\n".to_vec()));
     executor.deadlines.get_mut().start = Instant::now();
     let down = b"-CLUSTERDOWN Hash slot not served\r\n";
     assert_eq!(serve(&executor, &[b"SET", b"k", b"2"]).await, ("done", down.to_vec()));
     assert_eq!(serve(&executor, &[b"MGET", b"k", b"j"]).await, ("done", down.to_vec()));
-    let executor = RetryingExecutor::new(&node.core, Origin::AnyKey, Protocol::Resp2);
+    let executor = RetryingExecutor::new(
+        &node.core,
+        RequestContext::new(Origin::AnyKey, Database::ZERO, Protocol::Resp2),
+    );
     assert_eq!(serve(&executor, &[b"GET", b"k"]).await, ("done", b"$1\r\n1\r\n".to_vec()));
     node.shutdown().await;
 }
@@ -83,12 +89,18 @@ async fn no_command_starts_after_the_deadline() {
 #[tokio::test]
 async fn no_forwarded_command_is_executed_after_a_rejected_one() {
     let node = node().await;
-    let executor = RetryingExecutor::new(&node.core, Origin::Peer, Protocol::Resp2);
+    let executor = RetryingExecutor::new(
+        &node.core,
+        RequestContext::new(Origin::Peer, Database::ZERO, Protocol::Resp2),
+    );
     assert_eq!(serve(&executor, &[b"SET", b"k", b"1"]).await, ("done", b"+OK\r\n".to_vec()));
     assert_eq!(serve(&executor, &[b"GET", b"k"]).await, ("done", b"$1\r\n1\r\n".to_vec()));
     assert_eq!(serve(&executor, &[b"MGET", b"a", b"b"]).await, ("not done", Vec::new()));
     assert_eq!(serve(&executor, &[b"SET", b"k", b"2"]).await, ("not done", Vec::new()));
-    let executor = RetryingExecutor::new(&node.core, Origin::Peer, Protocol::Resp2);
+    let executor = RetryingExecutor::new(
+        &node.core,
+        RequestContext::new(Origin::Peer, Database::ZERO, Protocol::Resp2),
+    );
     executor.add_held_bytes(REPLIES_BYTES_MAX);
     assert_eq!(serve(&executor, &[b"GET", b"k"]).await, ("not done", Vec::new()));
     node.shutdown().await;
@@ -97,7 +109,10 @@ async fn no_forwarded_command_is_executed_after_a_rejected_one() {
 #[tokio::test]
 async fn commands_are_served_after_the_reply_to_a_long_one() {
     let node = node().await;
-    let executor = RetryingExecutor::new(&node.core, Origin::AnyKey, Protocol::Resp2);
+    let executor = RetryingExecutor::new(
+        &node.core,
+        RequestContext::new(Origin::AnyKey, Database::ZERO, Protocol::Resp2),
+    );
     executor.add_held_bytes(reply_bytes_max(&node.core, Origin::AnyKey) + 1);
     assert_eq!(serve(&executor, &[b"SET", b"k", b"1"]).await, ("done", b"+OK\r\n".to_vec()));
     node.shutdown().await;
@@ -106,7 +121,10 @@ async fn commands_are_served_after_the_reply_to_a_long_one() {
 #[tokio::test]
 async fn the_parts_of_a_reply_share_one_size_limit() {
     let node = node().await;
-    let executor = RetryingExecutor::new(&node.core, Origin::AnyKey, Protocol::Resp2);
+    let executor = RetryingExecutor::new(
+        &node.core,
+        RequestContext::new(Origin::AnyKey, Database::ZERO, Protocol::Resp2),
+    );
     let value = vec![b'v'; 1000];
     assert_eq!(serve(&executor, &[b"MSET", b"a", &value, b"b", &value]).await.0, "done");
     executor.add_held_bytes(reply_bytes_max(&node.core, Origin::AnyKey) - 3 * 1100);

@@ -1,0 +1,91 @@
+//! The context of a request: everything about its sender that routing and execution need.
+
+use std::sync::Arc;
+
+use scatterhoard_command::Command;
+use scatterhoard_resp::{Decoder, Limits, Protocol};
+use scatterhoard_ring::Database;
+use tokio::time::Instant;
+
+use crate::invalidation::tracking::Requester;
+use crate::origin::Origin;
+use crate::partition::routing_table::RoutingTable;
+use crate::peer::forward::{Fence, Senders};
+
+/// The sender of the next commands, and its options. `forward/options.rs` passes those to other nodes.
+#[derive(Clone)]
+pub(crate) struct RequestContext {
+    /// The port that the sender behaves like: see [`Origin::in_database`].
+    pub(crate) origin: Origin,
+    /// Its actual port, which determines its database 0.
+    pub(crate) port: Origin,
+    pub(crate) selected: Database,
+    pub(crate) protocol: Protocol,
+    pub(crate) requester: Requester,
+    /// Set if another node has forwarded the commands.
+    pub(crate) peer: Option<Arc<Forwarder>>,
+}
+
+/// A node that has forwarded commands.
+pub(crate) struct Forwarder {
+    pub(crate) fence: Fence,
+    pub(crate) senders: Senders,
+    /// Commands that still wait then are cancelled, even if the timeout of this node is later.
+    pub(crate) deadline: Instant,
+}
+
+impl RequestContext {
+    /// The context of a client without options.
+    pub(crate) fn new(port: Origin, selected: Database, protocol: Protocol) -> Self {
+        let (origin, requester) = (port.in_database(selected), Requester::default());
+        Self { origin, port, selected, protocol, requester, peer: None }
+    }
+
+    pub(crate) fn with_database(self, selected: Database) -> Self {
+        Self { origin: self.port.in_database(selected), selected, ..self }
+    }
+
+    pub(crate) fn with_requester(self, requester: Requester) -> Self {
+        Self { requester, ..self }
+    }
+
+    /// The database that the commands use.
+    pub(crate) fn database(&self, routes: &RoutingTable) -> Database {
+        routes.database(self.port, self.selected)
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.peer.as_ref().map(|peer| peer.deadline)
+    }
+
+    /// Returns true if the commands are those of several clients, so that none may delay the others.
+    pub(crate) fn is_combined(&self) -> bool {
+        self.peer.as_ref().is_some_and(|peer| peer.senders == Senders::Several)
+    }
+}
+
+/// Possible effect of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    Reads,
+    Writes,
+}
+
+impl Effect {
+    pub(crate) fn of(command: &Command<'_>) -> Self {
+        match command {
+            Command::Read(_) => Self::Reads,
+            Command::Atomic(atomic) if atomic.is_read_only() => Self::Reads,
+            _ => Self::Writes,
+        }
+    }
+}
+
+/// A decoder for requests that were decoded before.
+pub(crate) fn decoder() -> Decoder {
+    Decoder::new(Limits {
+        bulk_bytes_max: usize::MAX,
+        request_bytes_max: usize::MAX,
+        ..Limits::DEFAULT
+    })
+}
