@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use scatterhoard_node::{Environment, Node, settings};
 
 pub use scatterhoard_node::{
-    AnyKeyReads, ClientListener, ClusterVersion, EventFilter, NodeConfig, NodeOptions,
+    AnyKeyOrder, AnyKeyReads, ClientListener, ClusterVersion, EventFilter, NodeConfig, NodeOptions,
     PersistenceMode, Policy, PreferredEndpoint, Requirement, Secret, SecretError, Sharding,
     StartError, TlsClientUser, UnknownEventClass, UnknownPolicy, Weight,
 };

@@ -170,6 +170,25 @@ impl AnyKeyReads {
     }
 }
 
+/// Order in which the commands of one connection to the any-key port take effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AnyKeyOrder {
+    /// Commands for one partition keep their order. Partitions proceed side by side, as with clients of Redis Cluster.
+    Partition,
+    /// All commands keep their order. A pipeline takes another round at each change of the partition.
+    Strict,
+}
+
+impl AnyKeyOrder {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Partition => "partition",
+            Self::Strict => "strict",
+        }
+    }
+}
+
 /// Endpoint type in the replies to cluster clients. Redis, `cluster-preferred-endpoint-type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -33,8 +33,8 @@ pub use clock::{SystemClock, WallClock};
 #[doc(hidden)]
 pub use config::NodeConfig as Config;
 pub use config::{
-    AnyKeyReads, ClientListener, NodeConfig, NodeOptions, PreferredEndpoint, Requirement,
-    TlsClientUser,
+    AnyKeyOrder, AnyKeyReads, ClientListener, NodeConfig, NodeOptions, PreferredEndpoint,
+    Requirement, TlsClientUser,
 };
 #[cfg(any(test, fuzzing))]
 pub use control::messages::fuzz;

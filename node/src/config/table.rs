@@ -33,7 +33,8 @@ use super::format::{
 };
 use super::setting::{self, Flag, Parameter, Section, Setter, Setting, declare_settings};
 use super::{
-    AnyKeyReads, ClientListener, NodeOptions, PreferredEndpoint, Requirement, TlsClientUser,
+    AnyKeyOrder, AnyKeyReads, ClientListener, NodeOptions, PreferredEndpoint, Requirement,
+    TlsClientUser,
 };
 use crate::runtime_config::Live;
 
@@ -530,7 +531,19 @@ declare_settings! {
     }
 
     // The place for new settings. Programs set them with `NodeOptions`.
-    later {}
+    later {
+        /// Order in which the commands of one connection to the any-key port take effect.
+        any_key_order: AnyKeyOrder = AnyKeyOrder::Partition => {
+            format: OneOf(&[AnyKeyOrder::Partition, AnyKeyOrder::Strict], AnyKeyOrder::name),
+            flag: Flag {
+                name: "any-key-order", value: "partition|strict", section: Section::Clients,
+                help: "Order of the commands of a pipeline on --any-key: partition (only those for the same \
+                       partition keep their order) or strict (all do; each change of the partition takes \
+                       another round)",
+            },
+            config_get: ["any-key-order"],
+        },
+    }
 
     // Settings of Redis that only `CONFIG SET` changes. The defaults are those of Redis.
     without_flag {
