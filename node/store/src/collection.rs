@@ -27,11 +27,11 @@ pub(crate) mod tree;
 use self::op::{CollectionRead, CollectionWrite};
 use self::sequence::Sequence;
 use self::tree::PathPrefetch;
-use crate::item::{Item, ValueKind, prefetch_all};
-use crate::reader::Reader;
+use crate::offload::work::ReadCost;
+use crate::table::item::{Item, ValueKind, prefetch_all};
+use crate::table::reader::Reader;
+use crate::table::writer::{Outcome, Writer};
 use crate::types::{hash, list, set, sorted_set, stream};
-use crate::work::ReadCost;
-use crate::writer::{Outcome, Writer};
 use crate::{OpError, Reply, ValueType};
 
 /// Read access to a collection. It is empty if the key does not exist.

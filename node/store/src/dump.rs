@@ -15,16 +15,16 @@ use std::borrow::Cow;
 use crc::{CRC_64_REDIS, Crc, Table};
 
 pub use self::convert::{convert, unknown_type};
-use crate::access::Access;
-use crate::codec::FieldReader;
 use crate::collection::rdb::Elements;
 pub use crate::collection::rdb::compact::{CompactReader, Format as CompactFormat};
 use crate::collection::replies::stored_bytes_max;
-use crate::limits::Limits;
-use crate::number::parse_integer;
-use crate::reader::Reader;
+use crate::log::codec::FieldReader;
+use crate::operation::limits::Limits;
+use crate::table::access::Access;
+use crate::table::reader::Reader;
+use crate::table::writer::{NewEntry, Outcome, Writer};
+use crate::text::number::parse_integer;
 use crate::types::stream::rdb::{StreamRecords, is_stream, restored_bytes_max};
-use crate::writer::{NewEntry, Outcome, Writer};
 use crate::{Expiry, InitialAccess, LONG_REPLY_BYTES_MAX, OpError, Reply};
 
 /// The version of Redis 7.0. All versions are read, because a new encoding gets a new type.

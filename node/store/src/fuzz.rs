@@ -4,7 +4,7 @@
 use scatterhoard_ring::SlotRange;
 
 use crate::collection::plain::encode_value;
-use crate::item::ItemParts;
+use crate::table::item::ItemParts;
 use crate::{
     LogEntry, LoggedStep, LongDouble, SnapshotInstall, Store, UnixMillis, encode_flush,
     encode_header, encode_invalidate_prefix, encode_invalidate_prefix_in, encode_invalidate_tag,

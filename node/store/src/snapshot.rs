@@ -37,6 +37,7 @@
 //! slots would expire a key whose deadline a later log entry extends.
 
 mod items;
+pub(crate) mod stored;
 mod trees;
 
 use std::collections::VecDeque;
@@ -45,19 +46,19 @@ use scatterhoard_ring::Slot;
 
 pub(crate) use self::items::{decode_item, encode_item};
 use self::trees::{ReceivedTrees, SentTrees, large_tree};
-use crate::codec::{FieldReader, put_bytes, put_count};
 use crate::collection::tree::Tree;
-use crate::entry::{CorruptEntry, LogEntry};
-use crate::entry_meta::{InvalidatedTags, Tag};
-use crate::item::{Item, ItemParts};
-use crate::key_hash::{HashRange, KeyHash};
-use crate::pending::PendingBuckets;
-use crate::reshape::{put_attempt, read_attempt};
-use crate::slot_meta::{LoadLease, SlotMeta};
-use crate::slot_table::SlotTable;
+use crate::log::codec::{FieldReader, put_bytes, put_count};
+use crate::log::entry::{CorruptEntry, LogEntry};
+use crate::log::reshape::{put_attempt, read_attempt};
+use crate::log::version::Versions;
+use crate::log::write_codec::Field;
+use crate::operation::pending::PendingBuckets;
 use crate::store::EntryScope;
-use crate::version::Versions;
-use crate::write_codec::Field;
+use crate::table::entry_meta::{InvalidatedTags, Tag};
+use crate::table::item::{Item, ItemParts};
+use crate::table::key_hash::{HashRange, KeyHash};
+use crate::table::slot_meta::{LoadLease, SlotMeta};
+use crate::table::slot_table::SlotTable;
 use crate::{LeaseToken, Store, UnixMillis};
 
 /// Intended size of a piece. Together with the log entry that completes it, if that has at most 64 KiB, it

@@ -6,23 +6,23 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use scatterhoard_pending::Bucket;
 use scatterhoard_ring::{Epoch, Slot, SlotRange};
 
-use crate::awaited::AwaitedKeys;
-use crate::bucket::NEVER;
-use crate::entry::{CorruptEntry, EntryVersion, LogEntry, LoggedStep, SlotPart};
-use crate::entry_meta::Tag;
-use crate::key_hash::KeyHash;
-use crate::key_move::MoveRecords;
-use crate::prefetch::PREFETCH_KEYS_MAX;
-use crate::receipts::Receipts;
-use crate::rehearsal::{Effect, Rehearsed, Scratch};
-use crate::removals::{Removal, RemovalCause, Removals};
-use crate::slices::SlicedEntry;
-use crate::slot_table::{SlotTable, Usage};
+use crate::log::entry::{CorruptEntry, EntryVersion, LogEntry, LoggedStep, SlotPart};
+use crate::log::receipts::Receipts;
+use crate::log::undecided::Undecided;
+use crate::log::version::Versions;
+use crate::observe::awaited::AwaitedKeys;
+use crate::observe::removals::{Removal, RemovalCause, Removals};
+use crate::observe::watch::Watches;
+use crate::offload::rehearsal::{Effect, Rehearsed, Scratch};
+use crate::offload::slices::SlicedEntry;
+use crate::operation::key_move::MoveRecords;
 use crate::snapshot::{SnapshotCursors, SnapshotInstall};
-use crate::undecided::Undecided;
-use crate::version::Versions;
-use crate::watch::Watches;
-use crate::writer::Writer;
+use crate::table::bucket::NEVER;
+use crate::table::entry_meta::Tag;
+use crate::table::key_hash::KeyHash;
+use crate::table::prefetch::PREFETCH_KEYS_MAX;
+use crate::table::slot_table::{SlotTable, Usage};
+use crate::table::writer::Writer;
 use crate::{EventFilter, OpError, Reply, UnixMillis, Write, keys_of_write};
 
 /// State machine of a partition, built from its log.
@@ -90,7 +90,7 @@ pub(crate) struct EntryScope {
     /// Number of slots, from the first on, that may change: during a snapshot installation, those that have
     /// arrived.
     pub(crate) slots_count: usize,
-    /// False for writes between the entry at `index` and the next one: see [`crate::unlogged`].
+    /// False for writes between the entry at `index` and the next one: see [`crate::log::unlogged`].
     pub(crate) is_logged: bool,
 }
 
@@ -467,7 +467,7 @@ impl Store {
             self.moves.apply(slot, key, *record);
         }
         if cfg!(debug_assertions) {
-            crate::visits::add(keys_of_write(write).count());
+            crate::table::visits::add(keys_of_write(write).count());
         }
         let (stamp, settings) = (scope.stamp, (self.seed, self.value_bytes_max));
         let (mut events, mut watches) =

@@ -10,15 +10,17 @@ use super::Collection;
 use super::element::Text;
 use super::map::Entry;
 use super::replies::{bulk, integer};
-use crate::description::{ReadDescription, Version, WriteDescription, write_description};
-use crate::item::ValueKind;
-use crate::keys::Operands;
-use crate::limits::Limits;
-use crate::reader::Reader;
+use crate::log::write_codec::logged;
+use crate::offload::work::ReadCost;
+use crate::operation::description::{
+    ReadDescription, Version, WriteDescription, write_description,
+};
+use crate::operation::keys::Operands;
+use crate::operation::limits::Limits;
+use crate::table::item::ValueKind;
+use crate::table::reader::Reader;
 use crate::types::geo;
 use crate::types::sorted_set::members_reply;
-use crate::work::ReadCost;
-use crate::write_codec::logged;
 use crate::{
     GeoSearch, GeoStorage, ListShape, OpError, ReplaceCause, Reply, Selection, Sort, StreamCursor,
     ValueType,

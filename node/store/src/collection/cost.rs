@@ -3,8 +3,8 @@
 use super::Collection;
 use super::replies::ELEMENT_BYTES;
 use crate::End;
-use crate::item::{Item, ValueKind};
-use crate::work::Cost;
+use crate::offload::work::Cost;
+use crate::table::item::{Item, ValueKind};
 
 /// To compare an element of a list is about this many times faster than to remove it.
 const SEARCH_SPEEDUP: usize = 8;

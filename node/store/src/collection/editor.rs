@@ -7,14 +7,14 @@ use super::cursor::Cursor;
 use super::records::Records;
 use super::sequence::{COUNT_BYTES, Sequence, packed_records};
 use super::tree::{Subtree, Tree};
-use crate::access::pseudo_random;
-use crate::events::{DEL, NEW, RecordedEvents};
-use crate::item::{Item, ItemParts, ValueKind};
-use crate::limits::Limits;
-use crate::writer::{KeySlot, NewEntry, Writer};
+use crate::observe::events::{DEL, NEW, RecordedEvents};
+use crate::operation::limits::Limits;
+use crate::table::access::pseudo_random;
+use crate::table::item::{Item, ItemParts, ValueKind};
+use crate::table::writer::{KeySlot, NewEntry, Writer};
 use crate::{OpError, UnixMillis, ValueType};
 
-/// Cost of a splice, and of the comparison of a record, in the unit of [`crate::work`].
+/// Cost of a splice, and of the comparison of a record, in the unit of [`crate::offload::work`].
 const SPLICE_WORK_BYTES: usize = 1024;
 const RECORD_WORK_BYTES: usize = 16;
 

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::ops::Deref;
 
 use crate::Reply;
-use crate::number::parse_integer;
+use crate::text::number::parse_integer;
 
 /// Length of the longest integer as a text.
 const DIGITS_MAX: usize = 20;

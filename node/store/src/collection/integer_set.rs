@@ -15,8 +15,8 @@ use super::map::Entry;
 use super::op::End;
 use super::records::{RecordBuffer, Records};
 use super::sequence::{COUNT_BYTES, Sequence};
-use crate::item::ValueKind;
-use crate::number::parse_integer;
+use crate::table::item::ValueKind;
+use crate::text::number::parse_integer;
 
 /// Redis, `set-max-intset-entries`.
 pub(super) const INTEGERS_MAX: usize = 512;

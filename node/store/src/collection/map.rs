@@ -19,8 +19,8 @@ use super::op::End;
 use super::records::{RecordBuffer, Records};
 use super::sequence::Sequence;
 use super::tree::{PathPrefetch, Tree, prefix_of};
-use crate::item::ValueKind;
-use crate::key_hash::KeyHash;
+use crate::table::item::ValueKind;
+use crate::table::key_hash::KeyHash;
 
 /// Limits of packed entries. Redis, `hash-max-listpack-entries` and so on.
 const PACKED_FIELDS_MAX: usize = 512;
@@ -498,11 +498,11 @@ mod tests {
 
     use super::*;
     use crate::UnixMillis;
-    use crate::access::Access;
     use crate::collection::editor::edit_item;
-    use crate::entry_meta::EntryMeta;
-    use crate::events::RecordedEvents;
-    use crate::item::{Item, ItemParts};
+    use crate::observe::events::RecordedEvents;
+    use crate::table::access::Access;
+    use crate::table::entry_meta::EntryMeta;
+    use crate::table::item::{Item, ItemParts};
 
     fn edit_large_hash(edit: impl FnOnce(&mut Editor<'_>)) {
         let mut item = Item::new(ItemParts {

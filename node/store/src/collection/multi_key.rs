@@ -6,12 +6,12 @@ use super::cost::Extent;
 use super::map::Entry;
 use super::records::RecordBuffer;
 use super::replies::{check_stored, flag, integer, owned, stored_bytes_max};
-use crate::description::{Memory, WriteDescription, write_description};
-use crate::events::NEW;
-use crate::limits::Limits;
+use crate::log::write_codec::logged;
+use crate::observe::events::NEW;
+use crate::operation::description::{Memory, WriteDescription, write_description};
+use crate::operation::limits::Limits;
+use crate::table::writer::{Outcome, Writer};
 use crate::types::{list, set, sorted_set, stream};
-use crate::write_codec::logged;
-use crate::writer::{Outcome, Writer};
 use crate::{
     CollectionWrite, Delivery, Derivation, End, GroupCursor, ListShape, ListWrite, OpError, Reply,
     SetWrite, SortedSetWrite, ValueType, Write,

@@ -3,9 +3,9 @@
 //!
 //! A negative index counts from the end: -1 is the last element. Ranges of indexes include both ends.
 
-use crate::description::{Memory, WriteDescription};
-use crate::work::ReadCost;
-use crate::write_codec::logged;
+use crate::log::write_codec::logged;
+use crate::offload::work::ReadCost;
+use crate::operation::description::{Memory, WriteDescription};
 use crate::{
     Glob, HashRead, HashWrite, ListRead, ListWrite, Reply, SetRead, SetWrite, SortedSetRead,
     SortedSetWrite, StreamRead, StreamWrite,

@@ -12,8 +12,8 @@ use super::records::{RecordBuffer, Records};
 use super::sequence::{COUNT_BYTES, Sequence, packed_records};
 use super::tree::{Subtree, Tree};
 use crate::End;
-use crate::codec::{FieldReader, put_bytes};
-use crate::item::ValueKind;
+use crate::log::codec::{FieldReader, put_bytes};
+use crate::table::item::ValueKind;
 use crate::types::stream::fields::{SharedNames, put_plain_record};
 
 /// Upper bound of the limits of all types for packed values.

@@ -18,10 +18,10 @@ use super::map::Entry;
 use super::op::End;
 use super::replies::ELEMENT_BYTES;
 use crate::dump::{RDB_VERSION, check_dumped, put_length, put_string, seal};
-use crate::item::Item;
-use crate::reader::Reader;
+use crate::table::item::Item;
+use crate::table::reader::Reader;
+use crate::table::writer::Writer;
 use crate::types::{hash, list};
-use crate::writer::Writer;
 use crate::{OpError, ValueType};
 
 pub(crate) const TYPE_LIST: u8 = 1;

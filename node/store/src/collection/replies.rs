@@ -5,7 +5,7 @@ use std::ops::{Deref, Range};
 
 use super::editor::Editor;
 use super::op::End;
-use crate::limits::{FIRST_ELEMENTS_MAX, Limits};
+use crate::operation::limits::{FIRST_ELEMENTS_MAX, Limits};
 use crate::{LONG_REPLY_BYTES_MAX, OpError, Reply};
 
 /// With the first limits, a write returns at most this many bytes more than the longest value, so that its reply fits

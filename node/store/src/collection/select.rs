@@ -7,8 +7,8 @@ use super::Collection;
 use super::map::Entry;
 use super::op::{ElementScan, Sample};
 use super::replies::bulk;
-use crate::key_hash::KeyHash;
-use crate::limits::Limits;
+use crate::operation::limits::Limits;
+use crate::table::key_hash::KeyHash;
 use crate::{LONG_REPLY_BYTES_MAX, ListShape, OpError, Reply};
 
 /// Maximum number of entries that one step of a scan examines, even if the client requests more.

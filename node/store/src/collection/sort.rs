@@ -12,9 +12,9 @@ use super::Collection;
 use super::element::{Element, Text};
 use super::records::RecordBuffer;
 use super::replies::{check_stored, stored_bytes_max};
-use crate::limits::Limits;
-use crate::reader::Reader;
-use crate::write_codec::logged;
+use crate::log::write_codec::logged;
+use crate::operation::limits::Limits;
+use crate::table::reader::Reader;
 use crate::{
     Derivation, End, ListShape, MultiKeyRead, MultiKeyWrite, OpError, Overlay, Read, Reply,
     SHORT_READ_ELEMENTS_MAX, Store, ValueType, Write, float,

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub(crate) use self::prefetch::PathPrefetch;
 use super::cursor::{Cursor, Path};
 use super::records::Records;
-use crate::item::{prefetch_all, size_class};
+use crate::table::item::{prefetch_all, size_class};
 use crate::types::stream::fields::SharedNames;
 
 /// A splice splits a leaf with several records above this size. A leaf is searched linearly.
@@ -158,7 +158,7 @@ impl Tree {
         removed: &mut Vec<Subtree>,
     ) {
         assert!(cursor.position + count <= self.count(), "the range is in the tree");
-        crate::visits::add(1 + new.len());
+        crate::table::visits::add(1 + new.len());
         self.count_sizes(new);
         if self.root.is_large_leaf() {
             self.root = Subtree::branch(vec![self.root.clone()]);
@@ -187,7 +187,7 @@ impl Tree {
     /// In sorted records: the last leaf that starts below this [prefix](prefix_of), or the first leaf. Faster than
     /// [`Self::seek`], because it counts no records. Returns `None` if the tree is too high for a path.
     pub(super) fn leaf_below(&self, prefix: u64) -> Option<(Path, Records<'_>)> {
-        crate::visits::add(1);
+        crate::table::visits::add(1);
         let (mut subtree, mut path) = (&self.root, Path::ROOT);
         loop {
             match &*subtree.node {
@@ -209,7 +209,7 @@ impl Tree {
         loop {
             match &*subtree.node {
                 Node::Leaf(bytes) => {
-                    crate::visits::add(subtree.count);
+                    crate::table::visits::add(subtree.count);
                     return (start, Records::new(bytes, subtree.count));
                 }
                 Node::Branch(children) => {
@@ -222,7 +222,7 @@ impl Tree {
 
     /// In sorted records: the number of those below the target, and the following ones in the same leaf.
     pub(crate) fn seek(&self, target: &[u8]) -> (usize, Records<'_>) {
-        crate::visits::add(1);
+        crate::table::visits::add(1);
         let target_prefix = prefix_of(target);
         let (mut subtree, mut position) = (&self.root, 0);
         let mut rest = loop {

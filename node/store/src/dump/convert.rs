@@ -15,11 +15,11 @@
 //! ```
 
 use super::{RdbString, parse_length, put_length, put_string, seal, verify};
-use crate::codec::FieldReader;
 use crate::collection::rdb::{
     TYPE_EXPIRING_HASH, TYPE_EXPIRING_LISTPACK, TYPE_HASH, TYPE_SORTED_SET, VALKEY_VERSION_MIN,
 };
 use crate::float;
+use crate::log::codec::FieldReader;
 use crate::types::stream::rdb::TYPE_REDIS_7_2;
 
 const TYPE_TEXT_SCORES: u8 = 3;

@@ -13,8 +13,8 @@ use scatterhoard_ring::Slot;
 use super::{CHECKSUM, TYPE_LIBRARY, TYPE_STRING, put_length, put_string};
 use crate::collection::Collection;
 use crate::collection::rdb::{TYPE_EXPIRING_HASH, TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET};
-use crate::item::{Item, ValueKind};
-use crate::key_hash::KeyHash;
+use crate::table::item::{Item, ValueKind};
+use crate::table::key_hash::KeyHash;
 use crate::types::hash;
 use crate::{Cursor, End, Store, UnixMillis, ValueType};
 

@@ -3,14 +3,14 @@
 //! All keys are in one table, so any command may have any keys. Nothing expires: a later command may renew a deadline, and
 //! the file has a deletion for each key that did expire. So writes run at the time 0.
 
-use crate::events::RecordedEvents;
-use crate::item::{Item, ItemParts};
-use crate::limits::Limits;
-use crate::reader::{Reader, Tables};
-use crate::slot_table::SlotTable;
+use crate::observe::events::RecordedEvents;
+use crate::operation::limits::Limits;
 use crate::store::EntryScope;
+use crate::table::item::{Item, ItemParts};
+use crate::table::reader::{Reader, Tables};
+use crate::table::slot_table::SlotTable;
+use crate::table::writer::Writer;
 pub use crate::types::stream::rdb::replay::{Deliveries, LaterStreamWrite, References};
-use crate::writer::Writer;
 use crate::{
     CollectionWrite, EntryVersion, Expiry, HashWrite, MultiKeyWrite, OpError, Read, Reply,
     UnixMillis, ValueType, Write, keys_of_read,

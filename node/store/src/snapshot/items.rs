@@ -8,12 +8,12 @@
 
 use super::CorruptSnapshot;
 use crate::UnixMillis;
-use crate::access::Access;
-use crate::codec::{FieldReader, put_bytes};
 use crate::collection::plain::{decode_value, encode_value};
 use crate::collection::tree::Tree;
-use crate::entry_meta::EntryMeta;
-use crate::item::{Item, ItemParts, ValueKind};
+use crate::log::codec::{FieldReader, put_bytes};
+use crate::table::access::Access;
+use crate::table::entry_meta::EntryMeta;
+use crate::table::item::{Item, ItemParts, ValueKind};
 use crate::types::bloom::BloomFilter;
 
 const FLAG_DEADLINE: u8 = 1;

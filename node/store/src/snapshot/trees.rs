@@ -16,11 +16,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::{CorruptSnapshot, PIECE_BYTES};
-use crate::codec::{FieldReader, put_bytes, put_count};
 use crate::collection::sequence::Sequence;
 use crate::collection::tree::Tree;
-use crate::item::{Item, ValueKind};
-use crate::slot_table::SlotTable;
+use crate::log::codec::{FieldReader, put_bytes, put_count};
+use crate::table::item::{Item, ValueKind};
+use crate::table::slot_table::SlotTable;
 use crate::{CorruptEntry, End};
 
 /// A smaller tree is sent as a whole, like a string.

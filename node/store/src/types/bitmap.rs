@@ -4,9 +4,9 @@ pub(crate) mod bitfield;
 
 use std::ops::Range;
 
-use crate::item::ValueKind;
-use crate::write_codec::logged;
-use crate::writer::{NewEntry, Outcome, Writer};
+use crate::log::write_codec::logged;
+use crate::table::item::ValueKind;
+use crate::table::writer::{NewEntry, Outcome, Writer};
 use crate::{OpError, Reply};
 
 /// Maximum total length of the sources of a `BITOP`, unless one value may be longer. A short request can name

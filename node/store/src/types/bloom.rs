@@ -13,11 +13,11 @@
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::item::{Item, ValueKind};
-use crate::reader::Reader;
-use crate::slot_table::EntryRef;
-use crate::write_codec::logged;
-use crate::writer::{NewEntry, Outcome, Writer};
+use crate::log::write_codec::logged;
+use crate::table::item::{Item, ValueKind};
+use crate::table::reader::Reader;
+use crate::table::slot_table::EntryRef;
+use crate::table::writer::{NewEntry, Outcome, Writer};
 use crate::{CorruptEntry, OpError, Reply};
 
 logged! {
@@ -264,7 +264,7 @@ impl Writer<'_> {
         let mut value = vec![low, high, layout.error_bits, 1];
         value.extend(encode_layer_header(layout.capacity.into(), bytes));
         value.resize(value.len() + bytes, 0);
-        let (deadline, entry_meta) = (None, crate::entry_meta::EntryMeta::NONE);
+        let (deadline, entry_meta) = (None, crate::table::entry_meta::EntryMeta::NONE);
         self.put(
             key_slot,
             NewEntry { value: &value, deadline, kind: ValueKind::Filter, meta: entry_meta },

@@ -11,7 +11,7 @@ use self::op::{GeoCenter, GeoDetails, GeoPosition, GeoRead, GeoSearch, GeoStorag
 use crate::collection::Collection;
 use crate::collection::map::Entry;
 use crate::collection::replies::bulk;
-use crate::limits::Limits;
+use crate::operation::limits::Limits;
 use crate::{Bounds, End, ListShape, OpError, Reply, ScoreBound, Selection};
 
 /// A result of a search.

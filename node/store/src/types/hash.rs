@@ -9,14 +9,14 @@ use crate::collection::map::{Entry, EntryPlace};
 use crate::collection::op::{ElementScan, Presence, Sample};
 use crate::collection::replies::{bulk, flag, integer, owned};
 use crate::collection::select::{Random, Visible};
-use crate::description::{WriteDescription, write_description};
-use crate::events::RecordedEvents;
-use crate::item::{Item, ValueKind};
-use crate::number::parse_integer;
-use crate::reader::Reader;
-use crate::work::ReadCost;
-use crate::write_codec::logged;
-use crate::writer::Outcome;
+use crate::log::write_codec::logged;
+use crate::observe::events::RecordedEvents;
+use crate::offload::work::ReadCost;
+use crate::operation::description::{WriteDescription, write_description};
+use crate::table::item::{Item, ValueKind};
+use crate::table::reader::Reader;
+use crate::table::writer::Outcome;
+use crate::text::number::parse_integer;
 use crate::{ExpireCondition, Expiry, ListShape, LongDouble, OpError, Reply, TtlForm, UnixMillis};
 
 logged! {

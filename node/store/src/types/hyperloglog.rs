@@ -8,10 +8,10 @@ mod format;
 
 use self::estimate::{estimate, register_of};
 use self::format::{DENSE_BYTES, Encoding, HyperLogLog, Registers, raise_dense};
-use crate::item::ValueKind;
-use crate::reader::Reader;
+use crate::table::item::ValueKind;
+use crate::table::reader::Reader;
+use crate::table::writer::{KeySlot, NewEntry, Outcome, Writer};
 use crate::types::bitmap::SOURCES_BYTES_MAX;
-use crate::writer::{KeySlot, NewEntry, Outcome, Writer};
 use crate::{OpError, Reply};
 
 /// Cost of processing all registers of one value, in the unit of [`crate::Write::work_bytes`].

@@ -8,11 +8,11 @@ use crate::collection::plain::plain_bytes;
 use crate::collection::records::{NUMBER_GROWTH_BYTES_MAX, RecordBuffer, Records};
 use crate::collection::replies::{at_end, index_range, integer};
 use crate::collection::sequence::Sequence;
-use crate::description::{WriteDescription, write_description};
-use crate::limits::Limits;
-use crate::work::{Cost, ReadCost};
-use crate::write_codec::logged;
-use crate::writer::Outcome;
+use crate::log::write_codec::logged;
+use crate::offload::work::{Cost, ReadCost};
+use crate::operation::description::{WriteDescription, write_description};
+use crate::operation::limits::Limits;
+use crate::table::writer::Outcome;
 use crate::{ListShape, OpError, Reply};
 
 logged! {

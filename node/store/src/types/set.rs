@@ -8,12 +8,12 @@ use crate::collection::op::{ElementScan, Sample};
 use crate::collection::replies::{flag, integer, owned};
 use crate::collection::select::{Random, Visible};
 use crate::collection::sequence::Sequence;
-use crate::description::{WriteDescription, write_description};
-use crate::item::ValueKind;
-use crate::reader::Reader;
-use crate::work::{Cost, ReadCost};
-use crate::write_codec::logged;
-use crate::writer::Outcome;
+use crate::log::write_codec::logged;
+use crate::offload::work::{Cost, ReadCost};
+use crate::operation::description::{WriteDescription, write_description};
+use crate::table::item::ValueKind;
+use crate::table::reader::Reader;
+use crate::table::writer::Outcome;
 use crate::{CollectionWrite, ListShape, OpError, Reply, Write};
 
 logged! {

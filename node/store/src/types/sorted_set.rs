@@ -14,9 +14,9 @@ use crate::collection::map::{Entry, Ranking};
 use crate::collection::op::End;
 use crate::collection::replies::{at_end, bulk, index_range, integer, owned};
 use crate::collection::select::{Random, Visible};
-use crate::reader::Reader;
+use crate::table::reader::Reader;
+use crate::table::writer::Outcome;
 use crate::types::geo;
-use crate::writer::Outcome;
 use crate::{ListShape, OpError, Reply};
 
 const SIGN_BIT: u64 = 1 << 63;

@@ -23,8 +23,8 @@ use self::replies::ReadBudget;
 use crate::collection::Collection;
 use crate::collection::editor::Editor;
 use crate::collection::replies::integer;
-use crate::reader::Reader;
-use crate::writer::Outcome;
+use crate::table::reader::Reader;
+use crate::table::writer::Outcome;
 use crate::{OpError, Reply, ValueType};
 
 pub(crate) use self::delivery::read_effects;

@@ -8,10 +8,10 @@ use std::ops::Range;
 
 use self::conditional::has_digest;
 use crate::collection::replies::integer;
-use crate::item::{Item, ValueKind};
-use crate::number::parse_integer;
-use crate::reader::Reader;
-use crate::writer::{KeySlot, NewEntry, Outcome, Writer};
+use crate::table::item::{Item, ValueKind};
+use crate::table::reader::Reader;
+use crate::table::writer::{KeySlot, NewEntry, Outcome, Writer};
+use crate::text::number::parse_integer;
 use crate::{Expiry, LongDouble, OpError, Reply, SetCondition, SetReply};
 
 impl Writer<'_> {

@@ -11,7 +11,7 @@
 use std::borrow::Cow;
 
 use crate::CorruptEntry;
-use crate::codec::FieldReader;
+use crate::log::codec::FieldReader;
 
 const END: u8 = 0xff;
 const UNKNOWN_COUNT: u16 = u16::MAX;

@@ -8,12 +8,12 @@ use super::{
     TYPE_EXPIRING_HASH, TYPE_EXPIRING_LISTPACK, TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET,
     VALKEY_VERSION_MIN,
 };
-use crate::codec::FieldReader;
 use crate::collection::map::Entry;
 use crate::collection::records::RecordBuffer;
 use crate::collection::replies::ELEMENT_BYTES;
 use crate::dump::{ContentLimits, RdbString, parse_length};
-use crate::number::parse_integer;
+use crate::log::codec::FieldReader;
+use crate::text::number::parse_integer;
 use crate::{CorruptEntry, OpError, UnixMillis, ValueType, float};
 
 /// Kinds of the nodes of a quicklist.

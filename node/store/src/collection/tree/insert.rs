@@ -9,7 +9,7 @@ use super::{LEAF_BYTES_MAX, Node, Subtree, Tree, locate};
 use crate::End;
 use crate::collection::cursor::Cursor;
 use crate::collection::records::Records;
-use crate::item::size_class;
+use crate::table::item::size_class;
 
 /// A leaf with fewer records may exceed [`LEAF_BYTES_MAX`], up to [`LARGE_LEAF_BYTES_MAX`].
 const FEW_RECORDS_COUNT: usize = if cfg!(test) { 3 } else { 32 };
@@ -53,7 +53,7 @@ impl Tree {
         if new.len() == 0 {
             return;
         }
-        crate::visits::add(1 + new.len());
+        crate::table::visits::add(1 + new.len());
         self.count_sizes(new);
         // Between two leaves, the first one is continued until it is full.
         let is_in_previous = position > 0

@@ -2,7 +2,7 @@
 //! cache misses overlap.
 
 use super::{Node, Tree, count_lower, prefetch_leaf};
-use crate::item::prefetch;
+use crate::table::item::prefetch;
 
 /// A prefetch of the path from the root to one leaf.
 #[derive(Clone, Copy)]

@@ -1,11 +1,11 @@
 //! Single bits, and integers of any width, at bit offsets of a string.
 
-use crate::codec::FieldReader;
-use crate::item::Item;
-use crate::reader::Reader;
+use crate::log::codec::FieldReader;
+use crate::log::write_codec::{Field, logged};
+use crate::table::item::Item;
+use crate::table::reader::Reader;
+use crate::table::writer::{NewEntry, Outcome, Writer};
 use crate::types::bitmap::is_set;
-use crate::write_codec::{Field, logged};
-use crate::writer::{NewEntry, Outcome, Writer};
 use crate::{CorruptEntry, OpError, Reply};
 
 logged! {

@@ -1,8 +1,8 @@
 //! Operations on sorted sets whose scores are positions.
 
 use crate::End;
-use crate::work::ReadCost;
-use crate::write_codec::logged;
+use crate::log::write_codec::logged;
+use crate::offload::work::ReadCost;
 
 /// A read of the positions in a sorted set.
 #[derive(Clone, Debug, PartialEq)]

@@ -2,9 +2,9 @@
 
 use scatterhoard_ring::Feature;
 
-use crate::description::{Version, WriteDescription, write_description};
-use crate::work::{Cost, ReadCost};
-use crate::write_codec::logged;
+use crate::log::write_codec::logged;
+use crate::offload::work::{Cost, ReadCost};
+use crate::operation::description::{Version, WriteDescription, write_description};
 use crate::{ElementScan, End, GeoRead, Presence, Sample};
 
 logged! {

@@ -8,8 +8,8 @@ use super::layout::{Entry, Group, Pending};
 use super::op::{Claim, ClaimOptions, DeliveryTime};
 use super::replies::{WriteBudget, limit};
 use crate::collection::editor::Editor;
-use crate::limits::FIRST_ELEMENTS_MAX;
-use crate::writer::Outcome;
+use crate::operation::limits::FIRST_ELEMENTS_MAX;
+use crate::table::writer::Outcome;
 use crate::{ListShape, OpError, Reply};
 
 /// `XAUTOCLAIM` examines at most this many pending entries for each one that it may claim. Redis, `XAUTOCLAIM`.

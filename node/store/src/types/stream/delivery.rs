@@ -8,7 +8,7 @@ use super::replies::{WriteBudget, limit, no_key_or_group};
 use crate::collection::Collection;
 use crate::collection::editor::Editor;
 use crate::collection::replies::owned;
-use crate::writer::{Outcome, Writer};
+use crate::table::writer::{Outcome, Writer};
 use crate::{CollectionWrite, ListShape, Reply, ValueType, Write};
 
 impl Writer<'_> {

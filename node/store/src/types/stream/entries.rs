@@ -10,8 +10,8 @@ use super::replies::{ReadBudget, WriteBudget, limit};
 use crate::collection::editor::Editor;
 use crate::collection::records::RecordBuffer;
 use crate::collection::replies::{at_end, owned};
-use crate::reader::Reader;
-use crate::writer::Outcome;
+use crate::table::reader::Reader;
+use crate::table::writer::Outcome;
 use crate::{End, LONG_REPLY_BYTES_MAX, OpError, Reply, UnixMillis, ValueType, reply_bytes};
 
 pub(super) fn add(

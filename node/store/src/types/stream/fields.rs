@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use super::id::StreamId;
 use super::layout::{Entry, split_entry};
-use crate::codec::{put_bytes, put_count};
 use crate::collection::element::Element;
 use crate::collection::plain::{plain_bytes, plain_records};
 use crate::collection::records::{RecordBuffer, Records};
 use crate::collection::tree::Tree;
-use crate::item::size_class;
+use crate::log::codec::{put_bytes, put_count};
+use crate::table::item::size_class;
 
 /// Each new entry is compared with at most this many lists.
 const LISTS_COUNT_MAX: usize = if cfg!(test) { 3 } else { 64 };

@@ -7,7 +7,7 @@ use super::replies::{WriteBudget, no_group, no_key_or_group};
 use super::{claim, delivery};
 use crate::collection::editor::Editor;
 use crate::collection::replies::{flag, integer};
-use crate::writer::Outcome;
+use crate::table::writer::Outcome;
 use crate::{End, OpError, Reply};
 
 pub(super) fn write(

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::write_codec::logged;
+use crate::log::write_codec::logged;
 
 /// Redis rejects a longer text, even if it has only leading zeros.
 const TEXT_BYTES_MAX: usize = 127;

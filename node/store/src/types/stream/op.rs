@@ -5,9 +5,9 @@
 use super::id::StreamId;
 use crate::End;
 use crate::collection::cost::Extent;
-use crate::description::{WriteDescription, write_description};
-use crate::work::ReadCost;
-use crate::write_codec::logged;
+use crate::log::write_codec::logged;
+use crate::offload::work::ReadCost;
+use crate::operation::description::{WriteDescription, write_description};
 use crate::{CollectionWrite, Write};
 
 logged! {

@@ -22,9 +22,9 @@ use super::layout::{Entry, Group, Key, Stream};
 use crate::collection::Collection;
 use crate::collection::rdb::compact::ListpackWriter;
 use crate::collection::replies::{ELEMENT_BYTES, stored_bytes_max};
-use crate::detached::BYTES_PER_ELEMENT;
 use crate::dump::{CONTENT_BYTES_MAX, ContentLimits, check_dumped, put_length, put_string, seal};
-use crate::limits::Limits;
+use crate::offload::detached::BYTES_PER_ELEMENT;
+use crate::operation::limits::Limits;
 use crate::{End, OpError};
 
 const TYPE_REDIS_5: u8 = 15;

@@ -6,7 +6,7 @@ use super::id::StreamId;
 use super::layout::Entry;
 use crate::collection::element::Element;
 use crate::collection::replies::{ELEMENT_BYTES, WRITE_REPLY_EXTRA_BYTES};
-use crate::limits::{FIRST_ELEMENTS_MAX, Limits};
+use crate::operation::limits::{FIRST_ELEMENTS_MAX, Limits};
 use crate::{LONG_REPLY_BYTES_MAX, ListShape, OpError, Reply};
 
 /// Upper bound of an ID in a reply, with the headers of its entry.

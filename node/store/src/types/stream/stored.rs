@@ -1,4 +1,4 @@
-//! The complete content of a stream: see [`crate::stored`].
+//! The complete content of a stream: see [`crate::snapshot::stored`].
 
 use super::id::StreamId;
 use super::layout::{Key, Stream};

@@ -8,8 +8,8 @@ use scatterhoard_ring::{Slot, SlotRange};
 use crate::collection::plain::plain_records;
 use crate::collection::records::RecordBuffer;
 use crate::collection::tree::Tree;
-use crate::item::{Item, ItemParts};
 use crate::snapshot::encode_item;
+use crate::table::item::{Item, ItemParts};
 use crate::*;
 
 const VALUE_BYTES_MAX: usize = 1 << 20;
@@ -69,7 +69,7 @@ impl Replica {
     }
 
     fn records(&self) -> Vec<Vec<u8>> {
-        let reader = self.0.reader(crate::reader::Tables::Store(&self.0), NOW);
+        let reader = self.0.reader(crate::table::reader::Tables::Store(&self.0), NOW);
         let mut plain = Vec::new();
         if let Some(tree) = reader.find(KEY).and_then(Item::tree) {
             tree.put_plain(&mut plain, 0..tree.count(), usize::MAX);
@@ -279,8 +279,11 @@ fn writes_have_the_events_of_redis() {
 fn a_list_of_names_is_replaced_only_after_its_entries_are_gone() {
     let (mut replica, mut model) = (Replica::new(), Vec::new());
     let bytes_per_record = |replica: &Replica| {
-        let item =
-            replica.0.reader(crate::reader::Tables::Store(&replica.0), NOW).find(KEY).unwrap();
+        let item = replica
+            .0
+            .reader(crate::table::reader::Tables::Store(&replica.0), NOW)
+            .find(KEY)
+            .unwrap();
         let records = crate::collection::sequence::Sequence::Tree(item.tree().unwrap()).all();
         records.last().unwrap().len()
     };
@@ -304,7 +307,8 @@ fn a_list_of_names_is_replaced_only_after_its_entries_are_gone() {
 fn install(replica: &mut Replica, records: &[Vec<u8>]) {
     let records: RecordBuffer = records.iter().map(Vec::as_slice).collect();
     let (tree, mut image) = (Tree::new(records.records()), Vec::new());
-    let item = replica.0.reader(crate::reader::Tables::Store(&replica.0), NOW).find(KEY).unwrap();
+    let item =
+        replica.0.reader(crate::table::reader::Tables::Store(&replica.0), NOW).find(KEY).unwrap();
     encode_item(&mut image, ItemParts { tree: Some(&tree), ..item.parts() });
     replica.write(Write::Replace { key: KEY, image: &image, cause: ReplaceCause::Copy });
 }

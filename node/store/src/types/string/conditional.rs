@@ -2,7 +2,7 @@
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::writer::{NewEntry, Outcome, Writer};
+use crate::table::writer::{NewEntry, Outcome, Writer};
 use crate::{Expiry, OpError, Reply, SetCondition};
 
 const DIGEST_DIGITS: usize = 16;

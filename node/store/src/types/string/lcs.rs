@@ -1,7 +1,7 @@
 //! Longest common subsequence of two strings, by dynamic programming.
 
-use crate::item::Item;
-use crate::reader::Reader;
+use crate::table::item::Item;
+use crate::table::reader::Reader;
 use crate::{OpError, Reply};
 
 /// Maximum size of the table: two values of 2 KiB. It is filled without interruption, at a few nanoseconds

@@ -4,21 +4,21 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 
 use super::{FLAG_DELETED, FLAG_SAME_NAMES, Size, TYPE_REDIS_7_0, TYPE_REDIS_7_2, UNKNOWN};
-use crate::codec::FieldReader;
 use crate::collection::element::Element;
 use crate::collection::rdb::compact::{CompactReader, Format};
 use crate::collection::rdb::decode::{MALFORMED, Rejected};
 use crate::collection::records::{RecordBuffer, Records};
 use crate::collection::replies::ELEMENT_BYTES;
 use crate::dump::{ContentLimits, RdbString, parse_length};
-use crate::item::Item;
-use crate::number::parse_integer;
+use crate::log::codec::FieldReader;
+use crate::table::item::Item;
+use crate::table::writer::Writer;
+use crate::text::number::parse_integer;
 use crate::types::stream::fields::Fields;
 use crate::types::stream::groups::Progress;
 use crate::types::stream::id::StreamId;
 use crate::types::stream::layout::{Consumer, Entry, Group, Header, Key, Pending};
 use crate::types::stream::replies::WriteBudget;
-use crate::writer::Writer;
 use crate::{OpError, ValueType};
 
 /// The records of a valid stream.

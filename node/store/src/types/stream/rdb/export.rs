@@ -6,7 +6,7 @@ use crate::collection::Collection;
 use crate::collection::rdb::compact::ListpackWriter;
 use crate::dump::ContentLimits;
 use crate::dump::export::{Cancelled, Output, RdbVersion};
-use crate::limits::Limits;
+use crate::operation::limits::Limits;
 use crate::types::stream::id::StreamId;
 use crate::types::stream::layout::{Entry, Group, Key, Stream};
 

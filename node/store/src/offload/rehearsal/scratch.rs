@@ -1,0 +1,127 @@
+//! Executes steps on copies of their keys, and repeats their effects in the store.
+
+use std::collections::HashSet;
+
+use scatterhoard_ring::Slot;
+
+use crate::collection::tree::Tree;
+use crate::observe::events::{EventFilter, KeyEvent, RecordedEvents};
+use crate::store::EntryScope;
+use crate::table::item::Item;
+use crate::table::key_hash::KeyHash;
+use crate::table::slot_meta::LoadLease;
+use crate::table::slot_table::SlotTable;
+use crate::table::writer::Writer;
+use crate::{CorruptEntry, LeaseToken, Reply, Store, UnixMillis, Write, keys_of_write};
+
+/// Copies of keys of any slots, in one table.
+pub(crate) struct Scratch {
+    table: SlotTable,
+    seed: u64,
+    value_bytes_max: usize,
+    filter: EventFilter,
+}
+
+/// Everything that [`Writer::write`] has done for one step.
+pub(crate) struct Effect {
+    reply: Reply<'static>,
+    events: Vec<KeyEvent>,
+    /// The changed keys in the order of their first changes, with their new items.
+    changes: Vec<(Box<[u8]>, Option<Item>)>,
+    revoked_leases: Vec<Box<[u8]>>,
+    emptied_key: Option<KeyHash>,
+}
+
+impl Scratch {
+    /// Copies keys of the store, including negative entries.
+    pub(crate) fn new<'k>(
+        store: &Store,
+        scope: EntryScope,
+        keys: impl Iterator<Item = &'k [u8]>,
+        filter: EventFilter,
+    ) -> Self {
+        let (seed, mut table) = (store.seed, SlotTable::new(store.seed));
+        for key in keys {
+            let (source, hash) = (store.slot_table(Slot::for_key(key)), KeyHash::new(key, seed));
+            let item = source.find(hash, key).filter(|item| source.is_live(item, scope.stamp));
+            if let Some(item) = item.filter(|_| table.locate(hash, key).is_none()) {
+                table.insert(hash, Item::new(item.parts()));
+            }
+        }
+        Self { table, seed, value_bytes_max: store.value_bytes_max, filter }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.table = SlotTable::new(self.seed);
+    }
+
+    /// Executes a write whose effect only later steps need.
+    pub(super) fn write(
+        &mut self,
+        scope: EntryScope,
+        write: &Write<'_>,
+    ) -> Result<(), CorruptEntry> {
+        let (events, on_change) = (&mut RecordedEvents::default(), &mut |_: &[u8], _| {});
+        let settings = (self.seed, self.value_bytes_max);
+        Writer::new(&mut self.table, settings, scope, events, on_change).write(write).map(drop)
+    }
+
+    /// Executes a write, and returns its effect.
+    pub(crate) fn record(
+        &mut self,
+        scope: EntryScope,
+        write: &Write<'_>,
+    ) -> Result<Box<Effect>, CorruptEntry> {
+        // A write may void a lease without changing the key. These leases show whether it does.
+        let keys: HashSet<_> = keys_of_write(write).collect();
+        let lease = LoadLease { token: LeaseToken(0), until: UnixMillis::MAX, granted_index: 0 };
+        self.table.update_slot_meta(|meta| keys.iter().for_each(|key| meta.put_lease(key, lease)));
+
+        let (mut changed, mut seen) = (Vec::<Box<[u8]>>::new(), HashSet::new());
+        let on_change = &mut |key: &[u8], _| {
+            changed.extend(seen.insert(Box::<[u8]>::from(key)).then(|| key.into()));
+        };
+        let mut events = RecordedEvents::with_filter(self.filter);
+        let settings = (self.seed, self.value_bytes_max);
+        let mut writer = Writer::new(&mut self.table, settings, scope, &mut events, on_change);
+        let (reply, emptied_key) = (writer.write(write)?, writer.emptied_key);
+
+        let table = &self.table;
+        let with_item = |key: Box<[u8]>| {
+            let item = table.find(table.hash_of(&key), &key).map(|item| Item::new(item.parts()));
+            (key, item)
+        };
+        let revoked = keys.into_iter().filter(|key| table.lease(key, scope.stamp).is_none());
+        Ok(Box::new(Effect {
+            reply,
+            events: events.into_events(),
+            changes: changed.into_iter().map(with_item).collect(),
+            revoked_leases: revoked.map(Box::from).collect(),
+            emptied_key,
+        }))
+    }
+}
+
+impl Writer<'_> {
+    /// Has the effect of the write that was recorded, in a time that does not depend on the size of its collections.
+    pub(crate) fn repeat(&mut self, effect: Effect) -> Reply<'static> {
+        effect.revoked_leases.iter().for_each(|key| self.table.revoke_lease(key));
+        for (key, item) in effect.changes {
+            let key_slot = self.find_key(&key);
+            (self.on_change)(&key, key_slot.hash);
+            match (key_slot.item_at, item) {
+                // In place: a snapshot of a slot starts again if the slot becomes empty.
+                (Some(at), Some(item)) => {
+                    let old = self.table.modify(at, |old| std::mem::replace(old, item));
+                    self.table.discard(old.into_tree().map(Tree::into_root));
+                }
+                (None, Some(item)) => self.table.insert(key_slot.hash, item),
+                (Some(at), None) => self.table.remove(at),
+                (None, None) => {}
+            }
+        }
+        self.events.extend(effect.events);
+        self.emptied_key = effect.emptied_key;
+        effect.reply
+    }
+}

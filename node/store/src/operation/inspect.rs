@@ -1,0 +1,103 @@
+//! Information about single keys, for operators.
+
+use scatterhoard_ring::Slot;
+
+use crate::collection::tree::Tree;
+use crate::observe::removals::{Removal, RemovalCause};
+use crate::table::item::{Item, ValueKind};
+use crate::table::key_hash::KeyHash;
+use crate::{Cursor, Store, Tag, UnixMillis};
+
+/// Information about an existing key. Sizes are in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyInfo {
+    /// The reply of `TYPE`, but `filter` for a Bloom filter and `negative` for a negative entry.
+    pub kind: &'static str,
+    /// Size of the value.
+    pub value_bytes: usize,
+    /// Memory of the key with its value.
+    pub memory_bytes: usize,
+    /// Time at which the key expires.
+    pub deadline: Option<UnixMillis>,
+    /// Time from which on the value needs a reload.
+    pub soft_deadline: Option<UnixMillis>,
+    /// Number of tags.
+    pub tags_count: usize,
+    /// Seconds since the last use.
+    pub idle_secs: u64,
+    /// Logarithmic counter of uses, as in `OBJECT FREQ`.
+    pub frequency: u8,
+}
+
+impl KeyInfo {
+    fn of(item: &Item, now: UnixMillis) -> Self {
+        let (meta, access) = (item.meta(), item.access());
+        Self {
+            kind: match item.kind() {
+                ValueKind::Negative => "negative",
+                ValueKind::Filter => "filter",
+                kind => kind.value_type().name(),
+            },
+            value_bytes: item.tree().map_or(item.value_len(), Tree::bytes),
+            memory_bytes: item.bytes(),
+            deadline: item.deadline(),
+            soft_deadline: meta.soft_deadline(),
+            tags_count: meta.tags().count(),
+            idle_secs: access.idle_secs(now),
+            frequency: access.frequency(now),
+        }
+    }
+}
+
+impl Store {
+    /// Information about a key of this store, or the recorded removal if it does not exist. Not a use of the key.
+    ///
+    /// # Errors
+    /// The key does not exist. `None`: its removal was not recorded, or too long ago, or the key belongs to another store.
+    pub fn key_info(
+        &self,
+        slot: Slot,
+        key: &[u8],
+        now: UnixMillis,
+    ) -> Result<KeyInfo, Option<Removal>> {
+        let hash = KeyHash::new(key, self.seed);
+        let table = &self.slots[self.slot_index(slot).ok_or(None)?];
+        match table.find(hash, key) {
+            Some(item) if table.is_live(item, now) => Ok(KeyInfo::of(item, now)),
+            // Not freed yet.
+            Some(item) => Err(match item.expired_at(now) {
+                Some(time) => Some(Removal { time, cause: RemovalCause::Expired }),
+                None => Some(Removal { time: self.stamp, cause: RemovalCause::TagInvalidated }),
+            }),
+            None => Err(self.removals.find(slot, hash, key)),
+        }
+    }
+
+    /// Examines about `count` keys from the cursor on. Returns how many of them have the tag, and the next cursor.
+    #[must_use]
+    pub fn count_tagged(
+        &self,
+        tag: Tag,
+        cursor: Cursor,
+        count: usize,
+        now: UnixMillis,
+    ) -> (u64, Cursor) {
+        let mut tagged_count = 0;
+        let visited = self.visit(cursor, count, now, |item| {
+            tagged_count += u64::from(item.meta().tags().any(|it| it == tag));
+        });
+        (tagged_count, visited.0)
+    }
+
+    /// Examines about `count` keys from the cursor on, and passes those that exist to `each`. Returns the next cursor, as
+    /// [`Store::scan`].
+    pub fn visit_keys(
+        &self,
+        cursor: Cursor,
+        count: usize,
+        now: UnixMillis,
+        mut each: impl FnMut(&[u8], KeyInfo),
+    ) -> Cursor {
+        self.visit(cursor, count, now, |item| each(item.key(), KeyInfo::of(item, now))).0
+    }
+}

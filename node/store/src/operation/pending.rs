@@ -1,0 +1,194 @@
+//! Pending writes to databases: the buckets of queues whose names are in one slot.
+//!
+//! They are next to the keys of the slot, not in them: eviction, expiry, flushes, tags and prefixes do not affect
+//! them, and their memory is counted separately. [`scatterhoard_pending::Bucket`] is the state machine of a bucket.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use scatterhoard_pending::{Bucket, Context, PRODUCER_IDLE_MS, Query, Refusal, Request, RequestV2};
+
+use crate::log::codec::{FieldReader, put_bytes, put_count};
+use crate::log::entry::CorruptEntry;
+use crate::table::bucket::NEVER;
+use crate::table::item::size_class;
+use crate::table::writer::Writer;
+use crate::{Reply, UnixMillis};
+
+/// Memory limit of a bucket. All buckets of a slot are sent with each piece of it, so this limits how far a
+/// snapshot piece can exceed its intended size.
+pub const PENDING_BUCKET_BYTES_MAX: u32 = 256 << 10;
+/// Memory limit of a slot, in buckets that have reached their limit. Names of buckets have no hash tag, so a slot
+/// rarely has more than one.
+const FULL_BUCKETS_MAX: usize = 4;
+/// Size of a [`StoredBucket`] and the pointer to its name. It *must never* change, so it is not computed with `size_of`:
+/// replicas of different releases must find a slot full at the same step.
+const STORED_BUCKET_BYTES: usize = 208;
+/// A bucket without content is removed when it was not used for this time. No read from a database takes that
+/// long, so nobody compares its result with the last confirmed batch any more.
+const BUCKET_IDLE_MS: u64 = PRODUCER_IDLE_MS;
+
+/// The buckets of one slot.
+///
+/// An idle bucket counts as absent. So the results do not depend on the time at which active expiry removes it.
+#[derive(Default)]
+pub(crate) struct PendingBuckets {
+    buckets: BTreeMap<Box<[u8]>, StoredBucket>,
+    bytes: usize,
+    /// Time of the next search for idle buckets, in milliseconds.
+    next_expiry_ms: u64,
+}
+
+#[derive(Default)]
+struct StoredBucket {
+    bucket: Bucket,
+    /// Time of the last step.
+    used_ms: u64,
+    bytes: usize,
+}
+
+impl StoredBucket {
+    fn is_idle(&self, now: UnixMillis) -> bool {
+        let unused_ms = now.millis().saturating_sub(self.used_ms);
+        unused_ms >= BUCKET_IDLE_MS && self.bucket.is_idle(now.millis())
+    }
+
+    fn measure(&self, name: &[u8]) -> usize {
+        STORED_BUCKET_BYTES + size_class(name.len()) + self.bucket.memory_bytes()
+    }
+}
+
+impl PendingBuckets {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.buckets.is_empty()
+    }
+
+    /// Memory use, from the running total.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Memory use, computed from the contents.
+    pub(crate) fn recount_bytes(&self) -> usize {
+        self.buckets.iter().map(|(name, stored)| stored.measure(name)).sum()
+    }
+
+    /// The earliest time at which there may be something to remove, in milliseconds.
+    pub(crate) fn next_expiry_ms(&self) -> u64 {
+        if self.is_empty() { NEVER } else { self.next_expiry_ms }
+    }
+
+    /// The buckets that are not idle, with their names.
+    pub(crate) fn buckets(&self, now: UnixMillis) -> impl Iterator<Item = (&[u8], &Bucket)> {
+        let used = self.buckets.iter().filter(move |(_, stored)| !stored.is_idle(now));
+        used.map(|(name, stored)| (&**name, &stored.bucket))
+    }
+
+    /// Removes the idle buckets.
+    pub(crate) fn remove_idle(&mut self, now: UnixMillis) {
+        self.buckets.retain(|_, stored| !stored.is_idle(now));
+        self.bytes = self.buckets.values().map(|stored| stored.bytes).sum();
+        self.next_expiry_ms = now.plus(BUCKET_IDLE_MS).millis();
+    }
+
+    pub(crate) fn set_time_back(&mut self, by_ms: u64) {
+        self.buckets.values_mut().for_each(|stored| stored.bucket.set_time_back(by_ms));
+    }
+
+    /// Applies a request. `context` has the limit of the bucket, which is reduced if others use the slot's memory.
+    fn apply(
+        &mut self,
+        name: &[u8],
+        request: RequestV2<'_>,
+        context: Context,
+    ) -> scatterhoard_pending::Reply {
+        // First, so that the available memory depends on the log only, not on when active expiry ran.
+        self.remove_idle(UnixMillis::new(context.now_ms));
+        let is_new = !self.buckets.contains_key(name);
+        let is_full = self.bytes >= context.bytes_max * FULL_BUCKETS_MAX;
+        if is_full && (is_new || request == RequestV2::V1(Request::Register)) {
+            return scatterhoard_pending::Reply::Refused(Refusal::TooManyProducers);
+        }
+        if is_new {
+            self.buckets.insert(name.into(), StoredBucket::default());
+        }
+        let stored = self.buckets.get_mut(name).expect("inserted above");
+        let others_bytes = self.bytes - stored.bytes;
+        let bytes_left = (context.bytes_max * FULL_BUCKETS_MAX).saturating_sub(others_bytes);
+        let context = Context { bytes_max: context.bytes_max.min(bytes_left), ..context };
+        let reply = stored.bucket.apply(request, &context);
+        if is_new && stored.bucket.is_idle(context.now_ms) {
+            self.buckets.remove(name);
+            return reply;
+        }
+        stored.used_ms = context.now_ms;
+        stored.bytes = stored.measure(name);
+        self.bytes = others_bytes + stored.bytes;
+        reply
+    }
+
+    /// Appends all buckets to `out`, for a snapshot.
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        put_count(out, self.buckets.len());
+        let mut bytes = Vec::new();
+        for (name, stored) in &self.buckets {
+            put_bytes(out, name);
+            out.extend_from_slice(&stored.used_ms.to_le_bytes());
+            bytes.clear();
+            stored.bucket.encode(&mut bytes);
+            put_bytes(out, &bytes);
+        }
+    }
+
+    pub(crate) fn decode(fields: &mut FieldReader<'_>) -> Result<Self, CorruptEntry> {
+        let mut buckets = Self::default();
+        for _ in 0..fields.count()? {
+            let name = fields.bytes()?;
+            let used_ms = fields.fixed().map(u64::from_le_bytes)?;
+            let bucket = Bucket::decode(fields.bytes()?);
+            let bucket = bucket.map_err(|_| CorruptEntry("invalid bucket of a queue"))?;
+            let mut stored = StoredBucket { bucket, used_ms, bytes: 0 };
+            stored.bytes = stored.measure(name);
+            buckets.bytes += stored.bytes;
+            if buckets.buckets.insert(name.into(), stored).is_some() {
+                return Err(CorruptEntry("the same bucket of a queue twice"));
+            }
+        }
+        Ok(buckets)
+    }
+}
+
+/// The encoded answer of a bucket. An absent one is empty.
+pub(crate) fn answer(
+    buckets: Option<&PendingBuckets>,
+    name: &[u8],
+    query: &Query<'_>,
+    now: UnixMillis,
+) -> Vec<u8> {
+    let stored = buckets.and_then(|it| it.buckets.get(name)).filter(|stored| !stored.is_idle(now));
+    let answer = match stored {
+        Some(stored) => stored.bucket.read(query),
+        None => Bucket::default().read(query),
+    };
+    let mut out = Vec::new();
+    answer.encode(&mut out);
+    out
+}
+
+impl Writer<'_> {
+    pub(crate) fn update_pending(
+        &mut self,
+        bucket: &[u8],
+        request: &[u8],
+        bytes_max: u32,
+    ) -> Result<Reply<'static>, CorruptEntry> {
+        let request =
+            RequestV2::decode(request).map_err(|_| CorruptEntry("invalid request to a queue"))?;
+        let (now_ms, version) = (self.stamp.millis(), self.version);
+        let context = Context { now_ms, version, bytes_max: bytes_max as usize };
+        let reply = self.table.update_pending(|pending| pending.apply(bucket, request, context));
+        let mut out = Vec::new();
+        reply.encode(&mut out);
+        Ok(Reply::Bulk(Cow::Owned(out)))
+    }
+}

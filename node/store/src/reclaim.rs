@@ -1,0 +1,5 @@
+//! Reclaims memory: active expiry, eviction, and the deferred freeing of removed items.
+
+pub(crate) mod evict;
+pub(crate) mod expire;
+pub(crate) mod garbage;

@@ -1,0 +1,257 @@
+//! Slot metadata that few slots have: load leases and invalidated tags.
+//!
+//! A load lease ends by the time of the partition or by any write of its key; it needs no item. An
+//! invalidated tag is kept as long as an item with this tag exists that was written before the invalidation.
+//! Active expiry removes these items and then the tag.
+//!
+//! The log indexes of leases, tags and items are doubled. Odd numbers are for the writes between two entries
+//! ([`crate::log::unlogged`]).
+
+use std::collections::BTreeMap;
+
+use crate::table::bucket::NEVER;
+use crate::table::entry_meta::{EntryMeta, InvalidatedTags, Tag};
+use crate::table::item::size_class;
+use crate::{LeaseToken, UnixMillis};
+
+/// Memory limit for the leases of one slot, in bytes: a few thousand leases. All leases of a slot are sent
+/// with each piece of it, so this limits how far a snapshot piece can exceed its intended size.
+pub(crate) const LEASES_BYTES_MAX: usize = 512 << 10;
+/// Size of a lease in its B-tree, without the bytes of its key. It *must never* change, so it is not computed with
+/// `size_of`: replicas of different releases must refuse the same lease.
+const LEASE_BYTES: usize = 60;
+/// Number of tags that can be invalidated in a slot while it has live leases; one more voids the leases.
+const RECENT_TAGS_MAX: usize = 1024;
+/// Minimum limit for the invalidated tags of a slot. The limit is the number of items with tags if that is
+/// higher. Above the limit, active expiry runs on the slot immediately.
+const INVALIDATED_MIN: usize = 64;
+/// Maximum limit for the invalidated tags of a slot, since each snapshot piece contains those of its slot.
+const INVALIDATED_MAX: usize = 4096;
+/// Memory of a B-tree element: its own size and its share of the nodes, which are about two thirds full.
+const fn tree_bytes(item_bytes: usize) -> usize {
+    item_bytes * 3 / 2
+}
+const TAG_BYTES: usize = tree_bytes(size_of::<(Tag, u64)>());
+
+/// Load lease: the right of one client to fill one key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LoadLease {
+    pub(crate) token: LeaseToken,
+    pub(crate) until: UnixMillis,
+    /// Index of the log entry that granted the lease.
+    pub(crate) granted_index: u64,
+}
+
+/// Invariant: [`SlotMeta::bytes`] depends on the contents only.
+#[derive(Default)]
+pub(crate) struct SlotMeta {
+    leases: BTreeMap<Box<[u8]>, LoadLease>,
+    leases_bytes: usize,
+    /// Lower bound of the end of all leases; [`NEVER`] if there is none.
+    lease_expiry_min: u64,
+    /// Tags that were invalidated while leases were live: a value with such a tag is stale if it was loaded
+    /// under an older lease.
+    recent_tags: InvalidatedTags,
+    /// Invalidated tags for which stale items may still exist.
+    invalidated_tags: InvalidatedTags,
+    /// Number of items with tags.
+    tagged_count: usize,
+    /// One bit for each tag of an item; the bits of removed items are cleared by the next pass of active
+    /// expiry.
+    tagged_bits: u64,
+    pub(crate) sweep: StaleSweep,
+}
+
+/// State of a pass over all items that removes those with invalidated tags.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct StaleSweep {
+    /// Highest log index of the tags that were invalidated at the start of the pass; 0 if the pass removes no
+    /// stale items.
+    pub(crate) index_max: u64,
+    /// The bits of the tags seen in the pass.
+    pub(crate) bits: u64,
+}
+
+impl SlotMeta {
+    pub(crate) fn new() -> Self {
+        Self { lease_expiry_min: NEVER, ..Self::default() }
+    }
+
+    /// Returns true if there is nothing to keep.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.leases.is_empty() && self.tagged_count == 0
+    }
+
+    /// Memory use, from the running totals.
+    pub(crate) fn bytes(&self) -> usize {
+        size_class(size_of::<Self>()) + self.leases_bytes + self.tags_bytes()
+    }
+
+    /// Memory use, computed from the contents.
+    pub(crate) fn recount_bytes(&self) -> usize {
+        let leases = self.leases.keys().map(|key| lease_bytes(key)).sum::<usize>();
+        size_class(size_of::<Self>()) + leases + self.tags_bytes()
+    }
+
+    pub(crate) fn tagged_count(&self) -> usize {
+        self.tagged_count
+    }
+
+    /// The earliest time at which there is something to remove, in milliseconds.
+    pub(crate) fn next_expiry_ms(&self) -> u64 {
+        if self.invalidated_tags.is_empty() { self.lease_expiry_min } else { 0 }
+    }
+
+    pub(crate) fn leases(&self) -> impl ExactSizeIterator<Item = (&[u8], &LoadLease)> {
+        self.leases.iter().map(|(key, lease)| (&**key, lease))
+    }
+
+    /// The lease on a key, if it is live at this time.
+    pub(crate) fn lease(&self, key: &[u8], now: UnixMillis) -> Option<&LoadLease> {
+        self.leases.get(key).filter(|lease| lease.until > now)
+    }
+
+    pub(crate) fn has_room_for(&self, key: &[u8]) -> bool {
+        self.leases_bytes + lease_bytes(key) <= LEASES_BYTES_MAX
+    }
+
+    /// Grants a lease, or installs one from a snapshot.
+    pub(crate) fn put_lease(&mut self, key: &[u8], lease: LoadLease) {
+        self.revoke_lease(key);
+        self.leases_bytes += lease_bytes(key);
+        self.lease_expiry_min = self.lease_expiry_min.min(lease.until.millis());
+        self.leases.insert(key.into(), lease);
+    }
+
+    pub(crate) fn revoke_lease(&mut self, key: &[u8]) {
+        if self.leases.remove(key).is_some() {
+            self.leases_bytes -= lease_bytes(key);
+            self.clear_recent_tags();
+        }
+    }
+
+    /// Voids the leases that `keep` rejects.
+    pub(crate) fn retain_leases(&mut self, mut keep: impl FnMut(&[u8], &LoadLease) -> bool) {
+        self.leases.retain(|key, lease| keep(key, lease));
+        self.leases_bytes = self.leases.keys().map(|key| lease_bytes(key)).sum();
+        let expiries = self.leases.values().map(|lease| lease.until.millis());
+        self.lease_expiry_min = expiries.min().unwrap_or(NEVER);
+        self.clear_recent_tags();
+    }
+
+    /// Removes expired leases.
+    pub(crate) fn remove_expired_leases(&mut self, stamp: UnixMillis) {
+        if self.lease_expiry_min <= stamp.millis() {
+            self.retain_leases(|_, lease| lease.until > stamp);
+        }
+    }
+
+    /// Returns true if a value with these tags, loaded under this lease, is already stale.
+    pub(crate) fn is_load_stale(&self, lease: &LoadLease, tags: &[&[u8]]) -> bool {
+        let since = |tag: &&[u8]| self.recent_tags.get(&Tag::from_name(tag)).copied();
+        tags.iter().filter_map(since).any(|index| index > lease.granted_index)
+    }
+
+    /// Records the invalidation of a tag, for the live leases and for the items that may have the tag.
+    pub(crate) fn invalidate_tag(&mut self, tag: Tag, index: u64, stamp: UnixMillis) {
+        self.remove_expired_leases(stamp);
+        if !self.leases.is_empty() {
+            self.recent_tags.insert(tag, index);
+            if self.recent_tags.len() > RECENT_TAGS_MAX {
+                // Removes the tags that are older than all leases first, so that it depends on the log only
+                // which leases are voided.
+                let oldest =
+                    self.leases.values().map(|lease| lease.granted_index).min().unwrap_or(0);
+                self.recent_tags.retain(|_, &mut index| index > oldest);
+            }
+            if self.recent_tags.len() > RECENT_TAGS_MAX {
+                self.retain_leases(|_, _| false);
+            }
+        }
+        if self.tagged_count > 0 && self.tagged_bits & tag_bit(tag) != 0 {
+            self.invalidated_tags.insert(tag, index);
+        }
+    }
+
+    /// The invalidated tags with their log indexes: those kept for leases, and those kept for items.
+    pub(crate) fn tags(&self) -> [&InvalidatedTags; 2] {
+        [&self.recent_tags, &self.invalidated_tags]
+    }
+
+    /// Installs the tags from a snapshot, after the leases and the items.
+    pub(crate) fn set_tags(&mut self, [recent, invalidated]: [InvalidatedTags; 2]) {
+        self.sweep = StaleSweep::default();
+        self.recent_tags = if self.leases.is_empty() { InvalidatedTags::new() } else { recent };
+        self.invalidated_tags =
+            if self.tagged_count > 0 { invalidated } else { InvalidatedTags::new() };
+    }
+
+    pub(crate) fn is_stale(&self, entry_meta: EntryMeta<'_>) -> bool {
+        !self.invalidated_tags.is_empty() && entry_meta.is_stale(&self.invalidated_tags)
+    }
+
+    /// Number of invalidated tags, and its limit.
+    pub(crate) fn invalidated_count(&self) -> (usize, usize) {
+        (self.invalidated_tags.len(), self.tagged_count.clamp(INVALIDATED_MIN, INVALIDATED_MAX))
+    }
+
+    /// Counts a new item with tags; `bits` are the bits of its tags.
+    pub(crate) fn add_tagged(&mut self, bits: u64) {
+        self.tagged_count += 1;
+        self.tagged_bits |= bits;
+        self.sweep.bits |= bits;
+    }
+
+    /// Counts the removal of an item with tags.
+    pub(crate) fn subtract_tagged(&mut self) {
+        self.tagged_count -= 1;
+        if self.tagged_count == 0 {
+            self.tagged_bits = 0;
+            self.invalidated_tags.clear();
+            self.sweep = StaleSweep::default();
+        }
+    }
+
+    /// Starts a pass over all items, and removes expired leases.
+    pub(crate) fn begin_pass(&mut self, stamp: UnixMillis) {
+        self.remove_expired_leases(stamp);
+        // At least 1, so that a tag with index 0, which only a corrupt snapshot has, is removed too.
+        let until = self.invalidated_tags.values().max().map_or(0, |&index| index.max(1));
+        self.sweep = StaleSweep { index_max: until, bits: 0 };
+    }
+
+    /// Drops the recent tags if no lease needs them.
+    fn clear_recent_tags(&mut self) {
+        if self.leases.is_empty() {
+            self.lease_expiry_min = NEVER;
+            self.recent_tags.clear();
+        }
+    }
+
+    fn tags_bytes(&self) -> usize {
+        (self.recent_tags.len() + self.invalidated_tags.len()) * TAG_BYTES
+    }
+
+    /// Ends a pass over all items. It has removed all items that were stale by the tags invalidated before
+    /// its start, so these tags are dropped.
+    pub(crate) fn end_pass(&mut self) {
+        let StaleSweep { index_max: until, bits } = std::mem::take(&mut self.sweep);
+        if until > 0 {
+            self.invalidated_tags.retain(|_, &mut index| index > until);
+            self.tagged_bits = bits;
+        }
+    }
+}
+
+/// The bits of an item's tags, in a set of 64.
+pub(crate) fn tags_bits(entry_meta: EntryMeta<'_>) -> u64 {
+    entry_meta.tags().fold(0, |bits, tag| bits | tag_bit(tag))
+}
+
+fn tag_bit(tag: Tag) -> u64 {
+    1 << (tag.0 >> 58)
+}
+
+fn lease_bytes(key: &[u8]) -> usize {
+    LEASE_BYTES + size_class(key.len())
+}
