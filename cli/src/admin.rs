@@ -1,5 +1,12 @@
 //! Admin commands: queries and changes over a node's HTTP interface.
 
+pub(crate) mod balancing;
+pub(crate) mod moves;
+pub(crate) mod persistence;
+pub(crate) mod queues;
+pub(crate) mod status;
+pub(crate) mod top;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -10,10 +17,10 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::args::{AdminArgs, DrainArgs, LeaveArgs, ReadyArgs, RecoverArgs};
-use crate::http_client::{HttpClient, HttpResponse};
+use crate::output::progress::{self, LeaveObserver, Leaving};
+use crate::output::terminal;
 use crate::print_text;
-use crate::progress::{self, LeaveObserver, Leaving};
-use crate::terminal;
+use crate::remote::http_client::{HttpClient, HttpResponse};
 use crate::units::HumanDuration;
 
 /// Timeout for a query.

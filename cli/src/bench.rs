@@ -22,8 +22,9 @@ use signal_hook::flag;
 
 use self::report::{Measurement, Report};
 use crate::args::{BenchArgs, BenchCommand};
+use crate::output::progress;
+use crate::print_text;
 use crate::units::ByteSize;
-use crate::{print_text, progress};
 
 /// Exit code after Ctrl-C, as in shells.
 const EXIT_INTERRUPTED: u8 = 130;

@@ -3,38 +3,16 @@
 //! Exits with 0 on success, with 2 on an invalid command line or configuration, and with 1 on any other
 //! failure; the reason is one line on stderr.
 
-mod address;
 mod admin;
 mod allocator;
 mod args;
-mod backup;
-mod balancing;
 mod bench;
-mod check;
-mod check_config;
-mod deprecated;
-mod export;
-mod fd_limit;
-#[cfg(test)]
-mod fuzz;
-mod generated;
-mod http_client;
-mod large_file;
-mod moves;
+mod config;
+mod data;
 mod node;
-mod numbers;
-mod persistence;
-mod progress;
-mod queues;
-mod redis_conf;
-mod redis_connection;
-mod settings;
-mod status;
-mod terminal;
-mod tls;
-mod top;
-mod transfer;
-mod variables;
+mod output;
+mod remote;
+mod shell;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -44,8 +22,13 @@ use clap::error::ErrorKind;
 use scatterhoard_node::settings::units;
 use scatterhoard_node::{ClusterVersion, StartError};
 
+use crate::admin::{balancing, persistence, queues, status, top};
 use crate::args::{Command, one_line};
-use crate::settings::SettingsError;
+use crate::config::check_config;
+use crate::config::settings::SettingsError;
+use crate::data::{backup, check, export, transfer};
+use crate::output::terminal;
+use crate::shell::{deprecated, generated, variables};
 
 /// Exit code for an invalid command line or configuration.
 const EXIT_USAGE: u8 = 2;

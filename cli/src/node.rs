@@ -1,5 +1,6 @@
 //! Runs a node until it leaves or is stopped.
 
+mod fd_limit;
 mod log;
 mod redis_files;
 mod start_message;
@@ -24,9 +25,8 @@ use self::log::Log;
 use self::redis_files::RedisFiles;
 use self::supervisor::{PidFile, Systemd};
 use crate::args::NodeArgs;
-use crate::fd_limit;
+use crate::config::settings::Settings;
 use crate::print_text;
-use crate::settings::Settings;
 
 /// Interval at which a long start asks systemd for another minute.
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(5);

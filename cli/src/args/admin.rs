@@ -9,7 +9,7 @@ use scatterhoard_node::settings::parse_partition_count;
 use scatterhoard_node::{PartitionCount, PersistenceMode};
 
 use super::TlsArgs;
-use crate::address::RemoteAddr;
+use crate::config::address::RemoteAddr;
 use crate::units::HumanDuration;
 
 /// The node to contact.

@@ -13,7 +13,7 @@ use serde::de::DeserializeSeed;
 use serde::{Deserialize, Deserializer, de};
 
 use super::node_flags::{FLAGS, NodeFlag, NodeSettings, Target};
-use crate::redis_conf::VALUE_BYTES_MAX;
+use crate::config::redis_conf::VALUE_BYTES_MAX;
 
 #[derive(Args)]
 pub(crate) struct NodeArgs {

@@ -13,7 +13,7 @@ use std::sync::LazyLock;
 use scatterhoard_node::settings::{Config, Flag, SETTINGS, Section, Setting};
 
 use super::values::{BoundedInt, LogFilter};
-use crate::address::{Advertised, Host, ListenAddr, RemoteAddr};
+use crate::config::address::{Advertised, Host, ListenAddr, RemoteAddr};
 
 const THREADS_MAX: u32 = 256;
 

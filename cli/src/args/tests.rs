@@ -2,7 +2,7 @@ use clap::CommandFactory;
 use scatterhoard_node::{AnyKeyOrder, AnyKeyReads};
 
 use super::*;
-use crate::settings::tests::refused_line;
+use crate::config::settings::tests::refused_line;
 use crate::units::ByteSize;
 
 /// Flags of `hoard node` that must keep their names.

@@ -14,7 +14,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Registry, reload};
 
 use crate::args::LogFilter;
-use crate::terminal;
+use crate::output::terminal;
 
 /// Maximum number of log lines that wait to be written. Further lines are discarded.
 const LINES_MAX: usize = 10_000;

@@ -13,8 +13,8 @@ use tracing::{info, warn};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::supervisor::read_pid;
-use crate::settings::Settings;
-use crate::transfer::takeover::FileState;
+use crate::config::settings::Settings;
+use crate::data::transfer::takeover::FileState;
 
 const RECORD_HEADER: &str =
     "# Written by hoard. The files of Redis with this fingerprint are not imported again.\n";

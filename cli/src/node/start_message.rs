@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use scatterhoard_node::Node;
 use scatterhoard_node::settings::Config;
 
-use crate::settings::Settings;
+use crate::config::settings::Settings;
 
 pub(super) fn text(node: &Node, settings: &Settings) -> String {
     let (at, config) = (node.addresses().endpoints(), &settings.config);

@@ -17,9 +17,9 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::redis_files::RedisFiles;
-use crate::settings::Settings;
-use crate::transfer::endpoint::Endpoint;
-use crate::transfer::takeover;
+use crate::config::settings::Settings;
+use crate::data::transfer::endpoint::Endpoint;
+use crate::data::transfer::takeover;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 

@@ -1,17 +1,16 @@
 #![no_main]
 #![expect(dead_code, reason = "modules of the binary crate `hoard`; not all items are used")]
 
-#[path = "../../../../cli/src/address.rs"]
-mod address;
 #[path = "../../../../cli/src/args/mod.rs"]
 mod args;
-#[path = "../../../../cli/src/fuzz.rs"]
-mod fuzz;
-#[path = "../../../../cli/src/redis_conf/mod.rs"]
-mod redis_conf;
-#[path = "../../../../cli/src/settings.rs"]
-mod settings;
+#[path = "../../../../cli/src/config"]
+mod config {
+    pub(crate) mod address;
+    pub(crate) mod fuzz;
+    pub(crate) mod redis_conf;
+    pub(crate) mod settings;
+}
 
 use scatterhoard_node::settings::units;
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz::flags(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| config::fuzz::flags(input));

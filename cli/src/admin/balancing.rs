@@ -1,0 +1,224 @@
+//! `hoard partitions` and `hoard rebalance`: the number of partitions, and the progress of the controller's work.
+
+mod preview;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use scatterhoard_api::{ClusterStatus, Level, Partitioning, Preview, Reshape, StepKind};
+use scatterhoard_node::PartitionCount;
+use tokio::time::Instant;
+
+use crate::admin::{self, moves};
+use crate::args::{PartitionsArgs, RebalanceArgs};
+use crate::output::{progress, terminal};
+use crate::print_text;
+use crate::remote::http_client::HttpClient;
+use crate::units::HumanDuration;
+
+/// Minimum interval between two queries.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Time without an answer after which a command stops waiting. A restart of the node takes less.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// Below this number of ids, operators are warned: two changes to the maximum number of partitions may use them up.
+const IDS_LOW: usize = 4096;
+
+/// `hoard partitions`.
+pub(crate) fn partitions(args: &PartitionsArgs) -> anyhow::Result<ExitCode> {
+    let client = &HttpClient::new(&args.admin)?;
+    let Some(count) = args.count else {
+        let status = progress::load_status(client)?.1;
+        let partitioning = status.partitioning.with_context(|| earlier_release(client))?;
+        print_text(&(describe(&partitioning) + &ids_warning(&partitioning).unwrap_or_default()));
+        return Ok(ExitCode::SUCCESS);
+    };
+    let response = admin::post(client, &format!("/api/partitions?count={count}"))?;
+    match response.status {
+        200..300 => print_text(&response.text),
+        404 => bail!(earlier_release(client)),
+        _ => return admin::response_error(client, &response),
+    }
+    if args.no_wait {
+        print_text("`hoard rebalance` shows the progress\n");
+        return Ok(ExitCode::SUCCESS);
+    }
+    follow(client, Goal::Partitions(count), args.wait)
+}
+
+/// `hoard rebalance`.
+pub(crate) fn rebalance(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
+    let client = &HttpClient::new(&args.admin)?;
+    let planned = load_preview(client, args.partitions)?;
+    if args.dry_run {
+        print_text(&preview::render(&planned));
+        if let Some(reason) = missing_member(&progress::load_status(client)?.1) {
+            print_text(&format!("more steps may follow: {reason}\n"));
+        }
+        return Ok(ExitCode::SUCCESS);
+    }
+    print_text("Balancing is automatic. This command only follows it; Ctrl-C does not stop it.\n");
+    if !planned.steps.is_empty() {
+        print_text(&preview::totals(&planned));
+    }
+    follow(client, Goal::Balance, args.wait)
+}
+
+/// The setting, the current number and the reshapes in progress, as lines.
+pub(crate) fn describe(partitioning: &Partitioning) -> String {
+    let Partitioning { setting, count, virtual_nodes, reshapes, .. } = partitioning;
+    let lines = reshapes.iter().map(|Reshape { parents, children }| {
+        let parents = Vec::from_iter(parents.iter().map(|id| format!("p{id}"))).join(" ");
+        let children = children.iter().map(|[first, last]| format!("{first}-{last}"));
+        format!("reshaping {parents} into the slots {}\n", Vec::from_iter(children).join(" "))
+    });
+    let head =
+        format!("partitions: {count} (setting: {setting}), virtual nodes: {virtual_nodes}\n");
+    std::iter::once(head).chain(lines).collect()
+}
+
+/// A line that warns of few remaining ids.
+pub(crate) fn ids_warning(partitioning: &Partitioning) -> Option<String> {
+    let left = partitioning.ids_left;
+    (left < IDS_LOW).then(|| {
+        format!("only {left} partition ids are left: without them, partitions no longer split or merge\n")
+    })
+}
+
+fn earlier_release(client: &HttpClient) -> String {
+    format!(
+        "the node at {client} runs an earlier release: install this one on all nodes, then run `hoard upgrade`"
+    )
+}
+
+fn load_preview(client: &HttpClient, assumed: Option<PartitionCount>) -> anyhow::Result<Preview> {
+    let query = assumed.map(|count| format!("?partitions={count}")).unwrap_or_default();
+    let response = admin::get_computed(client, &format!("/api/rebalance{query}"))?;
+    match response.status {
+        200 => admin::decode(&response.text, terminal::make_plain),
+        404 => bail!(earlier_release(client)),
+        _ => admin::response_error(client, &response),
+    }
+}
+
+/// The state that a command waits for.
+#[derive(Clone, Copy)]
+enum Goal {
+    /// The partitions are as this setting intends. Replicas may still move.
+    Partitions(PartitionCount),
+    /// The controller has nothing left to do.
+    Balance,
+}
+
+enum Progress {
+    /// With the text for the user.
+    Reached(String),
+    /// With the remaining work.
+    Pending(String),
+    /// With the reason why it will not be reached.
+    Abandoned(String),
+}
+
+/// Waits for a goal, and shows the progress on a terminal.
+fn follow(
+    client: &HttpClient,
+    goal: Goal,
+    wait: Option<HumanDuration>,
+) -> anyhow::Result<ExitCode> {
+    let deadline = wait.map(|wait| Instant::now() + wait.0);
+    let spinner = progress::bar("{spinner} {elapsed} {wide_msg}");
+    let mut answered_at = Instant::now();
+    let last = loop {
+        let start = Instant::now();
+        let state = query(client, goal);
+        match &state {
+            Ok(Progress::Reached(_) | Progress::Abandoned(_)) => break state,
+            Ok(Progress::Pending(work)) => {
+                answered_at = Instant::now();
+                spinner.set_message(terminal::plain_line(work));
+            }
+            Err(_) if answered_at.elapsed() > SILENCE_MAX => break state,
+            Err(error) => spinner.set_message(terminal::plain_line(&error.to_string())),
+        }
+        if deadline.is_some_and(|deadline| Instant::now() + POLL_INTERVAL > deadline) {
+            break state;
+        }
+        // A preview can take seconds, and must not occupy the node all the time.
+        let left = deadline.map_or(Duration::MAX, |deadline| deadline - Instant::now());
+        progress::pause(start.elapsed().max(POLL_INTERVAL).min(left));
+    };
+    spinner.finish_and_clear();
+    match last? {
+        Progress::Reached(text) => {
+            print_text(&text);
+            Ok(ExitCode::SUCCESS)
+        }
+        Progress::Pending(work) => {
+            print_text(&format!("not finished yet, and the cluster continues: {work}\n"));
+            Ok(ExitCode::FAILURE)
+        }
+        Progress::Abandoned(reason) => bail!(reason),
+    }
+}
+
+fn query(client: &HttpClient, goal: Goal) -> anyhow::Result<Progress> {
+    let status = progress::load_status(client)?.1;
+    let partitioning = status.partitioning.as_ref().with_context(|| earlier_release(client))?;
+    let pending =
+        |work: &str| Progress::Pending(format!("{work} (partitions: {})", partitioning.count));
+    if let Goal::Partitions(count) = goal {
+        if partitioning.setting != count.to_string() {
+            let setting = &partitioning.setting;
+            return Ok(Progress::Abandoned(format!(
+                "the setting was changed to {setting} meanwhile"
+            )));
+        }
+        if partitioning.reshapes.is_empty() && has_equal_partitions(&status, count) {
+            return Ok(Progress::Reached(describe(partitioning)));
+        }
+    }
+    if let Some(line) = moves::progress(&status.partitions) {
+        return Ok(pending(&line));
+    }
+    let planned = load_preview(client, None)?;
+    let is_awaited = |kind| matches!(goal, Goal::Balance) || kind == StepKind::Reshape;
+    if !planned.complete || planned.steps.iter().any(|step| is_awaited(step.kind)) {
+        return Ok(pending(&format!("still to do: {}", preview::counts(&planned))));
+    }
+    if let Some(reason) = missing_member(&status) {
+        return Ok(pending(&reason));
+    }
+    Ok(match goal {
+        Goal::Partitions(PartitionCount::Fixed(_)) => match ids_warning(partitioning) {
+            Some(warning) => Progress::Abandoned(warning.trim_end().to_owned()),
+            // For example, a member has no room for a replica.
+            None => pending(&status.summary.text),
+        },
+        // The last reshape ended between the two queries.
+        _ if planned.partitions.before as usize != partitioning.count => pending("almost done"),
+        Goal::Partitions(PartitionCount::Auto) => Progress::Reached(describe(partitioning)),
+        Goal::Balance if !status.ready => pending(&status.summary.text),
+        Goal::Balance if status.summary.level == Level::Ok => {
+            Progress::Reached("nothing is left to do\n".to_owned())
+        }
+        Goal::Balance => {
+            Progress::Reached(format!("nothing is left to do\n{}\n", status.summary.text))
+        }
+    })
+}
+
+/// Names a member that does not respond. The controller waits for its return or its removal.
+fn missing_member(status: &ClusterStatus) -> Option<String> {
+    let member = status.members.iter().find(|member| !member.alive)?;
+    Some(format!("{} does not respond", member.name))
+}
+
+/// Returns true if the setting is a number, and the sharded database has that many partitions of equal size.
+fn has_equal_partitions(status: &ClusterStatus, count: PartitionCount) -> bool {
+    let PartitionCount::Fixed(count) = count else { return false };
+    let sharded = status.partitions.iter().filter(|it| it.database.is_none());
+    let intended_starts = (0..u32::from(count)).map(|at| at * 16_384 / u32::from(count));
+    sharded.map(|it| u32::from(it.slots[0])).eq(intended_starts)
+}

@@ -1,0 +1,327 @@
+//! `hoard queues`: queues of pending writes to databases, and the rows that a database rejected.
+
+use std::fmt::Write;
+use std::process::ExitCode;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, bail};
+use scatterhoard_api::Queue;
+use scatterhoard_pending::{
+    Answer, Change, ColumnChange, Columns, DeadLetter, DeadLetterId, DeadLetterSelection, Factors,
+    Json, Query, Reply, Request, Row, Value as Cell,
+};
+use scatterhoard_resp::Value;
+
+use crate::admin::status::format_table;
+use crate::args::{AdminArgs, DeadLetterName, QueuesArgs, QueuesCommand, SelectionArgs};
+use crate::print_text;
+use crate::remote::redis_connection::RedisConnection;
+
+pub(crate) fn run(args: &QueuesArgs) -> anyhow::Result<ExitCode> {
+    match &args.command {
+        None => list(&args.admin)?,
+        Some(QueuesCommand::DeadLetters(args)) => {
+            list_dead_letters(&mut RedisConnection::open(&args.admin)?, &args.queue)?;
+        }
+        Some(QueuesCommand::Retry(args)) => change(args, Request::Retry, "pending again")?,
+        Some(QueuesCommand::Drop(args)) => change(args, Request::Drop, "dropped")?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Reads the fields of one queue or bucket in the reply to `HOARD.QUEUES`.
+fn read_queue(fields: &[(Value, Value)]) -> Queue {
+    let get = |name| fields.iter().find(|(key, _)| text(key) == name).map(|(_, value)| value);
+    let number = |name| match get(name)? {
+        Value::Integer(number) => u64::try_from(*number).ok(),
+        _ => None,
+    };
+    Queue {
+        rows: number("rows").unwrap_or(0),
+        operations: number("operations").unwrap_or(0),
+        bytes: number("bytes").unwrap_or(0),
+        oldest_age_ms: number("oldest-age-ms"),
+        dead_letters: number("dead-letters").unwrap_or(0),
+        last_error_age_ms: number("last-error-age-ms"),
+        last_error: get("last-error").filter(|value| **value != Value::Null).map(text),
+    }
+}
+
+fn queue_row(name: &str, queue: &Queue) -> Vec<String> {
+    let age = |ms: u64| format_age(ms / 1000);
+    let error = one_line(queue.last_error.as_deref().unwrap_or_default());
+    vec![
+        name.to_owned(),
+        queue.rows.to_string(),
+        queue.operations.to_string(),
+        queue.bytes.to_string(),
+        queue.oldest_age_ms.map_or_else(|| "-".to_owned(), age),
+        queue.dead_letters.to_string(),
+        queue
+            .last_error_age_ms
+            .map_or_else(|| "-".to_owned(), |ms| format!("{} ago: {error}", age(ms))),
+    ]
+}
+
+/// Statistics of all queues, or of the buckets of one, with their names.
+fn query_queues(
+    connection: &mut RedisConnection,
+    queue: Option<&str>,
+) -> anyhow::Result<Vec<(String, Queue)>> {
+    let words = std::iter::once("HOARD.QUEUES").chain(queue).map(str::as_bytes);
+    let Value::Map(queues) = connection.call(&words.collect::<Vec<_>>())? else {
+        bail!("unsupported reply: the node has another version");
+    };
+    let fields = queues.into_iter().map(|(name, fields)| match fields {
+        Value::Map(fields) => Ok((text(&name), read_queue(&fields))),
+        _ => bail!("unsupported reply: the node has another version"),
+    });
+    fields.collect()
+}
+
+fn list(admin: &AdminArgs) -> anyhow::Result<()> {
+    let queues = query_queues(&mut RedisConnection::open(admin)?, None)?;
+    print_text(&render_queues(&queues));
+    Ok(())
+}
+
+fn render_queues(queues: &[(String, Queue)]) -> String {
+    if queues.is_empty() {
+        return "no queues\n".to_owned();
+    }
+    let head = ["QUEUE", "ROWS", "OPERATIONS", "BYTES", "OLDEST", "DEAD LETTERS", "LAST ERROR"];
+    format_table(&head, queues.iter().map(|(name, queue)| queue_row(name, queue)))
+}
+
+/// The buckets of a queue that have dead letters.
+fn buckets_with_dead_letters(
+    connection: &mut RedisConnection,
+    queue: &str,
+) -> anyhow::Result<Vec<String>> {
+    let buckets = query_queues(connection, Some(queue))?;
+    Ok(buckets.into_iter().filter(|(_, it)| it.dead_letters > 0).map(|(name, _)| name).collect())
+}
+
+fn list_dead_letters(connection: &mut RedisConnection, queue: &str) -> anyhow::Result<()> {
+    let mut rows = Vec::new();
+    for bucket in buckets_with_dead_letters(connection, queue)? {
+        let number = bucket.rsplit(':').next().unwrap_or_default();
+        for letter in dead_letters(connection, &bucket)? {
+            rows.push(dead_letter_row(number, &letter, now_ms()));
+        }
+    }
+    print_text(&match rows.is_empty() {
+        true => format!("no dead letters in {queue}\n"),
+        false => {
+            format_table(&["ID", "ROW", "OPERATIONS", "AGE", "ERROR", "CHANGES"], rows.into_iter())
+        }
+    });
+    Ok(())
+}
+
+fn dead_letters(connection: &mut RedisConnection, bucket: &str) -> anyhow::Result<Vec<DeadLetter>> {
+    let mut all = Vec::<DeadLetter>::new();
+    loop {
+        let after = all.last().map_or(DeadLetterId(0), |letter| letter.id);
+        let mut query = Vec::new();
+        Query::DeadLetters { after }.encode(&mut query);
+        let answer = connection.call(&[b"HOARD.PENDING.READ", bucket.as_bytes(), &query])?;
+        let Value::Bulk(answer) = answer else { bail!("unexpected reply of the node") };
+        match Answer::decode(&answer).context("unexpected reply of the node")? {
+            Answer::DeadLetters(page) if page.is_empty() => return Ok(all),
+            Answer::DeadLetters(page) => all.extend(page),
+            Answer::Row(_) | Answer::Statistics(_) => bail!("unexpected reply of the node"),
+        }
+    }
+}
+
+fn dead_letter_row(bucket: &str, letter: &DeadLetter, now_ms: u64) -> Vec<String> {
+    let changes: Vec<_> = letter.row.changes.iter().map(format_change).collect();
+    vec![
+        format!("{bucket}-{}", letter.id.0),
+        format_row(&letter.row.row),
+        letter.row.operations_count.to_string(),
+        format_age(now_ms.saturating_sub(letter.rejected_ms) / 1000),
+        one_line(&letter.error),
+        changes.join("; "),
+    ]
+}
+
+/// Retries or drops dead letters.
+fn change(
+    args: &SelectionArgs,
+    request: impl Fn(DeadLetterSelection) -> Request<'static>,
+    done: &str,
+) -> anyhow::Result<()> {
+    let mut connection = RedisConnection::open(&args.admin)?;
+    let selected: Vec<(String, DeadLetterSelection)> = match args.ids.is_empty() {
+        true => {
+            let buckets = buckets_with_dead_letters(&mut connection, &args.queue)?;
+            buckets.into_iter().map(|bucket| (bucket, DeadLetterSelection::All)).collect()
+        }
+        false => {
+            let name = |&DeadLetterName { bucket, id }: &DeadLetterName| {
+                (format!("{}:{bucket}", args.queue), DeadLetterSelection::One(DeadLetterId(id)))
+            };
+            args.ids.iter().map(name).collect()
+        }
+    };
+    let (mut done_sum, mut failed_sum) = (0, 0);
+    for (bucket, selection) in selected {
+        let mut encoded = Vec::new();
+        request(selection).encode(&mut encoded);
+        let reply = connection.call(&[b"HOARD.PENDING", bucket.as_bytes(), &encoded]);
+        let reply = reply.with_context(|| format!("{done_sum} {done}, then bucket {bucket}"))?;
+        let Value::Bulk(reply) = reply else { bail!("unexpected reply of the node") };
+        match Reply::decode(&reply).context("unexpected reply of the node")? {
+            Reply::DeadLetters { done_count, failed_count } => {
+                done_sum += done_count;
+                failed_sum += failed_count;
+            }
+            other => bail!("unexpected reply of the node: {other:?}"),
+        }
+    }
+    let mut report = format!("{done_sum} {done}\n");
+    if failed_sum > 0 {
+        let _infallible = writeln!(
+            report,
+            "{failed_sum} remain: they cannot be combined with newer operations on their rows yet"
+        );
+    }
+    print_text(&report);
+    Ok(())
+}
+
+/// `posts id=17`
+fn format_row(row: &Row<'_>) -> String {
+    let mut text = row.table().to_owned();
+    for (column, value) in row.key() {
+        let _infallible = write!(text, " {column}={}", format_cell(&value));
+    }
+    text
+}
+
+/// `update likes += 3, title = "Tea"`
+fn format_change((change, factors): (&Change, &Factors)) -> String {
+    match change {
+        Change::Update(columns) => format!("update {}", format_columns(columns, factors)),
+        Change::Put(columns) => format!("put {}", format_columns(columns, factors)),
+        Change::Delete => "delete".to_owned(),
+        Change::Statement { statement, .. } => {
+            let parameters: Vec<_> = statement.parameters.iter().map(format_cell).collect();
+            format!("{} with ({})", one_line(&statement.sql), parameters.join(", "))
+        }
+    }
+}
+
+fn format_columns(columns: &Columns, factors: &Factors) -> String {
+    let mut parts = Vec::new();
+    for (name, change) in columns {
+        match change {
+            ColumnChange::Set(value) => parts.push(format!("{name} = {}", format_cell(value))),
+            ColumnChange::Add(amount) => parts.push(match factors.of(name) {
+                Some(factor) => format!("{name} = {name} * {factor} + {amount}"),
+                None => format!("{name} += {amount}"),
+            }),
+            ColumnChange::List(list) => {
+                parts.extend(list.start().map(|it| format!("{name} = {}", format_json(it))));
+                parts.extend(list.removed().map(|it| format!("{name} remove {}", format_json(it))));
+                parts.extend(
+                    list.pushed().iter().map(|it| format!("{name} push {}", format_json(it))),
+                );
+            }
+            ColumnChange::Map(map) => {
+                parts.extend(map.start().map(|it| format!("{name} = {}", format_json(it))));
+                parts.extend(map.members().map(|(key, value)| match value {
+                    Some(value) => format!("{name}[{key:?}] = {}", format_json(value)),
+                    None => format!("{name} remove {key:?}"),
+                }));
+            }
+        }
+    }
+    parts.join(", ")
+}
+
+fn format_cell(value: &Cell) -> String {
+    match value {
+        Cell::Null => "NULL".to_owned(),
+        Cell::Bool(value) => value.to_string(),
+        Cell::Int(number) => number.to_string(),
+        Cell::Float(number) => format!("{number:?}"),
+        Cell::Text(text) => format!("{text:?}"),
+        Cell::Json(json) => format_json(json),
+        Cell::Bytes(_) | Cell::Timestamp(_) => format!("{value:?}"),
+    }
+}
+
+/// The normal form has no line breaks.
+fn format_json(json: &Json) -> String {
+    json.clone().normalized().as_str().to_owned()
+}
+
+/// Formats an age with its unit: `90s`, `5m`.
+pub(crate) fn format_age(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds}s"),
+        120..7200 => format!("{}m", seconds / 60),
+        7200..172_800 => format!("{}h", seconds / 3600),
+        172_800.. => format!("{}d", seconds / 86_400),
+    }
+}
+
+fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn text(value: &Value) -> String {
+    match value {
+        Value::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
+        _ => String::new(),
+    }
+}
+
+fn now_ms() -> u64 {
+    #[expect(clippy::disallowed_methods, reason = "only shown to the user, and no node runs here")]
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queues_are_shown_as_a_table() {
+        let bulk = |text: &str| Value::Bulk(text.as_bytes().to_vec());
+        let fields = |numbers: [(&str, i64); 6], error: Value| {
+            let numbers =
+                numbers.iter().map(|(name, number)| (bulk(name), Value::Integer(*number)));
+            read_queue(&numbers.chain([(bulk("last-error"), error)]).collect::<Vec<_>>())
+        };
+        let likes = fields(
+            [
+                ("rows", 12),
+                ("operations", 3400),
+                ("bytes", 5600),
+                ("oldest-age-ms", 4200),
+                ("dead-letters", 1),
+                ("last-error-age-ms", 180_000),
+            ],
+            bulk("connection\nrefused"),
+        );
+        let queues = [("likes".to_owned(), likes), ("views".to_owned(), read_queue(&[]))];
+        let expected = "\
+QUEUE  ROWS  OPERATIONS  BYTES  OLDEST  DEAD LETTERS  LAST ERROR
+likes  12    3400        5600   4s      1             3m ago: connection refused
+views  0     0           0      -       0             -
+";
+        assert_eq!(render_queues(&queues), expected);
+        assert_eq!(render_queues(&[]), "no queues\n");
+    }
+
+    #[test]
+    fn a_row_is_named_by_its_table_and_key() {
+        let row = Row::new("shop.orders", [("id", Cell::Int(17)), ("code", "a b".into())]);
+        assert_eq!(format_row(&row.unwrap()), "shop.orders code=\"a b\" id=17");
+    }
+}

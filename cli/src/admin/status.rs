@@ -1,0 +1,364 @@
+//! `hoard status`: prints one node's view of the cluster as a table.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use scatterhoard_api::{
+    ClusterStatus, DataFolder, FailedReplica, LaggingFollower, Level, LostGroup, Member,
+    MemberState, Partition, Status,
+};
+
+use crate::admin;
+use crate::admin::{balancing, moves, persistence};
+use crate::args::StatusArgs;
+use crate::output::numbers::format_share;
+use crate::output::terminal;
+use crate::print_text;
+use crate::remote::http_client::HttpClient;
+
+/// Prints the cluster status and its problems. Exits with 0 if the node answered, even if there are problems.
+pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
+    let client = &HttpClient::new(&args.admin)?;
+    let response = admin::get(client, "/api/status")?;
+    if response.status != 200 {
+        return admin::response_error(client, &response);
+    }
+    if args.json {
+        print_text(&format!("{}\n", response.text.trim_end()));
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut overview = parse(&response.text).with_context(|| client.to_string())?;
+    if !overview.data_folders.is_empty() {
+        overview = parse(&admin::get(client, "/api/status?cluster")?.text)
+            .with_context(|| client.to_string())?;
+    }
+    overview.query_leaders(|http| {
+        let response = admin::get(&client.for_member(http)?, "/api/status").ok()?;
+        parse(&response.text).ok()
+    });
+    print_text(&overview.render());
+    Ok(ExitCode::SUCCESS)
+}
+
+fn parse(response: &str) -> anyhow::Result<Overview> {
+    let Status { cluster, name, not_ready, details, data_folders, .. } =
+        admin::decode(response, terminal::make_plain)?;
+    let Some((id, mut cluster)) = cluster.zip(details) else {
+        return Err(not_member(&not_ready));
+    };
+    cluster.members.sort_by(|a, b| compare_names(&a.name, &b.name));
+    Ok(Overview { id, name, cluster, data_folders })
+}
+
+/// The error for a node that is not a member, from its reasons.
+pub(crate) fn not_member(reasons: &[String]) -> anyhow::Error {
+    match reasons {
+        [] => anyhow::anyhow!("this node is not a member of a cluster yet"),
+        reasons => anyhow::anyhow!("this node is {}", reasons.join("; ")),
+    }
+}
+
+/// The status of a node that is a member.
+struct Overview {
+    /// Id of the cluster.
+    id: String,
+    /// Name of the node.
+    name: String,
+    cluster: ClusterStatus,
+    data_folders: Vec<DataFolder>,
+}
+
+impl Overview {
+    /// Queries the other leaders for lagging followers, for moves, and for partitions without a replica on the first
+    /// node. Also queries the controller leader if a partition has no leader.
+    fn query_leaders(&mut self, query: impl Fn(&str) -> Option<Self>) {
+        let needs_leader = |partition: &&Partition| {
+            partition.keys.is_none() || partition.leader.as_ref() != Some(&self.name)
+        };
+        let incomplete = self.cluster.partitions.iter().filter(needs_leader);
+        let mut leaders: BTreeSet<_> = incomplete.filter_map(|it| it.leader.as_deref()).collect();
+        if self.cluster.lost_groups.is_empty()
+            && self.cluster.partitions.iter().any(|it| it.leader.is_none())
+        {
+            leaders.extend(
+                self.cluster.controller.leader.as_deref().filter(|&leader| leader != self.name),
+            );
+        }
+        let alive = self.cluster.members.iter().filter(|member| member.alive);
+        let queried = alive.filter(|member| leaders.contains(member.name.as_str()));
+        for response in queried.filter_map(|member| query(&member.http)).collect::<Vec<_>>() {
+            if self.cluster.lost_groups.is_empty() {
+                self.cluster.lost_groups = response.cluster.lost_groups;
+            }
+            for reported in
+                response.cluster.partitions.into_iter().filter(|reported| reported.keys.is_some())
+            {
+                let same = |partition: &&mut Partition| partition.id == reported.id;
+                let Some(partition) = self.cluster.partitions.iter_mut().find(same) else {
+                    continue;
+                };
+                partition.pending_full |= reported.pending_full;
+                if reported.transfers.is_some() {
+                    partition.transfers.clone_from(&reported.transfers);
+                }
+                if partition.keys.is_none() {
+                    *partition = reported;
+                } else if reported.lagging.as_ref().is_some_and(|lagging| !lagging.is_empty()) {
+                    partition.lagging = reported.lagging;
+                }
+            }
+        }
+    }
+
+    fn render(&self) -> String {
+        let leader = self.cluster.controller.leader.as_deref().unwrap_or("none");
+        let mut page =
+            format!("cluster {}, epoch {}, seen by {}\n", self.id, self.cluster.epoch, self.name);
+        if let Some(version) = &self.cluster.cluster_version {
+            let _infallible = writeln!(page, "{}", version.text);
+        }
+        let _infallible = writeln!(
+            page,
+            "controller led by {leader}, voters {}",
+            format_names(&self.cluster.controller.voters)
+        );
+        page.extend(self.cluster.partitioning.as_ref().map(balancing::describe));
+        page.extend(self.cluster.persistence.as_ref().map(persistence::describe));
+        page.push('\n');
+        page += &self.render_members();
+        page += &persistence::table(&self.data_folders);
+        page.push('\n');
+        page += &format_table(
+            &[
+                "PARTITION",
+                "SLOTS",
+                "LEADER",
+                "VOTERS",
+                "JOINING",
+                "KEYS",
+                "TERM",
+                "TOLERATES",
+                "NOTE",
+            ],
+            self.cluster.partitions.iter().map(partition_row),
+        );
+        page.push('\n');
+        if let Some(progress) = moves::progress(&self.cluster.partitions) {
+            page += &format_table(&moves::TITLES, moves::rows(&self.cluster.partitions));
+            let _infallible = writeln!(page, "{progress}\n");
+        }
+        if let Some(count) = self.cluster.tolerated_failures {
+            let _infallible = writeln!(page, "further node failures tolerated: {count}");
+        }
+        page += &self.render_problems();
+        page
+    }
+
+    /// The table of the members. It has slots if the node reports them, and weights if any is not 1.
+    fn render_members(&self) -> String {
+        let members = &self.cluster.members;
+        let mut titles =
+            vec!["MEMBER", "STATE", "ZONE", "LISTENS ON", "LEADS", "REPLICAS", "NODE", "RELEASE"];
+        if members.iter().any(|member| member.led_slots.is_some()) {
+            titles.extend(["SLOTS LED", "SLOTS STORED"]);
+            let is_weighted = |member: &Member| member.weight.is_some_and(|weight| weight != 1.0);
+            titles.extend(members.iter().any(is_weighted).then_some("WEIGHT"));
+        }
+        let rows = members.iter().map(|it| member_row(it).into_iter().take(titles.len()).collect());
+        format_table(&titles, rows)
+    }
+
+    /// Lists the problems with the names of the affected members and partitions, or reports that there are
+    /// none.
+    fn render_problems(&self) -> String {
+        let ids = |is: fn(&Partition) -> bool| {
+            let ids = self.cluster.partitions.iter().filter(|partition| is(partition));
+            ids.map(|partition| format!("p{}", partition.id)).collect::<Vec<_>>().join(" ")
+        };
+        let leaderless = ids(|partition| partition.leader.is_none());
+        let below = ids(|partition| is_known(partition) && partition.under_replicated);
+        let unknown = ids(|partition| !is_known(partition));
+        let dead = self.cluster.members.iter().filter(|member| !member.alive);
+        let dead: Vec<_> = dead.map(|member| member.name.as_str()).collect();
+        let mut lines = String::new();
+        for (problem, names) in [
+            ("without a leader", leaderless),
+            ("under-replicated", below),
+            ("state unknown, replicas not reachable", unknown),
+            ("members not seen", dead.join(" ")),
+        ] {
+            if !names.is_empty() {
+                let _infallible = writeln!(lines, "{problem}: {names}");
+            }
+        }
+        for member in &self.cluster.members {
+            if let Some(seconds) = member.slow_seconds.filter(|_| member.alive) {
+                let name = &member.name;
+                let _infallible =
+                    writeln!(lines, "{name} is too slow to lead, for {seconds} s now");
+            }
+        }
+        self.cluster.partitions.iter().for_each(|partition| write_problems(partition, &mut lines));
+        for LostGroup { group, reason } in &self.cluster.lost_groups {
+            let _infallible = writeln!(lines, "{group} has lost its quorum: {reason}");
+        }
+        for FailedReplica { group, cause, not_replaced_because, .. } in
+            &self.cluster.failed_replicas
+        {
+            let cause = cause.as_deref().unwrap_or("unknown cause");
+            let _infallible = write!(lines, "replica of {group} on {} died: {cause}", self.name);
+            if let Some(reason) = not_replaced_because {
+                let _infallible = write!(lines, "; not replaced: {reason}");
+            }
+            lines.push('\n');
+        }
+        lines += &persistence::problems(&self.data_folders);
+        lines.extend(self.cluster.partitioning.as_ref().and_then(balancing::ids_warning));
+        if self.cluster.summary.level != Level::Ok {
+            let _infallible = writeln!(lines, "{}", self.cluster.summary.text);
+        }
+        if lines.is_empty() { "all is well\n".to_owned() } else { lines }
+    }
+}
+
+fn member_row(member: &Member) -> Vec<String> {
+    let state = match (member.alive, &member.state) {
+        (true, MemberState::Active) if member.slow_seconds.is_some() => "slow",
+        (true, state) => state.name(),
+        (false, _) => "not seen",
+    };
+    let zone = if member.zone.is_empty() { "-" } else { &member.zone };
+    vec![
+        member.name.clone(),
+        state.to_owned(),
+        zone.to_owned(),
+        member.listen.clone(),
+        member.leads.to_string(),
+        member.replicas.to_string(),
+        member.node.clone(),
+        // Older nodes pass on the whole text of the cluster map.
+        member.version.split('+').next().unwrap_or_default().to_owned(),
+        format_number(member.led_slots.map(format_share)),
+        format_number(member.stored_slots.map(format_share)),
+        format_number(member.weight),
+    ]
+}
+
+/// Returns true if the members are known: every Raft group has at least one voter.
+fn is_known(partition: &Partition) -> bool {
+    !partition.voters.is_empty()
+}
+
+fn partition_row(partition: &Partition) -> Vec<String> {
+    let [first, last] = partition.slots;
+    vec![
+        format!("p{}", partition.id),
+        partition.database.map_or_else(|| format!("{first}-{last}"), |it| format!("database {it}")),
+        partition.leader.clone().unwrap_or_else(|| "none".to_owned()),
+        if is_known(partition) { format_names(&partition.voters) } else { "?".to_owned() },
+        format_names(&partition.learners),
+        format_number(partition.keys),
+        format_number(partition.term),
+        format_number(partition.tolerated_failures),
+        notes(partition),
+    ]
+}
+
+/// Adds the partition's memory and follower problems to the output.
+fn write_problems(partition: &Partition, lines: &mut String) {
+    let id = partition.id;
+    if !partition.full_on.is_empty() {
+        let members = format_names(&partition.full_on);
+        let _infallible = writeln!(
+            lines,
+            "p{id} refuses writes that need memory: maxmemory is used up on {members}"
+        );
+    }
+    if partition.pending_full {
+        let leader = partition.leader.as_deref().unwrap_or("its leader");
+        let _infallible = writeln!(
+            lines,
+            "p{id} refuses new pending writes to databases: pending-max is used up on {leader}"
+        );
+    }
+    if !partition.kept_by_leaving.is_empty() {
+        let members = format_names(&partition.kept_by_leaving);
+        let _infallible = writeln!(
+            lines,
+            "p{id} keeps its replica on {members}, which leaves, until another node can take it"
+        );
+    }
+    if let Some(bytes) = partition.missing_bytes {
+        let mib = bytes.div_ceil(1 << 20);
+        let _infallible = writeln!(
+            lines,
+            "p{id} has no room for another replica: one node needs {mib} MiB more memory"
+        );
+    }
+    for LaggingFollower { member, entries, seconds, .. } in partition.lagging.iter().flatten() {
+        let member = member.as_deref().unwrap_or("a former member");
+        let _infallible =
+            writeln!(lines, "p{id} on {member} is {entries} entries behind, for {seconds} s now");
+    }
+}
+
+fn notes(partition: &Partition) -> String {
+    let mut notes = Vec::new();
+    if !is_known(partition) {
+        return String::new();
+    }
+    if partition.under_replicated {
+        notes.push("under-replicated".to_owned());
+    }
+    if is_moving(partition) {
+        notes.push(format!("moves to {}", format_names(&partition.planned)));
+    }
+    if partition.generation > 1 {
+        notes.push(format!("generation {}", partition.generation));
+    }
+    notes.join(", ")
+}
+
+/// Returns true if the planned placement differs from the current one.
+fn is_moving(partition: &Partition) -> bool {
+    sorted_names(&partition.planned) != sorted_names(&partition.voters)
+}
+
+fn format_names(names: &[String]) -> String {
+    if names.is_empty() { "-".to_owned() } else { sorted_names(names).join(" ") }
+}
+
+fn sorted_names(names: &[String]) -> Vec<&str> {
+    let mut names: Vec<&str> = names.iter().map(String::as_str).collect();
+    names.sort_by(|a, b| compare_names(a, b));
+    names
+}
+
+/// Short names first, so that n9 precedes n10.
+pub(crate) fn compare_names(a: &str, b: &str) -> std::cmp::Ordering {
+    a.len().cmp(&b.len()).then_with(|| a.cmp(b))
+}
+
+/// Formats a number that not all nodes report.
+fn format_number(number: Option<impl ToString>) -> String {
+    number.map_or_else(|| "-".to_owned(), |number| number.to_string())
+}
+
+/// Formats a table with columns as wide as their contents.
+pub(crate) fn format_table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+    let head: Vec<String> = head.iter().map(|&title| title.to_owned()).collect();
+    let rows: Vec<_> = std::iter::once(head).chain(rows).collect();
+    let columns = rows[0].len();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let widths: Vec<_> = (0..columns).map(|column| width(column).unwrap_or(0)).collect();
+    let line = |row: &Vec<String>| {
+        let cells = row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:<width$}"));
+        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned() + "\n"
+    };
+    rows.iter().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests;

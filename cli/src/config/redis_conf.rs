@@ -1,0 +1,106 @@
+//! Translates the configuration file of Redis or Valkey into the settings of a node. Reads files, and changes none.
+//!
+//! Each directive is applied, is known to have no meaning here, or is an error. One that restricts access is never ignored.
+
+mod directives;
+mod files;
+#[cfg(any(test, fuzzing))]
+pub(crate) mod fuzz;
+mod general;
+mod names;
+mod network;
+mod persistence;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod users;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use self::directives::{Directive, Directives, Effect};
+pub(crate) use self::files::read;
+pub(crate) use self::general::VALUE_BYTES_MAX;
+pub(crate) use self::syntax::resembles_toml;
+use crate::args::Layer;
+use crate::config::settings::{Settings, SettingsError};
+
+/// A node reports its errors in one line. `hoard check-config` lists all.
+const SHOWN_ERRORS_COUNT_MAX: usize = 5;
+
+pub(crate) struct Translation {
+    /// In the order in which Redis reads them, followed by remarks on the whole file.
+    pub(crate) directives: Vec<Directive>,
+    /// An error if any directive is one.
+    pub(crate) settings: Result<Settings, SettingsError>,
+}
+
+/// Translates the file with this content. `flags` override it.
+pub(crate) fn translate(path: &Path, text: &[u8], flags: &Layer) -> Translation {
+    let mut loader = files::Loader::default();
+    loader.dir = std::env::current_dir().unwrap_or_else(|_| ".".into());
+    loader.add(path, text);
+    let mut conf = Directives {
+        list: loader.directives,
+        file: path.display().to_string(),
+        dir: loader.dir,
+        flags,
+        layer: Layer::default(),
+        known: vec!["include"],
+    };
+    let settings = settings(&mut conf);
+    let directives = conf.finish();
+    let settings = match error(&directives) {
+        Some(error) => Err(error),
+        None => settings.map(|it| Settings { notices: notices(path, &directives), ..it }),
+    };
+    Translation { directives, settings }
+}
+
+fn settings(conf: &mut Directives<'_>) -> Result<Settings, SettingsError> {
+    names::mark_unused(conf);
+    general::translate(conf);
+    let general::Process { log_file, pid_file, notifies_systemd } = general::process(conf);
+    let persistence::Files { takeover, allows_truncated_aof } = persistence::translate(conf);
+    let (users, disabled_commands) = (users::lines(conf), users::disabled_commands(conf));
+    let initial_settings = general::initial_settings(conf);
+    let network = network::Network::read(conf);
+
+    let layers = conf.flags.clone().with_fallback(conf.layer.clone());
+    let mut merged = layers.over_defaults().map_err(SettingsError::Invalid)?;
+    let config = &mut merged.config;
+    (config.users, config.disabled_commands) = (users, disabled_commands);
+    (config.takeover, config.initial_settings) = (takeover, initial_settings);
+    config.replaces_redis = true;
+    users::remark_on_requirepass(conf, config);
+    network.apply(conf, &mut merged);
+    let settings = Settings::derive(merged)?;
+    Ok(Settings { log_file, pid_file, notifies_systemd, allows_truncated_aof, ..settings })
+}
+
+fn error(directives: &[Directive]) -> Option<SettingsError> {
+    let mut errors = directives.iter().filter(|it| it.is_error()).map(ToString::to_string);
+    let mut shown = Vec::from_iter(errors.by_ref().take(SHOWN_ERRORS_COUNT_MAX));
+    if let more @ 1.. = errors.count() {
+        shown.push(format!("`hoard check-config` lists {more} more"));
+    }
+    (!shown.is_empty()).then(|| SettingsError::Directives(shown.join(" | ")))
+}
+
+/// A line for each difference from Redis, and one for all directives without meaning.
+fn notices(path: &Path, directives: &[Directive]) -> Vec<String> {
+    let (mut notices, mut unused) = (Vec::new(), BTreeSet::new());
+    for directive in directives {
+        match directive.effect {
+            Some(Effect::Differs(_)) => notices.push(directive.to_string()),
+            Some(Effect::Unused(_)) => unused.extend([directive.name.as_str()]),
+            Some(Effect::Applied(_) | Effect::Error(_)) | None => {}
+        }
+    }
+    if !unused.is_empty() {
+        let (file, names) = (path.display(), Vec::from_iter(unused).join(", "));
+        notices.push(format!("{file}: without effect here (see `hoard check-config`): {names}"));
+    }
+    notices
+}

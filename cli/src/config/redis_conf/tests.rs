@@ -1,0 +1,230 @@
+use std::fs;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use proptest::sample::select;
+use scatterhoard_node::Requirement;
+use scatterhoard_node::settings::Config;
+
+use super::*;
+use crate::config::settings::ConfigFile;
+
+const LINES: &[&str] = &[
+    "port 0",
+    "port 65535",
+    "port 6380",
+    "bind * -::*",
+    "bind 127.0.0.1 192.0.2.1",
+    "bind -::1",
+    "protected-mode no",
+    "requirepass Hunter2",
+    "masterauth Hunter2",
+    "user default off",
+    "user default on nopass ~* +@all",
+    "user app on >Hunter2 (+get ~a)",
+    "rename-command KEYS Hunter2",
+    "unixsocket s",
+    "cluster-enabled yes",
+    "tls-port 7379",
+    "tls-cert-file c",
+    "tls-auth-clients no",
+    "save 60 1",
+    "appendonly yes",
+    "maxmemory 1gb",
+    "hz 10",
+];
+
+fn translated(text: &str, flags: &[(&'static str, &str)]) -> Translation {
+    let mut layer = Layer::default();
+    flags.iter().for_each(|(name, value)| layer.insert(name, value.as_ref()).unwrap());
+    translate(Path::new("redis.conf"), text.as_bytes(), &layer)
+}
+
+fn config(text: &str) -> Config {
+    translated(text, &[]).settings.unwrap().config
+}
+
+fn refusal(text: &str) -> String {
+    translated(text, &[]).settings.unwrap_err().to_string()
+}
+
+fn listeners(config: &Config) -> String {
+    Vec::from_iter(config.listeners.iter().map(|it| it.addr.to_string())).join(" ")
+}
+
+#[test]
+fn other_machines_are_served_only_if_redis_would_serve_them() {
+    let (local, all) = ("127.0.0.1:6379 [::1]:6379", "0.0.0.0:6379 [::]:6379");
+    for (text, expected) in [
+        ("hz 10", local),
+        ("user app on >p", local),
+        ("requirepass p\nrequirepass \"\"", local),
+        ("bind 192.0.2.1 127.0.0.1", "127.0.0.1:6379"),
+        ("requirepass p", all),
+        ("user default off", all),
+        ("protected-mode no\nbind \"* -::* 127.0.0.1\"", all),
+        ("requirepass p\nbind 127.0.0.1 192.0.2.1", "192.0.2.1:6379 127.0.0.1:6379"),
+    ] {
+        assert_eq!(listeners(&config(text)), expected, "{text}");
+        fuzz::file(text.as_bytes());
+    }
+    let open_peer = translated("protected-mode no", &[("peer", "192.0.2.1:16379")]);
+    assert!(open_peer.settings.unwrap_err().to_string().contains("needs --secret-file"));
+}
+
+#[test]
+fn only_the_plain_port_of_redis_is_free_of_tls() {
+    let config = config("bind ::1\ntls-port 16379\ntls-cert-file c\ntls-ca-cert-file a");
+    let rules = Vec::from_iter(config.listeners.iter().map(|it| (it.addr.port(), it.tls)));
+    assert_eq!(rules, [(6379, Some(Requirement::Optional)), (16379, None)]);
+    assert_eq!((config.tls, config.tls_auth_clients), (None, Some(Requirement::Required)));
+    assert_eq!(config.peer.port(), 16380);
+}
+
+#[test]
+fn the_peer_port_does_not_bypass_client_certificates() {
+    let text = "port 0\ntls-port 6380\ntls-cert-file c\ntls-ca-cert-file a";
+    assert!(config(text).secret.is_some());
+    assert!(config(&format!("{text}\ntls-auth-clients no")).secret.is_none());
+}
+
+#[test]
+fn flags_override_the_file() {
+    let text = "bind ::1\nport 7000\nmaxmemory 1k\nslaveof old 6379";
+    let flags = [("listen", "6380"), ("maxmemory", "1mb"), ("join", "old:16379")];
+    let config = translated(text, &flags).settings.unwrap().config;
+    assert_eq!((listeners(&config).as_str(), config.peer.port()), ("[::1]:6380", 16380));
+    assert_eq!(config.maxmemory, 1 << 20);
+}
+
+#[test]
+fn an_error_has_its_line_and_a_way_out() {
+    let tls = "tls-port 6380\ntls-cert-file c";
+    for (text, expected) in [
+        ("requierpass x", ":1: unknown directive `requierpass`: did you mean `requirepass`?"),
+        ("\nport 1 # one", ":2: port: takes one value; a comment needs"),
+        ("hz 10 requirepass x", ":1: hz: takes one value"),
+        ("maxmemory 1.5gb\nmaxmemory 1gb", ":1: maxmemory: expected a whole number"),
+        ("requirepass \"x", ":1: unbalanced quotes"),
+        ("replicaof old 6379", "add --join"),
+        ("rename-command CONFIG x", "+@all -config`"),
+        ("rename-command AUTH ''", "every client may run auth"),
+        ("user a \"~a +@all\"", "only a password or a selector"),
+        ("user a\nuser a", ":2: user: an earlier line"),
+        ("port 0", ":1: port: no client could connect"),
+        (tls, ":1: tls-port: certificates of clients are checked"),
+        (
+            format!("{tls}\ntls-protocols TLSv1.3").as_str(),
+            ":3: tls-protocols: a node cannot refuse",
+        ),
+    ] {
+        assert!(refusal(text).contains(expected), "{}", refusal(text));
+    }
+}
+
+#[test]
+fn the_files_that_redis_would_load_are_imported() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir(dir.path().join("logs")).unwrap();
+    for name in ["dump.rdb", "old.aof", "logs/appendonly.aof.manifest"] {
+        fs::write(dir.path().join(name), "").unwrap();
+    }
+    for (text, mode, file) in [
+        ("", Some("snapshot"), Some("dump.rdb")),
+        ("save 60 1\nsave \"\"", None, Some("dump.rdb")),
+        ("save ''\nsave \"60 1\"\ndbfilename b.rdb", Some("snapshot"), None),
+        ("appendonly yes\nappendfsync always", Some("always"), None),
+        ("appendonly yes\nappendfilename old.aof", Some("everysec"), Some("old.aof")),
+        (
+            "appendonly yes\nappenddirname logs",
+            Some("everysec"),
+            Some("logs/appendonly.aof.manifest"),
+        ),
+    ] {
+        let config = config(&format!("{text}\ndir {:?}", dir.path()));
+        assert_eq!(config.fsync.map(|it| it.to_string()).as_deref(), mode, "{text}");
+        assert_eq!(config.data_dir.is_some(), mode.is_some(), "{text}");
+        assert_eq!(config.takeover, file.map(|it| dir.path().join(it)), "{text}");
+    }
+}
+
+#[test]
+fn included_files_are_read_in_place_and_in_order() {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, text) in [
+        ("b.conf", "port 2"),
+        ("a.conf", "port 1"),
+        (".c.conf", "wrong"),
+        ("loop", "\ninclude ./loop"),
+    ] {
+        fs::write(dir.path().join(name), text).unwrap();
+    }
+    let within = |text| format!("dir {:?}\n{text}", dir.path());
+    assert_eq!(config(&within("port 3\ninclude *.conf\ninclude none/*")).any_key.port(), 2);
+    assert_eq!(config(&within("include a.conf\ninclude a.conf\nport 3")).any_key.port(), 3);
+    assert!(refusal(&within("include loop")).contains("loop:2: include: "));
+    assert!(refusal(&within("include none")).contains(":2: include: cannot read"));
+}
+
+#[test]
+fn the_content_decides_between_the_formats() {
+    let dir = tempfile::tempdir().unwrap();
+    let is_toml = |text: &[u8]| {
+        let path = dir.path().join("redis.conf");
+        fs::write(&path, text).unwrap();
+        matches!(ConfigFile::read(&path).unwrap(), ConfigFile::Toml(_))
+    };
+    for text in ["", "# a", "zone = '''\na\nb\nc'''", "zone = a", "zone='a'\nlisten 1", "[node"] {
+        assert!(is_toml(text.as_bytes()), "{text}");
+    }
+    for text in [&b"# \xe4\nport 1"[..], b"requirepass a=b", b"port 1\nrequirepass =b"] {
+        assert!(!is_toml(text), "{text:?}");
+    }
+}
+
+#[test]
+fn any_file_is_rejected_or_protected() {
+    let seeds = Vec::from_iter(LINES.windows(3).map(|it| it.join("\n").into_bytes()));
+    scatterhoard_fuzz::run_bounded("redis_conf", &seeds, fuzz::file);
+}
+
+proptest! {
+    #[test]
+    fn any_words_survive_quoting(words in vec(vec(any::<u8>(), 0..12), 1..5)) {
+        let line = String::from_iter(words.iter().map(|it| format!("\"{}\" ", it.escape_ascii())));
+        prop_assert_eq!(syntax::words(line.as_bytes()), Ok(words));
+    }
+
+    #[test]
+    fn sizes_have_the_units_of_redis(
+        count in 0..1_u64 << 30,
+        (unit, factor) in select(&[("", 1), ("b", 1), ("k", 1000), ("KB", 1024), ("M", 1_000_000), ("gb", 1 << 30)]),
+    ) {
+        prop_assert_eq!(config(&format!("maxmemory {count}{unit}")).maxmemory, count * factor);
+    }
+
+    #[test]
+    fn any_directives_are_protected_and_show_no_password(lines in vec(select(LINES), 0..8), tail in select(&["", " x", "\""])) {
+        let text = lines.join("\n") + tail;
+        fuzz::file(text.as_bytes());
+        for directive in translated(&text, &[]).directives {
+            prop_assert!(!directive.to_string().contains("unter2"), "{directive}");
+        }
+    }
+
+    #[test]
+    fn the_style_of_a_file_does_not_matter(
+        lines in vec(select(LINES), 0..8),
+        quote in select(&["", "'", "\""]),
+        end in select(&["\r\n", "\r", " \n\n\t# it's a comment\n"]),
+    ) {
+        let restyle = |line: &&str| {
+            let (name, values) = line.split_once(' ').unwrap();
+            let values = String::from_iter(values.split(' ').map(|it| format!("\t{quote}{it}{quote}")));
+            format!("  {}{values}{end}", name.to_uppercase())
+        };
+        let styled = format!("\u{feff}{}", String::from_iter(lines.iter().map(restyle)));
+        let result = |text: &str| translated(text, &[]).settings.ok().map(|it| format!("{:?}", it.config));
+        prop_assert_eq!(result(&styled), result(&lines.join("\n")));
+    }
+}

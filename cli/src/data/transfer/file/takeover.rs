@@ -1,0 +1,95 @@
+//! The import with which a node takes over from a Redis: all data or an error, and no output but the log.
+
+use std::os::unix::fs::FileExt as _;
+use std::path::Path;
+use std::time::SystemTime;
+
+use anyhow::{Context as _, bail, ensure};
+use indicatif::ProgressBar;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::contents::{Contents, LoadOptions};
+use super::{Selection, paths, write};
+use crate::data::transfer::connection::Connection;
+use crate::data::transfer::endpoint::Endpoint;
+use crate::data::transfer::key_writer::KeyWriter;
+use crate::data::transfer::report::Report;
+use crate::data::transfer::sink::Sink;
+
+/// Bytes at each end of a file that are a part of its fingerprint.
+const SAMPLE_BYTES: u64 = 4096;
+
+const WAY_OUT: &str = "Remove it in Redis; or move the files away, start the node, and run `hoard import --skip-unsupported`";
+
+/// The state of a dump, or of all append-only files.
+pub(crate) struct FileState {
+    /// Equal for a copy. A dump starts with its time and ends with its checksum; an append-only file only grows.
+    pub(crate) fingerprint: u64,
+    pub(crate) modified: SystemTime,
+}
+
+impl FileState {
+    pub(crate) fn read(path: &Path) -> anyhow::Result<Self> {
+        let (mut hash, mut modified) = (Xxh3::new(), SystemTime::UNIX_EPOCH);
+        for paths::OpenFile { path, file, bytes } in paths::open(path)? {
+            let bytes =
+                bytes.with_context(|| format!("{} is not a regular file", path.display()))?;
+            let mut sample = vec![0; bytes.min(SAMPLE_BYTES) as usize];
+            for start in [0, bytes.saturating_sub(SAMPLE_BYTES)] {
+                file.read_exact_at(&mut sample, start)
+                    .with_context(|| format!("cannot read {}", path.display()))?;
+                hash.update(&sample);
+            }
+            hash.update(&bytes.to_le_bytes());
+            modified = modified.max(file.metadata()?.modified()?);
+        }
+        Ok(Self { fingerprint: hash.digest(), modified })
+    }
+}
+
+/// The contents of the files.
+pub(crate) struct Counts {
+    pub(crate) keys: u64,
+    pub(crate) expired: u64,
+    pub(crate) libraries: usize,
+}
+
+/// Writes all data into an empty node. Blocks. The prefix of `progress` names the current step.
+pub(crate) fn import(
+    path: &Path,
+    node: Endpoint,
+    allows_truncated: bool,
+    progress: &ProgressBar,
+) -> anyhow::Result<Counts> {
+    let connection = Connection::open(&node)?;
+    let mut sink = Sink::new(vec![node], connection)?;
+    let selection = Selection { from_database: None, to_database: None, now_ms: sink.time_ms()? };
+    let options = LoadOptions { allows_truncated, logged: Some(progress) };
+    let (contents, survey) = Contents::load(paths::open(path)?, selection, options)?;
+    ensure!(
+        survey.unsupported.is_empty(),
+        "it has unsupported data: {}. {WAY_OUT}",
+        survey.describe_unsupported()
+    );
+
+    let keys = survey.keys_counts.values().sum();
+    let mut writer = KeyWriter::new(sink, Report::silent(options.keys_bar("writing", Some(keys))))?;
+    survey.libraries.iter().try_for_each(|library| writer.load_library(library))?;
+    contents.visit(&mut |item| {
+        write(item, selection, &mut writer).and_then(|()| check_complete(&writer))
+    })?;
+    writer.flush()?;
+    check_complete(&writer)?;
+    writer.sink.verify()?;
+    // The statistics are about clients.
+    writer.sink.call(&[b"SLOWLOG", b"RESET"])?;
+    writer.sink.call(&[b"CONFIG", b"RESETSTAT"])?;
+    Ok(Counts { keys, expired: survey.expired_count, libraries: survey.libraries.len() })
+}
+
+fn check_complete(writer: &KeyWriter) -> anyhow::Result<()> {
+    match &writer.report.first_omission {
+        Some(omission) => bail!("{omission}. {WAY_OUT}"),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,83 @@
+//! Blocking connection to the any-key port of a node, for commands that its HTTP interface does not have.
+
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use scatterhoard_resp::{Args, Encoder, Protocol, ReplyDecoder, ReplyLimits, Value};
+use scatterhoard_tls::ClientStream;
+
+use crate::admin;
+use crate::args::AdminArgs;
+use crate::remote::http_client::{HttpClient, Login};
+
+/// Timeout for a reply. Longer than any write takes.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(crate) struct RedisConnection {
+    stream: ClientStream<TcpStream>,
+    received: Vec<u8>,
+    decoder: ReplyDecoder,
+}
+
+impl RedisConnection {
+    /// Connects to the node, and authenticates. Asks its HTTP interface for the address.
+    pub(crate) fn open(admin: &AdminArgs) -> anyhow::Result<Self> {
+        let client = HttpClient::new(admin)?;
+        let (node, addr) = any_key_addr(&client)?;
+        let no_answer = || format!("no answer from the Redis port {addr}");
+        let stream = TcpStream::connect_timeout(&addr, TIMEOUT).with_context(no_answer)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        let stream = ClientStream::open(stream, &addr.to_string(), client.tls.as_ref())
+            .with_context(no_answer)?;
+        let decoder = ReplyDecoder::new(ReplyLimits::DEFAULT);
+        let mut connection = Self { stream, received: Vec::new(), decoder };
+        let mut hello: Vec<&[u8]> = vec![b"HELLO", b"3"];
+        if let Some(Login { user, password }) = &client.login {
+            hello.extend([&b"AUTH"[..], user.as_bytes(), password.as_bytes()]);
+        }
+        let login =
+            || format!("cannot log in at the Redis port {addr} (see --user and --password)");
+        connection.call(&hello).with_context(login)?;
+        // Behind a tunnel, the address may belong to another cluster. A user without `INFO` cannot check that.
+        if let Ok(Value::Bulk(info) | Value::Verbatim { text: info, .. }) =
+            connection.call(&[b"INFO", b"server"])
+            && !String::from_utf8_lossy(&info).contains(&node)
+        {
+            bail!("from this machine, {addr} is not the Redis port of the node at {client}");
+        }
+        Ok(connection)
+    }
+
+    /// Sends a command and returns its reply. An error reply is an error.
+    pub(crate) fn call(&mut self, words: &[&[u8]]) -> anyhow::Result<Value> {
+        let mut request = Vec::new();
+        Encoder::new(&mut request, Protocol::Resp2).request(Args::from(words));
+        self.stream.write_all(&request)?;
+        self.stream.flush()?;
+        let mut chunk = [0; 16 * 1024];
+        loop {
+            if let Some((reply, length)) = self.decoder.decode(&self.received)? {
+                self.received.drain(..length);
+                return match reply {
+                    Value::Error(text) => bail!(text),
+                    reply => Ok(reply),
+                };
+            }
+            match self.stream.read(&mut chunk)? {
+                0 => bail!("the connection was closed"),
+                length => self.received.extend_from_slice(&chunk[..length]),
+            }
+        }
+    }
+}
+
+/// The id of the node, and its address.
+fn any_key_addr(client: &HttpClient) -> anyhow::Result<(String, SocketAddr)> {
+    let status = admin::get_status(client, "/api/status")?;
+    let mut members = status.details.iter().flat_map(|details| &details.members);
+    let own = members.find(|member| member.node == status.node);
+    let addr = own.and_then(|member| member.any_key.parse().ok());
+    Ok((status.node, addr.context("this node is not a member of a cluster yet")?))
+}

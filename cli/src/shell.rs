@@ -1,0 +1,5 @@
+//! The command line beyond its arguments: variables, deprecated subcommands, completions and man pages.
+
+pub(crate) mod deprecated;
+pub(crate) mod generated;
+pub(crate) mod variables;
