@@ -470,12 +470,13 @@ impl Store {
             crate::table::visits::add(keys_of_write(write).count());
         }
         let (stamp, settings) = (scope.stamp, (self.seed, self.value_bytes_max));
-        let (mut events, mut watches) =
-            (std::mem::take(&mut self.removals.events), self.watches.take());
-        let mut awaited = self.awaited.take();
+        let mut events = std::mem::take(&mut self.removals.events);
+        // One value, so that each write passes one pointer to its closure.
+        let mut observers = (self.watches.take(), self.awaited.take());
         let (reply, emptied_key) = self.update_slot(at, |table| {
-            let on_change = &mut |key: &[u8], hash| {
-                watches.iter_mut().for_each(|it| it.record_change(hash));
+            let on_change = &mut |key: &[u8], hash, change| {
+                let (watches, awaited) = &mut observers;
+                watches.iter_mut().for_each(|it| it.record_change(hash, change));
                 awaited.iter_mut().for_each(|it| it.record_change(key, hash));
             };
             let mut writer = Writer::new(table, settings, scope, &mut events, on_change);
@@ -488,7 +489,8 @@ impl Store {
         if let Some(hash) = emptied_key {
             self.removals.add(hash, Removal { time: stamp, cause: RemovalCause::Deleted });
         }
-        (self.removals.events, self.watches, self.awaited) = (events, watches, awaited);
+        self.removals.events = events;
+        (self.watches, self.awaited) = observers;
         reply
     }
 

@@ -146,6 +146,20 @@ fn a_key_stays_if_it_changes_or_the_target_fails() {
 }
 
 #[test]
+fn a_stream_stays_if_a_group_reads_it_meanwhile() {
+    let cluster = Cluster::new(1);
+    let from = cluster.ports(0).any_key();
+    Server::open(from, 0).run("XADD k 1 field value");
+    Server::open(from, 0).run("XGROUP CREATE k group 0");
+    let read = move || {
+        Server::open(from, 0).run("XREADGROUP GROUP group consumer STREAMS k >");
+        "+OK\r\n".to_owned()
+    };
+    check_with_target(from, read, "ERR a key or its leader changed");
+    check(from, "TYPE k", "stream");
+}
+
+#[test]
 fn keys_move_from_redis_cluster_and_back() {
     let (cluster, [node]) = (Cluster::new(1), RedisServer::cluster());
     let (redis, hoard) = (node.addr(), cluster.ports(0).listen());

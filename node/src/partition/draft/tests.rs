@@ -107,6 +107,15 @@ fn a_watched_key_is_changed_by_writes_and_expiry_but_not_by_failed_writes() {
         ("SET 1 x", "RENAME 1 2", true),
         ("SET 1 x PX 5", "SET 2 x", true),
         ("BF.ADD 1 x", "BF.ADD 1 y", true),
+        ("SET 1 x", "GETEX 1 PERSIST", false),
+        ("SET 1 x PX 50", "GETEX 1 PERSIST", true),
+        ("RPUSH 1 x", "LTRIM 1 0 -1", true),
+        ("RPUSH 2 x", "LTRIM 1 0 -1", false),
+        ("XADD 1 5 f v", "XSETID 1 9", false),
+        ("XADD 1 5 f v", "XGROUP CREATE 1 g 0", false),
+        ("XADD 2 5 f v", "XGROUP CREATE 1 g 0 MKSTREAM", true),
+        ("XGROUP CREATE 1 g 0 MKSTREAM", "XREADGROUP GROUP g c STREAMS 1 >", false),
+        ("XGROUP CREATE 1 g 0 MKSTREAM", "XADD 1 5 f v", true),
     ];
     for (before, after, is_changed) in cases {
         let store = Arc::new(Mutex::new(new_store()));

@@ -8,6 +8,7 @@ use super::records::Records;
 use super::sequence::{COUNT_BYTES, Sequence, packed_records};
 use super::tree::{Subtree, Tree};
 use crate::observe::events::{DEL, NEW, RecordedEvents};
+use crate::observe::watch::Change;
 use crate::operation::limits::Limits;
 use crate::table::access::pseudo_random;
 use crate::table::item::{Item, ItemParts, ValueKind};
@@ -36,6 +37,10 @@ struct EditOutcome {
     /// True if the key is new, and has no event yet.
     is_new: bool,
     is_changed: bool,
+    /// See [`Editor::count_as_written`].
+    is_written: bool,
+    /// See [`Editor::count_as_bookkeeping`].
+    is_bookkeeping: bool,
     work_bytes: usize,
     removed: Vec<Subtree>,
 }
@@ -144,6 +149,16 @@ impl Editor<'_> {
         self.item.set_kind(kind);
     }
 
+    /// Lets the write abort watching transactions even if it changes no record of an existing collection.
+    pub(crate) fn count_as_written(&mut self) {
+        self.outcome.is_written = true;
+    }
+
+    /// Makes the changes of the write [`Change::Bookkeeping`], unless they create the key.
+    pub(crate) fn count_as_bookkeeping(&mut self) {
+        self.outcome.is_bookkeeping = true;
+    }
+
     /// Adds the cost of a search in this many records.
     pub(crate) fn count_examined(&mut self, records_count: usize) {
         self.outcome.work_bytes += records_count * RECORD_WORK_BYTES;
@@ -217,7 +232,10 @@ impl Writer<'_> {
             self.remove_emptied(key_slot);
         } else if outcome.is_changed {
             self.table.revoke_lease(key);
-            (self.on_change)(key, key_slot.hash);
+            let change = if outcome.is_bookkeeping { Change::Bookkeeping } else { Change::Content };
+            (self.on_change)(key, key_slot.hash, change);
+        } else if outcome.is_written {
+            (self.on_change)(key, key_slot.hash, Change::Content);
         }
         result
     }

@@ -164,7 +164,7 @@ impl ReplayTable {
         let (settings, events) =
             ((self.seed, self.value_bytes_max), &mut RecordedEvents::default());
         let result =
-            run(&mut Writer::new(&mut self.table, settings, scope, events, &mut |_, _| {}));
+            run(&mut Writer::new(&mut self.table, settings, scope, events, &mut |_, _, _| {}));
         let mut budget = u32::MAX as usize;
         self.table.free_garbage(&mut budget);
         result

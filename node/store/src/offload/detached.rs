@@ -91,6 +91,7 @@ impl Overlay {
     /// As [`Store::try_read`].
     #[must_use]
     pub fn try_read<'s>(&'s self, store: &'s Store, read: &Read<'_>) -> Option<MeasuredReply<'s>> {
+        store.record_dump(read);
         self.reader(store).attempt(read, SHORT_READ_ELEMENTS_MAX)
     }
 

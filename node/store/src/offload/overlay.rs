@@ -13,6 +13,7 @@ use scatterhoard_ring::Slot;
 
 use crate::collection::tree::Tree;
 use crate::observe::events::RecordedEvents;
+use crate::observe::watch::Change;
 use crate::operation::description::ValueUse;
 use crate::snapshot::encode_item;
 use crate::store::EntryScope;
@@ -33,12 +34,19 @@ const IMAGE_BYTES_MIN: usize = 8 << 20;
 #[error("the collection is too large for a log entry")]
 pub struct ImageTooLarge;
 
+/// The changes that an overlay has made to one key.
+#[derive(Clone, Copy)]
+struct KeyChanges {
+    last_step: usize,
+    strongest: Change,
+}
+
 /// The state of a store after the first steps of its next log entry. All methods need the same store, which must
 /// not apply an entry in between, and keys of its slots.
 pub struct Overlay {
     table: SlotTable,
-    /// The keys for which `table` replaces the store, each with the last step that has changed it.
-    keys: HashMap<Box<[u8]>, Option<usize>>,
+    /// The keys for which `table` replaces the store, each with its changes.
+    keys: HashMap<Box<[u8]>, Option<KeyChanges>>,
     /// True if `table` replaces the store for all keys.
     is_flushed: bool,
     /// Memory of `keys`.
@@ -134,6 +142,7 @@ impl Overlay {
     /// Executes a read of any length, whose keys may be in several slots.
     #[must_use]
     pub fn read<'s>(&'s self, store: &'s Store, read: &Read<'_>) -> Reply<'s> {
+        store.record_dump(read);
         self.reader(store).read(read)
     }
 
@@ -152,7 +161,7 @@ impl Overlay {
             self.table.insert(KeyHash::new(key, self.seed), copy);
         }
         self.keys.insert(key.into(), None);
-        self.keys_bytes += size_class(key.len()) + size_of::<(Box<[u8]>, Option<usize>)>();
+        self.keys_bytes += size_class(key.len()) + size_of::<(Box<[u8]>, Option<KeyChanges>)>();
     }
 
     /// Executes a write as the step with this index, and returns the reply that it will have in the store. A write
@@ -163,8 +172,10 @@ impl Overlay {
     pub fn write(&mut self, write: &Write<'_>, step: usize) -> Reply<'static> {
         assert!(Self::supports(write), "callers reject other writes");
         let table_bytes = self.table_bytes();
-        let mut on_change = |key: &[u8], _| {
-            *self.keys.get_mut(key).expect("each key of a write is prepared") = Some(step);
+        let mut on_change = |key: &[u8], _, change: Change| {
+            let changes = self.keys.get_mut(key).expect("each key of a write is prepared");
+            let strongest = changes.map_or(change, |it| it.strongest.max(change));
+            *changes = Some(KeyChanges { last_step: step, strongest });
         };
         let (settings, events) =
             ((self.seed, self.value_bytes_max), &mut RecordedEvents::default());
@@ -181,7 +192,11 @@ impl Overlay {
     /// Returns true if this step is the last one that has changed the key.
     #[must_use]
     pub fn has_changed(&self, key: &[u8], step: usize) -> bool {
-        self.keys.get(key) == Some(&Some(step))
+        self.changes_of(key).is_some_and(|it| it.last_step == step)
+    }
+
+    fn changes_of(&self, key: &[u8]) -> Option<KeyChanges> {
+        *self.keys.get(key)?
     }
 
     /// Upper bound of the image of the copy of a key, if that is a large collection; otherwise 0.
@@ -239,9 +254,9 @@ impl Overlay {
     /// Returns true if the key was not written and has not expired since it was watched.
     #[must_use]
     pub fn is_unchanged(&self, store: &Store, key: &[u8], watch: Watch) -> bool {
-        store.watches.as_ref().and_then(|it| it.number_of(KeyHash::new(key, self.seed)))
+        let change = self.changes_of(key).map(|it| it.strongest);
+        store.watches.as_ref().and_then(|it| it.number_after(KeyHash::new(key, self.seed), change))
             == Some(watch.number ^ self.fields_number(store, key))
-            && self.keys.get(key).is_none_or(Option::is_none)
             && self.exists(store, key) == watch.existed
     }
 

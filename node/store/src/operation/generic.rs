@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use crate::collection::Collection;
 use crate::collection::replies::integer;
 use crate::log::codec::FieldReader;
+use crate::observe::watch::Change;
 use crate::snapshot::decode_item;
 use crate::table::item::{Item, ItemParts, ValueKind};
 use crate::table::key_hash::KeyHash;
@@ -50,7 +51,7 @@ impl Writer<'_> {
         let source = self.find_key(from).value_at.ok_or(OpError::NoSuchKey)?;
         if from != to && !(only_if_absent && target_exists) {
             self.table.revoke_lease(from);
-            (self.on_change)(from, KeyHash::new(from, self.seed));
+            (self.on_change)(from, KeyHash::new(from, self.seed), Change::Content);
             let source = self.table.take(source);
             self.put_parts(to, source.parts());
         }

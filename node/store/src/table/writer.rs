@@ -1,6 +1,7 @@
 //! Write access to a slot: finds, changes and removes the items of keys, and reports the changes.
 
 use crate::observe::events::RecordedEvents;
+use crate::observe::watch::Change;
 use crate::offload::rehearsal::Effect;
 use crate::operation::limits::Limits;
 use crate::store::EntryScope;
@@ -25,8 +26,8 @@ pub(crate) struct Writer<'s> {
     pub(crate) stamp: UnixMillis,
     pub(crate) value_bytes_max: usize,
     pub(crate) limits: Limits,
-    /// Is called for each key whose value or deadline changes.
-    pub(crate) on_change: &'s mut dyn FnMut(&[u8], KeyHash),
+    /// Is called for each key whose value or deadline is written.
+    pub(crate) on_change: &'s mut dyn FnMut(&[u8], KeyHash, Change),
     pub(crate) events: &'s mut RecordedEvents,
     /// Cost of the writes to collections so far: see [`crate::offload::work`].
     pub(crate) work_bytes: usize,
@@ -70,7 +71,7 @@ impl<'s> Writer<'s> {
         (seed, value_bytes_max): (u64, usize),
         scope: EntryScope,
         events: &'s mut RecordedEvents,
-        on_change: &'s mut dyn FnMut(&[u8], KeyHash),
+        on_change: &'s mut dyn FnMut(&[u8], KeyHash, Change),
     ) -> Self {
         Self {
             table,
@@ -170,14 +171,19 @@ impl Writer<'_> {
         if deadline.is_some_and(|deadline| deadline <= self.stamp) {
             self.remove(key_slot);
         } else {
-            self.modify(key_slot, at, |item| item.set_deadline(deadline));
+            self.modify_if_changed(key_slot, at, |item| {
+                // As in Redis, the same deadline again is a change, but the removal of none is not.
+                let is_changed = deadline.is_some() || item.deadline().is_some();
+                item.set_deadline(deadline);
+                is_changed
+            });
         }
     }
 
     /// Replaces the item of this key.
     pub(crate) fn replace_item(&mut self, key_slot: KeySlot<'_>, item: Item) {
         self.remove(key_slot);
-        (self.on_change)(key_slot.key, key_slot.hash);
+        (self.on_change)(key_slot.key, key_slot.hash, Change::Content);
         self.table.insert(key_slot.hash, item);
     }
 
@@ -208,7 +214,7 @@ impl Writer<'_> {
             is_changed
         });
         if is_changed {
-            (self.on_change)(key_slot.key, key_slot.hash);
+            (self.on_change)(key_slot.key, key_slot.hash, Change::Content);
         }
     }
 
@@ -217,7 +223,7 @@ impl Writer<'_> {
     pub(crate) fn remove(&mut self, key_slot: KeySlot<'_>) {
         self.table.revoke_lease(key_slot.key);
         if let Some(at) = key_slot.item_at {
-            (self.on_change)(key_slot.key, key_slot.hash);
+            (self.on_change)(key_slot.key, key_slot.hash, Change::Content);
             self.table.remove(at);
         }
     }

@@ -183,6 +183,8 @@ pub(crate) fn write(editor: &mut Editor<'_>, op: &ListWrite<'_>) -> Outcome {
             let kept = index_range(length, first, last);
             editor.remove(kept.end..length);
             editor.remove(0..kept.start);
+            // As in Redis, even if it removes nothing.
+            editor.count_as_written();
             editor.notify("ltrim");
             Ok(Reply::Ok)
         }

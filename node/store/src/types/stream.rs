@@ -41,9 +41,13 @@ pub(crate) fn write(editor: &mut Editor<'_>, key: &[u8], op: &StreamWrite<'_>) -
         StreamWrite::Delete { ref ids } => entries::delete(editor, ids).map(integer),
         StreamWrite::Trim { trim } => Ok(integer(entries::trim(editor, trim))),
         StreamWrite::SetId { id, entries_added, max_deleted } => {
+            editor.count_as_bookkeeping();
             entries::set_id(editor, id, entries_added, max_deleted)
         }
-        StreamWrite::Group { group, ref op } => groups::write(editor, key, group, op),
+        StreamWrite::Group { group, ref op } => {
+            editor.count_as_bookkeeping();
+            groups::write(editor, key, group, op)
+        }
     }
 }
 

@@ -1,11 +1,12 @@
 //! Executes steps on copies of their keys, and repeats their effects in the store.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use scatterhoard_ring::Slot;
 
 use crate::collection::tree::Tree;
 use crate::observe::events::{EventFilter, KeyEvent, RecordedEvents};
+use crate::observe::watch::Change;
 use crate::store::EntryScope;
 use crate::table::item::Item;
 use crate::table::key_hash::KeyHash;
@@ -26,10 +27,17 @@ pub(crate) struct Scratch {
 pub(crate) struct Effect {
     reply: Reply<'static>,
     events: Vec<KeyEvent>,
-    /// The changed keys in the order of their first changes, with their new items.
-    changes: Vec<(Box<[u8]>, Option<Item>)>,
+    /// In the order of their first changes.
+    changes: Vec<ChangedKey>,
     revoked_leases: Vec<Box<[u8]>>,
     emptied_key: Option<KeyHash>,
+}
+
+struct ChangedKey {
+    key: Box<[u8]>,
+    change: Change,
+    /// `None` if the key was removed.
+    item: Option<Item>,
 }
 
 impl Scratch {
@@ -61,7 +69,7 @@ impl Scratch {
         scope: EntryScope,
         write: &Write<'_>,
     ) -> Result<(), CorruptEntry> {
-        let (events, on_change) = (&mut RecordedEvents::default(), &mut |_: &[u8], _| {});
+        let (events, on_change) = (&mut RecordedEvents::default(), &mut |_: &[u8], _, _| {});
         let settings = (self.seed, self.value_bytes_max);
         Writer::new(&mut self.table, settings, scope, events, on_change).write(write).map(drop)
     }
@@ -77,9 +85,14 @@ impl Scratch {
         let lease = LoadLease { token: LeaseToken(0), until: UnixMillis::MAX, granted_index: 0 };
         self.table.update_slot_meta(|meta| keys.iter().for_each(|key| meta.put_lease(key, lease)));
 
-        let (mut changed, mut seen) = (Vec::<Box<[u8]>>::new(), HashSet::new());
-        let on_change = &mut |key: &[u8], _| {
-            changed.extend(seen.insert(Box::<[u8]>::from(key)).then(|| key.into()));
+        let (mut changed, mut seen) =
+            (Vec::<Box<[u8]>>::new(), HashMap::<Box<[u8]>, Change>::new());
+        let on_change = &mut |key: &[u8], _, change: Change| {
+            let strongest = seen.entry(key.into()).or_insert_with(|| {
+                changed.push(key.into());
+                change
+            });
+            *strongest = change.max(*strongest);
         };
         let mut events = RecordedEvents::with_filter(self.filter);
         let settings = (self.seed, self.value_bytes_max);
@@ -89,7 +102,7 @@ impl Scratch {
         let table = &self.table;
         let with_item = |key: Box<[u8]>| {
             let item = table.find(table.hash_of(&key), &key).map(|item| Item::new(item.parts()));
-            (key, item)
+            ChangedKey { change: seen[&key], key, item }
         };
         let revoked = keys.into_iter().filter(|key| table.lease(key, scope.stamp).is_none());
         Ok(Box::new(Effect {
@@ -106,9 +119,9 @@ impl Writer<'_> {
     /// Has the effect of the write that was recorded, in a time that does not depend on the size of its collections.
     pub(crate) fn repeat(&mut self, effect: Effect) -> Reply<'static> {
         effect.revoked_leases.iter().for_each(|key| self.table.revoke_lease(key));
-        for (key, item) in effect.changes {
+        for ChangedKey { key, change, item } in effect.changes {
             let key_slot = self.find_key(&key);
-            (self.on_change)(&key, key_slot.hash);
+            (self.on_change)(&key, key_slot.hash, change);
             match (key_slot.item_at, item) {
                 // In place: a snapshot of a slot starts again if the slot becomes empty.
                 (Some(at), Some(item)) => {

@@ -30,6 +30,7 @@ impl Writer<'_> {
         let budget = &mut WriteBudget::for_group(self.value_bytes_max, self.limits);
         for (key, &cursor) in keys.iter().zip(cursors) {
             let entries = self.edit(key, ValueType::Stream, |editor| {
+                editor.count_as_bookkeeping();
                 let group = editor.stream().group(name);
                 Ok(group.map_or(Reply::Nil, |group| {
                     read(editor, (name, group), cursor, delivery, budget)
