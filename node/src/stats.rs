@@ -197,7 +197,7 @@ impl Stats {
                 self.keyspace.count(u64::from(!items.is_empty()), u64::from(items.is_empty()));
             }
             Reply::Array(items) => {
-                let misses = items.iter().filter(|item| **item == Reply::Nil).count();
+                let misses = items.iter().filter(|item| matches!(item, Reply::Nil)).count();
                 self.keyspace.count((items.len() - misses) as u64, misses as u64);
             }
             Reply::Ok

@@ -94,8 +94,15 @@ fn encode_by_key(out: &mut Encoder<'_>, items: &[Reply<'_>]) {
     }
 }
 
+/// Most items are strings, which need no call of [`encode_reply`].
+#[inline(never)]
 fn encode_items(out: &mut Encoder<'_>, items: &[Reply<'_>]) {
-    items.iter().for_each(|item| encode_reply(out, item));
+    for item in items {
+        match item {
+            Reply::Bulk(value) => out.bulk(value),
+            other => encode_reply(out, other),
+        }
+    }
 }
 
 /// Encodes a command error.

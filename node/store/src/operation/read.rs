@@ -145,11 +145,8 @@ impl<'s> Reader<'s> {
                 self.with_string(key, |it| bitmap::position(it, *bit, *range))
             }
             Read::CountDistinct { keys } => self.count_distinct(keys),
-            Read::Exists { keys } => integer(keys.iter().filter_map(|key| self.find(key)).count()),
-            Read::Touch { keys } => {
-                let reader = Self { touches: true, ..*self };
-                integer(keys.iter().filter_map(|key| reader.find_and_touch(key)).count())
-            }
+            Read::Exists { keys } => self.count_existing(keys),
+            Read::Touch { keys } => self.touch_existing(keys),
             Read::Type { key } => {
                 Reply::Status(self.value_type(key).map_or("none", ValueType::name))
             }

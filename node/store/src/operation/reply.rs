@@ -300,11 +300,19 @@ pub fn reply_bytes(reply: &Reply<'_>) -> usize {
         | Reply::Set(items)
         | Reply::Entries(items)
         | Reply::Pairs(items)
-        | Reply::ByKey(items) => {
-            HEADER_BYTES_MAX + items.iter().map(reply_bytes).fold(0, usize::saturating_add)
-        }
+        | Reply::ByKey(items) => HEADER_BYTES_MAX + items_bytes(items),
         Reply::Packed(list) => list.encoded_bytes(),
         Reply::Error(error) => HEADER_BYTES_MAX + error.to_string().len(),
         Reply::ErrorText(text) => HEADER_BYTES_MAX + text.len(),
     }
+}
+
+/// Most items are strings, which need no call.
+#[inline(never)]
+fn items_bytes(items: &[Reply<'_>]) -> usize {
+    let bytes = items.iter().map(|item| match item {
+        Reply::Bulk(value) => HEADER_BYTES_MAX + value.len(),
+        other => reply_bytes(other),
+    });
+    bytes.fold(0, usize::saturating_add)
 }

@@ -146,10 +146,16 @@ impl<'s> Reader<'s> {
         if !table.is_visible(item, self.now) {
             return None;
         }
+        self.touch(item, hash);
+        Some(item)
+    }
+
+    /// Records a use of an item, unless the client has `CLIENT NO-TOUCH`.
+    #[inline(always)]
+    pub(crate) fn touch(&self, item: &Item, hash: KeyHash) {
         if self.touches {
             item.set_access(item.access().touched(self.now, pseudo_random(hash.0, self.now)));
         }
-        Some(item)
     }
 
     pub(crate) fn lookup(&self, key: &[u8], mode: LookupMode) -> Reply<'s> {

@@ -18,7 +18,7 @@ use crate::reclaim::garbage::Garbage;
 use crate::table::bucket::{Bucket, NEVER};
 use crate::table::changes::Changes;
 use crate::table::entry_meta::Tag;
-use crate::table::item::Item;
+use crate::table::item::{Item, prefetch};
 use crate::table::key_hash::{HashRange, KeyHash, bucket_index, bucket_range, previous_power};
 use crate::table::slot_meta::{LoadLease, SlotMeta, tags_bits};
 
@@ -305,6 +305,12 @@ impl SlotTable {
         let bucket = bucket_index(hash, self.buckets.len());
         let index = self.buckets[bucket].find(hash, key)?;
         Some(EntryRef { bucket, index })
+    }
+
+    /// Starts to load the only field that [`Self::bucket_for`] reads into the processor's caches.
+    #[inline]
+    pub(crate) fn prefetch_buckets_address(&self) {
+        prefetch(&self.buckets);
     }
 
     /// The bucket for keys with this hash.

@@ -184,15 +184,6 @@ impl<'s> Reader<'s> {
         }
     }
 
-    /// As in Redis, `MGET` returns `Nil` for a value that is not a string.
-    pub(crate) fn values(&self, keys: &[&[u8]]) -> Reply<'s> {
-        let value = |key: &&[u8]| match self.value(key) {
-            Reply::Error(_) => Reply::Nil,
-            value => value,
-        };
-        Reply::Array(keys.iter().map(value).collect())
-    }
-
     pub(crate) fn value_range(&self, key: &[u8], first: i64, last: i64) -> Reply<'s> {
         self.with_string(key, |value| {
             let value = value.unwrap_or_default();

@@ -12,6 +12,7 @@ mod geo;
 mod lex;
 mod load_model;
 mod loads;
+mod many_keys;
 mod partition;
 mod pending;
 mod properties;
