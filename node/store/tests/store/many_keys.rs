@@ -31,7 +31,7 @@ fn check<'s>(keys: &[Vec<u8>], read: impl Fn(&Read<'_>) -> Reply<'s>) {
         let values = values.map(|value| if value.is_error() { Reply::Nil } else { value });
         assert_eq!(read(&Read::GetMany { keys: keys.clone() }), Reply::Array(values.collect()));
         let existing = keys.iter().filter(|key| read(&Read::Type { key }) != Reply::Status("none"));
-        let existing = Reply::Int(existing.count().try_into().unwrap());
+        let existing = Reply::Int(existing.count().try_into().expect("few keys"));
         assert_eq!(read(&Read::Exists { keys: keys.clone() }), existing);
         assert_eq!(read(&Read::Touch { keys }), existing);
     }
