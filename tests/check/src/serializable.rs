@@ -7,9 +7,12 @@
 //!
 //! The verdict is exact, and takes O(n log n) time for n steps and tokens that were read. A lost append is
 //! detected only by a later read, so a history should end with a read of every key.
+//!
+//! The commands of a pipeline are concurrent by their times. [`pipelines`] adds their order.
 
 mod dependencies;
 mod graph;
+pub mod pipelines;
 #[cfg(test)]
 mod tests;
 
@@ -83,7 +86,8 @@ pub enum Anomaly {
     IncompatibleOrder,
     /// The steps of one transaction did not take effect in their order.
     Internal,
-    /// Transactions depend on each other: a stale read, a lost append, a partial transaction, or write skew.
+    /// Transactions depend on each other: a stale read, a lost append, a partial transaction, write skew, or a
+    /// reordered pipeline.
     Cycle,
 }
 
@@ -105,7 +109,16 @@ pub struct Counterexample {
 /// # Panics
 /// If two steps append the same token.
 pub fn check(history: &[Transaction]) -> Result<(), Counterexample> {
-    let Some(cycle) = dependencies::infer(history)?.find_cycle() else { return Ok(()) };
+    check_with_order(history, &[])
+}
+
+/// As [`check`]. Each pair has the positions of two transactions that must take effect in this order.
+fn check_with_order(history: &[Transaction], order: &[[usize; 2]]) -> Result<(), Counterexample> {
+    let mut graph = dependencies::infer(history)?;
+    for &[earlier, later] in order {
+        graph.add_edge(earlier, later, graph::Dependency::Pipeline);
+    }
+    let Some(cycle) = graph.find_cycle() else { return Ok(()) };
     let mut reason = "each of these transactions must precede the next one".to_owned();
     for (at, (earlier, dependency)) in cycle.iter().enumerate() {
         let later = cycle[(at + 1) % cycle.len()].0;

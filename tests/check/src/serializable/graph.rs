@@ -11,6 +11,7 @@ pub(super) enum Dependency<'a> {
     WriteRead(&'a Key),
     ReadWrite(&'a Key),
     RealTime,
+    Pipeline,
 }
 
 impl Dependency<'_> {
@@ -20,6 +21,7 @@ impl Dependency<'_> {
             Self::WriteRead(key) => format!("T{earlier} appended to {key}, and T{later} read that"),
             Self::ReadWrite(key) => format!("T{earlier} read {key} without an append of T{later}"),
             Self::RealTime => format!("T{earlier} was answered before T{later} was sent"),
+            Self::Pipeline => format!("T{earlier} precedes T{later} in their pipeline"),
         }
     }
 }

@@ -13,7 +13,7 @@ fn key(name: &str) -> Key {
 }
 
 /// A transaction with steps such as `x+1` (append) and `x=1,2` (read).
-fn done(invoked: u64, at: u64, text: &str) -> Transaction {
+pub(super) fn done(invoked: u64, at: u64, text: &str) -> Transaction {
     let mut lists = Vec::new();
     let parse = |word: &str| {
         let mut tokens = word[2..].split_terminator(',').map(|it| it.parse().unwrap());
@@ -33,7 +33,7 @@ fn done(invoked: u64, at: u64, text: &str) -> Transaction {
     }
 }
 
-fn unknown(invoked: u64, text: &str) -> Transaction {
+pub(super) fn unknown(invoked: u64, text: &str) -> Transaction {
     Transaction { outcome: Completion::Unknown, ..done(invoked, invoked, text) }
 }
 
