@@ -1,5 +1,6 @@
 //! Transaction workload: clients read lists and append to them with transactions, scripts and single commands,
-//! in the sharded database 0 and in two unsharded ones. The history must be strictly serializable.
+//! in the sharded database 0 and in two unsharded ones. The history must be strictly serializable, and keep the
+//! order of each pipeline.
 //!
 //! Chaos runs and the simulation share this code: sockets and time are behind [`Transport`]. A list is a string
 //! of tokens. Lists have no TTL, so `volatile-*` policies never evict them; other policies cannot be used.
@@ -17,11 +18,13 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_check::failure::Failure::Inconclusive;
-use scatterhoard_check::serializable::{self, Completion, Key, Token, Transaction};
+use scatterhoard_check::serializable::pipelines::{self, Part, PipelineHistory};
+use scatterhoard_check::serializable::{Completion, Key, Token, Transaction};
 
 use crate::resp::Value;
 pub use client::TransactionClient;
 use request::Form;
+pub use request::Request;
 
 /// Number of databases in use, from 0.
 pub const DATABASES_COUNT: u8 = 3;
@@ -64,7 +67,7 @@ pub struct TransactionWorkload {
 
 #[derive(Debug, Default)]
 struct State {
-    history: Vec<Transaction>,
+    history: PipelineHistory,
     last_token: Token,
     writes_counts: [u64; DATABASES_COUNT as usize],
     /// Number of times that `EXEC` returned nil after a watched key had expired.
@@ -105,6 +108,8 @@ impl TransactionWorkload {
     pub fn finish(&self) -> TransactionReport {
         let State { history, writes_counts, expired_watches_count, mut problems, .. } =
             std::mem::take(&mut *self.state.lock());
+        let violation = history.check().err().map(|it| it.to_string());
+        let history = history.transactions().to_vec();
         let count = |matches: &dyn Fn(&Transaction) -> bool| {
             history.iter().filter(|it| matches(it)).count() as u64
         };
@@ -119,7 +124,6 @@ impl TransactionWorkload {
         counters.push(("transactions aborted by an expired key".to_owned(), expired_watches_count));
         let untested = counters.iter().filter(|(_, count)| *count == 0);
         problems.extend(untested.map(|(name, _)| format!("{Inconclusive} not tested: no {name}")));
-        let violation = serializable::check(&history).err().map(|it| it.to_string());
         let others = [
             ("transactions refused", count(&|it| matches!(it.outcome, Completion::Refused(_)))),
             ("transactions in doubt", count(&|it| it.outcome == Completion::Unknown)),
@@ -145,14 +149,18 @@ impl TransactionWorkload {
         state.last_token
     }
 
-    fn record(&self, transaction: Transaction) {
+    /// Records a pipeline. All lists of a database are in one partition.
+    fn record(&self, pipeline: Vec<Transaction>) {
         let mut state = self.state.lock();
-        if transaction.done_at().is_some()
-            && let Some(append) = transaction.steps.iter().find(|step| !step.is_read())
-        {
-            state.writes_counts[usize::from(append.key().database)] += 1;
+        for transaction in pipeline.iter().filter(|it| it.done_at().is_some()) {
+            if let Some(append) = transaction.steps.iter().find(|step| !step.is_read()) {
+                state.writes_counts[usize::from(append.key().database)] += 1;
+            }
         }
-        state.history.push(transaction);
+        state.history.record(pipeline.into_iter().map(|transaction| pipelines::Command {
+            is_fence: false,
+            parts: vec![Part { partition: 0, transaction }],
+        }));
     }
 
     fn record_problem(&self, problem: String) {

@@ -21,7 +21,7 @@ const RECONNECT_AFTER: u32 = 40;
 const STEPS_COUNT_MAX: usize = 4;
 
 /// Number of transactions in a pipeline.
-const PIPELINED_COUNT: usize = 3;
+const PIPELINED_COUNT: usize = 4;
 
 /// Maximum pause between the reads of watched lists and `MULTI`. Without it, a fast network has hardly any conflicts.
 const CONFLICT_MS_MAX: u64 = 20;
@@ -226,7 +226,7 @@ impl<'a, T: Transport> TransactionClient<'a, T> {
         let commands: Vec<_> = requests.iter().flat_map(|it| it.commands.clone()).collect();
         let invoked = self.now_us();
         let mut replies = self.exchange(&commands).await;
-        let (at, client, mut outcomes) = (self.now_us(), self.number, Vec::new());
+        let (at, client, mut pipeline) = (self.now_us(), self.number, Vec::new());
         for request in requests {
             let mut outcome = Completion::Unknown;
             if let Some(replies) = &mut replies {
@@ -236,10 +236,11 @@ impl<'a, T: Transport> TransactionClient<'a, T> {
                     None => self.record_unexpected(&request.commands, &own),
                 }
             }
-            outcomes.push(outcome.clone());
-            let (label, steps) = (request.form.label(), request.steps);
-            self.workload.record(Transaction { client, label, steps, invoked, outcome });
+            let (label, steps) = (request.label(), request.steps);
+            pipeline.push(Transaction { client, label, steps, invoked, outcome });
         }
+        let outcomes = pipeline.iter().map(|it| it.outcome.clone()).collect();
+        self.workload.record(pipeline);
         outcomes
     }
 

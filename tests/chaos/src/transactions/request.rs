@@ -66,10 +66,12 @@ impl Form {
 
 /// A transaction with its commands.
 #[derive(Debug)]
-pub(super) struct Request {
-    pub(super) form: Form,
-    pub(super) steps: Vec<Step>,
-    pub(super) commands: Vec<Command>,
+pub struct Request {
+    form: Form,
+    /// The steps, in the order of their execution.
+    pub steps: Vec<Step>,
+    /// The commands, each of which has one reply.
+    pub commands: Vec<Command>,
     /// Results of the first steps, which were read between `WATCH` and `MULTI`.
     watched: Vec<Vec<Token>>,
 }
@@ -79,17 +81,30 @@ impl Request {
         Self { form, steps, commands, watched: Vec::new() }
     }
 
-    pub(super) fn single(step: Step) -> Self {
+    /// `GET` or `APPEND`.
+    #[must_use]
+    pub fn single(step: Step) -> Self {
         let commands = vec![step_command(&step)];
         Self::new(Form::Single, vec![step], commands)
     }
 
-    pub(super) fn get_many(reads: Vec<Step>) -> Self {
+    /// `MGET`.
+    #[must_use]
+    pub fn get_many(reads: Vec<Step>) -> Self {
         let commands = vec![keys_command("MGET", &reads)];
         Self::new(Form::GetMany, reads, commands)
     }
 
-    pub(super) fn multi(steps: Vec<Step>) -> Self {
+    /// `EVAL` with all keys declared.
+    #[must_use]
+    pub fn eval(steps: Vec<Step>) -> Self {
+        let declared_count = steps.len();
+        Self::script(Form::Eval, SCRIPT, steps, declared_count)
+    }
+
+    /// The steps between `MULTI` and `EXEC`.
+    #[must_use]
+    pub fn multi(steps: Vec<Step>) -> Self {
         let commands = in_multi(steps.iter().map(step_command));
         Self::new(Form::Multi, steps, commands)
     }
@@ -127,8 +142,15 @@ impl Request {
         Self::new(form, steps, vec![words])
     }
 
+    /// The name of its commands, for display.
+    #[must_use]
+    pub const fn label(&self) -> &'static str {
+        self.form.label()
+    }
+
     /// Converts the replies to the commands, received at this time. Returns `None` if they are invalid.
-    pub(super) fn parse_outcome(&self, replies: &[Value], at: u64) -> Option<Completion> {
+    #[must_use]
+    pub fn parse_outcome(&self, replies: &[Value], at: u64) -> Option<Completion> {
         let (last, queued) = replies.split_last()?;
         let results = match last {
             Value::Error(text) => return parse_error(text),
