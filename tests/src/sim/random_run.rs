@@ -8,6 +8,7 @@
 mod combined;
 mod lasting;
 mod load;
+mod pipelines;
 mod schedule;
 mod transactions;
 mod workload;
@@ -132,6 +133,8 @@ fn run_plan(plan: Plan, mut rng: StdRng, seed: u64) -> RandomRunResult {
     if run.plan.workloads != Workloads::Transactions {
         run.start_key_clients(seed, &mut running);
     }
+    let pipelines = (run.plan.workloads != Workloads::Transactions)
+        .then(|| run.start_pipelines(seed, &mut running));
     let transactions =
         (run.plan.workloads != Workloads::Keys).then(|| run.start_transactions(&mut running));
     if run.plan.starts_with_one {
@@ -153,6 +156,7 @@ fn run_plan(plan: Plan, mut rng: StdRng, seed: u64) -> RandomRunResult {
     if run.shared.oom_count.get() > 0 {
         run.cluster.count("runs with writes refused by the memory limit");
     }
+    pipelines.iter().for_each(|workload| run.check_pipelines(workload));
     let report = transactions.map(|workload| run.check_transactions(workload));
     run.finish(report)
 }

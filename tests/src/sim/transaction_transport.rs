@@ -18,9 +18,9 @@ pub(super) struct SimTransport {
 }
 
 impl SimTransport {
-    /// Creates a transport to the any-key ports of all current nodes.
-    pub(super) fn new(cluster: &Cluster) -> Self {
-        let addr = |node| SocketAddr::new(cluster.ip_of(node), Port::AnyKey.number());
+    /// Creates a transport to this port of all current nodes.
+    pub(super) fn new(cluster: &Cluster, port: Port) -> Self {
+        let addr = |node| SocketAddr::new(cluster.ip_of(node), port.number());
         Self { addrs: (1..=cluster.nodes_count()).map(addr).collect(), connection: None }
     }
 }

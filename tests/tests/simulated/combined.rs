@@ -10,7 +10,9 @@ use crate::random::{check_run, run_campaign, seeds};
 const SEEDS_COUNT: u64 = 10;
 
 /// Events that must occur, unless there are fewer runs than the default.
-const PLANNED: [&str; 23] = [
+const PLANNED: [&str; 25] = [
+    "pipelines done on the Cluster port",
+    "pipelines done on the AnyKey port",
     "runs with transactions",
     "power cuts with unsynced writes",
     "controller generations created",

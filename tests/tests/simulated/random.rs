@@ -29,7 +29,7 @@ const EXTRA_SEEDS_COUNT_MAX: u64 = 140;
 
 /// Names of all planned faults and their expected effects in [`Coverage`]. An event that never occurs was not
 /// tested.
-const PLANNED: [&str; 66] = [
+const PLANNED: [&str; 73] = [
     "Crash",
     "CrashLoop",
     "Kill",
@@ -96,6 +96,13 @@ const PLANNED: [&str; 66] = [
     "keys that expire at once",
     "log entries between snapshot chunks",
     "runs with invalidations pushed to clients",
+    "pipelines done on the Cluster port",
+    "pipelines done on the AnyKey port",
+    "pipelines done in strict order",
+    "pipelines done with WAIT",
+    "pipelines done with MSET",
+    "pipelines with a command in doubt",
+    "pipelines with OOM",
 ];
 
 /// Events that occur in every run.
@@ -107,7 +114,7 @@ const FIRST_SEEDS_COUNT: u64 = 12;
 
 /// Events that occur in these runs. The list must not depend on the exact course of a run, which changes with the
 /// server.
-const IN_FIRST_SEEDS: [&str; 29] = [
+const IN_FIRST_SEEDS: [&str; 33] = [
     // The schedules have them, and they have no precondition.
     "Isolate",
     "Split",
@@ -128,6 +135,10 @@ const IN_FIRST_SEEDS: [&str; 29] = [
     "clocks that drift",
     "clusters that grew from one node",
     // Each occurs in at least three of the runs.
+    "pipelines done on the Cluster port",
+    "pipelines done on the AnyKey port",
+    "pipelines done with WAIT",
+    "pipelines done with MSET",
     "partitions split off",
     "partitions merged",
     "JoinWhileSplit",

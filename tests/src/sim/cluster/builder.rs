@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use scatterhoard_node::settings::Config;
-use scatterhoard_node::{AnyKeyReads, ClusterVersion};
+use scatterhoard_node::{AnyKeyOrder, AnyKeyReads, ClusterVersion};
 use scatterhoard_ring::PersistenceMode;
 use scatterhoard_store::Policy;
 use turmoil::Sim;
@@ -118,6 +118,13 @@ impl ClusterBuilder {
     #[must_use]
     pub fn near_reads(mut self) -> Self {
         self.config.any_key_reads = AnyKeyReads::Near;
+        self
+    }
+
+    /// The order of a pipeline on the any-key ports. By default only within a partition.
+    #[must_use]
+    pub fn any_key_order(mut self, order: AnyKeyOrder) -> Self {
+        self.config.any_key_order = order;
         self
     }
 

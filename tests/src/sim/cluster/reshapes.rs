@@ -7,6 +7,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
+use scatterhoard_ring::Slot;
 
 use super::{Cluster, MONITOR_HOST};
 use crate::sim::status;
@@ -44,6 +45,11 @@ impl Cluster {
     pub fn partitions_count(&mut self) -> usize {
         let partitions = self.statuses().first().map(|(_, status)| status.partitions());
         partitions.into_iter().flatten().filter(|(_, it)| it.database.is_none()).count()
+    }
+
+    /// The id of a slot's partition in the sharded database, as the first node that answers reports it.
+    pub fn partition_of(&mut self, slot: Slot) -> Option<u64> {
+        Some(self.statuses().first()?.1.partition_of(slot.number().into())?.id)
     }
 
     /// Asks random nodes for random numbers of partitions, with pauses of up to this length.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
+use scatterhoard_ring::Slot;
 use scatterhoard_store::Policy;
 
 use super::workload::{Phase, WorkloadState};
@@ -87,7 +88,11 @@ pub(super) async fn fill(mut client: Client, mut rng: StdRng, shared: WorkloadSt
         if shared.phase.get() == Phase::Running && shared.load != Load::Light {
             shared.active_count.set(shared.active_count.get() + 1);
             client.prefer(rng.random_range(0..3));
-            let commands = commands(&mut rng, shared.load, count);
+            let mut commands = commands(&mut rng, shared.load, count);
+            if shared.is_strict {
+                // Each change of the partition takes a round, so the batch would time out.
+                commands.sort_by_cached_key(|words| Slot::for_key(words[1].as_bytes()).number());
+            }
             let refused_count = client.send_all(&commands).await;
             shared.oom_count.set(shared.oom_count.get() + refused_count as u64);
             count += u32::try_from(commands.len()).expect("there are few");

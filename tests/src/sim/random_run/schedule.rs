@@ -8,6 +8,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
+use scatterhoard_node::AnyKeyOrder;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::{ClusterVersion, PersistenceMode};
 use scatterhoard_store::Policy;
@@ -210,7 +211,7 @@ pub(super) struct Combination {
 /// The clients whose results are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Workloads {
-    /// Single commands and pipelines, for a linearizable history.
+    /// Single commands and pipelines, for a linearizable history; and mixed pipelines, whose order is checked.
     Keys,
     /// Transactions and scripts in several databases, for a strictly serializable history.
     Transactions,
@@ -229,6 +230,7 @@ pub(super) struct Plan {
     /// A failpoint at which any process is suspended for a while.
     pub(super) pause_point: Option<Failpoint>,
     pub(super) reshapes: Option<Reshapes>,
+    pub(super) any_key_order: AnyKeyOrder,
     /// The only node whose wall clock jumps: the members' median must stay correct.
     pub(super) wrong_clock_node: usize,
     /// If true, the run starts with one node, and the others join while that one renews its leases late.
@@ -277,6 +279,7 @@ impl Plan {
             load: Load::draw(seed, special == 2),
             pause_point,
             reshapes: Reshapes::draw(seed),
+            any_key_order: draw_order(seed),
             wrong_clock_node: rng.random_range(1..=count),
             starts_with_one: grows,
             nodes_count: count,
@@ -336,6 +339,7 @@ impl Plan {
             .replicas(self.replicas)
             .replicas_min(self.replicas_min)
             .replace_after(self.replace_after)
+            .any_key_order(self.any_key_order)
             .log_bytes_max(self.log_bytes_max);
         if let Load::Full(policy) = self.load {
             // With `noeviction`, a replica is placed only on a node with enough free memory.
@@ -360,6 +364,12 @@ impl Plan {
         }
         cluster
     }
+}
+
+/// Uses its own random numbers, so that the rest of the plan does not depend on it.
+fn draw_order(seed: u64) -> AnyKeyOrder {
+    let is_strict = StdRng::seed_from_u64(!seed.rotate_left(32) ^ 1).random_ratio(1, 3);
+    if is_strict { AnyKeyOrder::Strict } else { AnyKeyOrder::Partition }
 }
 
 /// Returns the failpoint at which processes are suspended in this run, if there is one. Adds a fault that

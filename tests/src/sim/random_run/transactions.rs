@@ -14,8 +14,8 @@ use scatterhoard_replication::failpoints::Failpoint;
 use super::schedule::{Plan, random_duration};
 use super::workload::{Phase, WorkloadState};
 use super::{CLIENTS_FIRST, RandomRun, RandomRunResult, run_plan};
-use crate::sim::Task;
 use crate::sim::transaction_transport::SimTransport;
+use crate::sim::{Port, Task};
 
 /// Number of clients: about two per database. They share one host.
 const CLIENTS_COUNT: u32 = 6;
@@ -79,7 +79,7 @@ impl RandomRun {
         let first_uses = FIRST_USES_MS_MAX.map(|ms| now + random_duration(&mut self.rng, ms));
         let workload = Rc::new(TransactionWorkload::new(self.rng.random(), first_uses));
         for number in 0..CLIENTS_COUNT {
-            let transport = SimTransport::new(&self.cluster);
+            let transport = SimTransport::new(&self.cluster, Port::AnyKey);
             let client = run_client(Rc::clone(&workload), number, transport, self.shared.clone());
             running.push(self.cluster.spawn(CLIENTS_FIRST, client));
         }
@@ -99,7 +99,7 @@ impl RandomRun {
         &mut self,
         workload: Rc<TransactionWorkload>,
     ) -> TransactionReport {
-        let transport = SimTransport::new(&self.cluster);
+        let transport = SimTransport::new(&self.cluster, Port::AnyKey);
         self.cluster.run(CLIENTS_FIRST, async move {
             TransactionClient::new(&workload, CLIENTS_COUNT, transport).read_all().await;
             workload.finish()

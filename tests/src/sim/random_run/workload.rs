@@ -8,6 +8,7 @@ use bytes::Bytes;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use scatterhoard_chaos::collections::Collections;
+use scatterhoard_node::AnyKeyOrder;
 
 use super::load::Load;
 use super::schedule::{NODES_COUNT_MAX, Plan};
@@ -83,6 +84,8 @@ pub(super) struct WorkloadState {
     collections: Rc<Collections>,
     pub(super) expiring_keys: bool,
     pub(super) load: Load,
+    /// True if all commands of a connection to the any-key port are ordered.
+    pub(super) is_strict: bool,
     /// Number of writes rejected with `OOM`.
     pub(super) oom_count: Rc<Cell<u64>>,
 }
@@ -97,6 +100,7 @@ impl WorkloadState {
             collections: Rc::new(Collections::new(POP_TIMEOUT_MS)),
             expiring_keys: plan.expiring_keys,
             load: plan.load,
+            is_strict: plan.any_key_order == AnyKeyOrder::Strict,
             oom_count: Rc::default(),
         }
     }
