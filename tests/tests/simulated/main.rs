@@ -23,6 +23,7 @@ mod near;
 mod pauses;
 mod pending;
 mod persistence;
+mod pipelines;
 #[cfg(feature = "full")]
 mod pods;
 mod pubsub;

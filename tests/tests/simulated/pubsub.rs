@@ -8,7 +8,12 @@ use scatterhoard_tests::sim::{Cluster, Connection, Port};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Opens a connection with one subscription.
-fn subscribe(cluster: &mut Cluster, node: usize, port: Port, command: &str) -> Connection {
+pub(super) fn subscribe(
+    cluster: &mut Cluster,
+    node: usize,
+    port: Port,
+    command: &str,
+) -> Connection {
     let connection = cluster.open_connection(node, port);
     cluster.send_without_reply(&connection, command);
     assert_eq!(cluster.receive_push(&connection, 2 * SECOND), Some(format!("[{command} 1]")));
@@ -22,7 +27,7 @@ fn send(cluster: &mut Cluster, node: usize, command: &str) -> String {
 }
 
 /// The last words of all pushes until there is none for two seconds.
-fn payloads(cluster: &mut Cluster, connection: &Connection) -> Vec<String> {
+pub(super) fn payloads(cluster: &mut Cluster, connection: &Connection) -> Vec<String> {
     let pushes = std::iter::from_fn(|| cluster.receive_push(connection, 2 * SECOND));
     let last_word = |push: String| {
         let (_, word) = push.rsplit_once(' ').expect("the connection is open");

@@ -26,7 +26,11 @@ fn cluster(seed: u64, database: u8) -> (Cluster, [usize; 3]) {
     (cluster, [leader, leader % 3 + 1, (leader + 1) % 3 + 1])
 }
 
-fn track(cluster: &mut Cluster, (node, database): (usize, u8), options: &str) -> Connection {
+pub(super) fn track(
+    cluster: &mut Cluster,
+    (node, database): (usize, u8),
+    options: &str,
+) -> Connection {
     let connection = connect(cluster, node, database);
     assert_eq!(
         cluster.send_command(&connection, format!("CLIENT TRACKING ON {options}").trim()),
@@ -36,14 +40,14 @@ fn track(cluster: &mut Cluster, (node, database): (usize, u8), options: &str) ->
 }
 
 /// The keys that were invalidated before the last reply. `nil` stands for all keys.
-fn earlier_keys(connection: &Connection) -> BTreeSet<String> {
+pub(super) fn earlier_keys(connection: &Connection) -> BTreeSet<String> {
     let pushes = connection.take_earlier_pushes().concat();
     let words = pushes.split(['[', ']', ' ']).filter(|word| !["", "invalidate"].contains(word));
     words.map(str::to_owned).collect()
 }
 
 /// The same up to now.
-fn invalidated(cluster: &mut Cluster, connection: &Connection) -> String {
+pub(super) fn invalidated(cluster: &mut Cluster, connection: &Connection) -> String {
     assert_eq!(cluster.send_command(connection, "PING"), "PONG");
     Vec::from_iter(earlier_keys(connection)).join(" ")
 }

@@ -75,6 +75,9 @@ impl Coverage {
                     "partitions split off"
                 });
             }
+            TraceEvent::Proposes { group: of } if of.group != GroupId::Controller => {
+                self.add("entries proposed to partitions");
+            }
             TraceEvent::Installed { .. } => self.add("snapshots installed"),
             TraceEvent::Interleaved { .. } => self.add("log entries between snapshot chunks"),
             TraceEvent::Purged { .. } => self.add("logs purged"),
