@@ -152,7 +152,7 @@ fn a_node_whose_log_is_not_read_serves_clients() {
 }
 
 /// Peak resident memory of a process.
-fn peak_kib(pid: u32) -> u64 {
+pub(super) fn peak_kib(pid: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("Linux tells");
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("it is there");
     let kib = line.trim().strip_suffix(" kB").expect("in kB");

@@ -57,6 +57,8 @@ mod peer;
 #[cfg(feature = "full")]
 mod persistence;
 #[cfg(feature = "full")]
+mod pipelines;
+#[cfg(feature = "full")]
 mod pods;
 #[cfg(feature = "full")]
 mod pubsub;
