@@ -3,12 +3,15 @@
 //!
 //! `docs/use/redis-differences.md` lists the intended differences: [`Differences`] reads it, and has a rule for
 //! each row. A difference that no rule allows is a failure, and so is an unused row.
+//!
+//! A script is sent as one pipeline. [`Pair::compare_watches`] compares the effects of its writes on `WATCH`.
 
 mod conversation;
 mod differences;
+mod watchers;
 
 use std::net::SocketAddr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 pub use conversation::{Request, Script};
 pub use differences::{Differences, Row};
@@ -19,11 +22,11 @@ use super::resp::Connection;
 use conversation::Answer;
 use differences::{AfterDifference, Exchange};
 
-/// A `redis-server` and a node under comparison.
+/// A `redis-server` and a cluster under comparison.
 #[derive(Debug)]
 pub struct Pair {
     redis: RedisServer,
-    node: Cluster,
+    cluster: Cluster,
     differences: Differences,
 }
 
@@ -50,6 +53,18 @@ pub enum Mismatch {
         /// Further replies of the node.
         hoard: String,
     },
+    /// A write has aborted a watching transaction on only one server.
+    #[error("{request}\n    EXEC after WATCH {key}\n    redis: {redis}\n    hoard: {hoard}")]
+    Watch {
+        /// The write.
+        request: String,
+        /// The watched key.
+        key: String,
+        /// Reply of Redis to `EXEC`.
+        redis: String,
+        /// Reply of the node to `EXEC`.
+        hoard: String,
+    },
     /// Communication with one server failed.
     #[error("{server}: {error}")]
     Disconnected {
@@ -61,17 +76,32 @@ pub enum Mismatch {
 }
 
 impl Pair {
-    /// Starts both servers, empty, with the same limit for values: 1 MiB.
+    /// Starts Redis and one node, empty, with the same limit for values: 1 MiB.
     ///
     /// # Panics
     /// If one does not start.
     #[must_use]
     pub fn start() -> Self {
+        Self::with_nodes(1)
+    }
+
+    /// As [`Self::start`], with a cluster of several nodes.
+    ///
+    /// # Panics
+    /// If a server does not start.
+    #[must_use]
+    pub fn with_nodes(nodes_count: usize) -> Self {
         Self {
             redis: RedisServer::start(),
-            node: Cluster::with_flags(1, &["--max-value", "1mb"]),
+            cluster: Cluster::with_flags(nodes_count, &["--max-value", "1mb"]),
             differences: Differences::read(),
         }
+    }
+
+    /// Number of nodes in the cluster.
+    #[must_use]
+    pub fn nodes_count(&self) -> usize {
+        self.cluster.len()
     }
 
     /// The table of intended differences.
@@ -86,41 +116,28 @@ impl Pair {
     /// # Errors
     /// The first unintended difference.
     pub fn compare(&self, script: &Script) -> Result<Vec<&'static str>, Mismatch> {
+        self.compare_at(0, script)
+    }
+
+    /// As [`Self::compare`], at the any-key port of this node.
+    ///
+    /// # Errors
+    /// The first unintended difference.
+    pub fn compare_at(&self, node: usize, script: &Script) -> Result<Vec<&'static str>, Mismatch> {
         let began = Instant::now();
         let redis = self.run_script("redis", self.redis.addr(), script)?;
-        let hoard = self.run_script("hoard", self.node.any_key_addrs()[0], script)?;
+        let hoard = self.run_script("hoard", self.cluster.any_key_addrs()[node], script)?;
         let lasted = began.elapsed();
         let (answered, parts) = script.answered_requests();
         let mut needed = Vec::new();
         let compared_count = if parts { answered.len().min(redis.len()) } else { redis.len() };
         for (request, redis, hoard) in &pair_replies(&answered, &redis[..compared_count], &hoard) {
-            if redis.bytes == hoard.bytes {
+            let Some((name, then)) = self.judge(script, request, [redis, hoard], lasted)? else {
                 continue;
-            }
-            let in_lua = request.words_in_lua();
-            let exchange = Exchange {
-                words: in_lua.unwrap_or(&request.words[..]),
-                is_nested: in_lua.is_some() || redis.is_queued(),
-                is_unsharded: script.is_unsharded(),
-                redis,
-                hoard,
-                duration: lasted,
             };
-            match self.differences.find_rule(&exchange) {
-                Some((name, then)) => {
-                    needed.push(name);
-                    match then {
-                        AfterDifference::Continue => {}
-                        AfterDifference::Diverged => return Ok(needed),
-                    }
-                }
-                None => {
-                    return Err(Mismatch::Reply {
-                        request: request.to_string(),
-                        redis: redis.to_string(),
-                        hoard: hoard.to_string(),
-                    });
-                }
+            needed.push(name);
+            if then == AfterDifference::Diverged {
+                return Ok(needed);
             }
         }
         let rest = |answers: &[Answer]| {
@@ -133,13 +150,40 @@ impl Pair {
         Ok(needed)
     }
 
+    /// Returns the row that allows the difference between two replies, if there is a difference.
+    fn judge(
+        &self,
+        script: &Script,
+        request: &Request,
+        [redis, hoard]: [&Answer; 2],
+        duration: Duration,
+    ) -> Result<Option<(&'static str, AfterDifference)>, Mismatch> {
+        let in_lua = request.words_in_lua();
+        let exchange = Exchange {
+            words: in_lua.unwrap_or(&request.words[..]),
+            is_nested: in_lua.is_some() || redis.is_queued(),
+            is_unsharded: script.is_unsharded(),
+            redis,
+            hoard,
+            duration,
+        };
+        if redis.bytes == hoard.bytes || (self.cluster.len() > 1 && exchange.counts_replicas()) {
+            return Ok(None);
+        }
+        self.differences.find_rule(&exchange).map(Some).ok_or_else(|| Mismatch::Reply {
+            request: request.to_string(),
+            redis: redis.to_string(),
+            hoard: hoard.to_string(),
+        })
+    }
+
     /// Runs the script on both servers, and returns the push messages of Redis and of the node.
     ///
     /// # Panics
     /// If a connection fails.
     #[must_use]
     pub fn pushes(&self, script: &Script) -> [Vec<String>; 2] {
-        [("redis", self.redis.addr()), ("hoard", self.node.any_key_addrs()[0])].map(
+        [("redis", self.redis.addr()), ("hoard", self.cluster.any_key_addrs()[0])].map(
             |(server, addr)| {
                 let answers = self.run_script(server, addr, script).expect("the server answers");
                 answers

@@ -1,5 +1,5 @@
-//! Sends random commands to a real `redis-server` and to a node, and checks that the replies are equal byte
-//! for byte, except for the differences in `docs/use/redis-differences.md`.
+//! Sends random commands to a real `redis-server` and to one or three nodes, and checks that the replies are equal
+//! byte for byte, except for the differences in `docs/use/redis-differences.md`.
 //!
 //! `PROPTEST_CASES` and `PROPTEST_RNG_SEED` set the number and the seed of the scripts.
 
@@ -8,41 +8,51 @@ mod grammar;
 mod strings;
 mod users;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use proptest::test_runner::{RngSeed, TestError, TestRunner};
-use scatterhoard_tests::process::differential::{Pair, Request, Script};
+use scatterhoard_tests::process::differential::{Mismatch, Pair, Request, Script};
 
 #[test]
 fn random_commands_get_the_same_replies_as_from_redis() {
-    compare_random_scripts(&strings::script(), 500);
+    compare_random_scripts(&strings::script(), 300);
 }
 
 #[test]
 fn random_commands_on_collections_get_the_same_replies_as_from_redis() {
-    compare_random_scripts(&collections::script(), 400);
+    compare_random_scripts(&collections::script(), 150);
 }
 
-/// The numbers of scripts are chosen for about 15 seconds in a debug build.
+/// Sends each script as a pipeline, and then its writes one by one while their keys are watched. The numbers of scripts
+/// are chosen for about 15 seconds in a debug build.
 fn compare_random_scripts(scripts: &impl Strategy<Value = Script>, scripts_count: u32) {
-    let pair = Pair::start();
+    let (single, three) = (Pair::start(), Pair::with_nodes(3));
+    // A single node writes without its log. Of the three, one leads database 1, and each a part of database 0.
+    let targets = [(&single, 0), (&single, 0), (&three, 0), (&three, 1), (&three, 2)];
     let mut runner = TestRunner::new(config(scripts_count));
     let used = RefCell::new(BTreeMap::<&str, u32>::new());
-    let outcome = runner.run(scripts, |script| {
-        let needed = pair.compare(&script).map_err(|mismatch| {
-            TestCaseError::fail(format!("{mismatch}\n  in the script\n{script}"))
-        })?;
+    let watches_count = Cell::new(0);
+    let outcome = runner.run(&(scripts, 0..targets.len()), |(script, target)| {
+        let (pair, node) = targets[target];
+        let failure = |mismatch: Mismatch| {
+            let place = format!("at node {node} of {}", pair.nodes_count());
+            TestCaseError::fail(format!("{mismatch}\n  {place}, in the script\n{script}"))
+        };
+        let needed = pair.compare_at(node, &script).map_err(failure)?;
         needed.into_iter().for_each(|name| *used.borrow_mut().entry(name).or_default() += 1);
+        let count = pair.compare_watches(node, &script).map_err(failure)?;
+        watches_count.set(watches_count.get() + count);
         Ok(())
     });
-    println!("differences met: {:?}", used.borrow());
+    println!("differences met: {:?}; watched keys: {}", used.borrow(), watches_count.get());
     if let Err(error) = outcome {
         // The reason contains the script; the debug form of its bytes would only hide it.
         let (TestError::Abort(reason) | TestError::Fail(reason, _)) = error;
         panic!("{reason}");
     }
+    assert!(watches_count.get() > 0, "no write was watched");
 }
 
 /// Each line of the file is a list of commands. Backticks enclose a word with spaces.

@@ -202,19 +202,37 @@ impl fmt::Display for Answer {
     }
 }
 
+pub(super) fn connect(addr: SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect_timeout(&addr, TIMEOUT)?;
+    stream.set_nodelay(true)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    Ok(stream)
+}
+
+fn end_marker() -> Request {
+    Request { words: vec![b"ECHO".to_vec(), END_MARKER.to_vec()], inline: false }
+}
+
+/// Sends one command that has one reply, outside of a transaction.
+///
+/// # Errors
+/// As [`run_script`], or the server closes the connection.
+pub(super) fn call(stream: &mut TcpStream, request: &Request) -> io::Result<Answer> {
+    let mut bytes = Vec::new();
+    request.encode(&mut bytes);
+    end_marker().encode(&mut bytes);
+    stream.write_all(&bytes)?;
+    read_replies(stream)?.into_iter().next().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+}
+
 /// Sends the script, and returns all replies up to its end, or until the server closes the connection.
 ///
 /// # Errors
 /// If the connection fails, the server times out, or it violates the protocol.
 pub(super) fn run_script(addr: SocketAddr, script: &Script) -> io::Result<Vec<Answer>> {
-    let mut stream = TcpStream::connect_timeout(&addr, TIMEOUT)?;
-    stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
+    let mut stream = connect(addr)?;
     let mut bytes = Vec::new();
-    let end = [
-        Request::parse("CLIENT REPLY ON"),
-        Request { words: vec![b"ECHO".to_vec(), END_MARKER.to_vec()], inline: false },
-    ];
+    let end = [Request::parse("CLIENT REPLY ON"), end_marker()];
     // Within a transaction, Redis would queue the end marker. `DISCARD` ends it; without a transaction, both
     // servers reply alike.
     let discard = script.requests.iter().any(|request| request.is_command("multi"));

@@ -123,6 +123,11 @@ impl Exchange<'_> {
         self.words.first().is_some_and(|it| it.to_ascii_lowercase().starts_with(prefix.as_bytes()))
     }
 
+    /// Returns true if both replies are numbers of replicas. This Redis has none.
+    pub(super) fn counts_replicas(&self) -> bool {
+        self.is_command(b"wait") && self.both_integers().is_some()
+    }
+
     fn values(&self) -> (&Value, &Value) {
         (&self.redis.value, &self.hoard.value)
     }
