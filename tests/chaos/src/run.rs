@@ -363,10 +363,12 @@ fn run_clients_and_faults<'t>(
         InjectionLog { transactions: report.unwrap_or_default(), ..log }
     });
     progress::print_line("reading all written keys");
-    for key in workload.read_all(&listens) {
-        injection_log.complaints.push(format!("{key} cannot be read"));
+    let unread = workload.read_all(&listens);
+    if let Some(first) = unread.first() {
+        let count = unread.len();
+        injection_log.add_complaint(format!("{count} keys were not read, the first is {first}"));
     }
-    injection_log.complaints.extend(workload.invalid_replies());
+    workload.invalid_replies().into_iter().for_each(|it| injection_log.add_complaint(it));
     injection_log.ended_ms = milliseconds(workload.begun().elapsed());
     injection_log.pipelined = workload.pipelined();
     injection_log.probe_log = workload.probe_log();
@@ -374,7 +376,7 @@ fn run_clients_and_faults<'t>(
     injection_log.leaderships = monitor.leaderships();
     injection_log.voters = monitor.voters();
     if options.memory_mib > 0 && !has_evicted(monitor) {
-        injection_log.complaints.push("not tested: no key was evicted".to_owned());
+        injection_log.add_complaint("not tested: no key was evicted".to_owned());
     }
     injection_log
 }

@@ -47,6 +47,11 @@ const RECONNECT_AFTER: u32 = 300;
 /// Client number of the final reads.
 const READER: u32 = u32::MAX;
 
+/// Timeout of all final reads together: a fixed part, and one for each key. A partition without a leader delays each
+/// read by a second, and may have thousands of keys.
+const FINAL_READS_TIMEOUT: Duration = Duration::from_secs(60);
+const FINAL_READS_TIMEOUT_PER_KEY: Duration = Duration::from_millis(2);
+
 /// Maximum number of recorded invalid replies. More add no information.
 const INVALID_REPLIES_MAX: usize = 10;
 
@@ -239,8 +244,8 @@ impl Workload {
         format!("started at {begun_ms} ms Unix time\n{}", self.probe_log.lock())
     }
 
-    /// Reads all written keys with several parallel clients. Each read is attempted up to ten times. Returns
-    /// the keys that could not be read.
+    /// Reads all written keys with several parallel clients. Each read is attempted up to ten times, and none
+    /// begins after a common deadline. Returns the keys that were not read.
     #[must_use]
     pub fn read_all(&self, seeds: &[SocketAddr]) -> Vec<String> {
         const READERS_COUNT: usize = 4;
@@ -249,10 +254,14 @@ impl Workload {
             history.iter().flat_map(|operation| operation.action.full_reads()).collect();
         let keys: Vec<_> = keys.into_iter().collect();
         let share = keys.len().div_ceil(READERS_COUNT).max(1);
+        let keys_count = u32::try_from(keys.len()).unwrap_or(u32::MAX);
+        let deadline =
+            Instant::now() + FINAL_READS_TIMEOUT + FINAL_READS_TIMEOUT_PER_KEY * keys_count;
         let read = |keys: &[(&Bytes, Action)]| {
             let mut client = Client::new(seeds.to_vec());
             let unread = keys.iter().filter(|(_, read)| {
-                !(0..10).any(|_| self.execute(READER, &mut client, read.clone()))
+                let mut attempts = (0..10).take_while(|_| Instant::now() < deadline);
+                !attempts.any(|_| self.execute(READER, &mut client, read.clone()))
             });
             unread.map(|(key, _)| key.escape_ascii().to_string()).collect::<Vec<_>>()
         };

@@ -9,7 +9,7 @@ use scatterhoard_launch::http;
 use scatterhoard_ring::Slot;
 
 use super::impairment::Impairment;
-use super::progress::{Progress, Snapshot};
+use super::progress::{self, Progress, Snapshot};
 use super::{REPLICATION_TIMEOUT, RunOptions, SLOW_PERCENT, WRITE_TIMEOUT, milliseconds};
 use crate::availability::{Disturbance, Impaired, Impairments, Voters};
 use crate::client::{Client, key_in_slot};
@@ -76,6 +76,12 @@ pub(super) struct InjectionLog {
 }
 
 impl InjectionLog {
+    /// Records a complaint, and prints it at once: the run may be stopped before its verdict.
+    pub(super) fn add_complaint(&mut self, complaint: String) {
+        progress::print_line(&format!("complaint: {complaint}"));
+        self.complaints.push(complaint);
+    }
+
     pub(super) fn impairments(&self) -> Impairments<'_> {
         Impairments {
             nodes: &self.impaired,
@@ -592,7 +598,8 @@ impl<'a, 'b> Nemesis<'a, 'b> {
     }
 
     fn add_complaint(&mut self, complaint: String) {
-        self.log.complaints.push(format!("at {:.1} s: {complaint}", self.now_ms() as f64 / 1000.0));
+        let seconds = self.now_ms() as f64 / 1000.0;
+        self.log.add_complaint(format!("at {seconds:.1} s: {complaint}"));
     }
 
     fn now_ms(&self) -> u64 {

@@ -66,9 +66,10 @@ impl Progress {
     }
 }
 
-/// Prints a separate line.
+/// Prints a separate line. On a terminal, it replaces the updated one.
 pub(super) fn print_line(line: &str) {
-    print(&format!("{line}\n"));
+    let clear = if io::stdout().is_terminal() { "\r\x1b[K" } else { "" };
+    print(&format!("{clear}{line}\n"));
 }
 
 /// Prints text and ignores errors: a closed pipe is not a failure of the run.
