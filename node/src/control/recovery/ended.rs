@@ -133,12 +133,14 @@ pub(super) async fn remove_ended_members(core: &Arc<ControlContext>, map: &Clust
 }
 
 /// Returns true if the voters of every group match the cluster map. Then no other node has a vote.
+///
+/// A membership is newer than its placement if its map was lost with the controller. No step of the group changes that.
 fn voters_match_map(core: &ControlContext, map: &ClusterMap) -> bool {
     let reports = core.leader_reports.reports();
     map.groups().all(|(group, generation, placement)| {
         reports.get(&group).is_some_and(|report| {
             let has_same_voters = report.voters.iter().copied().eq(placement.ids());
-            let is_current = (report.generation, report.epoch) == (generation, placement.epoch);
+            let is_current = report.generation == generation && report.epoch >= placement.epoch;
             is_current && has_same_voters && report.learners.is_empty()
         })
     })
