@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use scatterhoard_replication::CommittedMembers;
 use scatterhoard_ring::{
-    ClusterMap, GroupId, MemberState, NodeId, PartitionId, Placement, controller_voters_count,
+    ClusterMap, GroupId, MemberState, NodeId, PartitionId, Placement, ReplicaId,
+    controller_voters_count,
 };
 
 use super::leaders;
@@ -18,8 +19,8 @@ use crate::control::health;
 /// [`readiness::not_ready`] for the readiness of this node to serve clients.
 ///
 /// The cluster is ready if this node is a member, there are enough members for writes, every partition has a
-/// leader, all its planned voters and no old ones, and the members lead their shares. The moment of a reshape
-/// does not count.
+/// leader, all its planned voters and no old ones, no removed member is listed, and the members lead their
+/// shares. The moment of a reshape does not count.
 ///
 /// Members in `ignored` are skipped: they may be disconnected, and still lack replicas that others substitute.
 pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<String> {
@@ -69,6 +70,7 @@ pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<
     for member in failed_disks.iter().filter_map(|node| map.members.get(node)) {
         reasons.push(format!("the disk of {} fails or hangs", member.name));
     }
+    reasons.extend(removed_members(core, &map, ignored));
     for addr in core.control.founders.missing(&map) {
         reasons.push(format!("{addr} has agreed to create the cluster, and has not joined yet"));
     }
@@ -94,6 +96,26 @@ pub(crate) fn too_few_members(map: &ClusterMap) -> Option<String> {
     (count < needed).then(|| {
         format!("writes are refused: {count} of the {needed} nodes that --min-replicas asks for")
     })
+}
+
+/// The removed members that the map still lists. A recovery counts each as an absent node, even if all its replicas were
+/// replaced, so it may wait for an operator after failures that the members alone would overcome.
+///
+/// The controller forgets them when all planned replicas vote. That is not awaited if it may depend on an ignored member.
+fn removed_members(
+    core: &AdminContext,
+    map: &ClusterMap,
+    ignored: &BTreeSet<NodeId>,
+) -> Vec<String> {
+    let is_voter = |group: GroupId, id: ReplicaId| {
+        core.partitions.replicas.of_group(group).is_some_and(|it| it.members().voters.contains(&id))
+    };
+    let mut of_ignored = ignored.iter().flat_map(|&node| map.replicas_on(node));
+    if map.removed_members.is_empty() || of_ignored.any(|(group, _, id)| !is_voter(group, id)) {
+        return Vec::new();
+    }
+    let names = map.removed_members.values().map(|it| &it.name);
+    names.map(|name| format!("a recovery may still need the removed member {name}")).collect()
 }
 
 /// A problem with the replicas of the controller, if there is one: the loss of one more voter may be one too

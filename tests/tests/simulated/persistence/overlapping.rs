@@ -1,11 +1,12 @@
 //! Faults that coincide: the healthy majority serves, and nothing is lost.
 
 use scatterhoard_check::failure::Failure::{Durability, History, Liveness};
+use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::ClusterVersion;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
 use scatterhoard_tests::sim::DiskFault::{NewPartitionFiles, Stalled};
 use scatterhoard_tests::sim::Outage::{Kill, PowerCut, Stop};
-use scatterhoard_tests::sim::{Port, ProcessState, SimDisk};
+use scatterhoard_tests::sim::{Cluster, Port, ProcessState, SimDisk};
 
 use super::{ALL, MODES, SECOND, Scenario, builder, fill, sample, seed, send};
 
@@ -127,6 +128,29 @@ fn a_survivor_that_cannot_write_its_first_file_hands_its_data_on() {
         it.appenders.verify(&mut it.cluster);
         it.cluster.disk(node).repair();
         it.verify_after_power_cut();
+    }
+}
+
+#[test]
+fn no_recovery_waits_for_a_removed_member_once_the_cluster_has_been_ready() {
+    // The controller looks for members to forget twice a second.
+    for tenths in 0..5 {
+        let mut it = Scenario::new(4, Always);
+        it.cluster.wait(SECOND / 10 * tenths);
+        it.end(&[4], Stop);
+        it.cluster.wait_until("the others are ready without n4", Cluster::is_stable);
+        it.end(&ALL, Kill);
+        it.start(&ALL);
+        // A generation without any copy is replaced only if no node is absent.
+        for node in ALL {
+            it.cluster.hold_tasks_at(node, Failpoint::BeforeBootstrap);
+        }
+        it.cluster.wait_until("a survivor has loaded a partition", |cluster| {
+            cluster.counts().get("held at BeforeBootstrap") > 0
+        });
+        it.end(&ALL, Kill);
+        it.start(&ALL);
+        it.verify();
     }
 }
 
