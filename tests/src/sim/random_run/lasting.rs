@@ -13,7 +13,10 @@ use scatterhoard_ring::PersistenceMode::{self, Always};
 
 use super::RandomRun;
 use super::workload::{KEYS, Phase};
-use crate::sim::{DiskFault, Outage, Port, ProcessState, SimDisk};
+use crate::sim::{Cluster, DiskFault, Outage, Port, ProcessState, SimDisk};
+
+/// Time for a working disk to save the map with which its node is ready.
+const MAP_SAVE_TIME: Duration = Duration::from_millis(50);
 
 /// The fault that stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,12 +60,19 @@ fn must_serve(
 impl RandomRun {
     /// Begins and ends with a stable cluster.
     pub(super) fn inject_lasting_fault(&mut self) {
+        let has_spare_node = self.cluster.nodes_count() > 3;
+        match self.plan.persistence {
+            Some(Always) if self.rng.random_range(0..4) == 0 => self.lose_disk_after_start(),
+            Some(mode) if has_spare_node && self.rng.random_range(0..3) == 0 => {
+                self.restart_all_after_removal(mode);
+            }
+            mode => self.break_one_and_restart_others(mode),
+        }
+    }
+
+    fn break_one_and_restart_others(&mut self, mode: Option<PersistenceMode>) {
         use Lasting::{CutOff, Dead, FullDisk, HangingDisk, NearlyFullDisk};
         use Next::{Nothing, RestartOfAll, RestartOfOne, RestartOfOthers};
-        let mode = self.plan.persistence;
-        if mode == Some(Always) && self.rng.random_range(0..4) == 0 {
-            return self.lose_disk_after_start();
-        }
         let (faults, events): (&[_], &[_]) = match mode {
             Some(_) => (
                 &[Dead, Dead, CutOff, HangingDisk, FullDisk, NearlyFullDisk],
@@ -151,6 +161,32 @@ impl RandomRun {
                 cluster.send_once(node, "SELECT 5\nSET new 1") == "OK\nOK"
             });
         }
+    }
+
+    /// Lets the cluster replace a dead node. As soon as it is ready, the others crash, and again during their recovery.
+    /// The dead node no longer counts as absent, so they must serve in every mode.
+    fn restart_all_after_removal(&mut self, mode: PersistenceMode) {
+        self.make_history_durable(mode);
+        let (saved_at, (_, version)) = (self.cluster.elapsed(), self.cluster.versions(1));
+        let dead = self.random_node();
+        self.begin_lasting_fault(dead, Lasting::Dead);
+        self.cluster.wait_until("the dead node is replaced", Cluster::is_stable);
+        self.cluster.wait(MAP_SAVE_TIME);
+        let mut others = self.cluster.nodes();
+        others.retain(|&node| node != dead);
+        for _ in 0..2 {
+            self.cluster.end_processes(&others, Outage::PowerCut);
+            if mode != Always {
+                self.outage_clients.allow_loss(saved_at, self.cluster.elapsed());
+            }
+            others.iter().for_each(|&node| self.cluster.restart(node));
+            self.wait_random(3000);
+        }
+        self.write_through(others[0], version);
+        self.cluster.count("served after a removal and two outages");
+        self.cluster.restart(dead);
+        self.faults_ended_at = self.cluster.elapsed();
+        self.await_recovery();
     }
 
     /// Restarts all nodes, and destroys the disk of the first that acknowledges a write. `always` must keep that write.
