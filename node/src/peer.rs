@@ -1,6 +1,11 @@
-//! Requests between nodes: their kinds, and the forwarding of commands.
+//! Requests between nodes: their kinds, typed calls, and the forwarding of commands.
 
 pub(crate) mod fence;
 pub(crate) mod foreign;
+pub(crate) mod format;
 pub(crate) mod forward;
+pub(crate) mod incoming;
 pub(crate) mod kind;
+pub(crate) mod request;
+#[cfg(test)]
+mod tests;

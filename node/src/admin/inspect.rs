@@ -4,14 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use scatterhoard_api::{
     Events, MemberReport, Outcome, ReplicaCopy, SlotUsage, SlowCommand, Statistics, Status,
 };
-use scatterhoard_cluster::Target;
-use scatterhoard_ring::Member;
-use scatterhoard_wire::encode;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -22,7 +18,7 @@ use crate::clock::WallClock as _;
 use crate::control::memory_usage::MemoryUsage;
 use crate::control::messages::InspectRequest;
 use crate::partition::slot_stats;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{Request as _, member_target};
 use crate::shared::VERSION;
 use crate::stats::ErrorCode;
 
@@ -71,12 +67,13 @@ pub(crate) async fn collect(
         *next = Instant::now() + COLLECTION_INTERVAL_MIN;
     }
     let Some(map) = core.member_map() else { return Vec::new() };
-    let body = Bytes::from(encode(request));
     let reports = map.members.values().map(async |member| {
         let report = if member.node == core.shared.node {
             Ok(report(core, request))
         } else {
-            request_report(core, member, body.clone()).await
+            let call =
+                request.call(&core.shared.peers, member_target(member), Instant::now() + TIMEOUT);
+            call.await.map_err(|error| error.to_string())
         };
         let outcome = report.map_or_else(Outcome::Error, Outcome::Report);
         MemberReport { member: member.name.clone(), outcome }
@@ -121,18 +118,6 @@ fn add_partition_reports(status: &mut Status, reports: &[MemberReport<Value>]) {
             }
         }
     }
-}
-
-async fn request_report(
-    core: &AdminContext,
-    member: &Member,
-    body: Bytes,
-) -> Result<Value, String> {
-    let to = Target { node: member.node, addr: member.endpoints.peer };
-    let response =
-        core.control.call(to, RequestKind::Inspect, body, Instant::now() + TIMEOUT).await;
-    let response = response.map_err(|error| error.to_string())?;
-    serde_json::from_slice(&response).map_err(|error| error.to_string())
 }
 
 fn statistics(core: &AdminContext) -> Statistics {

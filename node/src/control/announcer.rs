@@ -11,12 +11,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use scatterhoard_cluster::{RpcError, Target, is_other_cluster};
 use scatterhoard_ring::{ClusterMap, NodeId};
-use scatterhoard_wire::encode;
 use tokio::time::Instant;
 
 use crate::control::context::ControlContext;
 use crate::control::membership;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{CallError, Request as _};
 
 /// Interval between announcements. A node without state waits for one second, and an attempt may be lost.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(200);
@@ -98,10 +97,13 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
 
 async fn announce(core: Arc<ControlContext>, addresses: Arc<Mutex<Addresses>>, addr: SocketAddr) {
     let to = Target { node: NodeId::new(0), addr };
-    let (kind, by) = (RequestKind::Discover.number(), Instant::now() + TIMEOUT);
-    let body = encode(&membership::discover_request(&core)).into();
+    let call = membership::discover_request(&core).call_once(
+        &core.shared.peers,
+        to,
+        Instant::now() + TIMEOUT,
+    );
     // A node that refuses for another reason may be restarted with the right secret, and has to be told again.
-    if let Err(RpcError::Refused(reason)) = core.shared.peers.call_once(to, kind, body, by).await
+    if let Err(CallError::NotExecuted(RpcError::Refused(reason))) = call.await
         && is_other_cluster(&reason)
     {
         tracing::debug!(%addr, reason, "address of a former member now belongs to another cluster");

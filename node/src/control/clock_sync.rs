@@ -5,19 +5,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use scatterhoard_cluster::Target;
 use scatterhoard_ring::{ClusterMap, NodeId};
 use scatterhoard_store::UnixMillis;
-use scatterhoard_wire::decode;
 use tokio::time::Instant;
 use tracing::warn;
 
 use crate::clock::ClockReading;
 use crate::control::context::ControlContext;
-use crate::control::messages::ClockResponse;
-use crate::peer::kind::RequestKind;
+use crate::control::messages::{ClockRequest, ClockResponse};
+use crate::peer::request::{Request as _, member_target};
 
 /// Interval between measurements. Clocks whose rates differ by up to 10 % drift less than the allowed skew in
 /// this time.
@@ -125,8 +123,7 @@ impl PeerReading {
 /// milliseconds, if the time is known. It is positive if the agreed time is ahead.
 async fn measure(core: &ControlContext, map: &ClusterMap) -> Option<i64> {
     let others = map.members.values().filter(|member| member.node != core.shared.node);
-    let targets: Vec<_> =
-        others.map(|member| Target { node: member.node, addr: member.endpoints.peer }).collect();
+    let targets: Vec<_> = others.map(member_target).collect();
     for timeout in [RESPONSE_TIMEOUT, RESPONSE_TIMEOUT_INITIAL] {
         let readings = query_all(core, targets.iter().copied(), timeout).await;
         let median_ms = core.shared.wall.sync(Instant::now(), &readings, targets.len() + 1);
@@ -153,13 +150,13 @@ async fn query_all(
 async fn query(core: &ControlContext, to: Target, timeout: Duration) -> Option<PeerReading> {
     let sent_at = Instant::now();
     let by = sent_at + timeout;
-    let response = core.call(to, RequestKind::Clock, Bytes::new(), by).await.ok()?;
+    let response = ClockRequest.call(&core.shared.peers, to, by).await.ok()?;
     // The response may have arrived in time, but while this process was suspended. Then it is as inaccurate
     // as a late one.
     if Instant::now() > by {
         return None;
     }
-    let ClockResponse { own_ms, cluster_time_ms, .. } = decode(&response).ok()?;
+    let ClockResponse { own_ms, cluster_time_ms, .. } = response;
     let one_way = sent_at.elapsed() / 2;
     // Both clocks and the elapsed time are rounded to milliseconds.
     let error_ms = u64::try_from(one_way.as_millis()).unwrap_or(0) + 2;

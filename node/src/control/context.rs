@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
-use scatterhoard_cluster::{ConnectionClass, Gossip, LeaderHint, NodeMeta, RpcError, Target};
+use scatterhoard_cluster::{Gossip, LeaderHint, NodeMeta};
 use scatterhoard_ring::{Feature, MemberState};
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
@@ -25,7 +24,6 @@ use crate::invalidation::context::InvalidationContext;
 use crate::partition::context::PartitionContext;
 use crate::partition::persistence;
 use crate::partition::replicas::LocalReplica;
-use crate::peer::kind::RequestKind;
 use crate::shared::Shared;
 use crate::shared::VERSION;
 
@@ -83,18 +81,6 @@ impl ControlContext {
             upgrade_timer: UpgradeTimer::default(),
             removed: CancellationToken::new(),
         }
-    }
-
-    /// Sends a control request immediately, and returns the reply, like
-    /// [`Peers::call`](scatterhoard_cluster::Peers::call).
-    pub(crate) fn call(
-        &self,
-        to: Target,
-        kind: RequestKind,
-        body: Bytes,
-        by: Instant,
-    ) -> impl Future<Output = Result<Bytes, RpcError>> + Send + 'static + use<> {
-        self.shared.peers.call(to, ConnectionClass::Control, kind.number(), body, by)
     }
 
     /// Publishes the current metadata of this node by gossip.

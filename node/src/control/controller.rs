@@ -10,12 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_cluster::{ConnectionClass, Target};
 use scatterhoard_ring::{
     ClusterMap, Epoch, GroupId, LeaderReport, LeaderReports, MapChange, MemberState, NodeId,
     Observed, known_to_all, plan,
 };
-use scatterhoard_wire::encode;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -25,7 +23,7 @@ use crate::control::controller_client;
 use crate::control::health;
 use crate::control::messages::ReportRequest;
 use crate::partition::memory;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{Request as _, member_target};
 
 /// Interval between planning rounds.
 const PLAN_INTERVAL: Duration = Duration::from_millis(100);
@@ -294,9 +292,7 @@ pub(crate) async fn send_reports(core: Arc<ControlContext>) {
         }
         let leader = controller_client::leader(&core);
         if let Some(member) = leader.and_then(|node| map.members.get(&node)) {
-            let to = Target { node: member.node, addr: member.endpoints.peer };
-            let (kind, body) = (RequestKind::Report.number(), encode(&ReportRequest { reports }));
-            core.shared.peers.send(to, ConnectionClass::Control, kind, body.into());
+            ReportRequest { reports }.send(&core.shared.peers, member_target(member));
         }
     }
 }

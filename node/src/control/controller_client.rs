@@ -9,13 +9,12 @@ use scatterhoard_cluster::Target;
 use scatterhoard_replication::failpoints::{self, Failpoint};
 use scatterhoard_replication::{ChangeResult, ProposeError, RaftReplica};
 use scatterhoard_ring::{ClusterMap, GroupId, MapChange, MemberState, NodeId};
-use scatterhoard_wire::encode;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::control::context::ControlContext;
 use crate::control::messages::LeaveRequest;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{Encoded, Request as _, member_target};
 
 /// Timeout of a decision.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -74,10 +73,10 @@ async fn commit_change(
 /// Sends a cluster map to all its members and records who has received it. A member that misses it pulls it
 /// when gossip shows a newer epoch.
 pub(crate) fn broadcast_map(core: &Arc<ControlContext>, map: &Arc<ClusterMap>) {
-    let body = Bytes::from(map.encode());
+    let request = Encoded::new(&**map);
     for member in map.members.values().filter(|member| member.node != core.shared.node) {
-        let to = Target { node: member.node, addr: member.endpoints.peer };
-        let push = core.call(to, RequestKind::PushMap, body.clone(), Instant::now() + TIMEOUT);
+        let push =
+            request.call(&core.shared.peers, member_target(member), Instant::now() + TIMEOUT);
         let (core, node, epoch) = (Arc::clone(core), member.node, map.epoch);
         core.shared.tasks.clone().spawn(async move {
             if push.await.is_ok() {
@@ -118,9 +117,8 @@ pub(crate) async fn request_leave(
     }
     let addr = leader_address(core, &map).ok_or("no known controller leader")?;
     let to = Target { node: NodeId::new(0), addr };
-    let body = encode(&LeaveRequest { node, mode }).into();
-    let response = core.call(to, RequestKind::Leave, body, Instant::now() + TIMEOUT).await;
-    response.map(|_| ()).map_err(|error| error.to_string())
+    let call = LeaveRequest { node, mode }.call(&core.shared.peers, to, Instant::now() + TIMEOUT);
+    call.await.map_err(|error| error.to_string())
 }
 
 /// Handles a request of [`request_leave`] as the controller's leader.

@@ -19,14 +19,13 @@ use scatterhoard_replication::{RaftReplica, ReplicaSpec};
 use scatterhoard_ring::{
     ChangeError, ClusterMap, GroupId, LeaderReport, LeaderReports, MapChange, NodeId, ReplicaId,
 };
-use scatterhoard_wire::encode;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
 use crate::control::messages::ReplaceReplicaRequest;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::Request as _;
 
 /// Delay before a node requests the replacement of a failed replica. After it, each report of the group that
 /// the controller still accepts (at most 3 s old) proves a quorum without the failed replica (seen at most
@@ -196,9 +195,9 @@ async fn request_replacement(core: &Arc<ControlContext>, spec: &ReplicaSpec) -> 
     let map = core.shared.cluster_map.newest().ok_or("no cluster map yet")?;
     let addr = controller_client::leader_address(core, &map).ok_or("no known controller leader")?;
     let to = Target { node: NodeId::new(0), addr };
-    let body = encode(&ReplaceReplicaRequest { group, replica }).into();
-    let response = core.call(to, RequestKind::ReplaceReplica, body, Instant::now() + TIMEOUT).await;
-    response.map(|_| ()).map_err(|error| error.to_string())
+    let request = ReplaceReplicaRequest { group, replica };
+    let response = request.call(&core.shared.peers, to, Instant::now() + TIMEOUT).await;
+    response.map_err(|error| error.to_string())
 }
 
 /// Handles a request for the replacement of a replica, as the controller's leader.

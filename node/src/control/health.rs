@@ -12,24 +12,22 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
-use scatterhoard_cluster::{Target, Ticker};
+use scatterhoard_cluster::Ticker;
 use scatterhoard_replication::failpoints::{self, TraceEvent};
 use scatterhoard_replication::{RaftTimers, SlowNodeDetector};
 use scatterhoard_ring::{ClusterMap, Member, NodeId};
 use scatterhoard_store::UnixMillis;
-use scatterhoard_wire::decode;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::clock::WallClock as _;
 use crate::control::context::ControlContext;
-use crate::control::messages::ClockResponse;
+use crate::control::messages::ClockRequest;
 use crate::partition::persistence;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{Request as _, member_target};
 
 /// Length of the timer that measures the delay of the event loop.
 const TIMER: Duration = Duration::from_millis(20);
@@ -282,10 +280,9 @@ async fn query_members(core: &ControlContext, map: &ClusterMap) -> Option<Durati
     let needed = map.members.len() / 2;
     let sent_at = Instant::now();
     let query = async |member: &Member| {
-        let to = Target { node: member.node, addr: member.endpoints.peer };
         let by = sent_at + RESPONSE_TIMEOUT;
-        let response = core.call(to, RequestKind::Clock, Bytes::new(), by).await.ok()?;
-        Some((member.node, decode::<ClockResponse>(&response).ok()?.is_degraded))
+        let call = ClockRequest.call(&core.shared.peers, member_target(member), by);
+        Some((member.node, call.await.ok()?.is_degraded))
     };
     let others = map.members.values().filter(|member| member.node != core.shared.node);
     let mut responses: FuturesUnordered<_> = others.map(query).collect();

@@ -3,9 +3,7 @@
 
 use std::sync::Arc;
 
-use scatterhoard_cluster::Target;
 use scatterhoard_ring::{ChangeError, ClusterMap, MapChange, Member, NodeId, RemovedMember};
-use scatterhoard_wire::{decode, encode};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -16,7 +14,7 @@ use crate::control::messages::{DiscoverRequest, DiscoverResponse, JoinRequest, J
 use crate::control::metadata;
 use crate::control::recovery::{answer, ended};
 use crate::control::takeover;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{CallError, Request as _, member_target};
 
 /// Answers a discovery request with the cluster of this node, and records the sender.
 pub(crate) fn handle_discover(
@@ -206,13 +204,10 @@ async fn verify_peer_address(
     member: &Member,
 ) -> Result<Option<String>, String> {
     let addr = member.endpoints.peer;
-    let to = Target { node: member.node, addr };
-    let body = encode(&discover_request(core)).into();
     let by = Instant::now() + REQUEST_TIMEOUT;
-    match core.call(to, RequestKind::Discover, body, by).await {
-        Ok(response) => {
-            Ok(decode::<DiscoverResponse>(&response).ok().and_then(|it| it.exclusive_name))
-        }
+    match discover_request(core).call(&core.shared.peers, member_target(member), by).await {
+        Ok(response) => Ok(response.exclusive_name),
+        Err(CallError::Malformed(_)) => Ok(None),
         Err(error) => Err(format!(
             "this node cannot be reached at its own peer address {addr} ({error}); see --advertise"
         )),

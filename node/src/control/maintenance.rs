@@ -6,22 +6,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
 use scatterhoard_cluster::Target;
 use scatterhoard_ring::{ClusterMap, MemberState, NodeId};
-use scatterhoard_wire::decode;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use crate::clock::CORRECTION_INTERVAL;
 use crate::control::context::ControlContext;
 use crate::control::memory_usage::MemoryUsage;
+use crate::control::messages::FetchMapRequest;
 use crate::control::recovery::ended;
 use crate::invalidation::listener::subscribers_of;
 use crate::partition::Partition;
 use crate::partition::copies;
 use crate::partition::proposer;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{CallError, Request as _};
 
 /// Interval between runs.
 const CHECK_INTERVAL: Duration = CORRECTION_INTERVAL;
@@ -121,11 +120,10 @@ async fn fetch_newer_map(core: &ControlContext) {
 pub(crate) async fn fetch_map(core: &ControlContext, addr: SocketAddr) {
     let to = Target { node: NodeId::new(0), addr };
     let by = Instant::now() + FETCH_TIMEOUT;
-    if let Ok(body) = core.call(to, RequestKind::FetchMap, Bytes::new(), by).await {
-        match decode(&body) {
-            Ok(map) => receive_map(core, map),
-            Err(error) => warn!(%addr, %error, "malformed cluster map"),
-        }
+    match FetchMapRequest.call(&core.shared.peers, to, by).await {
+        Ok(map) => receive_map(core, map),
+        Err(CallError::Malformed(error)) => warn!(%addr, %error, "malformed cluster map"),
+        Err(CallError::NotExecuted(_) | CallError::Unanswered(_)) => {}
     }
 }
 

@@ -10,7 +10,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream;
@@ -22,7 +21,6 @@ use scatterhoard_ring::{
     ClusterId, ClusterMap, ClusterSettings, Epoch, Feature, Generation, InvariantError, Member,
     MemberState, NodeId, PartitionCount, PersistenceMode,
 };
-use scatterhoard_wire::{decode, encode};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -33,11 +31,11 @@ use crate::control::bootstrap::{BootstrapStep, DiscoverResult, DiscoveryRound, P
 use crate::control::clock_sync;
 use crate::control::context::ControlContext;
 use crate::control::join_list::Addresses;
-use crate::control::messages::{DiscoverRequest, DiscoverResponse, JoinRequest, JoinResponse};
+use crate::control::messages::{DiscoverRequest, FetchMapRequest, JoinRequest, JoinResponse};
 use crate::control::state_file::{self, KnownMembers};
 use crate::control::takeover;
 use crate::partition::replicas;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{CallError, Request as _};
 use crate::start_error::StartError;
 
 /// Pause between rounds of requests.
@@ -302,19 +300,14 @@ pub(super) async fn discover(
         // A lost packet must not hide another candidate.
         Phase::Candidate | Phase::Creating => 3 * REQUEST_TIMEOUT,
     };
-    let (kind, by) = (RequestKind::Discover.number(), Instant::now() + timeout);
-    let body = encode(&discover_request(core)).into();
-    let response = match core.shared.peers.call_once(to, kind, body, by).await {
+    let by = Instant::now() + timeout;
+    let response = match discover_request(core).call_once(&core.shared.peers, to, by).await {
         Ok(response) => response,
         Err(error) => {
             tracing::debug!(%addr, %error, "discovery request failed");
             return Err(dial_failure(core, addr, error).await);
         }
     };
-    let response: DiscoverResponse = decode(&response).map_err(|error| {
-        tracing::debug!(%addr, %error, "malformed discovery response");
-        DialFailure::Unresponsive
-    })?;
     core.recovery.record_epoch(response.epoch);
     Ok(match (response.cluster, response.phase) {
         (Some(cluster), _) => DiscoverResult::Member(cluster),
@@ -323,7 +316,8 @@ pub(super) async fn discover(
     })
 }
 
-async fn dial_failure(core: &ControlContext, addr: SocketAddr, error: RpcError) -> DialFailure {
+async fn dial_failure(core: &ControlContext, addr: SocketAddr, error: CallError) -> DialFailure {
+    let CallError::NotExecuted(error) = error else { return DialFailure::Unresponsive };
     match error {
         RpcError::Refused(reason) => DialFailure::Rejected(reason),
         RpcError::NotSent(_) if core.shared.peers.is_refusing(addr) => DialFailure::Refused,
@@ -418,24 +412,18 @@ pub(super) async fn join(
 ) -> Result<Option<String>, StartError> {
     let to = Target { node: NodeId::new(0), addr: first };
     let by = Instant::now() + 4 * REQUEST_TIMEOUT;
-    let map = match core.call(to, RequestKind::FetchMap, Bytes::new(), by).await {
-        Ok(map) => map,
+    match FetchMapRequest.call(&core.shared.peers, to, by).await {
+        Ok(map) => check_settings(core, &map.settings)?,
+        // If the map is of a later cluster version, the controller refuses this node, and says why.
+        Err(CallError::Malformed(_)) => {}
         Err(error) => return Ok(Some(format!("join request to {first} failed: {error}"))),
-    };
-    // If the map is of a later cluster version, the controller refuses this node, and says why.
-    if let Ok(map) = ClusterMap::decode(&map) {
-        check_settings(core, &map.settings)?;
     }
-    let request = Bytes::from(encode(&JoinRequest { member: own_member(core) }));
+    let request = JoinRequest { member: own_member(core) };
     let mut addr = first;
     for _ in 0..4 {
         let to = Target { node: NodeId::new(0), addr };
         let by = Instant::now() + 4 * REQUEST_TIMEOUT;
-        let response = match core.call(to, RequestKind::Join, request.clone(), by).await {
-            Ok(response) => response,
-            Err(error) => return Ok(Some(format!("join request to {addr} failed: {error}"))),
-        };
-        match decode(&response) {
+        match request.call(&core.shared.peers, to, by).await {
             Ok(JoinResponse::Admitted(map)) => {
                 if map.cluster != cluster {
                     return Ok(Some("the cluster changed during the join".to_owned()));
@@ -449,7 +437,7 @@ pub(super) async fn join(
             Ok(JoinResponse::NoLeader) => break,
             Ok(JoinResponse::Retry(reason)) => return Ok(Some(reason)),
             Ok(JoinResponse::Refused(reason)) => return Err(StartError::Refused(reason)),
-            Err(error) => return Ok(Some(format!("malformed join response from {addr}: {error}"))),
+            Err(error) => return Ok(Some(format!("join request to {addr} failed: {error}"))),
         }
     }
     Ok(Some("the controller has no leader".to_owned()))

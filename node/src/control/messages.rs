@@ -16,9 +16,40 @@ use crate::control::bootstrap::Phase;
 use crate::control::controller_client::LeaveMode;
 use crate::control::metadata::MetadataError;
 use crate::control::recovery::ballot::Ballot;
+use crate::peer::request::requests;
 
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+
+requests! {
+    Discover on Control: DiscoverRequest as Bincode => DiscoverResponse as Bincode;
+    Join on Control: JoinRequest as Bincode => JoinResponse as Bincode;
+    Leave on Control: LeaveRequest as Bincode => () as Empty;
+    PushMap on Control: ClusterMap as Bincode => () as Empty;
+    FetchMap on Control: FetchMapRequest as Empty => ClusterMap as Bincode;
+    Report on Control: ReportRequest as Bincode => () as Empty;
+    Seal on Control: SealReport as Bincode => () as Empty;
+    Inspect on Control: InspectRequest as Bincode => serde_json::Value as Json;
+    Clock on Control: ClockRequest as Empty => ClockResponse as Bincode;
+    ReplicaInfo on Control: ReplicaInfoRequest as Empty => ReplicaInfoResponse as Bincode;
+    Promise on Control: PromiseRequest as Bincode => () as Empty;
+    RecoverController on Control: RecoverControllerRequest as Empty => () as Empty;
+    NodeEnded on Control: NodeEndedRequest as Bincode => () as Empty;
+    ReplaceReplica on Control: ReplaceReplicaRequest as Bincode => () as Empty;
+    Metadata on Control: MetadataRequest as Bincode => MetadataResponse as Bincode;
+}
+
+#[derive(Default)]
+pub(crate) struct FetchMapRequest;
+
+#[derive(Default)]
+pub(crate) struct ClockRequest;
+
+#[derive(Default)]
+pub(crate) struct ReplicaInfoRequest;
+
+#[derive(Default)]
+pub(crate) struct RecoverControllerRequest;
 
 /// Requests the cluster and the bootstrap state of another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

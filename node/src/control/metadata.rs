@@ -4,19 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
-use scatterhoard_cluster::{RpcError, Target};
+use scatterhoard_cluster::Target;
 use scatterhoard_replication::ProposeError;
 use scatterhoard_ring::{ChangeError, ClusterMap, Database, Generation, MapChange, NodeId};
-use scatterhoard_wire::{decode, encode};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
 use crate::control::context::ControlContext;
 use crate::control::messages::{MetadataAction, MetadataRequest, MetadataResponse};
 use crate::control::{controller_client, maintenance};
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{CallError, Encoded, Request, member_target};
 
 /// Time that the controller's leader waits for a quorum to confirm it, and that members get to receive a map.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -61,17 +59,17 @@ pub(crate) async fn create_database(
 /// Waits until all responsive members have the cluster map of this node.
 pub(crate) async fn distribute_map(core: &ControlContext) {
     if let Some(map) = core.shared.cluster_map.newest() {
-        broadcast(core, RequestKind::PushMap, map.encode().into()).await;
+        broadcast(core, &*map).await;
     }
 }
 
 /// Sends a request to all other responsive members. Returns the responses that arrive in time.
-pub(crate) async fn broadcast(core: &ControlContext, kind: RequestKind, body: Bytes) -> Vec<Bytes> {
+pub(crate) async fn broadcast<R: Request>(core: &ControlContext, request: &R) -> Vec<R::Response> {
     let Some(map) = core.shared.cluster_map.newest() else { return Vec::new() };
     let is_other = |node| node != core.shared.node && !core.shared.peers.is_unresponsive(node);
+    let request = Encoded::new(request);
     let calls = map.members.values().filter(|member| is_other(member.node)).map(|member| {
-        let to = Target { node: member.node, addr: member.endpoints.peer };
-        core.call(to, kind, body.clone(), Instant::now() + TIMEOUT)
+        request.call(&core.shared.peers, member_target(member), Instant::now() + TIMEOUT)
     });
     join_all(calls).await.into_iter().flatten().collect()
 }
@@ -113,19 +111,12 @@ async fn send(
     if to.node == core.shared.node || core.shared.peers.is_unresponsive(to.node) {
         return Err(MetadataError::NotDone);
     }
-    let body = encode(&MetadataRequest { known_epoch: map.epoch, action }).into();
-    let response: MetadataResponse =
-        match core.call(to, RequestKind::Metadata, body, deadline).await {
-            Ok(body) => decode(&body).map_err(|_| MetadataError::InDoubt)?,
-            Err(RpcError::NoReply | RpcError::DeadlineExceeded { sent: true }) => {
-                return Err(MetadataError::InDoubt);
-            }
-            Err(
-                RpcError::NotSent(_)
-                | RpcError::Refused(_)
-                | RpcError::DeadlineExceeded { sent: false },
-            ) => return Err(MetadataError::NotDone),
-        };
+    let call =
+        MetadataRequest { known_epoch: map.epoch, action }.call(&core.shared.peers, to, deadline);
+    let response = call.await.map_err(|error| match error {
+        CallError::NotExecuted(_) => MetadataError::NotDone,
+        CallError::Unanswered(_) | CallError::Malformed(_) => MetadataError::InDoubt,
+    })?;
     if let Some(map) = response.newer_map {
         maintenance::receive_map(core, *map);
     }

@@ -14,7 +14,7 @@ use super::bootstrap::Phase;
 use super::controller_client::LeaveMode;
 use super::messages::*;
 use super::metadata::MetadataError;
-use super::recovery::answer::{Answer, AnswerWithFinals};
+use super::recovery::answer::{Answer, AnswerWithFinals, FinalsRequest, FolderRequest};
 use super::recovery::ballot::SavedPromiseRequest;
 use super::recovery::retire::RetireRequest;
 
@@ -39,6 +39,8 @@ impl Recorded {
         let request: DiscoverRequest = self.get("discover request of a member");
         assert_eq!((&*request.addr.to_string(), request.phase), ("[fe80::1%7]:9", Phase::Creating));
         assert_eq!(request.exclusive_name.as_deref(), Some("n2"));
+        let _: FolderRequest = self.get("discover request of a member");
+        let _: FinalsRequest = self.get("discover request of a member");
         let response: DiscoverResponse = self.get("discover response of a candidate");
         assert_eq!((response.cluster, response.phase), (None, Phase::Candidate));
         let response: DiscoverResponse = self.get("discover response of a member");

@@ -8,10 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_cluster::{ConnectionClass, Target};
 use scatterhoard_replication::failpoints::{self, Failpoint};
 use scatterhoard_ring::{ClusterMap, Epoch, MapChange, PartitionId, Reshape};
-use scatterhoard_wire::encode;
 use tokio::time::Instant;
 use tracing::info;
 
@@ -19,7 +17,7 @@ use crate::control::context::ControlContext;
 use crate::control::controller_client;
 use crate::control::messages::SealReport;
 use crate::partition::Partition;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{Request as _, member_target};
 
 /// Interval between checks while an attempt is in progress, and between the repetitions of a report.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -126,11 +124,7 @@ async fn seal_and_report(
                 Some(leader) if leader.node == core.shared.node => {
                     receive_report(&core, report).await
                 }
-                Some(leader) => {
-                    let to = Target { node: leader.node, addr: leader.endpoints.peer };
-                    let (kind, body) = (RequestKind::Seal.number(), encode(&report).into());
-                    core.shared.peers.send(to, ConnectionClass::Control, kind, body);
-                }
+                Some(leader) => report.send(&core.shared.peers, member_target(leader)),
                 None => {}
             }
             tokio::time::sleep(CHECK_INTERVAL).await;

@@ -6,8 +6,6 @@ use bytes::Bytes;
 use scatterhoard_cluster::{Caller, Responder, Service};
 use scatterhoard_replication::MultiRaft;
 use scatterhoard_ring::NodeId;
-use scatterhoard_wire::{Versioned, encode};
-use serde::de::DeserializeOwned;
 
 use crate::admin::inspect;
 use crate::control::clock_sync;
@@ -16,15 +14,18 @@ use crate::control::controller_client;
 use crate::control::failed_replicas;
 use crate::control::join_requests;
 use crate::control::maintenance;
-use crate::control::messages::NodeEndedRequest;
+use crate::control::messages::{
+    ClockRequest, FetchMapRequest, NodeEndedRequest, RecoverControllerRequest, ReplicaInfoRequest,
+};
 use crate::control::metadata;
-use crate::control::recovery::answer::{self, AnswerWithFinals};
+use crate::control::recovery::answer::{self, FinalsRequest, FolderRequest};
 use crate::control::recovery::{ballot, ended, retire};
 use crate::control::reshape;
 use crate::invalidation::near_cache;
 use crate::invalidation::tracking::relay;
 use crate::partition::eviction::demand;
 use crate::peer::forward::Senders;
+use crate::peer::incoming::Incoming;
 use crate::peer::kind::RequestKind;
 use crate::pubsub;
 use crate::server::clients::message::ClientsRequest;
@@ -35,6 +36,7 @@ use crate::server::commands::key_move;
 use crate::server::commands::keyspace;
 use crate::server::commands::persistence;
 use crate::server::commands::scripts;
+use crate::server::commands::tracking::redirect;
 use crate::server::connection::sentinel;
 use crate::server::context::ServerContext;
 use crate::server::dispatch::forwarded;
@@ -51,7 +53,7 @@ impl Service for PeerService {
         let Some(kind) = RequestKind::from_number(kind) else {
             return reply.refuse("unknown message kind");
         };
-        self.handle_request(caller.node, kind, body, reply);
+        self.handle_request(caller.node, Incoming { kind, body, responder: reply });
     }
 
     fn connection_closed(&self, connection: u64) {
@@ -61,173 +63,126 @@ impl Service for PeerService {
 
 impl PeerService {
     #[expect(clippy::too_many_lines, reason = "one short arm per kind")]
-    fn handle_request(&self, from: NodeId, kind: RequestKind, body: Bytes, reply: Responder) {
-        let core = Arc::clone(&self.0);
-        match kind {
+    fn handle_request(&self, from: NodeId, request: Incoming) {
+        let (core, tasks) = (Arc::clone(&self.0), &self.0.shared.tasks);
+        match request.kind {
             RequestKind::Discover => {
-                let handle =
-                    |request| encode(&join_requests::handle_discover(&core.control, &request));
-                respond(reply, decode(kind, &body).map(handle));
+                request.answer(|it| join_requests::handle_discover(&core.control, &it))
             }
-            RequestKind::Join => self.respond_later(reply, async move {
-                Ok(encode(&join_requests::handle_join(&core.control, decode(kind, &body)?).await))
+            RequestKind::Join => request.answer_later(tasks, |it| async move {
+                join_requests::handle_join(&core.control, it).await
             }),
-            RequestKind::Leave => self.respond_later(reply, async move {
-                controller_client::handle_leave(&core.control, decode(kind, &body)?).await?;
-                Ok(Vec::new())
+            RequestKind::Leave => request.handle_later(tasks, |it, reply| async move {
+                reply.respond(controller_client::handle_leave(&core.control, it).await);
             }),
-            RequestKind::ReplaceReplica => self.respond_later(reply, async move {
-                failed_replicas::handle_request(&core.control, from, decode(kind, &body)?).await?;
-                Ok(Vec::new())
-            }),
-            RequestKind::Metadata => self.respond_later(reply, async move {
-                Ok(encode(&metadata::handle_request(&core.control, decode(kind, &body)?).await))
-            }),
-            RequestKind::Scripts => {
-                let handle = |request| encode(&scripts::handle_request(&core, &request));
-                respond(reply, decode(kind, &body).map(handle));
+            RequestKind::ReplaceReplica => {
+                request.handle_later(tasks, move |it, reply| async move {
+                    reply.respond(failed_replicas::handle_request(&core.control, from, it).await);
+                })
             }
-            RequestKind::Clients => self.respond_later(reply, async move {
-                let request: ClientsRequest = decode(kind, &body)?;
-                Ok(encode(&request.execute(&core).await))
+            RequestKind::Metadata => request.answer_later(tasks, |it| async move {
+                metadata::handle_request(&core.control, it).await
             }),
-            RequestKind::Monitor => monitoring::handle_request(core, &body, reply),
-            RequestKind::KeyMove => key_move::handle_request(&core, &body, reply),
-            RequestKind::Sentinel => respond(reply, Ok(sentinel::handle_request(&core.shared))),
+            RequestKind::Scripts => request.answer(|it| scripts::handle_request(&core, &it)),
+            RequestKind::Clients => request
+                .answer_later(tasks, |it: ClientsRequest| async move { it.execute(&core).await }),
+            RequestKind::Monitor => {
+                request.handle(|it, reply| monitoring::handle_request(core, it, reply))
+            }
+            RequestKind::KeyMove => request
+                .answer_later(tasks, |it| async move { key_move::handle_request(&core, it).await }),
+            RequestKind::Sentinel => {
+                request.answer(|it| sentinel::handle_request(&core.shared, it))
+            }
             RequestKind::PushMap => {
-                let adopt = |map| maintenance::receive_map(&core.control, map);
-                acknowledge(reply, decode(kind, &body).map(adopt));
+                request.answer(|map| maintenance::receive_map(&core.control, map))
             }
             RequestKind::FetchMap => {
-                let map =
-                    core.shared.cluster_map.newest().ok_or_else(|| "no cluster map yet".to_owned());
-                respond(reply, map.map(|map| map.encode()));
+                request.handle(|FetchMapRequest, reply| match core.shared.cluster_map.newest() {
+                    Some(map) => reply.send(&map),
+                    None => reply.refuse("no cluster map yet"),
+                })
             }
             RequestKind::Report => {
-                let store = |request| controller::receive_reports(&core.control, request);
-                acknowledge(reply, decode(kind, &body).map(store));
+                request.answer(|it| controller::receive_reports(&core.control, it))
             }
-            RequestKind::Seal => self.respond_later(reply, async move {
-                reshape::receive_report(&core.control, decode(kind, &body)?).await;
-                Ok(Vec::new())
+            RequestKind::Seal => request.answer_later(tasks, |it| async move {
+                reshape::receive_report(&core.control, it).await;
             }),
             RequestKind::Clock => {
-                respond(reply, Ok(encode(&clock_sync::handle_request(&core.control))))
+                request.answer(|ClockRequest| clock_sync::handle_request(&core.control))
             }
             // Its copies must not be chosen for a recovery: it would never start the next generation.
             RequestKind::ReplicaInfo | RequestKind::Folder | RequestKind::FolderWithFinals
                 if core.partitions.groups_closed.is_cancelled() =>
             {
-                reply.refuse("it is stopping");
+                request.responder.refuse("it is stopping");
             }
             RequestKind::ReplicaInfo => {
-                respond(reply, Ok(encode(&answer::replica_info(&core.control))))
+                request.answer(|ReplicaInfoRequest| answer::replica_info(&core.control))
             }
             RequestKind::Folder => {
-                let handle = |request| encode(&answer::handle_request(&core.control, &request));
-                respond(reply, decode(kind, &body).map(handle));
+                request.answer(|FolderRequest(it)| answer::handle_request(&core.control, &it))
             }
-            RequestKind::FolderWithFinals => {
-                let handle = |request| answer::handle_request(&core.control, &request).into();
-                respond(
-                    reply,
-                    decode(kind, &body).map(|it| encode::<AnswerWithFinals>(&handle(it))),
-                );
-            }
-            RequestKind::Retire => {
-                let retire = |request| retire::handle_request(&core.control, &request);
-                acknowledge(reply, decode(kind, &body).map(retire));
-            }
-            RequestKind::Promise => {
-                let promise = |request| {
-                    ballot::handle_request(&core.control, &request).map_err(|it| it.to_string())
-                };
-                acknowledge(reply, decode(kind, &body).and_then(promise));
-            }
-            RequestKind::SavedPromise => self.respond_later(reply, async move {
-                let promised =
-                    ballot::handle_saved_request(&core.control, &decode(kind, &body)?).await;
-                promised.map(|()| Vec::new()).map_err(|it| it.to_string())
+            RequestKind::FolderWithFinals => request
+                .answer(|FinalsRequest(it)| answer::handle_request(&core.control, &it).into()),
+            RequestKind::Retire => request.answer(|it| retire::handle_request(&core.control, &it)),
+            RequestKind::Promise => request
+                .handle(|it, reply| reply.respond(ballot::handle_request(&core.control, &it))),
+            RequestKind::SavedPromise => request.handle_later(tasks, |it, reply| async move {
+                reply.respond(ballot::handle_saved_request(&core.control, &it).await);
             }),
-            RequestKind::Export => export::handle_request(&core, from, &body, reply),
-            RequestKind::Disk => self.respond_later(reply, async move {
-                Ok(persistence::handle_request(&core, decode(kind, &body)?).await)
-            }),
-            RequestKind::RecoverController => core.control.recovery.recovery_requested.notify_one(),
-            RequestKind::Inspect => {
-                let inspect =
-                    |request| inspect::report(&core.admin, &request).to_string().into_bytes();
-                respond(reply, decode(kind, &body).map(inspect));
+            RequestKind::Export => {
+                request.handle(|it, reply| export::handle_request(&core, from, it, reply))
             }
+            RequestKind::Disk => request
+                .answer_later(tasks, |it| async move { persistence::execute(&core, it).await }),
+            RequestKind::RecoverController => request.answer(|RecoverControllerRequest| {
+                core.control.recovery.recovery_requested.notify_one();
+            }),
+            RequestKind::Inspect => request.answer(|it| inspect::report(&core.admin, &it)),
             RequestKind::NodeEnded => {
-                let record =
-                    |request: NodeEndedRequest| ended::record_ended(&core.control, request.node);
-                acknowledge(reply, decode(kind, &body).map(record));
+                request.answer(|NodeEndedRequest { node }| ended::record_ended(&core.control, node))
             }
             RequestKind::PubSub => {
-                pubsub::tasks::handle_request(&core.partitions.pubsub, from, &body, reply)
+                let Incoming { body, responder, .. } = request;
+                pubsub::tasks::handle_request(&core.partitions.pubsub, from, &body, responder);
             }
-            RequestKind::Blocking => blocking::handle_message(&core, from, &body, reply),
-            RequestKind::Forward => forwarded::start(&core, (from, Senders::One), body, reply),
+            RequestKind::Blocking => {
+                request.handle(|it, reply| blocking::handle_message(&core, from, it, reply))
+            }
+            RequestKind::Forward => {
+                forwarded::start(&core, (from, Senders::One), request.body, request.responder)
+            }
             RequestKind::ForwardCombined => {
-                forwarded::start(&core, (from, Senders::Several), body, reply);
+                forwarded::start(&core, (from, Senders::Several), request.body, request.responder);
             }
-            RequestKind::CancelForward => core.forwarded.cancel(from, body),
-            RequestKind::ContinueForward => core.continued.poll(from, body, reply),
-            RequestKind::Receipts => respond(reply, forward::serve_receipts(&core, body)),
+            RequestKind::CancelForward => core.forwarded.cancel(from, request.body),
+            RequestKind::ContinueForward => {
+                request.handle(|it, reply| core.continued.poll(from, it, reply))
+            }
+            RequestKind::Receipts => request.handle(|it, reply| {
+                reply.respond(forward::read_receipts(&core, it).ok_or("not the leader"));
+            }),
             RequestKind::Evict => {
-                let handle =
-                    |request| encode(&demand::handle_request(&core.partitions, from, &request));
-                respond(reply, decode(kind, &body).map(handle));
+                request.answer(|it| demand::handle_request(&core.partitions, from, &it))
             }
             RequestKind::Keyspace => {
-                core.shared.tasks.clone().spawn(keyspace::serve(core, body, reply));
+                request.answer_later(tasks, |it| async move { keyspace::serve(&core, it).await })
             }
-            RequestKind::Tracking => relay::handle_request(&core.invalidation, from, &body, reply),
+            RequestKind::Tracking => request
+                .handle(|it, reply| relay::handle_request(&core.invalidation, from, it, reply)),
             RequestKind::RedirectTracking => {
-                self.respond_later(reply, forward::tracked::serve_redirect(core, from, body));
+                request.handle_later(tasks, move |it, reply| async move {
+                    reply.respond(redirect::serve(&core, from, it).await);
+                })
             }
-            RequestKind::Load => {
-                core.shared.tasks.spawn(near_cache::serve_load(
-                    Arc::clone(&core.invalidation),
-                    from,
-                    body,
-                    reply,
-                ));
-            }
-            RequestKind::PollInvalidations => {
-                core.shared.tasks.spawn(near_cache::serve_poll(
-                    Arc::clone(&core.invalidation),
-                    from,
-                    body,
-                    reply,
-                ));
-            }
+            RequestKind::Load => request.handle_later(tasks, move |it, reply| {
+                near_cache::serve_load(Arc::clone(&core.invalidation), from, it, reply)
+            }),
+            RequestKind::PollInvalidations => request.handle_later(tasks, move |it, reply| {
+                near_cache::serve_poll(Arc::clone(&core.invalidation), from, it, reply)
+            }),
         }
     }
-
-    /// Computes the response in a task: it may take until the controller has decided.
-    fn respond_later(
-        &self,
-        reply: Responder,
-        response: impl Future<Output = Result<Vec<u8>, String>> + Send + 'static,
-    ) {
-        self.0.shared.tasks.spawn(async move { respond(reply, response.await) });
-    }
-}
-
-/// Sends a response, or the reason for rejecting the request.
-fn respond(reply: Responder, response: Result<Vec<u8>, String>) {
-    match response {
-        Ok(body) => reply.send(Bytes::from(body)),
-        Err(reason) => reply.refuse(&reason),
-    }
-}
-
-fn acknowledge(reply: Responder, result: Result<(), String>) {
-    respond(reply, result.map(|()| Vec::new()));
-}
-
-fn decode<T: Versioned + DeserializeOwned>(kind: RequestKind, body: &[u8]) -> Result<T, String> {
-    scatterhoard_wire::decode(body).map_err(|error| format!("malformed {kind:?} request: {error}"))
 }

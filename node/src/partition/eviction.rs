@@ -15,14 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use scatterhoard_cluster::ConnectionClass;
 use scatterhoard_ring::{Feature, NodeId, ReplicaId};
 use scatterhoard_store::Policy;
-use scatterhoard_wire::{decode, encode};
 use tokio::time::Instant;
 
 use self::demand::{Demand, EvictRequest, EvictResponse, ROUND_INTERVAL, Shortage};
@@ -30,7 +27,7 @@ use self::threshold::Sample;
 use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
 use crate::peer::forward::target_of;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::Request as _;
 
 /// Interval between rounds while nothing can be evicted.
 const IDLE_ROUND_INTERVAL: Duration = Duration::from_millis(200);
@@ -250,13 +247,10 @@ impl<'c> Evictor<'c> {
         } else if let Some(target) = target_of(&self.core.shared, node)
             && self.asked.insert(node)
         {
-            let (kind, body) = (RequestKind::Evict.number(), Bytes::from(encode(request)));
-            let (class, sent_at) = (ConnectionClass::Control, Instant::now());
-            let call =
-                self.core.shared.peers.call(target, class, kind, body, sent_at + SAMPLE_TIMEOUT);
+            let sent_at = Instant::now();
+            let call = request.call(&self.core.shared.peers, target, sent_at + SAMPLE_TIMEOUT);
             self.responses.push(Box::pin(async move {
-                let samples = call.await.ok().and_then(|body| decode(&body).ok());
-                Response { node, sent_at, samples }
+                Response { node, sent_at, samples: call.await.ok() }
             }));
         }
     }

@@ -29,7 +29,7 @@ mod slot_stats;
 mod slowlog;
 #[cfg(test)]
 mod tests;
-mod tracking;
+pub(crate) mod tracking;
 pub(crate) mod transaction;
 pub(crate) mod wait;
 

@@ -10,7 +10,6 @@ pub(super) mod combined;
 pub(super) mod continued;
 pub(crate) mod options;
 mod receipts;
-pub(crate) mod tracked;
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -23,7 +22,7 @@ use scatterhoard_store::RequestId;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::options::SentOptions;
-pub(crate) use self::receipts::serve_receipts;
+pub(crate) use self::receipts::read_receipts;
 use self::receipts::{Answer, Certainty};
 use crate::clock::WallClock as _;
 use crate::outcome::Outcome;

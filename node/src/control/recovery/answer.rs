@@ -7,11 +7,9 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
 use scatterhoard_cluster::{RpcError, Target};
 use scatterhoard_ring::{ClusterId, ClusterMap, Epoch, Feature, FolderInfo, NodeId};
-use scatterhoard_wire::{Versioned, decode, encode};
-use serde::de::DeserializeOwned;
+use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -21,12 +19,29 @@ use crate::control::context::ControlContext;
 use crate::control::controller_client;
 use crate::control::join_requests;
 use crate::control::membership;
-use crate::control::messages::{DiscoverRequest, LastSeen, ReplicaInfoResponse};
+use crate::control::messages::{
+    DiscoverRequest, LastSeen, ReplicaInfoRequest, ReplicaInfoResponse,
+};
 use crate::partition::persistence;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{CallError, CallResult, Request, requests};
 
 /// Timeout of a request.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
+
+requests! {
+    Folder on Control: FolderRequest as Bincode => Answer as Bincode;
+    FolderWithFinals on Control: FinalsRequest as Bincode => AnswerWithFinals as Bincode;
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct FolderRequest(pub(crate) DiscoverRequest);
+
+impl Versioned for FolderRequest {}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct FinalsRequest(pub(crate) DiscoverRequest);
+
+impl Versioned for FinalsRequest {}
 
 /// The state of a node's replicas and of its data folder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,40 +149,32 @@ pub(crate) async fn query(
     core: &ControlContext,
     map: &ClusterMap,
     addr: SocketAddr,
-) -> Result<Answer, RpcError> {
+) -> Result<Answer, CallError> {
     let is_own = addr == core.shared.endpoints.peer;
     if !map.persistence.is_on() {
         let info = match is_own {
             true => replica_info(core),
-            false => call(core, addr, RequestKind::ReplicaInfo, Bytes::new()).await?,
+            false => call(core, addr, ReplicaInfoRequest).await?,
         };
         return Ok(Answer::without_folder(info, map));
     } else if is_own {
         return Ok(own_answer(core));
     }
-    let body = Bytes::from(encode(&membership::discover_request(core)));
+    let sender = membership::discover_request(core);
     if map.versions.allows(Feature::Retiring) {
-        match call::<AnswerWithFinals>(core, addr, RequestKind::FolderWithFinals, body.clone())
-            .await
-        {
+        match call(core, addr, FinalsRequest(sender.clone())).await {
             // It may be no member, and have an earlier release.
-            Err(RpcError::Refused(_)) => {}
+            Err(CallError::NotExecuted(RpcError::Refused(_))) => {}
             result => return result.map(Answer::from),
         }
     }
-    call(core, addr, RequestKind::Folder, body).await
+    call(core, addr, FolderRequest(sender)).await
 }
 
-async fn call<T: Versioned + DeserializeOwned>(
-    core: &ControlContext,
-    addr: SocketAddr,
-    kind: RequestKind,
-    body: Bytes,
-) -> Result<T, RpcError> {
+async fn call<R: Request>(core: &ControlContext, addr: SocketAddr, request: R) -> CallResult<R> {
     // Accepts any node: the process that is bound there has to answer.
     let to = Target { node: NodeId::new(0), addr };
-    decode(&core.call(to, kind, body, Instant::now() + TIMEOUT).await?)
-        .map_err(|_| RpcError::NoReply)
+    request.call(&core.shared.peers, to, Instant::now() + TIMEOUT).await
 }
 
 /// Answers another node, and remembers it like one that searches for a cluster.

@@ -11,16 +11,16 @@
 //! folder refuses if the generation exists.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use scatterhoard_cluster::{RpcError, Target};
+use scatterhoard_cluster::Target;
 use scatterhoard_replication::copy::{FileError, SavedPromises};
 use scatterhoard_ring::{Epoch, Generation, NodeId};
-use scatterhoard_wire::{Versioned, encode};
+use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -29,7 +29,7 @@ use super::{next_generation, node_name};
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
 use crate::control::messages::PromiseRequest;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{CallError, Request, requests};
 
 /// Timeouts of a request for a promise, and for one that is saved.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,7 +51,7 @@ pub(crate) enum PromiseError {
     #[error(transparent)]
     Disk(#[from] FileError),
     #[error("waits for the consent of {node}: {error}")]
-    NotGiven { node: String, error: RpcError },
+    NotGiven { node: String, error: CallError },
 }
 
 /// A ballot for one generation. Of two ballots for the same generation, the higher one wins.
@@ -145,6 +145,8 @@ pub(crate) struct SavedPromiseRequest {
 
 impl Versioned for SavedPromiseRequest {}
 
+requests! { SavedPromise on Control: SavedPromiseRequest as Bincode => () as Empty; }
+
 impl SavedPromiseRequest {
     fn new(collection: &Collection, ballot: Ballot, nodes: impl Iterator<Item = NodeId>) -> Self {
         let (map, evidence) = (&collection.cluster_map, &collection.evidence);
@@ -191,21 +193,32 @@ pub(super) async fn win(
     core.shared.cluster_map.record_promise(ballot.generation);
     let mut nodes = collection.participants();
     let request = SavedPromiseRequest::new(collection, ballot, nodes.keys().copied());
-    let (kind, body, timeout) = if map.persistence.is_on() {
-        save_promise(core, &request).await?;
-        (RequestKind::SavedPromise, encode(&request), SAVED_TIMEOUT)
-    } else {
-        (RequestKind::Promise, encode(&request.promise), TIMEOUT)
-    };
     nodes.remove(&core.shared.node);
-    let (body, by) = (Bytes::from(body), Instant::now() + timeout);
-    let calls =
-        nodes.iter().map(|(&node, &addr)| core.call(Target { node, addr }, kind, body.clone(), by));
+    if map.persistence.is_on() {
+        save_promise(core, &request).await?;
+        request_promises(core, collection, &nodes, request, SAVED_TIMEOUT).await?;
+    } else {
+        request_promises(core, collection, &nodes, request.promise, TIMEOUT).await?;
+    }
+    Ok(state.begin(ballot).then_some(ballot))
+}
+
+async fn request_promises(
+    core: &ControlContext,
+    collection: &Collection,
+    nodes: &BTreeMap<NodeId, SocketAddr>,
+    request: impl Request<Response = ()>,
+    timeout: Duration,
+) -> Result<(), PromiseError> {
+    let by = Instant::now() + timeout;
+    let calls = nodes
+        .iter()
+        .map(|(&node, &addr)| request.call(&core.shared.peers, Target { node, addr }, by));
     for (result, &node) in join_all(calls).await.into_iter().zip(nodes.keys()) {
         result
             .map_err(|error| PromiseError::NotGiven { node: collection.describe(node), error })?;
     }
-    Ok(state.begin(ballot).then_some(ballot))
+    Ok(())
 }
 
 /// Gives a promise if that is possible.

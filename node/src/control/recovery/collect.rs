@@ -19,6 +19,7 @@ use super::{ended, listed, next_generation, node_name};
 use crate::control::context::ControlContext;
 use crate::control::join_list::Addresses;
 use crate::control::maintenance;
+use crate::peer::request::CallError;
 
 /// Maximum error of the last contact time. A broken connection counts as alive for 3 s; the rest is a margin.
 const LAST_SEEN_ERROR_MAX: Duration = Duration::from_secs(5);
@@ -67,7 +68,9 @@ impl Answers {
         for (addr, result) in addresses.into_iter().zip(results) {
             match result {
                 Ok(response) => drop(self.by_address.insert(addr, response)),
-                Err(RpcError::Refused(reason)) => drop(self.refusals.insert(addr, reason)),
+                Err(CallError::NotExecuted(RpcError::Refused(reason))) => {
+                    drop(self.refusals.insert(addr, reason))
+                }
                 Err(_) => {}
             }
         }

@@ -5,8 +5,7 @@ use std::io::Read as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use scatterhoard_cluster::{ConnectionClass, Target};
+use scatterhoard_cluster::Target;
 use scatterhoard_replication::ControllerStateMachine;
 use scatterhoard_replication::copy::{FileError, FileReader, FormatError};
 use scatterhoard_ring::{ChangeError, ClusterMap, Decision, Generation, GroupId};
@@ -17,9 +16,10 @@ use super::collect::Collection;
 use super::{next_generation, retire};
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
+use crate::control::messages::RecoverControllerRequest;
 use crate::partition::copies;
 use crate::partition::replicas;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::Request as _;
 
 /// Pause before the first map is saved again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -67,8 +67,7 @@ pub(crate) async fn advance(
         return Ok(None);
     };
     if node != core.shared.node {
-        let kind = RequestKind::RecoverController.number();
-        core.shared.peers.send(Target { node, addr }, ConnectionClass::Control, kind, Bytes::new());
+        RecoverControllerRequest.send(&core.shared.peers, Target { node, addr });
         return Ok(None);
     }
     let Some(ballot) = ballot::win(core, collection).await? else { return Ok(None) };

@@ -3,11 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use scatterhoard_cluster::Target;
 use scatterhoard_ring::{ClusterMap, Evidence, MapChange, NodeId};
-use scatterhoard_wire::encode;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
@@ -16,7 +14,7 @@ use super::collect::{CollectError, Collection};
 use super::propose;
 use crate::control::context::ControlContext;
 use crate::control::messages::NodeEndedRequest;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::Request as _;
 
 /// Timeout of the report that a node has ended.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -79,12 +77,11 @@ pub(crate) async fn confirm_ended(
 /// Reports to all members that a node has ended: its process will never vote again.
 pub(crate) async fn broadcast_ended(core: &Arc<ControlContext>, node: NodeId) {
     let Some(map) = core.shared.cluster_map.newest() else { return };
-    let body = Bytes::from(encode(&NodeEndedRequest { node }));
     let others = map.members.values().filter(|it| it.node != core.shared.node && it.node != node);
     let by = Instant::now() + REPORT_TIMEOUT;
     let report = |addr| {
         let to = Target { node: NodeId::new(0), addr };
-        core.call(to, RequestKind::NodeEnded, body.clone(), by)
+        NodeEndedRequest { node }.call(&core.shared.peers, to, by)
     };
     join_all(others.map(|member| report(member.endpoints.peer))).await;
 }

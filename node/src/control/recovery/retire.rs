@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use scatterhoard_cluster::{ConnectionClass, Target};
+use scatterhoard_cluster::Target;
 use scatterhoard_ring::{ClusterId, Replica, ReplicaId};
-use scatterhoard_wire::{Versioned, encode};
+use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 
 use super::collect::Collection;
 use crate::control::context::ControlContext;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{Request as _, requests};
 
 /// Sent from cluster version 3 on.
 #[derive(Debug, Serialize, Deserialize)]
@@ -21,6 +21,8 @@ pub(crate) struct RetireRequest {
 }
 
 impl Versioned for RetireRequest {}
+
+requests! { Retire on Control: RetireRequest as Bincode => () as Empty; }
 
 pub(super) fn request(
     core: &ControlContext,
@@ -34,8 +36,7 @@ pub(super) fn request(
         if node == core.shared.node {
             handle_request(core, &request);
         } else if let Some(&addr) = addresses.get(&node) {
-            let (kind, body) = (RequestKind::Retire.number(), encode(&request).into());
-            core.shared.peers.send(Target { node, addr }, ConnectionClass::Control, kind, body);
+            request.send(&core.shared.peers, Target { node, addr });
         }
     }
 }

@@ -9,6 +9,7 @@ use scatterhoard_wire::field::{Counted, Optional, Plain, Rest};
 use scatterhoard_wire::{encode_as, layout};
 
 use crate::peer::foreign::Foreign;
+use crate::peer::request::requests;
 
 const VERSION: u8 = 1;
 
@@ -18,10 +19,15 @@ pub(super) const KEYS_COUNT_MAX: usize = 16_384;
 /// Marks an entry without expiry.
 const NO_EXPIRY: u64 = u64::MAX;
 
+requests! {
+    Load on Bulk: LoadRequest as Layout => LoadResponse as Layout;
+    PollInvalidations on Control: PollMessage as Layout => PollResponse as Layout;
+}
+
 layout! {
     /// Requests the values of keys, and registers the sender for their invalidations.
     #[derive(Clone, Debug, PartialEq, Eq)]
-    pub(super) struct LoadRequest (version VERSION) {
+    pub(crate) struct LoadRequest (version VERSION) {
         /// Larger values are not sent.
         pub(super) value_bytes_max: u32,
         pub(super) keys: Vec<Bytes> as Rest<Plain, KEYS_COUNT_MAX>,
@@ -29,7 +35,7 @@ layout! {
 
     /// Answer to a [`LoadRequest`].
     #[derive(Clone, Debug, PartialEq, Eq)]
-    pub(super) struct LoadResponse (version VERSION) {
+    pub(crate) struct LoadResponse (version VERSION) {
         /// One for each key, in the order of the request.
         pub(super) values: Vec<LoadedValue> as Rest<Plain, KEYS_COUNT_MAX>,
     }
@@ -51,7 +57,7 @@ layout! {
 
     /// A poll for invalidations, from a subscriber to a leader.
     #[derive(Clone, Debug, PartialEq, Eq)]
-    pub(super) struct PollMessage (version VERSION) {
+    pub(crate) struct PollMessage (version VERSION) {
         /// Maximum time that the response may wait for invalidations, in milliseconds.
         pub(super) hold_ms: u16,
         pub(super) partitions: Vec<PollPosition> as Rest,
@@ -66,8 +72,8 @@ layout! {
     }
 
     /// Answer to a [`PollMessage`].
-    #[derive(Clone, Debug, Default, PartialEq, Eq)]
-    pub(super) struct PollResponse (version VERSION) {
+    #[derive(Clone, Debug, PartialEq, Eq)]
+    pub(crate) struct PollResponse (version VERSION) {
         /// In the order of the request.
         pub(super) partitions: Vec<PolledPartition> as Rest,
     }

@@ -9,20 +9,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use scatterhoard_cluster::{ConnectionClass, Target};
 use scatterhoard_near::{
     BatchOutcome, ChangeCounters, MonotonicNanos, PartitionFreshness, PollRequest, Subscription,
 };
 use scatterhoard_ring::{ClusterMap, GroupId, NodeId, PartitionId, Slot, SlotRange};
-use scatterhoard_wire::field::Field;
 use tokio::time::Instant;
 
 use super::message::{PollMessage, PollPosition, PollResponse};
 use super::{NearCache, NearCacheState};
 use crate::invalidation::context::InvalidationContext;
-use crate::peer::kind::RequestKind;
+use crate::peer::forward::target_of;
+use crate::peer::request::Request as _;
 
 /// Maximum time that a leader delays a response without invalidations. It is a quarter of the staleness bound
 /// if that is shorter, so that the next response arrives before the last proof of freshness expires.
@@ -287,35 +285,25 @@ impl Poller {
         requests: &[(PartitionId, PollRequest)],
         hold: Duration,
         deadline: Instant,
-    ) -> Option<Bytes> {
-        let map = self.core.shared.cluster_map.newest()?;
-        let addr = map.members.get(&self.node)?.endpoints.peer;
+    ) -> Option<PollResponse> {
+        let target = target_of(&self.core.shared, self.node)?;
         let position =
             |&(partition, PollRequest { stream, received, .. }): &(PartitionId, PollRequest)| {
                 PollPosition { partition, stream, received }
             };
         let hold_ms = u16::try_from(hold.as_millis()).expect("the hold time is at most 50 ms");
         let request = PollMessage { hold_ms, partitions: requests.iter().map(position).collect() };
-        let target = Target { node: self.node, addr };
-        let call = self.core.shared.peers.call(
-            target,
-            ConnectionClass::Control,
-            RequestKind::PollInvalidations.number(),
-            request.encode(),
-            deadline,
-        );
         // All errors are treated alike: the leader may have sent a response.
-        call.await.ok()
+        request.call(&self.core.shared.peers, target, deadline).await.ok()
     }
 
     fn process_response(
         &mut self,
         requests: &[(PartitionId, PollRequest)],
-        response: Bytes,
+        response: PollResponse,
     ) -> bool {
-        let polled = PollResponse::decode(&response).unwrap_or_default().partitions;
         let batches: BTreeMap<_, _> =
-            polled.into_iter().map(|it| (it.partition, it.batch)).collect();
+            response.partitions.into_iter().map(|it| (it.partition, it.batch)).collect();
         let mut succeeded = true;
         for &(id, request) in requests {
             let Some(Some(batch)) = batches.get(&id) else {

@@ -7,11 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use scatterhoard_cluster::Responder;
 use scatterhoard_near::SubscriberId;
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot};
 use scatterhoard_store::{Read, Reply, Store};
-use scatterhoard_wire::field::Field;
 use tokio::time::Instant;
 
 use super::message::{
@@ -22,6 +20,7 @@ use crate::invalidation::context::InvalidationContext;
 use crate::invalidation::listener::subscribers_of;
 use crate::partition::Partition;
 use crate::peer::forward::REPLIES_BYTES_MAX;
+use crate::peer::incoming;
 
 /// Upper limit for the delay of a response without invalidations.
 const HOLD_MAX: Duration = Duration::from_secs(1);
@@ -39,12 +38,9 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) async fn serve_load(
     core: Arc<InvalidationContext>,
     reader: NodeId,
-    body: Bytes,
-    responder: Responder,
+    load: LoadRequest,
+    responder: incoming::Reply<LoadRequest>,
 ) {
-    let Some(load) = LoadRequest::decode(&body) else {
-        return responder.refuse("unsupported version of a load request");
-    };
     if !is_member(&core, reader) {
         return responder.refuse("not a member");
     }
@@ -68,19 +64,16 @@ pub(crate) async fn serve_load(
             loaded[index] = value;
         }
     }
-    responder.send(LoadResponse { values: loaded }.encode());
+    responder.send(&LoadResponse { values: loaded });
 }
 
 /// Serves a poll: responds when there are invalidations, or after a timeout.
 pub(crate) async fn serve_poll(
     core: Arc<InvalidationContext>,
     reader: NodeId,
-    body: Bytes,
-    responder: Responder,
+    request: PollMessage,
+    responder: incoming::Reply<PollMessage>,
 ) {
-    let Some(request) = PollMessage::decode(&body) else {
-        return responder.refuse("unsupported version of an invalidation request");
-    };
     if !is_member(&core, reader) {
         return responder.refuse("not a member");
     }
@@ -106,7 +99,7 @@ pub(crate) async fn serve_poll(
             PolledPartition { partition: id, batch }
         })
         .collect();
-    responder.send(PollResponse { partitions }.encode());
+    responder.send(&PollResponse { partitions });
 }
 
 /// Reason to respond to a poll.

@@ -12,10 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use scatterhoard_cluster::{ConnectionClass, Target};
 use scatterhoard_near::{KeyHash, LoadTicket, MonotonicNanos};
 use scatterhoard_ring::{ClusterMap, NodeId, Slot};
-use scatterhoard_wire::field::Field;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -24,7 +22,7 @@ use super::poller::{self, CachedPartition};
 use super::store::{CacheEntry, CachedValue};
 use super::{NearCache, NearCacheState};
 use crate::invalidation::context::InvalidationContext;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{Request as _, member_target};
 
 /// Timeout of a load. After it, the caller reads from the leader without caching the value.
 const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
@@ -165,15 +163,7 @@ fn send_batch(
 ) {
     let member = map.members.get(&batch.node);
     let call = member.map(|member| {
-        let target = Target { node: batch.node, addr: member.endpoints.peer };
-        let deadline = Instant::now() + LOAD_TIMEOUT;
-        core.shared.peers.call(
-            target,
-            ConnectionClass::Bulk,
-            RequestKind::Load.number(),
-            batch.request.encode(),
-            deadline,
-        )
+        batch.request.call(&core.shared.peers, member_target(member), Instant::now() + LOAD_TIMEOUT)
     });
     let cache = Arc::clone(cache);
     core.shared.tasks.spawn(async move {
@@ -186,10 +176,9 @@ fn send_batch(
 }
 
 impl NearCacheState {
-    fn complete_batch(&self, batch: LoadBatch, response: Option<Bytes>) {
+    fn complete_batch(&self, batch: LoadBatch, response: Option<LoadResponse>) {
         let count = batch.request.keys.len();
-        let loaded =
-            response.and_then(|body| LoadResponse::decode(&body)?.values_for(&batch.request));
+        let loaded = response.and_then(|it| it.values_for(&batch.request));
         let loaded = loaded.unwrap_or_else(|| vec![LoadedValue::Unavailable; count]);
         let results = batch.request.keys.iter().zip(&batch.inflight_keys).zip(loaded);
         let values = results

@@ -15,6 +15,7 @@ use super::threshold::Sample;
 use crate::clock::WallClock as _;
 use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
+use crate::peer::request::requests;
 
 /// Interval between the demands of a node, and the time for which a sample is reused.
 pub(super) const ROUND_INTERVAL: Duration = Duration::from_millis(20);
@@ -51,6 +52,8 @@ pub(crate) struct EvictRequest {
 }
 
 impl Versioned for EvictRequest {}
+
+requests! { Evict on Control: EvictRequest as Bincode => EvictResponse as Bincode; }
 
 /// One replica's share of the memory that its node lacks. Responses to appends report it too, but an idle partition
 /// has only its heartbeats.

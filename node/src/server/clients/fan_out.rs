@@ -3,16 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use scatterhoard_cluster::{ConnectionClass, Target};
 use scatterhoard_ring::{Feature, Member};
-use scatterhoard_wire::{decode, encode};
 use tokio::time::Instant;
 
-use super::message::{Action, ClientsRequest, ClientsResponse, Condition};
-use crate::peer::kind::RequestKind;
+use super::message::{Action, ClientsRequest, Condition};
+use crate::peer::request::{Encoded, Request as _, member_target};
 use crate::pubsub::Scope;
 use crate::server::buffer::BudgetShare;
 use crate::server::context::ServerContext;
@@ -76,8 +73,9 @@ async fn list_node(
     loop {
         let page = match member {
             Some(member) => {
-                let (body, deadline) = (encode(&request).into(), Instant::now() + ANSWER_TIMEOUT);
-                call(core, member, body, deadline).await.unwrap_or_default()
+                let deadline = Instant::now() + ANSWER_TIMEOUT;
+                let call = request.call(&core.shared.peers, member_target(member), deadline);
+                call.await.unwrap_or_default()
             }
             None => request.execute(core).await,
         };
@@ -102,9 +100,9 @@ pub(crate) async fn apply(
     if affected.clients_count > 0 && request.names_one_client() {
         return affected;
     }
-    let (mut members, body) = (other_members(core, scope), Bytes::from(encode(request)));
+    let (mut members, encoded) = (other_members(core, scope), Encoded::new(request));
     members.retain(|member| request.concerns(member.node));
-    let calls: Vec<_> = members.iter().map(|member| apply_at(core, member, body.clone())).collect();
+    let calls: Vec<_> = members.iter().map(|member| apply_at(core, member, &encoded)).collect();
     for (count, member) in join_all(calls).await.into_iter().zip(&members) {
         match count {
             Some(count) => affected.clients_count += u64::from(count),
@@ -115,29 +113,17 @@ pub(crate) async fn apply(
 }
 
 /// The number of affected clients of a member. A process that has ended has none.
-async fn apply_at(core: &ServerContext, member: &Member, body: Bytes) -> Option<u32> {
-    let deadline = Instant::now() + ANSWER_TIMEOUT;
-    if let Some(response) = call(core, member, body, deadline).await {
+async fn apply_at(
+    core: &ServerContext,
+    at: &Member,
+    request: &Encoded<ClientsRequest>,
+) -> Option<u32> {
+    let (peers, deadline) = (&core.shared.peers, Instant::now() + ANSWER_TIMEOUT);
+    if let Ok(response) = request.call(peers, member_target(at), deadline).await {
         return Some(response.count);
     }
     // Only a new connection shows that the port is closed.
     let probe = ClientsRequest { action: Action::Kill, conditions: vec![Condition::NO_CLIENT] };
-    let (peers, kind) = (&core.shared.peers, RequestKind::Clients.number());
-    let _ignored = peers.call_once(target_of(member), kind, encode(&probe).into(), deadline).await;
-    peers.is_refusing(member.endpoints.peer).then_some(0)
-}
-
-pub(crate) fn target_of(member: &Member) -> Target {
-    Target { node: member.node, addr: member.endpoints.peer }
-}
-
-async fn call(
-    core: &ServerContext,
-    member: &Member,
-    body: Bytes,
-    deadline: Instant,
-) -> Option<ClientsResponse> {
-    let (to, kind) = (target_of(member), RequestKind::Clients.number());
-    decode(&core.shared.peers.call(to, ConnectionClass::Bulk, kind, body, deadline).await.ok()?)
-        .ok()
+    let _ignored = probe.call_once(peers, member_target(at), deadline).await;
+    peers.is_refusing(at.endpoints.peer).then_some(0)
 }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{Client, Signal, ids};
+use crate::peer::request::requests;
 use crate::server::context::ServerContext;
 
 /// A response takes no further lines at this size, so that it is made in about a millisecond.
@@ -54,6 +55,8 @@ pub(crate) struct ClientsResponse {
 
 impl Versioned for ClientsRequest {}
 impl Versioned for ClientsResponse {}
+
+requests! { Clients on Bulk: ClientsRequest as Bincode => ClientsResponse as Bincode; }
 
 impl Condition {
     pub(crate) const NO_CLIENT: Self = Self::Ids(Vec::new());

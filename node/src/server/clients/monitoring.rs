@@ -10,19 +10,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use scatterhoard_cluster::{ConnectionClass, Responder, Target};
+use scatterhoard_cluster::Target;
 use scatterhoard_ring::{Feature, NodeId};
 use scatterhoard_store::RequestId;
-use scatterhoard_wire::field::Field;
 use scatterhoard_wire::layout;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::DropGuard;
 
-use super::fan_out::{ANSWER_TIMEOUT, other_members, target_of};
+use super::fan_out::{ANSWER_TIMEOUT, other_members};
 use crate::outcome::Outcome;
 use crate::peer::forward::Replies;
-use crate::peer::kind::RequestKind;
+use crate::peer::incoming::Reply;
+use crate::peer::request::{Request as _, member_target, requests};
 use crate::pubsub::{FeedError, Scope};
 use crate::server::context::ServerContext;
 
@@ -34,8 +34,10 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(3);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
+requests! { Monitor on Bulk: MonitorRequest as Layout => MonitorResponse as Layout; }
+
 layout! {
-    struct MonitorRequest (version 1) {
+    pub(crate) struct MonitorRequest (version 1) {
         /// A random number: the id of a reader of the feed, or the nonce of a forwarded request.
         id: u64,
         action: Action,
@@ -49,7 +51,7 @@ layout! {
         TakeCalls = 3,
     }
 
-    enum MonitorResponse {
+    pub(crate) enum MonitorResponse {
         Opened { offset: u64 } = 0,
         Lines { lines: Bytes } = 1,
         UnknownReader = 2,
@@ -90,7 +92,7 @@ async fn keep_readers(
         let mut earlier = std::mem::take(&mut readers);
         for member in other_members(&core, Scope::Cluster) {
             let guard = earlier.remove(&member.node).unwrap_or_else(|| {
-                let (from, id) = (target_of(&member), core.shared.rng.next_u64());
+                let (from, id) = (member_target(&member), core.shared.rng.next_u64());
                 let is_awaited = !core.shared.peers.is_unresponsive(from.node);
                 let reader = FeedReader { core: Arc::clone(&core), from, id, client };
                 spawn(&core, reader.run(opening.clone().filter(|_| is_awaited)))
@@ -114,20 +116,21 @@ struct FeedReader {
 
 impl FeedReader {
     async fn run(self, mut opening: Option<mpsc::Sender<()>>) {
-        let (monitors, mut next) = (&self.core.clients.monitors, None);
+        let (monitors, peers) = (&self.core.clients.monitors, &self.core.shared.peers);
+        let mut next = None;
         loop {
             let action = next.map_or(Action::Open, |offset| Action::Poll { offset });
             let request = MonitorRequest { id: self.id, action };
-            match call(&self.core, self.from, request, Instant::now() + POLL_TIMEOUT).await {
-                Some(MonitorResponse::Opened { offset }) => (next, opening) = (Some(offset), None),
-                Some(MonitorResponse::Lines { lines }) => {
+            match request.call(peers, self.from, Instant::now() + POLL_TIMEOUT).await {
+                Ok(MonitorResponse::Opened { offset }) => (next, opening) = (Some(offset), None),
+                Ok(MonitorResponse::Lines { lines }) => {
                     next = next.map(|offset| offset.saturating_add(lines.len() as u64));
                     monitors.send_to(self.client, lines.into());
                 }
-                Some(MonitorResponse::UnknownReader) => next = None,
-                Some(MonitorResponse::TooSlow) => return monitors.close_slow(self.client),
-                None => {
-                    opening.take_if(|_| self.core.shared.peers.is_refusing(self.from.addr));
+                Ok(MonitorResponse::UnknownReader) => next = None,
+                Ok(MonitorResponse::TooSlow) => return monitors.close_slow(self.client),
+                Err(_) => {
+                    opening.take_if(|_| peers.is_refusing(self.from.addr));
                     sleep(RETRY_PAUSE).await;
                 }
             }
@@ -138,9 +141,8 @@ impl FeedReader {
 impl Drop for FeedReader {
     fn drop(&mut self) {
         if !self.core.shared.shutdown.is_cancelled() {
-            let body = MonitorRequest { id: self.id, action: Action::Close }.encode();
-            let kind = RequestKind::Monitor.number();
-            self.core.shared.peers.send(self.from, ConnectionClass::Bulk, kind, body);
+            let close = MonitorRequest { id: self.id, action: Action::Close };
+            close.send(&self.core.shared.peers, self.from);
         }
     }
 }
@@ -159,48 +161,39 @@ pub(crate) async fn fetch_calls(
     }
     let map = core.shared.cluster_map.newest();
     let map = map.filter(|map| map.versions.allows(Feature::OneServer));
-    let Some(to) = map.and_then(|map| map.members.get(&node).map(target_of)) else { return };
+    let Some(to) = map.and_then(|map| map.members.get(&node).map(member_target)) else { return };
     let request = MonitorRequest { id: request.nonce, action: Action::TakeCalls };
-    if let Some(MonitorResponse::Lines { lines }) =
-        call(core, to, request, Instant::now() + ANSWER_TIMEOUT).await
+    if let Ok(MonitorResponse::Lines { lines }) =
+        request.call(&core.shared.peers, to, Instant::now() + ANSWER_TIMEOUT).await
     {
         core.clients.monitors.send_fetched_calls(lines.into());
     }
 }
 
-async fn call(
-    core: &ServerContext,
-    to: Target,
-    request: MonitorRequest,
-    deadline: Instant,
-) -> Option<MonitorResponse> {
-    let (kind, body) = (RequestKind::Monitor.number(), request.encode());
-    let response = core.shared.peers.call(to, ConnectionClass::Bulk, kind, body, deadline).await;
-    MonitorResponse::decode(&response.ok()?)
-}
-
 /// Handles the request of another node.
-pub(crate) fn handle_request(core: Arc<ServerContext>, body: &Bytes, reply: Responder) {
-    let Some(MonitorRequest { id, action }) = MonitorRequest::decode(body) else {
-        return reply.refuse("malformed Monitor request");
-    };
+pub(crate) fn handle_request(
+    core: Arc<ServerContext>,
+    request: MonitorRequest,
+    reply: Reply<MonitorRequest>,
+) {
+    let MonitorRequest { id, action } = request;
     let (monitors, tasks) = (&core.clients.monitors, core.shared.tasks.clone());
     match action {
         Action::Open => {
             let (existed, offset) =
                 monitors.with_feed(|feed| (feed.contains(id), feed.open(id, Instant::now())));
             let Some(offset) = offset else { return reply.refuse("too many monitors") };
-            reply.send(MonitorResponse::Opened { offset }.encode());
+            reply.send(&MonitorResponse::Opened { offset });
             if !existed {
                 tasks.spawn(expire_reader(core, id));
             }
         }
         Action::Poll { offset } => {
-            tasks.spawn(async move { reply.send(poll(&core, id, offset).await.encode()) });
+            tasks.spawn(async move { reply.send(&poll(&core, id, offset).await) });
         }
         Action::Close => monitors.with_feed(|feed| feed.close(id)),
         Action::TakeCalls => {
-            reply.send(MonitorResponse::Lines { lines: monitors.take_calls(id).into() }.encode());
+            reply.send(&MonitorResponse::Lines { lines: monitors.take_calls(id).into() });
         }
     }
 }

@@ -19,11 +19,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use scatterhoard_cluster::{ConnectionClass, Responder, RpcError, Target};
+use scatterhoard_cluster::Target;
 use scatterhoard_command::Command;
 use scatterhoard_ring::{Database, DatabaseSlot, Feature, Slot};
 use scatterhoard_store::{MoveDecision, MoveLock, ReplaceCause, Store, Write};
-use scatterhoard_wire::field::Field as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::message::{Action, Request, Response};
@@ -32,7 +31,7 @@ use crate::invalidation::write_guard::WriteGuard;
 use crate::origin::Origin;
 use crate::partition::Partition;
 use crate::partition::key_move::{Locking, Offer};
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{CallError, Request as _};
 use crate::server::context::{Route, ServerContext};
 use crate::server::dispatch::leader::{Destination, LeaderSearch};
 use crate::server::errors::ErrorReply;
@@ -82,18 +81,11 @@ pub(crate) async fn serve(
 }
 
 /// Handles the request of another node.
-pub(crate) fn handle_request(core: &Arc<ServerContext>, body: &Bytes, reply: Responder) {
-    let Some(request) = Request::decode(body) else {
-        return reply.refuse("malformed MOVE request");
-    };
-    let core = Arc::clone(core);
-    core.shared.tasks.clone().spawn(async move {
-        let response = match core.route(request.location()) {
-            Route::Local(partition) => execute(&core, &partition, &request).await,
-            Route::Remote { .. } | Route::Electing | Route::Down | Route::Absent => Response::Retry,
-        };
-        reply.send(response.encode());
-    });
+pub(crate) async fn handle_request(core: &Arc<ServerContext>, request: Request) -> Response {
+    match core.route(request.location()) {
+        Route::Local(partition) => execute(core, &partition, &request).await,
+        Route::Remote { .. } | Route::Electing | Route::Down | Route::Absent => Response::Retry,
+    }
 }
 
 /// Ends the moves that an earlier leader or a failed task has left, until shutdown.
@@ -163,15 +155,13 @@ async fn call_with_retries(core: &Arc<ServerContext>, request: &Request) -> Resp
     search.at_leader(request.location(), attempt).await.unwrap_or(Response::Retry)
 }
 
-async fn call(core: &ServerContext, target: Target, request: &Request) -> Response {
-    let (kind, deadline) = (RequestKind::KeyMove.number(), Instant::now() + REQUEST_TIME_MAX);
-    let call =
-        core.shared.peers.call(target, ConnectionClass::Bulk, kind, request.encode(), deadline);
-    let still_leads = || matches!(core.route_for(Origin::AnyKey, request.location()), Route::Remote { node, .. } if node == target.node);
+async fn call(core: &ServerContext, leader: Target, request: &Request) -> Response {
+    let call = request.call(&core.shared.peers, leader, Instant::now() + REQUEST_TIME_MAX);
+    let still_leads = || matches!(core.route_for(Origin::AnyKey, request.location()), Route::Remote { node, .. } if node == leader.node);
     match run_while(core, still_leads, call).await {
-        Some(Ok(body)) => Response::decode(&body).unwrap_or_else(|| request.unanswered()),
-        Some(Err(RpcError::NotSent(_) | RpcError::Refused(_))) => Response::Retry,
-        Some(Err(RpcError::NoReply | RpcError::DeadlineExceeded { .. })) | None => {
+        Some(Ok(response)) => response,
+        Some(Err(CallError::NotExecuted(_))) => Response::Retry,
+        Some(Err(CallError::Unanswered(_) | CallError::Malformed(_))) | None => {
             request.unanswered()
         }
     }

@@ -19,7 +19,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use scatterhoard_cluster::Responder;
 use scatterhoard_command::{Invalidate, KeyspaceCommand};
 use scatterhoard_replication::copy::DiskProblem;
 use scatterhoard_resp::{Encoder, Protocol};
@@ -31,6 +30,7 @@ use tokio::time::Instant;
 pub(crate) use self::databases::database_sizes;
 pub(crate) use self::inspect::count_tagged;
 use self::inspect::{Fields, TopKeys, put_fields, put_top_keys};
+use self::message::PartitionRequest;
 use self::queues::put_queues;
 use crate::admin::context::DatabaseChoice;
 use crate::clock::WallClock as _;
@@ -241,19 +241,17 @@ async fn serve_with(
 }
 
 /// Serves a request from another node to a partition that this node leads.
-pub(crate) async fn serve(core: Arc<ServerContext>, body: Bytes, responder: Responder) {
-    let Some((id, remaining_ms, request)) = message::decode_request(body) else {
-        return responder.refuse("malformed keyspace request");
-    };
+pub(crate) async fn serve(core: &Arc<ServerContext>, message: PartitionRequest) -> Bytes {
+    let PartitionRequest { partition: id, remaining_ms, request } = message;
     let routes = core.partitions.routing.load();
     let response = match routes.led(id) {
         Some(partition) => {
             let deadline = forward::deadline_after(remaining_ms);
-            partition::execute(&core, partition, &request, deadline).await
+            partition::execute(core, partition, &request, deadline).await
         }
         None => Err(KeyspaceError::NotDone),
     };
-    responder.send(message::encode_response(&response));
+    message::encode_response(&response)
 }
 
 /// `CLUSTER COUNTKEYSINSLOT`: as in Redis 0 for a slot that this node does not lead.

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_ring::{NodeId, PartitionId, PersistenceMode};
-use scatterhoard_wire::{Versioned, decode, encode};
+use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use self::disk_wait::Progress;
 use self::saves::{SaveRequest, SaveState};
 use crate::peer::forward::target_of;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{Request as _, requests};
 use crate::server::context::ServerContext;
 
 /// No request waits for a disk.
@@ -36,7 +36,7 @@ enum Request {
 }
 
 #[derive(Serialize, Deserialize)]
-enum Response {
+pub(crate) enum Response {
     Save(SaveState),
     /// Omits the partitions that the node does not lead.
     Synced(Vec<(PartitionId, Progress)>),
@@ -44,6 +44,8 @@ enum Response {
 
 impl Versioned for DiskRequest {}
 impl Versioned for Response {}
+
+requests! { Disk on Control: DiskRequest as Bincode => Response as Bincode; }
 
 pub(crate) fn mode(core: &ServerContext) -> PersistenceMode {
     core.shared.cluster_map.newest().map_or(PersistenceMode::Off, |map| map.persistence.mode)
@@ -54,13 +56,9 @@ pub(crate) fn is_append_only(core: &ServerContext) -> bool {
     matches!(mode(core), PersistenceMode::EverySecond | PersistenceMode::Always)
 }
 
-/// Handles the request of another node, and returns the encoded response.
-pub(crate) async fn handle_request(core: &Arc<ServerContext>, request: DiskRequest) -> Vec<u8> {
-    encode(&execute(core, request.0).await)
-}
-
-async fn execute(core: &Arc<ServerContext>, request: Request) -> Response {
-    match request {
+/// Executes a request on this node.
+pub(crate) async fn execute(core: &Arc<ServerContext>, request: DiskRequest) -> Response {
+    match request.0 {
         Request::BeginSave(request) => Response::Save(saves::begin_local(core, request)),
         Request::PollSave(number) => Response::Save(core.saves.state_of(number)),
         Request::Synced(indexes) => Response::Synced(disk_wait::report(core, &indexes).await),
@@ -70,10 +68,12 @@ async fn execute(core: &Arc<ServerContext>, request: Request) -> Response {
 /// Executes a request on a member, which may be this node. `None`: it did not answer.
 async fn call(core: &Arc<ServerContext>, node: NodeId, request: Request) -> Option<Response> {
     if node == core.shared.node {
-        return Some(execute(core, request).await);
+        return Some(execute(core, DiskRequest(request)).await);
     }
     let target =
         target_of(&core.shared, node).filter(|_| !core.shared.peers.is_unresponsive(node))?;
-    let (body, deadline) = (encode(&DiskRequest(request)).into(), Instant::now() + REQUEST_TIMEOUT);
-    decode(&core.control.call(target, RequestKind::Disk, body, deadline).await.ok()?).ok()
+    DiskRequest(request)
+        .call(&core.shared.peers, target, Instant::now() + REQUEST_TIMEOUT)
+        .await
+        .ok()
 }

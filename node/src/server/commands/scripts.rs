@@ -3,12 +3,12 @@
 
 use scatterhoard_command::{CommandError, ScriptCommand};
 use scatterhoard_resp::Encoder;
-use scatterhoard_wire::{Versioned, decode, encode};
+use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 
 use crate::control::metadata;
 use crate::origin::Origin;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::requests;
 use crate::server::context::ServerContext;
 use crate::server::execute::script_cache::{INLINE_SOURCE_BYTES_MAX, with_engine};
 
@@ -29,6 +29,8 @@ pub(crate) struct ScriptResponse {
 }
 
 impl Versioned for ScriptResponse {}
+
+requests! { Scripts on Control: ScriptRequest as Bincode => ScriptResponse as Bincode; }
 
 /// Serves the command of a client.
 pub(crate) async fn serve(
@@ -79,11 +81,8 @@ pub(crate) async fn serve(
 async fn execute(core: &ServerContext, origin: Origin, request: &ScriptRequest) -> ScriptResponse {
     let mut merged = handle_request(core, request);
     if origin == Origin::AnyKey {
-        for body in
-            metadata::broadcast(&core.control, RequestKind::Scripts, encode(request).into()).await
-        {
-            merged.has_killed |= decode(&body).is_ok_and(|it: ScriptResponse| it.has_killed);
-        }
+        let responses = metadata::broadcast(&core.control, request).await;
+        merged.has_killed |= responses.iter().any(|it| it.has_killed);
     }
     merged
 }

@@ -1,5 +1,7 @@
 //! `CLIENT TRACKING` and related commands.
 
+pub(crate) mod redirect;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -17,7 +19,6 @@ use crate::origin::Origin;
 use crate::server::clients::ids;
 use crate::server::dispatch::retry::RetryingExecutor;
 use crate::server::errors::{ErrorReply, put_error_reply};
-use crate::server::forward::tracked;
 
 /// Maximum number of broadcast prefixes of one client: each is compared with all others, and every write is
 /// checked against them. Redis has no limit.
@@ -225,7 +226,7 @@ impl ConnectionState {
             .filter(|&node| node != self.core.shared.node)
             .ok_or(TrackingError::NoSuchClient)?;
         let outbox = relay::redirect_to(&self.core.invalidation, node, client);
-        match tracked::request_redirect(&self.core, node, client).await {
+        match redirect::request(&self.core, node, client).await {
             Some(true) => Ok(Redirect { client, outbox }),
             Some(false) => Err(TrackingError::NoSuchClient),
             None => Err(TrackingError::UnreachableClient),

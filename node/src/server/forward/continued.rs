@@ -9,15 +9,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use scatterhoard_cluster::{ConnectionClass, Responder};
+use scatterhoard_cluster::Responder;
 use scatterhoard_ring::NodeId;
-use scatterhoard_wire::field::{Field, Rest, Trailing};
+use scatterhoard_wire::field::{Rest, Trailing};
 use scatterhoard_wire::layout;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use crate::peer::forward::{CONTINUED, VERSION, target_of};
-use crate::peer::kind::RequestKind;
+use crate::peer::incoming::Reply;
+use crate::peer::request::{Request as _, requests};
 use crate::server::buffer::{BudgetShare, SHARED_BYTES_MAX};
 use crate::server::context::ServerContext;
 use crate::server::execute::long_replies::SPARE_BYTES;
@@ -31,13 +32,15 @@ const POLL_TIME_MAX: Duration = Duration::from_millis(500);
 /// Without a poll for this long, the leader drops the request.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
 
+requests! { ContinueForward on Bulk: ContinueRequest as Layout => ContinueResponse as Layout; }
+
 layout! {
     /// A poll for the response to the forwarded request with this nonce.
-    struct ContinueRequest (version VERSION) {
+    pub(crate) struct ContinueRequest (version VERSION) {
         nonce: u64,
     }
 
-    struct ContinueResponse {
+    pub(crate) struct ContinueResponse {
         /// `None`: the commands are still running.
         piece: Option<Piece> as Trailing,
     }
@@ -52,15 +55,20 @@ layout! {
 
 /// The polls for the continued requests of other nodes, by their sender and nonce.
 #[derive(Default)]
-pub(crate) struct ContinuedRequests(Mutex<BTreeMap<(NodeId, u64), mpsc::Sender<Responder>>>);
+pub(crate) struct ContinuedRequests(
+    Mutex<BTreeMap<(NodeId, u64), mpsc::Sender<Reply<ContinueRequest>>>>,
+);
 
 impl ContinuedRequests {
     /// Handles a poll. One for an unknown request gets no answer.
-    pub(crate) fn poll(&self, sender: NodeId, body: Bytes, responder: Responder) {
-        if let Some(ContinueRequest { nonce }) = ContinueRequest::decode(&body)
-            && let Some(polls) = self.0.lock().get(&(sender, nonce))
-        {
-            let _unanswered = polls.try_send(responder);
+    pub(crate) fn poll(
+        &self,
+        sender: NodeId,
+        poll: ContinueRequest,
+        reply: Reply<ContinueRequest>,
+    ) {
+        if let Some(polls) = self.0.lock().get(&(sender, poll.nonce)) {
+            let _unanswered = polls.try_send(reply);
         }
     }
 }
@@ -91,7 +99,7 @@ pub(crate) async fn serve(
             waiting = Some(poll);
             tokio::time::sleep(POLL_TIME_MAX).await;
             if let Some(poll) = waiting.take() {
-                poll.send(ContinueResponse { piece: None }.encode());
+                poll.send(&ContinueResponse { piece: None });
             }
         }
     };
@@ -111,7 +119,7 @@ pub(crate) async fn serve(
         }
         let Some(poll) = waiting.take() else { return };
         let piece = Piece { response_bytes: length as u64, parts: next_parts(&mut parts) };
-        poll.send(ContinueResponse { piece: Some(piece) }.encode());
+        poll.send(&ContinueResponse { piece: Some(piece) });
         if parts.is_empty() {
             return;
         }
@@ -132,15 +140,12 @@ fn next_parts(parts: &mut VecDeque<Bytes>) -> Vec<Bytes> {
 
 /// Fetches the response to a continued request. `None`: it is lost, or there is no memory for it.
 pub(super) async fn fetch(core: &ServerContext, node: NodeId, nonce: u64) -> Option<Bytes> {
-    let poll = ContinueRequest { nonce }.encode();
     let (mut response, mut share) = (Vec::new(), BudgetShare::new(&core.clients.buffers));
     loop {
-        let (target, kind) =
-            (target_of(&core.shared, node)?, RequestKind::ContinueForward.number());
+        let target = target_of(&core.shared, node)?;
         let deadline = Instant::now() + POLL_TIME_MAX + core.shared.config.write_timeout;
-        let call =
-            core.shared.peers.call(target, ConnectionClass::Bulk, kind, poll.clone(), deadline);
-        let Some(piece) = ContinueResponse::decode(&call.await.ok()?)?.piece else { continue };
+        let call = ContinueRequest { nonce }.call(&core.shared.peers, target, deadline);
+        let Some(piece) = call.await.ok()?.piece else { continue };
         let length = usize::try_from(piece.response_bytes).ok()?;
         share.resize(length).ok().filter(|()| length <= SHARED_BYTES_MAX)?;
         response.reserve_exact(length.checked_sub(response.len())? + SPARE_BYTES);

@@ -1,35 +1,35 @@
 //! Requests for the receipts of a forwarded pipeline in one partition, and the answers of its leader.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use scatterhoard_cluster::ConnectionClass;
 use scatterhoard_command::encode_reply;
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_store::RecordedReply;
-use scatterhoard_wire::field::{Field, Rest};
+use scatterhoard_wire::field::Rest;
 use scatterhoard_wire::layout;
 use tokio::time::Instant;
 
 use crate::peer::fence::Fence;
 use crate::peer::foreign::Foreign;
 use crate::peer::forward::{VERSION, target_of};
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{Request as _, requests};
 use crate::server::context::ServerContext;
 
 /// Time for an answer. It is shorter than a failover, because the known leader may be the failed one.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(300);
 
+requests! { Receipts on Bulk: ReceiptsRequest as Layout => ReceiptsResponse as Layout; }
+
 layout! {
-    struct ReceiptsRequest<'a> (version VERSION) {
+    pub(crate) struct ReceiptsRequest (version VERSION) {
         protocol: Protocol as Foreign,
         /// Has one partition.
-        fence: Cow<'a, Fence>,
+        fence: Fence,
     }
 
-    struct ReceiptsResponse {
+    pub(crate) struct ReceiptsResponse {
         certainty: Certainty,
         receipts: Vec<Receipt> as Rest,
     }
@@ -75,28 +75,18 @@ pub(super) async fn ask(core: &ServerContext, fence: &Fence, protocol: Protocol)
         return Some(Answer { certainty: Certainty::Incomplete, replies: BTreeMap::new() });
     }
     let (node, _) = core.partitions.routing.load().leadership_of(partition)?;
+    let request = ReceiptsRequest { protocol, fence: fence.clone() };
     if node == core.shared.node {
-        return read_receipts(core, fence, protocol).map(Answer::from);
+        return read_receipts(core, request).map(Answer::from);
     }
-    let body = ReceiptsRequest { protocol, fence: Cow::Borrowed(fence) }.encode();
-    let target = target_of(&core.shared, node)?;
-    let (kind, deadline) = (RequestKind::Receipts.number(), Instant::now() + ANSWER_TIMEOUT);
-    let response = core.shared.peers.call(target, ConnectionClass::Bulk, kind, body, deadline);
-    ReceiptsResponse::decode(&response.await.ok()?).map(Answer::from)
-}
-
-/// Answers the request of another node.
-pub(crate) fn serve_receipts(core: &ServerContext, body: Bytes) -> Result<Vec<u8>, String> {
-    let request = ReceiptsRequest::decode(&body).ok_or("malformed request for receipts")?;
-    let response = read_receipts(core, &request.fence, request.protocol).ok_or("not the leader")?;
-    Ok(response.encode().into())
+    let (target, deadline) = (target_of(&core.shared, node)?, Instant::now() + ANSWER_TIMEOUT);
+    request.call(&core.shared.peers, target, deadline).await.ok().map(Answer::from)
 }
 
 /// `None`: this node does not lead the partition. It needs no lease, because it reports only committed entries.
-fn read_receipts(
+pub(crate) fn read_receipts(
     core: &ServerContext,
-    fence: &Fence,
-    protocol: Protocol,
+    ReceiptsRequest { protocol, fence }: ReceiptsRequest,
 ) -> Option<ReceiptsResponse> {
     let (&(partition, fenced), routes) = (fence.terms.first()?, core.partitions.routing.load());
     let partition = routes.led(partition)?;

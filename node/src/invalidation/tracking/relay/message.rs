@@ -8,8 +8,11 @@ use scatterhoard_wire::layout;
 use crate::invalidation::tracking::outbox::Invalidation;
 use crate::partition::listener::TrackingId;
 use crate::peer::fence::LeaderTerm;
+use crate::peer::request::requests;
 
 const VERSION: u8 = 1;
+
+requests! { Tracking on Bulk: StreamRequest as Layout => PollResponse as Layout; }
 
 layout! {
     /// Names the tracking client of the next forwarded commands, by the ids of their sender.
@@ -22,7 +25,7 @@ layout! {
 
     /// A request about a stream. Its sender numbers the streams, and a higher number ends all lower ones.
     #[derive(Debug, PartialEq, Eq)]
-    pub(super) struct StreamRequest (version VERSION) {
+    pub(crate) struct StreamRequest (version VERSION) {
         pub(super) stream: u64,
         /// `None` closes the stream.
         pub(super) poll: Option<Poll> as Optional,
@@ -51,7 +54,7 @@ layout! {
     }
 
     #[derive(Debug, PartialEq, Eq)]
-    pub(super) struct PollResponse (version VERSION) {
+    pub(crate) struct PollResponse (version VERSION) {
         /// `None`: the stream has ended, and events are lost.
         pub(super) batch: Option<EventBatch> as Optional,
     }

@@ -4,20 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use scatterhoard_cluster::ConnectionClass;
 use scatterhoard_ring::NodeId;
-use scatterhoard_wire::field::Field;
 use tokio::time::{Instant, sleep};
 
-use super::message::{Poll, PollResponse, StreamRequest};
+use super::message::{Poll, StreamRequest};
 use crate::invalidation::context::InvalidationContext;
 use crate::peer::forward::target_of;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::Request as _;
 
 /// Pause after a failed poll.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-
-const KIND: u8 = RequestKind::Tracking.number();
 
 /// A poll in progress.
 pub(super) struct SentPoll {
@@ -67,15 +63,13 @@ fn next_poll_or_close(core: &InvalidationContext, node: NodeId) -> Option<SentPo
     }
     let close = StreamRequest { stream: links.links.remove(&node)?.stream, poll: None };
     drop(links);
-    core.shared.peers.send(target?, ConnectionClass::Bulk, KIND, close.encode());
+    close.send(&core.shared.peers, target?);
     None
 }
 
 async fn exchange(core: &InvalidationContext, sent: &SentPoll) -> bool {
     let Some(target) = target_of(&core.shared, sent.node) else { return false };
-    let request = StreamRequest { stream: sent.stream, poll: Some(sent.poll.clone()) }.encode();
-    let response =
-        core.shared.peers.call(target, ConnectionClass::Bulk, KIND, request, sent.deadline).await;
-    let response = response.ok().and_then(|body| PollResponse::decode(&body));
-    response.is_some_and(|it| core.tracking.links.0.lock().receive(&core.tracking, sent, it.batch))
+    let request = StreamRequest { stream: sent.stream, poll: Some(sent.poll.clone()) };
+    let response = request.call(&core.shared.peers, target, sent.deadline).await;
+    response.is_ok_and(|it| core.tracking.links.0.lock().receive(&core.tracking, sent, it.batch))
 }

@@ -3,10 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
-use scatterhoard_cluster::Responder;
 use scatterhoard_ring::NodeId;
-use scatterhoard_wire::field::Field;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -17,6 +14,7 @@ use super::message::{EventBatch, Marker, Poll, PollResponse, StreamRequest};
 use crate::invalidation::context::InvalidationContext;
 use crate::invalidation::tracking::{Outbox, Requester};
 use crate::peer::forward::target_of;
+use crate::peer::incoming::Reply;
 
 /// Maximum wait of a poll for an event. Proofs are up to twice as old.
 const POLL_WAIT_MAX: Duration = Duration::from_millis(200);
@@ -76,12 +74,9 @@ pub(crate) fn wait_for_delivery(
 pub(crate) fn handle_request(
     core: &Arc<InvalidationContext>,
     node: NodeId,
-    body: &Bytes,
-    responder: Responder,
+    StreamRequest { stream, poll }: StreamRequest,
+    reply: Reply<StreamRequest>,
 ) {
-    let Some(StreamRequest { stream, poll }) = StreamRequest::decode(body) else {
-        return responder.refuse("malformed tracking request, or an unsupported version");
-    };
     let queue = with_feed(core, node, |feed| {
         if feed.open(&core.tracking, stream, Instant::now()) {
             match &poll {
@@ -92,7 +87,7 @@ pub(crate) fn handle_request(
         feed.queue.subscribe()
     });
     if let Some(poll) = poll {
-        core.shared.tasks.spawn(respond(Arc::clone(core), queue, (stream, poll), responder));
+        core.shared.tasks.spawn(respond(Arc::clone(core), queue, (stream, poll), reply));
     }
 }
 
@@ -100,7 +95,7 @@ async fn respond(
     core: Arc<InvalidationContext>,
     mut queue: watch::Receiver<Queue>,
     (stream, poll): (u64, Poll),
-    responder: Responder,
+    reply: Reply<StreamRequest>,
 ) {
     if poll.may_wait {
         let has_news =
@@ -115,7 +110,7 @@ async fn respond(
         leases,
     });
     drop(queue);
-    responder.send(PollResponse { batch }.encode());
+    reply.send(&PollResponse { batch });
 }
 
 fn with_feed<T>(

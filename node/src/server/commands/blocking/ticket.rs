@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use scatterhoard_cluster::{ConnectionClass, Responder, Target};
+use scatterhoard_cluster::Target;
 use scatterhoard_command::{Command, parse};
 use scatterhoard_resp::{Args, Decoded, Encoder, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, NodeId, Slot};
 use scatterhoard_store::{MultiKeyWrite, Write};
-use scatterhoard_wire::field::{Field, Rest};
+use scatterhoard_wire::field::Rest;
 use scatterhoard_wire::layout;
 use tokio::time::Instant;
 
@@ -20,27 +20,32 @@ use super::awaited_keys;
 use crate::clock::WallClock as _;
 use crate::partition::Partition;
 use crate::partition::wait_queue::{Hold, RENEWAL_INTERVAL, Stage, Turn, Waiter, WaiterId};
-use crate::peer::kind::RequestKind;
+use crate::peer::forward::target_of;
+use crate::peer::incoming::Reply;
+use crate::peer::request::{Request as _, requests};
 use crate::server::clients::Signal;
 use crate::server::context::{Route, ServerContext};
 use crate::server::dispatch::plan::{Plan, plan};
 use crate::server::request::decoder;
 
+// It uses the same connection as forwarded commands.
+requests! { Blocking on Bulk: TicketRequest as Layout => Turn as Layout; }
+
 layout! {
-    struct TicketRequest<'a> (version 1) {
+    pub(crate) struct TicketRequest (version 1) {
         /// The id of the client at its node.
         client: u64,
-        action: Action<'a>,
+        action: Action,
     }
 
-    enum Action<'a> {
+    enum Action {
         /// Asks for the client's turn, which is the response.
         Enter {
             database: Database,
             stage: Stage,
             waited_micros: u64,
             /// The command, in RESP.
-            command: &'a [u8] as Rest,
+            command: Bytes as Rest,
         } = 0,
         /// One-way.
         Leave { database: Database, slot: Slot } = 1,
@@ -52,10 +57,6 @@ layout! {
 
     impl enum Turn { Ready = 0, Wait = 1 }
 }
-
-/// The same connection as for forwarded commands.
-const CLASS: ConnectionClass = ConnectionClass::Bulk;
-const KIND: u8 = RequestKind::Blocking.number();
 
 /// The leader of a partition.
 #[derive(Clone)]
@@ -134,13 +135,12 @@ impl<'a> Ticket<'a> {
                     database: location.database,
                     stage,
                     waited_micros: self.since.elapsed().as_micros().try_into().unwrap_or(u64::MAX),
-                    command: &command,
+                    command: command.into(),
                 };
-                let body = TicketRequest { client: self.client, action }.encode();
-                drop(command);
+                let (peers, client) = (&self.core.shared.peers, self.client);
                 let deadline = Instant::now() + RENEWAL_INTERVAL;
-                let call = self.core.shared.peers.call(target, CLASS, KIND, body, deadline);
-                Turn::decode(&call.await.ok()?)?
+                let call = TicketRequest { client, action }.call(peers, target, deadline);
+                call.await.ok()?
             }
         };
         if let (Stage::First, Turn::Ready) | (Stage::Last, _) = (stage, turn) {
@@ -161,7 +161,7 @@ impl<'a> Ticket<'a> {
             Some((Leader::Remote(target), DatabaseSlot { database, slot })) => {
                 let request =
                     TicketRequest { client: self.client, action: Action::Leave { database, slot } };
-                self.core.shared.peers.send(target, CLASS, KIND, request.encode());
+                request.send(&self.core.shared.peers, target);
             }
         }
     }
@@ -180,20 +180,11 @@ fn waiter(core: &ServerContext, id: WaiterId, since: Instant, command: &Command<
             core.clients.with_number(id.client).as_ref().map(Arc::downgrade).unwrap_or_default();
         Box::new(move || client.upgrade().is_some_and(|client| client.signal(Signal::Ready)))
     } else {
-        let addr = core
-            .shared
-            .cluster_map
-            .newest()
-            .and_then(|map| Some(map.members.get(&id.node)?.endpoints.peer));
-        let peers = core.shared.peers.clone();
+        let (target, peers) = (target_of(&core.shared, id.node), core.shared.peers.clone());
+        let request = TicketRequest { client: id.client, action: Action::Wake };
         Box::new(move || {
-            let addr =
-                addr.filter(|_| peers.is_connected(id.node) && !peers.is_unresponsive(id.node));
-            let send = |&addr: &_| {
-                let request = TicketRequest { client: id.client, action: Action::Wake };
-                peers.send(Target { node: id.node, addr }, CLASS, KIND, request.encode())
-            };
-            addr.inspect(send).is_some()
+            let is_reachable = peers.is_connected(id.node) && !peers.is_unresponsive(id.node);
+            target.filter(|_| is_reachable).inspect(|&to| request.send(&peers, to)).is_some()
         })
     };
     let destination = match *command {
@@ -213,28 +204,20 @@ fn hold_of(partition: &Partition, waiter: &Waiter, stage: Stage) -> Option<Hold>
     is_held.then_some(hold)
 }
 
-/// The result of a valid message.
-enum Received {
-    Done,
-    Enter(Arc<Partition>, Waiter, Stage),
-}
-
 /// Handles a message of a peer.
 pub(crate) fn handle_message(
     core: &ServerContext,
-    from: NodeId,
-    body: &[u8],
-    responder: Responder,
+    node: NodeId,
+    TicketRequest { client, action }: TicketRequest,
+    reply: Reply<TicketRequest>,
 ) {
-    let (partition, waiter, stage) = match receive(core, from, body) {
-        Some(Received::Enter(partition, waiter, stage)) => (partition, waiter, stage),
-        done => return respond(responder, done.map(|_| Bytes::new())),
+    const REFUSAL: &str = "not the leader, or a malformed message";
+    let Some((partition, waiter, stage)) = receive(core, WaiterId { node, client }, action) else {
+        return reply.refuse(REFUSAL);
     };
     let hold = hold_of(&partition, &waiter, stage);
-    let enter = move |partition: &Partition| {
-        let turn = partition.enter_wait_queue(waiter, stage);
-        respond(responder, turn.map(|turn| turn.encode()));
-    };
+    let enter =
+        move |it: &Partition| reply.respond(it.enter_wait_queue(waiter, stage).ok_or(REFUSAL));
     let Some(hold) = hold else { return enter(&partition) };
     core.shared.tasks.spawn(async move {
         partition.hold_if_needed(&hold, None).await;
@@ -242,38 +225,34 @@ pub(crate) fn handle_message(
     });
 }
 
-fn respond(responder: Responder, response: Option<Bytes>) {
-    match response {
-        Some(response) => responder.send(response),
-        None => responder.refuse("not the leader, or a malformed message"),
-    }
-}
-
-fn receive(core: &ServerContext, node: NodeId, body: &[u8]) -> Option<Received> {
-    let TicketRequest { client, action } = TicketRequest::decode(body)?;
-    let id = WaiterId { node, client };
+/// Executes a one-way message, or returns the waiter of a valid request for a turn.
+fn receive(
+    core: &ServerContext,
+    id: WaiterId,
+    action: Action,
+) -> Option<(Arc<Partition>, Waiter, Stage)> {
     let led_partition = |database, slot| {
         core.partitions.routing.load().led_partition_of(DatabaseSlot { database, slot }).cloned()
     };
     match action {
         Action::Wake => {
-            core.clients.with_number(client)?.signal(Signal::Ready);
-            Some(Received::Done)
+            core.clients.with_number(id.client)?.signal(Signal::Ready);
+            None
         }
         Action::Leave { database, slot } => {
             led_partition(database, slot)?.leave_wait_queue(id);
-            Some(Received::Done)
+            None
         }
         Action::Enter { database, stage, waited_micros, command } => {
             let (waited, now) = (Duration::from_micros(waited_micros), Instant::now());
             let mut decoder = decoder();
-            let Ok(Decoded::Request(request)) = decoder.decode(command) else { return None };
+            let Ok(Decoded::Request(request)) = decoder.decode(&command) else { return None };
             let command = parse(request.args(), core.shared.wall.now()).ok()?;
             let (Plan::Direct(slot) | Plan::Evaluated(slot)) = plan(&command, database)? else {
                 return None;
             };
             let waiter = waiter(core, id, now.checked_sub(waited).unwrap_or(now), &command);
-            Some(Received::Enter(led_partition(database, slot)?, waiter, stage))
+            Some((led_partition(database, slot)?, waiter, stage))
         }
     }
 }

@@ -6,11 +6,15 @@ use scatterhoard_store::Cursor;
 use scatterhoard_wire::field::{Counted, Optional, Rest};
 use scatterhoard_wire::layout;
 
+use crate::peer::request::requests;
+
 const VERSION: u8 = 1;
+
+requests! { Export on Bulk: PieceRequest as Layout => Piece as Layout; }
 
 layout! {
     #[derive(Clone, Copy)]
-    pub(super) struct PieceRequest (version VERSION) {
+    pub(crate) struct PieceRequest (version VERSION) {
         /// Identifies one attempt to read the page.
         pub(super) nonce: u64,
         /// The first request has 0. A gap or a repetition ends the attempt.
@@ -32,7 +36,7 @@ layout! {
 
     /// The response. An empty one means that the leader is still working.
     #[derive(Default)]
-    pub(super) struct Piece {
+    pub(crate) struct Piece {
         pub(super) end: Option<PageEnd> as Optional,
         pub(super) bytes: Bytes as Rest,
     }

@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use scatterhoard_cluster::{ConnectionClass, Responder, Target};
+use scatterhoard_cluster::Target;
 use scatterhoard_ring::{Database, Feature, NodeId};
 use scatterhoard_store::Cursor;
 use scatterhoard_store::dump::export::{Cancelled, ExportPage, Pass, RdbVersion};
-use scatterhoard_wire::field::Field as _;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use super::message::{PageEnd, PageRequest, Piece, PieceRequest};
 use super::{ExportError, KEEP_ALIVE_INTERVAL, READER_TIMEOUT};
 use crate::partition::long_work::off_loop;
-use crate::peer::kind::RequestKind;
+use crate::peer::incoming::Reply;
+use crate::peer::request::Request as _;
 use crate::server::context::{Route, ServerContext};
 use crate::server::dispatch::leader::Destination;
 
@@ -34,7 +34,7 @@ const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
 const SHOWN_KEY_BYTES_MAX: usize = 128;
 
 /// The number of a requested piece, and its receiver.
-type Poll = (u64, Responder);
+type Poll = (u64, Reply<PieceRequest>);
 
 /// The pages that other nodes are reading, by their sender and nonce.
 #[derive(Default)]
@@ -89,12 +89,10 @@ impl PageReader {
                 timeout(KEEP_ALIVE_INTERVAL, pieces.recv()).await.unwrap_or(Some(Piece::default()))
             }
             Self::Remote(target, request) => {
-                let (kind, body) = (RequestKind::Export.number(), request.encode());
-                request.number += 1;
-                let deadline = Instant::now() + PIECE_TIMEOUT;
                 let call =
-                    core.shared.peers.call(*target, ConnectionClass::Bulk, kind, body, deadline);
-                Piece::decode(&call.await.ok()?)
+                    request.call(&core.shared.peers, *target, Instant::now() + PIECE_TIMEOUT);
+                request.number += 1;
+                call.await.ok()
             }
         }
     }
@@ -129,12 +127,9 @@ fn encode(
 pub(crate) fn handle_request(
     core: &Arc<ServerContext>,
     from: NodeId,
-    body: &Bytes,
-    reply: Responder,
+    PieceRequest { nonce, number, page }: PieceRequest,
+    reply: Reply<PieceRequest>,
 ) {
-    let Some(PieceRequest { nonce, number, page }) = PieceRequest::decode(body) else {
-        return reply.refuse("malformed export request");
-    };
     let (key, mut pages) = ((from, nonce), core.exports.pages.0.lock());
     if number == 0 && pages.len() < SERVED_PAGES_COUNT_MAX && !pages.contains_key(&key) {
         let ((sender, polls), core) = (mpsc::channel(1), Arc::clone(core));
@@ -160,7 +155,7 @@ async fn serve(core: &ServerContext, page: PageRequest, mut polls: mpsc::Receive
             Some(_) | None => None,
         };
         let Some(piece) = piece else { return reply.refuse("this node cannot serve the page") };
-        reply.send(piece.encode());
+        reply.send(&piece);
         if piece.end.is_some() {
             return;
         }

@@ -7,13 +7,16 @@ use scatterhoard_store::MoveDecision;
 use scatterhoard_wire::layout;
 
 use crate::peer::foreign::Foreign;
+use crate::peer::request::requests;
 use crate::server::errors::{ErrorReply, put_error_reply};
 
 const VERSION: u8 = 1;
 
+requests! { KeyMove on Bulk: Request as Layout => Response as Layout; }
+
 layout! {
     #[derive(Clone)]
-    pub(super) struct Request (version VERSION) {
+    pub(crate) struct Request (version VERSION) {
         pub(super) database: Database,
         pub(super) key: Bytes,
         pub(super) action: Action,
@@ -29,7 +32,7 @@ layout! {
         Offer { from: Database, id: u64, image: Bytes } = 2,
     }
 
-    pub(super) enum Response {
+    pub(crate) enum Response {
         /// The request may be repeated.
         Retry = 0,
         /// The encoded reply for the client, which is the same in both protocols.

@@ -8,14 +8,37 @@ use scatterhoard_pending::{Answer, Statistics};
 use scatterhoard_ring::{PartitionId, SlotRange};
 use scatterhoard_store::Cursor;
 use scatterhoard_store::ValueType;
-use scatterhoard_wire::{Versioned, decode_up_to, encode};
+use scatterhoard_wire::{DecodeError, Versioned, decode_up_to, encode};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::inspect::{Fields, TopKeys};
 use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
+use crate::peer::format::{Format, invalid_fields};
+use crate::peer::request::requests;
 
 /// Maximum length of a message. Connections have a lower limit, which depends on the largest value.
 const MESSAGE_BYTES_MAX: usize = 1 << 30;
+
+requests! { Keyspace on Bulk: PartitionRequest as Self => Bytes as Raw; }
+
+/// A request to the leader of a partition. Its response is for [`decode_response`].
+pub(crate) struct PartitionRequest {
+    pub(super) partition: PartitionId,
+    pub(super) remaining_ms: u32,
+    pub(super) request: KeyspaceRequest,
+}
+
+impl Format<Self> for PartitionRequest {
+    fn to_body(message: &Self) -> Bytes {
+        encode_request(message.partition, message.remaining_ms, &message.request)
+    }
+
+    fn from_body(body: &Bytes) -> Result<Self, DecodeError> {
+        let (partition, remaining_ms, request) =
+            decode_request(body.clone()).ok_or_else(invalid_fields)?;
+        Ok(Self { partition, remaining_ms, request })
+    }
+}
 
 #[derive(Serialize, Deserialize)]
 struct Request<'a> {

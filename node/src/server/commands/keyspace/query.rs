@@ -4,12 +4,13 @@
 //! again: one child alone would report success for a part of the keys.
 
 use futures_util::stream::{self, StreamExt};
-use scatterhoard_cluster::{ConnectionClass, RpcError, Target};
+use scatterhoard_cluster::Target;
 use scatterhoard_ring::{
     ClusterMap, Database, DatabaseSlot, GroupId, PartitionId, Slot, SlotRange,
 };
 use tokio::time::Instant;
 
+use super::message::PartitionRequest;
 use super::{
     KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, TIMEOUT, databases, message,
     partition,
@@ -18,7 +19,7 @@ use crate::admin::readiness;
 use crate::origin::Origin;
 use crate::partition::persistence;
 use crate::peer::forward;
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{CallError, Request as _};
 use crate::server::dispatch::leader::{Destination, LeaderSearch, NoLeader, RETRY_INTERVAL};
 
 /// Maximum number of partitions that are queried concurrently.
@@ -198,7 +199,7 @@ impl KeyspaceClient {
 
     async fn query_remote(
         &self,
-        target: Target,
+        leader: Target,
         range: SlotRange,
         request: &KeyspaceRequest,
         deadline: Instant,
@@ -207,25 +208,15 @@ impl KeyspaceClient {
         let id = self.partition_of(&map, range.first());
         // The id names the slots: those of a partition never change, and no other one gets its id.
         let slots = map.partitions.get(&id).ok_or(KeyspaceError::NotDone)?.slots;
-        let request = &request.for_partition(range, slots)?;
-        let body = message::encode_request(id, forward::remaining_ms(deadline), request);
-        let call = self.core.shared.peers.call(
-            target,
-            ConnectionClass::Bulk,
-            RequestKind::Keyspace.number(),
-            body,
-            deadline,
-        );
+        let request = request.for_partition(range, slots)?;
         let lost_error =
             if request.is_change() { KeyspaceError::InDoubt } else { KeyspaceError::NotDone };
-        match call.await {
-            Ok(response) => message::decode_response(response, request).unwrap_or(Err(lost_error)),
-            Err(
-                RpcError::NotSent(_)
-                | RpcError::Refused(_)
-                | RpcError::DeadlineExceeded { sent: false },
-            ) => Err(KeyspaceError::NotDone),
-            Err(RpcError::NoReply | RpcError::DeadlineExceeded { sent: true }) => Err(lost_error),
+        let remaining_ms = forward::remaining_ms(deadline);
+        let sent = PartitionRequest { partition: id, remaining_ms, request };
+        match sent.call(&self.core.shared.peers, leader, deadline).await {
+            Ok(body) => message::decode_response(body, &sent.request).unwrap_or(Err(lost_error)),
+            Err(CallError::NotExecuted(_)) => Err(KeyspaceError::NotDone),
+            Err(CallError::Unanswered(_) | CallError::Malformed(_)) => Err(lost_error),
         }
     }
 }

@@ -40,7 +40,7 @@ impl DiskCounts {
 
 /// The replicas that have the log of a partition on disk, up to an index.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     generation: Generation,
     index: u64,
     counts: DiskCounts,

@@ -43,7 +43,7 @@ pub(super) enum SaveRequest {
 
 /// The state of a save on one node, which numbers them from 1 on.
 #[derive(Serialize, Deserialize)]
-pub(super) enum SaveState {
+pub(crate) enum SaveState {
     Running(u64),
     Scheduled(u64),
     Done,

@@ -4,35 +4,38 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
-use scatterhoard_cluster::Target;
-use scatterhoard_ring::{Feature, Member};
-use scatterhoard_wire::{Versioned, decode, encode};
+use scatterhoard_ring::Feature;
+use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{INTERVAL, Sentinel, instance_of};
-use crate::peer::kind::RequestKind;
+use crate::peer::request::{Request as _, member_target, requests};
 use crate::server::context::ServerContext;
 use crate::shared::Shared;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The advertised Sentinel port of a node. The request is empty.
+requests! { Sentinel on Control: SentinelRequest as Empty => SentinelResponse as Bincode; }
+
+#[derive(Default)]
+pub(crate) struct SentinelRequest;
+
+/// The advertised Sentinel port of a node.
 #[derive(Serialize, Deserialize)]
-struct SentinelResponse(Option<SocketAddr>);
+pub(crate) struct SentinelResponse(Option<SocketAddr>);
 
 impl Versioned for SentinelResponse {}
 
-pub(crate) fn handle_request(shared: &Shared) -> Vec<u8> {
+pub(crate) fn handle_request(shared: &Shared, _: SentinelRequest) -> SentinelResponse {
     let advertised = |mut addr: SocketAddr| {
         if addr.ip().is_unspecified() || addr.ip() == shared.bound.any_key.ip() {
             addr.set_ip(shared.endpoints.any_key.ip());
         }
         addr
     };
-    encode(&SentinelResponse(shared.config.sentinel.map(advertised)))
+    SentinelResponse(shared.config.sentinel.map(advertised))
 }
 
 /// Keeps [`Sentinel::others`] up to date. Never returns.
@@ -49,7 +52,9 @@ pub(super) async fn run(core: &ServerContext, sentinel: &Sentinel) {
                 && !answered.contains(&node)
                 && !shared.peers.is_unresponsive(node)
             {
-                calls.push(ask(core, member));
+                let deadline = Instant::now() + TIMEOUT;
+                let call = SentinelRequest.call(&shared.peers, member_target(member), deadline);
+                calls.push(async move { Some((member, call.await.ok()?)) });
             }
         }
         for (member, SentinelResponse(addr)) in join_all(calls).await.into_iter().flatten() {
@@ -67,17 +72,10 @@ pub(super) async fn run(core: &ServerContext, sentinel: &Sentinel) {
     }
 }
 
-async fn ask<'a>(
-    core: &ServerContext,
-    member: &'a Member,
-) -> Option<(&'a Member, SentinelResponse)> {
-    let to = Target { node: member.node, addr: member.endpoints.peer };
-    let call = core.control.call(to, RequestKind::Sentinel, Bytes::new(), Instant::now() + TIMEOUT);
-    Some((member, decode(&call.await.ok()?).ok()?))
-}
-
 #[cfg(test)]
 mod tests {
+    use scatterhoard_wire::encode;
+
     use super::*;
 
     #[test]
