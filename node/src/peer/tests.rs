@@ -1,10 +1,14 @@
 //! Typed requests, from the body that a handler gets to the result of the call.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use scatterhoard_cluster::{Responder, RpcError};
+use scatterhoard_ring::NodeId;
 use scatterhoard_wire::layout;
 
 use super::incoming::{Incoming, Reply};
+use super::paged::{PagedResponses, PagingLimits};
 use super::request::{CallError, CallResult, Request, decode, requests};
 
 layout! {
@@ -50,4 +54,31 @@ fn only_a_request_that_was_refused_or_never_sent_counts_as_not_executed() {
     assert!(matches!(decode::<Double>(Ok(Bytes::new())), Err(CallError::Malformed(_))));
     let mut dropped = deliver(&[1, 21], |it| it.handle(|_, _: Reply<Double>| ()));
     assert_eq!(dropped(), Some(Err(CallError::Unanswered(RpcError::NoReply))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_paged_response_gets_one_poll_at_a_time_until_it_is_closed() {
+    let limits = PagingLimits { count_max: 2, idle_time_max: Duration::from_secs(10) };
+    let (responses, key) = (PagedResponses::<Double>::default(), |nonce| (NodeId::new(1), nonce));
+    let poll = |nonce| {
+        deliver(&[1, 21], |it| {
+            it.handle(|poll, reply| {
+                responses.pass(key(nonce), poll, reply).unwrap_or_else(|it| it.refuse("no"));
+            });
+        })()
+    };
+    let refused = Some(Err(CallError::NotExecuted(RpcError::Refused("no".to_owned()))));
+    assert_eq!(poll(1), refused);
+    let mut polls = responses.open(key(1), limits).unwrap();
+    assert!(responses.open(key(1), limits).is_none(), "it is already open");
+    let _second = responses.open(key(2), limits).unwrap();
+    assert!(responses.open(key(3), limits).is_none(), "there are too many");
+
+    assert_eq!(poll(1), None);
+    assert_eq!(poll(1), refused);
+    assert_eq!(polls.next().await.map(|(poll, _)| poll.number), Some(21));
+    assert!(polls.next().await.is_none(), "the receiver has gone");
+    drop(polls);
+    assert_eq!(poll(1), refused);
+    assert!(responses.open(key(3), limits).is_some());
 }

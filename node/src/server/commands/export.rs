@@ -24,12 +24,13 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
 
 pub(super) use self::command::ExportState;
-use self::message::{PageEnd, PageRequest};
+use self::message::{PageEnd, PageRequest, PieceRequest};
+use self::pages::PageReader;
 pub(crate) use self::pages::handle_request;
-use self::pages::{PageReader, ServedPages};
 use crate::clock::WallClock as _;
 use crate::control::metadata;
 use crate::origin::Origin;
+use crate::peer::paged::PagedResponses;
 use crate::server::context::ServerContext;
 use crate::server::dispatch::leader::LeaderSearch;
 
@@ -49,12 +50,15 @@ pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The exports of a node's clients, and the pages that it serves for those of other nodes.
 pub(crate) struct Exports {
     turns: Arc<Semaphore>,
-    pages: ServedPages,
+    pages: PagedResponses<PieceRequest>,
 }
 
 impl Default for Exports {
     fn default() -> Self {
-        Self { turns: Arc::new(Semaphore::new(EXPORTS_COUNT_MAX)), pages: ServedPages::default() }
+        Self {
+            turns: Arc::new(Semaphore::new(EXPORTS_COUNT_MAX)),
+            pages: PagedResponses::default(),
+        }
     }
 }
 

@@ -3,21 +3,20 @@
 //! The leader responds with [`CONTINUED`] instead, and the sender polls for the actual response, piece by piece. It waits
 //! as long as the leader answers, so a long command runs only once.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::Future;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use scatterhoard_cluster::Responder;
 use scatterhoard_ring::NodeId;
 use scatterhoard_wire::field::{Rest, Trailing};
 use scatterhoard_wire::layout;
-use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::peer::forward::{CONTINUED, VERSION, target_of};
 use crate::peer::incoming::Reply;
+use crate::peer::paged::{PagedResponses, PagingLimits};
 use crate::peer::request::{Request as _, requests};
 use crate::server::buffer::{BudgetShare, SHARED_BYTES_MAX};
 use crate::server::context::ServerContext;
@@ -29,8 +28,9 @@ const PIECE_BYTES: usize = 2 << 20;
 /// The leader answers a poll after this time at the latest.
 const POLL_TIME_MAX: Duration = Duration::from_millis(500);
 
-/// Without a poll for this long, the leader drops the request.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(10);
+/// The commands of a continued request are already running, so it is never refused for the number of others.
+const LIMITS: PagingLimits =
+    PagingLimits { count_max: usize::MAX, idle_time_max: Duration::from_secs(10) };
 
 requests! { ContinueForward on Bulk: ContinueRequest as Layout => ContinueResponse as Layout; }
 
@@ -53,32 +53,14 @@ layout! {
     }
 }
 
-/// The polls for the continued requests of other nodes, by their sender and nonce.
+/// The continued requests of other nodes.
 #[derive(Default)]
-pub(crate) struct ContinuedRequests(
-    Mutex<BTreeMap<(NodeId, u64), mpsc::Sender<Reply<ContinueRequest>>>>,
-);
+pub(crate) struct ContinuedRequests(PagedResponses<ContinueRequest>);
 
 impl ContinuedRequests {
     /// Handles a poll. One for an unknown request gets no answer.
-    pub(crate) fn poll(
-        &self,
-        sender: NodeId,
-        poll: ContinueRequest,
-        reply: Reply<ContinueRequest>,
-    ) {
-        if let Some(polls) = self.0.lock().get(&(sender, poll.nonce)) {
-            let _unanswered = polls.try_send(reply);
-        }
-    }
-}
-
-/// Removes a request when it is dropped.
-struct Registration<'c>(&'c ContinuedRequests, (NodeId, u64));
-
-impl Drop for Registration<'_> {
-    fn drop(&mut self) {
-        self.0.0.lock().remove(&self.1);
+    pub(crate) fn poll(&self, from: NodeId, poll: ContinueRequest, reply: Reply<ContinueRequest>) {
+        let _unanswered = self.0.pass((from, poll.nonce), poll, reply);
     }
 }
 
@@ -88,18 +70,16 @@ pub(crate) async fn serve(
     (key, responder): ((NodeId, u64), Responder),
     response: impl Future<Output = Vec<Bytes>>,
 ) {
-    let (sender, mut polls) = mpsc::channel(1);
-    core.continued.0.lock().insert(key, sender);
-    let _registration = Registration(&core.continued, key);
+    let Some(mut polls) = core.continued.0.open(key, LIMITS) else { return };
     responder.send(Bytes::from_static(CONTINUED));
 
     let mut waiting = None;
     let answer_empty = async {
-        while let Ok(Some(poll)) = timeout(IDLE_TIME_MAX, polls.recv()).await {
+        while let Some(poll) = polls.next().await {
             waiting = Some(poll);
             tokio::time::sleep(POLL_TIME_MAX).await;
-            if let Some(poll) = waiting.take() {
-                poll.send(&ContinueResponse { piece: None });
+            if let Some((_, reply)) = waiting.take() {
+                reply.send(&ContinueResponse { piece: None });
             }
         }
     };
@@ -115,11 +95,11 @@ pub(crate) async fn serve(
     }
     loop {
         if waiting.is_none() {
-            waiting = timeout(IDLE_TIME_MAX, polls.recv()).await.ok().flatten();
+            waiting = polls.next().await;
         }
-        let Some(poll) = waiting.take() else { return };
+        let Some((_, reply)) = waiting.take() else { return };
         let piece = Piece { response_bytes: length as u64, parts: next_parts(&mut parts) };
-        poll.send(&ContinueResponse { piece: Some(piece) });
+        reply.send(&ContinueResponse { piece: Some(piece) });
         if parts.is_empty() {
             return;
         }

@@ -1,11 +1,9 @@
 //! Pages of an export. The leader copies a page under its lease, and another thread encodes it as its pieces are read.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use scatterhoard_cluster::Target;
 use scatterhoard_ring::{Database, Feature, NodeId};
 use scatterhoard_store::Cursor;
@@ -17,12 +15,14 @@ use super::message::{PageEnd, PageRequest, Piece, PieceRequest};
 use super::{ExportError, KEEP_ALIVE_INTERVAL, READER_TIMEOUT};
 use crate::partition::long_work::off_loop;
 use crate::peer::incoming::Reply;
+use crate::peer::paged::{PagingLimits, Polls};
 use crate::peer::request::Request as _;
 use crate::server::context::{Route, ServerContext};
 use crate::server::dispatch::leader::Destination;
 
-/// Each holds a thread, until its reader times out if that has gone. Further requests are retried.
-const SERVED_PAGES_COUNT_MAX: usize = 32;
+/// Each served page holds a thread, until its reader times out if that has gone. Further requests are retried.
+const LIMITS: PagingLimits =
+    PagingLimits { count_max: 32, idle_time_max: READER_TIMEOUT.saturating_add(PIECE_TIMEOUT) };
 
 /// Time for a majority to confirm a leader that has no lease.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
@@ -32,13 +32,6 @@ const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A key may be as long as a value.
 const SHOWN_KEY_BYTES_MAX: usize = 128;
-
-/// The number of a requested piece, and its receiver.
-type Poll = (u64, Reply<PieceRequest>);
-
-/// The pages that other nodes are reading, by their sender and nonce.
-#[derive(Default)]
-pub(super) struct ServedPages(Mutex<BTreeMap<(NodeId, u64), mpsc::Sender<Poll>>>);
 
 /// One attempt to read a page.
 pub(super) enum PageReader {
@@ -127,29 +120,26 @@ fn encode(
 pub(crate) fn handle_request(
     core: &Arc<ServerContext>,
     from: NodeId,
-    PieceRequest { nonce, number, page }: PieceRequest,
+    request: PieceRequest,
     reply: Reply<PieceRequest>,
 ) {
-    let (key, mut pages) = ((from, nonce), core.exports.pages.0.lock());
-    if number == 0 && pages.len() < SERVED_PAGES_COUNT_MAX && !pages.contains_key(&key) {
-        let ((sender, polls), core) = (mpsc::channel(1), Arc::clone(core));
-        pages.insert(key, sender);
+    let (key, pages) = ((from, request.nonce), &core.exports.pages);
+    if request.number == 0
+        && let Some(polls) = pages.open(key, LIMITS)
+    {
+        let core = Arc::clone(core);
         core.shared.tasks.clone().spawn(async move {
-            core.shared.shutdown.run_until_cancelled(serve(&core, page, polls)).await;
-            core.exports.pages.0.lock().remove(&key);
+            core.shared.shutdown.run_until_cancelled(serve(&core, request.page, polls)).await;
         });
     }
-    match pages.get(&key).and_then(|polls| polls.try_reserve().ok()) {
-        Some(room) => room.send((number, reply)),
-        None => reply.refuse("unknown page, or too many pages"),
-    }
+    pages
+        .pass(key, request, reply)
+        .unwrap_or_else(|it| it.refuse("unknown page, or too many pages"));
 }
 
-async fn serve(core: &ServerContext, page: PageRequest, mut polls: mpsc::Receiver<Poll>) {
+async fn serve(core: &ServerContext, page: PageRequest, mut polls: Polls<PieceRequest>) {
     let (mut reader, mut expected) = (PageReader::open_local(core, page).await, 0);
-    while let Ok(Some((number, reply))) =
-        timeout(READER_TIMEOUT + PIECE_TIMEOUT, polls.recv()).await
-    {
+    while let Some((PieceRequest { number, .. }, reply)) = polls.next().await {
         let piece = match &mut reader {
             Some(reader) if number == expected => reader.next(core).await,
             Some(_) | None => None,
