@@ -17,7 +17,7 @@ use scatterhoard_ring::{Build, ClusterVersion, Endpoints, Feature, NodeId};
 use scatterhoard_store::UnixMillis;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::clock::{SyncedClock, WallClock as _};
 use crate::config::{Config, RuntimeConfig};
@@ -99,6 +99,23 @@ impl Shared {
     /// Adds an entry to `ACL LOG`.
     pub(crate) fn log_denied(&self, denied: &Denied<'_>) {
         self.users.log.add(denied, self.wall.now(), self.settings.acl_log_count_max() as usize);
+    }
+
+    /// Runs a task until the guard is dropped or the node stops.
+    pub(crate) fn spawn_guarded(
+        &self,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) -> DropGuard {
+        let stop = self.shutdown.child_token();
+        let guard = stop.clone().drop_guard();
+        self.tasks.spawn(async move {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => {}
+                () = task => {}
+            }
+        });
+        guard
     }
 
     /// Sleeps for at most `interval`, and wakes up together with other periodic tasks.

@@ -16,6 +16,7 @@ use tokio_util::sync::DropGuard;
 use super::link::Request;
 use super::{CONFIRM_TIMEOUT, PubSub};
 use crate::peer::kind::RequestKind;
+use crate::peer::request::member_target;
 
 /// Time for which a request is retried. Then all messages for the peer are dropped. Long enough to detect a
 /// broken connection and to open a new one.
@@ -60,17 +61,8 @@ fn update_links(pubsub: &Arc<PubSub>, map: &ClusterMap, senders: &mut BTreeMap<N
     for (&node, member) in map.members.iter().filter(|&(&node, _)| node != shared.node) {
         senders.entry(node).or_insert_with(|| {
             let woken = Arc::clone(&broker.add_link(node).sender);
-            let to = Target { node, addr: member.endpoints.peer };
-            let (pubsub, stop) = (Arc::clone(pubsub), shared.shutdown.child_token());
-            let guard = stop.clone().drop_guard();
-            shared.tasks.spawn(async move {
-                tokio::select! {
-                    biased;
-                    () = stop.cancelled() => {}
-                    () = run_sender(&pubsub, to, &woken) => {}
-                }
-            });
-            guard
+            let (pubsub, to) = (Arc::clone(pubsub), member_target(member));
+            shared.spawn_guarded(async move { run_sender(&pubsub, to, &woken).await })
         });
     }
 }

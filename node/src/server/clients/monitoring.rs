@@ -64,21 +64,8 @@ layout! {
 pub(crate) async fn follow_members(core: &Arc<ServerContext>, client: u64) -> DropGuard {
     // Nothing is sent: the channel closes when each reader has dropped its sender.
     let (opening, mut all_open) = mpsc::channel(1);
-    let guard = spawn(core, keep_readers(Arc::clone(core), client, Some(opening)));
+    let guard = core.shared.spawn_guarded(keep_readers(Arc::clone(core), client, Some(opening)));
     let _late = timeout(ANSWER_TIMEOUT, all_open.recv()).await;
-    guard
-}
-
-fn spawn(core: &ServerContext, task: impl Future<Output = ()> + Send + 'static) -> DropGuard {
-    let stop = core.shared.shutdown.child_token();
-    let guard = stop.clone().drop_guard();
-    core.shared.tasks.spawn(async move {
-        tokio::select! {
-            biased;
-            () = stop.cancelled() => {}
-            () = task => {}
-        }
-    });
     guard
 }
 
@@ -95,7 +82,7 @@ async fn keep_readers(
                 let (from, id) = (member_target(&member), core.shared.rng.next_u64());
                 let is_awaited = !core.shared.peers.is_unresponsive(from.node);
                 let reader = FeedReader { core: Arc::clone(&core), from, id, client };
-                spawn(&core, reader.run(opening.clone().filter(|_| is_awaited)))
+                core.shared.spawn_guarded(reader.run(opening.clone().filter(|_| is_awaited)))
             });
             readers.insert(member.node, guard);
         }
