@@ -405,16 +405,16 @@ impl Partition {
         self.group.read_index(deadline).await
     }
 
-    /// Executes a read of the locked store. Its keys are in `slot`, unless the database is unsharded. `None`: it is too
+    /// Executes a read of the locked store. Its keys are in `slot`, if given, unless the database is unsharded. `None`: it is too
     /// long for the event loop.
     #[inline]
     pub(crate) fn try_read<'s>(
         &self,
         store: &'s Store,
-        (slot, read): (Slot, &Read<'_>),
+        (slot, read): (Option<Slot>, &Read<'_>),
         time: UnixMillis,
     ) -> Option<MeasuredReply<'s>> {
-        store.try_read(self.id.database().is_sharded().then_some(slot), read, time)
+        store.try_read(slot.filter(|_| self.id.database().is_sharded()), read, time)
     }
 
     pub(crate) fn long_writes(&self) -> &Arc<LongWrites> {

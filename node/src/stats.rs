@@ -22,7 +22,7 @@ use commands::CommandStats;
 pub(crate) use commands::{BUCKETS_COUNT, CommandCount, bucket_usec_max, percentile_usec_max};
 use keyspace::KeyspaceStats;
 pub(crate) use latency::LatencyEvents;
-pub(crate) use slots::SlotCounters;
+pub(crate) use slots::{SlotCounters, distinct_slots};
 pub(crate) use slow_log::{SlowCommand, SlowLog};
 
 /// Number of samples for a rate.

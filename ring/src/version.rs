@@ -77,6 +77,8 @@ pub enum Feature {
     Retiring,
     /// A recovery sets back the time of a partition, and its fencing tokens stay ahead.
     TimeReset,
+    /// Forwarded commands with keys in several slots of one partition.
+    WholeRuns,
 }
 
 impl Feature {
@@ -97,7 +99,7 @@ impl Feature {
             | Self::Persistence
             | Self::OneServer
             | Self::KeyMoves => ClusterVersion(2),
-            Self::Retiring | Self::TimeReset => ClusterVersion(3),
+            Self::Retiring | Self::TimeReset | Self::WholeRuns => ClusterVersion(3),
         }
     }
 
@@ -119,6 +121,7 @@ impl Feature {
             Self::OneServer => "a command for the clients or keys of all nodes",
             Self::KeyMoves => "MOVE",
             Self::Retiring => "a recovery with live replicas",
+            Self::WholeRuns => "a forwarded command for a whole partition",
             Self::TimeReset => "a step back of the time",
         }
     }

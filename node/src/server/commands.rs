@@ -12,6 +12,7 @@ pub(crate) mod blocking;
 mod client;
 mod cluster;
 mod config;
+pub(crate) mod copy;
 pub(crate) mod export;
 pub(crate) mod functions;
 mod handshake;

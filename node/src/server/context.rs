@@ -147,6 +147,12 @@ impl ServerContext {
         }
     }
 
+    /// Returns true if a local leader may execute commands.
+    #[inline]
+    pub(crate) fn serves(&self, partition: &Partition, now: Instant) -> bool {
+        !partition.has_lost_quorum(now)
+    }
+
     /// The route for a command from this port. If this node forwards it, an unresponsive leader does not count.
     pub(crate) fn route_for(&self, origin: Origin, slot: DatabaseSlot) -> Route {
         match self.route(slot) {

@@ -9,5 +9,8 @@ pub(crate) mod long_replies;
 pub(crate) mod long_runs;
 pub(crate) mod order;
 pub(crate) mod reply_size;
+pub(crate) mod result;
+pub(crate) mod round;
+pub(crate) mod run;
 pub(crate) mod script_cache;
 pub(crate) mod script_user;

@@ -94,6 +94,17 @@ impl SlotCounters {
     }
 }
 
+/// The slots of some keys, each once.
+pub(crate) fn distinct_slots<'k>(
+    keys: impl Iterator<Item = &'k [u8]>,
+) -> impl Iterator<Item = Slot> {
+    let mut seen = [0_u64; SLOTS_COUNT / 64];
+    keys.map(Slot::for_key).filter(move |slot| {
+        let (word, bit) = (&mut seen[usize::from(slot.number() / 64)], 1 << (slot.number() % 64));
+        std::mem::replace(word, *word | bit) & bit == 0
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -30,12 +30,13 @@ use tokio::time::Instant;
 pub(crate) use self::ticket::handle_message;
 use self::ticket::{Leader, Ticket};
 use crate::origin::Origin;
-use crate::outcome::{ErrorKind, Outcome, ReplyKind};
+use crate::outcome::{ErrorKind, ReplyKind};
 use crate::partition::wait_queue::{RENEWAL_INTERVAL, Stage, Turn};
 use crate::server::clients::{Client, Signal};
 use crate::server::context::{Route, ServerContext};
+use crate::server::dispatch;
 use crate::server::dispatch::plan::{Plan, plan};
-use crate::server::dispatch::retry::RetryingExecutor;
+use crate::server::execute::job_request::Request;
 use crate::server::request::RequestContext;
 use crate::users::Context;
 
@@ -52,10 +53,10 @@ const BLOCKED_AFTER: Duration = Duration::from_millis(50);
 const TIMEOUT_MS_MAX: u64 = 1 << 40;
 
 /// The outcome of an attempt that has found no element.
-const NOTHING: Outcome = Outcome::Done(ReplyKind::Null);
+const NOTHING: ReplyKind = ReplyKind::Null;
 
 /// The outcome of an attempt that has found no leader.
-const UNAVAILABLE: Outcome = Outcome::Done(ReplyKind::Error(ErrorKind::Unavailable));
+const UNAVAILABLE: ReplyKind = ReplyKind::Error(ErrorKind::Unavailable);
 
 /// The keys for which a command waits. Empty if it never does.
 fn awaited_keys(command: &Command<'_>) -> Vec<(Arc<[u8]>, Awaited)> {
@@ -249,20 +250,20 @@ impl Blocking<'_> {
     }
 
     /// Executes the command without blocking.
-    async fn attempt(&self) -> (Outcome, Vec<u8>) {
+    async fn attempt(&self) -> (ReplyKind, Vec<u8>) {
         self.execute(self.args).await
     }
 
     /// Executes the command with these arguments, which differ at most in the timeout.
-    async fn execute(&self, args: Args<'_>) -> (Outcome, Vec<u8>) {
+    async fn execute(&self, args: Args<'_>) -> (ReplyKind, Vec<u8>) {
         self.core.clients.wait_until_unpaused(&self.command).await;
-        let executor = RetryingExecutor::new(&self.core, self.context.clone());
         let mut reply = Vec::new();
         if let Err(error) = self.client.authorize_again(&self.core, args, Context::TopLevel) {
             encode_error(&mut Encoder::new(&mut reply, self.context.protocol), &error);
-            return (Outcome::Done(ReplyKind::Error(ErrorKind::Other)), reply);
+            return (ReplyKind::Error(ErrorKind::Other), reply);
         }
-        (executor.serve_command(args, self.command.clone(), &mut reply).await, reply)
+        let request = Request::Command(args, &self.command);
+        (dispatch::serve_one(&self.core, self.context.clone(), request, &mut reply).await, reply)
     }
 
     fn end_reply(&self, mode: UnblockMode) -> Vec<u8> {

@@ -33,9 +33,10 @@ use crate::partition::Partition;
 use crate::partition::key_move::{Locking, Offer};
 use crate::peer::request::{CallError, Request as _};
 use crate::server::context::{Route, ServerContext};
-use crate::server::dispatch::leader::{Destination, LeaderSearch};
+use crate::server::dispatch::leader::{Destination, LEADER_TIMEOUT, LeaderSearch};
 use crate::server::errors::ErrorReply;
 use crate::server::execute::order::Order;
+use crate::server::request::RequestContext;
 
 /// Limit for a client's move while the leaders stay the same.
 const MOVE_TIME_MAX: Duration = Duration::from_secs(60);
@@ -55,10 +56,18 @@ const IMAGE_EXTRA_BYTES: usize = 8 << 20;
 /// Moves a key for a client of this node, and returns the encoded reply.
 pub(crate) async fn serve(
     core: &Arc<ServerContext>,
+    context: &RequestContext,
     key: &[u8],
-    from: Database,
-    to: Database,
+    selected: Database,
 ) -> Bytes {
+    // The first cluster map determines database 0.
+    let mut changes = core.partitions.routing.subscribe();
+    let has_map = changes.wait_for(|_| core.partitions.routing.load().cluster_map().is_some());
+    if timeout(LEADER_TIMEOUT + core.shared.config.contact_timeout, has_map).await.is_err() {
+        return Response::Retry.into_reply();
+    }
+    let [from, to] = [context.selected, selected]
+        .map(|it| core.partitions.routing.load().database(context.port, it));
     let request = |database, action| Request { database, key: Bytes::copy_from_slice(key), action };
     // A key must not be locked for a target that is known to be unavailable.
     let mut response = match core.shared.allows(Feature::KeyMoves) {

@@ -17,8 +17,8 @@ use crate::invalidation::tracking::{
 };
 use crate::origin::Origin;
 use crate::server::clients::ids;
-use crate::server::dispatch::retry::RetryingExecutor;
 use crate::server::errors::{ErrorReply, put_error_reply};
+use crate::server::request::RequestContext;
 
 /// Maximum number of broadcast prefixes of one client: each is compared with all others, and every write is
 /// checked against them. Redis has no limit.
@@ -96,13 +96,13 @@ impl ConnectionState {
         Requester { reader: tracks.then_some(tracker.id), writer, near: false, no_touch }
     }
 
-    /// The executor for the next lookup of `HOARD.WAIT`. Each may be the last, whose reply no invalidation may overtake.
-    pub(crate) fn lookup_executor(&self, requester: Requester) -> RetryingExecutor {
+    /// The context for the next lookup of `HOARD.WAIT`. Each may be the last, whose reply no invalidation may overtake.
+    pub(crate) fn lookup_context(&self, requester: Requester) -> RequestContext {
         if self.tracker.is_some() && self.origin == Origin::AnyKey {
             self.client.outbox.release_redirected();
             self.client.outbox.hold_redirected();
         }
-        RetryingExecutor::new(&self.core, self.context().with_requester(requester))
+        self.context().with_requester(requester)
     }
 
     /// A command was not executed. As in Redis, it still uses up `CLIENT CACHING`, unless it is `CLIENT` itself.

@@ -3,11 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use scatterhoard_ring::Slot;
+use scatterhoard_resp::Args;
+use scatterhoard_ring::{DatabaseSlot, Slot};
+use scatterhoard_store::Lookup;
 use tokio::time::Instant;
 
+use crate::peer::forward::reply_of;
 use crate::server::context::ServerContext;
-use crate::server::dispatch::retry::RetryingExecutor;
+use crate::server::dispatch;
+use crate::server::request::RequestContext;
 
 /// Maximum wait: the duration of the longest load lease.
 const TIMEOUT_MAX: Duration = Duration::from_mins(10);
@@ -18,6 +22,9 @@ const LOOKUP_INTERVAL: Duration = Duration::from_millis(250);
 /// The same interval if another node is the leader, which sends no notifications. Only the any-key port waits
 /// for such keys.
 const LOOKUP_INTERVAL_REMOTE: Duration = Duration::from_millis(20);
+
+/// A longer reply to a lookup contains a value, and is not decoded.
+const WAIT_REPLY_BYTES_MAX: usize = 64;
 
 /// A wait for the end of a load.
 pub(crate) struct Wait<'a> {
@@ -30,17 +37,22 @@ impl Wait<'_> {
     pub(crate) async fn serve(
         self,
         core: &Arc<ServerContext>,
-        executor: impl Fn() -> RetryingExecutor,
+        context: impl Fn() -> RequestContext,
         out: &mut Vec<u8>,
     ) {
         let deadline = Instant::now() + self.timeout.min(TIMEOUT_MAX);
-        let slot = Slot::for_key(self.key);
-        let location = executor().locate(slot);
         loop {
             // Registered before the lookup, so that no later change is missed.
             let changed = core.invalidation.tracking.wait_for(self.key);
             let start = out.len();
-            let left = executor().serve_wait(slot, self.key, out).await;
+            let context = context();
+            let database = context.database(&core.partitions.routing.load());
+            let location = DatabaseSlot { database, slot: Slot::for_key(self.key) };
+            dispatch::call(core, context, Args::from(&[b"HOARD.WAIT", self.key, b"0"]), out).await;
+            let reply =
+                (out.len() - start <= WAIT_REPLY_BYTES_MAX).then(|| reply_of(&out[start..]));
+            let left =
+                reply.flatten().as_ref().and_then(Lookup::wait_ms).map(Duration::from_millis);
             let now = Instant::now();
             let Some(left) = left.filter(|_| now < deadline) else { return };
             out.truncate(start);

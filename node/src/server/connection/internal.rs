@@ -11,10 +11,11 @@ use scatterhoard_ring::Database;
 use crate::admin::context::{CommandExecutor, CommandFailure, DatabaseChoice};
 use crate::clock::WallClock as _;
 use crate::origin::Origin;
-use crate::outcome::{ErrorKind, Outcome, ReplyKind};
+use crate::outcome::{ErrorKind, ReplyKind};
 use crate::server::commands::keyspace;
 use crate::server::context::ServerContext;
-use crate::server::dispatch::retry::RetryingExecutor;
+use crate::server::dispatch::{self, plan::plan};
+use crate::server::execute::job_request::Request;
 use crate::server::request::RequestContext;
 
 /// Executes the commands of the HTTP interface.
@@ -40,15 +41,20 @@ impl CommandExecutor for InternalExecutor {
                 DatabaseChoice::Selected(selected) => any_key.with_database(selected),
                 DatabaseChoice::Sharded => RequestContext { port: Origin::Cluster, ..any_key },
             };
-            let executor = RetryingExecutor::new(&self.0, context);
             let kind = match command {
                 Ok(Command::Keyspace(command)) => {
                     keyspace::serve_admin(&self.0, database, &command, protocol, &mut reply).await
                 }
-                Ok(command) => match executor.serve_command(args, command, &mut reply).await {
-                    Outcome::Done(kind) => kind,
-                    _ => return Err(failure("ERR this command needs a connection")),
-                },
+                Ok(command) if plan(&command, Database::ZERO).is_some() => {
+                    dispatch::serve_one(
+                        &self.0,
+                        context,
+                        Request::Command(args, &command),
+                        &mut reply,
+                    )
+                    .await
+                }
+                Ok(_) => return Err(failure("ERR this command needs a connection")),
                 Err(error) => return Err(failure(&error.to_string())),
             };
             match (Value::decode(&reply, ReplyLimits::DEFAULT), kind) {

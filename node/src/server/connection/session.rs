@@ -25,11 +25,12 @@ use tracing::warn;
 
 use crate::server::buffer::{self, BudgetShare, IDLE_BYTES_MAX};
 use crate::server::clients::Client;
-use crate::server::commands::wait;
 use crate::server::commands::{ConnectionState, NextAction};
+use crate::server::commands::{copy, wait};
 use crate::server::context::ServerContext;
-use crate::server::dispatch::batch::{Batch, BatchRequest, Queued};
-use crate::server::dispatch::retry::RetryingExecutor;
+use crate::server::dispatch::batch::{Batch, Queued};
+use crate::server::execute::job_request::Request;
+use crate::server::request::RequestContext;
 
 /// Bytes read at once. Pipelines of small commands fill it; larger values grow the buffer in steps.
 const READ_BYTES: usize = 16 * 1024;
@@ -53,7 +54,7 @@ pub(crate) async fn serve(
     let origin = client.origin;
     let control = ConnectionState::new(Arc::clone(&core), Arc::clone(&client), origin);
     let mut session = Session {
-        batch: Batch::new(&core, control.context()),
+        batch: Batch::for_session(&core, control.context()),
         control,
         out: Vec::new(),
         share: BudgetShare::new(&core.clients.buffers),
@@ -196,8 +197,7 @@ impl Session {
         // These pushes concern earlier reads. If they are sent first, the client need not drop the values
         // that it reads next.
         self.put_pushes();
-        self.batch.select(self.control.database());
-        self.batch.begin_at(self.control.protocol(), now);
+        self.begin_batch_at(now);
         loop {
             decoder.set_limits(self.control.limits());
             let request = match decoder.decode(&buffer[at..]) {
@@ -222,7 +222,7 @@ impl Session {
                 return (at, READ_BYTES, NextAction::Close);
             }
             if self.batch.is_full() || self.out.len() >= OUT_BYTES_MAX {
-                let long_since = self.batch.ends_with_long_command.then(Instant::now);
+                let long_since = self.batch.round.has_long_command.then(Instant::now);
                 self.finish_batch(buffer).await;
                 if let Some(began) = long_since {
                     self.control.record_single(began);
@@ -277,7 +277,7 @@ impl Session {
             self.queue(spec, args, range);
             return NextAction::Continue;
         }
-        let command = match spec.parse(args, self.batch.wall()) {
+        let command = match spec.parse(args, self.batch.round.wall) {
             Ok(command) => command,
             Err(error) => {
                 self.control.skip_caching(args);
@@ -297,17 +297,20 @@ impl Session {
         if let Some(timeout) = spec.block_timeout(args) {
             return Box::pin(self.serve_blocking((args, command), timeout, buffer)).await;
         }
-        self.batch.context.requester = self.control.requester(&command);
+        self.batch.round.context.requester = self.control.requester(&command);
         if let Command::Atomic(atomic) = &command {
             Box::pin(self.serve_atomic((args, atomic), range, buffer)).await;
             return NextAction::Continue;
         }
-        let request = BatchRequest::Command(args, &command);
-        if matches!(self.batch.add(request, range.clone()), Queued::Added)
-            || self.add_to_next_batch(request, range, buffer).await
-        {
+        let request = Request::Command(args, &command);
+        let queued = match self.batch.add(request, range.clone()) {
+            Queued::FinishFirst => Box::pin(self.add_to_next_batch(request, range, buffer)).await,
+            queued => queued,
+        };
+        if queued == Queued::Added {
             return NextAction::Continue;
         }
+        self.finish_batch(buffer).await;
         // Commands that must not run concurrently with others: they wait for all earlier commands, and later
         // commands wait for them.
         if waits::may_block(&command) && self.flush().await.is_err() {
@@ -323,29 +326,37 @@ impl Session {
         next
     }
 
-    /// Finishes the batch, and adds a command to the next one. Returns false if it has to be served alone.
+    /// Finishes batches until one takes a command, or it has to be served alone.
     async fn add_to_next_batch(
         &mut self,
-        request: BatchRequest<'_>,
+        request: Request<'_>,
         range: Range<usize>,
         buffer: &[u8],
-    ) -> bool {
-        if self.batch.is_empty() {
-            return false;
+    ) -> Queued {
+        loop {
+            self.finish_batch(buffer).await;
+            self.begin_batch();
+            match self.batch.add(request, range.clone()) {
+                Queued::FinishFirst => {}
+                queued => return queued,
+            }
         }
-        self.finish_batch(buffer).await;
-        self.begin_batch();
-        matches!(self.batch.add(request, range), Queued::Added)
     }
 
-    fn executor(&self) -> RetryingExecutor {
-        let context = self.control.context().with_requester(self.batch.context.requester);
-        RetryingExecutor::new(self.control.core(), context)
+    /// The context of the current command.
+    fn context(&self) -> RequestContext {
+        self.control.context().with_requester(self.batch.round.context.requester)
     }
 
     fn begin_batch(&mut self) {
-        self.batch.select(self.control.database());
-        self.batch.begin(self.control.protocol());
+        self.begin_batch_at(Instant::now());
+    }
+
+    fn begin_batch_at(&mut self, now: Instant) {
+        let context = &mut self.batch.round.context;
+        (context.origin, context.selected) = (self.control.origin(), self.control.database());
+        context.protocol = self.control.protocol();
+        self.batch.begin_at(now);
     }
 
     #[cold]
@@ -366,11 +377,11 @@ impl Session {
             // It has waited for the earlier commands.
             _ if self.put_denial(args) => NextAction::Continue,
             Command::Lease(LeaseCommand::Wait { key, timeout_ms }) => {
-                let requester = self.batch.context.requester;
+                let requester = self.batch.round.context.requester;
                 let waits = wait::Wait { key, timeout: Duration::from_millis(timeout_ms) };
-                let executor = || self.control.lookup_executor(requester);
+                let context = || self.control.lookup_context(requester);
                 self.control.client().set_blocked(true);
-                waits.serve(self.control.core(), executor, &mut self.out).await;
+                waits.serve(self.control.core(), context, &mut self.out).await;
                 self.control.count_error_reply(&self.out[before..]);
                 let reply = before..self.out.len();
                 if self.put_denial(args) {
@@ -379,19 +390,14 @@ impl Session {
                 self.control.client().set_blocked(false);
                 NextAction::Continue
             }
-            Command::Read(_)
-            | Command::Write(_)
-            | Command::Lease(_)
-            | Command::Atomic(_)
-            | Command::Database(_) => {
-                let executor = self.executor();
-                if let Command::Database(command) = command {
-                    Box::pin(executor.serve_database(args, command, &mut self.out)).await;
-                } else {
-                    Box::pin(executor.serve_command(args, command, &mut self.out)).await;
-                }
+            Command::Database(command) => {
+                let (core, context) = (self.control.core(), self.context());
+                Box::pin(copy::serve(core, context, (args, command), &mut self.out)).await;
                 self.control.count_error_reply(&self.out[before..]);
                 NextAction::Continue
+            }
+            Command::Read(_) | Command::Write(_) | Command::Lease(_) | Command::Atomic(_) => {
+                unreachable!("batches and leaders take all commands with keys")
             }
             // Only a queued `UNWATCH`, which has nothing left to do.
             Command::Transaction(_) => {
@@ -420,7 +426,7 @@ impl Session {
         let spec = allowed.inspect_err(|_| self.control.count_rejected(args))?;
         self.control.count_call(spec, range);
         self.control.feed_monitors(spec, args);
-        self.batch.set_spec(spec);
+        self.batch.spec = Some(spec);
         Ok(spec)
     }
 
@@ -444,9 +450,19 @@ impl Session {
                 // Takes effect as soon as the batch waits.
                 client.killed.cancel();
             }
-            let before = self.out.len();
-            self.batch.finish(buffer, &mut self.out, |_, _| {}).await;
-            self.drop_suppressed(before);
+            loop {
+                let before = self.out.len();
+                let is_finished = self.batch.finish(buffer, &mut self.out).await;
+                self.drop_suppressed(before);
+                if is_finished {
+                    return;
+                }
+                // Without pushes: they must follow the replies that the batch still has.
+                if Box::pin(self.write_out()).await.is_err() {
+                    // The client is killed, which ends this session.
+                    return std::future::pending().await;
+                }
+            }
         }
     }
 

@@ -10,20 +10,20 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use scatterhoard_cluster::Responder;
 use scatterhoard_command::Command;
-use scatterhoard_resp::{Decoded, Decoder, Limits, Protocol};
+use scatterhoard_resp::{Decoded, Decoder, Limits};
 use scatterhoard_ring::{Feature, NodeId};
 use scatterhoard_wire::field::Field;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
-use super::batch::{Batch, BatchRequest, Queued};
+use super::batch::{Batch, Queued};
 use crate::invalidation::tracking::relay;
 use crate::origin::Origin;
 use crate::outcome::Outcome;
 use crate::peer::forward::message::{CancelRequest, ForwardRequest, ForwardResponse, OutcomeForm};
 use crate::peer::forward::{REPLIES_BYTES_MAX, Senders, deadline_after};
 use crate::server::context::ServerContext;
-use crate::server::execute::job_request::JobRequest;
+use crate::server::execute::job_request::{JobRequest, Request};
 use crate::server::forward::continued;
 use crate::server::forward::options::{self, ReceivedOptions};
 use crate::server::request::{Effect, Forwarder, RequestContext};
@@ -62,7 +62,7 @@ pub(crate) fn start(
         let context =
             RequestContext { peer, ..RequestContext::new(Origin::Peer, database, protocol) };
         let batch = Batch::new(&core, context);
-        let execution = execute(&core, (sender, batch), (protocol, deadline), &body);
+        let execution = execute(&core, (sender, batch), deadline, &body);
         // Between the deadline of the commands and that of the sender.
         let respond_by = deadline + Duration::from_millis((remaining_ms / 16).into());
         tokio::select! {
@@ -107,14 +107,14 @@ async fn respond(
 async fn execute(
     core: &ServerContext,
     (sender, mut batch): (NodeId, Batch),
-    (protocol, deadline): (Protocol, Instant),
+    deadline: Instant,
     body: &[u8],
 ) -> Vec<Bytes> {
     let mut decoder = decoder(core);
     let mut replies = ForwardedReplies::new(core);
     let mut options = ReceivedOptions { sender, user: None };
     let (mut at, mut prefetched, mut has_writes) = (0, 0, false);
-    batch.begin(protocol);
+    batch.begin();
     while let Ok(Decoded::Request(request)) = decoder.decode(&body[at..]) {
         let range = at..at + request.bytes_consumed();
         if at >= prefetched && range.end < body.len() {
@@ -122,9 +122,9 @@ async fn execute(
         }
         at = range.end;
         let args = request.args();
-        let parsed = scatterhoard_command::parse(args, batch.wall());
+        let parsed = scatterhoard_command::parse(args, batch.round.wall);
         let Some(command) = parsed.ok().filter(|it| !options::is_marker(it)) else {
-            match Box::pin(options.apply(core, &mut batch.context, args)).await {
+            match Box::pin(options.apply(core, &mut batch.round.context, args)).await {
                 Some(()) => continue,
                 None => break,
             }
@@ -142,26 +142,26 @@ async fn execute(
             }
             _ => None,
         };
-        let request =
-            atomic.as_ref().map_or(BatchRequest::Command(args, &command), BatchRequest::Atomic);
-        if let Queued::FinishFirst = batch.add(request, range.clone()) {
-            replies.finish(&mut batch, body, protocol).await;
+        let request = atomic.as_ref().map_or(Request::Command(args, &command), Request::Atomic);
+        let mut queued = batch.add(request, range.clone());
+        while queued == Queued::FinishFirst {
+            replies.finish(&mut batch).await;
             if replies.must_stop(deadline) {
                 break;
             }
-            // An empty batch accepts every command that this node can execute.
-            if let Queued::FinishFirst = batch.add(request, range) {
-                break;
-            }
+            queued = batch.add(request, range.clone());
+        }
+        if queued != Queued::Added {
+            break;
         }
         if batch.is_full() {
-            replies.finish(&mut batch, body, protocol).await;
+            replies.finish(&mut batch).await;
             if replies.must_stop(deadline) {
                 break;
             }
         }
     }
-    replies.finish(&mut batch, body, protocol).await;
+    replies.finish(&mut batch).await;
     if has_writes && let Some(wait) = relay::wait_for_delivery(&core.invalidation, sender, deadline)
     {
         wait.await;
@@ -202,10 +202,10 @@ impl ForwardedReplies {
             || !self.has_failed && Instant::now() >= deadline
     }
 
-    async fn finish(&mut self, batch: &mut Batch, buffer: &[u8], protocol: Protocol) {
+    async fn finish(&mut self, batch: &mut Batch) {
         let (mut replies, mut outcomes) = (Vec::new(), Vec::new());
         batch
-            .finish(buffer, &mut replies, |outcome, length| outcomes.push((outcome, length)))
+            .finish_for_peer(&mut replies, |outcome, length| outcomes.push((outcome, length)))
             .await;
         let mut replies = Bytes::from(replies);
         self.response.reserve(outcomes.len(), replies.len());
@@ -214,6 +214,6 @@ impl ForwardedReplies {
             self.has_failed |= !matches!(outcome, Outcome::Done(_) | Outcome::Redirect(_));
             self.response.push(outcome, &mut replies, length);
         }
-        batch.begin(protocol);
+        batch.begin();
     }
 }

@@ -1,11 +1,13 @@
 //! Decides how a command with keys is executed in a database.
 
 use scatterhoard_command::{
-    Command, CrossSlot, LeaseCommand, slot_of_keys, slot_of_read, slot_of_write,
+    Command, CrossSlot, LeaseCommand, keys_of_read, keys_of_write, slot_of_keys, slot_of_read,
+    slot_of_write,
 };
 use scatterhoard_ring::{Database, Slot};
 
-use crate::server::execute::job_request::JobRequest;
+use crate::partition::routing_table::RoutingTable;
+use crate::server::execute::job_request::{JobRequest, Request};
 
 /// The execution of a command. In an unsharded database, any slot stands for the only partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +22,34 @@ pub(crate) enum Plan {
     CrossSlot,
 }
 
-/// `None`: the command is not executed by one partition, or it is a script or a transaction: see [`plan_atomic`].
+impl Plan {
+    /// A slot of the first partition that gets the request.
+    pub(crate) fn slot(self, routes: &RoutingTable, request: Request<'_>) -> Slot {
+        let slot = match (self, request) {
+            (Self::Direct(slot) | Self::Evaluated(slot), _) => Some(slot),
+            (Self::EvaluatedAnywhere, _) => routes.led_shards().first().map(|it| it.slots.first()),
+            (Self::CrossSlot, Request::Command(_, Command::Read(read))) => {
+                keys_of_read(read).next().map(Slot::for_key)
+            }
+            (Self::CrossSlot, Request::Command(_, Command::Write(write))) => {
+                keys_of_write(write).next().map(Slot::for_key)
+            }
+            (Self::CrossSlot, _) => None,
+        };
+        slot.unwrap_or(Slot::FIRST)
+    }
+}
+
+/// `None`: the request is not executed by one partition.
+#[inline]
+pub(crate) fn plan_request(request: Request<'_>, database: Database) -> Option<Plan> {
+    match request {
+        Request::Command(_, command) => plan(command, database),
+        Request::Atomic(atomic) => Some(plan_atomic(atomic, database)),
+    }
+}
+
+/// `None`: the command is not executed by one partition, or it is a script or a transaction.
 pub(crate) fn plan(command: &Command<'_>, database: Database) -> Option<Plan> {
     let is_sharded = database.is_sharded();
     Some(match command {
@@ -50,7 +79,7 @@ pub(crate) fn plan(command: &Command<'_>, database: Database) -> Option<Plan> {
 }
 
 /// The plan of a script or a transaction.
-pub(crate) fn plan_atomic(request: &JobRequest, database: Database) -> Plan {
+fn plan_atomic(request: &JobRequest, database: Database) -> Plan {
     match &request.routing {
         _ if !database.is_sharded() => Plan::Evaluated(Slot::FIRST),
         Some(routing) => Plan::Evaluated(routing.slot),

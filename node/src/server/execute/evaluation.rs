@@ -24,19 +24,22 @@ use tokio::time::Instant;
 pub(crate) use self::commands::{check_keyspace_command, put_page, put_time};
 use super::job_request::{Body, JobRequest};
 use super::local_read::Room;
-use super::reply_size::evaluated_bytes_max;
+use super::reply_size::reply_bytes_max;
+use super::result::CommandResult;
+use super::round::Round;
 use super::script_user::ScriptUser;
 use crate::invalidation::tracking::TrackingId;
 use crate::origin::Origin;
-use crate::outcome::{ErrorKind, ReplyKind};
+use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::partition::draft::{Draft, DraftSize};
 use crate::partition::job::{Job, Place, Progress};
-use crate::partition::{ForwardedWrites, Partition, PendingWrite, Source, WriteError};
+use crate::partition::{Partition, PendingWrite, Source};
 use crate::peer::forward::version_1;
 use crate::server::buffer::BudgetShare;
 use crate::server::context::ServerContext;
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::request::RequestContext;
+use crate::stats::distinct_slots;
 
 /// A job starts no further request when its entry or its replies have this size. With one more request, each
 /// still fits into a message to a peer.
@@ -60,66 +63,45 @@ const COPIES_EXTRA_BYTES: usize = 128 << 20;
 /// A request with more words starts in the background: it cannot be interrupted while its keys are checked and passed to Lua.
 const INLINE_WORDS_MAX: usize = 16_384;
 
-/// The result of one request.
-pub(crate) enum JobResult {
-    /// Its encoded reply.
-    Reply(ReplyKind, Vec<u8>),
-    /// No effect: its first key is in this slot of another partition.
-    Redirect(Slot),
-}
-
-impl JobResult {
-    pub(crate) fn bytes(&self) -> usize {
-        match self {
-            Self::Reply(_, reply) => reply.len(),
-            Self::Redirect(_) => 0,
-        }
-    }
+/// A request of a job.
+pub(crate) struct JobItem {
+    pub(crate) request: Arc<JobRequest>,
+    /// The client, if it tracks the keys that this request reads.
+    pub(crate) reader: Option<TrackingId>,
 }
 
 /// The results of a job that was submitted.
-pub(crate) struct PendingResults(oneshot::Receiver<Vec<JobResult>>);
+pub(crate) struct PendingResults(oneshot::Receiver<Vec<CommandResult>>);
 
 impl PendingResults {
-    /// The results of the first requests, given the outcome of the job's [`PendingWrite`]. The other requests were not
-    /// executed.
-    pub(crate) fn after<T>(
-        mut self,
-        outcome: &Result<T, WriteError>,
-    ) -> Result<Vec<JobResult>, WriteError> {
-        match outcome {
-            Ok(_) => self.0.try_recv().map_err(|_| WriteError::InDoubt),
-            Err(error) => Err(*error),
-        }
+    /// The results of the first requests, after the job's [`PendingWrite`] has succeeded. The others were not executed.
+    pub(crate) fn take(mut self) -> Option<Vec<CommandResult>> {
+        self.0.try_recv().ok()
     }
 }
 
 /// Queues requests for evaluation.
 pub(crate) fn submit(
-    core: &Arc<ServerContext>,
+    round: &Round,
     partition: &Arc<Partition>,
-    caller: RequestContext,
-    requests: Vec<Arc<JobRequest>>,
-    forwarded: Option<ForwardedWrites>,
+    items: Vec<JobItem>,
+    source: Source,
 ) -> (PendingWrite, PendingResults) {
-    let bytes = requests.iter().map(|request| request.words_bytes()).sum();
+    let bytes = items.iter().map(|item| item.request.words_bytes()).sum();
     let (sender, receiver) = oneshot::channel();
-    let writer = caller.requester.writer;
     let job = Evaluation {
-        core: Arc::clone(core),
+        core: Arc::clone(&round.core),
         partition: Arc::clone(partition),
-        caller,
-        forwarded: forwarded.as_ref().map(|it| it.request),
-        results: Vec::with_capacity(requests.len()),
-        requests,
+        caller: round.context.clone(),
+        results: Vec::with_capacity(items.len()),
+        items,
         sender,
         messages: Vec::new(),
         commands_counts: Vec::new(),
         held_bytes: 0,
         has_tracked_keys: false,
-        share: BudgetShare::new(&core.clients.buffers),
+        share: BudgetShare::new(&round.core.clients.buffers),
     };
-    let source = Source { writer, forwarded };
     (partition.submit_job(bytes, Box::new(job), source), PendingResults(receiver))
 }
 
@@ -127,11 +109,10 @@ struct Evaluation {
     core: Arc<ServerContext>,
     partition: Arc<Partition>,
     caller: RequestContext,
-    forwarded: Option<RequestId>,
-    requests: Vec<Arc<JobRequest>>,
+    items: Vec<JobItem>,
     /// The results of the first requests.
-    results: Vec<JobResult>,
-    sender: oneshot::Sender<Vec<JobResult>>,
+    results: Vec<CommandResult>,
+    sender: oneshot::Sender<Vec<CommandResult>>,
     messages: Vec<Message>,
     /// For each request with a slot: the number of its commands with keys. They are counted after the commit.
     commands_counts: Vec<(Slot, u64)>,
@@ -170,11 +151,12 @@ enum Abort {
 impl Job for Evaluation {
     fn evaluate(&mut self, draft: &mut Draft, term: u64, place: Place) -> Progress {
         let background_start = (place == Place::Background).then(Instant::now);
-        while let Some(request) = self.requests.get(self.results.len()) {
+        while let Some(JobItem { request, .. }) = self.items.get(self.results.len()) {
             let (start, mut reply) = (draft.size(), Vec::new());
             let mut evaluator = Evaluator::new(self, draft, term, place);
             let result = evaluator.evaluate(request, self.caller.protocol, &mut reply);
             let commands_count = evaluator.slot.map(|slot| (slot, evaluator.commands_count));
+            let divided_keys = evaluator.may_span_slots.then(|| request.keys());
             let (messages, bytes) = (evaluator.messages, reply.len() + evaluator.messages_bytes);
             self.has_tracked_keys |= evaluator.has_tracked_keys;
             let has_room = self.share.resize(self.held_bytes + bytes);
@@ -183,8 +165,12 @@ impl Job for Evaluation {
                     Ok(kind) => {
                         self.messages.extend(messages);
                         self.commands_counts.extend(commands_count);
+                        if let Some(keys) = divided_keys {
+                            self.commands_counts
+                                .extend(distinct_slots(keys.into_iter()).map(|it| (it, 1)));
+                        }
                         self.held_bytes += bytes;
-                        JobResult::Reply(kind, reply)
+                        CommandResult::Encoded(kind, reply.into())
                     }
                     Err(abort) => {
                         draft.roll_back(start);
@@ -216,8 +202,11 @@ impl Job for Evaluation {
 
     fn recorded_replies(&self) -> Vec<Cow<'_, [u8]>> {
         let replies = self.results.iter().map(|result| match result {
-            JobResult::Reply(_, reply) => version_1::escaped(reply),
-            JobResult::Redirect(slot) => version_1::redirection(*slot).into(),
+            CommandResult::Encoded(_, reply) => version_1::escaped(reply),
+            CommandResult::WithoutReply(Outcome::Redirect(slot)) => {
+                version_1::redirection(*slot).into()
+            }
+            _ => unreachable!("a job has no other results"),
         });
         replies.collect()
     }
@@ -243,7 +232,7 @@ impl Job for Evaluation {
 }
 
 impl Abort {
-    fn result(self) -> JobResult {
+    fn result(self) -> CommandResult {
         let mut reply = Vec::new();
         let mut out = Encoder::new(&mut reply, Protocol::Resp2);
         match self {
@@ -266,10 +255,10 @@ impl Abort {
                 );
             }
             Self::ReplyTooBig => put_error_reply(&mut out, &ErrorReply::ReplyTooBig),
-            Self::Redirect(slot) => return JobResult::Redirect(slot),
+            Self::Redirect(slot) => return CommandResult::WithoutReply(Outcome::Redirect(slot)),
             Self::NotDone | Self::DuringSnapshot => unreachable!("such requests get no result"),
         }
-        JobResult::Reply(ReplyKind::Error(ErrorKind::Other), reply)
+        CommandResult::Encoded(ReplyKind::Error(ErrorKind::Other), reply.into())
     }
 }
 
@@ -294,6 +283,8 @@ struct Evaluator<'e> {
     reply_bytes_max: usize,
     /// In the sharded database: the slot of the first key, which all others must share.
     slot: Option<Slot>,
+    /// True for a command of the sharded database that can be divided by its keys. They may be in any slot.
+    may_span_slots: bool,
     /// Number of executed commands with keys.
     commands_count: u64,
     /// The kind of the reply to the last write.
@@ -308,6 +299,7 @@ struct Evaluator<'e> {
 impl<'e> Evaluator<'e> {
     /// For the first request without a result.
     fn new(job: &'e Evaluation, draft: &'e mut Draft, term: u64, place: Place) -> Self {
+        let item = &job.items[job.results.len()];
         draft.no_touch = job.caller.requester.no_touch;
         let deadline = match place {
             Place::Inline { until } => until,
@@ -317,8 +309,8 @@ impl<'e> Evaluator<'e> {
             core: &job.core,
             partition: &job.partition,
             origin: job.caller.origin,
-            user: job.requests[job.results.len()].user.as_ref(),
-            reader: job.caller.requester.reader,
+            user: item.request.user.as_ref(),
+            reader: item.reader,
             has_tracked_keys: false,
             start: draft.size(),
             draft,
@@ -327,14 +319,15 @@ impl<'e> Evaluator<'e> {
             deadline,
             long_time: Duration::ZERO,
             value_bytes_max: job.core.shared.value_bytes_max(),
-            reply_bytes_max: evaluated_bytes_max(&job.core, job.caller.origin),
+            reply_bytes_max: reply_bytes_max(&job.core, job.caller.origin),
             slot: None,
+            may_span_slots: false,
             commands_count: 0,
             write_kind: None,
             messages: Vec::new(),
             messages_bytes: 0,
             monitor_lines: Vec::new(),
-            forwarded: job.forwarded,
+            forwarded: job.caller.peer.as_ref().map(|peer| peer.fence.request),
         }
     }
 
@@ -357,6 +350,7 @@ impl<'e> Evaluator<'e> {
         } else if self.origin == Origin::Peer && self.lacks_script(request) {
             return Err(Abort::NotDone);
         }
+        self.may_span_slots = self.partition.id.database().is_sharded() && request.is_divisible();
         let kind = match &request.body {
             Body::Command(command) => self.execute_single(command.command(), protocol, out)?,
             Body::Transaction { watched, commands } => {
@@ -471,7 +465,10 @@ impl<'e> Evaluator<'e> {
             if self.draft.is_moving(key) {
                 return Err(Abort::NotDone);
             }
-            let Some(slot) = is_sharded.then(|| Slot::for_key(key)) else { continue };
+            let Some(slot) = (is_sharded && !self.may_span_slots).then(|| Slot::for_key(key))
+            else {
+                continue;
+            };
             if self.slot.is_none() && !self.partition.slots.contains(slot) {
                 return Err(Abort::Redirect(slot));
             }

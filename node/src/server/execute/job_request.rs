@@ -23,6 +23,30 @@ use crate::server::request::Effect;
 /// Number of commands of a transaction that are parsed in about a millisecond. Other tasks run in between.
 const SLICE_COMMANDS_COUNT: usize = 2048;
 
+/// A command for a batch.
+#[derive(Clone, Copy)]
+pub(crate) enum Request<'r> {
+    Command(Args<'r>, &'r Command<'r>),
+    /// A script or a transaction.
+    Atomic(&'r Arc<JobRequest>),
+}
+
+impl<'r> Request<'r> {
+    pub(crate) fn of_copy(copy: &'r Arc<JobRequest>) -> Self {
+        match copy.single() {
+            Some((_, Command::Atomic(_))) | None => Self::Atomic(copy),
+            Some((args, command)) => Self::Command(args, command),
+        }
+    }
+
+    pub(crate) fn effect(self) -> Effect {
+        match self {
+            Self::Command(_, command) => Effect::of(command),
+            Self::Atomic(atomic) => atomic.effect(),
+        }
+    }
+}
+
 /// A request that a leader evaluates as one atomic operation.
 pub(crate) struct JobRequest {
     /// Set if the request came as `HOARD.ROUTE`.
@@ -140,6 +164,23 @@ impl JobRequest {
         match (&self.routing, &self.body) {
             (None, Body::Command(owned)) => Some((owned.args(), owned.command().ok()?)),
             (Some(_), _) | (None, Body::Transaction { .. }) => None,
+        }
+    }
+
+    /// Returns true for a script or a transaction that has not come as `HOARD.ROUTE`.
+    pub(crate) fn may_be_routed(&self) -> bool {
+        match self.single() {
+            Some((_, command)) => matches!(command, Command::Atomic(AtomicCommand::Script(_))),
+            None => self.routing.is_none(),
+        }
+    }
+
+    /// Returns true for a command with several keys that do not depend on each other.
+    pub(crate) fn is_divisible(&self) -> bool {
+        match self.single() {
+            Some((_, Command::Read(read))) => read.division().is_some(),
+            Some((_, Command::Write(write))) => write.division().is_some(),
+            Some(_) | None => false,
         }
     }
 

@@ -1,8 +1,8 @@
-//! A read at its leader, the same for batches, retries, scripts and transactions: registers its keys for tracking, reads
+//! A read at its leader, the same for runs, scripts and transactions: registers its keys for tracking, reads
 //! them, checks the size of the reply, and counts hits and misses.
 //!
 //! The caller must not send the reply before it has [confirmed the lease](Partition::confirm_lease), or a majority has
-//! confirmed this leader. A batch and a job do that once for all their reads.
+//! confirmed this leader. A run and a job do that once for all their reads.
 
 use scatterhoard_ring::Slot;
 use scatterhoard_store::{MeasuredReply, Overlay, Read, Reply, Store, UnixMillis};
@@ -51,8 +51,8 @@ pub(crate) enum NotServed {
 pub(crate) struct LocalRead<'r> {
     pub(crate) core: &'r ServerContext,
     pub(crate) partition: &'r Partition,
-    /// The slot of its keys, unless the database is unsharded.
-    pub(crate) slot: Slot,
+    /// The slot of its keys, if they have only one. It is ignored in an unsharded database.
+    pub(crate) slot: Option<Slot>,
     pub(crate) read: &'r Read<'r>,
     /// The client, if it tracks the keys that it reads.
     pub(crate) reader: Option<TrackingId>,

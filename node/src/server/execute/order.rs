@@ -10,7 +10,7 @@ use scatterhoard_store::{
 
 use crate::partition::Partition;
 use crate::partition::wait_queue::Hold;
-use crate::server::execute::job_request::JobRequest;
+use crate::server::execute::job_request::{JobRequest, Request};
 
 /// The relation of a command to the blocked clients of a partition.
 #[derive(Default)]
@@ -21,7 +21,14 @@ pub(crate) struct Order {
 }
 
 impl Order {
-    /// `args` is missing for a part of a command.
+    pub(crate) fn of_request(partition: &Partition, request: Request<'_>) -> Self {
+        match request {
+            Request::Command(args, command) => Self::of(partition, Some(args), command),
+            Request::Atomic(atomic) => Self::of_job(partition, atomic),
+        }
+    }
+
+    /// `args` is missing for a write of `MOVE`.
     pub(crate) fn of(partition: &Partition, args: Option<Args<'_>>, command: &Command<'_>) -> Self {
         let mut order = Self::default();
         order.add(partition, command);
@@ -34,7 +41,7 @@ impl Order {
         }
     }
 
-    pub(crate) fn of_job(partition: &Partition, request: &JobRequest) -> Self {
+    fn of_job(partition: &Partition, request: &JobRequest) -> Self {
         if let Some((args, command)) = request.single() {
             return Self::of(partition, Some(args), command);
         }

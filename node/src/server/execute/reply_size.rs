@@ -10,37 +10,35 @@ use crate::origin::Origin;
 use crate::peer::forward::REPLIES_BYTES_MAX;
 use crate::server::context::ServerContext;
 
-/// Maximum memory for the replies of one batch, or of one command over several slots. It is the size that
+/// Maximum size of a reply that is computed on the event loop or by a job. It is the size that
 /// [`ReplyLimits`](scatterhoard_resp::ReplyLimits) allows to a client library. The memory that a node has
 /// besides its keys is enough for a few such clients at once.
 const REPLY_BYTES_MAX: usize = 256 << 20;
 
-/// Maximum size of one reply to a peer, in addition to its value. The same message may contain
+/// Maximum size of one reply to a peer of version 1, in addition to its value. The same message may contain
 /// [`REPLIES_BYTES_MAX`] of earlier replies, and those of a batch. Together they fit into a message, which
 /// may be 16 MiB larger than a value.
 const PEER_REPLY_EXTRA_BYTES: usize = 8 << 20;
 
-/// Maximum size of the replies of a batch on this port.
+/// Returns true if a reply of this size may be sent on this port.
+#[inline]
+pub(crate) fn fits(core: &ServerContext, origin: Origin, bytes: usize) -> bool {
+    bytes <= PEER_REPLY_EXTRA_BYTES || bytes <= reply_bytes_max(core, origin)
+}
+
+/// Maximum size of the reply to one command on this port, unless it is a long read.
 pub(crate) fn reply_bytes_max(core: &ServerContext, origin: Origin) -> usize {
-    match origin {
-        Origin::Cluster | Origin::AnyKey => REPLY_BYTES_MAX,
-        Origin::Peer => {
-            (core.shared.value_bytes_max() + PEER_REPLY_EXTRA_BYTES).min(REPLY_BYTES_MAX)
-        }
-    }
+    long_reply_bytes_max(core, origin).min(REPLY_BYTES_MAX)
 }
 
 /// Maximum size of the reply to one long read on this port.
 pub(crate) fn long_reply_bytes_max(core: &ServerContext, origin: Origin) -> usize {
     match origin {
-        Origin::Peer if !core.shared.allows(Feature::LongCommands) => reply_bytes_max(core, origin),
+        Origin::Peer if !core.shared.allows(Feature::LongCommands) => {
+            (core.shared.value_bytes_max() + PEER_REPLY_EXTRA_BYTES).min(REPLY_BYTES_MAX)
+        }
         Origin::Cluster | Origin::AnyKey | Origin::Peer => LONG_REPLY_BYTES_MAX,
     }
-}
-
-/// Maximum size of the reply to a script or a transaction on this port.
-pub(crate) fn evaluated_bytes_max(core: &ServerContext, origin: Origin) -> usize {
-    long_reply_bytes_max(core, origin).min(REPLY_BYTES_MAX)
 }
 
 #[cfg(test)]

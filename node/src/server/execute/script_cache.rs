@@ -1,6 +1,7 @@
 //! The script cache. As in Redis, each node has its own, and clients send a script again after `NOSCRIPT`.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use lru::LruCache;
@@ -107,6 +108,15 @@ impl ScriptCache {
                 self.load_unchecked(source);
             }
         }
+    }
+
+    /// The cached scripts that a request names by their SHA-1, each once.
+    pub(crate) fn named_by(&self, request: &JobRequest) -> Vec<Arc<Script>> {
+        let cached = request.programs().filter_map(|program| match program {
+            ProgramName::Sha(sha) => self.get(sha).map(|script| (script.id(), script)),
+            ProgramName::Source(_) | ProgramName::Function(_) => None,
+        });
+        BTreeMap::from_iter(cached).into_values().collect()
     }
 
     /// Runs a compilation on another thread, because a malicious source takes seconds.

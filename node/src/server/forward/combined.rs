@@ -27,9 +27,6 @@ use crate::server::request::Effect;
 /// A longer pipeline is worth its own request. The same holds for a session whose last replies were longer.
 pub(crate) const PIPELINE_BYTES_MAX: usize = 8 << 10;
 
-/// The leader declines a read with a longer reply.
-pub(crate) const REPLY_BYTES_MAX: usize = 64 << 10;
-
 /// A request takes no further pipelines at this size.
 const REQUEST_BYTES_MAX: usize = 64 << 10;
 
@@ -71,8 +68,8 @@ pub(crate) fn is_short(command: &Command<'_>) -> bool {
 
 /// Returns true if a session with these replies should send its next pipeline alone. A declined read counts as long.
 /// `None`: it has forwarded nothing.
-pub(crate) fn are_long(replies: &[Replies]) -> Option<bool> {
-    let all = || replies.iter().flatten();
+pub(crate) fn are_long(replies: &[(NodeId, Replies)]) -> Option<bool> {
+    let all = || replies.iter().flat_map(|(_, replies)| replies);
     let is_declined = all().any(|(outcome, _)| *outcome == Outcome::NotDone);
     let bytes = all().map(|(_, reply)| reply.len()).sum::<usize>();
     (!replies.is_empty()).then_some(is_declined || bytes > PIPELINE_BYTES_MAX)
@@ -123,8 +120,7 @@ impl OpenRequest {
 }
 
 async fn send_first(core: Arc<ServerContext>) {
-    let OpenRequest { class: (_, (_, effect), _), mut pipeline, deadline, mut sessions, .. } =
-        core.combined.0.lock().remove(0);
+    let OpenRequest { mut pipeline, deadline, mut sessions, .. } = core.combined.0.lock().remove(0);
     pipeline.senders = if sessions.len() == 1 { Senders::One } else { Senders::Several };
     let sent = super::send(&core, pipeline, deadline);
     let all_gone = async {
@@ -139,17 +135,7 @@ async fn send_first(core: Arc<ServerContext>) {
     };
     let mut replies = replies.into_iter();
     for (count, session) in sessions {
-        let mut own: Replies = replies.by_ref().take(count).collect();
-        if effect == Effect::Reads {
-            repeat_after_declined(&mut own);
-        }
         // A session that has ended does not need its replies.
-        let _ignored = session.send(own);
+        let _ignored = session.send(replies.by_ref().take(count).collect());
     }
-}
-
-/// Drops the replies after a read that is retried: they would be older than its own.
-fn repeat_after_declined(replies: &mut Replies) {
-    let later = replies.iter_mut().skip_while(|(outcome, _)| *outcome != Outcome::NotDone);
-    later.for_each(|reply| *reply = (Outcome::NotDone, bytes::Bytes::new()));
 }

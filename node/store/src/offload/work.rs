@@ -340,6 +340,12 @@ impl Store {
         self.reader(tables, self.stamp).logged_cost(&write, new_bytes)
     }
 
+    /// Length of the current values of the keys of a write, without the nodes of large collections.
+    #[must_use]
+    pub fn values_bytes(&self, write: &Write<'_>) -> usize {
+        keys_of_write(write).filter_map(|key| self.item_of(key)).map(Item::value_len).sum()
+    }
+
     fn item_of(&self, key: &[u8]) -> Option<&Item> {
         self.slot_table(Slot::for_key(key)).find(KeyHash::new(key, self.seed), key)
     }

@@ -8,9 +8,9 @@ use scatterhoard_store::{MultiKeyRead, MultiKeyWrite, Read, StreamCursor, Write}
 
 use super::{BLOCKED_AFTER, Blocking, NOTHING};
 use crate::clock::WallClock as _;
-use crate::outcome::Outcome;
+use crate::outcome::ReplyKind;
 use crate::peer::forward::decode_reply;
-use crate::server::dispatch::retry::RetryingExecutor;
+use crate::server::dispatch;
 use crate::server::request::RequestContext;
 
 impl Blocking<'_> {
@@ -35,7 +35,7 @@ impl Blocking<'_> {
     }
 
     /// Executes `XREADGROUP` without blocking. If it is held for other clients, the session checks its connection.
-    async fn read_groups_once(&self) -> (Outcome, Vec<u8>) {
+    async fn read_groups_once(&self) -> (ReplyKind, Vec<u8>) {
         let words = without_timeout(self.args);
         let mut attempt = pin!(self.execute(Args::from(&words)));
         if let Ok(reply) = tokio::time::timeout(BLOCKED_AFTER, &mut attempt).await {
@@ -80,11 +80,9 @@ impl Blocking<'_> {
     async fn last_id(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Vec<u8>> {
         let words: [&[u8]; 6] = [b"XREVRANGE", key, b"+", b"-", b"COUNT", b"1"];
         let (args, mut reply) = (Args::from(&words), Vec::new());
-        let command = parse(args, self.core.shared.wall.now()).expect("a valid command");
         let context =
             RequestContext::new(self.context.port, self.context.selected, Protocol::Resp2);
-        let executor = RetryingExecutor::new(&self.core, context);
-        executor.serve_command(args, command, &mut reply).await;
+        dispatch::call(&self.core, context, args, &mut reply).await;
         let Some(Value::Array(entries)) = decode_reply(&reply) else { return Err(reply) };
         Ok(match entries.first() {
             Some(Value::Array(entry)) if let Some(Value::Bulk(id)) = entry.first() => {

@@ -11,11 +11,11 @@ use super::MigrateError;
 use crate::admin::cluster_view::hex_of;
 use crate::clock::WallClock as _;
 use crate::origin::Origin;
-use crate::outcome::{ErrorKind, Outcome, ReplyKind};
+use crate::outcome::{ErrorKind, ReplyKind};
 use crate::peer::forward::decode_reply;
 use crate::server::context::ServerContext;
-use crate::server::dispatch::retry::RetryingExecutor;
-use crate::server::execute::job_request::{Body, JobRequest, WatchedKey};
+use crate::server::dispatch;
+use crate::server::execute::job_request::{Body, JobRequest, Request, WatchedKey};
 use crate::server::request::RequestContext;
 
 /// The database of the client.
@@ -59,9 +59,7 @@ impl Source<'_> {
         let watched = vec![WatchedKey::new(version.key, &version.token)];
         let commands = vec![self.command("DEL", version.key)];
         match self.evaluate(Body::Transaction { watched, commands }).await {
-            (Outcome::InDoubt | Outcome::Done(ReplyKind::Error(ErrorKind::InDoubt)), _) => {
-                Err(MigrateError::InDoubt)
-            }
+            (ReplyKind::Error(ErrorKind::InDoubt), _) => Err(MigrateError::InDoubt),
             (_, Some(Value::Array(mut replies))) => match replies.pop() {
                 Some(Value::Integer(_)) => Ok(()),
                 other => Err(failure(other)),
@@ -108,14 +106,12 @@ impl Source<'_> {
         }
     }
 
-    /// Each request has its own executor, so that the wait for the target does not use up its deadlines.
-    async fn evaluate(&self, body: Body) -> (Outcome, Option<Value>) {
+    async fn evaluate(&self, body: Body) -> (ReplyKind, Option<Value>) {
         let context = RequestContext::new(self.origin, self.selected, Protocol::Resp3);
-        let executor = RetryingExecutor::new(self.core, context);
-        let mut reply = Vec::new();
-        let outcome =
-            Box::pin(executor.serve_atomic(JobRequest::new(body, None), &mut reply)).await;
-        (outcome, decode_reply(&reply))
+        let (request, mut reply) = (JobRequest::new(body, None), Vec::new());
+        let kind =
+            dispatch::serve_one(self.core, context, Request::Atomic(&request), &mut reply).await;
+        (kind, decode_reply(&reply))
     }
 }
 

@@ -1,12 +1,10 @@
 //! `CLUSTER SLOT-STATS` on one node. The format of the replies is that of Valkey 9.1.
 
-use scatterhoard_resp::{Protocol, ReplyLimits, Value};
+use scatterhoard_resp::{ReplyLimits, Value};
 use scatterhoard_ring::SlotRange;
 
 use super::*;
 use crate::partition::slot_stats::{busiest, in_range};
-use crate::server::dispatch::batch::tests::request;
-use crate::server::dispatch::retry::RetryingExecutor;
 
 /// The slots of the keys `a`, `b` and `c`.
 const A: i64 = 15_495;
@@ -107,29 +105,6 @@ async fn each_command_of_the_sharded_database_is_counted_once() {
         execute(listen, &["CONFIG RESETSTAT"]).await;
         execute(addr, lines).await;
         assert_eq!(commands_counts(&node).await, expected, "{lines:?}");
-    }
-    node.shutdown().await;
-}
-
-#[tokio::test]
-async fn a_retry_is_counted_unless_its_batch_has_counted_it() {
-    let node = leading_node().await;
-    let origin = crate::origin::Origin::Cluster;
-    let mut executor = RetryingExecutor::new(
-        &node.core,
-        crate::server::request::RequestContext::new(
-            origin,
-            scatterhoard_ring::Database::ZERO,
-            Protocol::Resp2,
-        ),
-    );
-    for is_counted in [false, true] {
-        executor.is_counted = is_counted;
-        let mut out = Vec::new();
-        executor.serve(&request(&[b"SET", b"a", b"1"]), &mut out).await;
-        executor.serve(&request(&[b"GET", b"a"]), &mut out).await;
-        assert_eq!(out, b"+OK\r\n$1\r\n1\r\n");
-        assert_eq!(commands_counts(&node).await, [(A, 2)]);
     }
     node.shutdown().await;
 }

@@ -4,20 +4,20 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use scatterhoard_command::{
-    AtomicCommand, Command, CommandError, CommandSpec, CrossSlot, OwnedCommand, ScriptCommand,
-    ServerCommand, SessionCommand, TransactionCommand, encode_error, keys_in_transaction,
-    slot_of_keys,
+    Command, CommandError, CommandSpec, CrossSlot, OwnedCommand, ScriptCommand, ServerCommand,
+    SessionCommand, TransactionCommand, encode_error, keys_in_transaction, slot_of_keys,
 };
 use scatterhoard_resp::{Args, Encoder, Value, reply_length};
 use scatterhoard_ring::{Database, DatabaseSlot, Slot};
 
 use super::{NextAction, Session};
 use crate::origin::Origin;
-use crate::outcome::{ErrorKind, Outcome, ReplyKind};
+use crate::outcome::{ErrorKind, ReplyKind};
 use crate::server::commands::transaction::Transaction;
 use crate::server::context::Route;
-use crate::server::dispatch::retry::RetryingExecutor;
+use crate::server::dispatch;
 use crate::server::errors::ErrorReply;
+use crate::server::execute::job_request::{JobRequest, Request};
 use crate::server::execute::script_user::ScriptUser;
 use crate::users::Context;
 
@@ -43,7 +43,7 @@ impl Session {
 
     /// Queues a command after `MULTI`.
     pub(super) fn queue(&mut self, spec: &CommandSpec, args: Args<'_>, range: Range<usize>) {
-        let owned = OwnedCommand::parse(args, self.batch.wall());
+        let owned = OwnedCommand::parse(args, self.batch.round.wall);
         let command = owned.command().ok();
         let selected = self.control.transaction.selected.unwrap_or(self.control.database());
         let database = self.batch.resolve(selected);
@@ -54,7 +54,8 @@ impl Session {
         });
         if let Some(error) = error {
             self.control.transaction.is_aborted = true;
-            return self.batch.put_rejection(range, &error);
+            self.batch.put_rejection(range, &error);
+            return;
         }
         match command {
             Some(Command::Session(SessionCommand::Select { database })) => {
@@ -142,14 +143,14 @@ impl Session {
         self.finish_batch(buffer).await;
         let words: Vec<_> =
             std::iter::once(&b"HOARD.WATCH"[..]).chain(keys.iter().copied()).collect();
-        let (command, before) = (Command::Atomic(AtomicCommand::Watch { keys }), self.out.len());
-        let outcome = RetryingExecutor::new(self.control.core(), self.control.context())
-            .serve_command(Args::from(&words), command, &mut self.out)
-            .await;
+        let (request, before) =
+            (JobRequest::of_command(Args::from(&words), self.batch.round.wall), self.out.len());
+        let (core, context) = (self.control.core(), self.control.context());
+        let kind =
+            dispatch::serve_one(core, context, Request::Atomic(&request), &mut self.out).await;
         self.begin_batch();
         // After `MOVED`, a client continues on another connection, and uses this one for other transactions.
-        let mut has_failed =
-            matches!(outcome, Outcome::Done(ReplyKind::Error(kind)) if kind != ErrorKind::Moved);
+        let mut has_failed = matches!(kind, ReplyKind::Error(kind) if kind != ErrorKind::Moved);
         if let Some(Value::Array(tokens)) = crate::peer::forward::decode_reply(&self.out[before..])
         {
             let database = self.batch.resolve(self.control.database());
@@ -177,7 +178,7 @@ impl Session {
         range: Range<usize>,
         buffer: &[u8],
     ) -> NextAction {
-        self.batch.context.requester =
+        self.batch.round.context.requester =
             self.control.requester(&Command::Transaction(TransactionCommand::Exec));
         if transaction.is_aborted || transaction.has_failed_watch {
             self.batch.put_ready(range, |out| match transaction.is_aborted {
@@ -199,8 +200,8 @@ impl Session {
         if transaction.local_commands.is_empty()
             && database == selected
             && let Some(request) = &request
-            && self.add_atomic(request, 0..0, buffer).await
         {
+            self.add_atomic(request, 0..0, buffer).await;
             return NextAction::Continue;
         }
         self.finish_batch(buffer).await;
@@ -212,11 +213,9 @@ impl Session {
                     // After its `SELECT`, even a transaction of the cluster port may be forwarded.
                     self.control.client().outbox.hold_redirected();
                 }
-                let context = self.control.context().with_requester(self.batch.context.requester);
-                let executor =
-                    RetryingExecutor::new(self.control.core(), context.with_database(database));
-                executor.serve_atomic(request, &mut replies).await
-                    == Outcome::Done(ReplyKind::Value)
+                let (core, context) = (self.control.core(), self.context().with_database(database));
+                dispatch::serve_one(core, context, Request::Atomic(&request), &mut replies).await
+                    == ReplyKind::Value
             }
             None => true,
         };

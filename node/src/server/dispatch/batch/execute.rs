@@ -1,348 +1,271 @@
-//! Second half of a batch: sends its requests, waits for the results, and writes the replies in order.
+//! Second half of a batch: starts its runs and requests, waits for the results, and writes the replies in order.
 
 use std::future::Future;
-use std::pin::Pin;
-use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::future::{Either, join_all};
 use scatterhoard_command::CommandSpec;
 use scatterhoard_replication::failpoints::{self, Failpoint};
-use scatterhoard_resp::Encoder;
-use scatterhoard_ring::Feature;
-use scatterhoard_store::Reply;
-use tokio::time::{Instant, Sleep, sleep_until};
+use scatterhoard_ring::{Feature, NodeId};
+use tokio::time::Instant;
 
-use super::results::Results;
-use super::writes::{Content, PartitionWrites};
-use super::{Batch, BatchPart, PARTS_KEPT_COUNT_MAX, PartKind};
-use crate::invalidation::tracking::Requester;
-use crate::origin::Origin;
-use crate::outcome::{ErrorKind, Outcome, ReplyKind};
-use crate::partition::{PendingWrite, Source, WriteError};
+use super::near_reads::load_near_reads;
+use super::retry::Backlog;
+use super::{Batch, Part, PartKind, Role};
+use crate::outcome::{Outcome, ReplyKind};
 use crate::peer::forward::{Replies, Senders};
-use crate::server::buffer::IDLE_BYTES_MAX;
-use crate::server::dispatch::retry;
-use crate::server::errors::{ErrorReply, put_error_reply};
-use crate::server::execute::evaluation::{self, PendingResults};
-use crate::server::execute::long_replies;
+use crate::server::execute::result::CommandResult;
+use crate::server::execute::round::READ_WORK_BYTES_MAX;
+use crate::server::execute::run::{Run, complete_runs};
 use crate::server::forward::{self, Pipeline, combined};
-use crate::server::request::RequestContext;
+use crate::server::request::Effect;
+
+/// Number of commands for which an empty batch keeps its memory.
+const PARTS_KEPT_COUNT_MAX: usize = 256;
+
+/// The replies that the runs do not have.
+pub(super) struct Responses {
+    /// The rest of [`Round::ready`](super::Round::ready), and its position there.
+    ready: (Bytes, usize),
+    forwarded: Vec<(NodeId, Replies)>,
+    /// The lanes with a command that will be retried.
+    interrupted: Vec<usize>,
+}
 
 impl Batch {
-    /// Executes the batch and appends the replies to `out`, in the order of the requests. `buffer` contains
-    /// the requests. Reports the outcome of each command to `each`, for peers.
-    pub(crate) async fn finish(
+    /// Executes the batch and appends the replies to `out`, in the order of the requests. `buffer` contains the requests.
+    /// Returns false if it has stopped because `out` is large: the caller sends that, and calls again.
+    pub(crate) async fn finish(&mut self, buffer: &[u8], out: &mut Vec<u8>) -> bool {
+        if self.backlog.is_none() {
+            self.confirm_reads().await;
+            if self.must_wait {
+                self.finish_and_wait(buffer, out).await;
+            } else {
+                self.finish_at_once(out, |_, _| {});
+            }
+            self.clear();
+        }
+        if let Some(backlog) = &mut self.backlog {
+            let Some(kind) = Box::pin(backlog.serve(buffer, out)).await else { return false };
+            (self.backlog, self.last_kind) = (None, kind);
+        }
+        self.prepare_next().await;
+        true
+    }
+
+    /// The same without retries, which are left to the peer: it knows the routes and the scripts. Reports the outcome of
+    /// each command and the length of its reply.
+    pub(crate) async fn finish_for_peer(
         &mut self,
-        buffer: &[u8],
         out: &mut Vec<u8>,
         mut each: impl FnMut(Outcome, usize),
     ) {
-        if self.read_work_bytes >= super::READ_WORK_BYTES_MAX {
-            tokio::task::yield_now().await;
-        }
-        if !self.leases.is_empty() {
-            failpoints::failpoint(Failpoint::AfterRead).await;
-        }
-        let (valid_leases, parts_count) = (self.check_leases(), self.parts.len());
-        if !self.has_to_wait() && valid_leases.iter().all(|&is_valid| is_valid) {
-            // The common case, a pipeline of reads: no waiting and no reordering.
-            let mut start = 0;
-            for part in &self.parts {
-                let outcome = Outcome::Done(part.ready_kind);
-                self.count_reply(outcome, &self.ready[start..part.ready_end], part.spec);
-                each(outcome, part.ready_end - start);
-                start = part.ready_end;
-            }
-            if out.is_empty() {
-                std::mem::swap(out, &mut self.ready);
-            } else {
-                out.extend_from_slice(&self.ready);
+        self.confirm_reads().await;
+        if self.must_wait {
+            let mut responses = self.execute().await;
+            for part in std::mem::take(&mut self.parts) {
+                let result = self.result_of(&mut responses, &part);
+                let (outcome, before) = (result.outcome(), out.len());
+                match result.is_large() {
+                    true => Box::pin(result.put_large(out, self.round.context.protocol)).await,
+                    false => result.put(out, self.round.context.protocol),
+                }
+                each(outcome, out.len() - before);
             }
         } else {
-            self.finish_and_wait(buffer, &valid_leases, out, &mut each).await;
+            self.finish_at_once(out, each);
         }
-        self.finished_count += parts_count;
         self.clear();
-        if self.holds.is_pending() {
-            Box::pin(self.hold_next()).await;
-        }
-        if self.prefault_bytes > 0 {
-            self.core.clients.buffers.prefault(std::mem::take(&mut self.prefault_bytes)).await;
-        }
+        self.prepare_next().await;
     }
 
-    /// Returns true if it is already known that the batch has to wait.
-    pub(crate) fn has_to_wait(&self) -> bool {
-        let slow = !self.postponed.is_empty() || self.parts.iter().any(|part| part.kind.is_slow());
-        slow || !self.writes.is_empty() || !self.remotes.is_empty() || !self.near_reads.is_empty()
-    }
-
-    /// `valid_leases`: for each lease, true if it was still valid after the reads.
-    pub(super) async fn finish_and_wait(
-        &mut self,
-        buffer: &[u8],
-        valid_leases: &[bool],
-        out: &mut Vec<u8>,
-        each: &mut impl FnMut(Outcome, usize),
-    ) {
-        let write_by = self.now + self.core.shared.config.write_timeout;
-        let write_by = self.context.deadline().map_or(write_by, |deadline| deadline.min(write_by));
-        // Submitted before the first await: the order of the sessions' calls is the order in the log.
-        let (pending, jobs) = self.submit_writes(valid_leases);
-        let sent = self.send_remotes(write_by);
-        let mut timer = self.timer.take().unwrap_or_else(|| Box::pin(sleep_until(write_by)));
-        let mut near_reads = std::mem::take(&mut self.near_reads);
-        let (written, forwarded, loaded_bytes) = tokio::join!(
-            wait_for_writes(pending, write_by, timer.as_mut()),
-            join_all(sent),
-            Self::load_near_reads(&self.core, &mut near_reads),
-        );
-        self.timer = Some(timer);
-
-        let mut executor = None;
-        self.has_long_replies = combined::are_long(&forwarded).unwrap_or(self.has_long_replies);
-        let mut results = Results::new(written, jobs, forwarded);
-        let results_bytes = results.bytes();
-        let held_bytes = self.ready.len() + results_bytes + loaded_bytes;
-        let may_have_large = results_bytes > long_replies::INLINE_BYTES_MAX;
-        let mut ready_start = 0;
-        for (number, part) in self.parts.iter().enumerate() {
-            let before = out.len();
-            let ready = ready_start..part.ready_end;
-            ready_start = part.ready_end;
-            let outcome = match part.kind {
-                PartKind::Read { lease } if !valid_leases[lease] => Outcome::NotDone,
-                PartKind::Ready | PartKind::Read { .. } => {
-                    out.extend_from_slice(&self.ready[ready]);
-                    Outcome::Done(part.ready_kind)
-                }
-                PartKind::Near { read } => {
-                    self.put_near_reply(near_reads[read].as_ref(), self.context.protocol, out)
-                }
-                PartKind::Slow => Outcome::NotDone,
-                PartKind::Write { .. } | PartKind::Evaluated { .. } | PartKind::Remote { .. } => {
-                    let result = results.take(&part.kind);
-                    let outcome = result.outcome();
-                    if may_have_large {
-                        Box::pin(result.put_large(out, self.context.protocol)).await;
-                    } else {
-                        result.put(out, self.context.protocol);
-                    }
-                    outcome
-                }
-            };
-            let outcome = match outcome {
-                Outcome::Done(_) => outcome,
-                _ if self.is_declined(part) => outcome,
-                Outcome::NotDone | Outcome::NotCommitted => {
-                    let executor =
-                        executor.get_or_insert_with(|| self.retrying_executor(held_bytes));
-                    executor.may_be_logged = outcome == Outcome::NotCommitted;
-                    Box::pin(self.retry(executor, (number, part), valid_leases, buffer, out)).await
-                }
-                _ => self.put_unserved(outcome, out),
-            };
-            self.count_reply(outcome, &out[before..], part.spec);
-            each(outcome, out.len() - before);
+    /// Checks the leases against the clock, after the reads.
+    #[inline]
+    pub(super) async fn confirm_reads(&mut self) {
+        if self.round.read_work_bytes >= READ_WORK_BYTES_MAX {
+            tokio::task::yield_now().await;
+        }
+        if self.runs.iter().any(Run::has_lease) {
+            failpoints::failpoint(Failpoint::AfterRead).await;
+            let now = Instant::now();
+            self.runs.iter_mut().for_each(|run| self.must_wait |= !run.confirm_lease(now));
         }
     }
 
-    /// Returns true if the retry of a part is left to its sender, because it would delay other clients.
-    fn is_declined(&self, part: &BatchPart) -> bool {
-        self.context.is_combined() && matches!(part.kind, PartKind::Slow | PartKind::Read { .. })
-    }
-
-    /// Returns true if a job has ended early, or the proposer has rejected writes, as it does while a key moves. The peer
-    /// then retries the rest, with its scripts and with new deadlines.
-    fn is_returned(&self, part: &BatchPart, valid_leases: &[bool]) -> bool {
-        let was_submitted =
-            matches!(part.kind, PartKind::Write { .. }) && !valid_leases.contains(&false);
-        self.context.origin == Origin::Peer
-            && (was_submitted || matches!(part.kind, PartKind::Evaluated { .. }))
-    }
-
-    /// Serves the part with this index, which the batch has not executed.
-    async fn retry(
-        &self,
-        executor: &mut retry::RetryingExecutor,
-        (number, part): (usize, &BatchPart),
-        valid_leases: &[bool],
-        buffer: &[u8],
-        out: &mut Vec<u8>,
-    ) -> Outcome {
-        if self.is_returned(part, valid_leases) {
-            return executor.reject_remaining();
+    /// The common case, a pipeline of reads: no waiting and no reordering.
+    #[inline]
+    fn finish_at_once(&mut self, out: &mut Vec<u8>, mut each: impl FnMut(Outcome, usize)) {
+        let mut start = 0;
+        for part in &self.parts {
+            self.count_reply(part.ready_kind, &self.round.ready[start..part.ready_end], part.spec);
+            each(Outcome::Done(part.ready_kind), part.ready_end - start);
+            (start, self.last_kind) = (part.ready_end, part.ready_kind);
         }
-        executor.position = self.position_of(number);
-        executor.is_counted = matches!(part.kind, PartKind::Read { .. } | PartKind::Write { .. });
-        let outcome = match self.atomic_requests.binary_search_by_key(&number, |it| it.0) {
-            Ok(at) => executor.serve_atomic(Arc::clone(&self.atomic_requests[at].1), out).await,
-            Err(_) => executor.serve(&buffer[part.request.clone()], out).await,
+        if out.is_empty() {
+            std::mem::swap(out, &mut self.round.ready);
+        } else {
+            out.extend_from_slice(&self.round.ready);
+        }
+    }
+
+    /// Appends the replies up to the first part that needs more work. The backlog gets the rest.
+    pub(super) async fn finish_and_wait(&mut self, buffer: &[u8], out: &mut Vec<u8>) {
+        let (mut responses, mut parts) = (self.execute().await, std::mem::take(&mut self.parts));
+        for (number, part) in parts.drain(..).enumerate() {
+            let result = self.result_of(&mut responses, &part);
+            let is_whole = part.copy.as_ref().is_none_or(|copy| copy.piece.is_none());
+            if self.backlog.is_none() && is_whole && matches!(result.outcome(), Outcome::Done(_)) {
+                self.put_result(result, part.spec, out).await;
+            } else {
+                let mut backlog =
+                    self.backlog.take().unwrap_or_else(|| Backlog::after(self, number));
+                backlog.push(part, result, buffer);
+                self.backlog = Some(backlog);
+            }
+        }
+        self.parts = parts;
+    }
+
+    /// Starts all runs and requests, and waits for them.
+    pub(super) async fn execute(&mut self) -> Responses {
+        let deadline = self.round.now + self.round.core.shared.config.write_timeout;
+        let deadline = self.round.context.deadline().map_or(deadline, |it| it.min(deadline));
+        // Before the first await: the order of the sessions' calls is the order in the log.
+        self.runs.iter_mut().for_each(|run| run.submit(&self.round));
+        let (is_local, mut forwarded) =
+            (self.remotes.is_empty() && self.near_reads.is_empty(), Vec::new());
+        if is_local {
+            complete_runs(&self.round, &mut self.runs, deadline, &mut self.timer).await;
+        } else {
+            let sent = self.send_remotes(deadline);
+            ((), forwarded, ()) = tokio::join!(
+                complete_runs(&self.round, &mut self.runs, deadline, &mut self.timer),
+                join_all(sent),
+                load_near_reads(&self.round.core, &mut self.near_reads),
+            );
+            self.guard.release();
+            self.has_long_replies = combined::are_long(&forwarded).unwrap_or(self.has_long_replies);
+        }
+        let ready = if self.round.ready.is_empty() {
+            Bytes::new()
+        } else {
+            std::mem::take(&mut self.round.ready).into()
         };
-        let is_late = matches!(
-            outcome,
-            Outcome::Done(ReplyKind::Error(
-                ErrorKind::Unavailable | ErrorKind::InDoubt | ErrorKind::Busy
-            ))
-        );
-        if self.context.origin != Origin::Peer && !is_late {
-            executor.renew_deadlines();
-        }
-        outcome
+        Responses { ready: (ready, 0), forwarded, interrupted: Vec::new() }
     }
 
-    /// A client that selects its tracked reads may track a few more. Each costs it only one additional invalidation.
-    fn caller(&self) -> RequestContext {
-        self.context
-            .clone()
-            .with_requester(Requester { reader: self.reader, ..self.context.requester })
-    }
-
-    fn retrying_executor(&self, held_bytes: usize) -> Box<retry::RetryingExecutor> {
-        let executor = retry::RetryingExecutor::new(&self.core, self.caller());
-        executor.add_held_bytes(held_bytes);
-        Box::new(executor)
-    }
-
-    /// Replies to a command that has failed without a reply, and is not retried.
-    fn put_unserved(&self, outcome: Outcome, out: &mut Vec<u8>) -> Outcome {
-        let error = match outcome {
-            // Peers get the outcome itself, and reply to their clients.
-            _ if self.context.origin == Origin::Peer => return outcome,
-            Outcome::Redirect(_) => &ErrorReply::CrossSlot,
-            Outcome::Cancelled => &ErrorReply::ClusterDown,
-            Outcome::InDoubt => &ErrorReply::InDoubt,
-            Outcome::Done(_) | Outcome::NotDone | Outcome::NotCommitted => return outcome,
-        };
-        put_error_reply(&mut Encoder::new(out, self.context.protocol), error);
-        Outcome::Done(error.kind())
-    }
-
-    /// Counts an error reply. Errors are counted on the node of the client: a peer counts them when it passes
-    /// the reply on.
-    fn count_reply(&self, outcome: Outcome, reply: &[u8], spec: Option<&'static CommandSpec>) {
-        if !matches!(outcome, Outcome::Done(ReplyKind::Error(_)))
-            || self.context.origin == Origin::Peer
-        {
-            return;
-        }
-        self.core.shared.stats.count_error_reply(reply);
-        if let Some(spec) = spec {
-            self.core.shared.stats.count_call_error(spec, reply);
-        }
-    }
-
-    /// Submits the writes, except those to partitions with an earlier command that is not yet served: they
-    /// are served one by one after it. Also returns the results of the jobs, by their index among the writes.
-    fn submit_writes(
-        &mut self,
-        valid_leases: &[bool],
-    ) -> (Vec<Option<PendingWrite>>, Vec<(usize, PendingResults)>) {
-        let mut delayed = self.postponed.clone();
-        let lost = self.leases.iter().zip(valid_leases).filter(|&(_, &is_valid)| !is_valid);
-        delayed.extend(lost.map(|((partition, _), _)| partition.id));
-        let (core, caller) = (&self.core, self.caller());
-        let mut jobs = Vec::new();
-        let submit = |(batch, writes)| {
-            let PartitionWrites { partition, content, writer, forwarded } = writes;
-            (!delayed.contains(&partition.id)).then(|| match content {
-                Content::Steps(steps) => {
-                    partition.submit(steps.admitted, Source { writer, forwarded })
-                }
-                Content::Job(requests) => {
-                    let (pending, results) =
-                        evaluation::submit(core, &partition, caller.clone(), requests, forwarded);
-                    jobs.push((batch, results));
-                    pending
-                }
-            })
-        };
-        (self.writes.drain(..).enumerate().map(submit).collect(), jobs)
-    }
-
-    /// Sends the commands for keys of other nodes.
     fn send_remotes(
         &mut self,
         deadline: Instant,
-    ) -> Vec<impl Future<Output = Replies> + Send + use<>> {
-        let core = &self.core;
-        let may_combine = !self.remotes.is_empty()
+    ) -> Vec<impl Future<Output = (NodeId, Replies)> + Send + use<>> {
+        let core = &self.round.core;
+        let may_combine = self.role == Role::Session
             && !self.has_long_replies
             && core.shared.allows(Feature::CombinedForwarding);
-        let send = |mut pipeline: Pipeline| match pipeline.senders {
-            Senders::Several if may_combine => {
+        let send = |mut pipeline: Pipeline| {
+            let node = pipeline.node;
+            let sent = if may_combine && pipeline.senders == Senders::Several {
                 Either::Left(combined::send(core, pipeline, deadline))
-            }
-            Senders::Several | Senders::One => {
+            } else {
                 pipeline.senders = Senders::One;
                 Either::Right(Box::pin(forward::send(core, pipeline, deadline)))
-            }
+            };
+            async move { (node, sent.await) }
         };
         self.remotes.drain(..).map(send).collect()
     }
 
-    /// Checks the leases against the clock, after the reads.
-    fn check_leases(&self) -> Vec<bool> {
-        if self.leases.is_empty() {
-            return Vec::new();
+    /// Takes the result of the next part.
+    #[inline]
+    pub(super) fn result_of(&mut self, responses: &mut Responses, part: &Part) -> CommandResult {
+        let mut ready = || {
+            let (rest, start) = &mut responses.ready;
+            let length = part.ready_end - std::mem::replace(start, part.ready_end);
+            CommandResult::Encoded(part.ready_kind, rest.split_to(length))
+        };
+        match part.kind {
+            PartKind::Ready => ready(),
+            PartKind::Leased { run } => match (ready(), self.runs[run].has_lost_lease()) {
+                (result, false) => result,
+                (_, true) => CommandResult::NOT_DONE,
+            },
+            PartKind::Queued { run, .. } => self.runs[run].next_result(),
+            PartKind::Remote { lane, index, effect } => {
+                let node = self.lanes[lane].node;
+                let response = responses.forwarded.iter_mut().find(|it| Some(it.0) == node);
+                let (outcome, reply) =
+                    &mut response.expect("each node has a response").1[index as usize];
+                match *outcome {
+                    // It would be older than the retry of an earlier command.
+                    Outcome::Done(_)
+                        if effect == Effect::Reads && responses.interrupted.contains(&lane) =>
+                    {
+                        CommandResult::NOT_DONE
+                    }
+                    Outcome::Done(kind) => CommandResult::Encoded(kind, std::mem::take(reply)),
+                    Outcome::NotDone | Outcome::NotCommitted
+                        if !responses.interrupted.contains(&lane) =>
+                    {
+                        responses.interrupted.push(lane);
+                        CommandResult::WithoutReply(*outcome)
+                    }
+                    outcome => CommandResult::WithoutReply(outcome),
+                }
+            }
+            PartKind::Near { read } => self.near_result(read),
+            PartKind::Postponed => CommandResult::NOT_DONE,
         }
-        let now = Instant::now();
-        self.leases.iter().map(|(partition, lease)| partition.confirm_lease(*lease, now)).collect()
     }
 
-    fn clear(&mut self) {
-        self.ready.clear();
-        if self.ready.capacity() > IDLE_BYTES_MAX {
-            self.ready = Vec::new();
+    /// Appends the reply of a result.
+    #[inline]
+    pub(super) async fn put_result(
+        &mut self,
+        result: CommandResult,
+        spec: Option<&'static CommandSpec>,
+        out: &mut Vec<u8>,
+    ) {
+        let (Outcome::Done(kind), before) = (result.outcome(), out.len()) else {
+            unreachable!("a client gets a reply to each command");
+        };
+        match result.is_large() {
+            true => Box::pin(result.put_large(out, self.round.context.protocol)).await,
+            false => result.put(out, self.round.context.protocol),
         }
+        self.count_reply(kind, &out[before..], spec);
+        self.last_kind = kind;
+    }
+
+    /// Counts an error reply. That happens on the node of the client.
+    #[inline]
+    fn count_reply(&self, kind: ReplyKind, reply: &[u8], spec: Option<&'static CommandSpec>) {
+        if kind.is_error() && self.role == Role::Session {
+            let stats = &self.round.core.shared.stats;
+            stats.count_error_reply(reply);
+            spec.inspect(|spec| stats.count_call_error(spec, reply));
+        }
+    }
+
+    /// Waits for the blocked clients or the memory that the next command has asked for.
+    #[inline]
+    pub(super) async fn prepare_next(&mut self) {
+        if self.holds.is_pending() {
+            Box::pin(self.hold_next()).await;
+        }
+        if self.round.prefault_bytes > 0 {
+            let bytes = std::mem::take(&mut self.round.prefault_bytes);
+            Box::pin(self.round.core.clients.buffers.prefault(bytes)).await;
+        }
+    }
+
+    #[inline]
+    pub(super) fn clear(&mut self) {
+        self.round.clear();
         self.parts.clear();
         self.parts.shrink_to(PARTS_KEPT_COUNT_MAX);
-        self.atomic_requests.clear();
-        self.atomic_requests.shrink_to(PARTS_KEPT_COUNT_MAX);
-        self.reader = None;
-        self.leases.clear();
-        self.writes.clear();
-        self.remotes.clear();
-        self.postponed.clear();
-        self.forwarded.clear();
-        self.forwarded_writes.clear();
+        self.runs.clear();
+        self.lanes.clear();
         self.near_reads.clear();
-        self.near_keys_count = 0;
-        self.read_work_bytes = 0;
-        self.ends_with_long_command = false;
-        self.guard.release();
-        self.writes_bytes = 0;
+        (self.reader, self.keys_count, self.must_wait) = (None, 0, false);
     }
-}
-
-/// Waits for all write batches until the deadline. Those that are still queued are cancelled; the others are
-/// done or have an unknown outcome.
-///
-/// The timer belongs to the connection and stays active after the results have arrived: postponing it for the
-/// next pipeline costs far less than adding and removing a timer each time.
-async fn wait_for_writes(
-    mut pending: Vec<Option<PendingWrite>>,
-    deadline: Instant,
-    mut timer: Pin<&mut Sleep>,
-) -> Vec<Result<Vec<Reply<'static>>, WriteError>> {
-    let mut written: Vec<_> = pending.iter().map(|_| None).collect();
-    timer.as_mut().reset(deadline);
-    let all = async {
-        for (written, write) in written.iter_mut().zip(&mut pending) {
-            *written = Some(match write {
-                Some(write) => write.outcome().await,
-                None => Err(WriteError::NotDone),
-            });
-        }
-    };
-    tokio::select! {
-        biased;
-        () = all => return written.into_iter().flatten().collect(),
-        () = timer => {}
-    }
-    let result = |(written, write): (Option<_>, Option<PendingWrite>)| match (written, write) {
-        (None, Some(write)) => write.stop_waiting(),
-        (written, _) => Box::pin(std::future::ready(written.unwrap_or(Err(WriteError::NotDone)))),
-    };
-    join_all(written.into_iter().zip(pending).map(result)).await
 }

@@ -3,14 +3,14 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use scatterhoard_command::Command;
-use scatterhoard_ring::PartitionId;
 use tokio::time::Instant;
 
-use super::{Batch, BatchRequest, PartKind, Queued};
+use super::{Batch, PartKind, Queued};
 use crate::partition::Partition;
 use crate::partition::wait_queue::Hold;
+use crate::server::execute::job_request::Request;
 use crate::server::execute::order::Order;
+use crate::server::request::Effect;
 
 /// The state of a batch for partitions with blocked clients.
 #[derive(Default)]
@@ -37,57 +37,51 @@ impl BatchHolds {
 }
 
 impl Batch {
-    /// Returns true if the batch has to be finished before a command, which is held then. Among the commands of other
-    /// clients, it has to be declined instead.
+    /// Ends the batch before a command that has to wait for blocked clients. Among the commands of other clients, declines
+    /// it instead, and also a write that would wait for a long job. `None`: it may be executed.
     #[inline(never)]
-    pub(super) fn request_hold(
+    pub(super) fn hold_if_needed(
         &mut self,
-        partition: &Arc<Partition>,
-        request: BatchRequest<'_>,
-    ) -> bool {
-        let Order { hold, may_wake } = match request {
-            BatchRequest::Command(args, command) => Order::of(partition, Some(args), command),
-            BatchRequest::Atomic(atomic) => Order::of_job(partition, atomic),
-        };
-        let began = self.holds.began.unwrap_or(self.now);
-        let follows_waking_write = self.holds.may_wake
-            && self.writes.iter().any(|writes| writes.partition.id == partition.id);
-        let is_held = match follows_waking_write {
-            _ if hold.is_empty() || self.attempts_count > 1 => false,
-            true => partition.may_be_held(&hold, began),
-            false => partition.is_held(&hold, began),
-        };
-        self.holds.may_wake |= may_wake;
-        if is_held && !self.context.is_combined() {
-            self.holds.next = Some(Box::new((Arc::clone(partition), hold)));
+        run: usize,
+        request: Request<'_>,
+        position: Range<usize>,
+    ) -> Option<Queued> {
+        let hold = self.runs[run]
+            .partition
+            .may_have_waiters()
+            .then(|| self.hold_for(run, request))
+            .flatten();
+        let partition = &self.runs[run].partition;
+        if !self.round.context.is_combined() {
+            self.holds.next = Some(Box::new((Arc::clone(partition), hold?)));
+            return Some(Queued::FinishFirst);
         }
-        is_held
+        match request.effect() {
+            // The sender itself drops the later reads of that client.
+            Effect::Reads => hold.map(|_| self.push(position, PartKind::Postponed)),
+            Effect::Writes if hold.is_none() && partition.background.elapsed().is_none() => None,
+            Effect::Writes => Some(self.postpone(partition.id, position)),
+        }
     }
 
-    /// Leaves a command to its sender, and after a write all later ones. The sender itself drops the later reads of that client.
-    pub(super) fn decline(
-        &mut self,
-        partition: PartitionId,
-        command: Option<&Command<'_>>,
-        request: Range<usize>,
-    ) -> Queued {
-        match command {
-            Some(Command::Read(_)) => self.push(request, PartKind::Slow),
-            Some(_) | None => self.postpone(partition, request),
-        }
-        Queued::Added
+    fn hold_for(&mut self, run: usize, request: Request<'_>) -> Option<Hold> {
+        let run = &self.runs[run];
+        let Order { hold, may_wake } = Order::of_request(&run.partition, request);
+        let began = self.holds.began.unwrap_or(self.round.now);
+        let is_held = match self.holds.may_wake && run.has_work() {
+            _ if hold.is_empty() || self.round.tries_count > 1 => false,
+            true => run.partition.may_be_held(&hold, began),
+            false => run.partition.is_held(&hold, began),
+        };
+        self.holds.may_wake |= may_wake;
+        is_held.then_some(hold)
     }
 
     /// Holds the next command, after the writes of the batch.
     pub(super) async fn hold_next(&mut self) {
         let Some((partition, hold)) = self.holds.next.take().map(|next| *next) else { return };
-        let began = self.holds.began.unwrap_or(self.now);
-        partition.hold(&hold, (began, self.now), self.context.deadline()).await;
+        let began = self.holds.began.unwrap_or(self.round.now);
+        partition.hold(&hold, (began, self.round.now), self.round.context.deadline()).await;
         self.holds.next_began = Some(began);
     }
-}
-
-/// Returns true for a write that would be queued behind a long script or transaction.
-pub(super) fn waits_for_job(partition: &Partition, command: Option<&Command<'_>>) -> bool {
-    matches!(command, Some(Command::Write(_))) && partition.background.elapsed().is_some()
 }

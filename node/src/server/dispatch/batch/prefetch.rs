@@ -24,7 +24,7 @@ impl Batch {
             end += length;
             Some((self.database, words))
         });
-        prefetch(&self.core, &self.routes, requests);
+        prefetch(&self.round.core, &self.routes, requests);
         end
     }
 }

@@ -1,185 +1,151 @@
-//! Commands for keys that another node leads: redirected (`MOVED`), answered from the near cache, or grouped
-//! by node.
+//! Commands for keys that another node leads: redirected (`MOVED`), answered from the near cache, or grouped by node.
 
 use std::ops::Range;
 
 use scatterhoard_command::{Command, keys_of_write};
-use scatterhoard_resp::{Encoder, Protocol};
+use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_ring::{DatabaseSlot, NodeId, PartitionId, Slot};
 
-use super::{Batch, BatchRequest, Effect, PartKind, Queued};
-use crate::invalidation::write_guard::WriteGuard;
+use super::{Batch, PartKind, Queued, Role};
 use crate::origin::Origin;
 use crate::peer::forward::Senders;
 use crate::server::context::Route;
-use crate::server::execute::job_request::JobRequest;
+use crate::server::errors::ErrorReply;
+use crate::server::execute::job_request::{JobRequest, Request};
 use crate::server::forward::{Pipeline, combined};
+use crate::server::request::Effect;
 
 impl Batch {
     pub(super) fn add_nonlocal(
         &mut self,
-        command: BatchRequest<'_>,
-        slot: DatabaseSlot,
-        request: Range<usize>,
+        partition: PartitionId,
+        location: DatabaseSlot,
+        request: Request<'_>,
+        position: Range<usize>,
     ) -> Queued {
-        let Some(partition) = self.routes.partition_of(slot).map(|partition| partition.id) else {
-            if self.routes.cluster_map().is_some() {
-                // The database may be created by this command, and the next ones can then share a batch.
-                return Queued::FinishFirst;
+        let known = self.lanes.iter().find(|lane| lane.partition == partition);
+        let (node, has_writes) = known.map_or((None, false), |lane| (lane.node, lane.has_writes));
+        if known.is_some_and(|lane| lane.is_postponed) {
+            return self.push(position, PartKind::Postponed);
+        }
+        let core = &self.round.core;
+        match request {
+            // Its leader may not know it.
+            Request::Command(_, Command::Write(write))
+                if let Some(feature) = write.feature().filter(|&it| !core.shared.allows(it)) =>
+            {
+                return self.put_rejection(position, &ErrorReply::NeedsUpgrade(feature));
             }
-            self.push(request, PartKind::Slow);
-            return Queued::Added;
-        };
-        if self.postponed.contains(&partition) {
-            self.push(request, PartKind::Slow);
-            return Queued::Added;
-        }
-        if self.writes.iter().any(|writes| writes.partition.id == partition)
-            || self.leases.iter().any(|(read, _)| read.id == partition)
-        {
-            // This node was the leader a moment ago. An earlier read may have to be served again before the
-            // next command.
-            return Queued::FinishFirst;
-        }
-        if let BatchRequest::Command(_, Command::Read(read)) = command
-            && self.context.requester.near
-            && slot.database.is_sharded()
-            && !self.forwarded_writes.contains(&partition)
-            && let Some(queued) = self.add_near(partition, slot, read, request.clone())
-        {
-            return queued;
-        }
-        if self.context.origin == Origin::AnyKey
-            && let Some(&(_, node)) = self.forwarded.iter().find(|&&(id, _)| id == partition)
-        {
-            // Even if the leader has changed since: at another node, this command could arrive first.
-            self.add_remote((partition, node), command, request);
-            return Queued::Added;
-        }
-        let route = self.core.route_for(self.context.origin, slot);
-        match (route, self.context.origin) {
-            (Route::Remote { node, .. }, Origin::Cluster) => {
-                let error = self.core.moved(slot.slot, node);
-                self.put_rejection(request, &error);
+            Request::Command(_, Command::Read(read))
+                if self.round.context.requester.near
+                    && location.database.is_sharded()
+                    && !has_writes =>
+            {
+                if let Some(queued) = self.add_near(partition, location, read, position.clone()) {
+                    return queued;
+                }
             }
-            (Route::Remote { node, .. }, Origin::AnyKey) => {
-                self.forwarded.push((partition, node));
-                self.add_remote((partition, node), command, request);
+            Request::Command(..) | Request::Atomic(_) => {}
+        }
+        match (node.or_else(|| self.remote_leader(location)), self.round.context.origin) {
+            (Some(node), Origin::AnyKey) => {
+                self.add_remote((partition, node), location.slot, request, position)
+            }
+            (Some(node), Origin::Cluster) => {
+                self.put_rejection(position, &self.round.core.moved(location.slot, node))
             }
             // This node has just become the leader, or no leader is known.
-            (
-                Route::Local(_)
-                | Route::Electing
-                | Route::Down
-                | Route::Absent
-                | Route::Remote { .. },
-                _,
-            ) => {
-                self.postpone(partition, request);
-            }
+            (Some(_), Origin::Peer) | (None, _) => self.postpone(partition, position),
         }
-        Queued::Added
+    }
+
+    pub(super) fn remote_leader(&self, location: DatabaseSlot) -> Option<NodeId> {
+        match self.round.core.route_for(self.round.context.origin, location) {
+            Route::Remote { node, .. } => Some(node),
+            Route::Local(_) | Route::Electing | Route::Down | Route::Absent => None,
+        }
     }
 
     fn add_remote(
         &mut self,
         (partition, node): (PartitionId, NodeId),
-        command: BatchRequest<'_>,
-        request: Range<usize>,
-    ) {
-        let effect = match command {
-            BatchRequest::Command(_, command) => Effect::of(command),
-            BatchRequest::Atomic(atomic) => atomic.effect(),
-        };
-        if effect == Effect::Writes
-            && self.context.requester.near
-            && !self.forwarded_writes.contains(&partition)
-        {
-            self.forward_near_reads(partition, node);
-            self.forwarded_writes.push(partition);
+        slot: Slot,
+        request: Request<'_>,
+        position: Range<usize>,
+    ) -> Queued {
+        let lane = self.lane(partition);
+        self.lanes[lane].node = Some(node);
+        let effect = request.effect();
+        if effect == Effect::Writes && !std::mem::replace(&mut self.lanes[lane].has_writes, true) {
+            self.forward_near_reads(lane);
         }
-        guard_writes(&mut self.guard, partition, command);
-        let (batch, index) = match command {
-            BatchRequest::Command(args, command) => {
-                let request = (effect, combined::is_short(command));
-                self.push_remote((partition, node), request, None, |out| out.request(args))
+        let kind = match request {
+            Request::Command(args, command) => {
+                if let Command::Write(write) = command {
+                    self.guard.add_keys(partition, keys_of_write(write));
+                }
+                self.forward_command(lane, args, effect, combined::is_short(command))
             }
-            BatchRequest::Atomic(atomic) => {
-                self.core.scripts.load_sources(atomic);
-                let pushed =
-                    self.push_remote((partition, node), (effect, false), Some(atomic), |out| {
-                        atomic.encode(out)
-                    });
-                self.remotes[pushed.0].has_atomic = true;
-                pushed
-            }
+            Request::Atomic(job) => self.forward_job(lane, slot, job),
         };
-        self.push(request, PartKind::Remote { batch, index });
+        self.push(position, kind)
     }
 
-    /// Adds a request to a node. Returns the position of its response.
-    pub(super) fn push_remote(
+    pub(super) fn forward_command(
         &mut self,
-        (partition, node): (PartitionId, NodeId),
+        lane: usize,
+        args: Args<'_>,
+        effect: Effect,
+        is_short: bool,
+    ) -> PartKind {
+        self.forward(lane, (effect, is_short), None, |out| out.request(args))
+    }
+
+    /// A script may write any key of its slot. Its leader gets that slot if it has no keys, and the source code of its
+    /// scripts with a retry.
+    fn forward_job(&mut self, lane: usize, slot: Slot, job: &JobRequest) -> PartKind {
+        if job.effect() == Effect::Writes {
+            let first_slot = || job.keys().first().map(|key| Slot::for_key(key));
+            self.guard.add_slot(self.lanes[lane].partition, first_slot);
+        }
+        let scripts = &self.round.core.scripts;
+        scripts.load_sources(job);
+        let needs_route =
+            self.role == Role::Retry || self.database.is_sharded() && job.keys().is_empty();
+        let sources = (needs_route && job.may_be_routed()).then(|| scripts.named_by(job));
+        self.forward(lane, (job.effect(), false), Some(job), |out| match sources {
+            Some(scripts) => job.encode_routed(slot, scripts.iter().map(|it| it.source()), out),
+            None => job.encode(out),
+        })
+    }
+
+    /// Adds a command to the request for the node of a lane.
+    fn forward(
+        &mut self,
+        lane: usize,
         (effect, is_short): (Effect, bool),
         job: Option<&JobRequest>,
         encode: impl FnOnce(&mut Encoder<'_>),
-    ) -> (usize, usize) {
-        let batch = match self.remotes.iter().position(|remote| remote.node == node) {
-            Some(batch) => batch,
-            None => {
-                self.remotes.push(Pipeline::new(node, self.database, self.context.protocol));
-                self.remotes.len() - 1
-            }
-        };
-        let remote = &mut self.remotes[batch];
-        let before = remote.requests.len();
-        remote.put_options(&self.core, &self.context, partition, job);
+    ) -> PartKind {
+        let (partition, node) =
+            (self.lanes[lane].partition, self.lanes[lane].node.expect("it has a leader"));
+        let at = self.remotes.iter().position(|remote| remote.node == node).unwrap_or_else(|| {
+            self.remotes.push(Pipeline::new(node, self.database, self.round.context.protocol));
+            self.remotes.len() - 1
+        });
+        let remote = &mut self.remotes[at];
+        let (before, index) = (remote.requests.len(), remote.commands.len() as u32);
+        remote.put_options(&self.round.core, &self.round.context, partition, job);
         encode(&mut Encoder::new(&mut remote.requests, Protocol::Resp2));
         remote.commands.push((partition, effect));
+        remote.has_atomic |= job.is_some();
         if !is_short
             || (partition, effect) != remote.commands[0]
             || remote.requests.len() > combined::PIPELINE_BYTES_MAX
         {
             remote.senders = Senders::One;
         }
-        self.writes_bytes += remote.requests.len() - before;
-        (batch, remote.commands.len() - 1)
-    }
-}
-
-/// Adds the keys that a request may write. A script may write any key of its slot.
-pub(crate) fn guard_writes(
-    guard: &mut WriteGuard,
-    partition: PartitionId,
-    request: BatchRequest<'_>,
-) {
-    match request {
-        BatchRequest::Command(_, Command::Write(write)) => {
-            guard.add_keys(partition, keys_of_write(write))
-        }
-        BatchRequest::Atomic(job) if let Some((_, Command::Write(write))) = job.single() => {
-            guard.add_keys(partition, keys_of_write(write));
-        }
-        BatchRequest::Atomic(job) if job.effect() == Effect::Writes => {
-            guard.add_slot(partition, || job.keys().first().map(|key| Slot::for_key(key)));
-        }
-        BatchRequest::Command(..) | BatchRequest::Atomic(_) => {}
-    }
-}
-
-/// Records that a command for a partition is forwarded to a node. Returns false if an earlier one was
-/// forwarded to another node, because this one could arrive first.
-pub(super) fn keeps_order(
-    forwarded: &mut Vec<(PartitionId, NodeId)>,
-    partition: PartitionId,
-    node: NodeId,
-) -> bool {
-    match forwarded.iter().find(|&&(id, _)| id == partition) {
-        Some(&(_, previous)) => previous == node,
-        None => {
-            forwarded.push((partition, node));
-            true
-        }
+        self.round.writes_bytes += remote.requests.len() - before;
+        PartKind::Remote { lane, index, effect }
     }
 }

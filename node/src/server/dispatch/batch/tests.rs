@@ -7,20 +7,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use scatterhoard_cluster::{Responder, SystemNet};
-use scatterhoard_resp::{Decoded, Decoder, Limits};
+use scatterhoard_resp::{Args, Decoded, Protocol};
 use scatterhoard_ring::Generation;
-use scatterhoard_store::RequestId;
+use scatterhoard_store::{RequestId, UnixMillis};
 use scatterhoard_wire::field::Field;
 
-use super::remote::keeps_order;
 use super::*;
 use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::node::{Environment, Node};
-use crate::outcome::Outcome;
+use crate::origin::Origin;
+use crate::partition::slot_stats::in_range;
 use crate::peer::forward::message::ForwardRequest;
 use crate::peer::forward::{Fence, LeaderTerm, Senders};
 use crate::server::dispatch::forwarded;
+use crate::server::execute::round::WRITES_BYTES_MAX;
+use crate::server::request::decoder;
 
 pub(crate) async fn node() -> Node {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -46,52 +48,50 @@ pub(crate) fn request(args: &[&[u8]]) -> Vec<u8> {
     out
 }
 
-/// Adds all requests of a buffer to a new batch, with a lease for the key `k`: as if it had several replicas.
-fn new_batch(core: &Arc<ServerContext>, origin: Origin, buffer: &[u8]) -> Batch {
-    let mut batch = Batch::new(core, RequestContext::new(origin, Database::ZERO, Protocol::Resp2));
-    batch.begin(Protocol::Resp2);
-    let location = DatabaseSlot { database: batch.database, slot: Slot::for_key(b"k") };
-    batch.lease(core.partitions.routing.load().led_partition_of(location).unwrap()).unwrap();
-    let (mut decoder, mut at) = (Decoder::new(Limits::DEFAULT), 0);
-    while let Ok(Decoded::Request(request)) = decoder.decode(&buffer[at..]) {
-        let range = at..at + request.bytes_consumed();
-        at = range.end;
-        let command = scatterhoard_command::parse(request.args(), batch.wall()).unwrap();
-        // The first attempt for a large value only requests memory.
-        let request = BatchRequest::Command(request.args(), &command);
-        let mut add = || matches!(batch.add(request, range.clone()), Queued::Added);
-        assert!(add() || add());
-    }
+fn new_batch(node: &Node, origin: Origin) -> Batch {
+    let context = RequestContext::new(origin, Database::ZERO, Protocol::Resp2);
+    let mut batch = Batch::new(&node.core, context);
+    batch.begin();
     batch
 }
 
-async fn done(core: &Arc<ServerContext>, buffer: &[u8]) -> Vec<u8> {
-    let mut out = Vec::new();
-    new_batch(core, Origin::Cluster, buffer).finish(buffer, &mut out, |_, _| {}).await;
+fn add_all(batch: &mut Batch, buffer: &[u8]) {
+    let (mut decoder, mut at) = (decoder(), 0);
+    while let Ok(Decoded::Request(request)) = decoder.decode(&buffer[at..]) {
+        let range = at..at + request.bytes_consumed();
+        at = range.end;
+        let command = scatterhoard_command::parse(request.args(), batch.round.wall).unwrap();
+        assert_eq!(batch.add(Request::Command(request.args(), &command), range), Queued::Added);
+    }
+}
+
+async fn done(node: &Node, args: &[&[u8]]) -> Vec<u8> {
+    let (context, mut out) = (new_batch(node, Origin::AnyKey).round.context, Vec::new());
+    crate::server::dispatch::call(&node.core, context, Args::from(args), &mut out).await;
     out
 }
 
 #[tokio::test]
-async fn a_read_with_an_expired_lease_does_not_see_later_writes() {
-    let node = node().await;
-    for origin in [Origin::Cluster, Origin::AnyKey, Origin::Peer] {
-        assert_eq!(done(&node.core, &request(&[b"SET", b"k", b"1"])).await, b"+OK\r\n");
-        let buffer = [
-            request(&[b"GET", b"k"]),
-            request(&[b"SET", b"k", b"2"]),
-            request(&[b"SET", b"k", b"3"]),
-        ]
-        .concat();
-        let mut batch = new_batch(&node.core, origin, &buffer);
-        let (mut out, mut lengths) = (Vec::new(), Vec::new());
-        let mut each = |outcome, length| {
-            assert!(matches!(outcome, Outcome::Done(ReplyKind::Value)));
-            lengths.push(length);
+async fn a_read_with_an_expired_lease_does_not_see_later_writes_and_is_counted_once() {
+    let (node, slot) = (node().await, Slot::for_key(b"k"));
+    let buffer = [request(&[b"GET", b"k"]), request(&[b"INCR", b"k"]).repeat(2)].concat();
+    for origin in [Origin::Cluster, Origin::AnyKey] {
+        assert_eq!(done(&node, &[b"SET", b"k", b"1"]).await, b"+OK\r\n");
+        let (mut batch, mut out) = (new_batch(&node, origin), Vec::new());
+        let location = DatabaseSlot { database: batch.database, slot };
+        batch.runs.push(Run::with_lost_lease(batch.routes.led_partition_of(location).unwrap()));
+        let count = || {
+            in_range(&node.core.partitions.routing.load(), SlotRange::ALL)
+                [usize::from(slot.number())]
+            .commands_count
         };
-        batch.finish_and_wait(&buffer, &[false], &mut out, &mut each).await;
-        assert_eq!(out, b"$1\r\n1\r\n+OK\r\n+OK\r\n", "{origin:?}");
-        assert_eq!(lengths, [7, 5, 5]);
-        assert_eq!(done(&node.core, &request(&[b"GET", b"k"])).await, b"$1\r\n3\r\n");
+        let before = count();
+        add_all(&mut batch, &buffer);
+        batch.finish_and_wait(&buffer, &mut out).await;
+        batch.clear();
+        assert!(out.is_empty() && batch.finish(&buffer, &mut out).await);
+        assert_eq!(out, b"$1\r\n1\r\n:2\r\n:3\r\n", "{origin:?}");
+        assert_eq!(count() - before, 3);
     }
     node.shutdown().await;
 }
@@ -100,29 +100,26 @@ async fn a_read_with_an_expired_lease_does_not_see_later_writes() {
 async fn a_too_large_reply_is_rejected_before_it_is_copied() {
     let node = node().await;
     let value = vec![b'v'; 8 << 20];
-    assert_eq!(done(&node.core, &request(&[b"SET", b"k", &value])).await, b"+OK\r\n");
-    let mut args = vec![&b"k"[..]; 1001];
+    assert_eq!(done(&node, &[b"MSET", b"k", &value, b"a", &value]).await, b"+OK\r\n");
+    let mut args = vec![&b"k"[..]; 101];
     args[0] = b"MGET";
     let error = b"-ERR the reply would be too large, request less data at once\r\n";
-    let buffer = request(&args);
-    let mut batch = new_batch(&node.core, Origin::Cluster, &buffer);
-    assert_eq!(batch.ready, error);
-    let mut out = Vec::new();
-    batch.finish_and_wait(&buffer, &[false], &mut out, &mut |_, _| {}).await;
-    assert_eq!(out, error, "the same error without a pipeline");
-    assert_eq!(done(&node.core, &request(&args[..3])).await.len(), 4 + 2 * (value.len() + 12));
+    let mut batch = new_batch(&node, Origin::Cluster);
+    add_all(&mut batch, &request(&args));
+    assert_eq!(batch.round.ready, error);
+    args[1] = b"a";
+    assert_eq!(done(&node, &args).await, error, "the same for a piece");
+    assert_eq!(done(&node, &args[..3]).await.len(), 4 + 2 * (value.len() + 12));
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn writes_with_large_replies_fill_a_batch() {
     let node = node().await;
-    let value = vec![b'v'; WRITES_BYTES_MAX];
-    assert_eq!(done(&node.core, &request(&[b"SET", b"k", &value])).await, b"+OK\r\n");
-    let persist = request(&[b"GETEX", b"k", b"PERSIST"]);
-    let mut batch = new_batch(&node.core, Origin::Cluster, &persist);
+    assert_eq!(done(&node, &[b"SET", b"k", &vec![b'v'; WRITES_BYTES_MAX]]).await, b"+OK\r\n");
+    let mut batch = new_batch(&node, Origin::Cluster);
+    add_all(&mut batch, &request(&[b"GETEX", b"k", b"PERSIST"]));
     assert!(batch.is_full());
-    batch.finish(&persist, &mut Vec::new(), |_, _| {}).await;
     node.shutdown().await;
 }
 
@@ -166,22 +163,9 @@ async fn a_forwarded_write_is_executed_only_in_the_expected_term() {
 async fn a_peer_receives_only_the_replies_that_fit() {
     let node = node().await;
     let value = vec![b'v'; 3 << 20];
-    assert_eq!(done(&node.core, &request(&[b"SET", b"k", &value])).await, b"+OK\r\n");
+    assert_eq!(done(&node, &[b"SET", b"k", &value]).await, b"+OK\r\n");
     let response = forward(&node, Vec::new(), &request(&[b"GET", b"k"]).repeat(4)).await;
     let each = 1 + 4 + 10 + value.len() + 2;
     assert_eq!(response.len(), 2 * each);
     node.shutdown().await;
-}
-
-#[test]
-fn commands_for_one_partition_are_forwarded_to_one_node() {
-    let mut forwarded = Vec::new();
-    let mut add = |partition, node| {
-        keeps_order(&mut forwarded, PartitionId::new(partition), NodeId::new(node))
-    };
-    assert!(add(1, 7));
-    assert!(add(2, 8));
-    assert!(add(1, 7));
-    assert!(!add(1, 8));
-    assert!(add(2, 8));
 }

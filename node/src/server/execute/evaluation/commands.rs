@@ -5,7 +5,7 @@ use scatterhoard_command::{
     SessionCommand, TopicKind, encode_error, encode_reply, keys_of_read, keys_of_write,
 };
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::{Database, Slot};
+use scatterhoard_ring::Database;
 use scatterhoard_store::{Cursor, Overlay, Read, Reply, Sort, UnixMillis, ValueType, Write};
 use tokio::time::Instant;
 
@@ -106,7 +106,7 @@ impl Evaluator<'_> {
         let local = LocalRead {
             core: self.core,
             partition: self.partition,
-            slot: self.slot.unwrap_or(Slot::FIRST),
+            slot: self.slot,
             read,
             reader: self.reader,
         };

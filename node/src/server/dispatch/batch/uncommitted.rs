@@ -9,31 +9,30 @@
 use scatterhoard_command::{AtomicCommand, Command};
 use scatterhoard_store::{SetCondition, SetReply, Write};
 
-use super::{Op, OpOutcome};
 use crate::outcome::ReplyKind;
+use crate::server::execute::job_request::Request;
 
-/// Returns true if a client concludes from this outcome that its write has no effect, now or later.
-pub(super) fn denies_effect(op: &Op<'_>, outcome: &OpOutcome) -> bool {
-    let kind = outcome.kind();
+/// Returns true if a client concludes from this reply that its write has no effect, now or later.
+pub(super) fn denies_effect(request: Request<'_>, kind: ReplyKind) -> bool {
+    let command = match request {
+        Request::Command(_, command) => Some(command),
+        Request::Atomic(job) => job.single().map(|(_, command)| command),
+    };
     let is_null = kind == ReplyKind::Null;
-    match op {
+    match command {
         _ if kind.is_error() => true,
-        Op::Write(write) if kind == ReplyKind::Zero => write.is_conditional(),
+        Some(Command::Write(write)) if kind == ReplyKind::Zero => write.is_conditional(),
         // The reply is the previous value.
-        Op::Write(
+        Some(Command::Write(
             Write::Set { when, reply: SetReply::OldValue, .. }
             | Write::SetWithOptions { when, reply: SetReply::OldValue, .. },
-        ) => match when {
+        )) => match when {
             SetCondition::Always => false,
             SetCondition::Absent => !is_null,
             _ => is_null,
         },
-        Op::Evaluated(request) => match request.single() {
-            Some((_, Command::Write(write))) if kind == ReplyKind::Zero => write.is_conditional(),
-            // Null is the result of every script that returns nothing.
-            Some((_, Command::Atomic(AtomicCommand::Script(_)))) => false,
-            Some(_) | None => is_null,
-        },
-        _ => is_null,
+        // Null is the result of every script that returns nothing.
+        Some(Command::Atomic(AtomicCommand::Script(_))) => false,
+        Some(_) | None => is_null,
     }
 }

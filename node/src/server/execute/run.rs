@@ -1,0 +1,290 @@
+//! A run: the commands of a pipeline for one partition, at its leader. It costs at most one entry of the log.
+//!
+//! Reads before the first write are answered at once, under the lease. Writes become steps. Scripts and transactions
+//! become a job. Each command is admitted and rejected alone. One that is long or large ends the run.
+
+mod completion;
+mod reads;
+
+use std::sync::Arc;
+
+use scatterhoard_command::{Command, LeaseCommand};
+use scatterhoard_replication::LeaderLease;
+use scatterhoard_ring::Slot;
+use scatterhoard_store::{LeaseToken, Overlay, Read, Write};
+
+pub(crate) use self::completion::complete_runs;
+use self::completion::{Results, Submitted};
+use super::evaluation::JobItem;
+use super::job_request::{JobRequest, Request};
+use super::local_read::LocalRead;
+use super::round::{Round, WRITES_BYTES_MAX};
+use crate::outcome::ReplyKind;
+use crate::partition::admission::{Admitted, AdmittedSteps};
+use crate::partition::{Partition, weight};
+use crate::server::errors::ErrorReply;
+
+/// The way in which a leader executes a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Execution {
+    /// One read, or one step of the log. In an unsharded database, a read may have keys of other slots.
+    InSlot(Slot),
+    /// A command that can be divided by its keys, which are in several slots of the sharded database.
+    InPartition,
+    /// As a request of a job.
+    Evaluated,
+}
+
+/// Result of [`Run::add`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Joined {
+    /// Its reply is in [`Round::ready`].
+    Answered(ReplyKind),
+    /// The same, but the reply is valid only if [`Run::confirm_lease`] succeeds.
+    Leased(ReplyKind),
+    /// Its result comes from [`Run::next_result`].
+    Queued { is_counted: bool },
+    /// Not executed: it needs a new run.
+    NextRun,
+    /// Not executed: it is a read that would delay the commands of other clients.
+    Declined,
+    /// Not executed, and neither may later commands be: this node may no longer lead.
+    NoLeader,
+}
+
+pub(crate) struct Run {
+    pub(crate) partition: Arc<Partition>,
+    /// The lease under which reads were answered.
+    lease: Option<LeaderLease>,
+    /// True if that lease has ended too early. Then nothing else is executed, because it would overtake these reads.
+    has_lost_lease: bool,
+    /// True after a check that this node still leads.
+    is_checked: bool,
+    work: Option<Box<Work>>,
+}
+
+/// The commands of a run that wait: either reads, or steps and a job.
+#[derive(Default)]
+struct Work {
+    /// Reads that are long or need a confirmation by a majority, with their slot.
+    reads: Vec<(Option<Slot>, JobItem)>,
+    steps: AdmittedSteps,
+    /// True if a step may create a collection that is much larger than the step.
+    creates_collection: bool,
+    /// The commands after the steps.
+    job: Vec<JobItem>,
+    /// The positions of the steps and of the job's commands in the request of a peer.
+    positions: Vec<u32>,
+    submitted: Option<Submitted>,
+    results: Results,
+}
+
+impl Run {
+    #[inline]
+    pub(crate) fn new(partition: &Arc<Partition>) -> Self {
+        let partition = Arc::clone(partition);
+        Self { partition, lease: None, has_lost_lease: false, is_checked: false, work: None }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn with_lost_lease(partition: &Arc<Partition>) -> Self {
+        let lease = Some(partition.lease(tokio::time::Instant::now()).expect("it leads"));
+        Self { lease, has_lost_lease: true, ..Self::new(partition) }
+    }
+
+    /// Returns true if a command waits for its result.
+    pub(crate) fn has_work(&self) -> bool {
+        self.work.is_some()
+    }
+
+    /// Adds a command whose request has about this size.
+    #[inline]
+    pub(crate) fn add(
+        &mut self,
+        round: &mut Round,
+        execution: Execution,
+        request: Request<'_>,
+        bytes: usize,
+    ) -> Joined {
+        let Request::Command(_, command) = request else { return self.add_to_job(round, request) };
+        match (command, execution) {
+            (Command::Read(read), Execution::InSlot(slot)) => {
+                self.add_read(round, Some(slot), read, request)
+            }
+            (Command::Read(read), Execution::InPartition) => {
+                self.add_read(round, None, read, request)
+            }
+            (Command::Write(write), Execution::InSlot(slot)) => match &self.work {
+                Some(work) if !work.job.is_empty() => self.add_write_to_job(round, write, request),
+                Some(_) | None => self.add_step(round, slot, write, bytes),
+            },
+            (Command::Lease(load), Execution::InSlot(slot)) => {
+                self.add_load(round, slot, *load, bytes)
+            }
+            _ => self.add_to_job(round, request),
+        }
+    }
+
+    /// Returns true unless another node may lead by now.
+    #[inline]
+    fn check_leader(&mut self, round: &Round) -> bool {
+        self.is_checked = self.is_checked || round.core.serves(&self.partition, round.now);
+        self.is_checked
+    }
+
+    #[inline]
+    fn add_step(
+        &mut self,
+        round: &mut Round,
+        slot: Slot,
+        write: &Write<'_>,
+        bytes: usize,
+    ) -> Joined {
+        // The cost of a write cannot be estimated before the steps that create its collection are applied.
+        let must_wait = |work: &Work| {
+            !work.reads.is_empty() || work.creates_collection && write.depends_on_size()
+        };
+        if self.work.as_deref().is_some_and(must_wait) {
+            return Joined::NextRun;
+        }
+        if !self.check_leader(round) {
+            return Joined::NoLeader;
+        }
+        let buffer = &mut Vec::new();
+        let admitted = match self.partition.admit(write, buffer) {
+            Ok(admitted) => admitted,
+            Err(rejection) => return Joined::Answered(round.put_error(&rejection.into())),
+        };
+        self.count(round, slot);
+        // It must not overtake a queued write, or a read that may have to be repeated.
+        if self.work.is_none() && self.lease.is_none() && weight(write) == 0 {
+            let fence = round.context.peer.as_ref().map(|peer| &peer.fence);
+            if let Some(reply) = self.partition.write_unlogged(slot, &admitted, (fence, round.now))
+            {
+                return Joined::Answered(round.put_reply(&reply));
+            }
+        }
+        self.queue_step(round, slot, admitted, bytes);
+        Joined::Queued { is_counted: true }
+    }
+
+    fn queue_step(
+        &mut self,
+        round: &mut Round,
+        slot: Slot,
+        admitted: Admitted<'_, '_>,
+        bytes: usize,
+    ) {
+        let (partition, work) = (&self.partition, self.work.get_or_insert_default());
+        let (write, before) = (admitted.write(), work.steps.bytes());
+        let (weight, mut reply_bytes) = partition.cost(write);
+        // The estimate does not know the elements that earlier steps add.
+        let weight = weight + if write.depends_on_size() { before / 8 } else { 0 };
+        work.creates_collection |= write.creates_collection();
+        if write.replied_key().is_some() {
+            reply_bytes += partition.store.lock().values_bytes(write);
+        }
+        if let Write::UpdatePending { request, .. } = write
+            && scatterhoard_pending::Request::has_long_reply(request)
+        {
+            reply_bytes += partition.store.lock().slot_usage(slot).pending_bytes;
+        }
+        work.steps.push(slot, admitted, bytes);
+        work.steps.add_weight(weight);
+        work.positions.extend(round.context.peer.is_some().then_some(round.position));
+        round.has_long_command = weight >= WRITES_BYTES_MAX;
+        round.writes_bytes += work.steps.bytes() - before + weight + reply_bytes;
+    }
+
+    /// Adds a read if the key has a usable value, otherwise a step, which checks the key again when it is applied. So the
+    /// misses of one pipeline go into the same entry.
+    fn add_load(
+        &mut self,
+        round: &mut Round,
+        slot: Slot,
+        load: LeaseCommand<'_>,
+        bytes: usize,
+    ) -> Joined {
+        let (requester, read) = (round.context.requester, load.read());
+        let time = self.partition.time(round.now);
+        match &self.work {
+            // The key is tracked before the earlier steps are applied, and such a step ends the tracking. With NOLOOP, the
+            // client would not be notified of that, and would never get another invalidation for the key.
+            Some(work) if !work.job.is_empty() || requester.writer.is_some() => {
+                return Joined::NextRun;
+            }
+            Some(_) => {}
+            None => {
+                let store = self.partition.store.lock();
+                let lookup = || store.lookup(slot, load.key(), time).reply(load.mode()).is_some();
+                let has_reply = store.untouched_if(requester.no_touch, lookup);
+                drop(store);
+                if has_reply && let Ok(joined) = self.read_now(round, Some(slot), &read) {
+                    return joined;
+                }
+            }
+        }
+        if requester.reader.is_some() {
+            // Tracks the value that the step may return, or else the end of another client's load.
+            self.local_read(round, Some(slot), &read).track(&self.partition.store.lock(), time);
+        }
+        let write = load.write(LeaseToken(round.core.shared.rng.next_u64()));
+        self.add_step(round, slot, &write.expect("only a wait has no write"), bytes)
+    }
+
+    fn add_write_to_job(
+        &mut self,
+        round: &mut Round,
+        write: &Write<'_>,
+        request: Request<'_>,
+    ) -> Joined {
+        if Overlay::supports(write) { self.add_to_job(round, request) } else { Joined::NextRun }
+    }
+
+    fn add_to_job(&mut self, round: &mut Round, request: Request<'_>) -> Joined {
+        if self.work.as_ref().is_some_and(|work| work.job.is_empty()) {
+            return Joined::NextRun;
+        }
+        if !self.check_leader(round) {
+            return Joined::NoLeader;
+        }
+        if let Err(rejection) = self.partition.check_queue() {
+            return Joined::Answered(round.put_error(&ErrorReply::from(rejection)));
+        }
+        let work = self.work.get_or_insert_default();
+        work.job.push(item_of(round, request));
+        work.positions.extend(round.context.peer.is_some().then_some(round.position));
+        Joined::Queued { is_counted: false }
+    }
+
+    fn local_read<'r>(
+        &'r self,
+        round: &'r Round,
+        slot: Option<Slot>,
+        read: &'r Read<'r>,
+    ) -> LocalRead<'r> {
+        let reader = round.context.requester.reader;
+        LocalRead { core: &round.core, partition: &self.partition, slot, read, reader }
+    }
+
+    /// Counts a read or a step for its slot. Jobs count their commands themselves.
+    #[inline]
+    fn count(&self, round: &Round, slot: Slot) {
+        if !round.is_counted && self.partition.id.database().is_sharded() {
+            round.core.shared.stats.slots.add(slot, 1);
+        }
+    }
+}
+
+/// Copies a command, unless it has a copy.
+fn item_of(round: &mut Round, request: Request<'_>) -> JobItem {
+    let request = match request {
+        Request::Atomic(atomic) => Arc::clone(atomic),
+        Request::Command(args, _) => {
+            let copy = JobRequest::of_command(args, round.wall);
+            round.writes_bytes += copy.held_bytes();
+            copy
+        }
+    };
+    JobItem { request, reader: round.context.requester.reader }
+}
