@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use scatterhoard_replication::copy::DiskProblem;
 use scatterhoard_ring::{Feature, Slot};
-use scatterhoard_store::{Step, Trim, Write, dump, encode_step};
+use scatterhoard_store::{LoggedStep, Step, Steps, Trim, Write, dump, encode_step};
 
 use super::Partition;
 
@@ -55,6 +55,13 @@ impl AdmittedSteps {
 
     pub(crate) fn add_weight(&mut self, weight: usize) {
         self.weight += weight;
+    }
+
+    pub(crate) fn writes(&self) -> impl Iterator<Item = Admitted<'_, '_>> {
+        Steps::new(&self.bytes).map(|step| match step {
+            Ok(LoggedStep::Write(step)) => Admitted(Cow::Owned(step.write)),
+            Ok(_) | Err(_) => unreachable!("only writes are pushed"),
+        })
     }
 
     pub(crate) fn bytes(&self) -> usize {

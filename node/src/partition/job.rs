@@ -23,8 +23,8 @@ pub(crate) trait Job: Send {
     /// Evaluates requests and adds their effects to the draft, which is only appended in `term`.
     fn evaluate(&mut self, draft: &mut Draft, term: u64, place: Place) -> Progress;
 
-    /// The encoded replies to the requests that were evaluated, for a receipt.
-    fn recorded_replies(&self) -> Vec<Cow<'_, [u8]>>;
+    /// The encoded replies to the requests that were evaluated, for a receipt. `None` for a read, which is not logged.
+    fn recorded_replies(&self) -> Vec<Option<Cow<'_, [u8]>>>;
 
     /// Returns true if it publishes messages when it completes.
     fn has_messages(&self) -> bool;

@@ -218,7 +218,7 @@ impl<F: FnMut(&mut Draft, Place) -> Option<T> + Send, T: Send> Job for MoveJob<F
         if self.result.is_some() { Progress::Done } else { Progress::Interrupted }
     }
 
-    fn recorded_replies(&self) -> Vec<Cow<'_, [u8]>> {
+    fn recorded_replies(&self) -> Vec<Option<Cow<'_, [u8]>>> {
         Vec::new()
     }
 

@@ -14,3 +14,4 @@ pub(crate) mod round;
 pub(crate) mod run;
 pub(crate) mod script_cache;
 pub(crate) mod script_user;
+pub(crate) mod sequence;

@@ -64,7 +64,7 @@ fn exactly_the_tracked_keys_are_invalidated_before_the_reply_to_a_write_through_
         ("", "HOARD.SET k 1 TAGS 1 t\nGET k", "HOARD.INVALIDATE TAG t", "k"),
         ("", "GET k\nSET k 1", "PING", "k"),
         ("", "GET k", "FLUSHALL", "nil"),
-        ("NOLOOP", "GET k\nSET k 1\nSET {k}a 1\nGET {k}a", "SET {k}a 2", "{k}a"),
+        ("NOLOOP", "GET k\nSET k 1\nSET {k}a 1\nGET {k}a", "SET {k}a 2", "k {k}a"),
         ("OPTIN", "CLIENT CACHING YES\nGET k\nGET {k}a", "MSET k 1 {k}a 1", "k"),
         ("OPTOUT", "CLIENT CACHING NO\nGET k\nGET {k}a", "MSET k 1 {k}a 1", "{k}a"),
         ("BCAST PREFIX a PREFIX k", "PING", "MSET a1 1 a2 1 a3 1 b 1 k 1", "a1 a2 a3 k"),

@@ -80,7 +80,7 @@ impl Outbox {
         self.remote.as_ref()
     }
 
-    /// Delays redirected invalidations until the next [`Self::drain`], so that they do not overtake a forwarded read.
+    /// Delays redirected invalidations until the next [`Self::drain`], so that they do not overtake the reply to a read.
     pub(crate) fn hold_redirected(&self) {
         self.held.lock().get_or_insert_default();
         self.has_any.store(true, Ordering::Release);

@@ -81,8 +81,10 @@ pub(super) async fn add_jobs(
             && (draft.size().steps_count > before.steps_count || job.has_messages())
         {
             let replies = job.recorded_replies();
-            let replies = replies.iter().map(|reply| &reply[..]);
-            draft.add_receipt(&Receipt::with_replies(*request, positions, replies));
+            let recorded = positions.iter().zip(&replies).filter(|(_, reply)| reply.is_some());
+            let positions: Vec<_> = recorded.map(|(&position, _)| position).collect();
+            let replies = replies.iter().flatten().map(|reply| &reply[..]);
+            draft.add_receipt(&Receipt::with_replies(*request, &positions, replies));
         }
         let size = draft.size();
         let steps_count = size.steps_count - before.steps_count;

@@ -88,7 +88,6 @@ impl ConnectionState {
             TrackingMode::Reads(OptMode::OptOut) => !caching,
         };
         if tracker.redirect.is_some()
-            && self.origin == Origin::AnyKey
             && !matches!(command, Command::Write(_) | Command::Session(_) | Command::Server(_))
         {
             self.client.outbox.hold_redirected();
@@ -98,7 +97,7 @@ impl ConnectionState {
 
     /// The context for the next lookup of `HOARD.WAIT`. Each may be the last, whose reply no invalidation may overtake.
     pub(crate) fn lookup_context(&self, requester: Requester) -> RequestContext {
-        if self.tracker.is_some() && self.origin == Origin::AnyKey {
+        if self.tracker.is_some() {
             self.client.outbox.release_redirected();
             self.client.outbox.hold_redirected();
         }

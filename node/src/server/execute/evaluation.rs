@@ -1,6 +1,6 @@
-//! Evaluation of scripts, transactions, and writes to several slots of an unsharded database, by the leader.
+//! Evaluation by the leader: of scripts, transactions, writes to several slots, and reads that follow writes.
 //!
-//! The requests of a session are a job of the partition's proposer ([`crate::partition::job`]). Their replies and
+//! The commands of such a run are a job of the partition's proposer ([`crate::partition::job`]). Their replies and
 //! messages are kept until the entry with their effects is committed. An aborted request has no effect.
 
 mod commands;
@@ -26,11 +26,13 @@ use super::job_request::{Body, JobRequest};
 use super::local_read::Room;
 use super::reply_size::reply_bytes_max;
 use super::result::CommandResult;
-use super::round::Round;
+use super::round::{READY_BYTES_MAX, Round};
 use super::script_user::ScriptUser;
+use super::sequence::{Element, Sequence};
 use crate::invalidation::tracking::TrackingId;
 use crate::origin::Origin;
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
+use crate::partition::admission::Admitted;
 use crate::partition::draft::{Draft, DraftSize};
 use crate::partition::job::{Job, Place, Progress};
 use crate::partition::{Partition, PendingWrite, Source};
@@ -38,7 +40,7 @@ use crate::peer::forward::version_1;
 use crate::server::buffer::BudgetShare;
 use crate::server::context::ServerContext;
 use crate::server::errors::{ErrorReply, put_error_reply};
-use crate::server::request::RequestContext;
+use crate::server::request::{Effect, RequestContext};
 use crate::stats::distinct_slots;
 
 /// A job starts no further request when its entry or its replies have this size. With one more request, each
@@ -63,13 +65,6 @@ const COPIES_EXTRA_BYTES: usize = 128 << 20;
 /// A request with more words starts in the background: it cannot be interrupted while its keys are checked and passed to Lua.
 const INLINE_WORDS_MAX: usize = 16_384;
 
-/// A request of a job.
-pub(crate) struct JobItem {
-    pub(crate) request: Arc<JobRequest>,
-    /// The client, if it tracks the keys that this request reads.
-    pub(crate) reader: Option<TrackingId>,
-}
-
 /// The results of a job that was submitted.
 pub(crate) struct PendingResults(oneshot::Receiver<Vec<CommandResult>>);
 
@@ -84,17 +79,17 @@ impl PendingResults {
 pub(crate) fn submit(
     round: &Round,
     partition: &Arc<Partition>,
-    items: Vec<JobItem>,
+    sequence: Sequence,
     source: Source,
 ) -> (PendingWrite, PendingResults) {
-    let bytes = items.iter().map(|item| item.request.words_bytes()).sum();
+    let bytes = sequence.bytes();
     let (sender, receiver) = oneshot::channel();
     let job = Evaluation {
         core: Arc::clone(&round.core),
         partition: Arc::clone(partition),
         caller: round.context.clone(),
-        results: Vec::with_capacity(items.len()),
-        items,
+        results: Vec::with_capacity(sequence.len()),
+        sequence: Arc::new(sequence),
         sender,
         messages: Vec::new(),
         commands_counts: Vec::new(),
@@ -109,7 +104,7 @@ struct Evaluation {
     core: Arc<ServerContext>,
     partition: Arc<Partition>,
     caller: RequestContext,
-    items: Vec<JobItem>,
+    sequence: Arc<Sequence>,
     /// The results of the first requests.
     results: Vec<CommandResult>,
     sender: oneshot::Sender<Vec<CommandResult>>,
@@ -148,47 +143,65 @@ enum Abort {
     DuringSnapshot,
 }
 
+impl Evaluation {
+    fn evaluate_next(
+        &mut self,
+        element: &Element<'_>,
+        draft: &mut Draft,
+        (term, place): (u64, Place),
+        may_end_job: bool,
+    ) -> Result<CommandResult, Abort> {
+        let (mut reply, protocol) = (Vec::new(), self.caller.protocol);
+        let mut evaluator = Evaluator { may_end_job, ..Evaluator::new(self, draft, term, place) };
+        let (result, request) = match element {
+            Element::Step(write) => (evaluator.evaluate_step(write, protocol, &mut reply), None),
+            Element::Item(item) => {
+                (evaluator.user, evaluator.reader) = (item.request.user.as_ref(), item.reader);
+                (evaluator.evaluate(&item.request, protocol, &mut reply), Some(&item.request))
+            }
+        };
+        let Evaluator { slot, commands_count, may_span_slots, messages, messages_bytes, .. } =
+            evaluator;
+        self.has_tracked_keys |= evaluator.has_tracked_keys;
+        let (kind, held_bytes) = (result?, self.held_bytes + reply.len() + messages_bytes);
+        self.share.resize(held_bytes).or(Err(Abort::ReplyTooBig))?;
+        self.held_bytes = held_bytes;
+        self.messages.extend(messages);
+        // The run has counted its steps.
+        if let Some(request) = request {
+            self.commands_counts.extend(slot.map(|slot| (slot, commands_count)));
+            let keys = may_span_slots.then(|| distinct_slots(request.keys().into_iter()));
+            self.commands_counts.extend(keys.into_iter().flatten().map(|slot| (slot, 1)));
+        }
+        Ok(CommandResult::Encoded(kind, reply.into()))
+    }
+}
+
 impl Job for Evaluation {
     fn evaluate(&mut self, draft: &mut Draft, term: u64, place: Place) -> Progress {
         let background_start = (place == Place::Background).then(Instant::now);
-        while let Some(JobItem { request, .. }) = self.items.get(self.results.len()) {
-            let (start, mut reply) = (draft.size(), Vec::new());
-            let mut evaluator = Evaluator::new(self, draft, term, place);
-            let result = evaluator.evaluate(request, self.caller.protocol, &mut reply);
-            let commands_count = evaluator.slot.map(|slot| (slot, evaluator.commands_count));
-            let divided_keys = evaluator.may_span_slots.then(|| request.keys());
-            let (messages, bytes) = (evaluator.messages, reply.len() + evaluator.messages_bytes);
-            self.has_tracked_keys |= evaluator.has_tracked_keys;
-            let has_room = self.share.resize(self.held_bytes + bytes);
-            let own =
-                match result.and_then(|kind| has_room.map(|()| kind).or(Err(Abort::ReplyTooBig))) {
-                    Ok(kind) => {
-                        self.messages.extend(messages);
-                        self.commands_counts.extend(commands_count);
-                        if let Some(keys) = divided_keys {
-                            self.commands_counts
-                                .extend(distinct_slots(keys.into_iter()).map(|it| (it, 1)));
-                        }
-                        self.held_bytes += bytes;
-                        CommandResult::Encoded(kind, reply.into())
-                    }
-                    Err(abort) => {
-                        draft.roll_back(start);
-                        match (abort, place) {
-                            (Abort::Timeout | Abort::OutOfMemory, Place::Inline { .. }) => {
-                                return Progress::Interrupted;
-                            }
-                            (Abort::DuringSnapshot, _) if self.results.is_empty() => {
-                                return Progress::Deferred;
-                            }
-                            (Abort::NotDone | Abort::DuringSnapshot, _) => break,
-                            _ => abort.result(),
-                        }
-                    }
-                };
+        let sequence = Arc::clone(&self.sequence);
+        for element in sequence.iter().skip(self.results.len()) {
+            // Such a command is repeated outside of this job, where it has its own limits.
+            let may_end_job = !self.results.is_empty() && element.plain_effect().is_some();
+            let start = draft.size();
+            let result = self.evaluate_next(&element, draft, (term, place), may_end_job);
+            let is_aborted = result.is_err();
+            let own = match (result.inspect_err(|_| draft.roll_back(start)), place) {
+                (Ok(own), _) => own,
+                (Err(_), _) if may_end_job => break,
+                (Err(Abort::Timeout | Abort::OutOfMemory), Place::Inline { .. }) => {
+                    return Progress::Interrupted;
+                }
+                (Err(Abort::DuringSnapshot), _) if self.results.is_empty() => {
+                    return Progress::Deferred;
+                }
+                (Err(Abort::NotDone | Abort::DuringSnapshot), _) => break,
+                (Err(abort), _) => abort.result(),
+            };
             self.results.push(own);
             let DraftSize { bytes, weight, copied_bytes, long_bytes, .. } = draft.size();
-            if result.is_err()
+            if is_aborted
                 || self.held_bytes.max(bytes) >= JOB_BYTES_MAX
                 || weight >= EFFECTS_WEIGHT_MAX / 4
                 || copied_bytes + long_bytes >= COPIES_EXTRA_BYTES
@@ -200,11 +213,12 @@ impl Job for Evaluation {
         Progress::Done
     }
 
-    fn recorded_replies(&self) -> Vec<Cow<'_, [u8]>> {
-        let replies = self.results.iter().map(|result| match result {
-            CommandResult::Encoded(_, reply) => version_1::escaped(reply),
-            CommandResult::WithoutReply(Outcome::Redirect(slot)) => {
-                version_1::redirection(*slot).into()
+    fn recorded_replies(&self) -> Vec<Option<Cow<'_, [u8]>>> {
+        let replies = self.results.iter().zip(self.sequence.iter()).map(|both| match both {
+            (_, element) if element.plain_effect() == Some(Effect::Reads) => None,
+            (CommandResult::Encoded(_, reply), _) => Some(version_1::escaped(reply)),
+            (CommandResult::WithoutReply(Outcome::Redirect(slot)), _) => {
+                Some(version_1::redirection(*slot).into())
             }
             _ => unreachable!("a job has no other results"),
         });
@@ -270,6 +284,8 @@ struct Evaluator<'e> {
     user: Option<&'e ScriptUser>,
     /// The client, if it tracks the keys that it reads.
     reader: Option<TrackingId>,
+    /// True if the command leaves the job when it is long or large.
+    may_end_job: bool,
     has_tracked_keys: bool,
     draft: &'e mut Draft,
     /// The size of the draft before the request.
@@ -297,9 +313,7 @@ struct Evaluator<'e> {
 }
 
 impl<'e> Evaluator<'e> {
-    /// For the first request without a result.
     fn new(job: &'e Evaluation, draft: &'e mut Draft, term: u64, place: Place) -> Self {
-        let item = &job.items[job.results.len()];
         draft.no_touch = job.caller.requester.no_touch;
         let deadline = match place {
             Place::Inline { until } => until,
@@ -309,8 +323,9 @@ impl<'e> Evaluator<'e> {
             core: &job.core,
             partition: &job.partition,
             origin: job.caller.origin,
-            user: item.request.user.as_ref(),
-            reader: item.reader,
+            user: None,
+            reader: None,
+            may_end_job: false,
             has_tracked_keys: false,
             start: draft.size(),
             draft,
@@ -329,6 +344,17 @@ impl<'e> Evaluator<'e> {
             monitor_lines: Vec::new(),
             forwarded: job.caller.peer.as_ref().map(|peer| peer.fence.request),
         }
+    }
+
+    fn evaluate_step(
+        &mut self,
+        write: &Admitted<'_, '_>,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Result<ReplyKind, Abort> {
+        self.check_time()?;
+        self.write_admitted(write, &mut Encoder::new(out, protocol))?;
+        Ok(self.write_kind.unwrap_or_else(|| ReplyKind::of_encoded(out)))
     }
 
     /// Executes a request, and returns the kind of its reply.
@@ -451,7 +477,10 @@ impl<'e> Evaluator<'e> {
 
     /// The decision about the reply to a read.
     fn room_for(&self, reply_bytes: usize) -> Room {
-        Room::enough_if(reply_bytes <= self.reply_bytes_max)
+        match reply_bytes {
+            READY_BYTES_MAX.. if self.may_end_job => Room::Later,
+            _ => Room::enough_if(reply_bytes <= self.reply_bytes_max),
+        }
     }
 
     /// Returns true if the request may use these keys. Otherwise writes the error.

@@ -1,7 +1,8 @@
 //! A run: the commands of a pipeline for one partition, at its leader. It costs at most one entry of the log.
 //!
-//! Reads before the first write are answered at once, under the lease. Writes become steps. Scripts and transactions
-//! become a job. Each command is admitted and rejected alone. One that is long or large ends the run.
+//! Reads before the first write are answered at once, under the lease. Writes become steps. With a later read, a
+//! script or a transaction, the steps and these commands become one job, which executes them one by one on the draft of the
+//! entry. Each command is admitted and rejected alone. One that is long or large ends the run.
 
 mod completion;
 mod reads;
@@ -15,14 +16,17 @@ use scatterhoard_store::{LeaseToken, Overlay, Read, Write};
 
 pub(crate) use self::completion::complete_runs;
 use self::completion::{Results, Submitted};
-use super::evaluation::JobItem;
 use super::job_request::{JobRequest, Request};
 use super::local_read::LocalRead;
 use super::round::{Round, WRITES_BYTES_MAX};
+use super::sequence::{JobItem, Sequence};
 use crate::outcome::ReplyKind;
-use crate::partition::admission::{Admitted, AdmittedSteps};
+use crate::partition::admission::Admitted;
 use crate::partition::{Partition, weight};
 use crate::server::errors::ErrorReply;
+
+/// A write that copies or visits more bytes is no part of a job with other commands: a job executes it twice.
+const JOINED_WRITE_BYTES_MAX: usize = 256 << 10;
 
 /// The way in which a leader executes a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,17 +67,15 @@ pub(crate) struct Run {
     work: Option<Box<Work>>,
 }
 
-/// The commands of a run that wait: either reads, or steps and a job.
+/// The commands of a run that wait: either reads, or a sequence.
 #[derive(Default)]
 struct Work {
     /// Reads that are long or need a confirmation by a majority, with their slot.
     reads: Vec<(Option<Slot>, JobItem)>,
-    steps: AdmittedSteps,
+    sequence: Sequence,
     /// True if a step may create a collection that is much larger than the step.
     creates_collection: bool,
-    /// The commands after the steps.
-    job: Vec<JobItem>,
-    /// The positions of the steps and of the job's commands in the request of a peer.
+    /// The positions of the sequence's commands in the request of a peer.
     positions: Vec<u32>,
     submitted: Option<Submitted>,
     results: Results,
@@ -114,10 +116,9 @@ impl Run {
             (Command::Read(read), Execution::InPartition) => {
                 self.add_read(round, None, read, request)
             }
-            (Command::Write(write), Execution::InSlot(slot)) => match &self.work {
-                Some(work) if !work.job.is_empty() => self.add_write_to_job(round, write, request),
-                Some(_) | None => self.add_step(round, slot, write, bytes),
-            },
+            (Command::Write(write), Execution::InSlot(slot)) => {
+                self.add_step(round, slot, write, bytes)
+            }
             (Command::Lease(load), Execution::InSlot(slot)) => {
                 self.add_load(round, slot, *load, bytes)
             }
@@ -142,7 +143,9 @@ impl Run {
     ) -> Joined {
         // The cost of a write cannot be estimated before the steps that create its collection are applied.
         let must_wait = |work: &Work| {
-            !work.reads.is_empty() || work.creates_collection && write.depends_on_size()
+            !work.reads.is_empty()
+                || work.creates_collection && write.depends_on_size()
+                || work.sequence.is_job() && !self.fits_into_job(write, bytes)
         };
         if self.work.as_deref().is_some_and(must_wait) {
             return Joined::NextRun;
@@ -176,7 +179,7 @@ impl Run {
         bytes: usize,
     ) {
         let (partition, work) = (&self.partition, self.work.get_or_insert_default());
-        let (write, before) = (admitted.write(), work.steps.bytes());
+        let (write, before) = (admitted.write(), work.sequence.steps.bytes());
         let (weight, mut reply_bytes) = partition.cost(write);
         // The estimate does not know the elements that earlier steps add.
         let weight = weight + if write.depends_on_size() { before / 8 } else { 0 };
@@ -189,11 +192,11 @@ impl Run {
         {
             reply_bytes += partition.store.lock().slot_usage(slot).pending_bytes;
         }
-        work.steps.push(slot, admitted, bytes);
-        work.steps.add_weight(weight);
+        work.sequence.steps.push(slot, admitted, bytes);
+        work.sequence.steps.add_weight(weight);
         work.positions.extend(round.context.peer.is_some().then_some(round.position));
         round.has_long_command = weight >= WRITES_BYTES_MAX;
-        round.writes_bytes += work.steps.bytes() - before + weight + reply_bytes;
+        round.writes_bytes += work.sequence.steps.bytes() - before + weight + reply_bytes;
     }
 
     /// Adds a read if the key has a usable value, otherwise a step, which checks the key again when it is applied. So the
@@ -210,7 +213,7 @@ impl Run {
         match &self.work {
             // The key is tracked before the earlier steps are applied, and such a step ends the tracking. With NOLOOP, the
             // client would not be notified of that, and would never get another invalidation for the key.
-            Some(work) if !work.job.is_empty() || requester.writer.is_some() => {
+            Some(work) if work.sequence.is_job() || requester.writer.is_some() => {
                 return Joined::NextRun;
             }
             Some(_) => {}
@@ -232,17 +235,20 @@ impl Run {
         self.add_step(round, slot, &write.expect("only a wait has no write"), bytes)
     }
 
-    fn add_write_to_job(
-        &mut self,
-        round: &mut Round,
-        write: &Write<'_>,
-        request: Request<'_>,
-    ) -> Joined {
-        if Overlay::supports(write) { self.add_to_job(round, request) } else { Joined::NextRun }
+    #[inline(never)]
+    fn fits_into_job(&self, write: &Write<'_>, bytes: usize) -> bool {
+        let values_bytes = self.partition.store.lock().values_bytes(write);
+        Overlay::supports(write) && bytes + values_bytes + weight(write) <= JOINED_WRITE_BYTES_MAX
     }
 
+    #[inline(never)]
     fn add_to_job(&mut self, round: &mut Round, request: Request<'_>) -> Joined {
-        if self.work.as_ref().is_some_and(|work| work.job.is_empty()) {
+        let can_be_job = |Work { reads, sequence, .. }: &Work| {
+            let mut writes = sequence.steps.writes();
+            sequence.is_job()
+                || reads.is_empty() && writes.all(|it| self.fits_into_job(it.write(), 0))
+        };
+        if !self.work.as_deref().is_none_or(can_be_job) {
             return Joined::NextRun;
         }
         if !self.check_leader(round) {
@@ -252,7 +258,7 @@ impl Run {
             return Joined::Answered(round.put_error(&ErrorReply::from(rejection)));
         }
         let work = self.work.get_or_insert_default();
-        work.job.push(item_of(round, request));
+        work.sequence.push(item_of(round, request));
         work.positions.extend(round.context.peer.is_some().then_some(round.position));
         Joined::Queued { is_counted: false }
     }

@@ -209,10 +209,6 @@ impl Session {
         let (mut replies, before) = (Vec::new(), self.out.len());
         let is_executed = match request {
             Some(request) => {
-                if !database.is_sharded() {
-                    // After its `SELECT`, even a transaction of the cluster port may be forwarded.
-                    self.control.client().outbox.hold_redirected();
-                }
                 let (core, context) = (self.control.core(), self.context().with_database(database));
                 dispatch::serve_one(core, context, Request::Atomic(&request), &mut replies).await
                     == ReplyKind::Value

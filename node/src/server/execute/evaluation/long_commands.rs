@@ -117,7 +117,7 @@ impl Evaluator<'_> {
         &mut self,
         run: impl FnOnce(&mut Self) -> Result<T, Abort>,
     ) -> Result<T, Abort> {
-        if self.place != Place::Background {
+        if self.place != Place::Background || self.may_end_job {
             return Err(Abort::Timeout);
         }
         let (start, _guard) = (Instant::now(), self.partition.long_writes().begin());

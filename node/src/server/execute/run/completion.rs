@@ -20,8 +20,8 @@ use crate::server::request::Effect;
 /// The commands in the queue of a partition.
 pub(super) struct Submitted {
     pending: PendingWrite,
-    steps_count: usize,
-    /// The results of a job, and the effects of its commands after the steps.
+    count: usize,
+    /// The results of a job, and the effects of its commands.
     job: Option<(PendingResults, Vec<Effect>)>,
 }
 
@@ -58,17 +58,17 @@ impl Run {
     pub(crate) fn submit(&mut self, round: &Round) {
         self.work.take_if(|_| self.has_lost_lease);
         let Some(work) = self.work.as_mut().filter(|work| work.reads.is_empty()) else { return };
-        let (steps, items) = (std::mem::take(&mut work.steps), std::mem::take(&mut work.job));
+        let sequence = std::mem::take(&mut work.sequence);
         let (positions, peer) = (std::mem::take(&mut work.positions), round.context.peer.as_ref());
         let forwarded = peer.map(|peer| self.partition.forwarded_writes(&peer.fence, positions));
-        let (steps_count, source) =
-            (steps.count(), Source { writer: round.context.requester.writer, forwarded });
-        work.submitted = Some(if items.is_empty() {
-            Submitted { pending: self.partition.submit(steps, source), steps_count, job: None }
+        let (count, source) =
+            (sequence.len(), Source { writer: round.context.requester.writer, forwarded });
+        work.submitted = Some(if sequence.is_job() {
+            let effects = sequence.effects();
+            let (pending, results) = evaluation::submit(round, &self.partition, sequence, source);
+            Submitted { pending, count, job: Some((results, effects)) }
         } else {
-            let effects = items.iter().map(|item| item.request.effect()).collect();
-            let (pending, results) = evaluation::submit(round, &self.partition, items, source);
-            Submitted { pending, steps_count, job: Some((results, effects)) }
+            Submitted { pending: self.partition.submit(sequence.steps, source), count, job: None }
         });
     }
 
@@ -106,8 +106,8 @@ pub(crate) async fn complete_runs(
         for work in works(runs) {
             let Some(submitted) = &mut work.submitted else { continue };
             let outcome = submitted.pending.outcome().await;
-            let Some(Submitted { steps_count, job, .. }) = work.submitted.take() else { continue };
-            work.results = results_after(outcome, steps_count, job);
+            let Some(Submitted { count, job, .. }) = work.submitted.take() else { continue };
+            work.results = results_after(outcome, count, job);
         }
     };
     tokio::select! {
@@ -117,9 +117,9 @@ pub(crate) async fn complete_runs(
     }
     let mut stopped = Vec::new();
     for work in works(runs) {
-        let Some(Submitted { pending, steps_count, job }) = work.submitted.take() else { continue };
+        let Some(Submitted { pending, count, job }) = work.submitted.take() else { continue };
         let outcome = pending.stop_waiting();
-        stopped.push(async move { work.results = results_after(outcome.await, steps_count, job) });
+        stopped.push(async move { work.results = results_after(outcome.await, count, job) });
     }
     Box::pin(join_all(stopped)).await;
 }
@@ -138,7 +138,7 @@ async fn complete_reads(round: &Round, run: &mut Run) {
 
 fn results_after(
     outcome: Result<Vec<Reply<'static>>, WriteError>,
-    steps_count: usize,
+    count: usize,
     job: Option<(PendingResults, Vec<Effect>)>,
 ) -> Results {
     let (error, effects) = match (outcome, job) {
@@ -147,9 +147,9 @@ fn results_after(
             Some(results) => return Results::Listed(results.into_iter()),
             None => (WriteError::InDoubt, effects),
         },
-        (Err(error), job) => (error, job.map(|(_, effects)| effects).unwrap_or_default()),
+        (Err(error), Some((_, effects))) => (error, effects),
+        (Err(error), None) => (error, vec![Effect::Writes; count]),
     };
-    let effects = [vec![Effect::Writes; steps_count], effects].concat();
     let last_write = effects.iter().rposition(|&effect| effect == Effect::Writes);
     let result = |(at, effect)| match (error, effect) {
         // If it were repeated, it could see a later write.

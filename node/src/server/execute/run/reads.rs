@@ -1,24 +1,24 @@
-//! The reads of a run before its first write. Most are answered at once; long ones, and those without a lease, wait.
+//! The reads of a run. Before its first write, most are answered at once; long ones, and those without a lease, wait.
 
 use std::time::Duration;
 
 use scatterhoard_cluster::PREFAULT_BYTES_MIN;
 use scatterhoard_command::{Command, keys_of_read};
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{DetachedKeys, Read, Store};
+use scatterhoard_store::{DetachedKeys, Overlay, Read, Store};
 use tokio::time::Instant;
 
 use super::{Joined, Run, item_of};
 use crate::partition::Partition;
 use crate::server::buffer::BudgetShare;
 use crate::server::errors::ErrorReply;
-use crate::server::execute::evaluation::JobItem;
 use crate::server::execute::job_request::Request;
 use crate::server::execute::local_read::{LocalRead, NotServed, Room, View};
 use crate::server::execute::long_reads::LongRead;
 use crate::server::execute::reply_size::{fits, long_reply_bytes_max};
 use crate::server::execute::result::CommandResult;
 use crate::server::execute::round::{READ_WORK_BYTES_MAX, READY_BYTES_MAX, Round};
+use crate::server::execute::sequence::JobItem;
 use crate::stats::distinct_slots;
 
 /// Among the commands of other clients, a read with a longer reply is declined.
@@ -48,8 +48,9 @@ impl Run {
                 Ok(joined) => return joined,
                 Err(delay) => delay,
             },
-            Some(work) if work.reads.is_empty() => return Joined::NextRun,
-            Some(_) => Delay::NoLease,
+            Some(work) if !work.reads.is_empty() => Delay::NoLease,
+            Some(_) if Overlay::supports_read(read) => return self.add_to_job(round, request),
+            Some(_) => return Joined::NextRun,
         };
         self.delay_read(round, (slot, read), request, delay)
     }

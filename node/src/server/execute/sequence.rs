@@ -1,0 +1,73 @@
+//! The commands of a run that wait for the proposer, in their order.
+
+use std::sync::Arc;
+
+use scatterhoard_command::Command;
+
+use super::job_request::JobRequest;
+use crate::invalidation::tracking::TrackingId;
+use crate::partition::admission::{Admitted, AdmittedSteps};
+use crate::server::request::Effect;
+
+/// Without items, the steps are logged as they are. Otherwise all commands are one job.
+#[derive(Default)]
+pub(crate) struct Sequence {
+    pub(crate) steps: AdmittedSteps,
+    /// Each with its index among all commands.
+    items: Vec<(usize, JobItem)>,
+}
+
+/// A command that is no step.
+pub(crate) struct JobItem {
+    pub(crate) request: Arc<JobRequest>,
+    /// The client, if it tracks the keys that this request reads.
+    pub(crate) reader: Option<TrackingId>,
+}
+
+pub(crate) enum Element<'s> {
+    Step(Admitted<'s, 's>),
+    Item(&'s JobItem),
+}
+
+impl Sequence {
+    pub(crate) fn push(&mut self, item: JobItem) {
+        self.items.push((self.len(), item));
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.steps.count() + self.items.len()
+    }
+
+    #[inline]
+    pub(crate) fn is_job(&self) -> bool {
+        !self.items.is_empty()
+    }
+
+    /// The size of the requests.
+    pub(crate) fn bytes(&self) -> usize {
+        self.steps.bytes() + self.items.iter().map(|it| it.1.request.words_bytes()).sum::<usize>()
+    }
+
+    pub(crate) fn effects(&self) -> Vec<Effect> {
+        let mut effects = vec![Effect::Writes; self.len()];
+        self.items.iter().for_each(|(at, item)| effects[*at] = item.request.effect());
+        effects
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Element<'_>> {
+        let (mut steps, mut items) = (self.steps.writes(), self.items.iter().peekable());
+        (0..).map_while(move |at| match items.next_if(|it| it.0 == at) {
+            Some((_, item)) => Some(Element::Item(item)),
+            None => steps.next().map(Element::Step),
+        })
+    }
+}
+
+impl Element<'_> {
+    /// The effect of a command that is no script or transaction.
+    pub(crate) fn plain_effect(&self) -> Option<Effect> {
+        let Self::Item(item) = self else { return Some(Effect::Writes) };
+        let single = item.request.single().filter(|it| !matches!(it.1, Command::Atomic(_)));
+        single.map(|(_, command)| Effect::of(command))
+    }
+}
