@@ -77,7 +77,7 @@ pub enum Feature {
     Retiring,
     /// A recovery sets back the time of a partition, and its fencing tokens stay ahead.
     TimeReset,
-    /// Forwarded commands with keys in several slots of one partition.
+    /// Forwarded commands with keys in several slots of one partition or without keys, and the marker `HOARD.DEFER`.
     WholeRuns,
 }
 

@@ -39,8 +39,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_command::{
-    Command, CommandError, CommandSpec, KeyspaceCommand, ServerCommand, SessionCommand,
-    encode_error, resolve_name,
+    Command, CommandError, CommandSpec, KeyspaceCommand, ServerCommand, encode_error, resolve_name,
 };
 use scatterhoard_resp::{Args, AuthState, Encoder, Limits, Protocol};
 use scatterhoard_ring::{Database, Feature};
@@ -391,15 +390,6 @@ impl ConnectionState {
         )
         .await;
         self.record_single(began);
-    }
-
-    /// Serves a command about this connection or others.
-    pub(super) async fn serve_session(
-        &mut self,
-        command: SessionCommand<'_>,
-        out: &mut Vec<u8>,
-    ) -> NextAction {
-        self.serve_connection(command, out).await
     }
 
     /// Serves a command about the node or the cluster.

@@ -3,6 +3,7 @@
 pub(crate) mod batch;
 pub(crate) mod forwarded;
 pub(crate) mod leader;
+pub(crate) mod messages;
 pub(crate) mod plan;
 
 use std::sync::Arc;

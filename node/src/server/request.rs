@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use scatterhoard_command::Command;
+use scatterhoard_command::{Command, KeyspaceCommand, ServerCommand};
 use scatterhoard_resp::{Decoder, Limits, Protocol};
 use scatterhoard_ring::Database;
 use tokio::time::Instant;
@@ -22,6 +22,9 @@ pub(crate) struct RequestContext {
     pub(crate) selected: Database,
     pub(crate) protocol: Protocol,
     pub(crate) requester: Requester,
+    /// True while an earlier message of the client is not sent yet. A script or transaction that publishes is then rolled
+    /// back, and retried after that message.
+    pub(crate) follows_message: bool,
     /// Set if another node has forwarded the commands.
     pub(crate) peer: Option<Arc<Forwarder>>,
 }
@@ -38,7 +41,7 @@ impl RequestContext {
     /// The context of a client without options.
     pub(crate) fn new(port: Origin, selected: Database, protocol: Protocol) -> Self {
         let (origin, requester) = (port.in_database(selected), Requester::default());
-        Self { origin, port, selected, protocol, requester, peer: None }
+        Self { origin, port, selected, protocol, requester, follows_message: false, peer: None }
     }
 
     pub(crate) fn with_database(self, selected: Database) -> Self {
@@ -75,10 +78,17 @@ impl Effect {
     pub(crate) fn of(command: &Command<'_>) -> Self {
         match command {
             Command::Read(_) => Self::Reads,
+            _ if reads_partition(command) => Self::Reads,
             Command::Atomic(atomic) if atomic.is_read_only() => Self::Reads,
             _ => Self::Writes,
         }
     }
+}
+
+/// Returns true for a short read without keys, which the leader of an unsharded database can answer.
+pub(crate) fn reads_partition(command: &Command<'_>) -> bool {
+    use KeyspaceCommand::{Count, RandomKey};
+    matches!(command, Command::Keyspace(Count | RandomKey) | Command::Server(ServerCommand::Time))
 }
 
 /// A decoder for requests that were decoded before.

@@ -18,6 +18,8 @@ use crate::origin::Origin;
 use crate::server::clients::scope_of;
 use crate::server::commands::NextAction;
 use crate::server::context::ServerContext;
+use crate::server::dispatch::messages;
+use crate::server::execute::result::CommandResult;
 use crate::stats::ErrorCode;
 use crate::users::Context;
 
@@ -32,7 +34,8 @@ enum AuthError {
 }
 
 impl ConnectionState {
-    pub(super) async fn serve_connection(
+    /// Serves a command about this connection or others.
+    pub(crate) async fn serve_connection(
         &mut self,
         command: SessionCommand<'_>,
         out: &mut Vec<u8>,
@@ -89,7 +92,10 @@ impl ConnectionState {
                 self.unsubscribe(kind, &names, out).await
             }
             SessionCommand::Publish { kind, channel, message } => {
-                self.publish(kind, channel, message, out).await
+                match messages::publish((&self.core, self.origin), kind, (channel, message)).await {
+                    CommandResult::Failed(error) => self.reject(&error, out),
+                    count => count.put(out, self.protocol),
+                }
             }
             SessionCommand::PubSub(query) => self.query_pubsub(query, out).await,
             SessionCommand::Client(command) => return self.serve_client(command, out).await,

@@ -3,17 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use scatterhoard_command::{ChannelKind, Command, Glob, PubSubQuery, SessionCommand, TopicKind};
+use scatterhoard_command::{Command, Glob, PubSubQuery, SessionCommand, TopicKind};
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::{Database, DatabaseSlot, Slot};
+use scatterhoard_ring::Slot;
 use tokio::task::coop::consume_budget;
-use tokio::time::Instant;
 
 use super::ConnectionState;
-use crate::origin::Origin;
 use crate::pubsub::{Matcher, Name, SLICE_WORK_MAX, Scope, Version};
 use crate::server::context::{Route, ServerContext};
-use crate::server::dispatch::leader::{LEADER_TIMEOUT, LeaderSearch};
+use crate::server::dispatch::messages::{check_route, slot_of};
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::execute::reply_size::reply_bytes_max;
 
@@ -133,31 +131,6 @@ impl ConnectionState {
             self.update_subscribed();
         }
         consume_budget().await;
-    }
-
-    pub(super) async fn publish(
-        &self,
-        kind: ChannelKind,
-        channel: &[u8],
-        message: &[u8],
-        out: &mut Vec<u8>,
-    ) {
-        let pubsub = &self.core.partitions.pubsub;
-        if kind == ChannelKind::Shard
-            && let Err(error) = self.check_route(&[channel]).await
-        {
-            return self.reject(&error, out);
-        }
-        if !pubsub.is_ready() && !pubsub.throttle().await {
-            return self.reject(&ErrorReply::ClusterDown, out);
-        }
-        let count = match (pubsub.publish(kind, channel, message), self.scope()) {
-            (Some(receivers), Scope::Node) => receivers.node_count,
-            (Some(receivers), Scope::Cluster) => receivers.cluster_count,
-            (None, Scope::Node) => pubsub.local_receivers_count(kind, channel),
-            (None, Scope::Cluster) => pubsub.receivers_count(kind, channel),
-        };
-        Encoder::new(out, self.protocol).integer(count as i64);
     }
 
     pub(super) async fn query_pubsub(&self, query: PubSubQuery<'_>, out: &mut Vec<u8>) {
@@ -295,10 +268,7 @@ impl ConnectionState {
         if is_cross_slot(channels) {
             return Err(ErrorReply::CrossSlot);
         }
-        let location = slot_of(first);
-        let mut search =
-            LeaderSearch::new(&self.core, Origin::Cluster, Instant::now() + LEADER_TIMEOUT);
-        search.next(location).await.map(drop).map_err(|it| it.reply(&self.core, location.slot))
+        check_route(&self.core, first).await
     }
 
     fn update_subscribed(&mut self) {
@@ -343,10 +313,6 @@ impl ConnectionState {
         put_error_reply(&mut Encoder::new(out, self.protocol), error);
         self.count_error_reply(&out[before..]);
     }
-}
-
-fn slot_of(channel: &[u8]) -> DatabaseSlot {
-    DatabaseSlot { database: Database::ZERO, slot: Slot::for_key(channel) }
 }
 
 fn is_cross_slot(channels: &[&[u8]]) -> bool {

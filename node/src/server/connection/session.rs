@@ -304,11 +304,16 @@ impl Session {
         }
         let request = Request::Command(args, &command);
         let queued = match self.batch.add(request, range.clone()) {
-            Queued::FinishFirst => Box::pin(self.add_to_next_batch(request, range, buffer)).await,
+            Queued::FinishFirst => {
+                Box::pin(self.add_to_next_batch(request, range.clone(), buffer)).await
+            }
             queued => queued,
         };
         if queued == Queued::Added {
             return NextAction::Continue;
+        }
+        if self.keeps_only_its_place(&command) {
+            return Box::pin(self.serve_in_place(args, command, range)).await;
         }
         self.finish_batch(buffer).await;
         // Commands that must not run concurrently with others: they wait for all earlier commands, and later
@@ -408,7 +413,9 @@ impl Session {
                 self.control.serve_keyspace(command, &mut self.out).await;
                 NextAction::Continue
             }
-            Command::Session(command) => self.control.serve_session(command, &mut self.out).await,
+            Command::Session(command) => {
+                self.control.serve_connection(command, &mut self.out).await
+            }
             Command::Server(command) => self.control.serve_server(command, &mut self.out).await,
         };
         self.control.count_call_error(args, &self.out[before..]);

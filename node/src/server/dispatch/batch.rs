@@ -9,6 +9,7 @@
 
 mod execute;
 mod holds;
+mod keyless;
 mod near_reads;
 mod prefetch;
 mod remote;
@@ -16,13 +17,14 @@ mod retry;
 mod split;
 mod uncommitted;
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use scatterhoard_command::{CommandError, CommandSpec, encode_error};
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot, SlotRange};
+use scatterhoard_ring::{Database, DatabaseSlot, Feature, NodeId, PartitionId, Slot, SlotRange};
 use tokio::time::{Instant, Sleep};
 
 use self::holds::BatchHolds;
@@ -38,6 +40,7 @@ use crate::partition::routing_table::RoutingTable;
 use crate::server::context::ServerContext;
 use crate::server::errors::ErrorReply;
 use crate::server::execute::job_request::{JobRequest, Request};
+use crate::server::execute::result::Message;
 use crate::server::execute::round::Round;
 use crate::server::execute::run::{Execution, Joined, Run};
 use crate::server::forward::Pipeline;
@@ -99,6 +102,8 @@ enum PartKind {
     Near {
         read: usize,
     },
+    /// The next message.
+    Message,
     /// It is not executed by this batch.
     Postponed,
 }
@@ -158,6 +163,7 @@ pub(crate) struct Batch {
     near_reads: Vec<Option<NearRead>>,
     /// Number of keys in these reads and in pieces.
     keys_count: usize,
+    messages: VecDeque<Message>,
     guard: WriteGuard,
     holds: BatchHolds,
     /// True if the last replies from other nodes were too long to be combined with those for other clients.
@@ -188,6 +194,7 @@ impl Batch {
             remotes: Vec::new(),
             near_reads: Vec::new(),
             keys_count: 0,
+            messages: VecDeque::new(),
             guard: WriteGuard::new(&core.invalidation),
             holds: BatchHolds::default(),
             has_long_replies: false,
@@ -221,6 +228,7 @@ impl Batch {
         self.intake = Intake::AnyPartition;
         self.round.wall = core.shared.wall.time_at(now);
         self.round.now = now;
+        self.round.context.follows_message &= self.round.context.peer.is_some();
         self.holds.begin_batch();
     }
 
@@ -255,7 +263,7 @@ impl Batch {
                 self.route(&routes, slot, Execution::InSlot(slot), request, position)
             }
             Some(plan) => self.add_unusual(&routes, plan, request, position),
-            None => Queued::Alone,
+            None => self.add_keyless(&routes, request, position),
         };
         self.spare_routes = Some(routes);
         queued
@@ -269,6 +277,13 @@ impl Batch {
         request: Request<'_>,
         position: Range<usize>,
     ) -> Queued {
+        if matches!(request, Request::Atomic(_))
+            && self.round.context.follows_message
+            && self.round.context.peer.is_none()
+            && !self.round.core.shared.allows(Feature::WholeRuns)
+        {
+            return Queued::FinishFirst;
+        }
         let queued = match plan {
             Plan::Direct(slot) | Plan::Evaluated(slot) => {
                 self.route(routes, slot, Execution::Evaluated, request, position)
@@ -306,7 +321,7 @@ impl Batch {
     }
 
     /// Orders all earlier commands before all later ones. Returns false if the batch has to be finished for that.
-    fn add_fence(&mut self) -> bool {
+    pub(crate) fn add_fence(&mut self) -> bool {
         let is_ordered = self.runs.len() + self.lanes.len() <= 1;
         if is_ordered {
             self.intake = self.intake.max(Intake::OnePartition);

@@ -12,9 +12,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use scatterhoard_command::{
-    AtomicCommand, ChannelKind, Command, CommandError, ProgramName, encode_error,
-};
+use scatterhoard_command::{AtomicCommand, Command, CommandError, ProgramName, encode_error};
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_ring::Slot;
 use scatterhoard_store::RequestId;
@@ -25,10 +23,10 @@ pub(crate) use self::commands::{check_keyspace_command, put_page, put_time};
 use super::job_request::{Body, JobRequest};
 use super::local_read::Room;
 use super::reply_size::reply_bytes_max;
-use super::result::CommandResult;
+use super::result::{CommandResult, Message};
 use super::round::{READY_BYTES_MAX, Round};
 use super::script_user::ScriptUser;
-use super::sequence::{Element, Sequence};
+use super::sequence::{Element, JobItem, Sequence};
 use crate::invalidation::tracking::TrackingId;
 use crate::origin::Origin;
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
@@ -108,6 +106,7 @@ struct Evaluation {
     /// The results of the first requests.
     results: Vec<CommandResult>,
     sender: oneshot::Sender<Vec<CommandResult>>,
+    /// They are published after the commit.
     messages: Vec<Message>,
     /// For each request with a slot: the number of its commands with keys. They are counted after the commit.
     commands_counts: Vec<(Slot, u64)>,
@@ -115,13 +114,6 @@ struct Evaluation {
     held_bytes: usize,
     has_tracked_keys: bool,
     share: BudgetShare,
-}
-
-/// A message to publish after the commit.
-struct Message {
-    kind: ChannelKind,
-    channel: Vec<u8>,
-    payload: Vec<u8>,
 }
 
 /// Reason why a request is rolled back.
@@ -137,7 +129,7 @@ enum Abort {
     ReplyTooBig,
     /// The first key is in another partition.
     Redirect(Slot),
-    /// The sender can retry it: with a script that is missing here, after a `MOVE`, or at the next leader.
+    /// The sender can retry it: with a script that is missing here, after a `MOVE` or a message, or at the next leader.
     NotDone,
     /// Its effects cannot be logged while a snapshot is sent.
     DuringSnapshot,
@@ -157,7 +149,7 @@ impl Evaluation {
             Element::Step(write) => (evaluator.evaluate_step(write, protocol, &mut reply), None),
             Element::Item(item) => {
                 (evaluator.user, evaluator.reader) = (item.request.user.as_ref(), item.reader);
-                (evaluator.evaluate(&item.request, protocol, &mut reply), Some(&item.request))
+                (evaluator.evaluate(item, protocol, &mut reply), Some(&item.request))
             }
         };
         let Evaluator { slot, commands_count, may_span_slots, messages, messages_bytes, .. } =
@@ -360,7 +352,7 @@ impl<'e> Evaluator<'e> {
     /// Executes a request, and returns the kind of its reply.
     fn evaluate(
         &mut self,
-        request: &JobRequest,
+        JobItem { request, follows_message, .. }: &JobItem,
         protocol: Protocol,
         out: &mut Vec<u8>,
     ) -> Result<ReplyKind, Abort> {
@@ -384,6 +376,9 @@ impl<'e> Evaluator<'e> {
             }
         };
         self.check_size(out.len())?;
+        if *follows_message && !self.messages.is_empty() {
+            return Err(Abort::NotDone);
+        }
         self.core
             .clients
             .monitors

@@ -1,7 +1,7 @@
 //! The result of one command.
 
 use bytes::Bytes;
-use scatterhoard_command::encode_reply;
+use scatterhoard_command::{ChannelKind, encode_reply};
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_store::{Reply, reply_bytes};
 
@@ -17,6 +17,15 @@ pub(crate) enum CommandResult {
     Failed(ErrorReply),
     /// Any outcome but [`Outcome::Done`].
     WithoutReply(Outcome),
+    /// The reply is known after the message is published.
+    Unsent(Box<Message>),
+}
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Message {
+    pub(crate) kind: ChannelKind,
+    pub(crate) channel: Vec<u8>,
+    pub(crate) payload: Vec<u8>,
 }
 
 impl CommandResult {
@@ -29,6 +38,7 @@ impl CommandResult {
             Self::Encoded(kind, _) => Outcome::Done(*kind),
             Self::Failed(error) => Outcome::Done(error.kind()),
             Self::WithoutReply(outcome) => *outcome,
+            Self::Unsent(_) => Outcome::Done(ReplyKind::Value),
         }
     }
 
@@ -39,7 +49,7 @@ impl CommandResult {
             // Its declared keys are in another slot than the first one that it has used.
             Self::WithoutReply(Outcome::Redirect(_)) => Self::Failed(ErrorReply::CrossSlot),
             Self::WithoutReply(_) => Self::Failed(ErrorReply::ClusterDown),
-            Self::Plain(_) | Self::Encoded(..) | Self::Failed(_) => self,
+            Self::Plain(_) | Self::Encoded(..) | Self::Failed(_) | Self::Unsent(_) => self,
         }
     }
 
@@ -49,7 +59,7 @@ impl CommandResult {
         match self {
             Self::Plain(reply) => reply_bytes(reply),
             Self::Encoded(_, reply) => reply.len(),
-            Self::Failed(_) | Self::WithoutReply(_) => 0,
+            Self::Failed(_) | Self::WithoutReply(_) | Self::Unsent(_) => 0,
         }
     }
 
@@ -66,7 +76,7 @@ impl CommandResult {
             Self::Plain(reply) => encode_reply(&mut Encoder::new(out, protocol), reply),
             Self::Encoded(_, reply) => out.extend_from_slice(reply),
             Self::Failed(error) => put_error_reply(&mut Encoder::new(out, protocol), error),
-            Self::WithoutReply(_) => {}
+            Self::WithoutReply(_) | Self::Unsent(_) => {}
         }
     }
 
@@ -75,7 +85,7 @@ impl CommandResult {
         match self {
             Self::Plain(reply) => long_replies::encode(out, protocol, reply).await,
             Self::Encoded(_, reply) => long_replies::append(out, reply).await,
-            Self::Failed(_) | Self::WithoutReply(_) => self.put(out, protocol),
+            Self::Failed(_) | Self::WithoutReply(_) | Self::Unsent(_) => self.put(out, protocol),
         }
     }
 }

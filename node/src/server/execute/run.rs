@@ -292,5 +292,6 @@ fn item_of(round: &mut Round, request: Request<'_>) -> JobItem {
             copy
         }
     };
-    JobItem { request, reader: round.context.requester.reader }
+    let context = &round.context;
+    JobItem { request, reader: context.requester.reader, follows_message: context.follows_message }
 }

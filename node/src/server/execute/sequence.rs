@@ -22,6 +22,8 @@ pub(crate) struct JobItem {
     pub(crate) request: Arc<JobRequest>,
     /// The client, if it tracks the keys that this request reads.
     pub(crate) reader: Option<TrackingId>,
+    /// See [`RequestContext::follows_message`](crate::server::request::RequestContext::follows_message).
+    pub(crate) follows_message: bool,
 }
 
 pub(crate) enum Element<'s> {

@@ -5,6 +5,7 @@
 //! - `HOARD.TRACK marker` names the tracking client, until the next one.
 //! - `HOARD.USER name generation index` names the restricted user of the next script. The leader uses the rules of that
 //!   epoch, or later ones.
+//! - `HOARD.DEFER` sets [`RequestContext::follows_message`] for the rest of the request.
 //!
 //! Those of Scatterhoard are not in the command table, so no client can send them.
 
@@ -22,12 +23,14 @@ use crate::server::execute::script_user::ScriptUser;
 use crate::server::request::RequestContext;
 
 const TRACK: &[u8] = b"HOARD.TRACK";
+const DEFER: &[u8] = b"HOARD.DEFER";
 const USER: &[u8] = b"HOARD.USER";
 
 /// The markers of a pipeline so far.
 #[derive(Default)]
 pub(crate) struct SentOptions {
     tracking: Marker,
+    follows_message: bool,
 }
 
 impl Pipeline {
@@ -49,6 +52,9 @@ impl Pipeline {
             self.put_marker(&[TRACK, &tracking.encode()]);
         }
         let Some(job) = job else { return };
+        if context.follows_message && !std::mem::replace(&mut self.options.follows_message, true) {
+            self.put_marker(&[DEFER]);
+        }
         if let Some(ScriptUser { user, epoch, .. }) = &job.user
             && job.programs().next().is_some()
         {
@@ -85,6 +91,7 @@ impl ReceivedOptions {
     ) -> Option<()> {
         match Vec::from_iter(args.iter().take(5))[..] {
             [b"CLIENT", b"NO-TOUCH", b"ON"] => context.requester.no_touch = true,
+            [DEFER] => context.follows_message = true,
             [TRACK, marker] => {
                 let marker = (self.sender, Marker::decode(marker)?);
                 context.requester =

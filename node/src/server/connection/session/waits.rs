@@ -1,13 +1,49 @@
-//! Commands that are served alone, and may keep their connection waiting.
+//! Commands that no batch executes. Most are served alone, and some may keep their connection waiting.
+
+use std::ops::Range;
 
 use scatterhoard_command::{
-    Command, ExportCommand, LeaseCommand, SaveCommand, ServerCommand, SessionCommand,
+    ClientCommand, Command, ExportCommand, LeaseCommand, SaveCommand, ServerCommand, SessionCommand,
 };
 use scatterhoard_resp::Args;
 
 use super::{NextAction, Session};
 
 impl Session {
+    /// Returns true if a command neither depends on those of the batch nor changes them, and that batch has to wait.
+    pub(super) fn keeps_only_its_place(&mut self, command: &Command<'_>) -> bool {
+        use ClientCommand::{Caching, GetName, Id, SetInfo, SetName};
+        use SessionCommand::{Asking, Client, Echo, Ping, ReadOnly, ReadWrite, Select, Wait};
+        match command {
+            _ if !self.batch.has_to_wait() => false,
+            Command::Session(Select { database }) => {
+                *database == i32::from(self.control.database().index())
+            }
+            Command::Session(Wait { .. }) => self.batch.add_fence(),
+            Command::Session(Client(it)) => {
+                matches!(it, Caching { .. } | GetName | Id | SetInfo { .. } | SetName { .. })
+            }
+            Command::Session(it) => {
+                matches!(it, Ping { .. } | Echo { .. } | ReadOnly | ReadWrite | Asking)
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) async fn serve_in_place(
+        &mut self,
+        args: Args<'_>,
+        command: Command<'_>,
+        range: Range<usize>,
+    ) -> NextAction {
+        let Command::Session(command) = command else { unreachable!("others are served alone") };
+        let mut reply = Vec::new();
+        let next = self.control.serve_connection(command, &mut reply).await;
+        self.control.count_call_error(args, &reply);
+        self.batch.put_served(range, &reply);
+        next
+    }
+
     /// As [`Self::serve_alone`], outside of a transaction: the command may use the socket.
     pub(super) async fn serve_or_wait(
         &mut self,

@@ -14,6 +14,7 @@ use super::retry::Backlog;
 use super::{Batch, Part, PartKind, Role};
 use crate::outcome::{Outcome, ReplyKind};
 use crate::peer::forward::{Replies, Senders};
+use crate::server::dispatch::messages::publish;
 use crate::server::execute::result::CommandResult;
 use crate::server::execute::round::READ_WORK_BYTES_MAX;
 use crate::server::execute::run::{Run, complete_runs};
@@ -213,6 +214,9 @@ impl Batch {
                 }
             }
             PartKind::Near { read } => self.near_result(read),
+            PartKind::Message => {
+                CommandResult::Unsent(self.messages.pop_front().expect("it was added").into())
+            }
             PartKind::Postponed => CommandResult::NOT_DONE,
         }
     }
@@ -221,10 +225,14 @@ impl Batch {
     #[inline]
     pub(super) async fn put_result(
         &mut self,
-        result: CommandResult,
+        mut result: CommandResult,
         spec: Option<&'static CommandSpec>,
         out: &mut Vec<u8>,
     ) {
+        if let CommandResult::Unsent(it) = &result {
+            let sender = (&*self.round.core, self.round.context.origin);
+            result = Box::pin(publish(sender, it.kind, (&it.channel, &it.payload))).await;
+        }
         let (Outcome::Done(kind), before) = (result.outcome(), out.len()) else {
             unreachable!("a client gets a reply to each command");
         };
@@ -266,6 +274,7 @@ impl Batch {
         self.runs.clear();
         self.lanes.clear();
         self.near_reads.clear();
+        self.messages.shrink_to(PARTS_KEPT_COUNT_MAX);
         (self.reader, self.keys_count, self.must_wait) = (None, 0, false);
     }
 }

@@ -334,6 +334,8 @@ impl Backlog {
             && let Some(entry) = self.entries.front()
         {
             let before = batch.parts.len();
+            batch.round.context.follows_message |=
+                matches!(entry.result, Some(CommandResult::Unsent(_)));
             batch.round.is_counted = entry.is_counted;
             batch.script_slot = entry.redirect.map(|(slot, _)| slot);
             let add = |request: Request<'_>| batch.add(request, entry.request.clone());

@@ -1,0 +1,57 @@
+//! Commands without keys. They join a batch that has to wait anyway, so that they do not cost another round.
+
+use std::ops::Range;
+
+use scatterhoard_command::{Command, SessionCommand};
+use scatterhoard_ring::{Feature, Slot};
+
+use super::{Batch, PartKind, Queued, Role};
+use crate::outcome::ReplyKind;
+use crate::partition::routing_table::RoutingTable;
+use crate::server::execute::job_request::Request;
+use crate::server::execute::result::Message;
+use crate::server::execute::run::Execution;
+use crate::server::request::reads_partition;
+
+/// A longer message is not worth its copy.
+const MESSAGE_BYTES_MAX: usize = 256 << 10;
+
+impl Batch {
+    #[inline(never)]
+    pub(super) fn add_keyless(
+        &mut self,
+        routes: &RoutingTable,
+        request: Request<'_>,
+        position: Range<usize>,
+    ) -> Queued {
+        let Request::Command(_, command) = request else { return Queued::Alone };
+        let is_waiting = self.must_wait && self.runs.len() + self.lanes.len() > 0;
+        let may_read = is_waiting && self.round.core.shared.allows(Feature::WholeRuns);
+        match *command {
+            Command::Session(SessionCommand::Publish { kind, channel, message })
+                if self.role == Role::Session
+                    && is_waiting
+                    && position.len() <= MESSAGE_BYTES_MAX =>
+            {
+                let (channel, payload) = (channel.to_vec(), message.to_vec());
+                self.messages.push_back(Message { kind, channel, payload });
+                self.round.writes_bytes += position.len();
+                self.round.context.follows_message = true;
+                self.push(position, PartKind::Message)
+            }
+            _ if reads_partition(command)
+                && !self.database.is_sharded()
+                && (may_read || self.role != Role::Session) =>
+            {
+                self.route(routes, Slot::FIRST, Execution::Evaluated, request, position)
+            }
+            _ => Queued::Alone,
+        }
+    }
+
+    /// Adds the reply to a command that the session has served and counted.
+    pub(crate) fn put_served(&mut self, position: Range<usize>, reply: &[u8]) {
+        self.round.ready.extend_from_slice(reply);
+        self.push_ready(position, PartKind::Ready, ReplyKind::Value);
+    }
+}
