@@ -5,7 +5,8 @@
 //! Commands that were not executed go into further batches (`retry.rs`).
 //!
 //! The commands of one partition are executed in their order. Between partitions there is none, because each change would
-//! cost a round. After a *fence*, a batch takes commands for only one partition, so the order is complete.
+//! cost a round. After a *fence*, or with `--any-key-order strict`, a batch takes commands for only one partition, so the
+//! order is complete.
 
 mod execute;
 mod holds;
@@ -33,8 +34,10 @@ pub(crate) use self::prefetch::prefetch_for_clients;
 use self::retry::Backlog;
 use self::split::Piece;
 use super::plan::{Plan, plan_request};
+use crate::config::AnyKeyOrder;
 use crate::invalidation::tracking::TrackingId;
 use crate::invalidation::write_guard::WriteGuard;
+use crate::origin::Origin;
 use crate::outcome::ReplyKind;
 use crate::partition::routing_table::RoutingTable;
 use crate::server::context::ServerContext;
@@ -225,7 +228,10 @@ impl Batch {
         core.partitions.routing.refresh(&mut self.routes);
         self.spare_routes.take_if(|spare| !Arc::ptr_eq(spare, &self.routes));
         self.database = context.database(&self.routes);
-        self.intake = Intake::AnyPartition;
+        self.intake = match (core.shared.config.any_key_order, context.origin) {
+            (AnyKeyOrder::Strict, Origin::AnyKey) => Intake::OnePartition,
+            _ => Intake::AnyPartition,
+        };
         self.round.wall = core.shared.wall.time_at(now);
         self.round.now = now;
         self.round.context.follows_message &= self.round.context.peer.is_some();

@@ -16,7 +16,6 @@ use super::*;
 use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::node::{Environment, Node};
-use crate::origin::Origin;
 use crate::partition::slot_stats::in_range;
 use crate::peer::forward::message::ForwardRequest;
 use crate::peer::forward::{Fence, LeaderTerm, Senders};
