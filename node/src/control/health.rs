@@ -37,6 +37,12 @@ const TIMER: Duration = Duration::from_millis(20);
 const SUSPECT_FOR: Duration = Duration::from_secs(1);
 const SUSPECT_DELAY: Duration = Duration::from_millis(10);
 
+/// After a longer delay of the event loop, the other members may have elected new leaders.
+const STALL_MIN: Duration = Duration::from_millis(250);
+
+/// Time after a stall in which a node learns about them, unless it is cut off.
+const RESUME_TIME: Duration = Duration::from_millis(750);
+
 /// Time for which delays are kept, for display to users.
 const DELAYS_KEPT_FOR: Duration = Duration::from_secs(10);
 
@@ -72,6 +78,10 @@ struct HealthState {
     delays: VecDeque<(Instant, Duration)>,
     /// Time of the last event loop delay beyond the limit.
     late: Option<Instant>,
+    /// The time at which the event loop is measured next.
+    due: Option<Instant>,
+    /// The end of the last stall.
+    resumed_at: Option<Instant>,
     round_trip: Duration,
     /// Start of the current period in which this node is degraded.
     degraded_since: Option<Instant>,
@@ -94,6 +104,8 @@ impl HealthMonitor {
             released_until: None,
             delays: VecDeque::new(),
             late: None,
+            due: None,
+            resumed_at: None,
             round_trip: Duration::ZERO,
             degraded_since: None,
             healthy_at: BTreeMap::new(),
@@ -103,6 +115,22 @@ impl HealthMonitor {
     /// Returns true if this node is slow, or will be soon if its delays persist.
     pub(crate) fn is_degraded(&self) -> bool {
         self.0.lock().detector.is_degraded()
+    }
+
+    /// Returns true if this node has just stalled. Then the silence of its peers does not mean that they are unreachable.
+    pub(crate) fn is_resuming(&self, now: Instant) -> bool {
+        let state = self.0.lock();
+        // Sessions may run before the measurement does.
+        state.due.is_some_and(|due| now >= due + STALL_MIN)
+            || state.resumed_at.is_some_and(|at| now < at + RESUME_TIME)
+    }
+
+    /// Sets the time of the next measurement, and notes whether the last one has found a stall.
+    fn expect_measurement(&self, now: Instant, due: Instant) {
+        let mut state = self.0.lock();
+        if state.due.replace(due).is_some_and(|last| now >= last + STALL_MIN) {
+            state.resumed_at = Some(now);
+        }
     }
 
     /// Returns true if this node is too slow to lead.
@@ -208,6 +236,7 @@ pub(crate) async fn watch_event_loop(core: Arc<ControlContext>) {
             true => now + TIMER,
             false => core.shared.peers.ticker().next(Ticker::BASE_INTERVAL, now),
         };
+        core.health.expect_measurement(now, due);
         tokio::select! {
             biased;
             () = core.shared.shutdown.cancelled() => return,

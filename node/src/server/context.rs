@@ -124,14 +124,14 @@ impl ServerContext {
         let Some(map) = routes.cluster_map() else { return Route::Electing };
         let Some(partition) = routes.partition_of(slot) else {
             return if readiness::is_cut_off(&self.admin, map) {
-                Route::Down
+                self.down()
             } else {
                 Route::Absent
             };
         };
         let led = partition.led();
         if let Some(partition) = led
-            && !partition.has_lost_quorum(Instant::now())
+            && self.serves(partition, Instant::now())
         {
             return Route::Local(Arc::clone(partition));
         }
@@ -140,17 +140,25 @@ impl ServerContext {
                 Some(member) => Route::Remote { node, endpoints: member.endpoints },
                 None => Route::Electing,
             },
-            Some(_) | None if led.is_some() => Route::Down,
-            None if readiness::is_down(&self.admin, map, partition.id) => Route::Down,
+            Some(_) | None if led.is_some() => self.down(),
+            None if readiness::is_down(&self.admin, map, partition.id) => self.down(),
             // This node has just become the leader, or an election is in progress.
             Some(_) | None => Route::Electing,
         }
     }
 
-    /// Returns true if a local leader may execute commands.
+    /// Returns true if a local leader may execute commands. After a stall it needs a lease: if it has been replaced, a
+    /// write in its log would have an unknown outcome.
     #[inline]
     pub(crate) fn serves(&self, partition: &Partition, now: Instant) -> bool {
-        !partition.has_lost_quorum(now)
+        partition.lease(now).is_some()
+            || !partition.group.has_lost_quorum()
+                && (partition.group.voters_count() == 1 || !self.control.health.is_resuming(now))
+    }
+
+    /// The route without a usable leader. After a stall, this node waits for news from its peers.
+    fn down(&self) -> Route {
+        if self.control.health.is_resuming(Instant::now()) { Route::Electing } else { Route::Down }
     }
 
     /// The route for a command from this port. If this node forwards it, an unresponsive leader does not count.
@@ -161,7 +169,7 @@ impl ServerContext {
             {
                 let map = self.shared.cluster_map.newest();
                 match map.is_some_and(|map| readiness::is_cut_off(&self.admin, &map)) {
-                    true => Route::Down,
+                    true => self.down(),
                     false => Route::Electing,
                 }
             }

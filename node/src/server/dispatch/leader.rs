@@ -105,10 +105,16 @@ impl<'c> LeaderSearch<'c> {
         };
         let now = Instant::now();
         if now >= self.deadline {
-            // A failover during the last attempt may have used up the time.
+            // A failover during the last attempt, or a stall of this node, may have used up the time.
             let has_moved = changes.has_changed().unwrap_or(false);
+            let has_stalled = self.core.control.health.is_resuming(now);
             let was_late = std::mem::replace(&mut self.is_late, true);
-            return if has_moved && !was_late { Ok(()) } else { Err(NoLeader::Late) };
+            self.deadline = if has_stalled { now + LEADER_TIMEOUT } else { self.deadline };
+            return if (has_moved || has_stalled) && !was_late {
+                Ok(())
+            } else {
+                Err(NoLeader::Late)
+            };
         }
         let until = self.deadline.min(now + RETRY_INTERVAL);
         let _changed_or_timeout = timeout_at(until, changes.changed()).await;
