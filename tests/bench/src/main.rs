@@ -15,11 +15,13 @@ mod process;
 mod report;
 mod system;
 
+use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context, ensure};
 use clap::{Parser, ValueEnum};
+use scatterhoard_chaos::net::netns;
 
 use crate::measure::{Pins, Setup};
 use crate::parts::Part;
@@ -33,6 +35,9 @@ struct Args {
     /// Path of the hoard binary. Without it, only the other systems are measured.
     #[arg(long)]
     hoard: Option<PathBuf>,
+    /// Path of another hoard binary, with which the part instructions compares.
+    #[arg(long, required_if_eq("only", "instructions"))]
+    baseline: Option<PathBuf>,
     /// Path of valkey-server. Without it, redis-server replaces Valkey.
     #[arg(long)]
     valkey: Option<PathBuf>,
@@ -81,8 +86,17 @@ fn main() -> ExitCode {
 }
 
 fn run(args: Args) -> anyhow::Result<()> {
+    // First, because it restarts this process. The other parts then use the loopback of the new namespace.
+    let client_device = args.only.contains(&Part::RoundTrips).then(netns::isolate);
+    let client_device = client_device.transpose().map_err(anyhow::Error::msg)?;
     let etcd = Some(PathBuf::from("etcd")).filter(|etcd| first_line(etcd, &["--version"]).is_ok());
-    let programs = Programs { hoard: args.hoard, valkey: args.valkey, redis: args.redis, etcd };
+    let programs = Programs {
+        hoard: args.hoard,
+        baseline: args.baseline,
+        valkey: args.valkey,
+        redis: args.redis,
+        etcd,
+    };
     let mut report = Report {
         date: first_line(Path::new("date"), &["-u", "+%Y-%m-%d %H:%M UTC"])?,
         revision: args.revision,
@@ -96,12 +110,11 @@ fn run(args: Args) -> anyhow::Result<()> {
     let mut setup = Setup {
         launcher: Launcher::new(programs, args.work.clone(), args.port),
         pins: Pins::detect()?,
+        client_device: Cell::new(client_device),
         rounds: args.rounds,
         divisor: if args.quick { 10 } else { 1 },
     };
-    let usual = Part::value_variants()
-        .iter()
-        .filter(|part| ![Part::LongCommands, Part::Persistence].contains(part));
+    let usual = Part::value_variants().iter().filter(|part| !Part::UNUSUAL.contains(part));
     for part in if args.only.is_empty() { usual.copied().collect() } else { args.only } {
         let needs_disk = part == Part::Persistence || Part::ON_DISK.contains(&part);
         setup.launcher.work_dir.clone_from(if needs_disk { &args.disk } else { &args.work });

@@ -1,5 +1,7 @@
 //! Method of measurement for all parts: interleaved rounds, CPU affinity, and the figures of one round.
 
+use std::cell::Cell;
+use std::fs::File;
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,6 +20,8 @@ use crate::system::{Launcher, System, check_outcome};
 pub(crate) struct Setup {
     pub(crate) launcher: Launcher,
     pub(crate) pins: Pins,
+    /// The network device of this process, if it runs in its own network namespace.
+    pub(crate) client_device: Cell<Option<File>>,
     pub(crate) rounds: u32,
     /// Divides all times and amounts.
     pub(crate) divisor: u32,

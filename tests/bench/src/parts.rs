@@ -4,9 +4,12 @@ mod collections;
 mod cutover;
 mod failover;
 mod footprint;
+mod instructions;
 mod large_value;
+mod libraries;
 mod long_commands;
 mod persistence;
+mod pipelines;
 mod reshape;
 mod throughput;
 mod tls;
@@ -25,6 +28,10 @@ pub(crate) enum Part {
     Unreplicated,
     Replicated,
     Forwarded,
+    Pipelines,
+    RoundTrips,
+    Libraries,
+    Instructions,
     OpenLoop,
     Idle,
     Growth,
@@ -49,6 +56,15 @@ pub(crate) enum Part {
 }
 
 impl Part {
+    /// Not in a run of all parts: they need more than the servers, or repeat other parts.
+    pub(crate) const UNUSUAL: [Self; 5] = [
+        Self::RoundTrips,
+        Self::Libraries,
+        Self::Instructions,
+        Self::LongCommands,
+        Self::Persistence,
+    ];
+
     /// The rows of [`Self::Persistence`].
     pub(crate) const ON_DISK: [Self; 5] = [
         Self::DiskAlways,
@@ -65,6 +81,10 @@ impl Part {
             Self::Unreplicated => ("One node", throughput::unreplicated),
             Self::Replicated => ("Three nodes", throughput::replicated),
             Self::Forwarded => ("Forwarded commands", throughput::forwarded),
+            Self::Pipelines => ("Mixed pipelines", pipelines::times),
+            Self::RoundTrips => ("Round trips", pipelines::round_trips),
+            Self::Libraries => ("Libraries", libraries::run),
+            Self::Instructions => ("Instructions", instructions::run),
             Self::OpenLoop => ("Open loop", throughput::open_loop),
             Self::Idle => ("Idle", footprint::idle),
             Self::Growth => ("Growth", throughput::growth),

@@ -101,6 +101,11 @@ pub(crate) enum Metric {
     Elections,
     StartMs,
     ExtraMemoryPercent,
+    RelativeToRedis,
+    RelativeToSet,
+    RoundTrips,
+    Instructions,
+    IdlePercent,
 }
 
 impl Metric {
@@ -130,7 +135,17 @@ impl Metric {
             Self::Elections => ("elections", 0),
             Self::StartMs => ("start ms", 0),
             Self::ExtraMemoryPercent => ("additional memory %", 1),
+            Self::RelativeToRedis => ("relative to Redis", 2),
+            Self::RelativeToSet => ("relative to 100 SET", 2),
+            Self::RoundTrips => ("round trips", 1),
+            Self::Instructions => ("instructions/op", 0),
+            Self::IdlePercent => ("subtracted as idle %", 1),
         }
+    }
+
+    fn format_ratio(self, ratio: f64) -> String {
+        let decimals = if self == Self::Instructions { 3 } else { 2 };
+        format!("{ratio:.decimals$}")
     }
 
     fn format(self, value: f64) -> String {
@@ -226,6 +241,22 @@ impl Case {
         Self { title, rows }
     }
 
+    /// Removes the comparison with the first row.
+    pub(crate) fn without_ratios(mut self) -> Self {
+        self.rows.iter_mut().for_each(|row| row.ratio.clear());
+        self
+    }
+
+    /// Replaces that comparison by a column: the median of a metric, divided by that of the row "Redis".
+    pub(crate) fn relative_to_redis(mut self, metric: Metric) -> Self {
+        let redis = self.rows.iter().find(|row| row.server == "Redis");
+        let divisor = redis.expect("Redis is always there").median[&metric];
+        for row in &mut self.rows {
+            row.median.insert(Metric::RelativeToRedis, row.median[&metric] / divisor);
+        }
+        self.without_ratios()
+    }
+
     fn headings(&self) -> impl Iterator<Item = &str> {
         self.rows.iter().take(1).flat_map(|row| row.median.keys()).map(|metric| metric.column().0)
     }
@@ -241,8 +272,9 @@ impl Case {
                     .collect(),
             );
             if !row.ratio.is_empty() {
-                let ratio =
-                    |metric| row.ratio.get(metric).map_or(String::new(), |it| format!("{it:.2}"));
+                let ratio = |metric| {
+                    row.ratio.get(metric).map_or(String::new(), |it| metric.format_ratio(*it))
+                };
                 let ratios = row.median.keys().map(ratio);
                 table.push([String::new(), "*ratio*".into()].into_iter().chain(ratios).collect());
             }
@@ -345,6 +377,15 @@ mod tests {
         );
         let chart = chart::render(&report).unwrap();
         assert!(chart.contains(">0.75<") && chart.contains("a&lt;b"), "{chart}");
+    }
+
+    #[test]
+    fn every_row_can_be_compared_with_redis() {
+        let row = |(name, time)| Row::new(name, vec![Sample::from([(Metric::P50Us, time)])]);
+        let rows = [("leader", 6.0), ("follower", 10.0), ("Redis", 4.0)].map(row);
+        let case = Case::new("GET".into(), rows.into()).relative_to_redis(Metric::P50Us);
+        let table: Vec<_> = case.table_rows().iter().map(|cells| cells.join("|")).collect();
+        assert_eq!(table, ["GET|leader|6|1.50", "|follower|10|2.50", "|Redis|4|1.00"]);
     }
 
     #[test]

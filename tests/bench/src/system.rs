@@ -1,7 +1,7 @@
 //! The compared systems: start, readiness check, load target and resource usage.
 //!
-//! All run on loopback, and stop when their owner is dropped. They stay in the session of this process, because
-//! Linux schedules each session as a group, which would change their share of the CPUs.
+//! All run on loopback or in private network namespaces, and stop when their owner is dropped. They stay in the session
+//! of this process, because Linux schedules each session as a group, which would change their share of the CPUs.
 
 use std::cell::Cell;
 use std::ffi::OsStr;
@@ -12,7 +12,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use scatterhoard_launch::{POLL_INTERVAL, Ports, Server, hoard, redis, wait_ready};
+use scatterhoard_chaos::net::netns::NetNamespace;
+use scatterhoard_chaos::net::switch;
+use scatterhoard_launch::{POLL_INTERVAL, Ports, Server, hoard, redis, wait_ready, wrap};
 use scatterhoard_load::{Command, Connection, Control, Load, Outcome, Session, Topology};
 use scatterhoard_resp::Value;
 
@@ -24,7 +26,7 @@ use crate::{etcd, floor};
 pub(crate) const SCATTERHOARD: &str = "Scatterhoard";
 
 /// Number of nodes of every replicated system. Two of them must acknowledge a write.
-const NODES: usize = 3;
+pub(crate) const NODES: usize = 3;
 
 /// Number of ports that are used in turn.
 const PORTS_COUNT: u16 = 300;
@@ -36,6 +38,8 @@ const REDIS_CLUSTER_FLAGS: [&str; 4] =
 /// The server programs. A missing one is not measured.
 pub(crate) struct Programs {
     pub(crate) hoard: Option<PathBuf>,
+    /// Another build of `hoard`.
+    pub(crate) baseline: Option<PathBuf>,
     pub(crate) valkey: Option<PathBuf>,
     pub(crate) redis: PathBuf,
     pub(crate) etcd: Option<PathBuf>,
@@ -43,8 +47,8 @@ pub(crate) struct Programs {
 
 impl Programs {
     pub(crate) fn all(&self) -> impl Iterator<Item = &Path> {
-        let all = self.hoard.iter().chain(&self.valkey).chain([&self.redis]).chain(&self.etcd);
-        all.map(PathBuf::as_path)
+        let all = self.hoard.iter().chain(&self.baseline).chain(&self.valkey);
+        all.chain([&self.redis]).chain(&self.etcd).map(PathBuf::as_path)
     }
 
     /// Valkey if it is there, and Redis, with their names.
@@ -56,6 +60,13 @@ impl Programs {
     fn valkey_or_redis(&self) -> (&'static str, &Path) {
         self.peers().next().expect("Redis is always there")
     }
+}
+
+/// One of the two programs of Scatterhoard.
+#[derive(Clone, Copy)]
+pub(crate) enum Build {
+    Current,
+    Baseline,
 }
 
 /// Starts systems, and waits until they are ready. Returns `None` for a system without a program.
@@ -89,6 +100,36 @@ impl Launcher {
     /// Three Scatterhoard nodes with these flags.
     pub(crate) fn hoard_cluster_with(&self, flags: &[&str]) -> anyhow::Result<Option<System>> {
         self.hoard(NODES, CpuPin::Anywhere, flags)
+    }
+
+    /// One Scatterhoard node in each namespace. These have the endpoints from 1 of a [`switch`].
+    pub(crate) fn hoard_in(&self, namespaces: &[NetNamespace]) -> anyhow::Result<Option<System>> {
+        let Some(program) = &self.programs.hoard else { return Ok(None) };
+        let ports = |it| Ports::derived_from((switch::address(it), self.first_port).into());
+        let nodes: Vec<_> = (1..=namespaces.len()).map(ports).collect();
+        let system = self.start(SCATTERHOARD, Kind::Hoard, &nodes, |index, node| {
+            let command = hoard_command(program, node, &nodes, &["--protected-mode", "no"]);
+            wrap(namespaces[index].command("env"), &command)
+        });
+        system.map(Some)
+    }
+
+    /// Nodes of a build with one partition, whose commands `wrapper` changes. Fails without the program.
+    pub(crate) fn hoard_wrapped(
+        &self,
+        build: Build,
+        count: usize,
+        wrapper: fn(&Process) -> Process,
+    ) -> anyhow::Result<System> {
+        let (name, program) = match build {
+            Build::Current => (SCATTERHOARD, &self.programs.hoard),
+            Build::Baseline => ("baseline", &self.programs.baseline),
+        };
+        let program = program.as_deref().with_context(|| format!("no binary of {name}"))?;
+        let nodes = self.ports(count)?;
+        self.start(name, Kind::Hoard, &nodes, |_, node| {
+            wrapper(&hoard_command(program, node, &nodes, &["--partitions", "1"]))
+        })
     }
 
     /// Starts more Scatterhoard nodes, which join the first one, or lets the last ones leave. Waits until the cluster is
@@ -167,14 +208,20 @@ impl Launcher {
 
     /// A primary with two replicas of Valkey, and the same of Redis.
     pub(crate) fn replicated_peers(&self) -> anyhow::Result<Vec<System>> {
-        let start = |(name, program)| {
-            let nodes = self.ports(NODES)?;
-            let replica_flags = redis::replica_flags(nodes[0].listen());
-            self.start(name, Kind::Replicated, &nodes, |index, node| {
-                redis_command(program, node, if index == 0 { &[] } else { &replica_flags[..] })
-            })
-        };
-        self.programs.peers().map(start).collect()
+        self.programs.peers().map(|peer| self.replicated(peer)).collect()
+    }
+
+    /// Only that of Redis.
+    pub(crate) fn replicated_redis(&self) -> anyhow::Result<System> {
+        self.replicated(("Redis", &self.programs.redis))
+    }
+
+    fn replicated(&self, (name, program): (&str, &Path)) -> anyhow::Result<System> {
+        let nodes = self.ports(NODES)?;
+        let replica_flags = redis::replica_flags(nodes[0].listen());
+        self.start(name, Kind::Replicated, &nodes, |index, node| {
+            redis_command(program, node, if index == 0 { &[] } else { &replica_flags[..] })
+        })
     }
 
     /// Valkey Cluster with three primaries and six replicas; Redis Cluster if Valkey is missing.
@@ -225,9 +272,7 @@ impl Launcher {
         let Some(program) = &self.programs.hoard else { return Ok(None) };
         let nodes = self.ports(count)?;
         let system = self.start(SCATTERHOARD, Kind::Hoard, &nodes, |_, node| {
-            let mut command = hoard::command(program, node);
-            command.args(hoard::join_flags(node, &nodes)).args(flags);
-            pin.apply(command)
+            pin.apply(hoard_command(program, node, &nodes, flags))
         });
         system.map(Some)
     }
@@ -325,6 +370,24 @@ impl System {
         if self.kind == Kind::Hoard { Ports::derived_from(node).any_key() } else { node }
     }
 
+    /// The any-key address of the Scatterhoard node that leads an unsharded database.
+    pub(crate) fn leader_of(&self, database: u32) -> anyhow::Result<SocketAddr> {
+        let status = http_get(self.servers[0].ports.http(), "/api/status")?;
+        let status: serde_json::Value = serde_json::from_str(&status)?;
+        let mut partitions = status["partitions"].as_array().into_iter().flatten();
+        let partition = partitions.find(|it| it["database"] == database);
+        let name = partition.and_then(|it| it["leader"].as_str());
+        let leader = self.servers.iter().find(|it| Some(&*it.ports.peer().to_string()) == name);
+        Ok(leader.with_context(|| format!("database {database} has no leader"))?.ports.any_key())
+    }
+
+    /// The any-key address of another node.
+    pub(crate) fn follower_of(&self, database: u32) -> anyhow::Result<SocketAddr> {
+        let leader = self.leader_of(database)?;
+        let mut addresses = self.servers.iter().map(|server| server.ports.any_key());
+        addresses.find(|&address| address != leader).context("there is only one node")
+    }
+
     /// The address at which the first server accepts TLS, if it has a certificate.
     pub(crate) fn tls_address(&self) -> SocketAddr {
         if self.kind == Kind::Hoard { self.nodes[0] } else { self.servers[0].ports.any_key() }
@@ -393,6 +456,12 @@ pub(crate) fn check_outcome(outcome: Outcome) -> anyhow::Result<Outcome> {
     ensure!(outcome.disconnects == 0, "{} connections failed", outcome.disconnects);
     ensure!(outcome.requests > 0, "no request was answered");
     Ok(outcome)
+}
+
+fn hoard_command(program: &Path, node: Ports, seeds: &[Ports], flags: &[&str]) -> Process {
+    let mut command = hoard::command(program, node);
+    command.args(hoard::join_flags(node, seeds)).args(flags);
+    command
 }
 
 fn redis_command<S: AsRef<OsStr>>(program: &Path, node: Ports, flags: &[S]) -> Process {
