@@ -33,6 +33,33 @@ const LAYERS: [&str; 22] = [
     "outcome",
 ];
 
+/// The same for the folders of `server`. Its other modules are below them; only `context` has the state of all.
+const SERVER_LAYERS: [&str; 5] = ["connection", "commands", "dispatch", "forward", "execute"];
+
+#[test]
+fn folders_of_the_server_depend_in_one_direction() {
+    let place = |module: &str| SERVER_LAYERS.iter().take_while(|&&layer| layer != module).count();
+    let (mut errors, mut imports_count) = (Vec::new(), 0);
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/server");
+    for entry in fs::read_dir(source).expect("the sources exist") {
+        let (path, mut used) = (entry.expect("readable").path(), BTreeSet::new());
+        let module = path.file_stem().expect("a name").to_string_lossy().into_owned();
+        if module == "context" || module == "recorded" {
+            continue;
+        }
+        add_dependencies(&path, "crate::server::", &mut used);
+        add_dependencies(
+            &path,
+            if path.is_file() { "super::" } else { "super::super::" },
+            &mut used,
+        );
+        imports_count += used.len();
+        let upwards = used.iter().filter(|used| place(used) < place(&module));
+        errors.extend(upwards.map(|used| format!("{module} must not use {used}")));
+    }
+    assert!(imports_count > 0 && errors.is_empty(), "{errors:#?}");
+}
+
 #[test]
 fn modules_depend_in_one_direction() {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
@@ -41,7 +68,7 @@ fn modules_depend_in_one_direction() {
         let path = entry.expect("readable").path();
         let module = path.file_stem().expect("a name").to_string_lossy().into_owned();
         if module != "lib" {
-            add_dependencies(&path, dependencies.entry(module).or_default());
+            add_dependencies(&path, "crate::", dependencies.entry(module).or_default());
         }
     }
     let place = |module: &str| {
@@ -59,11 +86,11 @@ fn modules_depend_in_one_direction() {
     assert!(errors.is_empty(), "{errors:#?}");
 }
 
-/// Adds the modules of the crate that a file, or the files of a folder, use outside of tests.
-fn add_dependencies(path: &Path, used: &mut BTreeSet<String>) {
+/// Adds the modules that a file, or the files of a folder, name after this prefix outside of tests.
+fn add_dependencies(path: &Path, prefix: &str, used: &mut BTreeSet<String>) {
     if path.is_dir() {
         for entry in fs::read_dir(path).expect("readable") {
-            add_dependencies(&entry.expect("readable").path(), used);
+            add_dependencies(&entry.expect("readable").path(), prefix, used);
         }
         return;
     }
@@ -74,10 +101,10 @@ fn add_dependencies(path: &Path, used: &mut BTreeSet<String>) {
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
     let lines = code.lines().filter(|line| !line.trim_start().starts_with("//"));
     for line in lines {
-        for after in line.split("crate::").skip(1) {
+        for after in line.split(prefix).skip(1) {
             let end = after.find(|it: char| !it.is_ascii_alphanumeric() && it != '_');
             let name = &after[..end.unwrap_or(after.len())];
-            assert!(!name.is_empty(), "grouped imports from the crate root hide modules: {line}");
+            assert!(!name.is_empty(), "grouped imports hide modules: {line}");
             used.insert(name.to_owned());
         }
     }
