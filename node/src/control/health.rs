@@ -43,6 +43,9 @@ const STALL_MIN: Duration = Duration::from_millis(250);
 /// Time after a stall in which a node learns about them, unless it is cut off.
 const RESUME_TIME: Duration = Duration::from_millis(750);
 
+/// Time after a stall in which a node reads what has arrived meanwhile.
+const CATCH_UP_TIME: Duration = Duration::from_millis(50);
+
 /// Time for which delays are kept, for display to users.
 const DELAYS_KEPT_FOR: Duration = Duration::from_secs(10);
 
@@ -119,10 +122,19 @@ impl HealthMonitor {
 
     /// Returns true if this node has just stalled. Then the silence of its peers does not mean that they are unreachable.
     pub(crate) fn is_resuming(&self, now: Instant) -> bool {
+        self.has_stalled_within(RESUME_TIME, now)
+    }
+
+    /// Returns true if this node may not have noticed yet that its peers have closed their connections during a stall.
+    pub(crate) fn has_stale_connections(&self, now: Instant) -> bool {
+        self.has_stalled_within(CATCH_UP_TIME, now)
+    }
+
+    fn has_stalled_within(&self, time: Duration, now: Instant) -> bool {
         let state = self.0.lock();
         // Sessions may run before the measurement does.
         state.due.is_some_and(|due| now >= due + STALL_MIN)
-            || state.resumed_at.is_some_and(|at| now < at + RESUME_TIME)
+            || state.resumed_at.is_some_and(|at| now < at + time)
     }
 
     /// Sets the time of the next measurement, and notes whether the last one has found a stall.

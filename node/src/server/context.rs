@@ -173,6 +173,13 @@ impl ServerContext {
                     false => Route::Electing,
                 }
             }
+            // A write that is lost with its connection would have an unknown outcome.
+            Route::Remote { .. }
+                if origin == Origin::AnyKey
+                    && self.control.health.has_stale_connections(Instant::now()) =>
+            {
+                Route::Electing
+            }
             route => route,
         }
     }
