@@ -77,14 +77,10 @@ pub(super) async fn add_jobs(
             break;
         }
         // Requests without effects need no receipt: they can be repeated.
-        if let Some(ForwardedWrites { request, positions, .. }) = &batch.source.forwarded
+        if let Some(forwarded) = &batch.source.forwarded
             && (draft.size().steps_count > before.steps_count || job.has_messages())
         {
-            let replies = job.recorded_replies();
-            let recorded = positions.iter().zip(&replies).filter(|(_, reply)| reply.is_some());
-            let positions: Vec<_> = recorded.map(|(&position, _)| position).collect();
-            let replies = replies.iter().flatten().map(|reply| &reply[..]);
-            draft.add_receipt(&Receipt::with_replies(*request, &positions, replies));
+            add_receipt(&mut draft, forwarded, &*job);
         }
         let size = draft.size();
         let steps_count = size.steps_count - before.steps_count;
@@ -107,6 +103,14 @@ pub(super) async fn add_jobs(
     entry.is_closed = draft.is_closed;
     let bytes = into_entry(partition, draft, entry.background.is_some()).await;
     Some(NewEntry { bytes, weight, term: Some(term), ..entry })
+}
+
+fn add_receipt(draft: &mut Draft, forwarded: &ForwardedWrites, job: &dyn Job) {
+    let replies = job.recorded_replies();
+    let recorded = forwarded.positions.iter().zip(&replies).filter(|(_, reply)| reply.is_some());
+    let positions: Vec<_> = recorded.map(|(&position, _)| position).collect();
+    let replies = replies.iter().flatten().map(|reply| &reply[..]);
+    draft.add_receipt(&Receipt::with_replies(forwarded.request, &positions, replies));
 }
 
 /// Drops the copies of a draft: on another thread, if they are large collections or many keys.

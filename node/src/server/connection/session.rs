@@ -312,23 +312,7 @@ impl Session {
         if queued == Queued::Added {
             return NextAction::Continue;
         }
-        if self.keeps_only_its_place(&command) {
-            return Box::pin(self.serve_in_place(args, command, range)).await;
-        }
-        self.finish_batch(buffer).await;
-        // Commands that must not run concurrently with others: they wait for all earlier commands, and later
-        // commands wait for them.
-        if waits::may_block(&command) && self.flush().await.is_err() {
-            // Earlier replies are sent first, so that they do not wait for this command.
-            return NextAction::Close;
-        }
-        // The command may read the slow log.
-        self.control.log_slow_commands(buffer);
-        let before = self.out.len();
-        let next = Box::pin(self.serve_or_wait(args, command)).await;
-        self.drop_suppressed(before);
-        self.begin_batch();
-        next
+        Box::pin(self.serve_unbatched((args, command), range, buffer)).await
     }
 
     /// Finishes batches until one takes a command, or it has to be served alone.

@@ -3,7 +3,6 @@
 
 use scatterhoard_ring::Feature;
 use scatterhoard_store::LONG_REPLY_BYTES_MAX;
-pub(crate) use scatterhoard_store::reply_bytes;
 
 use crate::origin::Origin;
 #[cfg(doc)]
@@ -47,7 +46,7 @@ mod tests {
 
     use scatterhoard_command::encode_reply;
     use scatterhoard_resp::{Encoder, Protocol};
-    use scatterhoard_store::{OpError, Reply};
+    use scatterhoard_store::{OpError, Reply, reply_bytes};
 
     use super::*;
 

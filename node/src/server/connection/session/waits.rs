@@ -11,7 +11,7 @@ use super::{NextAction, Session};
 
 impl Session {
     /// Returns true if a command neither depends on those of the batch nor changes them, and that batch has to wait.
-    pub(super) fn keeps_only_its_place(&mut self, command: &Command<'_>) -> bool {
+    fn keeps_only_its_place(&mut self, command: &Command<'_>) -> bool {
         use ClientCommand::{Caching, GetName, Id, SetInfo, SetName};
         use SessionCommand::{Asking, Client, Echo, Ping, ReadOnly, ReadWrite, Select, Wait};
         match command {
@@ -30,26 +30,38 @@ impl Session {
         }
     }
 
-    pub(super) async fn serve_in_place(
+    pub(super) async fn serve_unbatched(
         &mut self,
-        args: Args<'_>,
-        command: Command<'_>,
+        (args, command): (Args<'_>, Command<'_>),
         range: Range<usize>,
+        buffer: &[u8],
     ) -> NextAction {
-        let Command::Session(command) = command else { unreachable!("others are served alone") };
-        let mut reply = Vec::new();
-        let next = self.control.serve_connection(command, &mut reply).await;
-        self.control.count_call_error(args, &reply);
-        self.batch.put_served(range, &reply);
+        if self.keeps_only_its_place(&command)
+            && let Command::Session(command) = command
+        {
+            let mut reply = Vec::new();
+            let next = self.control.serve_connection(command, &mut reply).await;
+            self.control.count_call_error(args, &reply);
+            self.batch.put_served(range, &reply);
+            return next;
+        }
+        // The command waits for all earlier ones, and later ones wait for it.
+        self.finish_batch(buffer).await;
+        if may_block(&command) && self.flush().await.is_err() {
+            // Earlier replies are sent first, so that they do not wait for this command.
+            return NextAction::Close;
+        }
+        // The command may read the slow log.
+        self.control.log_slow_commands(buffer);
+        let before = self.out.len();
+        let next = self.serve_or_wait(args, command).await;
+        self.drop_suppressed(before);
+        self.begin_batch();
         next
     }
 
     /// As [`Self::serve_alone`], outside of a transaction: the command may use the socket.
-    pub(super) async fn serve_or_wait(
-        &mut self,
-        args: Args<'_>,
-        command: Command<'_>,
-    ) -> NextAction {
+    async fn serve_or_wait(&mut self, args: Args<'_>, command: Command<'_>) -> NextAction {
         let wait = match command {
             Command::Server(ServerCommand::WaitForDisks(wait)) => Some(wait),
             Command::Server(ServerCommand::Export(ExportCommand::Sync)) => None,
