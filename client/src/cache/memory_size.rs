@@ -8,7 +8,7 @@ use super::Key;
 use crate::level::near::CachedCopy;
 
 /// Overhead of moka and its counters per entry, in addition to the entry itself. Measured by
-/// `tests/memory.rs`.
+/// `client/tests/client/memory.rs`.
 const OVERHEAD_BYTES: usize = 256;
 
 /// Size of an entry whose value has this many bytes on the heap.

@@ -1,4 +1,5 @@
-//! Jobs: requests that the leader evaluates before it logs their effects, such as scripts and transactions.
+//! Jobs: requests that the leader evaluates before it logs their effects, such as scripts, transactions, and the
+//! reads that follow a write in a pipeline.
 //!
 //! A job runs on the thread of the proposer for a few milliseconds. If it needs longer, its current request is
 //! rolled back and starts again on another thread. Heartbeats, reads and other partitions are served meanwhile;

@@ -1,5 +1,5 @@
 //! The three entries of a `MOVE`: the lock in the source, the decision of the target, and the end in the source. Each is a
-//! job, and may be repeated. `server/key_move.rs` has the protocol.
+//! job, and may be repeated. `server/commands/key_move.rs` has the protocol.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

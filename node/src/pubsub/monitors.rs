@@ -1,5 +1,5 @@
 //! Delivery of the lines of `MONITOR`: to the clients of this node, through their queues for published messages, and to
-//! the feed that other nodes poll (`server/monitoring.rs`).
+//! the feed that other nodes poll (`server/clients/monitoring.rs`).
 
 mod feed;
 
