@@ -8,6 +8,8 @@ use scatterhoard_check::linear;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_tests::sim::{Cluster, CommandResult, Port};
 
+use super::databases::{connect, leader_of, send};
+
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Writes a value through the nodes that are not paused, with retries until one accepts it.
@@ -121,6 +123,42 @@ fn a_write_that_was_not_proposed_in_time_has_no_effect() {
     cluster.wait_stable();
     let value = cluster.get("k");
     assert!(value == Some("1".to_owned()) || value == Some("11".to_owned()), "{value:?}");
+}
+
+#[test]
+fn a_paused_node_only_delays_commands_but_one_that_is_cut_off_rejects_them() {
+    let commands = [("GET k", "0"), ("INCR {k}a", "1"), ("EXISTS k", "1"), ("INCR {k}b", "1")];
+    for (database, is_leader) in [(1, true), (1, false), (0, true), (0, false)] {
+        let mut cluster = Cluster::builder(3).build(36);
+        assert_eq!(send(&mut cluster, (1, database), "SET k 0"), "OK");
+        let leader = leader_of(&mut cluster, database);
+        let node = if is_leader { leader } else { leader % 3 + 1 };
+        let case = format!("n{node} in database {database}, which n{leader} leads");
+        let clients = commands.map(|(command, _)| (connect(&mut cluster, node, database), command));
+        let spawn_all = |cluster: &mut Cluster| {
+            clients.each_ref().map(|(client, command)| cluster.spawn_command(client, command))
+        };
+
+        cluster.pause(node);
+        let tasks = spawn_all(&mut cluster);
+        cluster.wait(Duration::from_millis(1500));
+        cluster.resume(node);
+        let replies = tasks.map(|task| cluster.wait_task(&task));
+        assert_eq!(replies, commands.map(|(_, reply)| reply), "{case}");
+        cluster.wait_stable();
+
+        cluster.isolate(node);
+        cluster.wait(3 * SECOND);
+        let tasks = spawn_all(&mut cluster);
+        // Far less than a command waits for a leader.
+        cluster.wait(Duration::from_millis(200));
+        for task in tasks {
+            assert!(task.is_done(), "{case}");
+            let reply = cluster.wait_task(&task);
+            assert!(reply.starts_with("-CLUSTERDOWN"), "{case}: {reply}");
+        }
+        assert_eq!(send(&mut cluster, (node % 3 + 1, database), "MGET {k}a {k}b"), "[1 1]");
+    }
 }
 
 #[test]
