@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use scatterhoard_cluster::{BoxStream, PREFAULT_BYTES_MIN, RarelyReady};
 use scatterhoard_command::{Command, CommandError, CommandSpec, LeaseCommand, resolve};
 use scatterhoard_resp::{Args, Decoded, Decoder, Encoder};
@@ -34,6 +35,9 @@ use crate::server::request::RequestContext;
 
 /// Bytes read at once. Pipelines of small commands fill it; larger values grow the buffer in steps.
 const READ_BYTES: usize = 16 * 1024;
+
+/// A session executes its commands when this many bytes have arrived, even if more are ready.
+const PIPELINE_BYTES_MAX: usize = 112 * 1024;
 
 /// Maximum growth of a buffer before the data arrives. A client can announce any length.
 const READ_BYTES_MAX: usize = 1 << 20;
@@ -146,11 +150,26 @@ impl Session {
                 match read {
                     // With TLS, a client that only closes its side causes an error.
                     Ok(0) | Err(_) => return self.close().await,
+                    Ok(mut count @ READ_BYTES..) => {
+                        count += self.read_arrived(&mut buffer);
+                        read_at = Some(self.control.begin_batch(count));
+                    }
                     Ok(count) => read_at = Some(self.control.begin_batch(count)),
                 }
                 break;
             }
         }
+    }
+
+    /// Reads the rest of a long pipeline as far as it has arrived, so that it joins the same round. Returns its length.
+    fn read_arrived(&mut self, buffer: &mut Vec<u8>) -> usize {
+        let before = buffer.len();
+        while buffer.len() < PIPELINE_BYTES_MAX {
+            buffer.reserve(READ_BYTES);
+            let Some(Ok(1..)) = self.stream.read_buf(buffer).now_or_never() else { break };
+        }
+        self.input_bytes = buffer.capacity();
+        buffer.len() - before
     }
 
     fn into_stream(self) -> BoxStream {
