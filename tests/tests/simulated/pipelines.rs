@@ -343,6 +343,17 @@ fn in_strict_order_a_read_waits_for_an_earlier_write_to_a_slow_partition() {
 }
 
 #[test]
+fn a_duration_that_becomes_too_long_during_a_pause_does_not_stop_the_node() {
+    let (mut cluster, [leader, ..]) = cluster(5445, 1);
+    // The write is retried, because its database does not exist yet.
+    let writer = connect(&mut cluster, leader, 7);
+    let time = send(&mut cluster, (leader, 1), "CLIENT PAUSE 3000 WRITE\nTIME");
+    let seconds: i64 = time.split(['[', ' ']).nth(1).unwrap().parse().unwrap();
+    let command = format!("SET b v PX {}\nPING", i64::MAX - (seconds + 2) * 1000);
+    assert!(cluster.send_command(&writer, &command).ends_with("\nPONG"));
+}
+
+#[test]
 fn a_full_node_rejects_only_the_commands_of_a_pipeline_that_need_memory() {
     let commands = "LPOP q\nSET k 1\nGET k\nDEL d\nEXISTS d\nRPUSH q c\nLLEN q\n\
                     EVAL return(redis.call('SET','k','2')) 0\nLPOP q\nMGET k d";

@@ -91,12 +91,7 @@ impl Deadlines {
 }
 
 impl Entry {
-    fn with_request<T>(
-        &self,
-        buffer: &[u8],
-        wall: UnixMillis,
-        visit: impl FnOnce(Request<'_>) -> T,
-    ) -> T {
+    fn with_request<T>(&self, buffer: &[u8], visit: impl FnOnce(Request<'_>) -> T) -> T {
         if let Some(copy) = &self.copy {
             return visit(Request::of_copy(&copy.request));
         }
@@ -104,7 +99,8 @@ impl Entry {
         let Ok(Decoded::Request(request)) = decoder.decode(&buffer[self.request.clone()]) else {
             unreachable!("it was decoded before");
         };
-        let command = parse(request.args(), wall).expect("it was parsed with this time before");
+        // The time only limits durations, and a later one could reject them.
+        let command = parse(request.args(), UnixMillis::default()).expect("it was parsed before");
         visit(Request::Command(request.args(), &command))
     }
 
@@ -119,7 +115,7 @@ impl Backlog {
         let (core, context) = (&first.round.core, first.round.context.clone());
         let requester = Requester { reader: first.reader, near: false, ..context.requester };
         let mut batch = Batch::new(core, context.with_requester(requester));
-        (batch.role, batch.round.wall) = (first.role, first.round.wall);
+        batch.role = first.role;
         Box::new(Self {
             entries: VecDeque::new(),
             pieces: Vec::new(),
@@ -250,10 +246,8 @@ impl Backlog {
         let planned = |request: Request<'_>| {
             plan_request(request, database).map(|it| it.slot(&routes, request))
         };
-        let slot = entry
-            .redirect
-            .map(|(slot, _)| slot)
-            .or_else(|| entry.with_request(buffer, round.wall, planned));
+        let slot =
+            entry.redirect.map(|(slot, _)| slot).or_else(|| entry.with_request(buffer, planned));
         DatabaseSlot { database, slot: slot.unwrap_or(Slot::FIRST) }
     }
 
@@ -261,14 +255,13 @@ impl Backlog {
     /// only a leader registers keys.
     async fn serve_absent(&mut self, location: DatabaseSlot, buffer: &[u8], deadline: Instant) {
         let (entry, round) = (&self.entries[0], &self.batch.round);
-        let is_read = entry.with_request(buffer, round.wall, |it| {
-            matches!(it, Request::Command(_, Command::Read(_)))
-        });
+        let is_read =
+            entry.with_request(buffer, |it| matches!(it, Request::Command(_, Command::Read(_))));
         if !is_read || round.context.requester.reader.is_some() {
             Box::pin(metadata::create_database(&round.core.control, location.database, deadline))
                 .await;
         } else if let Some(empty) = round.core.confirm_absent(location.database, deadline).await {
-            let reply = entry.with_request(buffer, round.wall, |request| match request {
+            let reply = entry.with_request(buffer, |request| match request {
                 Request::Command(_, Command::Read(read)) => {
                     empty.read_across_slots(read, empty.stamp())
                 }
@@ -326,9 +319,8 @@ impl Backlog {
     /// Moves the first entries to the batch, and returns each with the number of its parts.
     fn fill_batch(&mut self, window: usize, buffer: &[u8]) -> Vec<(Entry, usize)> {
         let (batch, mut taken) = (&mut self.batch, Vec::new());
-        let wall = batch.round.wall;
         batch.begin();
-        (batch.intake, batch.round.wall) = (self.intake, wall);
+        batch.intake = self.intake;
         while taken.len() < window
             && !batch.is_full()
             && let Some(entry) = self.entries.front()
@@ -339,7 +331,7 @@ impl Backlog {
             batch.round.is_counted = entry.is_counted;
             batch.script_slot = entry.redirect.map(|(slot, _)| slot);
             let add = |request: Request<'_>| batch.add(request, entry.request.clone());
-            if entry.result.is_none() && entry.with_request(buffer, wall, add) != Queued::Added {
+            if entry.result.is_none() && entry.with_request(buffer, add) != Queued::Added {
                 break;
             }
             taken.extend(self.entries.pop_front().map(|entry| (entry, batch.parts.len() - before)));
@@ -349,8 +341,7 @@ impl Backlog {
 
     /// Records the result of an attempt.
     fn record(&mut self, entry: &mut Entry, kind: PartKind, result: CommandResult, buffer: &[u8]) {
-        let (wall, database) =
-            (self.batch.round.wall, self.batch.round.context.database(&self.batch.routes));
+        let database = self.batch.round.context.database(&self.batch.routes);
         entry.is_counted |=
             matches!(kind, PartKind::Leased { .. } | PartKind::Queued { is_counted: true, .. });
         let redirects_count = entry.redirect.map_or(0, |(_, count)| count);
@@ -361,14 +352,14 @@ impl Backlog {
             Outcome::NotCommitted => entry.may_be_logged = true,
             Outcome::Redirect(slot)
                 if redirects_count < REDIRECTS_COUNT_MAX
-                    && entry.with_request(buffer, wall, has_no_keys) =>
+                    && entry.with_request(buffer, has_no_keys) =>
             {
                 entry.redirect = Some((slot, redirects_count + 1));
             }
             Outcome::Done(_) | Outcome::Redirect(_) | Outcome::Cancelled | Outcome::InDoubt => {
                 let mut result = result.with_reply();
                 if let (true, Outcome::Done(kind)) = (entry.may_be_logged, result.outcome())
-                    && entry.with_request(buffer, wall, |request| denies_effect(request, kind))
+                    && entry.with_request(buffer, |request| denies_effect(request, kind))
                 {
                     result = CommandResult::Failed(ErrorReply::InDoubt);
                 }
