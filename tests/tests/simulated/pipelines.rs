@@ -354,6 +354,18 @@ fn a_duration_that_becomes_too_long_during_a_pause_does_not_stop_the_node() {
 }
 
 #[test]
+fn no_piece_of_a_command_overtakes_a_blocked_client() {
+    let (mut cluster, leaders) = sharded(ClusterVersion::LATEST, AnyKeyOrder::Partition, 5446);
+    for (key, leader) in ["a", "b", "c"].into_iter().zip(leaders) {
+        let worker = connect(&mut cluster, leader, 0);
+        let pop = cluster.spawn_command(&worker, &format!("BLPOP {key} 0"));
+        cluster.wait(MOMENT);
+        let replies = send(&mut cluster, (leader, 0), &format!("RPUSH {key} x\nEXISTS a b c"));
+        assert_eq!((&*replies, cluster.wait_task(&pop)), ("1\n0", format!("[{key} x]")));
+    }
+}
+
+#[test]
 fn a_full_node_rejects_only_the_commands_of_a_pipeline_that_need_memory() {
     let commands = "LPOP q\nSET k 1\nGET k\nDEL d\nEXISTS d\nRPUSH q c\nLLEN q\n\
                     EVAL return(redis.call('SET','k','2')) 0\nLPOP q\nMGET k d";

@@ -45,7 +45,10 @@ impl Batch {
             {
                 self.route(routes, Slot::FIRST, Execution::Evaluated, request, position)
             }
-            _ => Queued::Alone,
+            _ => {
+                self.round.tries_count = 0;
+                Queued::Alone
+            }
         }
     }
 

@@ -125,7 +125,7 @@ impl Batch {
         if self.round.request_prefault(position.len()) {
             return Queued::FinishFirst;
         }
-        self.intake = Intake::AnyPartition;
+        (self.intake, self.round.tries_count) = (Intake::AnyPartition, 0);
         self.add_pieces(routes, command, by_slot);
         self.intake = if is_ordered { Intake::Nothing } else { Intake::AnyPartition };
         Queued::Added
