@@ -366,6 +366,21 @@ fn no_piece_of_a_command_overtakes_a_blocked_client() {
 }
 
 #[test]
+fn a_read_of_several_slots_is_tracked_although_its_node_is_still_joining() {
+    let (mut cluster, [leader, ..]) = cluster(5447, 0);
+    (1..=3).for_each(|node| cluster.pause(node));
+    let node = cluster.join();
+    cluster.wait(MOMENT);
+    let reader = track(&mut cluster, (node, 0), "");
+    let read = cluster.spawn_command(&reader, "MGET k a");
+    cluster.wait(MOMENT);
+    (1..=3).for_each(|node| cluster.resume(node));
+    assert_eq!(cluster.wait_task(&read), "[0 nil]");
+    assert_eq!(send(&mut cluster, (leader, 0), "SET k 1"), "OK");
+    assert!(cluster.receive_push(&reader, SECOND).is_some());
+}
+
+#[test]
 fn a_full_node_rejects_only_the_commands_of_a_pipeline_that_need_memory() {
     let commands = "LPOP q\nSET k 1\nGET k\nDEL d\nEXISTS d\nRPUSH q c\nLLEN q\n\
                     EVAL return(redis.call('SET','k','2')) 0\nLPOP q\nMGET k d";

@@ -263,6 +263,7 @@ impl Batch {
     /// Adds a command. `position` is its place in the session's buffer.
     #[inline]
     pub(crate) fn add(&mut self, request: Request<'_>, position: Range<usize>) -> Queued {
+        self.reader = self.reader.or(self.round.context.requester.reader);
         let routes = self.spare_routes.take().unwrap_or_else(|| Arc::clone(&self.routes));
         let queued = match plan_request(request, self.database) {
             Some(Plan::Direct(slot)) => {
@@ -346,7 +347,6 @@ impl Batch {
         position: Range<usize>,
     ) -> Queued {
         let location = DatabaseSlot { database: self.database, slot };
-        self.reader = self.reader.or(self.round.context.requester.reader);
         let Some(route) = routes.partition_of(location) else {
             // The node has no cluster map yet, or the database is created by a retry.
             return self.push(position, PartKind::Postponed);
