@@ -381,6 +381,19 @@ fn a_read_of_several_slots_is_tracked_although_its_node_is_still_joining() {
 }
 
 #[test]
+fn a_fence_and_strict_order_keep_a_write_behind_a_message() {
+    for (order, fence) in [(AnyKeyOrder::Partition, "WAIT 0 0"), (AnyKeyOrder::Strict, "PING")] {
+        let (mut cluster, [leader, ..]) = sharded(ClusterVersion::LATEST, order, 5448);
+        assert_eq!(send(&mut cluster, (leader, 0), "CONFIG SET notify-keyspace-events E$"), "OK");
+        let command = "subscribe __keyevent@0__:set";
+        let subscriber = subscribe(&mut cluster, leader, Port::AnyKey, command);
+        let commands = format!("SET a 1\nPUBLISH __keyevent@0__:set m\n{fence}\nSET {{a}}2 1");
+        assert!(!send(&mut cluster, (leader, 0), &commands).contains('-'));
+        assert_eq!(payloads(&mut cluster, &subscriber), ["a", "m", "{a}2"], "{order:?}");
+    }
+}
+
+#[test]
 fn a_full_node_rejects_only_the_commands_of_a_pipeline_that_need_memory() {
     let commands = "LPOP q\nSET k 1\nGET k\nDEL d\nEXISTS d\nRPUSH q c\nLLEN q\n\
                     EVAL return(redis.call('SET','k','2')) 0\nLPOP q\nMGET k d";

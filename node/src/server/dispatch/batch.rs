@@ -228,14 +228,16 @@ impl Batch {
         core.partitions.routing.refresh(&mut self.routes);
         self.spare_routes.take_if(|spare| !Arc::ptr_eq(spare, &self.routes));
         self.database = context.database(&self.routes);
-        self.intake = match (core.shared.config.any_key_order, context.origin) {
-            (AnyKeyOrder::Strict, Origin::AnyKey) => Intake::OnePartition,
-            _ => Intake::AnyPartition,
-        };
         self.round.wall = core.shared.wall.time_at(now);
         self.round.now = now;
+        self.intake = if self.is_strict() { Intake::OnePartition } else { Intake::AnyPartition };
         self.round.context.follows_message &= self.round.context.peer.is_some();
         self.holds.begin_batch();
+    }
+
+    fn is_strict(&self) -> bool {
+        let Round { core, context, .. } = &self.round;
+        core.shared.config.any_key_order == AnyKeyOrder::Strict && context.origin == Origin::AnyKey
     }
 
     /// Memory for the replies and writes of the batch.
@@ -329,7 +331,7 @@ impl Batch {
 
     /// Orders all earlier commands before all later ones. Returns false if the batch has to be finished for that.
     pub(crate) fn add_fence(&mut self) -> bool {
-        let is_ordered = self.runs.len() + self.lanes.len() <= 1;
+        let is_ordered = self.runs.len() + self.lanes.len() <= 1 && self.messages.is_empty();
         if is_ordered {
             self.intake = self.intake.max(Intake::OnePartition);
         }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use scatterhoard_command::{Command, SessionCommand};
 use scatterhoard_ring::{Feature, Slot};
 
-use super::{Batch, PartKind, Queued, Role};
+use super::{Batch, Intake, PartKind, Queued, Role};
 use crate::outcome::ReplyKind;
 use crate::partition::routing_table::RoutingTable;
 use crate::server::execute::job_request::Request;
@@ -37,6 +37,9 @@ impl Batch {
                 self.messages.push_back(Message { kind, channel, payload });
                 self.round.writes_bytes += position.len();
                 self.round.context.follows_message = true;
+                if self.is_strict() {
+                    self.intake = Intake::Nothing;
+                }
                 self.push(position, PartKind::Message)
             }
             _ if reads_partition(command)
