@@ -394,6 +394,14 @@ fn a_fence_and_strict_order_keep_a_write_behind_a_message() {
 }
 
 #[test]
+fn a_random_key_may_be_one_that_its_pipeline_has_written() {
+    let (mut cluster, [leader, ..]) = cluster(5449, 1);
+    let commands = format!("SET a 1\nSET b 1{}", "\nRANDOMKEY".repeat(50));
+    let replies = send(&mut cluster, (leader, 1), &commands);
+    assert!(["a", "b", "k"].iter().all(|key| replies.lines().any(|it| it == *key)), "{replies}");
+}
+
+#[test]
 fn a_full_node_rejects_only_the_commands_of_a_pipeline_that_need_memory() {
     let commands = "LPOP q\nSET k 1\nGET k\nDEL d\nEXISTS d\nRPUSH q c\nLLEN q\n\
                     EVAL return(redis.call('SET','k','2')) 0\nLPOP q\nMGET k d";

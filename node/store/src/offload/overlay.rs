@@ -292,6 +292,16 @@ impl Overlay {
         page
     }
 
+    /// As [`Store::random_key`], but it also returns `None` if it draws a key that the overlay has removed.
+    #[must_use]
+    pub fn random_key<'s>(&'s self, store: &'s Store, random: u64) -> Option<&'s [u8]> {
+        let copies_count = self.table.usage().entries_count();
+        let rank = random % self.keys_count(store).max(copies_count).max(1) as u64;
+        let mut copies = self.table.buckets_from(0).flat_map(|(_, items)| items);
+        let key = copies.nth(rank as usize).map(Item::key);
+        key.or_else(|| store.random_key(random, self.stamp())).filter(|it| self.exists(store, it))
+    }
+
     /// Returns true if the key has a value.
     #[must_use]
     pub fn exists(&self, store: &Store, key: &[u8]) -> bool {

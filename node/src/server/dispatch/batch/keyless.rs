@@ -10,7 +10,7 @@ use crate::outcome::ReplyKind;
 use crate::partition::routing_table::RoutingTable;
 use crate::server::execute::job_request::Request;
 use crate::server::execute::result::Message;
-use crate::server::execute::run::Execution;
+use crate::server::execute::run::{Execution, Run};
 use crate::server::request::reads_partition;
 
 /// A longer message is not worth its copy.
@@ -26,7 +26,10 @@ impl Batch {
     ) -> Queued {
         let Request::Command(_, command) = request else { return Queued::Alone };
         let is_waiting = self.must_wait && self.runs.len() + self.lanes.len() > 0;
-        let may_read = is_waiting && self.round.core.shared.allows(Feature::WholeRuns);
+        // A job would wait for the writes of other clients.
+        let has_writes =
+            self.runs.iter().any(Run::has_work) || self.lanes.iter().any(|it| it.has_writes);
+        let may_read = has_writes && self.round.core.shared.allows(Feature::WholeRuns);
         match *command {
             Command::Session(SessionCommand::Publish { kind, channel, message })
                 if self.role == Role::Session

@@ -324,11 +324,10 @@ impl Evaluator<'_> {
         }
     }
 
-    /// A random key of the store, or else the first key that exists.
+    /// A random key, or else the first key that exists.
     fn random_key(&self) -> Result<Option<Vec<u8>>, Abort> {
         let mut key = self.draft.view(|overlay, store| {
-            let drawn = store.random_key(self.core.shared.rng.next_u64(), overlay.stamp());
-            drawn.filter(|key| overlay.exists(store, key)).map(<[u8]>::to_vec)
+            overlay.random_key(store, self.core.shared.rng.next_u64()).map(<[u8]>::to_vec)
         });
         let mut next = Some(Cursor::START);
         while let (None, Some(cursor)) = (&key, next) {
