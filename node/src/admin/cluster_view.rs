@@ -175,10 +175,7 @@ impl<'a> ClusterView<'a> {
                 view.addr.ip().to_string(),
                 host_of(view.addr.ip(), view.hostname, self.preferred),
             );
-            match &endpoint {
-                Some(host) => reply.bulk(host.as_bytes()),
-                None => reply.null(),
-            }
+            reply.bulk_or_null(endpoint.as_deref());
             reply.integer(view.addr.port().into());
             reply.bulk(hex_of(node).as_bytes());
             let others = [("ip", &*ip), ("hostname", view.hostname)];
@@ -209,10 +206,7 @@ impl<'a> ClusterView<'a> {
             reply.integer(view.addr.port().into());
             put_text(reply, "ip", &ip);
             reply.bulk(b"endpoint");
-            match host_of(view.addr.ip(), view.hostname, self.preferred) {
-                Some(host) => reply.bulk(host.as_bytes()),
-                None => reply.null(),
-            }
+            reply.bulk_or_null(host_of(view.addr.ip(), view.hostname, self.preferred).as_deref());
             if !view.hostname.is_empty() {
                 put_text(reply, "hostname", view.hostname);
             }

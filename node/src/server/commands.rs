@@ -15,7 +15,7 @@ mod config;
 pub(crate) mod copy;
 pub(crate) mod export;
 pub(crate) mod functions;
-mod handshake;
+pub(super) mod handshake;
 pub(crate) mod key_move;
 pub(crate) mod keyspace;
 mod metadata_change;

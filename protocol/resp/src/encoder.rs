@@ -58,6 +58,19 @@ impl<'a> Encoder<'a> {
         }
     }
 
+    /// A count or a size. Clients read signed integers, so a larger one becomes [`i64::MAX`].
+    pub fn unsigned(&mut self, number: u64) {
+        self.header(b':', number.min(i64::MAX.unsigned_abs()));
+    }
+
+    /// Pairs of a name and an [unsigned](Self::unsigned) number, without the header of their map.
+    pub fn named_numbers(&mut self, pairs: &[(&str, u64)]) {
+        for &(name, number) in pairs {
+            self.bulk(name.as_bytes());
+            self.unsigned(number);
+        }
+    }
+
     /// A binary string.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
@@ -65,6 +78,29 @@ impl<'a> Encoder<'a> {
         self.header(b'$', bytes.len() as u64);
         self.out.extend_from_slice(bytes);
         self.out.extend_from_slice(b"\r\n");
+    }
+
+    /// A binary string, or a [null](Self::null).
+    pub fn bulk_or_null(&mut self, bytes: Option<impl AsRef<[u8]>>) {
+        match bytes {
+            Some(bytes) => self.bulk(bytes.as_ref()),
+            None => self.null(),
+        }
+    }
+
+    /// Binary strings, without a header.
+    pub fn bulks(&mut self, strings: impl IntoIterator<Item: AsRef<[u8]>>) {
+        strings.into_iter().for_each(|bytes| self.bulk(bytes.as_ref()));
+    }
+
+    /// An array of binary strings.
+    pub fn bulk_array(
+        &mut self,
+        strings: impl IntoIterator<Item: AsRef<[u8]>, IntoIter: ExactSizeIterator>,
+    ) {
+        let strings = strings.into_iter();
+        self.array(strings.len());
+        self.bulks(strings);
     }
 
     /// A null. RESP2: the null string, `$-1`.
@@ -298,6 +334,12 @@ mod tests {
         same(&|e| e.integer(0), ":0\r\n");
         same(&|e| e.integer(42), ":42\r\n");
         same(&|e| e.integer(-1), ":-1\r\n");
+        same(&|e| e.unsigned(u64::MAX), ":9223372036854775807\r\n");
+        same(&|e| e.named_numbers(&[("a", 1), ("b", 0)]), "$1\r\na\r\n:1\r\n$1\r\nb\r\n:0\r\n");
+        same(&|e| e.bulks(["a", ""]), "$1\r\na\r\n$0\r\n\r\n");
+        same(&|e| e.bulk_array(["a", ""]), "*2\r\n$1\r\na\r\n$0\r\n\r\n");
+        same(&|e| e.bulk_or_null(Some("a")), "$1\r\na\r\n");
+        check(&|e| e.bulk_or_null(None::<&str>), "$-1\r\n", "_\r\n");
         same(&|e| e.integer(i64::MIN), ":-9223372036854775808\r\n");
         same(&|e| e.integer(i64::MAX), ":9223372036854775807\r\n");
         same(&|e| e.bulk(b""), "$0\r\n\r\n");

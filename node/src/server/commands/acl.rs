@@ -1,6 +1,5 @@
 //! `ACL …`. Users are in the cluster map, so a change applies to the whole cluster, on either port.
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -73,8 +72,8 @@ impl ConnectionState {
         let (table, requirepass) = (users.table(), users.requirepass());
         match command {
             AclCommand::WhoAmI => reply.bulk(&self.client.login.user().name),
-            AclCommand::Users => put_array(reply, table.iter().map(|user| &user.name)),
-            AclCommand::List => put_array(reply, table.iter().map(|user| user.line())),
+            AclCommand::Users => reply.bulk_array(table.iter().map(|user| &user.name)),
+            AclCommand::List => reply.bulk_array(table.iter().map(|user| user.line())),
             AclCommand::GetUser(name) => match table.get(name) {
                 Some(user) => put_user(reply, user),
                 None => reply.null(),
@@ -192,14 +191,11 @@ fn dry_run(
 
 /// Not from the generator of the node, whose seed has only 64 bits.
 fn random_digits(length: usize) -> Result<String, AclError> {
-    let (mut bytes, mut text) = (vec![0; length], String::new());
+    let mut bytes = vec![0; length];
     SystemRandom::new()
         .fill(&mut bytes)
         .map_err(|_| AclError::Invalid("the system has no random numbers".to_owned()))?;
-    bytes
-        .iter()
-        .for_each(|byte| write!(text, "{:x}", byte % 16).expect("a String accepts all writes"));
-    Ok(text)
+    Ok(bytes.iter().map(|byte| char::from(b"0123456789abcdef"[usize::from(byte % 16)])).collect())
 }
 
 fn put_user(reply: &mut Encoder<'_>, user: &User) {
@@ -207,9 +203,9 @@ fn put_user(reply: &mut Encoder<'_>, user: &User) {
     reply.map(6);
     reply.bulk(b"flags");
     reply.set(flags.len());
-    flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
+    reply.bulks(flags);
     reply.bulk(b"passwords");
-    put_array(reply, user.passwords.texts().iter());
+    reply.bulk_array(user.passwords.texts());
     put_fields(reply, first);
     reply.bulk(b"selectors");
     reply.array(others.len());
@@ -224,9 +220,4 @@ fn put_fields(reply: &mut Encoder<'_>, selector: &Selector) {
         reply.bulk(name.as_bytes());
         reply.bulk(&rules.join(&b' '));
     }
-}
-
-fn put_array(reply: &mut Encoder<'_>, texts: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
-    reply.array(texts.len());
-    texts.for_each(|text| reply.bulk(text.as_ref()));
 }

@@ -43,7 +43,7 @@ impl ConnectionState {
     ) -> NextAction {
         let mut reply = Encoder::new(out, self.protocol);
         match command {
-            ClientCommand::Id => reply.integer(i64::try_from(self.client.id).unwrap_or(i64::MAX)),
+            ClientCommand::Id => reply.unsigned(self.client.id),
             ClientCommand::Info => {
                 reply.verbatim(&(self.client.line(&self.core.shared.stats, Instant::now()) + "\n"));
             }
@@ -62,10 +62,9 @@ impl ConnectionState {
                 self.set_name(name);
                 reply.ok();
             }
-            ClientCommand::GetName => match self.client.details().name {
-                name if name.is_empty() => reply.null(),
-                name => reply.bulk(name.as_bytes()),
-            },
+            ClientCommand::GetName => {
+                reply.bulk_or_null(Some(self.client.details().name).filter(|name| !name.is_empty()))
+            }
             ClientCommand::SetInfo { attribute, value } => {
                 self.set_info(attribute, value);
                 reply.ok();

@@ -115,10 +115,7 @@ impl ConnectionState {
                     settings.retain(|(name, _)| !["appendfsync", "dir"].contains(name));
                 }
                 reply.map(settings.len());
-                for (name, value) in &settings {
-                    reply.bulk(name.as_bytes());
-                    reply.bulk(value.as_bytes());
-                }
+                reply.bulks(settings.iter().flat_map(|(name, value)| [*name, value]));
             }
             ConfigCommand::Set { settings } => match self.parse_settings(&settings) {
                 Ok(parsed) => {

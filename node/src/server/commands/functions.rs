@@ -199,28 +199,20 @@ async fn change(
     metadata_change::commit(core, plan).await
 }
 
-fn put_words(reply: &mut Encoder<'_>, words: &[&str]) {
-    words.iter().for_each(|word| reply.bulk(word.as_bytes()));
-}
-
 fn put_library(reply: &mut Encoder<'_>, library: &Library, code: Option<&[u8]>) {
     reply.map(3 + usize::from(code.is_some()));
-    put_words(reply, &["library_name", library.name(), "engine", "LUA", "functions"]);
+    reply.bulks(["library_name", library.name(), "engine", "LUA", "functions"]);
     reply.array(library.functions().len());
     for function in library.functions() {
         reply.map(3);
-        put_words(reply, &["name", &function.name, "description"]);
-        match &function.description {
-            Some(text) => reply.bulk(text.as_bytes()),
-            None => reply.null(),
-        }
+        reply.bulks(["name", &function.name, "description"]);
+        reply.bulk_or_null(function.description.as_ref());
         reply.bulk(b"flags");
         reply.set(function.flags.names().count());
         function.flags.names().for_each(|flag| reply.simple(flag));
     }
     if let Some(code) = code {
-        reply.bulk(b"library_code");
-        reply.bulk(code);
+        reply.bulks([b"library_code", code]);
     }
 }
 
@@ -232,8 +224,8 @@ fn put_stats(core: &ServerContext, reply: &mut Encoder<'_>, compiled: &Compiled)
     reply.map(1);
     reply.bulk(b"LUA");
     reply.map(2);
-    reply.bulk(b"libraries_count");
-    reply.integer(compiled.libraries.len() as i64);
-    reply.bulk(b"functions_count");
-    reply.integer(compiled.functions.len() as i64);
+    reply.named_numbers(&[
+        ("libraries_count", compiled.libraries.len() as u64),
+        ("functions_count", compiled.functions.len() as u64),
+    ]);
 }

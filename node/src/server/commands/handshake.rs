@@ -46,7 +46,7 @@ impl ConnectionState {
         }
         let mut reply = Encoder::new(out, self.protocol);
         match command {
-            SessionCommand::Ping { message } => self.ping(message, &mut reply),
+            SessionCommand::Ping { message } => put_pong(&mut reply, message, self.subscribed),
             SessionCommand::Echo { message } => reply.bulk(message),
             SessionCommand::Hello(hello) => self.hello(&hello, out).await,
             SessionCommand::Auth(credentials) => match self.authenticate(&credentials).await {
@@ -103,18 +103,6 @@ impl ConnectionState {
         NextAction::Continue
     }
 
-    fn ping(&self, message: Option<&[u8]>, reply: &mut Encoder<'_>) {
-        match message {
-            _ if self.subscribed && self.protocol == Protocol::Resp2 => {
-                reply.array(2);
-                reply.bulk(b"pong");
-                reply.bulk(message.unwrap_or_default());
-            }
-            Some(message) => reply.bulk(message),
-            None => reply.simple("PONG"),
-        }
-    }
-
     async fn hello(&mut self, hello: &Hello<'_>, out: &mut Vec<u8>) {
         if let Some(credentials) = &hello.credentials
             && let Err(error) = self.authenticate(credentials).await
@@ -143,32 +131,14 @@ impl ConnectionState {
     }
 
     fn put_greeting(&self, reply: &mut Encoder<'_>) {
-        let (mode, proto) = match self.origin {
-            Origin::Cluster => ("cluster", self.protocol),
-            Origin::AnyKey | Origin::Peer => ("standalone", self.protocol),
-        };
+        let mode = if self.origin == Origin::Cluster { "cluster" } else { "standalone" };
         let zone = &self.core.shared.config.zone;
         reply.map(if zone.is_empty() { 7 } else { 8 });
-        for (name, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
-            reply.bulk(name.as_bytes());
-            reply.bulk(value.as_bytes());
-        }
-        reply.bulk(b"proto");
-        reply.integer(match proto {
-            Protocol::Resp2 => 2,
-            Protocol::Resp3 => 3,
-        });
-        reply.bulk(b"id");
-        reply.integer(i64::try_from(self.client.id).unwrap_or(i64::MAX));
-        for (name, value) in [("mode", mode), ("role", "master")] {
-            reply.bulk(name.as_bytes());
-            reply.bulk(value.as_bytes());
-        }
-        reply.bulk(b"modules");
+        put_identity(reply, self.client.id, mode);
+        reply.bulks(["role", "master", "modules"]);
         reply.array(0);
         if !zone.is_empty() {
-            reply.bulk(b"availability_zone");
-            reply.bulk(zone.as_bytes());
+            reply.bulks(["availability_zone", zone]);
         }
     }
 
@@ -292,6 +262,25 @@ impl ConnectionState {
         self.protocol = protocol;
         self.client.set_protocol(protocol);
     }
+}
+
+/// The reply to `PING`. With RESP2, a subscriber expects only arrays.
+pub(crate) fn put_pong(reply: &mut Encoder<'_>, message: Option<&[u8]>, is_subscribed: bool) {
+    match message {
+        _ if is_subscribed && reply.protocol() == Protocol::Resp2 => {
+            reply.bulk_array([b"pong", message.unwrap_or_default()])
+        }
+        Some(message) => reply.bulk(message),
+        None => reply.simple("PONG"),
+    }
+}
+
+/// The first five fields of the reply to `HELLO`.
+pub(crate) fn put_identity(reply: &mut Encoder<'_>, client: u64, mode: &str) {
+    let version = if reply.protocol() == Protocol::Resp2 { 2 } else { 3 };
+    reply.bulks(["server", "redis", "version", REDIS_VERSION]);
+    reply.named_numbers(&[("proto", version), ("id", client)]);
+    reply.bulks(["mode", mode]);
 }
 
 /// Number of other replicas that certainly have every write acknowledged on this port: a majority of each

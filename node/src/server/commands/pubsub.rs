@@ -157,8 +157,7 @@ impl ConnectionState {
                 if bytes > reply_bytes_max(&self.core, self.origin) {
                     return self.reject(&ErrorReply::ReplyTooBig, out);
                 }
-                reply.array(names.len());
-                names.iter().for_each(|name| reply.bulk(name));
+                reply.bulk_array(&names);
             }
         }
     }
@@ -289,10 +288,7 @@ impl ConnectionState {
         let mut reply = Encoder::new(out, self.protocol);
         reply.push(3);
         reply.bulk(words[kind as usize].as_bytes());
-        match name {
-            Some(name) => reply.bulk(name),
-            None => reply.null(),
-        }
+        reply.bulk_or_null(name);
         reply.integer(if kind == TopicKind::Shard { shards } else { channels + patterns } as i64);
         self.keep_pushes(&out[before..]);
     }

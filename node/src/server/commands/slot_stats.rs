@@ -25,10 +25,7 @@ pub(super) async fn put_slot_stats(
             reply.array(2);
             reply.integer(usage.slot.number().into());
             reply.map(SlotMetric::NAMED.len());
-            for (name, metric) in SlotMetric::NAMED {
-                reply.bulk(name.as_bytes());
-                reply.integer(i64::try_from(value_of(usage, metric)).unwrap_or(i64::MAX));
-            }
+            reply.named_numbers(&SlotMetric::NAMED.map(|(name, it)| (name, value_of(usage, it))));
         }
     }
 }

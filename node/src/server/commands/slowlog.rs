@@ -58,7 +58,7 @@ impl ConnectionState {
                     reply.array(4);
                     reply.bulk(LatencyEvents::EVENT.as_bytes());
                     for number in [latest.at_secs, latest.ms, ms_max] {
-                        reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
+                        reply.unsigned(number);
                     }
                 }
             },
@@ -67,8 +67,8 @@ impl ConnectionState {
                 reply.array(history.len());
                 for entry in history {
                     reply.array(2);
-                    reply.integer(i64::try_from(entry.at_secs).unwrap_or(i64::MAX));
-                    reply.integer(i64::try_from(entry.ms).unwrap_or(i64::MAX));
+                    reply.unsigned(entry.at_secs);
+                    reply.unsigned(entry.ms);
                 }
             }
             LatencyCommand::Graph { event } => {
@@ -146,11 +146,10 @@ pub(crate) fn serve_slow_log(
 /// Six elements: id, time, microseconds, words, address, name. Redis, `slowlogCommand`.
 fn put_slow(reply: &mut Encoder<'_>, entry: &SlowCommand) {
     reply.array(6);
-    reply.integer(i64::try_from(entry.id).unwrap_or(i64::MAX));
-    reply.integer(i64::try_from(entry.at.millis() / 1000).unwrap_or(i64::MAX));
+    reply.unsigned(entry.id);
+    reply.unsigned(entry.at.millis() / 1000);
     reply.integer(i64::try_from(entry.duration.as_micros()).unwrap_or(i64::MAX));
-    reply.array(entry.words.len());
-    entry.words.iter().for_each(|word| reply.bulk(word));
+    reply.bulk_array(&entry.words);
     reply.bulk(entry.addr.to_string().as_bytes());
     reply.bulk(entry.client_name.as_bytes());
 }
@@ -165,13 +164,12 @@ fn put_histogram(reply: &mut Encoder<'_>, count: &CommandCount) {
     }
     reply.bulk(count.name.as_bytes());
     reply.map(2);
-    reply.bulk(b"calls");
-    reply.integer(i64::try_from(count.calls).unwrap_or(i64::MAX));
+    reply.named_numbers(&[("calls", count.calls)]);
     reply.bulk(b"histogram_usec");
     reply.map(steps.len());
     for (usec, calls) in steps {
-        reply.integer(i64::try_from(usec).unwrap_or(i64::MAX));
-        reply.integer(i64::try_from(calls).unwrap_or(i64::MAX));
+        reply.unsigned(usec);
+        reply.unsigned(calls);
     }
 }
 

@@ -150,9 +150,8 @@ impl ConnectionState {
             reply.integer(partition.slots.first().number().into());
             reply.integer(partition.slots.last().number().into());
             reply.integer(generation.into());
-            reply.integer(i64::try_from(term).unwrap_or(i64::MAX));
-            let index = partition.group.applied_index();
-            reply.integer(i64::try_from(index).unwrap_or(i64::MAX));
+            reply.unsigned(term);
+            reply.unsigned(partition.group.applied_index());
         }
     }
 
@@ -305,9 +304,7 @@ impl ConnectionState {
         reply.bulk(b"redirect");
         reply.integer(tracker.map_or(-1, TrackingClient::redirect_id));
         reply.bulk(b"prefixes");
-        let prefixes = tracker.map(TrackingClient::prefixes).unwrap_or_default();
-        reply.array(prefixes.len());
-        prefixes.iter().for_each(|prefix| reply.bulk(prefix));
+        reply.bulk_array(tracker.map(TrackingClient::prefixes).unwrap_or_default());
     }
 }
 

@@ -75,13 +75,9 @@ fn put_chunk(reply: &mut Encoder<'_>, chunk: &Chunk) {
         ("last", chunk.is_last.into()),
     ];
     reply.map(numbers.len() + 2);
-    for (name, number) in numbers {
-        reply.bulk(name.as_bytes());
-        reply.integer(number.into());
-    }
+    reply.named_numbers(&numbers.map(|(name, number)| (name, number.into())));
     reply.bulk(b"skipped");
-    reply.array(chunk.skipped.len());
-    chunk.skipped.iter().for_each(|sentence| reply.bulk(sentence));
+    reply.bulk_array(&chunk.skipped);
     reply.bulk(b"bytes");
     reply.bulk(&chunk.bytes);
 }

@@ -226,11 +226,8 @@ pub(super) fn put_fields(reply: &mut Encoder<'_>, fields: &Fields) {
         reply.bulk(name.as_bytes());
         match field {
             Field::Text(text) => reply.bulk(text.as_bytes()),
-            Field::Number(number) => put_number(reply, *number),
-            Field::Texts(texts) => {
-                reply.array(texts.len());
-                texts.iter().for_each(|text| reply.bulk(text.as_bytes()));
-            }
+            Field::Number(number) => reply.unsigned(*number),
+            Field::Texts(texts) => reply.bulk_array(texts),
             Field::Missing => reply.null(),
         }
     }
@@ -238,10 +235,7 @@ pub(super) fn put_fields(reply: &mut Encoder<'_>, fields: &Fields) {
 
 pub(super) fn put_top_keys(reply: &mut Encoder<'_>, top: &TopKeys) {
     reply.map(4);
-    for (name, count) in [("keys", top.keys_count), ("examined-keys", top.examined_count)] {
-        reply.bulk(name.as_bytes());
-        put_number(reply, count);
-    }
+    reply.named_numbers(&[("keys", top.keys_count), ("examined-keys", top.examined_count)]);
     for (name, keys) in [("largest", &top.largest), ("hottest", &top.hottest)] {
         reply.bulk(name.as_bytes());
         reply.array(keys.len());
@@ -249,16 +243,12 @@ pub(super) fn put_top_keys(reply: &mut Encoder<'_>, top: &TopKeys) {
             reply.map(3);
             reply.bulk(b"key");
             reply.bulk(&key.key);
-            reply.bulk(b"memory-bytes");
-            put_number(reply, key.memory_bytes);
-            reply.bulk(b"frequency");
-            reply.integer(key.frequency.into());
+            reply.named_numbers(&[
+                ("memory-bytes", key.memory_bytes),
+                ("frequency", key.frequency.into()),
+            ]);
         }
     }
-}
-
-fn put_number(reply: &mut Encoder<'_>, number: u64) {
-    reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
 }
 
 #[cfg(test)]

@@ -44,28 +44,24 @@ pub(super) fn put_queues(reply: &mut Encoder<'_>, queues: &QueueStatistics, now:
 }
 
 fn put_statistics(reply: &mut Encoder<'_>, statistics: &Statistics, now: UnixMillis) {
-    let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-    let age = |time_ms: u64| number(now.millis().saturating_sub(time_ms));
+    let age = |time_ms: u64| now.millis().saturating_sub(time_ms);
     let error = statistics.last_error.as_ref();
     let fields = [
-        ("rows", Some(number(statistics.rows_count))),
-        ("operations", Some(number(statistics.operations_count))),
-        ("bytes", Some(number(statistics.bytes))),
+        ("rows", Some(statistics.rows_count)),
+        ("operations", Some(statistics.operations_count)),
+        ("bytes", Some(statistics.bytes)),
         ("oldest-age-ms", statistics.oldest_ms.map(age)),
-        ("dead-letters", Some(number(statistics.dead_letters_count))),
+        ("dead-letters", Some(statistics.dead_letters_count)),
         ("last-error-age-ms", error.map(|&(_, time_ms)| age(time_ms))),
     ];
     reply.map(fields.len() + 1);
     for (name, value) in fields {
         reply.bulk(name.as_bytes());
         match value {
-            Some(value) => reply.integer(value),
+            Some(value) => reply.unsigned(value),
             None => reply.null(),
         }
     }
     reply.bulk(b"last-error");
-    match error {
-        Some((text, _)) => reply.bulk(text.as_bytes()),
-        None => reply.null(),
-    }
+    reply.bulk_or_null(error.map(|(text, _)| text));
 }

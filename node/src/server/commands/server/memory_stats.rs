@@ -54,7 +54,7 @@ pub(super) fn put_memory_stats(core: &ServerContext, reply: &mut Encoder<'_>) {
     ];
     let databases = usage_by_database(core);
     reply.map(numbers.len() + ratios.len() + databases.len());
-    put_numbers(reply, &numbers);
+    reply.named_numbers(&numbers);
     for (name, ratio) in ratios {
         reply.bulk(name.as_bytes());
         reply.double(ratio);
@@ -87,12 +87,5 @@ fn put_database(reply: &mut Encoder<'_>, usage: Usage) {
         ("dataset.bytes", usage.bytes as u64),
     ];
     reply.map(numbers.len());
-    put_numbers(reply, &numbers);
-}
-
-fn put_numbers(reply: &mut Encoder<'_>, numbers: &[(&str, u64)]) {
-    for &(name, number) in numbers {
-        reply.bulk(name.as_bytes());
-        reply.integer(i64::try_from(number).unwrap_or(i64::MAX));
-    }
+    reply.named_numbers(&numbers);
 }

@@ -12,7 +12,6 @@ use scatterhoard_command::{
     ClientCommand, Command, Credentials, Hello, SessionCommand, encode_error, parse,
 };
 use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
-use scatterhoard_script::REDIS_VERSION;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -24,6 +23,7 @@ use crate::admin::auth_throttle::Attempt;
 use crate::clock::WallClock as _;
 use crate::runtime_config::constant_time_eq;
 use crate::server::clients::Client;
+use crate::server::commands::handshake::{put_identity, put_pong};
 use crate::server::context::ServerContext;
 use crate::tls::close_with;
 use crate::users::Context;
@@ -213,8 +213,7 @@ impl Connection<'_> {
             b"role" => {
                 out.array(2);
                 out.bulk(b"sentinel");
-                out.array(1);
-                out.bulk(shared.config.sentinel_name.as_bytes());
+                out.bulk_array([&shared.config.sentinel_name]);
             }
             b"auth" | b"hello" | b"quit" | b"ping" | b"echo" | b"client" | b"subscribe"
             | b"psubscribe" | b"unsubscribe" | b"punsubscribe" => {
@@ -229,18 +228,12 @@ impl Connection<'_> {
     }
 
     async fn execute_session(&mut self, command: SessionCommand<'_>, args: Args<'_>) {
-        let only_listens = !self.subscriptions.is_empty() && self.protocol == Protocol::Resp2;
         let mut out = Encoder::new(&mut self.out, self.protocol);
         match command {
-            SessionCommand::Ping { message } if only_listens => {
-                out.array(2);
-                out.bulk(b"pong");
-                out.bulk(message.unwrap_or_default());
+            SessionCommand::Ping { message } => {
+                put_pong(&mut out, message, !self.subscriptions.is_empty())
             }
-            SessionCommand::Ping { message: None } => out.simple("PONG"),
-            SessionCommand::Ping { message: Some(message) } | SessionCommand::Echo { message } => {
-                out.bulk(message)
-            }
+            SessionCommand::Echo { message } => out.bulk(message),
             SessionCommand::Hello(hello) => self.hello(&hello).await,
             SessionCommand::Auth(credentials) => {
                 if self.authenticate(credentials).await {
@@ -306,15 +299,8 @@ impl Connection<'_> {
         self.protocol = hello.version.unwrap_or(self.protocol);
         let mut out = Encoder::new(&mut self.out, self.protocol);
         out.map(6);
-        for word in ["server", "redis", "version", REDIS_VERSION, "proto"] {
-            out.bulk(word.as_bytes());
-        }
-        out.integer(if self.protocol == Protocol::Resp2 { 2 } else { 3 });
-        out.bulk(b"id");
-        out.integer(self.client.id.cast_signed());
-        for word in ["mode", "sentinel", "modules"] {
-            out.bulk(word.as_bytes());
-        }
+        put_identity(&mut out, self.client.id, "sentinel");
+        out.bulk(b"modules");
         out.array(0);
     }
 

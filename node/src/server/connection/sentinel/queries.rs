@@ -96,9 +96,7 @@ impl Queries<'_> {
             (Question::Master | Question::Replicas, None) => out.error("ERR", NO_MAJORITY),
             (Question::Quorum, None) => out.error("NOQUORUM", NO_MAJORITY),
             (Question::Address, Some(master)) => {
-                out.array(2);
-                out.bulk(master.host.as_bytes());
-                out.bulk(master.port.to_string().as_bytes());
+                out.bulk_array([&master.host, &master.port.to_string()])
             }
             (Question::Master, Some(master)) => self.put_master(master, out),
             (Question::Replicas, Some(master)) => {
@@ -207,8 +205,5 @@ fn put_instance(
         ("down-after-milliseconds", "1000"),
     ];
     out.map(fields.len() + further.len());
-    for (name, value) in fields.iter().chain(further) {
-        out.bulk(name.as_bytes());
-        out.bulk(value.as_bytes());
-    }
+    out.bulks(fields.iter().chain(further).flat_map(|&(name, value)| [name, value]));
 }

@@ -72,10 +72,7 @@ impl Subscriptions {
         let prefix = if kind == TopicKind::Pattern { "p" } else { "" };
         out.push(3);
         out.bulk(format!("{prefix}{verb}").as_bytes());
-        match name {
-            Some(name) => out.bulk(name),
-            None => out.null(),
-        }
+        out.bulk_or_null(name);
         out.integer(self.0.len() as i64);
     }
 }
