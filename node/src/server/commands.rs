@@ -49,6 +49,7 @@ use tokio_util::sync::DropGuard;
 use self::persistence::disk_wait::EarlierWrites;
 pub(crate) use self::server::serve_at_once;
 use self::transaction::Transaction;
+use crate::admin::context::DatabaseChoice;
 use crate::clock::WallClock as _;
 use crate::invalidation::tracking::TrackingClient;
 use crate::origin::Origin;
@@ -381,14 +382,8 @@ impl ConnectionState {
     /// Serves a keyspace command.
     pub(super) async fn serve_keyspace(&mut self, command: KeyspaceCommand<'_>, out: &mut Vec<u8>) {
         let began = Instant::now();
-        keyspace::serve_client(
-            &self.core,
-            (self.client.origin, self.database),
-            &command,
-            self.protocol,
-            out,
-        )
-        .await;
+        let (port, database) = (self.client.origin, DatabaseChoice::Selected(self.database));
+        keyspace::serve_command(&self.core, port, database, &command, self.protocol, out).await;
         self.record_single(began);
     }
 

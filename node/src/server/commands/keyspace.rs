@@ -23,8 +23,7 @@ use scatterhoard_command::{Invalidate, KeyspaceCommand};
 use scatterhoard_replication::copy::DiskProblem;
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_ring::{Database, DatabaseSlot, Slot, SlotRange};
-use scatterhoard_store::Cursor;
-use scatterhoard_store::ValueType;
+use scatterhoard_store::{Cursor, Store, UnixMillis, ValueType};
 use tokio::time::Instant;
 
 pub(crate) use self::databases::database_sizes;
@@ -137,6 +136,12 @@ enum KeyspaceReply {
     TopKeys(TopKeys),
 }
 
+impl KeyspaceReply {
+    fn count(self) -> Option<u64> {
+        if let Self::Count(count) | Self::Invalidated(count) = self { Some(count) } else { None }
+    }
+}
+
 /// Reason for a missing response of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KeyspaceError {
@@ -160,84 +165,24 @@ enum KeyspaceError {
     Moved,
 }
 
-/// Serves a client's command and appends the reply.
-pub(crate) async fn serve_client(
+/// Serves the command of a client of this port, or of the HTTP interface, and appends the reply.
+pub(crate) async fn serve_command(
     core: &Arc<ServerContext>,
-    (port, selected): (Origin, Database),
-    command: &KeyspaceCommand<'_>,
-    protocol: Protocol,
-    out: &mut Vec<u8>,
-) {
-    let client = KeyspaceClient::new(core, port.in_database(selected), selected);
-    serve_with(core, (port, client), command, protocol, out).await;
-}
-
-/// Serves a command of the HTTP interface and appends the reply.
-pub(crate) async fn serve_admin(
-    core: &Arc<ServerContext>,
+    port: Origin,
     database: DatabaseChoice,
     command: &KeyspaceCommand<'_>,
     protocol: Protocol,
     out: &mut Vec<u8>,
 ) -> ReplyKind {
-    let client = KeyspaceClient::for_admin(core, database);
-    serve_with(core, (Origin::AnyKey, client), command, protocol, out).await
-}
-
-async fn serve_with(
-    core: &ServerContext,
-    (port, client): (Origin, Option<KeyspaceClient>),
-    command: &KeyspaceCommand<'_>,
-    protocol: Protocol,
-    out: &mut Vec<u8>,
-) -> ReplyKind {
-    let Some(client) = client else {
-        return put_keyspace_error(core, KeyspaceError::NotDone, &mut Encoder::new(out, protocol));
-    };
     let start = out.len();
-    let result = match command {
-        KeyspaceCommand::Count => client.count_all().await.map(|count| {
-            Encoder::new(out, protocol).integer(i64::try_from(count).unwrap_or(i64::MAX));
-        }),
-        KeyspaceCommand::Keys { pattern } => client.keys(pattern, protocol, out).await,
-        KeyspaceCommand::Scan(scan) => client.scan(scan).await.map(|(next, keys)| {
-            put_page(&mut Encoder::new(out, protocol), next, &keys);
-        }),
-        KeyspaceCommand::RandomKey => client.random_key().await.map(|key| {
-            let mut reply = Encoder::new(out, protocol);
-            match key {
-                Some(key) => reply.bulk(&key),
-                None => reply.null(),
-            }
-        }),
-        KeyspaceCommand::Flush(_) => {
-            client.flush().await.map(|()| Encoder::new(out, protocol).ok())
-        }
-        KeyspaceCommand::FlushAll(_) => {
-            client.flush_all(port).await.map(|()| Encoder::new(out, protocol).ok())
-        }
-        KeyspaceCommand::Invalidate(scope) => client.invalidate(scope).await.map(|removed| {
-            let mut reply = Encoder::new(out, protocol);
-            match scope {
-                Invalidate::Tags { .. } => reply.ok(),
-                Invalidate::Prefix { .. } => {
-                    reply.integer(i64::try_from(removed).unwrap_or(i64::MAX))
-                }
-            }
-        }),
-        KeyspaceCommand::Queues { queue } => client.queues(*queue).await.map(|queues| {
-            put_queues(&mut Encoder::new(out, protocol), &queues, core.shared.wall.now());
-        }),
-        KeyspaceCommand::Inspect { key } => client.inspect(key).await.map(|fields| {
-            put_fields(&mut Encoder::new(out, protocol), &fields);
-        }),
-        KeyspaceCommand::TopKeys { count } => client.top_keys(*count).await.map(|top| {
-            put_top_keys(&mut Encoder::new(out, protocol), &top);
-        }),
+    let result = match KeyspaceClient::new(core, port, database) {
+        Some(client) => client.serve(port, command, protocol, out).await,
+        None => Err(KeyspaceError::NotDone),
     };
-    let Err(error) = result else { return ReplyKind::of_encoded(&out[start..]) };
-    out.truncate(start);
-    put_keyspace_error(core, error, &mut Encoder::new(out, protocol))
+    match result {
+        Ok(()) => ReplyKind::of_encoded(&out[start..]),
+        Err(error) => put_keyspace_error(core, error, &mut Encoder::new(out, protocol)),
+    }
 }
 
 /// Serves a request from another node to a partition that this node leads.
@@ -254,51 +199,40 @@ pub(crate) async fn serve(core: &Arc<ServerContext>, message: PartitionRequest) 
     message::encode_response(&response)
 }
 
-/// `CLUSTER COUNTKEYSINSLOT`: as in Redis 0 for a slot that this node does not lead.
+/// `CLUSTER COUNTKEYSINSLOT`.
 pub(crate) async fn put_slot_count(core: &ServerContext, slot: Slot, reply: &mut Encoder<'_>) {
-    let routes = core.partitions.routing.load();
-    let counted = match routes.led_partition_of(DatabaseSlot { database: Database::ZERO, slot }) {
-        None => Ok(0),
-        Some(partition) => {
-            let deadline = Instant::now() + TIMEOUT;
-            partition::read(partition, deadline, |store, _| store.count_in_slot(slot)).await
-        }
-    };
-    match counted {
+    match read_slot(core, slot, |store, _| store.count_in_slot(slot)).await {
         Ok(count) => reply.integer(count as i64),
-        Err(error) => {
-            put_keyspace_error(core, error, reply);
-        }
+        Err(error) => _ = put_keyspace_error(core, error, reply),
     }
 }
 
-/// `CLUSTER GETKEYSINSLOT`: as in Redis none for a slot that this node does not lead.
+/// `CLUSTER GETKEYSINSLOT`.
 pub(crate) async fn put_slot_keys(
     core: &ServerContext,
     slot: Slot,
     count: usize,
     reply: &mut Encoder<'_>,
 ) {
-    let routes = core.partitions.routing.load();
-    let result = match routes.led_partition_of(DatabaseSlot { database: Database::ZERO, slot }) {
-        None => Ok(Vec::new()),
-        Some(partition) => {
-            let deadline = Instant::now() + TIMEOUT;
-            let keys = partition::read(partition, deadline, |store, time| {
-                store.keys_in_slot(slot, count, time).into_iter().map(<[u8]>::to_vec).collect()
-            });
-            keys.await
-        }
+    let keys = |store: &Store, time| -> Vec<_> {
+        store.keys_in_slot(slot, count, time).into_iter().map(<[u8]>::to_vec).collect()
     };
-    match result {
-        Ok(keys) => {
-            let keys: Vec<Vec<u8>> = keys;
-            reply.array(keys.len());
-            keys.iter().for_each(|key| reply.bulk(key));
-        }
-        Err(error) => {
-            put_keyspace_error(core, error, reply);
-        }
+    match read_slot(core, slot, keys).await {
+        Ok(keys) => reply.bulk_array(keys),
+        Err(error) => _ = put_keyspace_error(core, error, reply),
+    }
+}
+
+/// Reads the partition of a slot. As in Redis, a slot that this node does not lead is empty.
+async fn read_slot<T: Default>(
+    core: &ServerContext,
+    slot: Slot,
+    query: impl Fn(&Store, UnixMillis) -> T,
+) -> Result<T, KeyspaceError> {
+    let routes = core.partitions.routing.load();
+    match routes.led_partition_of(DatabaseSlot { database: Database::ZERO, slot }) {
+        Some(partition) => partition::read(partition, Instant::now() + TIMEOUT, query).await,
+        None => Ok(T::default()),
     }
 }
 
@@ -335,37 +269,67 @@ struct KeyspaceClient {
 
 impl KeyspaceClient {
     /// `None` on the any-key port until the node has a cluster map, which determines its database 0.
-    fn new(core: &Arc<ServerContext>, origin: Origin, selected: Database) -> Option<Self> {
-        let database = match origin {
-            Origin::AnyKey => core.shared.cluster_map.newest()?.any_key_database(selected),
-            Origin::Cluster | Origin::Peer => selected,
+    fn new(core: &Arc<ServerContext>, port: Origin, database: DatabaseChoice) -> Option<Self> {
+        let (origin, database) = match database {
+            DatabaseChoice::Selected(selected) if port.in_database(selected) == Origin::AnyKey => {
+                (Origin::AnyKey, core.shared.cluster_map.newest()?.any_key_database(selected))
+            }
+            DatabaseChoice::Selected(selected) => (port, selected),
+            DatabaseChoice::Sharded => (port, Database::ZERO),
         };
         Some(Self { core: Arc::clone(core), origin, database })
     }
 
-    fn for_admin(core: &Arc<ServerContext>, database: DatabaseChoice) -> Option<Self> {
-        let origin = Origin::AnyKey;
-        match database {
-            DatabaseChoice::Selected(selected) => Self::new(core, origin, selected),
-            DatabaseChoice::Sharded => {
-                Some(Self { core: Arc::clone(core), origin, database: Database::ZERO })
+    /// Appends the reply to a command, or nothing if it fails.
+    async fn serve(
+        &self,
+        port: Origin,
+        command: &KeyspaceCommand<'_>,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Result<(), KeyspaceError> {
+        let reply = &mut Encoder::new(out, protocol);
+        match command {
+            KeyspaceCommand::Count => {
+                reply.unsigned(self.counts().await?.iter().map(|(_, count)| count).sum())
+            }
+            KeyspaceCommand::Keys { pattern } => self.keys(pattern, protocol, out).await?,
+            KeyspaceCommand::Scan(scan) => {
+                let (next, keys) = self.scan(scan).await?;
+                put_page(reply, next, &keys);
+            }
+            KeyspaceCommand::RandomKey => reply.bulk_or_null(self.random_key().await?),
+            KeyspaceCommand::Flush(_) => self.flush().await.map(|_| reply.ok())?,
+            KeyspaceCommand::FlushAll(_) => self.flush_all(port).await.map(|_| reply.ok())?,
+            KeyspaceCommand::Invalidate(scope) => match (self.invalidate(scope).await?, scope) {
+                (_, Invalidate::Tags { .. }) => reply.ok(),
+                (removed, Invalidate::Prefix { .. }) => reply.unsigned(removed),
+            },
+            KeyspaceCommand::Queues { queue } => {
+                put_queues(reply, &self.queues(*queue).await?, self.core.shared.wall.now())
+            }
+            KeyspaceCommand::Inspect { key } => put_fields(reply, &self.inspect(key).await?),
+            KeyspaceCommand::TopKeys { count } => {
+                put_top_keys(reply, &self.top_keys(*count).await?)
             }
         }
+        Ok(())
     }
 
-    /// Number of keys in each partition. Partitions that another node now leads are left out.
+    /// The replies of all partitions, or the first error. Partitions that another node now leads are left out.
+    async fn replies_to(
+        &self,
+        request: KeyspaceRequest,
+    ) -> Result<Vec<(SlotRange, KeyspaceReply)>, KeyspaceError> {
+        let mut responses = self.query_all(request).await?;
+        responses.retain(|(_, response)| *response != Err(KeyspaceError::OtherLeader));
+        responses.into_iter().map(|(range, response)| Ok((range, response?))).collect()
+    }
+
+    /// Number of keys in each partition.
     async fn counts(&self) -> Result<Vec<(SlotRange, u64)>, KeyspaceError> {
-        let responses = self.query_all(KeyspaceRequest::Count).await?;
-        let counts = responses.into_iter().filter_map(|(range, response)| match response {
-            Ok(KeyspaceReply::Count(count)) => Some(Ok((range, count))),
-            Ok(_) | Err(KeyspaceError::OtherLeader) => None,
-            Err(error) => Some(Err(error)),
-        });
-        counts.collect()
-    }
-
-    async fn count_all(&self) -> Result<u64, KeyspaceError> {
-        Ok(self.counts().await?.iter().map(|(_, count)| count).sum())
+        let replies = self.replies_to(KeyspaceRequest::Count).await?.into_iter();
+        Ok(replies.filter_map(|(range, reply)| Some((range, reply.count()?))).collect())
     }
 
     /// A random key. All keys have about the same probability.
@@ -397,8 +361,8 @@ impl KeyspaceClient {
     }
 
     /// Done if all partitions are done, not done if none is. Otherwise the outcome is unknown.
-    async fn flush(&self) -> Result<(), KeyspaceError> {
-        self.change_all(KeyspaceRequest::Flush).await.map(|_| ())
+    async fn flush(&self) -> Result<u64, KeyspaceError> {
+        self.change_all(KeyspaceRequest::Flush).await
     }
 
     /// Covers all partitions on every port: the command names no key, so a client could not find out which leaders
@@ -414,10 +378,7 @@ impl KeyspaceClient {
         guard.add_database(self.database);
         let responses = self.query_all(request).await;
         guard.finish().await;
-        let counts = responses?.into_iter().map(|(_, response)| match response? {
-            KeyspaceReply::Invalidated(count) => Ok(count),
-            _ => Ok(0),
-        });
+        let counts = responses?.into_iter().map(|(_, it)| Ok(it?.count().unwrap_or(0)));
         merge_changes(&counts.collect::<Vec<_>>())
     }
 }

@@ -27,32 +27,29 @@ impl CommandExecutor for InternalExecutor {
         database: DatabaseChoice,
         words: &'a [&'a [u8]],
     ) -> BoxFuture<'a, Result<Value, CommandFailure>> {
+        let (core, port) = (&self.0, Origin::AnyKey);
         async move {
             let (args, protocol, mut reply) = (Args::from(words), Protocol::Resp3, Vec::new());
-            if words.iter().any(|word| word.len() > self.0.shared.value_bytes_max()) {
+            if words.iter().any(|word| word.len() > core.shared.value_bytes_max()) {
                 return Err(failure("ERR an argument is longer than --max-value"));
             }
-            let command = scatterhoard_command::parse(args, self.0.shared.wall.now());
+            let command = scatterhoard_command::parse(args, core.shared.wall.now());
             if let Ok(command) = &command {
-                self.0.clients.wait_until_unpaused(command).await;
+                core.clients.wait_until_unpaused(command).await;
             }
-            let any_key = RequestContext::new(Origin::AnyKey, Database::ZERO, protocol);
+            let any_key = RequestContext::new(port, Database::ZERO, protocol);
             let context = match database {
                 DatabaseChoice::Selected(selected) => any_key.with_database(selected),
                 DatabaseChoice::Sharded => RequestContext { port: Origin::Cluster, ..any_key },
             };
             let kind = match command {
                 Ok(Command::Keyspace(command)) => {
-                    keyspace::serve_admin(&self.0, database, &command, protocol, &mut reply).await
+                    keyspace::serve_command(core, port, database, &command, protocol, &mut reply)
+                        .await
                 }
                 Ok(command) if plan(&command, Database::ZERO).is_some() => {
-                    dispatch::serve_one(
-                        &self.0,
-                        context,
-                        Request::Command(args, &command),
-                        &mut reply,
-                    )
-                    .await
+                    let request = Request::Command(args, &command);
+                    dispatch::serve_one(core, context, request, &mut reply).await
                 }
                 Ok(_) => return Err(failure("ERR this command needs a connection")),
                 Err(error) => return Err(failure(&error.to_string())),

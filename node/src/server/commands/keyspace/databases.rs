@@ -68,7 +68,7 @@ fn selectable_databases(map: &ClusterMap, port: Origin) -> impl Iterator<Item = 
 
 impl KeyspaceClient {
     /// Flushes all databases of this port. Each partition is flushed atomically, but not all at the same time.
-    pub(super) async fn flush_all(&self, port: Origin) -> Result<(), KeyspaceError> {
+    pub(super) async fn flush_all(&self, port: Origin) -> Result<u64, KeyspaceError> {
         if self.origin != Origin::AnyKey {
             return self.flush().await;
         }
@@ -76,40 +76,36 @@ impl KeyspaceClient {
         let map =
             Box::pin(metadata::current_map(&self.core.control, Instant::now() + TIMEOUT)).await;
         let map = map.ok_or(KeyspaceError::NotDone)?;
-        let open: Vec<_> = selectable_databases(&map, port).filter(|&it| map.is_open(it)).collect();
-        let flushes = open.into_iter().map(|database| async move {
-            Self { database, ..self.clone() }.change_all(KeyspaceRequest::Flush).await
-        });
-        merge_changes(&join_all(flushes).await).map(|_| ())
+        let open = selectable_databases(&map, port).filter(|&it| map.is_open(it));
+        let clients: Vec<_> = open.map(|database| Self { database, ..self.clone() }).collect();
+        merge_changes(&join_all(clients.iter().map(Self::flush)).await)
     }
 
     /// The sum of a count over all partitions; `None` if one does not answer.
     pub(super) async fn sum(&self, request: KeyspaceRequest) -> Option<u64> {
-        let count = |(_, response)| match response {
-            Ok(KeyspaceReply::Count(count)) => Some(count),
-            Ok(_) | Err(_) => None,
-        };
-        self.query_all(request).await.ok()?.into_iter().map(count).sum()
+        self.query_all(request).await.ok()?.into_iter().map(|(_, it)| it.ok()?.count()).sum()
     }
 }
 
-/// The reply of a database that has not been created.
-pub(super) fn empty_reply(empty: &Store, request: &KeyspaceRequest) -> KeyspaceReply {
-    match request {
-        KeyspaceRequest::Count
-        | KeyspaceRequest::CountExpiring
-        | KeyspaceRequest::CountTagged { .. } => KeyspaceReply::Count(0),
-        KeyspaceRequest::Page { .. } => {
-            KeyspaceReply::Page { next: Cursor::START, keys: Vec::new() }
+impl KeyspaceRequest {
+    /// The reply without any data.
+    pub(super) fn empty_reply(&self) -> KeyspaceReply {
+        match self {
+            Self::Count | Self::CountExpiring | Self::CountTagged { .. } => KeyspaceReply::Count(0),
+            Self::Page { .. } => KeyspaceReply::Page { next: Cursor::START, keys: Vec::new() },
+            Self::Random { .. } => KeyspaceReply::Random(None),
+            Self::Flush => KeyspaceReply::Flushed,
+            Self::Limited { change, .. } => change.empty_reply(),
+            Self::Invalidate(_) => KeyspaceReply::Invalidated(0),
+            Self::Queues { .. } => KeyspaceReply::Queues(QueueStatistics::new()),
+            Self::Inspect { .. } => KeyspaceReply::Fields(Vec::new()),
+            Self::TopKeys { .. } => KeyspaceReply::TopKeys(TopKeys::default()),
         }
-        KeyspaceRequest::Random { .. } => KeyspaceReply::Random(None),
-        KeyspaceRequest::Flush => KeyspaceReply::Flushed,
-        KeyspaceRequest::Limited { change, .. } => empty_reply(empty, change),
-        KeyspaceRequest::Invalidate(_) => KeyspaceReply::Invalidated(0),
-        KeyspaceRequest::Queues { .. } => KeyspaceReply::Queues(QueueStatistics::new()),
-        KeyspaceRequest::Inspect { key } => {
-            KeyspaceReply::Fields(key_fields(empty, key, empty.stamp()))
-        }
-        KeyspaceRequest::TopKeys { .. } => KeyspaceReply::TopKeys(TopKeys::default()),
+    }
+
+    /// The reply of a database that has not been created.
+    pub(super) fn absent_reply(&self, empty: &Store) -> KeyspaceReply {
+        let Self::Inspect { key } = self else { return self.empty_reply() };
+        KeyspaceReply::Fields(key_fields(empty, key, empty.stamp()))
     }
 }

@@ -80,14 +80,9 @@ impl KeyspaceClient {
     /// The largest and the most used keys of all partitions that this command covers.
     pub(super) async fn top_keys(&self, count: u32) -> Result<TopKeys, KeyspaceError> {
         let mut top = TopKeys::default();
-        for (_, response) in self.query_all(KeyspaceRequest::TopKeys { count }).await? {
-            match response {
-                Ok(KeyspaceReply::TopKeys(part)) => top.merge(part, count as usize),
-                // Another node now leads the partition.
-                Err(KeyspaceError::OtherLeader) => {}
-                Ok(_) => return Err(KeyspaceError::NotDone),
-                Err(error) => return Err(error),
-            }
+        for (_, reply) in self.replies_to(KeyspaceRequest::TopKeys { count }).await? {
+            let KeyspaceReply::TopKeys(part) = reply else { return Err(KeyspaceError::NotDone) };
+            top.merge(part, count as usize);
         }
         Ok(top)
     }
@@ -155,7 +150,7 @@ pub(crate) async fn count_tagged(
     database: DatabaseChoice,
     tag: &[u8],
 ) -> Option<u64> {
-    let client = KeyspaceClient::for_admin(core, database)?;
+    let client = KeyspaceClient::new(core, Origin::AnyKey, database)?;
     client.sum(KeyspaceRequest::CountTagged { tag: Bytes::copy_from_slice(tag) }).await
 }
 

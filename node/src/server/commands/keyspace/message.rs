@@ -2,12 +2,13 @@
 //!
 //! They borrow keys and patterns, which may be as long as values.
 
+use std::mem::discriminant;
+
 use bytes::Bytes;
 use scatterhoard_command::KeyspaceCommand;
 use scatterhoard_pending::{Answer, Statistics};
 use scatterhoard_ring::{PartitionId, SlotRange};
-use scatterhoard_store::Cursor;
-use scatterhoard_store::ValueType;
+use scatterhoard_store::{Cursor, ValueType};
 use scatterhoard_wire::{DecodeError, Versioned, decode_up_to, encode};
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -263,53 +264,28 @@ pub(super) fn decode_response(
     body: Bytes,
     request: &KeyspaceRequest,
 ) -> Option<Result<KeyspaceReply, KeyspaceError>> {
-    if let KeyspaceRequest::Limited { change, .. } = request {
-        return decode_response(body, change);
-    }
-    Some(match (decode_up_to::<_, MESSAGE_BYTES_MAX>(&body).ok()?, request) {
-        (
-            Response::Count(count),
-            KeyspaceRequest::Count
-            | KeyspaceRequest::CountExpiring
-            | KeyspaceRequest::CountTagged { .. },
-        ) => Ok(KeyspaceReply::Count(count)),
-        (Response::Page { next, keys }, KeyspaceRequest::Page { .. }) => {
+    let reply = match decode_up_to::<_, MESSAGE_BYTES_MAX>(&body).ok()? {
+        Response::Count(count) => KeyspaceReply::Count(count),
+        Response::Page { next, keys } => {
             let keys = keys.iter().map(|key| key.0.to_vec()).collect();
-            Ok(KeyspaceReply::Page { next: Cursor::new(next), keys })
+            KeyspaceReply::Page { next: Cursor::new(next), keys }
         }
-        (Response::Random(key), KeyspaceRequest::Random { .. }) => {
-            Ok(KeyspaceReply::Random(key.map(|key| key.0.to_vec())))
+        Response::Random(key) => KeyspaceReply::Random(key.map(|key| key.0.to_vec())),
+        Response::Flushed => KeyspaceReply::Flushed,
+        Response::Invalidated(count) => KeyspaceReply::Invalidated(count),
+        Response::Queues(queues) => {
+            KeyspaceReply::Queues(queues.into_iter().map(decode_queue).collect::<Option<_>>()?)
         }
-        (Response::Flushed, KeyspaceRequest::Flush) => Ok(KeyspaceReply::Flushed),
-        (Response::Invalidated(count), KeyspaceRequest::Invalidate(_)) => {
-            Ok(KeyspaceReply::Invalidated(count))
-        }
-        (Response::Queues(queues), KeyspaceRequest::Queues { .. }) => {
-            Ok(KeyspaceReply::Queues(queues.into_iter().map(decode_queue).collect::<Option<_>>()?))
-        }
-        (Response::Fields(fields), KeyspaceRequest::Inspect { .. }) => {
-            Ok(KeyspaceReply::Fields(fields))
-        }
-        (Response::TopKeys(top), KeyspaceRequest::TopKeys { .. }) => {
-            Ok(KeyspaceReply::TopKeys(top))
-        }
-        (Response::NotDone, _) => Err(KeyspaceError::NotDone),
-        (Response::TooFewReplicas, _) => Err(KeyspaceError::TooFewReplicas),
-        (Response::DisksBehind, _) => Err(KeyspaceError::DisksBehind),
-        (Response::InDoubt, _) => Err(KeyspaceError::InDoubt),
-        (Response::Cancelled, _) => Err(KeyspaceError::Cancelled),
-        (
-            Response::Count(_)
-            | Response::Page { .. }
-            | Response::Random(_)
-            | Response::Flushed
-            | Response::Invalidated(_)
-            | Response::Queues(_)
-            | Response::Fields(_)
-            | Response::TopKeys(_),
-            _,
-        ) => return None,
-    })
+        Response::Fields(fields) => KeyspaceReply::Fields(fields),
+        Response::TopKeys(top) => KeyspaceReply::TopKeys(top),
+        Response::NotDone => return Some(Err(KeyspaceError::NotDone)),
+        Response::TooFewReplicas => return Some(Err(KeyspaceError::TooFewReplicas)),
+        Response::DisksBehind => return Some(Err(KeyspaceError::DisksBehind)),
+        Response::InDoubt => return Some(Err(KeyspaceError::InDoubt)),
+        Response::Cancelled => return Some(Err(KeyspaceError::Cancelled)),
+    };
+    // Each request has one kind of reply.
+    (discriminant(&reply) == discriminant(&request.empty_reply())).then_some(Ok(reply))
 }
 
 #[cfg(test)]

@@ -65,12 +65,16 @@ pub(super) async fn execute(
         KeyspaceRequest::Random { random_number } => {
             random_key(partition, deadline, *random_number).await
         }
-        KeyspaceRequest::Flush => flush(partition, slots, deadline).await,
+        KeyspaceRequest::Flush => {
+            let mut steps = Vec::new();
+            encode_flush(&mut steps, slots);
+            change(partition, steps, 1, deadline).await.map(|_| KeyspaceReply::Flushed)
+        }
         KeyspaceRequest::Limited { .. } => unreachable!("a request is limited once"),
         KeyspaceRequest::Invalidate(InvalidateScope::Tags(tags)) => {
             let mut steps = Vec::new();
             tags.iter().for_each(|tag| encode_invalidate_tag(&mut steps, slots, tag));
-            let changed = change(partition, (steps, tags.len()), deadline).await;
+            let changed = change(partition, steps, tags.len(), deadline).await;
             changed.map(|_| KeyspaceReply::Invalidated(0))
         }
         KeyspaceRequest::Invalidate(InvalidateScope::Prefix(prefix)) => {
@@ -200,16 +204,6 @@ async fn random_key(
     Ok(KeyspaceReply::Random(None))
 }
 
-async fn flush(
-    partition: &Partition,
-    slots: SlotRange,
-    deadline: Instant,
-) -> Result<KeyspaceReply, KeyspaceError> {
-    let mut steps = Vec::with_capacity(32);
-    encode_flush(&mut steps, slots);
-    change(partition, (steps, 1), deadline).await.map(|_| KeyspaceReply::Flushed)
-}
-
 /// Invalidates keys by prefix in steps of several slots, or of a part of one slot, so that other requests are
 /// served in between. The deadline applies to the first step. After that, the invalidation is completed.
 async fn invalidate_prefix(
@@ -229,15 +223,8 @@ async fn invalidate_prefix(
             let mut steps = Vec::new();
             encode_invalidate_prefix_in(&mut steps, slots, part, prefix);
             let replies = match is_begun {
-                true => {
-                    continue_change(
-                        partition,
-                        &steps,
-                        Instant::now() + core.shared.config.write_timeout,
-                    )
-                    .await?
-                }
-                false => change(partition, (steps, 1), deadline).await?,
+                true => continue_change(core, partition, &steps).await?,
+                false => change(partition, steps, 1, deadline).await?,
             };
             removed += match replies.first() {
                 Some(Reply::Int(count)) => count.unsigned_abs(),
@@ -252,13 +239,14 @@ async fn invalidate_prefix(
 
 /// Logs a later step, which may have to wait for a `MOVE`. The earlier ones are not undone, so any failure is in doubt.
 async fn continue_change(
+    core: &ServerContext,
     partition: &Partition,
     step: &[u8],
-    deadline: Instant,
 ) -> Result<Vec<Reply<'static>>, KeyspaceError> {
     const RETRY_PAUSE: Duration = Duration::from_millis(5);
+    let deadline = Instant::now() + core.shared.config.write_timeout;
     loop {
-        match change(partition, (step.to_vec(), 1), deadline).await {
+        match change(partition, step.to_vec(), 1, deadline).await {
             Err(KeyspaceError::NotDone) if partition.leads() && Instant::now() < deadline => {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
@@ -269,7 +257,8 @@ async fn continue_change(
 
 async fn change(
     partition: &Partition,
-    (steps, steps_count): (Vec<u8>, usize),
+    steps: Vec<u8>,
+    steps_count: usize,
     deadline: Instant,
 ) -> Result<Vec<Reply<'static>>, KeyspaceError> {
     let steps = partition.admit_removals(steps, steps_count).map_err(|it| match it {
@@ -288,7 +277,6 @@ async fn change(
 mod tests {
     use std::collections::BTreeSet;
 
-    use scatterhoard_ring::SlotRange;
     use scatterhoard_store::{
         Expiry, SetCondition, SetReply, Step, Write, encode_header, encode_step,
     };

@@ -12,8 +12,7 @@ use tokio::time::Instant;
 
 use super::message::PartitionRequest;
 use super::{
-    KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, TIMEOUT, databases, message,
-    partition,
+    KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, TIMEOUT, message, partition,
 };
 use crate::admin::readiness;
 use crate::origin::Origin;
@@ -173,7 +172,9 @@ impl KeyspaceClient {
         request: &KeyspaceRequest,
         deadline: Instant,
     ) -> Result<KeyspaceReply, KeyspaceError> {
-        let respond_by = self.response_deadline(request, deadline);
+        // Reads wait as long as for a leader, changes as long as any write.
+        let write_deadline = Instant::now() + self.core.shared.config.write_timeout;
+        let respond_by = if request.is_change() { write_deadline } else { deadline };
         match destination {
             Destination::Local(partition) => {
                 let request = request.for_partition(range, partition.slots)?;
@@ -184,16 +185,8 @@ impl KeyspaceClient {
             }
             Destination::Absent => {
                 let empty = self.core.confirm_absent(self.database, deadline).await;
-                empty.map(|it| databases::empty_reply(it, request)).ok_or(KeyspaceError::NotDone)
+                empty.map(|it| request.absent_reply(it)).ok_or(KeyspaceError::NotDone)
             }
-        }
-    }
-
-    /// Deadline of a response: reads wait as long as for a leader, changes as long as any write.
-    fn response_deadline(&self, request: &KeyspaceRequest, deadline: Instant) -> Instant {
-        match request.is_change() {
-            true => Instant::now() + self.core.shared.config.write_timeout,
-            false => deadline,
         }
     }
 

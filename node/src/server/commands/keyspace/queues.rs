@@ -19,16 +19,9 @@ impl KeyspaceClient {
         let mut all = QueueStatistics::new();
         // The client library keeps its queues in the sharded database.
         let client = Self { database: Database::ZERO, ..self.clone() };
-        for (_, response) in client.query_all(request).await? {
-            match response {
-                Ok(KeyspaceReply::Queues(queues)) => {
-                    queues.into_iter().for_each(|(name, part)| add(&mut all, name, part));
-                }
-                // Another node now leads the partition.
-                Err(KeyspaceError::OtherLeader) => {}
-                Ok(_) => return Err(KeyspaceError::NotDone),
-                Err(error) => return Err(error),
-            }
+        for (_, reply) in client.replies_to(request).await? {
+            let KeyspaceReply::Queues(queues) = reply else { return Err(KeyspaceError::NotDone) };
+            queues.into_iter().for_each(|(name, part)| add(&mut all, name, part));
         }
         Ok(all)
     }
