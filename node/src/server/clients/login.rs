@@ -71,6 +71,11 @@ impl Login {
         find().filter(|_| may_change).map(|user| self.set(&mut state, user)).is_some()
     }
 
+    /// Changes to the user with this name, if it exists and is enabled.
+    pub(crate) fn change_to_named(&self, core: &ServerContext, name: &[u8]) -> bool {
+        self.change_to(|| core.shared.users.table().get(name).filter(|it| it.is_enabled).cloned())
+    }
+
     fn set(&self, state: &mut State, user: Arc<User>) {
         let is_unrestricted = user.is_unrestricted() && state.import != ImportRole::Waiting;
         self.is_unrestricted.store(is_unrestricted, Ordering::Relaxed);

@@ -10,13 +10,13 @@ use scatterhoard_ring::{ClusterMap, Feature};
 use tracing::info;
 
 use super::ConnectionState;
-use super::metadata_change;
+use super::metadata_change::{self, ChangeError};
 use crate::clock::WallClock as _;
 use crate::control::messages::MetadataAction;
 use crate::partition::long_work::off_loop;
 use crate::runtime_config::SettingError;
 use crate::server::commands::NextAction;
-use crate::server::errors::{ErrorReply, put_error_reply};
+use crate::server::errors::ErrorReply;
 use crate::users;
 
 const NO_FILE: &str = "This Redis instance is not configured to use an ACL file. Start the node with --acl-file, or use ACL SETUSER";
@@ -25,20 +25,7 @@ const NO_FILE: &str = "This Redis instance is not configured to use an ACL file.
 const NO_USERS: &str =
     "the file of --acl-file defines no users; nothing was changed. ACL DELUSER deletes users";
 
-/// Reason why a command failed.
-pub(super) enum AclError {
-    /// No effect. The text has no error code.
-    Invalid(String),
-    Cluster(ErrorReply),
-}
-
-impl From<ErrorReply> for AclError {
-    fn from(error: ErrorReply) -> Self {
-        Self::Cluster(error)
-    }
-}
-
-impl From<UserError> for AclError {
+impl From<UserError> for ChangeError {
     fn from(error: UserError) -> Self {
         Self::Invalid(error.to_string())
     }
@@ -56,10 +43,10 @@ impl ConnectionState {
         if self.client.login.end_change() { NextAction::Close } else { NextAction::Continue }
     }
 
-    pub(super) fn put_acl_error(&self, reply: &mut Encoder<'_>, error: &AclError) {
+    pub(super) fn put_acl_error(&self, reply: &mut Encoder<'_>, error: &ChangeError) {
         match error {
-            AclError::Invalid(text) => self.put_error_text(reply, text),
-            AclError::Cluster(error) => put_error_reply(reply, error),
+            ChangeError::Invalid(text) => self.put_error_text(reply, text),
+            ChangeError::Compilation(_) | ChangeError::Cluster(_) => error.put(reply),
         }
     }
 
@@ -67,7 +54,7 @@ impl ConnectionState {
         &self,
         command: AclCommand<'_>,
         reply: &mut Encoder<'_>,
-    ) -> Result<(), AclError> {
+    ) -> Result<(), ChangeError> {
         let users = &self.core.shared.users;
         let (table, requirepass) = (users.table(), users.requirepass());
         match command {
@@ -93,7 +80,7 @@ impl ConnectionState {
             }
             AclCommand::Load => self.load_users().await.map(|()| reply.ok())?,
             AclCommand::DryRun(name, words) => {
-                dry_run(&table, name, Args::from(&words), reply).map_err(AclError::Invalid)?
+                dry_run(&table, name, Args::from(&words), reply).map_err(ChangeError::Invalid)?
             }
             AclCommand::Log(count) => users.log.put(reply, count, self.core.shared.wall.now()),
             AclCommand::ResetLog => {
@@ -105,16 +92,16 @@ impl ConnectionState {
         Ok(())
     }
 
-    async fn load_users(&self) -> Result<(), AclError> {
+    async fn load_users(&self) -> Result<(), ChangeError> {
         let shared = &self.core.shared;
         let requirepass = shared.users.requirepass();
         let loaded = match shared.config.acl_file.clone() {
             Some(path) => off_loop(move || users::read_file(&path, requirepass)).await,
             None => shared.users.of_lines().ok_or_else(|| NO_FILE.to_owned()),
         };
-        let loaded = loaded.map_err(AclError::Invalid)?;
+        let loaded = loaded.map_err(ChangeError::Invalid)?;
         if loaded == UserTable::default() {
-            return Err(AclError::Invalid(NO_USERS.to_owned()));
+            return Err(ChangeError::Invalid(NO_USERS.to_owned()));
         }
         self.change_users(|table| {
             self.client.login.begin_change();
@@ -125,7 +112,7 @@ impl ConnectionState {
     }
 
     /// Makes this the only password of the default user on all nodes. Empty: it needs none.
-    pub(super) async fn set_default_password(&self, password: &[u8]) -> Result<(), AclError> {
+    pub(super) async fn set_default_password(&self, password: &[u8]) -> Result<(), ChangeError> {
         let rule = if password.is_empty() { b"nopass".to_vec() } else { [b">", password].concat() };
         self.change_users(|table| table.set(DEFAULT_USER, &[b"resetpass", &rule], None)).await
     }
@@ -133,7 +120,7 @@ impl ConnectionState {
     async fn change_users(
         &self,
         mut edit: impl FnMut(&mut UserTable) -> Result<(), UserError>,
-    ) -> Result<(), AclError> {
+    ) -> Result<(), ChangeError> {
         let shared = &self.core.shared;
         let (by, was_known) = (self.client.login.user(), shared.users.epoch().is_some());
         let mut plan = |map: Arc<ClusterMap>| {
@@ -151,7 +138,7 @@ impl ConnectionState {
                 && table.default_user().is_open()
                 && !before.default_user().is_open()
             {
-                return Err(AclError::Invalid(format!(
+                return Err(ChangeError::Invalid(format!(
                     "the default user needs a password in {}",
                     SettingError::Unprotected
                 )));
@@ -190,11 +177,11 @@ fn dry_run(
 }
 
 /// Not from the generator of the node, whose seed has only 64 bits.
-fn random_digits(length: usize) -> Result<String, AclError> {
+fn random_digits(length: usize) -> Result<String, ChangeError> {
     let mut bytes = vec![0; length];
     SystemRandom::new()
         .fill(&mut bytes)
-        .map_err(|_| AclError::Invalid("the system has no random numbers".to_owned()))?;
+        .map_err(|_| ChangeError::Invalid("the system has no random numbers".to_owned()))?;
     Ok(bytes.iter().map(|byte| char::from(b"0123456789abcdef"[usize::from(byte % 16)])).collect())
 }
 

@@ -4,61 +4,31 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use scatterhoard_command::{CommandError, FunctionCommand, LoadPolicy, encode_error};
+use scatterhoard_command::{CommandError, FunctionCommand, LoadPolicy};
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{ClusterMap, Feature, Libraries};
 use scatterhoard_script::{Library, needs_patched_lua};
 use scatterhoard_store::dump::{dump_functions, restore_functions};
 use tokio::time::Instant;
 
-use super::metadata_change;
+use super::metadata_change::{self, ChangeError};
 use crate::control::messages::MetadataAction;
 use crate::origin::Origin;
 use crate::server::context::ServerContext;
-use crate::server::errors::{ErrorReply, put_error_reply};
+use crate::server::errors::ErrorReply;
 use crate::server::execute::function_cache::Compiled;
 use crate::server::execute::script_cache::with_engine;
 
 /// Maximum time to compile a new library and to run its top level, as in Redis.
 const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Reason why a command failed.
-enum FunctionError {
-    /// No effect. The text has no error code.
-    Invalid(String),
-    /// No effect.
-    Compilation(CommandError),
-    Cluster(ErrorReply),
-}
-
-impl From<ErrorReply> for FunctionError {
-    fn from(error: ErrorReply) -> Self {
-        Self::Cluster(error)
-    }
-}
-
-/// Serves the command of a client.
-pub(crate) async fn serve(
-    core: &ServerContext,
-    origin: Origin,
-    command: FunctionCommand<'_>,
-    reply: &mut Encoder<'_>,
-) {
-    match execute(core, origin, command, reply).await {
-        Ok(()) => {}
-        Err(FunctionError::Invalid(text)) => reply.error("ERR", text),
-        Err(FunctionError::Compilation(error)) => encode_error(reply, &error),
-        Err(FunctionError::Cluster(error)) => put_error_reply(reply, &error),
-    }
-}
-
 /// Cluster clients send a change to every node. So on their port, a change that was made already is no error.
-async fn execute(
+pub(super) async fn serve(
     core: &ServerContext,
     origin: Origin,
     command: FunctionCommand<'_>,
     reply: &mut Encoder<'_>,
-) -> Result<(), FunctionError> {
+) -> Result<(), ChangeError> {
     let known = || compiled(core, core.shared.cluster_map.newest());
     match command {
         FunctionCommand::Load(source, policy) => {
@@ -69,7 +39,7 @@ async fn execute(
         }
         FunctionCommand::Restore(payload, policy) => {
             let invalid =
-                || FunctionError::Invalid("DUMP payload version or checksum are wrong".to_owned());
+                || ChangeError::Invalid("DUMP payload version or checksum are wrong".to_owned());
             let sources = restore_functions(payload, Libraries::BYTES_MAX).ok_or_else(invalid)?;
             let new = load_all(core, sources).await?;
             let duplicate = |name: &str| format!("Library {name} already exists");
@@ -114,24 +84,24 @@ async fn execute(
     Ok(())
 }
 
-fn load(source: &[u8]) -> Result<Arc<Library>, FunctionError> {
+fn load(source: &[u8]) -> Result<Arc<Library>, ChangeError> {
     let deadline = Instant::now() + LOAD_TIMEOUT;
     let must_stop = || Instant::now() >= deadline;
     let loaded = with_engine(|engine| engine.load_library_until(source, must_stop)).map(Arc::new);
-    loaded.map_err(|error| FunctionError::Compilation(CommandError::Scripting(error.to_string())))
+    loaded.map_err(|error| ChangeError::Compilation(CommandError::Scripting(error.to_string())))
 }
 
 async fn load_all(
     core: &ServerContext,
     sources: Vec<Vec<u8>>,
-) -> Result<Vec<Arc<Library>>, FunctionError> {
+) -> Result<Vec<Arc<Library>>, ChangeError> {
     if core.partitions.memory.is_full() {
-        return Err(FunctionError::Cluster(ErrorReply::OutOfMemory));
+        return Err(ChangeError::Cluster(ErrorReply::OutOfMemory));
     }
     check_size(&sources)?;
     // A node that cannot compile a library would remove it with its next change.
     if !core.shared.allows(Feature::PatchedLua) && sources.iter().any(|it| needs_patched_lua(it)) {
-        return Err(FunctionError::Cluster(ErrorReply::NeedsUpgrade(Feature::PatchedLua)));
+        return Err(ChangeError::Cluster(ErrorReply::NeedsUpgrade(Feature::PatchedLua)));
     }
     core.scripts
         .compile_in_background(move || sources.iter().map(|source| load(source)).collect())
@@ -143,10 +113,10 @@ async fn compiled(core: &ServerContext, map: Option<Arc<ClusterMap>>) -> Arc<Com
     core.scripts.compile_in_background(move || cache.compile(&map.libraries)).await
 }
 
-fn check_size(sources: &[Vec<u8>]) -> Result<(), FunctionError> {
+fn check_size(sources: &[Vec<u8>]) -> Result<(), ChangeError> {
     let (count, bytes) = (Libraries::COUNT_MAX, Libraries::BYTES_MAX);
     Libraries::can_hold(sources).then_some(()).ok_or_else(|| {
-        FunctionError::Invalid(format!(
+        ChangeError::Invalid(format!(
             "a cluster can have {count} libraries with {bytes} bytes of code in total"
         ))
     })
@@ -186,11 +156,11 @@ fn add(
 async fn change(
     core: &ServerContext,
     edit: impl Fn(&mut Vec<Arc<Library>>) -> Result<(), String>,
-) -> Result<(), FunctionError> {
+) -> Result<(), ChangeError> {
     let edit = &edit;
     let plan = |map: Arc<ClusterMap>| async move {
         let mut libraries = compiled(core, Some(Arc::clone(&map))).await.libraries.clone();
-        edit(&mut libraries).map_err(FunctionError::Invalid)?;
+        edit(&mut libraries).map_err(ChangeError::Invalid)?;
         let sources: Vec<_> = libraries.iter().map(|library| library.source().to_vec()).collect();
         check_size(&sources)?;
         let (has_changed, replaces) = (sources != map.libraries.sources, map.libraries.epoch);

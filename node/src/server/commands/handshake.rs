@@ -10,7 +10,6 @@ use scatterhoard_script::REDIS_VERSION;
 use tokio::time::Instant;
 
 use super::client::uses_near_cache;
-use super::persistence::disk_wait;
 use super::transaction::Transaction;
 use super::{ConnectionState, SuppressedReplies};
 use crate::admin::auth_throttle::Attempt;
@@ -24,12 +23,17 @@ use crate::stats::ErrorCode;
 use crate::users::Context;
 
 /// Reason why an authentication failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AuthError {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum AuthError {
+    #[error("invalid username-password pair or user is disabled.")]
     WrongPassword,
     /// Only a password was sent, and none is required: probably a configuration error.
+    #[error(
+        "AUTH <password> called without any password configured for the default user. \
+         Are you sure your configuration is correct?"
+    )]
     NoPasswordSet,
-    /// The node has no map yet.
+    #[error("this node has not joined its cluster yet, and knows no users")]
     UsersUnknown,
 }
 
@@ -76,16 +80,7 @@ impl ConnectionState {
             SessionCommand::Wait { .. } => {
                 reply.integer(acked_replicas_min(&self.core, self.origin))
             }
-            SessionCommand::WaitForFiles => {
-                disk_wait::serve_at_once(
-                    &self.core,
-                    self.origin,
-                    DiskWait::default(),
-                    &mut self.writes,
-                    &mut reply,
-                )
-                .await
-            }
+            SessionCommand::WaitForFiles => self.poll_disks(DiskWait::default(), &mut reply).await,
             SessionCommand::Probe => self.probe(out),
             SessionCommand::Subscribe { kind, names } => self.subscribe(kind, &names, out).await,
             SessionCommand::Unsubscribe { kind, names } => {
@@ -180,14 +175,8 @@ impl ConnectionState {
     /// Changes to the user that a client certificate names, if it exists and is enabled. Returns false if the users are not
     /// known yet.
     pub(crate) async fn log_in_by_certificate(&mut self, name: &[u8]) -> bool {
-        let users = &self.core.shared.users;
-        let is_known = users.wait_until_known().await;
-        if is_known
-            && self
-                .client
-                .login
-                .change_to(|| users.table().get(name).filter(|it| it.is_enabled).cloned())
-        {
+        let is_known = self.core.shared.users.wait_until_known().await;
+        if is_known && self.client.login.change_to_named(&self.core, name) {
             self.set_authenticated();
         }
         is_known
@@ -199,27 +188,13 @@ impl ConnectionState {
     }
 
     fn put_auth_error(&self, reply: &mut Encoder<'_>, error: AuthError) {
-        match error {
-            AuthError::WrongPassword => {
-                self.core.shared.stats.count_error(ErrorCode::WrongPass);
-                reply.error("WRONGPASS", "invalid username-password pair or user is disabled.");
-            }
-            AuthError::UsersUnknown => {
-                self.core.shared.stats.count_error(ErrorCode::ClusterDown);
-                reply.error(
-                    "CLUSTERDOWN",
-                    "this node has not joined its cluster yet, and knows no users",
-                );
-            }
-            AuthError::NoPasswordSet => {
-                self.core.shared.stats.count_error(ErrorCode::Err);
-                reply.error(
-                    "ERR",
-                    "AUTH <password> called without any password configured for the default user. \
-                     Are you sure your configuration is correct?",
-                );
-            }
-        }
+        let code = match error {
+            AuthError::WrongPassword => ErrorCode::WrongPass,
+            AuthError::UsersUnknown => ErrorCode::ClusterDown,
+            AuthError::NoPasswordSet => ErrorCode::Err,
+        };
+        self.core.shared.stats.count_error(code);
+        reply.error(code.name(), error);
     }
 
     /// Resets the connection to its initial state. If `CLIENT REPLY SKIP` applies to this reply, it is still

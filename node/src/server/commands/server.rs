@@ -4,7 +4,7 @@ mod memory_stats;
 
 use std::time::Duration;
 
-use scatterhoard_command::{MemoryCommand, Migration, ServerCommand, write_help, write_query};
+use scatterhoard_command::{MemoryCommand, ServerCommand, write_help, write_query};
 use scatterhoard_resp::Encoder;
 use scatterhoard_script::REDIS_VERSION;
 
@@ -40,6 +40,7 @@ impl ConnectionState {
         command: ServerCommand<'_>,
         out: &mut Vec<u8>,
     ) -> NextAction {
+        let start = out.len();
         let mut reply = Encoder::new(out, self.protocol);
         match command {
             ServerCommand::Info { sections } => reply.verbatim(&self.info_text(&sections).await),
@@ -48,9 +49,8 @@ impl ConnectionState {
                 served.unwrap_or_else(|error| self.put_error(&mut reply, &error));
             }
             ServerCommand::Function(command) => {
-                let start = out.len();
-                let mut reply = Encoder::new(out, self.protocol);
-                Box::pin(functions::serve(&self.core, self.origin, command, &mut reply)).await;
+                let serving = functions::serve(&self.core, self.origin, command, &mut reply);
+                Box::pin(serving).await.unwrap_or_else(|error| error.put(&mut reply));
                 self.count_error_reply(&out[start..]);
             }
             ServerCommand::Config(command) => self.serve_config(command, &mut reply).await,
@@ -80,17 +80,18 @@ impl ConnectionState {
                     Err(text) => self.put_error_text(&mut reply, &text),
                 }
             }
-            ServerCommand::WaitForDisks(wait) => {
-                let Self { core, origin, writes, .. } = self;
-                disk_wait::serve_at_once(core, *origin, wait, writes, &mut reply).await
-            }
+            ServerCommand::WaitForDisks(wait) => self.poll_disks(wait, &mut reply).await,
             ServerCommand::Export(command) => self.serve_export(command, &mut reply).await,
             ServerCommand::Modules => reply.array(0),
             ServerCommand::Acl(command) => {
                 return Box::pin(self.serve_acl(command, &mut reply)).await;
             }
             ServerCommand::Help(topic) => write_help(&mut reply, topic),
-            ServerCommand::Migrate(migration) => self.serve_migrate(&migration, out).await,
+            ServerCommand::Migrate(migration) => {
+                let source = (self.origin, self.database);
+                Box::pin(migrate::serve(&self.core, source, &migration, &mut reply)).await;
+                self.count_error_reply(&out[start..]);
+            }
             ServerCommand::Lolwut => reply.verbatim(&format!(
                 "{PICTURE}\nScatterhoard {VERSION}, compatible with Redis ver. {REDIS_VERSION}\n"
             )),
@@ -106,13 +107,6 @@ impl ConnectionState {
         }
         let sizes = keyspace::database_sizes(&self.core, self.origin, self.client.origin).await;
         info::put_keyspace(text, &sizes)
-    }
-
-    async fn serve_migrate(&self, migration: &Migration<'_>, out: &mut Vec<u8>) {
-        let (start, source) = (out.len(), (self.origin, self.database));
-        let mut reply = Encoder::new(out, self.protocol);
-        Box::pin(migrate::serve(&self.core, source, migration, &mut reply)).await;
-        self.count_error_reply(&out[start..]);
     }
 }
 

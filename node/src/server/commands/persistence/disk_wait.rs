@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::{REQUEST_TIMEOUT, Request, Response, call, is_append_only};
 use crate::origin::Origin;
+use crate::server::commands::ConnectionState;
 use crate::server::context::ServerContext;
 
 /// The pause between two polls doubles: a sync takes a millisecond in `always`, and up to a second in `everysec`.
@@ -195,18 +196,14 @@ pub(super) async fn report(
     answers
 }
 
-/// Serves `WAITAOF` without waiting, as in a transaction.
-pub(crate) async fn serve_at_once(
-    core: &Arc<ServerContext>,
-    origin: Origin,
-    wait: DiskWait,
-    writes: &mut EarlierWrites,
-    reply: &mut Encoder<'_>,
-) {
-    let mut waiter = Waiter::new(core, origin, wait, *writes);
-    Box::pin(waiter.poll()).await;
-    *writes = waiter.writes_after();
-    put_reply(core, wait, waiter.counts(), reply);
+impl ConnectionState {
+    /// Serves `WAITAOF` without waiting, as in a transaction.
+    pub(crate) async fn poll_disks(&mut self, wait: DiskWait, reply: &mut Encoder<'_>) {
+        let mut waiter = Waiter::new(&self.core, self.origin, wait, self.writes);
+        Box::pin(waiter.poll()).await;
+        self.writes = waiter.writes_after();
+        put_reply(&self.core, wait, waiter.counts(), reply);
+    }
 }
 
 pub(crate) fn put_reply(

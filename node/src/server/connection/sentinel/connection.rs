@@ -23,7 +23,7 @@ use crate::admin::auth_throttle::Attempt;
 use crate::clock::WallClock as _;
 use crate::runtime_config::constant_time_eq;
 use crate::server::clients::Client;
-use crate::server::commands::handshake::{put_identity, put_pong};
+use crate::server::commands::handshake::{AuthError, put_identity, put_pong};
 use crate::server::context::ServerContext;
 use crate::tls::close_with;
 use crate::users::Context;
@@ -99,9 +99,7 @@ pub(crate) async fn serve(
     let served = async {
         if let (Access::Users, Some(name)) = (access, user)
             && users.wait_until_known().await
-            && client
-                .login
-                .change_to(|| users.table().get(&name).filter(|it| it.is_enabled).cloned())
+            && client.login.change_to_named(core, &name)
         {
             connection.set_authenticated();
         }
@@ -318,10 +316,7 @@ impl Connection<'_> {
             }
             Access::Users => {
                 if name != DEFAULT_USER && !users.wait_until_known().await {
-                    self.reply().error(
-                        "ERR",
-                        "this node has not joined its cluster yet, and knows no users",
-                    );
+                    self.reply().error("ERR", AuthError::UsersUnknown);
                     return false;
                 }
                 let find = || users.authenticate(name, PasswordHash::of(password));
@@ -333,7 +328,7 @@ impl Connection<'_> {
         } else {
             self.has_failed_auth = true;
             client.log_denied(core, name, None, Context::TopLevel);
-            self.reply().error("WRONGPASS", "invalid username-password pair or user is disabled.");
+            self.reply().error("WRONGPASS", AuthError::WrongPassword);
         }
         is_correct
     }
