@@ -101,6 +101,16 @@ impl Shared {
         self.users.log.add(denied, self.wall.now(), self.settings.acl_log_count_max() as usize);
     }
 
+    /// Runs a task until it ends or the node stops.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(task));
+    }
+
+    /// Waits for the next [tick](Self::tick). Returns false if the node stops first.
+    pub(crate) async fn next_tick(&self, interval: Duration) -> bool {
+        self.shutdown.run_until_cancelled(self.tick(interval)).await.is_some()
+    }
+
     /// Runs a task until the guard is dropped or the node stops.
     pub(crate) fn spawn_guarded(
         &self,

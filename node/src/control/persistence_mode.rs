@@ -66,8 +66,7 @@ pub(super) fn raised_by_file(core: &ControlContext) -> Option<PersistenceMode> {
 /// Takes the steps towards the mode while this node leads the controller, until shutdown.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
     let mut raised = raised_by_file(&core);
-    while core.shared.shutdown.run_until_cancelled(core.shared.tick(CHECK_INTERVAL)).await.is_some()
-    {
+    while core.shared.next_tick(CHECK_INTERVAL).await {
         if let Some(mode) = raised {
             let result =
                 core.shared.shutdown.run_until_cancelled(Box::pin(set_mode(&core, mode))).await;

@@ -20,7 +20,7 @@ use tokio_util::sync::DropGuard;
 
 use super::fan_out::{ANSWER_TIMEOUT, other_members};
 use crate::outcome::Outcome;
-use crate::peer::forward::Replies;
+use crate::peer::forward::{Replies, target_of};
 use crate::peer::incoming::Reply;
 use crate::peer::request::{Request as _, member_target, requests};
 use crate::pubsub::{FeedError, Scope};
@@ -141,14 +141,13 @@ pub(crate) async fn fetch_calls(
     replies: &Replies,
 ) {
     if !core.clients.monitors.serves_cluster()
+        || !core.shared.allows(Feature::OneServer)
         || core.shared.peers.is_unresponsive(node)
         || !replies.iter().any(|(outcome, _)| matches!(outcome, Outcome::Done(_)))
     {
         return;
     }
-    let map = core.shared.cluster_map.newest();
-    let map = map.filter(|map| map.versions.allows(Feature::OneServer));
-    let Some(to) = map.and_then(|map| map.members.get(&node).map(member_target)) else { return };
+    let Some(to) = target_of(&core.shared, node) else { return };
     let request = MonitorRequest { id: request.nonce, action: Action::TakeCalls };
     if let Ok(MonitorResponse::Lines { lines }) =
         request.call(&core.shared.peers, to, Instant::now() + ANSWER_TIMEOUT).await
@@ -172,7 +171,7 @@ pub(crate) fn handle_request(
             let Some(offset) = offset else { return reply.refuse("too many monitors") };
             reply.send(&MonitorResponse::Opened { offset });
             if !existed {
-                tasks.spawn(expire_reader(core, id));
+                core.shared.spawn(expire_reader(Arc::clone(&core), id));
             }
         }
         Action::Poll { offset } => {
@@ -188,9 +187,7 @@ pub(crate) fn handle_request(
 /// Removes a reader whose node has failed.
 async fn expire_reader(core: Arc<ServerContext>, id: u64) {
     while let Some(deadline) = core.clients.monitors.with_feed(|it| it.expire(id, Instant::now())) {
-        if core.shared.shutdown.run_until_cancelled(sleep_until(deadline)).await.is_none() {
-            return;
-        }
+        sleep_until(deadline).await;
     }
 }
 

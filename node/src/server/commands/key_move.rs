@@ -100,7 +100,7 @@ pub(crate) async fn handle_request(core: &Arc<ServerContext>, request: Request) 
 /// Ends the moves that an earlier leader or a failed task has left, until shutdown.
 pub(crate) async fn end_abandoned_moves(core: Arc<ServerContext>) {
     let shared = &core.shared;
-    while shared.shutdown.run_until_cancelled(shared.tick(CHECK_INTERVAL)).await.is_some() {
+    while shared.next_tick(CHECK_INTERVAL).await {
         for partition in core.partitions.routing.load().all_led() {
             let locks = partition.store.lock().move_locks().clone();
             for (slot, lock) in locks {

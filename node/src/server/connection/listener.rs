@@ -204,6 +204,11 @@ pub(crate) async fn serve(
     port: Arc<Port>,
 ) {
     let (core, log_limiter) = (&acceptor.core, LogLimiter::default());
+    let log_failure = |error: io::Error| {
+        if let Some(suppressed) = log_limiter.allow() {
+            warn!(%error, suppressed, "client accept failed");
+        }
+    };
     let keepalive = || core.shared.settings.tcp_keepalive();
     loop {
         let accepted = tokio::select! {
@@ -211,28 +216,15 @@ pub(crate) async fn serve(
             () = core.shared.shutdown.cancelled() => return,
             accepted = listener.accept_client(&keepalive) => accepted,
         };
-        let (connection, addr) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                if let Some(suppressed) = log_limiter.allow() {
-                    warn!(%error, suppressed, "client accept failed");
-                }
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
-        let Some(client) = acceptor.admit(addr, &port) else {
-            core.shared.tasks.spawn(Arc::clone(&acceptor).reject(
-                connection,
-                addr,
-                Arc::clone(&port),
-            ));
+        let Ok((connection, addr)) = accepted.map_err(log_failure) else {
+            tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        if let Err(error) = acceptor.spawn_session(client, connection, &port)
-            && let Some(suppressed) = log_limiter.allow()
-        {
-            warn!(%error, suppressed, "client accept failed");
+        if let Some(client) = acceptor.admit(addr, &port) {
+            acceptor.spawn_session(client, connection, &port).unwrap_or_else(log_failure);
+        } else {
+            let rejection = Arc::clone(&acceptor).reject(connection, addr, Arc::clone(&port));
+            core.shared.tasks.spawn(rejection);
         }
     }
 }
@@ -240,13 +232,7 @@ pub(crate) async fn serve(
 /// Closes the clients that are idle for longer than the setting `timeout`, until shutdown. Those of the Sentinel port
 /// are idle until a node fails.
 pub(crate) async fn close_idle_clients(core: Arc<ServerContext>) {
-    while core
-        .shared
-        .shutdown
-        .run_until_cancelled(core.shared.tick(IDLE_CHECK_INTERVAL))
-        .await
-        .is_some()
-    {
+    while core.shared.next_tick(IDLE_CHECK_INTERVAL).await {
         let (timeout, now) = (core.shared.settings.idle_timeout(), Instant::now());
         if !timeout.is_zero() {
             let clients = core.clients.all().into_iter();

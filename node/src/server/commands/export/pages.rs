@@ -128,9 +128,7 @@ pub(crate) fn handle_request(
         && let Some(polls) = pages.open(key, LIMITS)
     {
         let core = Arc::clone(core);
-        core.shared.tasks.clone().spawn(async move {
-            core.shared.shutdown.run_until_cancelled(serve(&core, request.page, polls)).await;
-        });
+        Arc::clone(&core.shared).spawn(async move { serve(&core, request.page, polls).await });
     }
     pages
         .pass(key, request, reply)

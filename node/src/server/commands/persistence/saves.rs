@@ -173,7 +173,8 @@ pub(crate) async fn serve(
         activity.running_count += 1;
     }
     let ((started, start), (ended, end)) = (oneshot::channel(), oneshot::channel());
-    spawn(core, |core| async move {
+    let core = Arc::clone(core);
+    Arc::clone(&core.shared).spawn(async move {
         let result = run(&core, origin, request, started).await;
         let mut requested = core.saves.requested.lock();
         let activity = requested.activity(request);
@@ -285,7 +286,8 @@ pub(super) fn begin_local(core: &Arc<ServerContext>, request: SaveRequest) -> Sa
         return SaveState::Busy;
     }
     if !std::mem::replace(&mut local.is_scheduled, true) {
-        spawn(core, |core| async move {
+        let core = Arc::clone(core);
+        Arc::clone(&core.shared).spawn(async move {
             while !try_start(&core, &mut core.saves.local.lock()) {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
@@ -304,7 +306,8 @@ fn try_start(core: &Arc<ServerContext>, local: &mut LocalSaves) -> bool {
         return false;
     }
     (local.started_count, local.is_scheduled) = (local.started_count + 1, false);
-    spawn(core, |core| async move {
+    let core = Arc::clone(core);
+    Arc::clone(&core.shared).spawn(async move {
         let result = async { begun?.await }.await;
         let mut local = core.saves.local.lock();
         local.finished_count += 1;
@@ -315,13 +318,4 @@ fn try_start(core: &Arc<ServerContext>, local: &mut LocalSaves) -> bool {
         });
     });
     true
-}
-
-/// Runs a task until it ends or the node stops.
-fn spawn<F: Future<Output = ()> + Send + 'static>(
-    core: &Arc<ServerContext>,
-    task: impl FnOnce(Arc<ServerContext>) -> F,
-) {
-    let (task, shutdown) = (task(Arc::clone(core)), core.shared.shutdown.clone());
-    core.shared.tasks.spawn(async move { shutdown.run_until_cancelled(task).await.unwrap_or(()) });
 }
