@@ -465,9 +465,8 @@ fn connect_layers(
             Arc::new(InvalidationListener::new(tracking, near, node, new))
         }
     };
-    let clients = Arc::new(
-        Clients::new(shared.config.clients_max, shared.shutdown.clone()).with_ids_of(shared.node),
-    );
+    let clients =
+        Arc::new(Clients::new(shared.node, shared.config.clients_max, shared.shutdown.clone()));
     let slots_listener = {
         let near = Arc::clone(&near);
         Box::new(move |map: &ClusterMap| near.remove_replaced_partitions(map))

@@ -192,6 +192,7 @@ pub(super) fn grown_capacity(capacity: usize, length: usize, more: usize) -> usi
 mod tests {
     use std::net::SocketAddr;
 
+    use scatterhoard_ring::NodeId;
     use tokio_util::sync::CancellationToken;
 
     use super::*;
@@ -231,7 +232,7 @@ mod tests {
     #[test]
     fn clients_with_the_oldest_unread_replies_are_closed_first() {
         const HALF: usize = SHARED_BYTES_MAX / 2;
-        let clients = Clients::new(10, CancellationToken::new());
+        let clients = Clients::new(NodeId::new(1), 10, CancellationToken::new());
         let addr = SocketAddr::from(([127, 0, 0, 1], 1));
         let [first, second] =
             [0; 2].map(|_| clients.admit(addr, addr, Origin::Cluster, false).unwrap());

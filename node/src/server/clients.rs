@@ -39,7 +39,7 @@ use tokio_util::sync::CancellationToken;
 use self::login::Login;
 use self::push_turns::PushTurns;
 use crate::admin::context::{ClientRegistry, ClientStats};
-use crate::invalidation::tracking::{Outbox, TrackingClient, TrackingMode};
+use crate::invalidation::tracking::{Outbox, TrackingClient};
 use crate::origin::Origin;
 use crate::pubsub::{Monitors, Scope, Subscriber};
 use crate::server::buffer::BufferBudget;
@@ -150,24 +150,17 @@ pub(crate) struct ClientInfo {
     pub(crate) database: u8,
 }
 
-/// Statistics of a session since its last update.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct BatchStats {
-    pub(crate) commands_count: u64,
-    pub(crate) bytes_out: u64,
-}
-
 const NO_COMMAND: u16 = u16::MAX;
 const SERVING: u64 = u64::MAX;
 
 impl Clients {
-    /// Creates an empty registry with a limit.
-    pub(crate) fn new(count_max: usize, shutdown: CancellationToken) -> Self {
+    /// Creates an empty registry with a limit. Its clients get the ids of this node.
+    pub(crate) fn new(node: NodeId, count_max: usize, shutdown: CancellationToken) -> Self {
         Self {
             shutdown,
             connected: Mutex::default(),
             count_max: AtomicUsize::new(count_max),
-            id_base: 0,
+            id_base: ids::base_of(node),
             admitted: AtomicU64::new(0),
             rejected: AtomicU64::new(0),
             pause: watch::Sender::new(None),
@@ -177,11 +170,6 @@ impl Clients {
             monitors: Monitors::default(),
             push_turns: PushTurns::default(),
         }
-    }
-
-    /// Gives the clients the ids of this node.
-    pub(crate) fn with_ids_of(self, node: NodeId) -> Self {
-        Self { id_base: ids::base_of(node), ..self }
     }
 
     /// Adds a client. `local` is the local address of its connection.
@@ -506,10 +494,12 @@ impl Client {
         self.blocked.load(Ordering::Relaxed)
     }
 
-    /// Adds the statistics of its session.
-    pub(crate) fn record_batch(&self, batch: BatchStats) {
-        add(&self.commands_count, batch.commands_count);
-        add(&self.bytes_out, batch.bytes_out);
+    pub(crate) fn record_commands(&self, count: u64) {
+        add(&self.commands_count, count);
+    }
+
+    pub(crate) fn record_sent(&self, bytes: usize) {
+        add(&self.bytes_out, bytes as u64);
     }
 
     /// Records the protocol of the client.
@@ -529,7 +519,7 @@ impl Client {
 
     /// Returns true after `CLIENT TRACKING ON BCAST`.
     pub(super) fn tracks_all_keys(&self) -> bool {
-        self.tracker.lock().as_ref().is_some_and(|it| matches!(it.mode, TrackingMode::Broadcast(_)))
+        self.tracker.lock().as_deref().is_some_and(TrackingClient::is_broadcast)
     }
 
     /// Returns true if the client has a subscription.

@@ -53,7 +53,7 @@ use crate::admin::context::DatabaseChoice;
 use crate::clock::WallClock as _;
 use crate::invalidation::tracking::TrackingClient;
 use crate::origin::Origin;
-use crate::server::clients::{BatchStats, Client};
+use crate::server::clients::Client;
 use crate::server::context::ServerContext;
 use crate::server::request::RequestContext;
 use crate::stats::ErrorCode;
@@ -221,7 +221,7 @@ impl ConnectionState {
         }
         if bytes > 0 {
             self.core.shared.stats.count_bytes_out(bytes as u64);
-            self.client.record_batch(BatchStats { bytes_out: bytes as u64, commands_count: 0 });
+            self.client.record_sent(bytes);
         }
     }
 
@@ -409,7 +409,7 @@ impl ConnectionState {
     }
 
     /// Counts and times the current batch so far.
-    fn record_batch(&mut self, duration: Duration) -> BatchStats {
+    fn record_batch(&mut self, duration: Duration) {
         self.publish_command();
         self.last = None;
         let count: u64 = self.runs.iter().map(|run| run.count).sum();
@@ -421,7 +421,7 @@ impl ConnectionState {
             self.record_latency(each);
         }
         self.runs.clear();
-        BatchStats { commands_count: count, bytes_out: 0 }
+        self.client.record_commands(count);
     }
 
     /// Counts and times the commands since the last call.
@@ -429,8 +429,7 @@ impl ConnectionState {
         let now = Instant::now();
         let duration = now.saturating_duration_since(self.began);
         self.began = now;
-        let batch = self.record_batch(duration);
-        self.client.record_batch(batch);
+        self.record_batch(duration);
     }
 
     /// Records the time of the current command, which was served alone since `began`.
@@ -448,13 +447,11 @@ impl ConnectionState {
         if own.is_some() {
             self.requests.end = own_request.start;
         }
-        let batch = self.record_batch(before);
-        self.client.record_batch(batch);
+        self.record_batch(before);
         if let Some(number) = own {
             self.requests = own_request;
             self.runs.push(CommandRun { number, count: 1 });
-            let batch = self.record_batch(duration);
-            self.client.record_batch(batch);
+            self.record_batch(duration);
         }
         self.began = now;
     }

@@ -1,6 +1,5 @@
 //! Descriptions of a client, for `CLIENT LIST` and the HTTP interface.
 
-use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -58,24 +57,20 @@ impl Client {
         let (flags, omem) = (self.flags(tracker.as_deref()), self.subscriber.output_bytes());
         let [sub, psub, ssub] = TopicKind::ALL.map(|kind| self.subscriber.count(kind));
         let user = String::from_utf8_lossy(&self.login.user().name).into_owned();
-        let mut line = String::with_capacity(384);
-        write!(
-            line,
+        format!(
             "id={} addr={} laddr={} fd=-1 name={name} age={age} idle={} flags={flags} db={database} sub={sub} \
              psub={psub} ssub={ssub} multi={multi} watch={watch} qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 \
              obl=0 oll=0 omem={omem} tot-mem=0 events=r cmd={command} user={user} redir={redirect} resp={} \
              lib-name={library} lib-ver={library_version} tot-net-in={} tot-net-out={} tot-cmds={}",
             self.id,
             self.address_text(self.addr),
-self.address_text(self.local),
+            self.address_text(self.local),
             self.idle(now).as_secs(),
             self.protocol.load(Ordering::Relaxed),
             self.bytes_in.load(Ordering::Relaxed),
             self.bytes_out.load(Ordering::Relaxed),
             self.commands_count.load(Ordering::Relaxed),
         )
-        .expect("a String accepts all writes");
-        line
     }
 
     /// Flag letters, in the order of Redis; `N` if no flag is set.

@@ -87,6 +87,7 @@ fn awaited_keys(command: &Command<'_>) -> Vec<(Arc<[u8]>, Awaited)> {
 }
 
 /// A blocking command of a client.
+#[derive(Clone)]
 pub(crate) struct Blocking<'a> {
     pub(crate) core: Arc<ServerContext>,
     pub(crate) client: Arc<Client>,

@@ -27,11 +27,9 @@ const NEAR_DISABLED: &str = "CLIENT NEAR ON is not possible: the near cache of t
 
 /// Returns true if a client reads from the near cache by default, before it sends `CLIENT NEAR`.
 pub(super) fn uses_near_cache(core: &ServerContext, origin: Origin) -> bool {
-    let reads_near = match core.shared.config.any_key_reads {
-        AnyKeyReads::Near => true,
-        AnyKeyReads::Leader => false,
-    };
-    reads_near && origin == Origin::AnyKey && core.invalidation.near.is_enabled()
+    core.shared.config.any_key_reads == AnyKeyReads::Near
+        && origin == Origin::AnyKey
+        && core.invalidation.near.is_enabled()
 }
 
 impl ConnectionState {
@@ -108,20 +106,14 @@ impl ConnectionState {
     }
 
     fn set_near(&mut self, on: bool, reply: &mut Encoder<'_>) {
-        let error = match (self.origin, on) {
-            (Origin::AnyKey, true) if !self.core.invalidation.near.is_enabled() => {
-                Some(NEAR_DISABLED)
-            }
-            (Origin::AnyKey, _) => None,
-            (Origin::Cluster | Origin::Peer, _) => Some(NEAR_WRONG_PORT),
-        };
-        match error {
-            Some(error) => self.put_error(reply, &CommandError::Unsupported(error)),
-            None => {
-                self.near = on;
-                reply.ok();
-            }
+        if self.origin != Origin::AnyKey {
+            return self.put_error(reply, &CommandError::Unsupported(NEAR_WRONG_PORT));
         }
+        if on && !self.core.invalidation.near.is_enabled() {
+            return self.put_error(reply, &CommandError::Unsupported(NEAR_DISABLED));
+        }
+        self.near = on;
+        reply.ok();
     }
 
     pub(super) fn set_name(&self, name: &[u8]) {
@@ -143,13 +135,9 @@ impl ConnectionState {
                 self.suppressed = SuppressedReplies::None;
                 reply.ok();
             }
-            (ReplyMode::Off, _) | (ReplyMode::Skip, SuppressedReplies::All) => {
-                self.suppressed = SuppressedReplies::All
-            }
-            (
-                ReplyMode::Skip,
-                SuppressedReplies::None | SuppressedReplies::Next | SuppressedReplies::This,
-            ) => self.suppressed = SuppressedReplies::Next,
+            (ReplyMode::Off, _) => self.suppressed = SuppressedReplies::All,
+            (ReplyMode::Skip, SuppressedReplies::All) => {}
+            (ReplyMode::Skip, _) => self.suppressed = SuppressedReplies::Next,
         }
     }
 }

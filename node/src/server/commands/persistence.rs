@@ -24,10 +24,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sent only while the cluster has a mode of persistence, so all members can read it.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct DiskRequest(Request);
-
-#[derive(Serialize, Deserialize)]
-enum Request {
+pub(crate) enum DiskRequest {
     BeginSave(SaveRequest),
     /// Requests the state of the save with this number.
     PollSave(u64),
@@ -58,22 +55,19 @@ pub(crate) fn is_append_only(core: &ServerContext) -> bool {
 
 /// Executes a request on this node.
 pub(crate) async fn execute(core: &Arc<ServerContext>, request: DiskRequest) -> Response {
-    match request.0 {
-        Request::BeginSave(request) => Response::Save(saves::begin_local(core, request)),
-        Request::PollSave(number) => Response::Save(core.saves.state_of(number)),
-        Request::Synced(indexes) => Response::Synced(disk_wait::report(core, &indexes).await),
+    match request {
+        DiskRequest::BeginSave(request) => Response::Save(saves::begin_local(core, request)),
+        DiskRequest::PollSave(number) => Response::Save(core.saves.state_of(number)),
+        DiskRequest::Synced(indexes) => Response::Synced(disk_wait::report(core, &indexes).await),
     }
 }
 
 /// Executes a request on a member, which may be this node. `None`: it did not answer.
-async fn call(core: &Arc<ServerContext>, node: NodeId, request: Request) -> Option<Response> {
+async fn call(core: &Arc<ServerContext>, node: NodeId, request: DiskRequest) -> Option<Response> {
     if node == core.shared.node {
-        return Some(execute(core, DiskRequest(request)).await);
+        return Some(execute(core, request).await);
     }
     let target =
         target_of(&core.shared, node).filter(|_| !core.shared.peers.is_unresponsive(node))?;
-    DiskRequest(request)
-        .call(&core.shared.peers, target, Instant::now() + REQUEST_TIMEOUT)
-        .await
-        .ok()
+    request.call(&core.shared.peers, target, Instant::now() + REQUEST_TIMEOUT).await.ok()
 }

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use scatterhoard_command::{Command, Glob, PubSubQuery, SessionCommand, TopicKind};
+use scatterhoard_command::{Command, Glob, PubSubQuery, SessionCommand, TopicKind, slot_of_keys};
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::Slot;
 use tokio::task::coop::consume_budget;
 
 use super::ConnectionState;
@@ -140,11 +139,8 @@ impl ConnectionState {
                 reply.array(2 * channels.len());
                 for channel in channels {
                     reply.bulk(channel);
-                    reply.integer(self.core.partitions.pubsub.subscribers_count(
-                        self.scope(),
-                        kind,
-                        channel,
-                    ) as i64);
+                    let pubsub = &self.core.partitions.pubsub;
+                    reply.integer(pubsub.subscribers_count(self.scope(), kind, channel) as i64);
                     consume_budget().await;
                 }
             }
@@ -312,8 +308,7 @@ impl ConnectionState {
 }
 
 fn is_cross_slot(channels: &[&[u8]]) -> bool {
-    let mut slots = channels.iter().map(|channel| Slot::for_key(channel));
-    slots.next().is_some_and(|first| slots.any(|slot| slot != first))
+    slot_of_keys(channels.iter().copied()).is_err()
 }
 
 /// Wakes the subscribers of shard channels when the partitions that this node serves change, until shutdown.

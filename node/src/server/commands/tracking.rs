@@ -160,10 +160,7 @@ impl ConnectionState {
         options: &TrackingOptions<'_>,
         reply: &mut Encoder<'_>,
     ) {
-        let map = self.core.shared.cluster_map.newest();
-        if self.origin == Origin::AnyKey
-            && map.is_some_and(|map| !map.versions.allows(Feature::OneServer))
-        {
+        if self.origin == Origin::AnyKey && self.needs_upgrade() {
             self.count_error_reply(b"-UPGRADE \r\n");
             return put_error_reply(reply, &ErrorReply::NeedsUpgrade(Feature::OneServer));
         }

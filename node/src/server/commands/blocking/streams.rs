@@ -69,11 +69,7 @@ impl Blocking<'_> {
         let args = Args::from(&words);
         let command =
             parse(args, self.core.shared.wall.now()).expect("only valid IDs were inserted");
-        let (core, client, context) =
-            (self.core.clone(), self.client.clone(), self.context.clone());
-        Blocking { core, client, context, args, command, timeout: self.timeout }
-            .wait_and_attempt()
-            .await
+        Blocking { args, command, ..self.clone() }.wait_and_attempt().await
     }
 
     /// The ID of the last entry of a stream, or the error reply.

@@ -90,7 +90,7 @@ impl PartialEq for Leader {
 /// The place of a local client in the queue of a leader. It is given up when this is dropped.
 pub(super) struct Ticket<'a> {
     core: &'a Arc<ServerContext>,
-    client: u64,
+    id: WaiterId,
     args: Args<'a>,
     since: Instant,
     /// The leader that may have the ticket.
@@ -104,7 +104,7 @@ impl<'a> Ticket<'a> {
         args: Args<'a>,
         since: Instant,
     ) -> Self {
-        Self { core, client, args, since, held_by: None }
+        Self { core, id: WaiterId { node: core.shared.node, client }, args, since, held_by: None }
     }
 
     /// Asks a leader for the client's turn. `None`: there is no answer, or the node does not lead.
@@ -121,8 +121,7 @@ impl<'a> Ticket<'a> {
         let turn = match leader {
             Leader::Local(partition) => {
                 let command = parse(self.args, self.core.shared.wall.now()).ok()?;
-                let id = WaiterId { node: self.core.shared.node, client: self.client };
-                let waiter = waiter(self.core, id, self.since, &command);
+                let waiter = waiter(self.core, self.id, self.since, &command);
                 if let Some(hold) = hold_of(&partition, &waiter, stage) {
                     partition.hold_if_needed(&hold, None).await;
                 }
@@ -137,7 +136,7 @@ impl<'a> Ticket<'a> {
                     waited_micros: self.since.elapsed().as_micros().try_into().unwrap_or(u64::MAX),
                     command: command.into(),
                 };
-                let (peers, client) = (&self.core.shared.peers, self.client);
+                let (peers, client) = (&self.core.shared.peers, self.id.client);
                 let deadline = Instant::now() + RENEWAL_INTERVAL;
                 let call = TicketRequest { client, action }.call(peers, target, deadline);
                 call.await.ok()?
@@ -152,15 +151,12 @@ impl<'a> Ticket<'a> {
     fn leave(&mut self) {
         match self.held_by.take() {
             None => {}
-            Some((Leader::Local(partition), _)) => {
-                partition.leave_wait_queue(WaiterId {
-                    node: self.core.shared.node,
-                    client: self.client,
-                });
-            }
+            Some((Leader::Local(partition), _)) => partition.leave_wait_queue(self.id),
             Some((Leader::Remote(target), DatabaseSlot { database, slot })) => {
-                let request =
-                    TicketRequest { client: self.client, action: Action::Leave { database, slot } };
+                let request = TicketRequest {
+                    client: self.id.client,
+                    action: Action::Leave { database, slot },
+                };
                 request.send(&self.core.shared.peers, target);
             }
         }

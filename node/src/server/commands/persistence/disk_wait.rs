@@ -16,7 +16,7 @@ use scatterhoard_ring::{Generation, GroupId, NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{REQUEST_TIMEOUT, Request, Response, call, is_append_only};
+use super::{DiskRequest, REQUEST_TIMEOUT, Response, call, is_append_only};
 use crate::origin::Origin;
 use crate::server::commands::ConnectionState;
 use crate::server::context::ServerContext;
@@ -148,7 +148,8 @@ impl<'c> Waiter<'c> {
                 }
             }
         }
-        let calls = requests.into_iter().map(|(node, it)| call(core, node, Request::Synced(it)));
+        let calls =
+            requests.into_iter().map(|(node, it)| call(core, node, DiskRequest::Synced(it)));
         for response in join_all(calls).await {
             let Some(Response::Synced(answers)) = response else { continue };
             for (id, progress) in answers {

@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::{Request, Response, call, mode};
+use super::{DiskRequest, Response, call, mode};
 use crate::origin::Origin;
 use crate::partition::persistence::{self, SaveError};
 use crate::server::context::ServerContext;
@@ -33,7 +33,7 @@ const OFF: &str = "Scatterhoard keeps replicas in memory and writes no files; st
 const BUSY: &str = "Background save already in progress";
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum SaveRequest {
+pub(crate) enum SaveRequest {
     /// Fails during another save.
     Now,
     Scheduled,
@@ -236,7 +236,7 @@ async fn begin_on_others(
     };
     let others: Vec<_> = map.members.keys().copied().filter(|&it| it != core.shared.node).collect();
     let responses =
-        join_all(others.iter().map(|&it| call(core, it, Request::BeginSave(request)))).await;
+        join_all(others.iter().map(|&it| call(core, it, DiskRequest::BeginSave(request)))).await;
     let states = others.into_iter().zip(responses).filter_map(|(node, response)| match response {
         Some(Response::Save(state)) => Some((node, state)),
         Some(_) | None => is_needed(node).then(|| (node, silent())),
@@ -267,7 +267,7 @@ async fn finish(
             }
         };
         tokio::time::sleep(POLL_INTERVAL).await;
-        match call(core, node, Request::PollSave(number)).await {
+        match call(core, node, DiskRequest::PollSave(number)).await {
             Some(Response::Save(newer)) => (state, answered_at) = (newer, Instant::now()),
             Some(_) | None if answered_at.elapsed() >= SILENCE_MAX => state = silent(),
             Some(_) | None => {}
