@@ -15,7 +15,7 @@ pub(crate) const fn bucket_usec_max(bucket: usize) -> u64 {
 }
 
 /// Counters of one command.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CommandCount {
     pub(crate) name: &'static str,
     /// Calls that were executed.

@@ -5,16 +5,27 @@ mod atomic;
 mod slot_stats;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_cluster::{Network, SystemNet};
 use scatterhoard_ring::{Endpoints, Slot};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::node::{Environment, Node};
+
+/// A node that is alone in its cluster, and the addresses of its Redis ports.
+struct TestNode {
+    inner: Node,
+    listen: SocketAddr,
+    any_key: SocketAddr,
+}
+
+impl TestNode {
+    async fn shutdown(self) {
+        self.inner.shutdown().await;
+    }
+}
 
 fn config() -> Config {
     let any = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -29,15 +40,15 @@ fn config() -> Config {
     }
 }
 
-async fn node(requirepass: Option<&str>) -> Node {
-    started(Config { requirepass: requirepass.map(str::to_owned), ..config() }).await
+async fn node() -> TestNode {
+    started(config()).await
 }
 
-async fn started(config: Config) -> Node {
-    let seed = u64::from(std::process::id());
-    let (net, wall) = (Arc::new(SystemNet), Arc::new(SystemClock));
-    let environment = Environment { net, wall, seed, state_dir: None };
-    Node::start(config, environment).await.expect("a node alone founds a cluster")
+async fn started(config: Config) -> TestNode {
+    let environment = Environment { seed: std::process::id().into(), ..Environment::system() };
+    let inner = Node::start(config, environment).await.expect("a node alone founds a cluster");
+    let Endpoints { listen, any_key, .. } = inner.addresses().endpoints();
+    TestNode { inner, listen, any_key }
 }
 
 /// Sends all lines at once, and returns all replies until the connection is closed.
@@ -50,11 +61,15 @@ async fn send_lines(addr: SocketAddr, lines: &[&str]) -> String {
     String::from_utf8(replies).unwrap()
 }
 
+/// Sends the lines and `QUIT`, and returns all replies.
+async fn replies_to(addr: SocketAddr, lines: &[&str]) -> String {
+    send_lines(addr, &[lines, &["QUIT"]].concat()).await
+}
+
 /// Checks the reply to each line. If the expected reply is empty, there must be none.
 async fn check(addr: SocketAddr, exchanges: &[(&str, &str)]) {
-    let mut lines: Vec<_> = exchanges.iter().map(|&(line, _)| line).collect();
-    lines.push("QUIT");
-    let replies = send_lines(addr, &lines).await;
+    let lines: Vec<_> = exchanges.iter().map(|&(line, _)| line).collect();
+    let replies = replies_to(addr, &lines).await;
     let expected_replies =
         exchanges.iter().map(|&(_, reply)| reply).filter(|reply| !reply.is_empty());
     let expected: Vec<_> = expected_replies.chain(["+OK"]).collect();
@@ -72,10 +87,9 @@ const WRONG: &str = "-WRONGPASS invalid username-password pair or user is disabl
 
 #[tokio::test]
 async fn commands_before_authentication_are_rejected() {
-    let node = node(Some("foo")).await;
-    let addr = node.addresses().endpoints().listen;
+    let node = started(Config { requirepass: Some("foo".into()), ..config() }).await;
     check(
-        addr,
+        node.listen,
         &[
             ("GET a", "-NOAUTH Authentication required."),
             ("PING", "-NOAUTH Authentication required."),
@@ -105,10 +119,9 @@ async fn commands_before_authentication_are_rejected() {
 
 #[tokio::test]
 async fn client_reply_suppresses_replies_within_a_pipeline() {
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().listen;
+    let node = node().await;
     check(
-        addr,
+        node.listen,
         &[
             ("SET k 1", "+OK"),
             ("CLIENT REPLY SKIP", ""),
@@ -142,11 +155,10 @@ async fn client_reply_suppresses_replies_within_a_pipeline() {
 
 #[tokio::test]
 async fn command_stats_distinguish_rejected_and_failed_calls() {
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().listen;
-    let lines = ["SET k v", "SET k", "SET k v EX 0", "INCR k", "RENAME a b", "NOSUCH", "QUIT"];
-    send_lines(addr, &lines).await;
-    let info = send_lines(addr, &["CLIENT LIST", "INFO everything", "QUIT"]).await;
+    let node = node().await;
+    let lines = ["SET k v", "SET k", "SET k v EX 0", "INCR k", "RENAME a b", "NOSUCH"];
+    replies_to(node.listen, &lines).await;
+    let info = replies_to(node.listen, &["CLIENT LIST", "INFO everything"]).await;
     for (name, calls, rejected, failed) in
         [("set", 2, 1, 1), ("incr", 1, 0, 1), ("rename", 0, 1, 0), ("quit", 1, 0, 0)]
     {
@@ -163,13 +175,11 @@ async fn command_stats_distinguish_rejected_and_failed_calls() {
 
 #[tokio::test]
 async fn a_client_that_waits_for_the_end_of_a_pause_is_shown_as_blocked() {
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().listen;
-    assert_eq!(send_lines(addr, &["CLIENT PAUSE 1000000 WRITE", "QUIT"]).await, "+OK\r\n+OK\r\n");
-    let paused_client =
-        tokio::spawn(async move { send_lines(addr, &["GET k", "SET k v", "QUIT"]).await });
+    let node = node().await;
+    assert_eq!(replies_to(node.listen, &["CLIENT PAUSE 1000000 WRITE"]).await, "+OK\r\n+OK\r\n");
+    let paused_client = tokio::spawn(replies_to(node.listen, &["GET k", "SET k v"]));
     loop {
-        let info = send_lines(addr, &["CLIENT LIST", "INFO clients", "QUIT"]).await;
+        let info = replies_to(node.listen, &["CLIENT LIST", "INFO clients"]).await;
         if info.contains("blocked_clients:1\r\n") {
             let blocked = info.lines().find(|line| line.contains(" flags=b ")).unwrap_or_default();
             assert!(blocked.contains(" cmd=set "), "{info}");
@@ -177,18 +187,17 @@ async fn a_client_that_waits_for_the_end_of_a_pause_is_shown_as_blocked() {
         }
         tokio::task::yield_now().await;
     }
-    send_lines(addr, &["CLIENT UNPAUSE", "QUIT"]).await;
+    replies_to(node.listen, &["CLIENT UNPAUSE"]).await;
     assert_eq!(paused_client.await.unwrap(), "$-1\r\n+OK\r\n+OK\r\n");
-    let info = send_lines(addr, &["INFO clients", "QUIT"]).await;
+    let info = replies_to(node.listen, &["INFO clients"]).await;
     assert!(info.contains("blocked_clients:0\r\n"), "{info}");
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn connection_commands_reply_as_in_redis() {
-    let node = node(None).await;
-    let addresses = node.addresses().endpoints();
-    let first = send_lines(addresses.listen, &["CLIENT ID", "QUIT"]).await;
+    let node = node().await;
+    let first = replies_to(node.listen, &["CLIENT ID"]).await;
     let first: u64 = first.lines().next().unwrap()[1..].parse().unwrap();
     let hello = |proto: u8, number: u64, mode: &str| {
         let id = first + number;
@@ -200,7 +209,7 @@ async fn connection_commands_reply_as_in_redis() {
         )
     };
     check(
-        addresses.listen,
+        node.listen,
         &[
             ("PING hello", "$5\r\nhello"),
             ("HELLO 2 SETNAME worker", &hello(2, 1, "cluster")),
@@ -223,7 +232,7 @@ async fn connection_commands_reply_as_in_redis() {
     )
     .await;
     check(
-        addresses.any_key,
+        node.any_key,
         &[
             ("HELLO 3", &hello(3, 2, "standalone")),
             ("SELECT 16", "-ERR DB index is out of range"),
@@ -233,9 +242,9 @@ async fn connection_commands_reply_as_in_redis() {
         ],
     )
     .await;
-    let replies = send_lines(addresses.listen, &["CLIENT KILL TYPE normal SKIPME no"]).await;
+    let replies = send_lines(node.listen, &["CLIENT KILL TYPE normal SKIPME no"]).await;
     assert_eq!(replies, ":1\r\n", "the reply is sent before the connection is closed");
-    let line = send_lines(addresses.listen, &["CLIENT INFO", "QUIT"]).await;
+    let line = replies_to(node.listen, &["CLIENT INFO"]).await;
     for field in ["id=", " name= ", " cmd=", " user=default ", " resp=2 ", " lib-name= "] {
         assert!(line.contains(field), "{field} in {line}");
     }
@@ -244,10 +253,9 @@ async fn connection_commands_reply_as_in_redis() {
 
 #[tokio::test]
 async fn config_set_changes_all_settings_or_none() {
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().any_key;
+    let node = node().await;
     check(
-        addr,
+        node.any_key,
         &[
             ("CONFIG GET save appendonly", "*4\r\n$10\r\nappendonly\r\n$2\r\nno\r\n$4\r\nsave\r\n$0\r\n"),
             ("CONFIG GET nosuch*", "*0"),
@@ -282,19 +290,18 @@ async fn config_set_changes_all_settings_or_none() {
 
 #[tokio::test]
 async fn keyspace_commands_cover_all_keys() {
-    let node = node(None).await;
-    let addresses = node.addresses().endpoints();
-    let mut lines: Vec<String> = (0..500).map(|key| format!("SET key:{key} v")).collect();
-    lines.push("QUIT".into());
+    let node = node().await;
+    let lines: Vec<String> = (0..500).map(|key| format!("SET key:{key} v")).collect();
+
     let lines: Vec<_> = lines.iter().map(String::as_str).collect();
-    let replies = send_lines(addresses.any_key, &lines).await;
+    let replies = replies_to(node.any_key, &lines).await;
     assert_eq!(replies, "+OK\r\n".repeat(501));
-    for addr in [addresses.listen, addresses.any_key] {
+    for addr in [node.listen, node.any_key] {
         check(addr, &[("DBSIZE", ":500"), ("KEYS key:123", "*1\r\n$7\r\nkey:123")]).await;
         let (mut cursor, mut keys) = ("0".to_owned(), std::collections::BTreeSet::new());
         loop {
             let scan = format!("SCAN {cursor} COUNT 50");
-            let page = send_lines(addr, &[&scan, "QUIT"]).await;
+            let page = replies_to(addr, &[&scan]).await;
             let parts: Vec<_> = page.split("\r\n").collect();
             keys.extend(parts.iter().filter(|it| it.starts_with("key:")).map(|it| it.to_string()));
             cursor = parts[2].to_owned();
@@ -303,15 +310,14 @@ async fn keyspace_commands_cover_all_keys() {
             }
         }
         assert_eq!(keys.len(), 500);
-        let random = send_lines(addr, &["RANDOMKEY", "QUIT"]).await;
+        let random = replies_to(addr, &["RANDOMKEY"]).await;
         assert!(random.contains("key:"), "{random}");
     }
     let slot = Slot::for_key(b"key:7");
-    let counted =
-        send_lines(addresses.listen, &[&format!("CLUSTER GETKEYSINSLOT {slot} 10"), "QUIT"]).await;
+    let counted = replies_to(node.listen, &[&format!("CLUSTER GETKEYSINSLOT {slot} 10")]).await;
     assert!(counted.contains("key:7\r\n"), "{counted}");
     check(
-        addresses.any_key,
+        node.any_key,
         &[
             ("FLUSHALL", "+OK"),
             ("DBSIZE", ":0"),
@@ -325,15 +331,14 @@ async fn keyspace_commands_cover_all_keys() {
 
 #[tokio::test]
 async fn cluster_commands_return_the_slot_map() {
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().listen;
-    let id = crate::admin::cluster_view::hex_of(node.id());
+    let node = node().await;
+    let id = crate::admin::cluster_view::hex_of(node.inner.id());
     let slots = format!(
         "*1\r\n*3\r\n:0\r\n:16383\r\n*4\r\n$9\r\n127.0.0.1\r\n:{}\r\n$40\r\n{id}\r\n*0",
-        addr.port()
+        node.listen.port()
     );
     check(
-        addr,
+        node.listen,
         &[
             ("CLUSTER SLOTS", &slots),
             ("CLUSTER MYID", &format!("$40\r\n{id}")),
@@ -345,7 +350,7 @@ async fn cluster_commands_return_the_slot_map() {
         ],
     )
     .await;
-    let info = send_lines(addr, &["GET a", "NOSUCH", "INFO everything", "QUIT"]).await;
+    let info = replies_to(node.listen, &["GET a", "NOSUCH", "INFO everything"]).await;
     for line in [
         "redis_mode:cluster",
         "cluster_enabled:1",
@@ -365,34 +370,31 @@ async fn cluster_commands_return_the_slot_map() {
 async fn every_error_reply_is_counted() {
     const FEW: &str = "-NOREPLICAS Not enough good replicas to write.";
     let alone = started(Config { replicas_min: 2, ..config() }).await;
-    let addresses = alone.addresses().endpoints();
     // Rejected before a proposal, both alone and in the middle of a pipeline.
-    check(addresses.listen, &[("SET k 1", FEW)]).await;
-    check(addresses.listen, &[("GET k", "$-1"), ("SET k 2", FEW), ("MGET a b", CROSS_SLOT)]).await;
-    check(addresses.any_key, &[("MSET a 1 b 2", FEW), ("MSETNX a 1 b 2", CROSS_SLOT)]).await;
-    assert_eq!(errors(addresses.listen).await, ["CROSSSLOT:count=2", "NOREPLICAS:count=3"]);
+    check(alone.listen, &[("SET k 1", FEW)]).await;
+    check(alone.listen, &[("GET k", "$-1"), ("SET k 2", FEW), ("MGET a b", CROSS_SLOT)]).await;
+    check(alone.any_key, &[("MSET a 1 b 2", FEW), ("MSETNX a 1 b 2", CROSS_SLOT)]).await;
+    assert_eq!(errors(alone.listen).await, ["CROSSSLOT:count=2", "NOREPLICAS:count=3"]);
     alone.shutdown().await;
 
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().listen;
+    let node = node().await;
     let number = "-ERR value is not an integer or out of range";
-    check(addr, &[("SET k text", "+OK"), ("INCR k", number)]).await;
-    let replies = send_lines(addr, &["PING", "*1\r\n:1"]).await;
+    check(node.listen, &[("SET k text", "+OK"), ("INCR k", number)]).await;
+    let replies = send_lines(node.listen, &["PING", "*1\r\n:1"]).await;
     assert_eq!(replies, "+PONG\r\n-ERR Protocol error: expected '$', got ':'\r\n");
-    assert_eq!(errors(addr).await, ["ERR:count=2"]);
+    assert_eq!(errors(node.listen).await, ["ERR:count=2"]);
     node.shutdown().await;
 }
 
 /// The fields of `INFO errorstats`.
 async fn errors(addr: SocketAddr) -> Vec<String> {
-    let info = send_lines(addr, &["INFO errorstats", "QUIT"]).await;
+    let info = replies_to(addr, &["INFO errorstats"]).await;
     info.split("\r\n").filter_map(|line| line.strip_prefix("errorstat_")).map(Into::into).collect()
 }
 
 #[tokio::test]
 async fn the_slow_log_has_the_words_of_the_slow_command_of_a_pipeline() {
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().listen;
+    let node = node().await;
     // Much longer than the other commands take, even on a loaded machine.
     let lines = [
         "CONFIG SET slowlog-log-slower-than 300000",
@@ -400,26 +402,28 @@ async fn the_slow_log_has_the_words_of_the_slow_command_of_a_pipeline() {
         "DEBUG SLEEP 0.4",
         "GET secret",
         "SLOWLOG LEN",
-        "QUIT",
     ];
-    let replies = send_lines(addr, &lines).await;
+    let replies = replies_to(node.listen, &lines).await;
     assert_eq!(replies, "+OK\r\n+OK\r\n+OK\r\n$1\r\nv\r\n:1\r\n+OK\r\n");
-    let entry = send_lines(addr, &["SLOWLOG GET", "QUIT"]).await;
+    let entry = replies_to(node.listen, &["SLOWLOG GET"]).await;
     assert!(entry.starts_with("*1\r\n*6\r\n:0\r\n:"), "{entry}");
     assert!(entry.contains("*3\r\n$5\r\nDEBUG\r\n$5\r\nSLEEP\r\n$3\r\n0.4\r\n"), "{entry}");
     assert!(!entry.contains("secret"), "{entry}");
-    check(addr, &[("SLOWLOG RESET", "+OK"), ("SLOWLOG LEN", ":0"), ("LATENCY LATEST", "*0")]).await;
+    check(
+        node.listen,
+        &[("SLOWLOG RESET", "+OK"), ("SLOWLOG LEN", ":0"), ("LATENCY LATEST", "*0")],
+    )
+    .await;
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_long_command_does_not_share_its_time_with_its_pipeline() {
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().listen;
-    check(addr, &[(&format!("RPUSH l{}", " 1".repeat(30_000)), ":30000")]).await;
-    let lines = ["CONFIG SET slowlog-log-slower-than 0", "GET a", "SORT l LIMIT 0 1", "QUIT"];
-    send_lines(addr, &lines).await;
-    let entries = node.core.shared.stats.slow_log.newest(10);
+    let node = node().await;
+    check(node.listen, &[(&format!("RPUSH l{}", " 1".repeat(30_000)), ":30000")]).await;
+    let lines = ["CONFIG SET slowlog-log-slower-than 0", "GET a", "SORT l LIMIT 0 1"];
+    replies_to(node.listen, &lines).await;
+    let entries = node.inner.core.shared.stats.slow_log.newest(10);
     let duration_of = |name: &[u8]| entries.iter().find(|it| it.words[0] == name).unwrap().duration;
     assert_ne!(duration_of(b"GET"), duration_of(b"SORT"));
     node.shutdown().await;
@@ -427,18 +431,11 @@ async fn a_long_command_does_not_share_its_time_with_its_pipeline() {
 
 #[tokio::test]
 async fn the_slow_log_has_keys_and_no_passwords() {
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().listen;
-    let lines = [
-        "CONFIG SET slowlog-log-slower-than 0",
-        "SET key1 v",
-        "NOSUCH",
-        "GET key2",
-        "AUTH secret",
-        "QUIT",
-    ];
-    send_lines(addr, &lines).await;
-    let entries = send_lines(addr, &["SLOWLOG GET -1", "QUIT"]).await;
+    let node = node().await;
+    let lines =
+        ["CONFIG SET slowlog-log-slower-than 0", "SET key1 v", "NOSUCH", "GET key2", "AUTH secret"];
+    replies_to(node.listen, &lines).await;
+    let entries = replies_to(node.listen, &["SLOWLOG GET -1"]).await;
     for words in
         ["$3\r\nSET\r\n$4\r\nkey1\r\n$1\r\nv", "GET\r\n$4\r\nkey2", "AUTH\r\n$10\r\n(redacted)"]
     {
@@ -450,10 +447,9 @@ async fn the_slow_log_has_keys_and_no_passwords() {
 
 #[tokio::test]
 async fn a_write_pause_delays_writes_but_not_reads() {
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().listen;
-    check(addr, &[("CLIENT PAUSE 60000 WRITE", "+OK"), ("GET a", "$-1")]).await;
-    let mut writer = SystemNet.connect(addr).await.unwrap();
+    let node = node().await;
+    check(node.listen, &[("CLIENT PAUSE 60000 WRITE", "+OK"), ("GET a", "$-1")]).await;
+    let mut writer = SystemNet.connect(node.listen).await.unwrap();
     writer.write_all(b"PING\r\nSET a 1\r\n").await.unwrap();
     let mut pong = [0; 7];
     writer.read_exact(&mut pong).await.unwrap();
@@ -461,9 +457,9 @@ async fn a_write_pause_delays_writes_but_not_reads() {
     tokio::select! {
         biased;
         _ = writer.read_u8() => panic!("the write was not delayed"),
-        () = check(addr, &[("GET a", "$-1")]) => {}
+        () = check(node.listen, &[("GET a", "$-1")]) => {}
     }
-    check(addr, &[("CLIENT UNPAUSE", "+OK")]).await;
+    check(node.listen, &[("CLIENT UNPAUSE", "+OK")]).await;
     let mut reply = [0; 5];
     writer.read_exact(&mut reply).await.unwrap();
     assert_eq!(&reply, b"+OK\r\n");
@@ -472,46 +468,44 @@ async fn a_write_pause_delays_writes_but_not_reads() {
 
 #[tokio::test]
 async fn a_client_beyond_the_limit_gets_an_error() {
-    let node = node(None).await;
-    let addresses = node.addresses().endpoints();
+    let node = node().await;
     let mut streams = Vec::new();
-    for addr in [addresses.listen, addresses.any_key, addresses.listen] {
+    for addr in [node.listen, node.any_key, node.listen] {
         let mut stream = SystemNet.connect(addr).await.unwrap();
         stream.write_all(b"PING\r\n").await.unwrap();
         let mut pong = [0; 7];
         stream.read_exact(&mut pong).await.unwrap();
         streams.push(stream);
     }
-    let reply = send_lines(addresses.any_key, &[]).await;
+    let reply = send_lines(node.any_key, &[]).await;
     assert_eq!(reply, "-ERR max number of clients reached\r\n");
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn client_near_is_supported_only_on_the_any_key_port() {
-    let node = started(config()).await;
-    let Endpoints { listen, any_key, .. } = node.addresses().endpoints();
+    let node = node().await;
     let wrong_port = "-ERR CLIENT NEAR is for the any-key port: on this one every read is served by the \
         leader of its key";
-    check(listen, &[("CLIENT NEAR ON", wrong_port), ("CLIENT NEAR OFF", wrong_port)]).await;
+    check(node.listen, &[("CLIENT NEAR ON", wrong_port), ("CLIENT NEAR OFF", wrong_port)]).await;
     let exchanges =
         [("CLIENT NEAR ON", "+OK"), ("SET k v", "+OK"), ("GET k", "$1\r\nv"), ("RESET", "+RESET")];
-    check(any_key, &exchanges).await;
-    check(any_key, &[("CLIENT NEAR OFF", "+OK"), ("CLIENT NEAR maybe", "-ERR syntax error")]).await;
+    check(node.any_key, &exchanges).await;
+    check(node.any_key, &[("CLIENT NEAR OFF", "+OK"), ("CLIENT NEAR maybe", "-ERR syntax error")])
+        .await;
     node.shutdown().await;
     let node = started(Config { near_cache_bytes: 0, ..config() }).await;
     let none = "-ERR CLIENT NEAR ON is not possible: the near cache of this node is disabled \
         (--near-cache-bytes 0)";
-    let any_key = node.addresses().endpoints().any_key;
-    check(any_key, &[("CLIENT NEAR ON", none), ("CLIENT NEAR OFF", "+OK")]).await;
+    check(node.any_key, &[("CLIENT NEAR ON", none), ("CLIENT NEAR OFF", "+OK")]).await;
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn lolwut_has_the_version_and_memory_stats_add_up() {
-    let node = node(None).await;
-    let lines = ["LOLWUT VERSION 5 1 2", "SELECT 2", "MSET a 1 b 2", "MEMORY STATS", "QUIT"];
-    let replies = send_lines(node.addresses().endpoints().any_key, &lines).await;
+    let node = node().await;
+    let lines = ["LOLWUT VERSION 5 1 2", "SELECT 2", "MSET a 1 b 2", "MEMORY STATS"];
+    let replies = replies_to(node.any_key, &lines).await;
     assert!(replies.contains("Redis ver. 7.4.2\n"), "{replies}");
     let number = |text: &str, name: &str| -> u64 {
         text.lines().skip_while(|&line| line != name).nth(1).unwrap()[1..].parse().unwrap()

@@ -10,8 +10,7 @@ const ENDLESS: &str = "EVAL \"redis.call('incr', KEYS[1]) while true do end\" 1 
 
 #[tokio::test]
 async fn nothing_of_a_failed_transaction_is_executed() {
-    let node = node(None).await;
-    let addresses = node.addresses().endpoints();
+    let node = node().await;
     let endings: [&[(&str, &str)]; 8] = [
         &[
             ("GET", "-ERR wrong number of arguments for 'get' command"),
@@ -26,7 +25,7 @@ async fn nothing_of_a_failed_transaction_is_executed() {
         &[("WATCH n", "-ERR WATCH inside MULTI is not allowed"), ("DISCARD", "+OK")],
         &[("RESET", "+RESET"), ("EXEC", "-ERR EXEC without MULTI")],
     ];
-    for addr in [addresses.listen, addresses.any_key] {
+    for addr in [node.listen, node.any_key] {
         for ending in endings {
             let start = [("MULTI", "+OK"), ("INCR n", QUEUED), ("CLIENT SETNAME x", QUEUED)];
             let end = [("GET n", "$-1"), ("CLIENT GETNAME", "$-1")];
@@ -41,7 +40,7 @@ async fn nothing_of_a_failed_transaction_is_executed() {
 
 #[tokio::test]
 async fn commands_for_the_connection_keep_their_place_in_a_transaction() {
-    let node = node(None).await;
+    let node = node().await;
     let queued = ["SELECT 2", "MSET a 1 b 2", "CLIENT GETNAME", "INCR a", "SELECT 3", "PING"]
         .map(|it| (it, QUEUED));
     let after = [
@@ -50,11 +49,7 @@ async fn commands_for_the_connection_keep_their_place_in_a_transaction() {
         ("SELECT 2", "+OK"),
         ("DBSIZE", ":2"),
     ];
-    check(
-        node.addresses().endpoints().any_key,
-        &[&[("MULTI", "+OK")][..], &queued, &after].concat(),
-    )
-    .await;
+    check(node.any_key, &[&[("MULTI", "+OK")][..], &queued, &after].concat()).await;
     node.shutdown().await;
 }
 
@@ -63,36 +58,34 @@ async fn a_long_script_blocks_only_writes_and_has_no_effect_if_it_is_killed() {
     let script_timeout = Duration::from_mins(5);
     let node =
         started(Config { script_timeout, clients_max: 100, partitions: 8, ..config() }).await;
-    let addr = node.addresses().endpoints().any_key;
-    check(addr, &[("SET n 1", "+OK")]).await;
-    let script = tokio::spawn(send_lines(addr, &[ENDLESS, "GET n", "QUIT"]));
-    while !send_lines(addr, &["SET {n}x 1", "QUIT"]).await.starts_with("-BUSY") {}
-    check(addr, &[("GET n", "$1\r\n1"), ("SET other 1", "+OK"), ("SCRIPT KILL", "+OK")]).await;
+    check(node.any_key, &[("SET n 1", "+OK")]).await;
+    let script = tokio::spawn(replies_to(node.any_key, &[ENDLESS, "GET n"]));
+    while !replies_to(node.any_key, &["SET {n}x 1"]).await.starts_with("-BUSY") {}
+    check(node.any_key, &[("GET n", "$1\r\n1"), ("SET other 1", "+OK"), ("SCRIPT KILL", "+OK")])
+        .await;
     let replies = script.await.unwrap();
     assert!(
         replies.starts_with("-ERR Script killed") && replies.ends_with("$1\r\n1\r\n+OK\r\n"),
         "{replies}"
     );
-    check(addr, &[("SCRIPT KILL", "-NOTBUSY No scripts in execution right now.")]).await;
+    check(node.any_key, &[("SCRIPT KILL", "-NOTBUSY No scripts in execution right now.")]).await;
     node.shutdown().await;
 }
 
 /// Starts a node that is busy after a millisecond, and a request that does not end. Returns its replies.
-async fn busy_node(lines: &'static [&str]) -> (Node, tokio::task::JoinHandle<String>) {
+async fn busy_node(lines: &'static [&str]) -> (TestNode, tokio::task::JoinHandle<String>) {
     let config = Config { script_timeout: Duration::from_mins(5), clients_max: 100, ..config() };
     let node = started(config).await;
-    let addr = node.addresses().endpoints().any_key;
-    check(addr, &[("CONFIG SET busy-reply-threshold 1", "+OK")]).await;
-    let replies = tokio::spawn(send_lines(addr, lines));
-    while !send_lines(addr, &["PING", "QUIT"]).await.starts_with("-BUSY") {}
+    check(node.any_key, &[("CONFIG SET busy-reply-threshold 1", "+OK")]).await;
+    let replies = tokio::spawn(replies_to(node.any_key, lines));
+    while !replies_to(node.any_key, &["PING"]).await.starts_with("-BUSY") {}
     (node, replies)
 }
 
 #[tokio::test]
 async fn with_a_busy_threshold_a_long_script_rejects_the_commands_of_all_clients() {
     const BUSY: &str = "-BUSY Redis is busy running a script. You can only call SCRIPT KILL.";
-    let (node, replies) = busy_node(&[ENDLESS, "GET n", "PING", "QUIT"]).await;
-    let addresses = node.addresses().endpoints();
+    let (node, replies) = busy_node(&[ENDLESS, "GET n", "PING"]).await;
     let discarded = format!("-EXECABORT Transaction discarded because of: {}", &BUSY[1..]);
     let exchanges = [
         ("GET other", BUSY),
@@ -103,7 +96,7 @@ async fn with_a_busy_threshold_a_long_script_rejects_the_commands_of_all_clients
         ("DISCARD", "-ERR DISCARD without MULTI"),
         ("SCRIPT KILL", "+OK"),
     ];
-    check(addresses.listen, &exchanges).await;
+    check(node.listen, &exchanges).await;
     let killed = "-ERR Script killed by user with SCRIPT KILL... Nothing was changed";
     assert_eq!(replies.await.unwrap(), format!("{killed}\r\n$-1\r\n+PONG\r\n+OK\r\n"));
     node.shutdown().await;
@@ -112,19 +105,18 @@ async fn with_a_busy_threshold_a_long_script_rejects_the_commands_of_all_clients
 #[tokio::test]
 async fn a_long_function_is_shown_and_killed() {
     const LOAD: &str = "FUNCTION LOAD \"#!lua name=l\\nredis.register_function('f', function() while 1 do end end)\"";
-    let (node, replies) = busy_node(&[LOAD, "FCALL f 1 k a", "QUIT"]).await;
-    let addr = node.addresses().endpoints().any_key;
-    let stats = send_lines(addr, &["FUNCTION STATS", "QUIT"]).await.replace("\r\n", " ");
+    let (node, replies) = busy_node(&[LOAD, "FCALL f 1 k a"]).await;
+    let stats = replies_to(node.any_key, &["FUNCTION STATS"]).await.replace("\r\n", " ");
     assert!(stats.contains("name $1 f $7 command *5 $5 fcall $1 f $1 1 $1 k $1 a $11"), "{stats}");
     let busy = "-BUSY Redis is busy running a script. You can only call FUNCTION KILL.";
-    check(addr, &[("SCRIPT KILL", busy), ("FUNCTION KILL", "+OK")]).await;
+    check(node.any_key, &[("SCRIPT KILL", busy), ("FUNCTION KILL", "+OK")]).await;
     assert!(replies.await.unwrap().contains("-ERR Script killed by user with FUNCTION KILL"));
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn commands_that_wait_return_at_once_in_scripts() {
-    let node = node(None).await;
+    let node = node().await;
     let call = |words: &str| format!("EVAL \"return redis.pcall(unpack(ARGV))\" 0 {words}");
     let exchanges = [
         (&*call("XREAD BLOCK 0 STREAMS s $"), "$-1"),
@@ -138,13 +130,13 @@ async fn commands_that_wait_return_at_once_in_scripts() {
         (&call("MEMORY PURGE"), "+OK"),
         (&call("CLUSTER RESET"), "-ERR This Redis command is not allowed from script"),
     ];
-    check(node.addresses().endpoints().any_key, &exchanges).await;
+    check(node.any_key, &exchanges).await;
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn commands_and_scripts_trim_streams_in_blocks_of_the_configured_size() {
-    let node = node(None).await;
+    let node = node().await;
     let fill = "EVAL \"for i = 1, 20 do redis.call('xadd', 's', i, 'f', 'v') end\" 1 s";
     let exchanges = [
         (fill, "$-1"),
@@ -156,17 +148,16 @@ async fn commands_and_scripts_trim_streams_in_blocks_of_the_configured_size() {
         (&fill.replace("20", "500"), "$-1"),
         ("XTRIM s MAXLEN ~ 0", ":400"),
     ];
-    check(node.addresses().endpoints().any_key, &exchanges).await;
+    check(node.any_key, &exchanges).await;
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn the_calls_and_errors_of_scripts_are_counted() {
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().listen;
+    let node = node().await;
     let script = "EVAL \"redis.pcall('get') return redis.pcall('select', 99)\" 1 k";
-    check(addr, &[(script, "-ERR DB index is out of range")]).await;
-    let info = send_lines(addr, &["INFO commandstats errorstats", "QUIT"]).await;
+    check(node.listen, &[(script, "-ERR DB index is out of range")]).await;
+    let info = replies_to(node.listen, &["INFO commandstats errorstats"]).await;
     let count = |field: &str| {
         let (_, rest) = info.split_once(field).unwrap_or_else(|| panic!("{field} in {info}"));
         rest.split(['\r', ',']).next().unwrap().parse::<u64>().unwrap()
@@ -181,23 +172,25 @@ async fn the_calls_and_errors_of_scripts_are_counted() {
 #[tokio::test]
 async fn cached_scripts_are_shown_and_counted() {
     const SHOW: &str = "SCRIPT SHOW e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().any_key;
-    check(addr, &[("EVAL \"return 1\" 0", ":1"), (SHOW, "$8\r\nreturn 1"), ("SET k v", "+OK")])
-        .await;
-    let info = send_lines(addr, &["INFO", "QUIT"]).await;
+    let node = node().await;
+    check(
+        node.any_key,
+        &[("EVAL \"return 1\" 0", ":1"), (SHOW, "$8\r\nreturn 1"), ("SET k v", "+OK")],
+    )
+    .await;
+    let info = replies_to(node.any_key, &["INFO"]).await;
     assert!(info.contains("number_of_cached_scripts:1\r"), "{info}");
     assert!(info.contains("rdb_changes_since_last_save:1\r"), "{info}");
     let missing = "-NOSCRIPT No matching script. Please use EVAL.";
-    check(addr, &[("SCRIPT FLUSH", "+OK"), (SHOW, missing)]).await;
-    assert!(send_lines(addr, &["INFO", "QUIT"]).await.contains("number_of_cached_scripts:0\r"));
+    check(node.any_key, &[("SCRIPT FLUSH", "+OK"), (SHOW, missing)]).await;
+    assert!(replies_to(node.any_key, &["INFO"]).await.contains("number_of_cached_scripts:0\r"));
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn an_empty_node_with_a_tiny_limit_rejects_all_that_needs_memory() {
     const FULL: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
-    let node = node(None).await;
+    let node = node().await;
     let exchanges = [
         ("CONFIG SET maxmemory 1", "+OK"),
         ("SET k v", FULL),
@@ -209,7 +202,7 @@ async fn an_empty_node_with_a_tiny_limit_rejects_all_that_needs_memory() {
         ("EXEC", ABORTED),
         ("DEL k", ":0"),
     ];
-    check(node.addresses().endpoints().any_key, &exchanges).await;
+    check(node.any_key, &exchanges).await;
     node.shutdown().await;
 }
 
@@ -218,11 +211,7 @@ async fn a_script_beyond_its_time_has_no_effect_and_its_pipeline_continues() {
     let node = started(Config { script_timeout: Duration::from_secs(3), ..config() }).await;
     let slow = "EVAL \"local n = redis.call('incr', KEYS[1]) for i = 1, 3e6 do end return n\" 1 n";
     let timeout = "-ERR stopped after --script-timeout; nothing was changed";
-    check(
-        node.addresses().endpoints().listen,
-        &[(slow, ":1"), (ENDLESS, timeout), ("INCR n", ":2")],
-    )
-    .await;
+    check(node.listen, &[(slow, ":1"), (ENDLESS, timeout), ("INCR n", ":2")]).await;
     node.shutdown().await;
 }
 
@@ -246,44 +235,41 @@ async fn a_script_beyond_its_memory_or_its_writes_has_no_effect() {
         ),
         ("GET n", "$-1"),
     ];
-    check(node.addresses().endpoints().listen, &exchanges).await;
+    check(node.listen, &exchanges).await;
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn an_unsharded_database_0_is_separate_from_that_of_cluster_clients() {
     let node = started(Config { any_key_database_0: Sharding::Unsharded, ..config() }).await;
-    let Endpoints { listen, any_key, .. } = node.addresses().endpoints();
-    check(listen, &[("SET a sharded", "+OK")]).await;
-    check(any_key, &[("GET a", "$-1"), ("MSETNX a 1 b 2", ":1"), ("RENAME a c", "+OK")]).await;
-    check(listen, &[("DBSIZE", ":1")]).await;
-    check(any_key, &[("DBSIZE", ":2"), ("FLUSHALL", "+OK"), ("DBSIZE", ":0")]).await;
-    check(listen, &[("GET a", "$7\r\nsharded")]).await;
+    check(node.listen, &[("SET a sharded", "+OK")]).await;
+    check(node.any_key, &[("GET a", "$-1"), ("MSETNX a 1 b 2", ":1"), ("RENAME a c", "+OK")]).await;
+    check(node.listen, &[("DBSIZE", ":1")]).await;
+    check(node.any_key, &[("DBSIZE", ":2"), ("FLUSHALL", "+OK"), ("DBSIZE", ":0")]).await;
+    check(node.listen, &[("GET a", "$7\r\nsharded")]).await;
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_pipeline_of_scripts_may_take_longer_than_a_write() {
-    let node = node(None).await;
+    let node = node().await;
     let script = "EVAL \"local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end \
         local stop = now() + 0.3 while now() < stop do end return 1\" 1 n";
-    check(node.addresses().endpoints().listen, &[(script, ":1"); 12]).await;
+    check(node.listen, &[(script, ":1"); 12]).await;
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn the_error_of_a_script_is_no_redirection() {
-    let node = node(None).await;
+    let node = node().await;
     let script = "EVAL \"redis.call('incr', 'n') return redis.error_reply('HOARD.REDIRECT 1')\" 0";
-    check(node.addresses().endpoints().any_key, &[(script, "-HOARD.REDIRECT 1"), ("INCR n", ":2")])
-        .await;
+    check(node.any_key, &[(script, "-HOARD.REDIRECT 1"), ("INCR n", ":2")]).await;
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_transaction_fails_if_its_script_uses_an_undeclared_key_of_another_partition() {
     let node = started(Config { partitions: 8, ..config() }).await;
-    let addresses = node.addresses().endpoints();
     let exchanges = [
         ("MULTI", "+OK"),
         ("EVAL \"return redis.call('incr', 'a')\" 0", QUEUED),
@@ -292,16 +278,15 @@ async fn a_transaction_fails_if_its_script_uses_an_undeclared_key_of_another_par
         ("EXISTS a", ":0"),
         ("EXISTS b", ":0"),
     ];
-    check(addresses.listen, &exchanges).await;
-    check(addresses.any_key, &exchanges).await;
+    check(node.listen, &exchanges).await;
+    check(node.any_key, &exchanges).await;
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn a_script_can_query_subscriptions() {
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().any_key;
-    let mut subscriber = SystemNet.connect(addr).await.unwrap();
+    let node = node().await;
+    let mut subscriber = SystemNet.connect(node.any_key).await.unwrap();
     subscriber.write_all(b"SUBSCRIBE ch\r\n").await.unwrap();
     subscriber.read_exact(&mut [0; 31]).await.unwrap();
     let exchanges = [
@@ -310,22 +295,22 @@ async fn a_script_can_query_subscriptions() {
         ("EVAL \"return redis.call('PUBSUB', 'CHANNELS', 'x*')\" 0", "*0"),
         ("EVAL \"return redis.call('PUBSUB', 'NUMPAT')\" 0", ":0"),
     ];
-    check(addr, &exchanges).await;
+    check(node.any_key, &exchanges).await;
     node.shutdown().await;
 }
 
 #[tokio::test]
 async fn only_a_change_of_bits_fails_a_watching_transaction() {
-    let node = node(None).await;
-    let addr = node.addresses().endpoints().any_key;
-    check(addr, &[("SETBIT k 1 1", ":0")]).await;
+    let node = node().await;
+    check(node.any_key, &[("SETBIT k 1 1", ":0")]).await;
     for (write, executed) in [
         (("SETBIT k 1 1", ":1"), "*0"),
         (("BITFIELD k INCRBY u4 0 0", "*1\r\n:4"), "*0"),
         (("SETBIT k 2 1", ":0"), "*-1"),
         (("SETBIT k 99 0", ":0"), "*-1"),
     ] {
-        check(addr, &[("WATCH k", "+OK"), write, ("MULTI", "+OK"), ("EXEC", executed)]).await;
+        check(node.any_key, &[("WATCH k", "+OK"), write, ("MULTI", "+OK"), ("EXEC", executed)])
+            .await;
     }
     node.shutdown().await;
 }
