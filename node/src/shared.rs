@@ -103,7 +103,8 @@ impl Shared {
 
     /// Runs a task until it ends or the node stops.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(task));
+        let shutdown = self.shutdown.clone();
+        self.tasks.spawn(async move { shutdown.run_until_cancelled(task).await.unwrap_or(()) });
     }
 
     /// Waits for the next [tick](Self::tick). Returns false if the node stops first.

@@ -22,6 +22,7 @@ use scatterhoard_store::Cursor;
 use scatterhoard_store::dump::export::{RdbVersion, Trailer, database_header, file_header};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::DropGuard;
 
 pub(super) use self::command::ExportState;
 use self::message::{PageEnd, PageRequest, PieceRequest};
@@ -97,7 +98,10 @@ pub(crate) struct Chunk {
 }
 
 /// A running export. It is cancelled when it is dropped.
-pub(crate) struct Export(mpsc::Receiver<Result<Chunk, ExportError>>);
+pub(crate) struct Export {
+    _task: DropGuard,
+    chunks: mpsc::Receiver<Result<Chunk, ExportError>>,
+}
 
 impl Export {
     /// Starts to export the keys that a port covers.
@@ -110,7 +114,7 @@ impl Export {
         let turn = Arc::clone(&core.exports.turns).try_acquire_owned();
         let turn = turn.map_err(|_| ExportError::TooMany)?;
         let (chunks, receiver) = mpsc::channel(1);
-        let (closed, shutdown) = (chunks.clone(), core.shared.shutdown.clone());
+
         let mut writer =
             Writer { core: Arc::clone(core), options, chunks, trailer: Trailer::default() };
         let writing = async move {
@@ -119,19 +123,11 @@ impl Export {
                 let _unread = writer.chunks.send(Err(error)).await;
             }
         };
-        core.shared.tasks.spawn(async move {
-            tokio::select! {
-                biased;
-                () = shutdown.cancelled() => {}
-                () = closed.closed() => {}
-                () = writing => {}
-            }
-        });
-        Ok(Self(receiver))
+        Ok(Self { _task: core.shared.spawn_guarded(writing), chunks: receiver })
     }
 
     pub(crate) async fn next(&mut self) -> Result<Chunk, ExportError> {
-        match timeout(KEEP_ALIVE_INTERVAL, self.0.recv()).await {
+        match timeout(KEEP_ALIVE_INTERVAL, self.chunks.recv()).await {
             Ok(chunk) => chunk.unwrap_or(Err(ExportError::Abandoned)),
             Err(_) => Ok(Chunk::default()),
         }
@@ -274,18 +270,12 @@ async fn ranges(
             map.partitioning.reshape_of(id).is_some()
                 || routes.leader_of(GroupId::Partition(id)).is_none()
         });
-        match unserved {
-            None => {
-                return Ok(routes
-                    .led_shards()
-                    .iter()
-                    .map(|it| (Database::ZERO, it.slots))
-                    .collect());
-            }
-            Some(id) if Instant::now() >= deadline => {
-                return Err(ExportError::NoLeader(format!("partition {}", id.number())));
-            }
-            Some(_) => tokio::time::sleep(RETRY_INTERVAL).await,
+        let Some(id) = unserved else {
+            return Ok(routes.led_shards().iter().map(|it| (Database::ZERO, it.slots)).collect());
+        };
+        if Instant::now() >= deadline {
+            return Err(ExportError::NoLeader(format!("partition {}", id.number())));
         }
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
