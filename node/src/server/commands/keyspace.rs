@@ -153,8 +153,7 @@ enum KeyspaceError {
     DisksBehind,
     /// Cancelled at its deadline; a change was not proposed. No effect, and it is not retried.
     Cancelled,
-    /// No effect: there is no leader, and none is expected soon.
-    Down,
+
     /// Unknown outcome.
     InDoubt,
     /// Another node leads it, which the client can query itself.
@@ -244,7 +243,6 @@ fn put_keyspace_error(
     let (error_reply, code) = match error {
         KeyspaceError::NotDone
         | KeyspaceError::Cancelled
-        | KeyspaceError::Down
         | KeyspaceError::Reshaped
         | KeyspaceError::OtherLeader => (ErrorReply::ClusterDown, ErrorCode::ClusterDown),
         KeyspaceError::Moved => (ErrorReply::ScanOutdated, ErrorCode::Err),

@@ -86,6 +86,17 @@ enum Scope<'a> {
     Prefix(ByteString<'a>),
 }
 
+impl<'a> Scope<'a> {
+    fn of(scope: &'a InvalidateScope) -> Self {
+        match scope {
+            InvalidateScope::Tags(tags) => {
+                Self::Tags(tags.iter().map(|it| ByteString(it)).collect())
+            }
+            InvalidateScope::Prefix(prefix) => Self::Prefix(ByteString(prefix)),
+        }
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 enum Response<'a> {
     Count(u64),
@@ -142,29 +153,19 @@ pub(super) fn encode_request(
             Command::Random { random_number: *random_number }
         }
         KeyspaceRequest::Flush => Command::Flush,
-        KeyspaceRequest::Invalidate(InvalidateScope::Tags(tags)) => {
-            Command::InvalidateTags(tags.iter().map(|tag| ByteString(tag)).collect())
-        }
-        KeyspaceRequest::Invalidate(InvalidateScope::Prefix(prefix)) => {
-            Command::InvalidatePrefix(ByteString(prefix))
-        }
+        KeyspaceRequest::Invalidate(scope) => match Scope::of(scope) {
+            Scope::Tags(tags) => Command::InvalidateTags(tags),
+            Scope::Prefix(prefix) => Command::InvalidatePrefix(prefix),
+        },
         KeyspaceRequest::Queues { queue } => Command::Queues(queue.as_deref().map(ByteString)),
         KeyspaceRequest::Inspect { key } => Command::Inspect(ByteString(key)),
         KeyspaceRequest::TopKeys { count } => Command::TopKeys(*count),
         KeyspaceRequest::CountTagged { tag } => Command::CountTagged(ByteString(tag)),
-        KeyspaceRequest::Limited { slots, change } => {
-            let scope = match &**change {
-                KeyspaceRequest::Invalidate(InvalidateScope::Tags(tags)) => {
-                    Some(Scope::Tags(tags.iter().map(|tag| ByteString(tag)).collect()))
-                }
-                KeyspaceRequest::Invalidate(InvalidateScope::Prefix(prefix)) => {
-                    Some(Scope::Prefix(ByteString(prefix)))
-                }
-                KeyspaceRequest::Flush => None,
-                _ => unreachable!("only changes are limited"),
-            };
-            Command::Limited(*slots, scope)
-        }
+        KeyspaceRequest::Limited { slots, change } => match &**change {
+            KeyspaceRequest::Invalidate(scope) => Command::Limited(*slots, Some(Scope::of(scope))),
+            KeyspaceRequest::Flush => Command::Limited(*slots, None),
+            _ => unreachable!("only changes are limited"),
+        },
     };
     Bytes::from(encode(&Request { partition, remaining_ms, command }))
 }
@@ -174,6 +175,12 @@ pub(super) fn decode_request(body: Bytes) -> Option<(PartitionId, u32, KeyspaceR
     let Request { partition, remaining_ms, command } =
         decode_up_to::<_, MESSAGE_BYTES_MAX>(&body).ok()?;
     let owned = |bytes: ByteString<'_>| body.slice_ref(bytes.0);
+    let invalidate = |scope: Scope<'_>| {
+        KeyspaceRequest::Invalidate(match scope {
+            Scope::Tags(tags) => InvalidateScope::Tags(tags.into_iter().map(owned).collect()),
+            Scope::Prefix(prefix) => InvalidateScope::Prefix(owned(prefix)),
+        })
+    };
     let request = match command {
         Command::Count => KeyspaceRequest::Count,
         Command::CountExpiring => KeyspaceRequest::CountExpiring,
@@ -186,25 +193,15 @@ pub(super) fn decode_request(body: Bytes) -> Option<(PartitionId, u32, KeyspaceR
         }
         Command::Random { random_number } => KeyspaceRequest::Random { random_number },
         Command::Flush => KeyspaceRequest::Flush,
-        Command::InvalidateTags(tags) => {
-            let tags = tags.into_iter().map(owned).collect();
-            KeyspaceRequest::Invalidate(InvalidateScope::Tags(tags))
-        }
-        Command::InvalidatePrefix(prefix) => {
-            KeyspaceRequest::Invalidate(InvalidateScope::Prefix(owned(prefix)))
-        }
+        Command::InvalidateTags(tags) => invalidate(Scope::Tags(tags)),
+        Command::InvalidatePrefix(prefix) => invalidate(Scope::Prefix(prefix)),
         Command::Queues(queue) => KeyspaceRequest::Queues { queue: queue.map(owned) },
         Command::Inspect(key) => KeyspaceRequest::Inspect { key: owned(key) },
         Command::TopKeys(count) if count > KeyspaceCommand::TOP_KEYS_COUNT_MAX => return None,
         Command::TopKeys(count) => KeyspaceRequest::TopKeys { count },
         Command::CountTagged(tag) => KeyspaceRequest::CountTagged { tag: owned(tag) },
         Command::Limited(slots, scope) => {
-            let scope = scope.map(|scope| match scope {
-                Scope::Tags(tags) => InvalidateScope::Tags(tags.into_iter().map(owned).collect()),
-                Scope::Prefix(prefix) => InvalidateScope::Prefix(owned(prefix)),
-            });
-            let change =
-                Box::new(scope.map_or(KeyspaceRequest::Flush, KeyspaceRequest::Invalidate));
+            let change = Box::new(scope.map_or(KeyspaceRequest::Flush, invalidate));
             KeyspaceRequest::Limited { slots, change }
         }
     };
@@ -233,7 +230,6 @@ pub(super) fn encode_response(result: &Result<KeyspaceReply, KeyspaceError>) -> 
         Ok(KeyspaceReply::TopKeys(top)) => Response::TopKeys(top.clone()),
         Err(
             KeyspaceError::NotDone
-            | KeyspaceError::Down
             | KeyspaceError::OtherLeader
             | KeyspaceError::Reshaped
             | KeyspaceError::Moved,

@@ -160,8 +160,7 @@ impl KeyspaceClient {
         let search = LeaderSearch::new(&self.core, self.origin, deadline);
         search.at_leader(first, attempt).await.map_err(|error| match error {
             NoLeader::Elsewhere(_) => KeyspaceError::OtherLeader,
-            NoLeader::Down => KeyspaceError::Down,
-            NoLeader::Late => KeyspaceError::NotDone,
+            NoLeader::Down | NoLeader::Late => KeyspaceError::NotDone,
         })?
     }
 

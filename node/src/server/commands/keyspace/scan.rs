@@ -171,14 +171,8 @@ impl KeyspaceClient {
                     || readiness::is_leaderless(&self.core.admin, id)
             })
         };
-        let is_settled = are_known()
-            && self
-                .core
-                .partitions
-                .routing
-                .leadership_lost_at()
-                .is_none_or(|lost| lost.elapsed() >= LEADER_SETTLE_TIME);
-        if is_settled {
+        let lost_at = || self.core.partitions.routing.leadership_lost_at();
+        if are_known() && lost_at().is_none_or(|lost| lost.elapsed() >= LEADER_SETTLE_TIME) {
             return Ok(());
         }
         let deadline = Instant::now() + TIMEOUT;
