@@ -186,7 +186,6 @@ fn is_event(event: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
-    use std::time::Duration;
 
     use scatterhoard_resp::{Protocol, ReplyLimits, Value};
     use scatterhoard_store::UnixMillis;
@@ -228,15 +227,7 @@ mod tests {
 
     #[test]
     fn histogram_buckets_are_cumulative() {
-        let mut count = CommandCount {
-            name: "get",
-            calls: 3,
-            script_calls: 0,
-            usec: 40,
-            rejected: 0,
-            failed: 0,
-            buckets: Default::default(),
-        };
+        let mut count = CommandCount { name: "get", calls: 3, usec: 40, ..CommandCount::default() };
         (count.buckets[1], count.buckets[4]) = (1, 2);
         let value = encoded_value(|out| {
             out.map(1);

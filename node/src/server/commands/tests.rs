@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::config::Config;
 use crate::node::{Environment, Node};
+use crate::origin::Origin::{self, AnyKey, Cluster};
 
 /// A node that is alone in its cluster, and the addresses of its Redis ports.
 struct TestNode {
@@ -76,6 +77,13 @@ async fn check(addr: SocketAddr, exchanges: &[(&str, &str)]) {
     assert_eq!(replies, expected.join("\r\n") + "\r\n", "{lines:?}");
 }
 
+/// Checks the replies on one port of a new node.
+async fn check_new_node(config: Config, port: Origin, exchanges: &[(&str, &str)]) {
+    let node = started(config).await;
+    check(if port == Cluster { node.listen } else { node.any_key }, exchanges).await;
+    node.shutdown().await;
+}
+
 const NO_HELLO: &str = "-NOAUTH HELLO must be called with the client already authenticated, otherwise \
     the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP \
     protocol version at the same time";
@@ -87,70 +95,61 @@ const WRONG: &str = "-WRONGPASS invalid username-password pair or user is disabl
 
 #[tokio::test]
 async fn commands_before_authentication_are_rejected() {
-    let node = started(Config { requirepass: Some("foo".into()), ..config() }).await;
-    check(
-        node.listen,
-        &[
-            ("GET a", "-NOAUTH Authentication required."),
-            ("PING", "-NOAUTH Authentication required."),
-            ("HELLO 3", NO_HELLO),
-            ("HELLO 3 AUTH default x", WRONG),
-            ("AUTH bob foo", WRONG),
-            ("AUTH foo", "+OK"),
-            ("PING", "+PONG"),
-            ("RESET", "+RESET"),
-            ("PING", "-NOAUTH Authentication required."),
-            ("AUTH default foo", "+OK"),
-            ("CONFIG GET requirepass", "*2\r\n$11\r\nrequirepass\r\n$8\r\n********"),
-            ("CONFIG SET requirepass \"\"", "+OK"),
-            ("RESET", "+RESET"),
-            ("PING", "+PONG"),
-            (
-                "AUTH foo",
-                "-ERR AUTH <password> called without any password configured for the default user. \
-                 Are you sure your configuration is correct?",
-            ),
-            ("AUTH default whatever", "+OK"),
-        ],
-    )
-    .await;
-    node.shutdown().await;
+    let config = Config { requirepass: Some("foo".into()), ..config() };
+    let exchanges = [
+        ("GET a", "-NOAUTH Authentication required."),
+        ("PING", "-NOAUTH Authentication required."),
+        ("HELLO 3", NO_HELLO),
+        ("HELLO 3 AUTH default x", WRONG),
+        ("AUTH bob foo", WRONG),
+        ("AUTH foo", "+OK"),
+        ("PING", "+PONG"),
+        ("RESET", "+RESET"),
+        ("PING", "-NOAUTH Authentication required."),
+        ("AUTH default foo", "+OK"),
+        ("CONFIG GET requirepass", "*2\r\n$11\r\nrequirepass\r\n$8\r\n********"),
+        ("CONFIG SET requirepass \"\"", "+OK"),
+        ("RESET", "+RESET"),
+        ("PING", "+PONG"),
+        (
+            "AUTH foo",
+            "-ERR AUTH <password> called without any password configured for the default user. \
+             Are you sure your configuration is correct?",
+        ),
+        ("AUTH default whatever", "+OK"),
+    ];
+    check_new_node(config, Cluster, &exchanges).await;
 }
 
 #[tokio::test]
 async fn client_reply_suppresses_replies_within_a_pipeline() {
-    let node = node().await;
-    check(
-        node.listen,
-        &[
-            ("SET k 1", "+OK"),
-            ("CLIENT REPLY SKIP", ""),
-            ("SET k 2", ""),
-            ("GET k", "$1\r\n2"),
-            ("CLIENT REPLY SKIP", ""),
-            ("PING", ""),
-            ("PING", "+PONG"),
-            ("CLIENT REPLY SKIP", ""),
-            ("CLIENT REPLY ON", "+OK"),
-            ("CLIENT REPLY SKIP", ""),
-            ("NOSUCH", ""),
-            ("CLIENT REPLY OFF", ""),
-            ("SET k 3", ""),
-            ("PING", ""),
-            ("DBSIZE", ""),
-            ("CLIENT REPLY SKIP", ""),
-            ("GET k", ""),
-            ("CLIENT REPLY ON", "+OK"),
-            ("GET k", "$1\r\n3"),
-            ("CLIENT REPLY OFF", ""),
-            ("RESET", "+RESET"),
-            ("CLIENT REPLY SKIP", ""),
-            ("RESET", ""),
-            ("PING", "+PONG"),
-        ],
-    )
-    .await;
-    node.shutdown().await;
+    let exchanges = [
+        ("SET k 1", "+OK"),
+        ("CLIENT REPLY SKIP", ""),
+        ("SET k 2", ""),
+        ("GET k", "$1\r\n2"),
+        ("CLIENT REPLY SKIP", ""),
+        ("PING", ""),
+        ("PING", "+PONG"),
+        ("CLIENT REPLY SKIP", ""),
+        ("CLIENT REPLY ON", "+OK"),
+        ("CLIENT REPLY SKIP", ""),
+        ("NOSUCH", ""),
+        ("CLIENT REPLY OFF", ""),
+        ("SET k 3", ""),
+        ("PING", ""),
+        ("DBSIZE", ""),
+        ("CLIENT REPLY SKIP", ""),
+        ("GET k", ""),
+        ("CLIENT REPLY ON", "+OK"),
+        ("GET k", "$1\r\n3"),
+        ("CLIENT REPLY OFF", ""),
+        ("RESET", "+RESET"),
+        ("CLIENT REPLY SKIP", ""),
+        ("RESET", ""),
+        ("PING", "+PONG"),
+    ];
+    check_new_node(config(), Cluster, &exchanges).await;
 }
 
 #[tokio::test]
@@ -208,40 +207,34 @@ async fn connection_commands_reply_as_in_redis() {
             mode.len()
         )
     };
-    check(
-        node.listen,
-        &[
-            ("PING hello", "$5\r\nhello"),
-            ("HELLO 2 SETNAME worker", &hello(2, 1, "cluster")),
-            ("CLIENT GETNAME", "$6\r\nworker"),
-            ("HELLO 3", &hello(3, 1, "cluster")),
-            ("GET nothing", "_"),
-            ("CLIENT SETINFO LIB-NAME test", "+OK"),
-            ("SELECT 0", "+OK"),
-            ("SELECT 16", "-ERR DB index is out of range"),
-            ("READONLY", "+OK"),
-            ("ASKING", "+OK"),
-            ("WAIT 0 0", ":0"),
-            ("RESET", "+RESET"),
-            ("CLIENT GETNAME", "$-1"),
-            ("CLIENT KILL 1.1.1.1:1", "-ERR No such client"),
-            ("CLIENT KILL USER bob", "-ERR No such user 'bob'"),
-            ("CLIENT KILL ID 77", ":0"),
-            ("CLIENT NO-EVICT ON", "+OK"),
-        ],
-    )
-    .await;
-    check(
-        node.any_key,
-        &[
-            ("HELLO 3", &hello(3, 2, "standalone")),
-            ("SELECT 16", "-ERR DB index is out of range"),
-            ("CLUSTER SLOTS", "-ERR This instance has cluster support disabled"),
-            ("READWRITE", "+OK"),
-            (r#"DEBUG ERROR "OOM a\nb""#, "-OOM a b"),
-        ],
-    )
-    .await;
+    let exchanges = [
+        ("PING hello", "$5\r\nhello"),
+        ("HELLO 2 SETNAME worker", &hello(2, 1, "cluster")),
+        ("CLIENT GETNAME", "$6\r\nworker"),
+        ("HELLO 3", &hello(3, 1, "cluster")),
+        ("GET nothing", "_"),
+        ("CLIENT SETINFO LIB-NAME test", "+OK"),
+        ("SELECT 0", "+OK"),
+        ("SELECT 16", "-ERR DB index is out of range"),
+        ("READONLY", "+OK"),
+        ("ASKING", "+OK"),
+        ("WAIT 0 0", ":0"),
+        ("RESET", "+RESET"),
+        ("CLIENT GETNAME", "$-1"),
+        ("CLIENT KILL 1.1.1.1:1", "-ERR No such client"),
+        ("CLIENT KILL USER bob", "-ERR No such user 'bob'"),
+        ("CLIENT KILL ID 77", ":0"),
+        ("CLIENT NO-EVICT ON", "+OK"),
+    ];
+    check(node.listen, &exchanges).await;
+    let exchanges = [
+        ("HELLO 3", &*hello(3, 2, "standalone")),
+        ("SELECT 16", "-ERR DB index is out of range"),
+        ("CLUSTER SLOTS", "-ERR This instance has cluster support disabled"),
+        ("READWRITE", "+OK"),
+        (r#"DEBUG ERROR "OOM a\nb""#, "-OOM a b"),
+    ];
+    check(node.any_key, &exchanges).await;
     let replies = send_lines(node.listen, &["CLIENT KILL TYPE normal SKIPME no"]).await;
     assert_eq!(replies, ":1\r\n", "the reply is sent before the connection is closed");
     let line = replies_to(node.listen, &["CLIENT INFO"]).await;
@@ -253,39 +246,37 @@ async fn connection_commands_reply_as_in_redis() {
 
 #[tokio::test]
 async fn config_set_changes_all_settings_or_none() {
-    let node = node().await;
-    check(
-        node.any_key,
-        &[
-            ("CONFIG GET save appendonly", "*4\r\n$10\r\nappendonly\r\n$2\r\nno\r\n$4\r\nsave\r\n$0\r\n"),
-            ("CONFIG GET nosuch*", "*0"),
-            ("CONFIG GET prot*", "*4\r\n$18\r\nproto-max-bulk-len\r\n$8\r\n67108864\r\n$14\r\nprotected-mode\r\n$3\r\nyes"),
-            ("CONFIG SET maxmemory 2mb maxmemory-policy allkeys-lru", "+OK"),
-            (
-                "CONFIG SET maxmemory 3mb port 1",
-                "-ERR CONFIG SET failed (possibly related to argument 'port') - can't set immutable config",
-            ),
-            ("CONFIG GET maxmemory", "*2\r\n$9\r\nmaxmemory\r\n$7\r\n2097152"),
-            (
-                "CONFIG SET Foo 1",
-                "-ERR Unknown option or number of arguments for CONFIG SET - 'Foo'",
-            ),
-            (
-                "CONFIG SET maxmemory abc",
-                "-ERR CONFIG SET failed (possibly related to argument 'maxmemory') - argument must be \
-                 a memory value",
-            ),
-            (
-                "CONFIG SET maxclients 0",
-                "-ERR CONFIG SET failed (possibly related to argument 'maxclients') - argument must be \
-                 between 1 and 4294967295 inclusive",
-            ),
-            ("CONFIG SET appendonly no", "+OK"),
-            ("CONFIG REWRITE", "-ERR The server is running without a config file"),
-        ],
-    )
-    .await;
-    node.shutdown().await;
+    let exchanges = [
+        (
+            "CONFIG GET save appendonly",
+            "*4\r\n$10\r\nappendonly\r\n$2\r\nno\r\n$4\r\nsave\r\n$0\r\n",
+        ),
+        ("CONFIG GET nosuch*", "*0"),
+        (
+            "CONFIG GET prot*",
+            "*4\r\n$18\r\nproto-max-bulk-len\r\n$8\r\n67108864\r\n$14\r\nprotected-mode\r\n$3\r\nyes",
+        ),
+        ("CONFIG SET maxmemory 2mb maxmemory-policy allkeys-lru", "+OK"),
+        (
+            "CONFIG SET maxmemory 3mb port 1",
+            "-ERR CONFIG SET failed (possibly related to argument 'port') - can't set immutable config",
+        ),
+        ("CONFIG GET maxmemory", "*2\r\n$9\r\nmaxmemory\r\n$7\r\n2097152"),
+        ("CONFIG SET Foo 1", "-ERR Unknown option or number of arguments for CONFIG SET - 'Foo'"),
+        (
+            "CONFIG SET maxmemory abc",
+            "-ERR CONFIG SET failed (possibly related to argument 'maxmemory') - argument must be \
+             a memory value",
+        ),
+        (
+            "CONFIG SET maxclients 0",
+            "-ERR CONFIG SET failed (possibly related to argument 'maxclients') - argument must be \
+             between 1 and 4294967295 inclusive",
+        ),
+        ("CONFIG SET appendonly no", "+OK"),
+        ("CONFIG REWRITE", "-ERR The server is running without a config file"),
+    ];
+    check_new_node(config(), AnyKey, &exchanges).await;
 }
 
 #[tokio::test]
@@ -316,16 +307,13 @@ async fn keyspace_commands_cover_all_keys() {
     let slot = Slot::for_key(b"key:7");
     let counted = replies_to(node.listen, &[&format!("CLUSTER GETKEYSINSLOT {slot} 10")]).await;
     assert!(counted.contains("key:7\r\n"), "{counted}");
-    check(
-        node.any_key,
-        &[
-            ("FLUSHALL", "+OK"),
-            ("DBSIZE", ":0"),
-            ("RANDOMKEY", "$-1"),
-            ("SCAN 0", "*2\r\n$1\r\n0\r\n*0"),
-        ],
-    )
-    .await;
+    let exchanges = [
+        ("FLUSHALL", "+OK"),
+        ("DBSIZE", ":0"),
+        ("RANDOMKEY", "$-1"),
+        ("SCAN 0", "*2\r\n$1\r\n0\r\n*0"),
+    ];
+    check(node.any_key, &exchanges).await;
     node.shutdown().await;
 }
 
@@ -337,19 +325,16 @@ async fn cluster_commands_return_the_slot_map() {
         "*1\r\n*3\r\n:0\r\n:16383\r\n*4\r\n$9\r\n127.0.0.1\r\n:{}\r\n$40\r\n{id}\r\n*0",
         node.listen.port()
     );
-    check(
-        node.listen,
-        &[
-            ("CLUSTER SLOTS", &slots),
-            ("CLUSTER MYID", &format!("$40\r\n{id}")),
-            ("CLUSTER KEYSLOT foo", ":12182"),
-            (&format!("CLUSTER REPLICAS {id}"), "*0"),
-            ("CLUSTER REPLICAS aaaa", "-ERR Unknown node aaaa"),
-            ("CLUSTER COUNTKEYSINSLOT 3", ":0"),
-            ("CLUSTER LINKS", "*0"),
-        ],
-    )
-    .await;
+    let exchanges = [
+        ("CLUSTER SLOTS", &*slots),
+        ("CLUSTER MYID", &format!("$40\r\n{id}")),
+        ("CLUSTER KEYSLOT foo", ":12182"),
+        (&format!("CLUSTER REPLICAS {id}"), "*0"),
+        ("CLUSTER REPLICAS aaaa", "-ERR Unknown node aaaa"),
+        ("CLUSTER COUNTKEYSINSLOT 3", ":0"),
+        ("CLUSTER LINKS", "*0"),
+    ];
+    check(node.listen, &exchanges).await;
     let info = replies_to(node.listen, &["GET a", "NOSUCH", "INFO everything"]).await;
     for line in [
         "redis_mode:cluster",
@@ -409,11 +394,8 @@ async fn the_slow_log_has_the_words_of_the_slow_command_of_a_pipeline() {
     assert!(entry.starts_with("*1\r\n*6\r\n:0\r\n:"), "{entry}");
     assert!(entry.contains("*3\r\n$5\r\nDEBUG\r\n$5\r\nSLEEP\r\n$3\r\n0.4\r\n"), "{entry}");
     assert!(!entry.contains("secret"), "{entry}");
-    check(
-        node.listen,
-        &[("SLOWLOG RESET", "+OK"), ("SLOWLOG LEN", ":0"), ("LATENCY LATEST", "*0")],
-    )
-    .await;
+    let exchanges = [("SLOWLOG RESET", "+OK"), ("SLOWLOG LEN", ":0"), ("LATENCY LATEST", "*0")];
+    check(node.listen, &exchanges).await;
     node.shutdown().await;
 }
 

@@ -40,7 +40,6 @@ async fn nothing_of_a_failed_transaction_is_executed() {
 
 #[tokio::test]
 async fn commands_for_the_connection_keep_their_place_in_a_transaction() {
-    let node = node().await;
     let queued = ["SELECT 2", "MSET a 1 b 2", "CLIENT GETNAME", "INCR a", "SELECT 3", "PING"]
         .map(|it| (it, QUEUED));
     let after = [
@@ -49,8 +48,7 @@ async fn commands_for_the_connection_keep_their_place_in_a_transaction() {
         ("SELECT 2", "+OK"),
         ("DBSIZE", ":2"),
     ];
-    check(node.any_key, &[&[("MULTI", "+OK")][..], &queued, &after].concat()).await;
-    node.shutdown().await;
+    check_new_node(config(), AnyKey, &[&[("MULTI", "+OK")][..], &queued, &after].concat()).await;
 }
 
 #[tokio::test]
@@ -116,7 +114,6 @@ async fn a_long_function_is_shown_and_killed() {
 
 #[tokio::test]
 async fn commands_that_wait_return_at_once_in_scripts() {
-    let node = node().await;
     let call = |words: &str| format!("EVAL \"return redis.pcall(unpack(ARGV))\" 0 {words}");
     let exchanges = [
         (&*call("XREAD BLOCK 0 STREAMS s $"), "$-1"),
@@ -130,13 +127,11 @@ async fn commands_that_wait_return_at_once_in_scripts() {
         (&call("MEMORY PURGE"), "+OK"),
         (&call("CLUSTER RESET"), "-ERR This Redis command is not allowed from script"),
     ];
-    check(node.any_key, &exchanges).await;
-    node.shutdown().await;
+    check_new_node(config(), AnyKey, &exchanges).await;
 }
 
 #[tokio::test]
 async fn commands_and_scripts_trim_streams_in_blocks_of_the_configured_size() {
-    let node = node().await;
     let fill = "EVAL \"for i = 1, 20 do redis.call('xadd', 's', i, 'f', 'v') end\" 1 s";
     let exchanges = [
         (fill, "$-1"),
@@ -148,8 +143,7 @@ async fn commands_and_scripts_trim_streams_in_blocks_of_the_configured_size() {
         (&fill.replace("20", "500"), "$-1"),
         ("XTRIM s MAXLEN ~ 0", ":400"),
     ];
-    check(node.any_key, &exchanges).await;
-    node.shutdown().await;
+    check_new_node(config(), AnyKey, &exchanges).await;
 }
 
 #[tokio::test]
@@ -173,11 +167,8 @@ async fn the_calls_and_errors_of_scripts_are_counted() {
 async fn cached_scripts_are_shown_and_counted() {
     const SHOW: &str = "SCRIPT SHOW e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
     let node = node().await;
-    check(
-        node.any_key,
-        &[("EVAL \"return 1\" 0", ":1"), (SHOW, "$8\r\nreturn 1"), ("SET k v", "+OK")],
-    )
-    .await;
+    let exchanges = [("EVAL \"return 1\" 0", ":1"), (SHOW, "$8\r\nreturn 1"), ("SET k v", "+OK")];
+    check(node.any_key, &exchanges).await;
     let info = replies_to(node.any_key, &["INFO"]).await;
     assert!(info.contains("number_of_cached_scripts:1\r"), "{info}");
     assert!(info.contains("rdb_changes_since_last_save:1\r"), "{info}");
@@ -190,7 +181,6 @@ async fn cached_scripts_are_shown_and_counted() {
 #[tokio::test]
 async fn an_empty_node_with_a_tiny_limit_rejects_all_that_needs_memory() {
     const FULL: &str = "-OOM command not allowed when used memory > 'maxmemory'.";
-    let node = node().await;
     let exchanges = [
         ("CONFIG SET maxmemory 1", "+OK"),
         ("SET k v", FULL),
@@ -202,24 +192,21 @@ async fn an_empty_node_with_a_tiny_limit_rejects_all_that_needs_memory() {
         ("EXEC", ABORTED),
         ("DEL k", ":0"),
     ];
-    check(node.any_key, &exchanges).await;
-    node.shutdown().await;
+    check_new_node(config(), AnyKey, &exchanges).await;
 }
 
 #[tokio::test]
 async fn a_script_beyond_its_time_has_no_effect_and_its_pipeline_continues() {
-    let node = started(Config { script_timeout: Duration::from_secs(3), ..config() }).await;
+    let config = Config { script_timeout: Duration::from_secs(3), ..config() };
     let slow = "EVAL \"local n = redis.call('incr', KEYS[1]) for i = 1, 3e6 do end return n\" 1 n";
     let timeout = "-ERR stopped after --script-timeout; nothing was changed";
-    check(node.listen, &[(slow, ":1"), (ENDLESS, timeout), ("INCR n", ":2")]).await;
-    node.shutdown().await;
+    check_new_node(config, Cluster, &[(slow, ":1"), (ENDLESS, timeout), ("INCR n", ":2")]).await;
 }
 
 #[tokio::test]
 async fn a_script_beyond_its_memory_or_its_writes_has_no_effect() {
     let config =
         Config { value_bytes_max: 1 << 20, script_timeout: Duration::from_mins(5), ..config() };
-    let node = started(config).await;
     let exchanges = [
         (
             "EVAL \"redis.call('incr', 'n') return #string.rep('x', 1e9)\" 1 n",
@@ -235,8 +222,7 @@ async fn a_script_beyond_its_memory_or_its_writes_has_no_effect() {
         ),
         ("GET n", "$-1"),
     ];
-    check(node.listen, &exchanges).await;
-    node.shutdown().await;
+    check_new_node(config, Cluster, &exchanges).await;
 }
 
 #[tokio::test]
@@ -252,19 +238,15 @@ async fn an_unsharded_database_0_is_separate_from_that_of_cluster_clients() {
 
 #[tokio::test]
 async fn a_pipeline_of_scripts_may_take_longer_than_a_write() {
-    let node = node().await;
     let script = "EVAL \"local function now() local t = redis.call('time') return t[1] + t[2] / 1e6 end \
         local stop = now() + 0.3 while now() < stop do end return 1\" 1 n";
-    check(node.listen, &[(script, ":1"); 12]).await;
-    node.shutdown().await;
+    check_new_node(config(), Cluster, &[(script, ":1"); 12]).await;
 }
 
 #[tokio::test]
 async fn the_error_of_a_script_is_no_redirection() {
-    let node = node().await;
     let script = "EVAL \"redis.call('incr', 'n') return redis.error_reply('HOARD.REDIRECT 1')\" 0";
-    check(node.any_key, &[(script, "-HOARD.REDIRECT 1"), ("INCR n", ":2")]).await;
-    node.shutdown().await;
+    check_new_node(config(), AnyKey, &[(script, "-HOARD.REDIRECT 1"), ("INCR n", ":2")]).await;
 }
 
 #[tokio::test]
