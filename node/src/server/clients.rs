@@ -16,9 +16,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{
-    AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU64, AtomicUsize, Ordering,
-};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -29,10 +27,8 @@ use scatterhoard_command::{
     Command, KeyspaceCommand, LeaseCommand, PauseScope, ServerCommand, SessionCommand,
     TransactionCommand, UnblockMode,
 };
-use scatterhoard_resp::Protocol;
 use scatterhoard_ring::{Database, NodeId};
-use tokio::sync::mpsc;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -113,7 +109,6 @@ pub(crate) struct Client {
     /// Number of commands after `MULTI`; -1 without a transaction.
     queued_count: AtomicI64,
     watched_count: AtomicI64,
-    protocol: AtomicU8,
     no_evict: AtomicBool,
     no_touch: AtomicBool,
     monitor: AtomicBool,
@@ -218,7 +213,6 @@ impl Clients {
             commands_count: AtomicU64::new(0),
             queued_count: AtomicI64::new(-1),
             watched_count: AtomicI64::new(0),
-            protocol: AtomicU8::new(2),
             no_evict: AtomicBool::new(false),
             no_touch: AtomicBool::new(false),
             monitor: AtomicBool::new(false),
@@ -308,10 +302,7 @@ impl Clients {
 
     /// Ends the pause.
     pub(crate) fn unpause(&self) {
-        self.pause.send_modify(|pause| {
-            *pause = None;
-            self.paused.store(false, Ordering::Relaxed);
-        });
+        self.end_pause_if(|_| true);
     }
 
     /// Returns true if this command must wait now. Costs one atomic load if there is no pause.
@@ -328,21 +319,17 @@ impl Clients {
             let Some(pause) = pause.filter(|pause| pause.affects(command)) else { return };
             let changed = tokio::time::timeout_at(pause.until, changes.changed()).await;
             if changed.is_err() {
-                self.end_pause(pause);
-                return;
+                // It may have been extended meanwhile.
+                return self.end_pause_if(|current| *current == pause);
             }
         }
     }
 
-    /// Ends a pause that has expired, unless it was extended meanwhile.
-    fn end_pause(&self, expired: ClientPause) {
+    fn end_pause_if(&self, condition: impl FnOnce(&mut ClientPause) -> bool) {
         self.pause.send_if_modified(|pause| {
-            let is_current = *pause == Some(expired);
-            if is_current {
-                *pause = None;
-                self.paused.store(false, Ordering::Relaxed);
-            }
-            is_current
+            let has_ended = pause.take_if(condition).is_some();
+            self.paused.store(pause.is_some(), Ordering::Relaxed);
+            has_ended
         });
     }
 }
@@ -500,16 +487,6 @@ impl Client {
 
     pub(crate) fn record_sent(&self, bytes: usize) {
         add(&self.bytes_out, bytes as u64);
-    }
-
-    /// Records the protocol of the client.
-    pub(crate) fn set_protocol(&self, protocol: Protocol) {
-        let version = match protocol {
-            Protocol::Resp2 => 2,
-            Protocol::Resp3 => 3,
-        };
-        self.protocol.store(version, Ordering::Relaxed);
-        self.outbox.set_protocol(protocol);
     }
 
     /// Sets or removes the key tracking of the client.

@@ -118,6 +118,10 @@ impl Outbox {
         self.takes_pushes.store(protocol == Protocol::Resp3, Ordering::Relaxed);
     }
 
+    pub(crate) fn takes_pushes(&self) -> bool {
+        self.takes_pushes.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn set_subscribed(&self, subscribed: bool) {
         self.subscribed.store(subscribed, Ordering::Relaxed);
     }

@@ -66,7 +66,7 @@ impl Client {
             self.address_text(self.addr),
             self.address_text(self.local),
             self.idle(now).as_secs(),
-            self.protocol.load(Ordering::Relaxed),
+            if self.outbox.takes_pushes() { 3 } else { 2 },
             self.bytes_in.load(Ordering::Relaxed),
             self.bytes_out.load(Ordering::Relaxed),
             self.commands_count.load(Ordering::Relaxed),

@@ -235,7 +235,7 @@ impl ConnectionState {
 
     fn set_protocol(&mut self, protocol: Protocol) {
         self.protocol = protocol;
-        self.client.set_protocol(protocol);
+        self.client.outbox.set_protocol(protocol);
     }
 }
 
