@@ -9,13 +9,12 @@ use scatterhoard_resp::{Args, Encoder};
 use scatterhoard_ring::{ClusterMap, Feature};
 use tracing::info;
 
-use super::ConnectionState;
 use super::metadata_change::{self, ChangeError};
+use super::{ConnectionState, NextAction};
 use crate::clock::WallClock as _;
 use crate::control::messages::MetadataAction;
 use crate::partition::long_work::off_loop;
 use crate::runtime_config::SettingError;
-use crate::server::commands::NextAction;
 use crate::server::errors::ErrorReply;
 use crate::users;
 

@@ -7,10 +7,9 @@ use scatterhoard_resp::Encoder;
 use tokio::time::Instant;
 
 use super::other_clients::KillForm;
-use super::{ConnectionState, SuppressedReplies};
+use super::{ConnectionState, NextAction, SuppressedReplies};
 use crate::config::AnyKeyReads;
 use crate::origin::Origin;
-use crate::server::commands::NextAction;
 use crate::server::context::ServerContext;
 
 /// Maximum duration of a pause. A longer one is a mistake.

@@ -9,12 +9,10 @@ use scatterhoard_command::{ClusterCommand, CommandError};
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Slot;
 
-use super::ConnectionState;
-use super::keyspace;
 use super::slot_stats::put_slot_stats;
+use super::{ConnectionState, NextAction, keyspace};
 use crate::admin::cluster_view::{ClusterView, hex_of, info_text_without_cluster, node_of};
 use crate::origin::Origin;
-use crate::server::commands::NextAction;
 
 /// Maximum number of keys of one slot in a reply. Redis has no limit; tools that move slots request a few
 /// hundred.

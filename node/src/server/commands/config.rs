@@ -10,8 +10,7 @@ use scatterhoard_replication::copy::SNAPSHOT_PAUSE_MIN;
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Database, PersistenceMode};
 
-use super::ConnectionState;
-use super::persistence;
+use super::{ConnectionState, persistence};
 use crate::clock::WallClock as _;
 use crate::config::{self, Setter};
 use crate::origin::Origin;

@@ -11,11 +11,10 @@ use tokio::time::Instant;
 
 use super::client::uses_near_cache;
 use super::transaction::Transaction;
-use super::{ConnectionState, SuppressedReplies};
+use super::{ConnectionState, NextAction, SuppressedReplies};
 use crate::admin::auth_throttle::Attempt;
 use crate::origin::Origin;
 use crate::server::clients::scope_of;
-use crate::server::commands::NextAction;
 use crate::server::context::ServerContext;
 use crate::server::dispatch::messages;
 use crate::server::execute::result::CommandResult;

@@ -3,10 +3,9 @@
 use scatterhoard_command::{ClientFilter, ClientMatch, CommandError, UnblockMode};
 use scatterhoard_resp::Encoder;
 
-use super::ConnectionState;
+use super::{ConnectionState, NextAction};
 use crate::server::clients::fan_out::{self, Affected};
 use crate::server::clients::message::{Action, ClientsRequest, Condition};
-use crate::server::commands::NextAction;
 use crate::server::errors::ErrorReply;
 use crate::server::execute::reply_size::reply_bytes_max;
 

@@ -8,17 +8,12 @@ use scatterhoard_command::{MemoryCommand, ServerCommand, write_help, write_query
 use scatterhoard_resp::Encoder;
 use scatterhoard_script::REDIS_VERSION;
 
-use super::ConnectionState;
-use super::functions;
-use super::keyspace;
-use super::migrate;
 use super::persistence::{disk_wait, saves};
-use super::scripts;
 use super::slowlog::serve_slow_log;
+use super::{ConnectionState, NextAction, functions, keyspace, migrate, scripts};
 use crate::admin::info;
 use crate::clock::WallClock as _;
 use crate::origin::Origin;
-use crate::server::commands::NextAction;
 use crate::server::context::ServerContext;
 use crate::server::execute::evaluation::put_time;
 use crate::shared::VERSION;
