@@ -19,6 +19,7 @@ use crate::origin::Origin;
 const SLOT_KEYS_COUNT_MAX: u64 = 100_000;
 
 impl ConnectionState {
+    #[expect(clippy::too_many_lines, reason = "one short arm per subcommand")]
     pub(super) async fn serve_cluster(
         &mut self,
         command: ClusterCommand<'_>,
@@ -66,7 +67,8 @@ impl ConnectionState {
             }
             // Connections between nodes do not fit Redis's format.
             ClusterCommand::Links => reply.array(0),
-            ClusterCommand::Replicas { node } => self.put_replicas(node, &mut reply),
+            // Followers do not serve clients, so no node has replicas in Redis's sense.
+            ClusterCommand::Replicas { node } if self.member_name(node).is_some() => reply.array(0),
             ClusterCommand::Meet { .. } => {
                 let text = format!(
                     "nodes join automatically: start the other node with `hoard node --join {}`",
@@ -74,7 +76,16 @@ impl ConnectionState {
                 );
                 self.put_error_text(&mut reply, &text);
             }
-            ClusterCommand::Forget { node } => self.put_forget(node, &mut reply),
+            ClusterCommand::Forget { node } if let Some(name) = self.member_name(node) => {
+                let text = format!(
+                    "a member leaves with `hoard drain {name}`; an unresponsive one is removed \
+                     automatically after a while"
+                );
+                self.put_error_text(&mut reply, &text);
+            }
+            ClusterCommand::Replicas { node } | ClusterCommand::Forget { node } => {
+                self.put_error(&mut reply, &CommandError::unknown_node(node))
+            }
             ClusterCommand::Failover(_) => {
                 let text = "leaders are elected per partition and balanced automatically: drain a node with \
                             `hoard drain` to move its leaders";
@@ -102,27 +113,6 @@ impl ConnectionState {
         }
         encode(&view, reply);
         NextAction::Continue
-    }
-
-    /// Followers do not serve clients, so no node has replicas in Redis's sense.
-    fn put_replicas(&self, node: &[u8], reply: &mut Encoder<'_>) {
-        match self.member_name(node) {
-            Some(_) => reply.array(0),
-            None => self.put_error(reply, &CommandError::unknown_node(node)),
-        }
-    }
-
-    fn put_forget(&self, node: &[u8], reply: &mut Encoder<'_>) {
-        match self.member_name(node) {
-            Some(name) => {
-                let text = format!(
-                    "a member leaves with `hoard drain {name}`; an unresponsive one is removed \
-                     automatically after a while"
-                );
-                self.put_error_text(reply, &text);
-            }
-            None => self.put_error(reply, &CommandError::unknown_node(node)),
-        }
     }
 
     /// The name of the member with this id.

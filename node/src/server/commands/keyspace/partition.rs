@@ -50,15 +50,12 @@ pub(super) async fn execute(
             matches!(request, KeyspaceRequest::Flush | KeyspaceRequest::Invalidate(_));
         partition.hold_if_needed(&Hold::for_all_keys(removes_keys), Some(deadline)).await;
     }
+    let count = |of: fn(&Store) -> usize| {
+        read(partition, deadline, move |store, _| KeyspaceReply::Count(of(store) as u64))
+    };
     match request {
-        KeyspaceRequest::Count => {
-            let count = read(partition, deadline, |store, _| store.keys_count() as u64);
-            count.await.map(KeyspaceReply::Count)
-        }
-        KeyspaceRequest::CountExpiring => {
-            let count = read(partition, deadline, |store, _| store.expires_count() as u64);
-            count.await.map(KeyspaceReply::Count)
-        }
+        KeyspaceRequest::Count => count(Store::keys_count).await,
+        KeyspaceRequest::CountExpiring => count(Store::expires_count).await,
         KeyspaceRequest::Page { cursor, count, filter } => {
             pages(partition, deadline, (*cursor, *count), filter).await
         }
