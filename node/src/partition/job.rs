@@ -24,7 +24,7 @@ pub(crate) trait Job: Send {
     /// Evaluates requests and adds their effects to the draft, which is only appended in `term`.
     fn evaluate(&mut self, draft: &mut Draft, term: u64, place: Place) -> Progress;
 
-    /// The encoded replies to the requests that were evaluated, for a receipt. `None` for a read, which is not logged.
+    /// The encoded replies to the requests that were evaluated, for a receipt. `None` for a read that is left out.
     fn recorded_replies(&self) -> Vec<Option<Cow<'_, [u8]>>>;
 
     /// Returns true if it publishes messages when it completes.

@@ -63,6 +63,9 @@ const COPIES_EXTRA_BYTES: usize = 128 << 20;
 /// A request with more words starts in the background: it cannot be interrupted while its keys are checked and passed to Lua.
 const INLINE_WORDS_MAX: usize = 16_384;
 
+/// A receipt has shorter replies to reads, so that these survive a failover. Longer ones would make the log large.
+const RECORDED_READ_BYTES_MAX: usize = 64;
+
 /// The results of a job that was submitted.
 pub(crate) struct PendingResults(oneshot::Receiver<Vec<CommandResult>>);
 
@@ -207,7 +210,12 @@ impl Job for Evaluation {
 
     fn recorded_replies(&self) -> Vec<Option<Cow<'_, [u8]>>> {
         let replies = self.results.iter().zip(self.sequence.iter()).map(|both| match both {
-            (_, element) if element.plain_effect() == Some(Effect::Reads) => None,
+            (result, element)
+                if element.plain_effect() == Some(Effect::Reads)
+                    && result.bytes() > RECORDED_READ_BYTES_MAX =>
+            {
+                None
+            }
             (CommandResult::Encoded(_, reply), _) => Some(version_1::escaped(reply)),
             (CommandResult::WithoutReply(Outcome::Redirect(slot)), _) => {
                 Some(version_1::redirection(*slot).into())
