@@ -328,6 +328,7 @@ impl Backlog {
             let before = batch.parts.len();
             batch.round.context.follows_message |=
                 matches!(entry.result, Some(CommandResult::Unsent(_)));
+            batch.keys_count += entry.piece().map_or(0, Piece::keys_count);
             batch.round.is_counted = entry.is_counted;
             batch.script_slot = entry.redirect.map(|(slot, _)| slot);
             let add = |request: Request<'_>| batch.add(request, entry.request.clone());
