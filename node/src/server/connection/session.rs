@@ -147,15 +147,10 @@ impl Session {
                         continue;
                     }
                 };
-                match read {
-                    // With TLS, a client that only closes its side causes an error.
-                    Ok(0) | Err(_) => return self.close().await,
-                    Ok(mut count @ READ_BYTES..) => {
-                        count += self.read_arrived(&mut buffer);
-                        read_at = Some(self.control.begin_batch(count));
-                    }
-                    Ok(count) => read_at = Some(self.control.begin_batch(count)),
-                }
+                // With TLS, a client that only closes its side causes an error.
+                let Ok(count @ 1..) = read else { return self.close().await };
+                let more = if count < READ_BYTES { 0 } else { self.read_arrived(&mut buffer) };
+                read_at = Some(self.control.begin_batch(count + more));
                 break;
             }
         }
