@@ -160,8 +160,9 @@ fn a_follower_that_is_far_behind_in_applying_is_not_elected() {
         let (leader, _) = with_sorted_set(&mut cluster);
         let slow = (leader + offset) % 3 + 1;
         cluster.hold_tasks_at(slow, Failpoint::DuringLongWork);
-        let lines = "ZUNIONSTORE {t}u 2 {t}z {t}z\nGET n\nINCR n";
-        assert_eq!(send(&mut cluster, (leader, 1), lines), "20000\nnil\n1");
+        assert_eq!(send(&mut cluster, (leader, 1), "ZUNIONSTORE {t}u 2 {t}z {t}z"), "20000");
+        // Only a later entry shows the follower that its leader has applied that one.
+        assert_eq!(send(&mut cluster, (leader, 1), "INCR n"), "1");
         cluster.wait(65 * SECOND);
         assert_eq!(send(&mut cluster, (leader, 1), "INCR n"), "2");
         cluster.wait(SECOND);
