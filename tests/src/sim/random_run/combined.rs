@@ -209,7 +209,10 @@ impl RandomRun {
 
     /// Returns the time of the outage.
     fn end_at_random_operation(&mut self, nodes: &[usize], operations_count_max: u64) -> Duration {
-        let outage = if self.rng.random_range(0..4) == 0 { Outage::Kill } else { Outage::PowerCut };
+        // Chance alone leaves some campaigns without a kill of all nodes.
+        let is_kill = self.rng.random_range(0..4) == 0
+            || self.cluster.seed % 4 == 1 && nodes.len() == self.cluster.nodes_count();
+        let outage = if is_kill { Outage::Kill } else { Outage::PowerCut };
         self.cluster.plan_outage(
             nodes,
             outage,
