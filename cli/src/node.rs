@@ -17,6 +17,7 @@ use std::time::Duration;
 use anyhow::Context;
 use scatterhoard_node::settings::Config;
 use scatterhoard_node::{Environment, Node, Secret, StartError, StateDir, SystemStateDir};
+use signal_hook::consts::SIGHUP;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
@@ -36,6 +37,8 @@ const STACK_BYTES: usize = 8 << 20;
 
 /// Runs a node; returns after it has stopped.
 pub(crate) fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
+    // As Redis, a node survives SIGHUP, which a shell sends when its terminal closes. Nothing reads the flag.
+    signal_hook::flag::register(SIGHUP, Arc::default()).context("cannot ignore SIGHUP")?;
     let settings = Settings::from_args(args)?;
     let log = Log::start(&settings.log, settings.log_file.as_deref())?;
     let has_log_file = settings.log_file.is_some();

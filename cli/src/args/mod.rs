@@ -69,6 +69,7 @@ pub(crate) enum Command {
     ///
     /// On SIGTERM or SIGINT (Ctrl-C), the node leaves: it hands over its leaderships and data, then stops. A
     /// second signal stops it immediately. With persistence, it hands over only its leaderships, and keeps its files.
+    /// SIGHUP is ignored, as in Redis.
     Node(Box<NodeArgs>),
     /// Show the members, the partitions and any problems
     ///

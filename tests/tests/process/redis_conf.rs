@@ -176,6 +176,19 @@ fn the_tls_port_and_the_added_port_need_a_client_certificate() {
 }
 
 #[test]
+fn a_node_ignores_sighup() {
+    let machine = Machine::new();
+    let node = machine.start("save 60 1");
+    machine.expect("SET k value", "OK");
+    for _ in 0..2 {
+        let sent = tool::run("sh", ["-c", &format!("kill -HUP {}", node.pid())]);
+        assert_eq!(sent.status, Some(0), "{sent:?}");
+        machine.expect("GET k", "value");
+        machine.expect("SET k value", "OK");
+    }
+}
+
+#[test]
 fn port_0_leaves_only_the_socket() {
     let machine = Machine::new();
     let _node = machine.start("port 0\nunixsocket s\nunixsocketperm 700");
