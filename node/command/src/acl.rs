@@ -6,6 +6,7 @@
 mod command_rules;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+mod later_names;
 mod needs;
 mod passwords;
 mod selector;

@@ -1,6 +1,6 @@
 //! The rules of a selector about commands, such as `+@read -keys`. The last one that matches decides.
 
-use super::{RuleError, Source};
+use super::{RuleError, Source, later_names};
 use crate::CommandSpec;
 use crate::lookup::{find, find_full, subcommand};
 use crate::parse::{unsupported_command, unsupported_subcommand};
@@ -49,7 +49,7 @@ impl CommandRules {
             (None, Some([b'|', argument @ ..])) => {
                 first_argument.is_some_and(|it| it.eq_ignore_ascii_case(argument))
             }
-            (None, _) => is_within(name, &rule.name),
+            (None, _) => is_within(name, &rule.name) || later_names::is_in(spec.name, &rule.name),
         };
         self.rules.iter().rfind(matches).map_or(self.allows_others, |rule| rule.allows)
     }
@@ -73,8 +73,12 @@ fn is_within(name: &[u8], command: &[u8]) -> bool {
 /// Also accepts the commands of Redis that are not supported here, because existing files name them.
 fn check_name(allows: bool, name: &[u8]) -> Result<(), RuleError> {
     let is_known = match name.iter().rposition(|&byte| byte == b'|') {
+        _ if later_names::contains(name) => true,
         None => find(name).is_some() || unsupported_command(name).is_some(),
         Some(bar) => match (find_full(&name[..bar]), &name[bar + 1..]) {
+            (None, word) if later_names::is_command(&name[..bar]) => {
+                return check_argument_of_later(allows, &name[..bar], word);
+            }
             (None, _) => unsupported_command(&name[..bar]).is_some(),
             (Some(spec), _) if allows && spec.name.contains('|') => {
                 return Err(RuleError::ArgumentOfSubcommand);
@@ -88,4 +92,15 @@ fn check_name(allows: bool, name: &[u8]) -> Result<(), RuleError> {
         },
     };
     is_known.then_some(()).ok_or(RuleError::UnknownName)
+}
+
+/// Checks `command|word` as if the table had the command. The word is none of its subcommands.
+fn check_argument_of_later(allows: bool, command: &[u8], word: &[u8]) -> Result<(), RuleError> {
+    match word {
+        _ if !allows => Err(RuleError::UnknownName),
+        _ if command.contains(&b'|') => Err(RuleError::ArgumentOfSubcommand),
+        [] => Err(RuleError::Syntax),
+        _ if later_names::has_subcommands(command) => Err(RuleError::UnknownName),
+        _ => Ok(()),
+    }
 }

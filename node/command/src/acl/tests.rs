@@ -4,7 +4,8 @@ use proptest::sample::select;
 use scatterhoard_resp::Args;
 
 use super::*;
-use crate::{commands, resolve};
+use crate::lookup::find;
+use crate::{CommandSpec, commands, resolve};
 
 const RULES: &str = "on off nopass resetpass reset >a >b <a #******** ~* ~a* %R~a* %W~a* %R~* %W~* ~b) resetkeys &* &c \
     resetchannels +@all -@all +@read -@write +get -get +client -client|kill +select|1 -select +psync (+set\t~d)\t&e) (~a) \
@@ -129,6 +130,66 @@ fn a_map_keeps_unknown_commands_and_an_unknown_rule_allows_nothing() {
         **UserTable::decode(b"default\t0\ton\t+@all\tdb=1\n").default_user(),
         User::new(DEFAULT_USER, 0)
     );
+}
+
+#[test]
+fn rules_may_name_all_commands_of_redis_and_valkey() {
+    let recorded = [
+        include_str!("../../tests/command/redis-8.8.0-names.txt"),
+        include_str!("../../tests/command/valkey-9.1.0-names.txt"),
+    ];
+    let lines = recorded.into_iter().flat_map(str::lines).filter(|line| !line.starts_with('#'));
+    let names = Vec::from_iter(lines.flat_map(|line| line.split(' ')));
+    assert_eq!(names.len(), 432 + 399);
+    for name in names.into_iter().chain(["@array"]) {
+        for rule in [format!("+{name}"), format!("-{name}")] {
+            let line = user(&rule).unwrap().line();
+            assert!(line.ends_with(rule.to_ascii_lowercase().as_bytes()), "{rule}");
+        }
+    }
+}
+
+#[test]
+fn typos_in_the_names_of_absent_commands_are_errors() {
+    for (rule, expected) in [
+        ("+arcount|key", None),
+        ("+arcuont", Some(RuleError::UnknownName)),
+        ("-hotkey", Some(RuleError::UnknownName)),
+        ("-@arrays", Some(RuleError::UnknownName)),
+        ("+@array|key", Some(RuleError::UnknownName)),
+        ("+hotkeys|strat", Some(RuleError::UnknownName)),
+        ("-client|cappa", Some(RuleError::UnknownName)),
+        ("-arcount|key", Some(RuleError::UnknownName)),
+        ("+arcount|", Some(RuleError::Syntax)),
+        ("+hotkeys|start|x", Some(RuleError::ArgumentOfSubcommand)),
+        ("+client|capa|x", Some(RuleError::ArgumentOfSubcommand)),
+    ] {
+        assert_eq!(user(rule).err(), expected.map(|it| UserError::Rule(rule.to_owned(), it)));
+    }
+}
+
+#[test]
+fn a_stored_rule_applies_when_its_command_is_added() {
+    for (rules, name, expected) in [
+        ("+@all -arcount", "arcount", false),
+        ("+@all -arcount", "arget", true),
+        ("+@all -VADD", "vadd", false),
+        ("+@all -@array", "arset", false),
+        ("+@all -@array", "vadd", true),
+        ("+@all -@array +arget", "arget", true),
+        ("+@all -hotkeys", "hotkeys|start", false),
+        ("+@all -client|capa", "client|capa", false),
+        ("+@all -client|capa", "client|id", true),
+        ("+commandlog|get", "commandlog|get", true),
+        ("+commandlog|get", "commandlog|reset", false),
+    ] {
+        let mut table = UserTable::default();
+        table.set(b"u", &words(rules), None).unwrap();
+        let stored = UserTable::decode(&table.encode().unwrap());
+        let added = CommandSpec { name, ..*find(b"get").unwrap() };
+        let (selector, _) = stored.get(b"u").unwrap().selectors();
+        assert_eq!(selector.commands.allows(&added, None), expected, "{rules}: {name}");
+    }
 }
 
 #[test]
