@@ -152,6 +152,7 @@ pub(crate) enum Command {
     /// Accepts the flags and variables of `hoard node`, which override the file.
     ///
     /// Exits with 0 if the file is valid, with 2 if it is not, and with 1 if it or a certificate cannot be read.
+    /// Exits with 3 if a node would start, but commands that the file allows would fail, as with `databases 50`.
     CheckConfig(Box<CheckConfigArgs>),
 
     /// Save the keys, functions and users of a running cluster in a folder

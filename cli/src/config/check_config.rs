@@ -18,11 +18,15 @@ use crate::config::settings::{self, ConfigFile, Settings};
 use crate::output::terminal;
 use crate::{EXIT_USAGE, print_error, print_text};
 
+/// Exit code for a valid file that allows commands which would fail at a node.
+const EXIT_UNAVAILABLE: u8 = 3;
+
 /// The effect of a line, or its error.
 type Line = Result<String, String>;
 
 pub(crate) fn run(args: CheckConfigArgs) -> anyhow::Result<ExitCode> {
     let CheckConfigArgs { file, settings: flags } = args;
+    let mut unavailable = Vec::new();
     let (lines, settings) = match ConfigFile::read(&file)? {
         ConfigFile::Toml(text) => {
             (toml_lines(&file, &text, &flags), Settings::from_toml(&file, &text, flags))
@@ -30,6 +34,8 @@ pub(crate) fn run(args: CheckConfigArgs) -> anyhow::Result<ExitCode> {
         ConfigFile::Redis(text) => {
             let translation = redis_conf::translate(&file, &text, &flags);
             let lines = translation.directives.iter();
+            unavailable
+                .extend(lines.clone().filter(|it| it.is_unavailable()).map(ToString::to_string));
             let lines = lines
                 .map(|it| if it.is_error() { Err(it.to_string()) } else { Ok(it.to_string()) });
             (lines.collect(), translation.settings)
@@ -42,11 +48,18 @@ pub(crate) fn run(args: CheckConfigArgs) -> anyhow::Result<ExitCode> {
     }
     let settings = settings?;
     check_start(&settings)?;
-    print_line(&format!("{} is valid", file.display()));
+    let (verdict, code) = match unavailable.is_empty() {
+        true => ("is valid", ExitCode::SUCCESS),
+        false => ("starts a node, but allows commands that would fail", EXIT_UNAVAILABLE.into()),
+    };
+    print_line(&format!("{} {verdict}", file.display()));
     for (name, value) in summary(&settings.config) {
         print_line(&format!("  {name:<15} {value}"));
     }
-    Ok(ExitCode::SUCCESS)
+    for line in &unavailable {
+        print_error(line, &[]);
+    }
+    Ok(code)
 }
 
 fn print_line(line: &str) {

@@ -14,6 +14,7 @@ mod syntax;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod unavailable;
 mod users;
 
 use std::collections::BTreeSet;
@@ -50,6 +51,7 @@ pub(crate) fn translate(path: &Path, text: &[u8], flags: &Layer) -> Translation 
         known: vec!["include"],
     };
     let settings = settings(&mut conf);
+    unavailable::mark(&mut conf);
     let directives = conf.finish();
     let settings = match error(&directives) {
         Some(error) => Err(error),
@@ -93,7 +95,9 @@ fn notices(path: &Path, directives: &[Directive]) -> Vec<String> {
     let (mut notices, mut unused) = (Vec::new(), BTreeSet::new());
     for directive in directives {
         match directive.effect {
-            Some(Effect::Differs(_)) => notices.push(directive.to_string()),
+            Some(Effect::Differs(_) | Effect::Unavailable(_)) => {
+                notices.push(directive.to_string())
+            }
             Some(Effect::Unused(_)) => unused.extend([directive.name.as_str()]),
             Some(Effect::Applied(_) | Effect::Error(_)) | None => {}
         }

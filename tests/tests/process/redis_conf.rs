@@ -208,6 +208,9 @@ fn check_config_lists_effects_and_all_errors_without_passwords_or_changes() {
     let file = machine.write("requirepass hunter2\nlogfile log\nhz 10");
     check(&file, 0, &[":4: requirepass: --requirepass", ":6: hz: no effect", "is valid"]);
     assert!(["log", "hoard-data"].iter().all(|it| !fs::exists(machine.path(it)).unwrap()));
+    check(&machine.write("databases 50"), 3, &[":4: databases: commands that", "would fail"]);
+    check(&machine.write("databases 4\ndaemonize yes"), 0, &["is valid"]);
+    check(&machine.write("databases 50\nport x"), 2, &[":5: port: expected"]);
     let file = machine.write("requirepass\nhunter2\nmaxmemroy 1gb");
     check(&file, 2, &[":4: requirepass: needs", ":5: unknown", "did you mean `maxmemory`"]);
     fs::write(&file, "requirepass = 'hunter2'\n\nreplicas = 9\nzon = 'a'").unwrap();

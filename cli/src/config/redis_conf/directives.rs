@@ -17,6 +17,8 @@ pub(crate) enum Effect {
     Applied(String),
     /// Not quite what Redis does, or surprising. The node logs the text.
     Differs(String),
+    /// Commands that the directive allows in Redis fail here. The node starts, and logs the text.
+    Unavailable(String),
     /// Valid, and without meaning here for this reason.
     Unused(&'static str),
     /// The node does not start.
@@ -48,6 +50,10 @@ impl Directive {
     pub(crate) const fn is_error(&self) -> bool {
         matches!(self.effect, Some(Effect::Error(_)))
     }
+
+    pub(crate) const fn is_unavailable(&self) -> bool {
+        matches!(self.effect, Some(Effect::Unavailable(_)))
+    }
 }
 
 impl fmt::Display for Directive {
@@ -57,9 +63,12 @@ impl fmt::Display for Directive {
             write!(f, "{}: ", self.name)?;
         }
         match &self.effect {
-            Some(Effect::Applied(text) | Effect::Differs(text) | Effect::Error(text)) => {
-                f.write_str(text)
-            }
+            Some(
+                Effect::Applied(text)
+                | Effect::Differs(text)
+                | Effect::Unavailable(text)
+                | Effect::Error(text),
+            ) => f.write_str(text),
             Some(Effect::Unused(reason)) => write!(f, "no effect: {reason}"),
             None => Ok(()),
         }
@@ -144,6 +153,12 @@ impl Directives<'_> {
         self.word(name).map(|(at, word)| (at, self.dir.join(OsStr::from_bytes(&word))))
     }
 
+    /// The arguments of all directives with this name or an alias. Their effects stay as they are.
+    pub(super) fn peek(&self, name: &str) -> Vec<(At, &[Word])> {
+        let named = self.list.iter().enumerate().filter(|(_, it)| it.current_name == name);
+        named.map(|(index, it)| (At(Some(index)), it.args.as_slice())).collect()
+    }
+
     /// Translates a directive into a flag.
     pub(super) fn flag(&mut self, at: At, name: &'static str, value: impl AsRef<OsStr>) {
         if self.flags.has(name) {
@@ -169,6 +184,10 @@ impl Directives<'_> {
 
     pub(super) fn differs(&mut self, at: At, text: impl Into<String>) {
         self.set(at, Effect::Differs(text.into()));
+    }
+
+    pub(super) fn unavailable(&mut self, at: At, text: impl Into<String>) {
+        self.set(at, Effect::Unavailable(text.into()));
     }
 
     pub(super) fn error(&mut self, at: At, text: impl Into<String>) {

@@ -14,7 +14,7 @@ pub(crate) const VALUE_BYTES_MAX: usize = 512 << 20;
 /// The maximum of `--max-clients`.
 const CLIENTS_COUNT_MAX: u64 = 1_000_000;
 
-const DATABASES_COUNT: u64 = 16;
+pub(super) const DATABASES_COUNT: u64 = 16;
 
 /// Directives whose value a flag takes as it is.
 const FLAGS: [(&str, &str); 9] = [
@@ -94,9 +94,7 @@ fn limits(conf: &mut Directives<'_>) {
     let bytes_max = VALUE_BYTES_MAX as u64;
     let (at, bytes) = conf.last_or("proto-max-bulk-len", syntax::bytes, bytes_max);
     conf.flag(at, "max-value", ByteSize(bytes.min(bytes_max)).to_string());
-    if bytes > bytes_max {
-        conf.differs(at, format!("values are limited to {}", ByteSize(bytes_max)));
-    } else if bytes < 1 << 20 {
+    if bytes < 1 << 20 {
         conf.error(at, "expected at least 1mb");
     }
     if let Some((at, count)) = conf.last("maxclients", syntax::number) {

@@ -123,6 +123,36 @@ fn an_error_has_its_line_and_a_way_out() {
 }
 
 #[test]
+fn a_file_that_allows_failing_commands_is_marked_and_still_starts() {
+    for (text, expected) in [
+        ("databases 17", true),
+        ("databases 16", false),
+        ("databases 1", false),
+        ("databases 50\ndatabases 16", false),
+        ("databases 50\ncluster-enabled yes", false),
+        ("proto-max-bulk-len 513mb", true),
+        ("proto-max-bulk-len 512mb", false),
+        ("client-query-buffer-limit 2gb", true),
+        ("client-query-buffer-limit 1gb", false),
+        ("enable-debug-command local", true),
+        ("enable-debug-command no", false),
+        ("enable-debug-command yes\nrename-command DEBUG ''", false),
+        ("enable-module-command YES", true),
+        ("enable-protected-configs yes", true),
+        ("lua-enable-insecure-api yes", true),
+        ("cluster-enabled yes\ncluster-slot-stats-enabled mem cpu", true),
+        ("cluster-enabled yes\ncluster-slot-stats-enabled mem", false),
+        ("daemonize yes\nhz 10", false),
+    ] {
+        let Translation { directives, settings } = translated(text, &[]);
+        let marked = Vec::from_iter(directives.iter().filter(|it| it.is_unavailable()));
+        assert_eq!(marked.len(), usize::from(expected), "{text}");
+        let notices = settings.unwrap().notices;
+        assert!(marked.iter().all(|it| notices.contains(&it.to_string())), "{text}");
+    }
+}
+
+#[test]
 fn the_files_that_redis_would_load_are_imported() {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir(dir.path().join("logs")).unwrap();
