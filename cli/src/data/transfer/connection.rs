@@ -8,15 +8,19 @@ use anyhow::anyhow;
 use scatterhoard_resp::{Args, Encoder, Protocol, ReplyDecoder, ReplyLimits, Value};
 use scatterhoard_tls::ClientStream;
 use scatterhoard_url::Credentials;
+use tokio::time::Instant;
 
 use super::endpoint::Endpoint;
 use super::failure::{Failure, Retries};
 use super::reply::{self, Replies, error_code, temporary_error};
+use super::server_info::ServerInfo;
 use crate::config::address::RemoteAddr;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time without a byte of a reply. Much longer than a failover, after which a node answers with an error.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Half of the shortest `timeout` of Redis. After this idle time, the server may have closed the connection.
+const IDLE_TIME_MAX: Duration = Duration::from_millis(500);
 /// Requests up to this size fit into the buffers of a socket, so they can be written before anything is read.
 const BUFFERED_BYTES_MAX: usize = 8 << 10;
 pub(super) const READ_BYTES: usize = 64 << 10;
@@ -61,6 +65,16 @@ pub(crate) fn word(number: impl ToString) -> Vec<u8> {
 pub(crate) struct Connection {
     addr: RemoteAddr,
     stream: ClientStream<TcpStream>,
+    database: u32,
+    used_at: Instant,
+    /// `None`: the connection is never replaced.
+    origin: Option<Box<Origin>>,
+}
+
+/// The only process that a replacement of a connection may lead to.
+struct Origin {
+    endpoint: Endpoint,
+    run_id: String,
 }
 
 impl Connection {
@@ -69,7 +83,13 @@ impl Connection {
         let url = &endpoint.url;
         let stream = connect(endpoint)
             .map_err(|error| Failure::Interrupted(format!("cannot connect to {url}: {error}")))?;
-        let mut connection = Self { addr: url.addr.clone(), stream };
+        let mut connection = Self {
+            addr: url.addr.clone(),
+            stream,
+            database: 0,
+            used_at: Instant::now(),
+            origin: None,
+        };
         match connection.authenticate(endpoint) {
             Ok(()) => Ok(connection),
             // No write has been sent.
@@ -118,6 +138,28 @@ impl Connection {
         }))
     }
 
+    /// Makes the connection replace itself if the server closes it while it is idle, as `timeout` and proxies do. No
+    /// command is repeated. Only the selected database is restored, so a transaction must be within one pipeline.
+    pub(super) fn reopen_after_idle(&mut self, endpoint: &Endpoint, run_id: &str) {
+        self.origin =
+            Some(Box::new(Origin { endpoint: endpoint.clone(), run_id: run_id.to_owned() }));
+    }
+
+    /// `PING` also restarts the timer of the server, which a look at the socket would not.
+    fn reopen_if_closed(&mut self) -> Result<(), Failure> {
+        if self.origin.is_none() || self.used_at.elapsed() < IDLE_TIME_MAX {
+            return Ok(());
+        }
+        match (self.round_trip(&Pipeline::of(&[b"PING"])), &self.origin) {
+            (Err(Failure::Interrupted(reason)), Some(origin)) => {
+                let failed = |failure| Failure::Interrupted(format!("{reason}; {failure}"));
+                self.stream = origin.connect(self.database).map_err(failed)?.stream;
+                Ok(())
+            }
+            (result, _) => result.map(drop),
+        }
+    }
+
     /// For a conversation in which the server sends without a request.
     pub(super) fn into_stream(self) -> ClientStream<TcpStream> {
         self.stream
@@ -127,7 +169,9 @@ impl Connection {
         let reply = reply::success(self.query_one(&[b"SELECT", &word(database)])?);
         let context =
             |error| anyhow!("cannot select database {database} of {}: {error}", self.addr);
-        Ok(reply.map(drop).map_err(context)?)
+        reply.map_err(context)?;
+        self.database = database;
+        Ok(())
     }
 
     /// Sends commands that can be repeated, until none of them has a temporary error.
@@ -146,6 +190,13 @@ impl Connection {
 
     /// Sends the commands once, and returns a reply for each.
     pub(crate) fn send(&mut self, pipeline: &Pipeline) -> Result<Vec<Value>, Failure> {
+        self.reopen_if_closed()?;
+        self.round_trip(pipeline)
+    }
+
+    fn round_trip(&mut self, pipeline: &Pipeline) -> Result<Vec<Value>, Failure> {
+        // Before the exchange: the timer of the server may run while this process is slow to read.
+        self.used_at = Instant::now();
         self.exchange(pipeline).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => Failure::TimedOut(format!(
                 "no answer from {} for {} s",
@@ -195,6 +246,21 @@ impl Connection {
             }
         }
         Ok(replies)
+    }
+}
+
+impl Origin {
+    fn connect(&self, database: u32) -> Result<Connection, Failure> {
+        let mut connection = Connection::open(&self.endpoint)?;
+        if ServerInfo::read(&mut connection)?.run_id() != Some(&self.run_id) {
+            return Err(Failure::Interrupted(
+                "it was restarted, or is another server now".to_owned(),
+            ));
+        }
+        if database != 0 {
+            connection.select(database)?;
+        }
+        Ok(connection)
     }
 }
 

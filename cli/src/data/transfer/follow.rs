@@ -6,6 +6,7 @@
 mod changes;
 mod command_keys;
 mod cutover;
+mod failure_counts;
 mod feed;
 mod lineage;
 mod losses;
@@ -160,6 +161,11 @@ impl Follower {
             mirror.scan_until(Instant::now() + time)?;
             return Ok(false);
         }
-        Ok(mirror.upstream.changes.is_empty() && mirror.upstream.primaries.instability().is_none())
+        let upstream = &mut mirror.upstream;
+        let is_in_sync = upstream.changes.is_empty() && upstream.primaries.instability().is_none();
+        if is_in_sync {
+            upstream.failure_counts.record_sync(Instant::now());
+        }
+        Ok(is_in_sync)
     }
 }

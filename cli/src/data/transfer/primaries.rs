@@ -31,6 +31,9 @@ impl Primary {
     pub(super) fn open(endpoint: &Endpoint) -> Result<Self, Failure> {
         let (addr, mut connection) = (endpoint.url.addr.clone(), Connection::open(endpoint)?);
         let (info, map) = describe(&mut connection, &addr)?;
+        if let Some(run_id) = info.run_id() {
+            connection.reopen_after_idle(endpoint, run_id);
+        }
         Ok(Self { addr, connection, database: 0, info, map, failure: None })
     }
 

@@ -62,6 +62,51 @@ fn a_source_that_forbids_psync_is_followed_with_tracking() {
 }
 
 #[test]
+fn a_source_that_closes_idle_connections_is_synchronized_once() {
+    let ((redis, mut source), cluster) = (start_redis(), Cluster::new(1));
+    let (from, to) = (redis.addr(), any_key(&cluster));
+    source.run("SET key 1");
+    // The connection that reads keys is idle while the source delays its dump.
+    source.run("CONFIG SET repl-diskless-sync yes repl-diskless-sync-delay 5 timeout 2");
+    let output = Follow::start(from, &cluster, &[]).cut_over();
+    assert!(!output.contains("warning"), "{output}");
+    assert!(text(&Server::open(from, 0).run("INFO stats")).contains("sync_full:1\r"));
+    assert_same(&[from], to, 0);
+}
+
+#[test]
+fn a_connection_that_replaces_an_idle_one_reads_the_same_database() {
+    let ((redis, mut source), cluster) = (start_redis(), Cluster::new(1));
+    let (from, to) = (redis.addr(), any_key(&cluster));
+    Server::open(from, 3).run("SET key old");
+    let follow = Follow::start(from, &cluster, &[]);
+    follow.signal(Signal::STOP);
+    source.run("CONFIG SET timeout 2");
+    wait_for_reply(&mut source, "INFO clients", "connected_clients:1\r");
+    source.run("CONFIG SET timeout 0");
+    Server::open(from, 3).run("SET key new");
+    follow.signal(Signal::CONT);
+    follow.cut_over();
+    assert_eq!(text(&Server::open(to, 3).run("GET key")), "new");
+}
+
+#[test]
+fn repeated_failures_of_the_source_end_the_import_with_their_cause() {
+    let ((redis, mut source), cluster) = (start_redis(), Cluster::new(1));
+    source.run("SET key 1");
+    let mut follow = Follow::start(redis.addr(), &cluster, &[]);
+    wait_until("the import gives up", TIMEOUT, || {
+        // Only while it is in sync, so that it can connect again.
+        let output = follow.output();
+        if output.rfind("in sync;") > output.rfind("will be copied again") {
+            source.run("CLIENT KILL TYPE normal");
+        }
+        follow.status().is_some()
+    });
+    follow.expect_exit(1, "has failed 5 times: the connection to");
+}
+
+#[test]
 fn a_killed_import_starts_again_but_a_finished_one_does_not() {
     let ((redis, mut source), cluster) = (start_redis(), Cluster::new(1));
     let (from, to) = (redis.addr(), any_key(&cluster));

@@ -7,8 +7,10 @@ use std::collections::BTreeSet;
 use std::thread;
 
 use anyhow::{Context as _, anyhow};
+use tokio::time::Instant;
 
 use super::changes::Changes;
+use super::failure_counts::FailureCounts;
 use super::feed::Feed;
 use super::lineage::Lineage;
 use crate::config::address::RemoteAddr;
@@ -32,6 +34,7 @@ pub(super) struct Upstream {
     /// All databases that have had keys.
     pub(super) databases: BTreeSet<u32>,
     pub(super) changes: Changes,
+    pub(super) failure_counts: FailureCounts,
     retries: Retries,
 }
 
@@ -50,6 +53,7 @@ impl Upstream {
             lineage: (!source.info.is_cluster()).then(|| Lineage::new(&source.seed, &source.info)),
             databases: BTreeSet::new(),
             changes: Changes::default(),
+            failure_counts: FailureCounts::default(),
             retries: Retries::default(),
             source,
         }
@@ -59,13 +63,15 @@ impl Upstream {
         self.watches.iter().any(|watch| watch.feed.replication_id.is_none())
     }
 
-    /// Replaces the primaries that have failed. Waits a moment if some are missing, and fails if that lasts.
+    /// Replaces the primaries that have failed. Waits a moment if some are missing, and fails if that lasts, or if one
+    /// fails again and again.
     pub(super) fn repair(&mut self) -> anyhow::Result<()> {
         for index in (0..self.watches.len()).rev() {
             let node = &self.primaries.nodes[index];
             let is_counted =
                 node.info.requires_replicas() && self.watches[index].feed.replication_id.is_some();
             if let Some(reason) = &node.failure {
+                self.failure_counts.record(&node.addr.to_string(), reason, Instant::now())?;
                 warn(&format!("{reason}; its keys will be copied again"));
             }
             if node.failure.is_some() || node.map.owned.is_empty() || is_counted {

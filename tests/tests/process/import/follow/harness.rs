@@ -50,11 +50,11 @@ impl Follow {
         follow
     }
 
-    fn output(&self) -> String {
+    pub(super) fn output(&self) -> String {
         fs::read_to_string(&self.output).unwrap_or_default()
     }
 
-    fn status(&mut self) -> Option<i32> {
+    pub(super) fn status(&mut self) -> Option<i32> {
         self.process.exit_status().map(|status| status.code().unwrap_or(-1))
     }
 
