@@ -25,6 +25,7 @@ use scatterhoard_node::{ClusterVersion, StartError};
 use crate::admin::{balancing, persistence, queues, status, top};
 use crate::args::{Command, one_line};
 use crate::config::check_config;
+use crate::config::redis_conf::arguments;
 use crate::config::settings::SettingsError;
 use crate::data::{backup, check, export, transfer};
 use crate::output::terminal;
@@ -38,11 +39,11 @@ fn main() -> ExitCode {
         return code;
     }
     let args = deprecated::translated_args();
-    let cli = match variables::parse(&args) {
-        Ok(cli) => cli,
+    let command = match parse(&args) {
+        Ok(command) => command,
         Err(error) => return print_usage_error(&error, &args),
     };
-    match run(cli.command) {
+    match run(command) {
         Ok(code) => code,
         Err(error) => {
             print_error(&format!("{error:#}"), &args);
@@ -51,6 +52,17 @@ fn main() -> ExitCode {
             if usage { EXIT_USAGE.into() } else { ExitCode::FAILURE }
         }
     }
+}
+
+fn parse(args: &[OsString]) -> Result<Command, clap::Error> {
+    let (flags, directives) = arguments::split(args);
+    let mut command = variables::parse(&flags)?.command;
+    match &mut command {
+        Command::Node(args) => args.directives = directives,
+        Command::CheckConfig(args) => args.directives = directives,
+        _ => {}
+    }
+    Ok(command)
 }
 
 fn run(command: Command) -> anyhow::Result<ExitCode> {

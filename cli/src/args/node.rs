@@ -14,6 +14,7 @@ use serde::{Deserialize, Deserializer, de};
 
 use super::node_flags::{FLAGS, NodeFlag, NodeSettings, Target};
 use crate::config::redis_conf::VALUE_BYTES_MAX;
+use crate::config::redis_conf::arguments::Argument;
 
 #[derive(Args)]
 pub(crate) struct NodeArgs {
@@ -25,21 +26,32 @@ pub(crate) struct NodeArgs {
     ///
     /// With a redis.conf, the node takes the addresses, users and data of the stopped server. `hoard check-config`
     /// shows what each directive becomes.
+    ///
+    /// The arguments of redis-server work like further lines of a redis.conf, or of an empty one: `hoard node
+    /// [redis.conf] --appendonly yes --save 60 1`. A name that is also a flag below is that flag.
     #[arg(long, env = "HOARD_CONFIG", value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 
     #[command(flatten)]
     pub(crate) settings: Layer,
+
+    /// The arguments of `redis-server`, which clap does not see.
+    #[arg(skip)]
+    pub(crate) directives: Vec<Argument>,
 }
 
 #[derive(Args)]
 #[command(mut_args(|arg| if arg.is_positional() { arg } else { arg.hide(true) }))]
 pub(crate) struct CheckConfigArgs {
-    /// The file, as for `hoard node --config`
+    /// The file, as for `hoard node --config`. Flags of a node and arguments of redis-server may follow it
     pub(crate) file: PathBuf,
 
     #[command(flatten)]
     pub(crate) settings: Layer,
+
+    /// The arguments of `redis-server`, which clap does not see.
+    #[arg(skip)]
+    pub(crate) directives: Vec<Argument>,
 }
 
 /// The values from one source, by the name of their flag. Their syntax has been checked. Only a list has several.

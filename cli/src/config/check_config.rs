@@ -25,14 +25,14 @@ const EXIT_UNAVAILABLE: u8 = 3;
 type Line = Result<String, String>;
 
 pub(crate) fn run(args: CheckConfigArgs) -> anyhow::Result<ExitCode> {
-    let CheckConfigArgs { file, settings: flags } = args;
+    let CheckConfigArgs { file, settings: flags, directives } = args;
     let mut unavailable = Vec::new();
-    let (lines, settings) = match ConfigFile::read(&file)? {
+    let (lines, settings) = match ConfigFile::read(&file)?.followed_by(&directives)? {
         ConfigFile::Toml(text) => {
             (toml_lines(&file, &text, &flags), Settings::from_toml(&file, &text, flags))
         }
         ConfigFile::Redis(text) => {
-            let translation = redis_conf::translate(&file, &text, &flags);
+            let translation = redis_conf::translate(&file, &text, &directives, &flags);
             let lines = translation.directives.iter();
             unavailable
                 .extend(lines.clone().filter(|it| it.is_unavailable()).map(ToString::to_string));

@@ -2,6 +2,7 @@
 //!
 //! Each directive is applied, is known to have no meaning here, or is an error. One that restricts access is never ignored.
 
+pub(crate) mod arguments;
 mod directives;
 mod files;
 #[cfg(any(test, fuzzing))]
@@ -20,6 +21,7 @@ mod users;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use self::arguments::Argument;
 use self::directives::{Directive, Directives, Effect};
 pub(crate) use self::files::read;
 pub(crate) use self::general::VALUE_BYTES_MAX;
@@ -37,19 +39,20 @@ pub(crate) struct Translation {
     pub(crate) settings: Result<Settings, SettingsError>,
 }
 
-/// Translates the file with this content. `flags` override it.
-pub(crate) fn translate(path: &Path, text: &[u8], flags: &Layer) -> Translation {
+/// Translates the file with this content, and `arguments` as further lines. `flags` override both.
+pub(crate) fn translate(
+    path: &Path,
+    text: &[u8],
+    arguments: &[Argument],
+    flags: &Layer,
+) -> Translation {
     let mut loader = files::Loader::default();
     loader.dir = std::env::current_dir().unwrap_or_else(|_| ".".into());
     loader.add(path, text);
-    let mut conf = Directives {
-        list: loader.directives,
-        file: path.display().to_string(),
-        dir: loader.dir,
-        flags,
-        layer: Layer::default(),
-        known: vec!["include"],
-    };
+    for argument in arguments {
+        loader.add_directive(argument.directive());
+    }
+    let mut conf = begin(path, loader, flags);
     let settings = settings(&mut conf);
     unavailable::mark(&mut conf);
     let directives = conf.finish();
@@ -58,6 +61,25 @@ pub(crate) fn translate(path: &Path, text: &[u8], flags: &Layer) -> Translation 
         None => settings.map(|it| Settings { notices: notices(path, &directives), ..it }),
     };
     Translation { directives, settings }
+}
+
+fn begin<'a>(path: &Path, loader: files::Loader, flags: &'a Layer) -> Directives<'a> {
+    Directives {
+        list: loader.directives,
+        file: path.display().to_string(),
+        dir: loader.dir,
+        flags,
+        layer: Layer::default(),
+        known: vec!["include"],
+    }
+}
+
+/// The names of all directives, without aliases. A translation asks for each of them, even that of an empty file.
+fn directive_names() -> Vec<&'static str> {
+    let flags = Layer::default();
+    let mut conf = begin(Path::new(""), files::Loader::default(), &flags);
+    let _defaults = settings(&mut conf);
+    conf.known
 }
 
 fn settings(conf: &mut Directives<'_>) -> Result<Settings, SettingsError> {

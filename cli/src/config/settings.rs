@@ -17,6 +17,7 @@ use toml::Spanned;
 use crate::args::{Layer, LogFilter, NodeArgs, NodeSettings, Ports, port_offset};
 use crate::config::address::{Advertised, Host, ListenAddr, port_beside};
 use crate::config::redis_conf;
+use crate::config::redis_conf::arguments::{self, Argument};
 
 /// Editors on Windows begin a file with it.
 const BYTE_ORDER_MARK: char = '\u{feff}';
@@ -93,10 +94,17 @@ impl Settings {
     /// Merges flags and environment variables (`args`) with the configuration file that they name. Reads that
     /// file and the secret file, and resolves the advertised host name.
     pub(crate) fn from_args(args: NodeArgs) -> Result<Self, SettingsError> {
-        let Some(path) = &args.config else { return Self::from_layer(&args.settings) };
-        match ConfigFile::read(path)? {
-            ConfigFile::Toml(text) => Self::from_toml(path, &text, args.settings),
-            ConfigFile::Redis(text) => redis_conf::translate(path, &text, &args.settings).settings,
+        let NodeArgs { config, settings: flags, directives } = args;
+        let (path, file) = match &config {
+            Some(path) => (path.as_path(), ConfigFile::read(path)?.followed_by(&directives)?),
+            None if directives.is_empty() => return Self::from_layer(&flags),
+            None => (Path::new(arguments::LOCATION), ConfigFile::Redis(Vec::new())),
+        };
+        match file {
+            ConfigFile::Toml(text) => Self::from_toml(path, &text, flags),
+            ConfigFile::Redis(text) => {
+                redis_conf::translate(path, &text, &directives, &flags).settings
+            }
         }
     }
 
@@ -164,6 +172,23 @@ impl ConfigFile {
             || path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml"))
             || redis_conf::resembles_toml(&bytes);
         if is_toml { text.map(Self::Toml).map_err(unreadable) } else { Ok(Self::Redis(bytes)) }
+    }
+
+    /// Only a redis.conf can be continued by directives. A file with only comments is then one.
+    pub(crate) fn followed_by(self, directives: &[Argument]) -> Result<Self, SettingsError> {
+        match (self, directives.first()) {
+            (Self::Toml(text), Some(_))
+                if parse(&text).is_ok_and(|it| it.names().next().is_none()) =>
+            {
+                Ok(Self::Redis(Vec::new()))
+            }
+            (Self::Toml(_), Some(first)) => Err(SettingsError::Invalid(format!(
+                "--{} is an argument of redis-server, and does not go with a TOML file; use a redis.conf, or \
+                 the flags in --help",
+                first.name()
+            ))),
+            (file, _) => Ok(file),
+        }
     }
 }
 

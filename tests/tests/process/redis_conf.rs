@@ -189,6 +189,48 @@ fn a_node_ignores_sighup() {
 }
 
 #[test]
+fn arguments_of_redis_server_follow_the_lines_of_the_file() {
+    let machine = Machine::new();
+    let file = machine.write("appendonly no\nslowlog-max-len 7\nmaxmemory 1gb");
+    let line = "--appendonly yes --save 60 1 --requirepass x --slowlog-max-len 9 --maxmemory 64mb";
+    let flags = Vec::from_iter(["--config", &file].into_iter().chain(line.split(' ')));
+    let _node = machine.start_with("first", &flags);
+    machine.expect("GET k", "NOAUTH");
+    machine.expect("-a x INFO persistence", "aof_enabled:1");
+    machine.expect("-a x CONFIG GET slowlog-max-len", "9");
+    machine.expect("-a x CONFIG GET maxmemory", "67108864");
+}
+
+#[test]
+fn arguments_of_redis_server_need_no_file() {
+    let machine = Machine::new();
+    let (ip, dir) = (machine.ip.to_string(), machine.path(""));
+    let flags =
+        ["--bind", &ip, "--port 40000", "--dir", &dir, "--save", "", "--rename-command", "DEL", ""];
+    let _node = machine.start_with("first", &flags);
+    machine.expect("MSET a 1 b 2", "OK");
+    machine.expect("DEL a", "NOPERM");
+    assert!(!fs::exists(machine.path("hoard-data")).unwrap());
+}
+
+#[test]
+fn check_config_explains_arguments_and_refuses_them_after_toml() {
+    let machine = Machine::new();
+    let file = machine.path("file");
+    for (content, argument, status, expected) in [
+        ("# nothing", "--hz 10", 0, "command line: hz: no effect"),
+        ("hz 10", "--appendonly maybe", 2, "command line: appendonly: expected yes or no"),
+        ("zone = 'a'", "--masterauth hunter2", 2, "--masterauth is an argument of redis-server"),
+    ] {
+        fs::write(&file, content).unwrap();
+        let output = tool::run(hoard_path(), ["check-config", &file, argument]);
+        let text = output.stdout + &output.stderr;
+        assert_eq!(output.status, Some(status), "{text}");
+        assert!(text.contains(expected) && !text.contains("hunter2"), "{text}");
+    }
+}
+
+#[test]
 fn port_0_leaves_only_the_socket() {
     let machine = Machine::new();
     let _node = machine.start("port 0\nunixsocket s\nunixsocketperm 700");

@@ -53,7 +53,7 @@ impl Loader {
         self.open.pop();
     }
 
-    fn add_directive(&mut self, directive: Directive) {
+    pub(super) fn add_directive(&mut self, directive: Directive) {
         let (index, name) = (self.directives.len(), directive.name.clone());
         let path = syntax::word(&directive.args).map(|it| PathBuf::from(OsStr::from_bytes(&it)));
         self.directives.push(directive);

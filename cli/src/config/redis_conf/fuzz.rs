@@ -14,7 +14,7 @@ pub(crate) fn file(input: &[u8]) {
     if syntax::lines(input).any(|(_, line)| reaches_outside(line)) {
         return;
     }
-    let translation = translate(Path::new("redis.conf"), input, &Layer::default());
+    let translation = translate(Path::new("redis.conf"), input, &[], &Layer::default());
     assert!(translation.directives.iter().all(|it| it.effect.is_some()));
     match translation.settings {
         Ok(settings) => assert_protected(&settings.config),

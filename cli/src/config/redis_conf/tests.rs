@@ -37,7 +37,7 @@ const LINES: &[&str] = &[
 fn translated(text: &str, flags: &[(&'static str, &str)]) -> Translation {
     let mut layer = Layer::default();
     flags.iter().for_each(|(name, value)| layer.insert(name, value.as_ref()).unwrap());
-    translate(Path::new("redis.conf"), text.as_bytes(), &layer)
+    translate(Path::new("redis.conf"), text.as_bytes(), &[], &layer)
 }
 
 fn config(text: &str) -> Config {
