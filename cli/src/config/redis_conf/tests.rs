@@ -142,6 +142,10 @@ fn a_file_that_allows_failing_commands_is_marked_and_still_starts() {
         ("lua-enable-insecure-api yes", true),
         ("cluster-enabled yes\ncluster-slot-stats-enabled mem cpu", true),
         ("cluster-enabled yes\ncluster-slot-stats-enabled mem", false),
+        ("user app on >p +info (+VADD ~*)", true),
+        ("user app off +vadd", false),
+        ("user app on >p +@all -vadd", false),
+        ("user replica on >p +psync +replconf +ping", false),
         ("daemonize yes\nhz 10", false),
     ] {
         let Translation { directives, settings } = translated(text, &[]);

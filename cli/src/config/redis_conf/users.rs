@@ -42,7 +42,20 @@ pub(super) fn lines(conf: &mut Directives<'_>) -> Vec<String> {
     if let Some(Err(error)) = table(&lines).map(|it| it.encode()) {
         conf.error(At::default(), error.to_string());
     }
+    remark_on_absent_commands(conf, &lines);
     lines
+}
+
+fn remark_on_absent_commands(conf: &mut Directives<'_>, lines: &[String]) {
+    let Some(table) = table(lines) else { return };
+    for user in table.iter().filter(|it| it.is_enabled) {
+        let names = Vec::from_iter(user.absent_commands().map(String::from_utf8_lossy)).join(", ");
+        if !names.is_empty() {
+            let user = String::from_utf8_lossy(&user.name);
+            let text = format!("the user {user} may run commands that a node lacks: {names}");
+            conf.unavailable(At::default(), text);
+        }
+    }
 }
 
 fn table(lines: &[String]) -> Option<UserTable> {

@@ -54,6 +54,12 @@ impl CommandRules {
         self.rules.iter().rfind(matches).map_or(self.allows_others, |rule| rule.allows)
     }
 
+    /// The later commands and subcommands that a rule allows by name, and that the table lacks.
+    pub(super) fn absent_commands(&self) -> impl Iterator<Item = &[u8]> {
+        let allowed = self.rules.iter().filter(|rule| rule.allows).map(|rule| rule.name.as_slice());
+        allowed.filter(|name| later_names::is_command(name) && find_full(name).is_none())
+    }
+
     pub(super) fn allows_all(&self) -> bool {
         self.allows_others && self.rules.iter().all(|rule| rule.allows)
     }

@@ -173,6 +173,11 @@ impl User {
         self.selectors.iter().any(|it| it.has(Need::Everything))
     }
 
+    /// The commands of Redis 8.8 and Valkey 9.1 that its rules allow by name, and that a node does not know.
+    pub fn absent_commands(&self) -> impl Iterator<Item = &[u8]> {
+        self.selectors.iter().flat_map(|it| it.commands.absent_commands())
+    }
+
     /// Returns true if it may keep a subscription.
     #[must_use]
     pub fn may_receive(&self, kind: TopicKind, name: &[u8]) -> bool {
