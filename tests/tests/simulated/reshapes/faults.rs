@@ -111,11 +111,12 @@ fn a_reader_whose_store_was_moved_reads_from_the_child() {
         let leader = cluster.leader_of("k1");
         let connection = cluster.open_connection(leader, Port::AnyKey);
         // Long enough for the lease to expire, but usually not for an election.
-        cluster.pause_at(leader, Failpoint::AfterRead);
-        let read = cluster.spawn_command(&connection, "GET k1");
-        cluster.wait(320 * MS);
-        cluster.resume(leader);
+        cluster.hold(leader);
+        cluster.wait(310 * MS);
         cluster.hold_tasks_at(leader, Failpoint::AfterReadIndex);
+        let read = cluster.spawn_command(&connection, "GET k1");
+        cluster.wait(10 * MS);
+        cluster.heal();
         cluster.wait(100 * MS);
         held = Some((leader, read));
         cluster.counts().get("held at AfterReadIndex") > 0
