@@ -40,9 +40,10 @@ use crate::state_machine::SnapshotHandle;
 use crate::transfer_progress::Transfers;
 use crate::transfer_rate::RateLimit;
 
-/// Maximum delay of a new commit index that waits for the next entry. A message without entries costs as much
+/// Limits of the time that a new commit index waits for the next entry. A message without entries costs as much
 /// as one with an entry. The delay affects only followers, which serve no requests.
-const COMMIT_DELAY_MAX: Duration = Duration::from_millis(10);
+const COMMIT_DELAY_MIN: Duration = Duration::from_millis(10);
+const COMMIT_DELAY_MAX: Duration = Duration::from_millis(50);
 
 /// Number of requests at the start of a session that do not wait for entries. A probe is a single request,
 /// and its session must end at once; the second request sends the commit index from before the session.
@@ -307,6 +308,8 @@ struct Session<'s, S> {
     requests_count: u64,
     /// Index of the last entry that was sent to the follower.
     sent_index: u64,
+    /// The time at which that request was taken.
+    sent_at: Instant,
     commit_timer: Pin<Box<Sleep>>,
 }
 
@@ -316,7 +319,7 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Session<'_, S> {
             self.wait_for_entries().await;
         }
         let request = self.input.next().await?;
-        self.requests_count += 1;
+        (self.requests_count, self.sent_at) = (self.requests_count + 1, Instant::now());
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         self.sent_index = last.map_or(0, |log_id| log_id.index);
         let before = request.prev_log_id.map_or(0, |log_id| log_id.index);
@@ -346,8 +349,14 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Session<'_, S> {
     }
 
     /// Waits for an entry to send, but not longer than a new commit index may wait.
+    ///
+    /// The next write of a client at another node arrives one round trip later. It must not wait for a message that
+    /// has only the commit index.
     async fn wait_for_entries(&mut self) {
-        self.commit_timer.as_mut().reset(Instant::now() + COMMIT_DELAY_MAX);
+        let now = Instant::now();
+        let round_trip = now.saturating_duration_since(self.sent_at);
+        let delay = (round_trip + round_trip / 4).clamp(COMMIT_DELAY_MIN, COMMIT_DELAY_MAX);
+        self.commit_timer.as_mut().reset(now + delay);
         tokio::select! {
             biased;
             () = self.sender.log.wait_for_entry_after(self.sent_index) => {}
@@ -384,7 +393,8 @@ impl RaftNetworkV2<Types> for RaftClient {
             input,
             requests_count: 0,
             sent_index: 0,
-            commit_timer: Box::pin(tokio::time::sleep(COMMIT_DELAY_MAX)),
+            sent_at: Instant::now(),
+            commit_timer: Box::pin(tokio::time::sleep(COMMIT_DELAY_MIN)),
         };
         let results = futures_util::stream::unfold(session, Session::next).boxed();
         std::future::ready(Ok(results)).boxed()
