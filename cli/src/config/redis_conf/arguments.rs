@@ -67,8 +67,8 @@ impl<'a> LongOption<'a> {
         };
         match self.name {
             "config" | "help" => true,
-            // The flag has other words for these.
-            "tls-auth-clients" => value.is_none_or(|it| syntax::yes_no(&[it.to_vec()]).is_err()),
+            // The only value of the directive that the flag lacks.
+            "tls-auth-clients" => !value.is_some_and(|it| it.eq_ignore_ascii_case(b"no")),
             name => Layer::is_flag(name),
         }
     }
@@ -158,6 +158,7 @@ mod tests {
         for line in [
             "node|--maxmemory|50%|--requirepass=a b|--sentinel|26379|--timeout|3|-h",
             "node|--tls-auth-clients|required",
+            "node|--tls-auth-clients|yes",
             "node|--listne|7001",
             "bench|--port|1",
         ] {
