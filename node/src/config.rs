@@ -57,6 +57,10 @@ impl Config {
         scatterhoard_ring::is_hostname(name)
     }
 
+    pub(crate) const fn has_client_authorities(&self) -> bool {
+        self.tls_client_ca.is_some() || self.tls_client_ca_dir.is_some()
+    }
+
     /// Valid range of `near_staleness_max`: long enough for invalidations to arrive in time, and short enough
     /// for a cached value to be useful.
     #[must_use]

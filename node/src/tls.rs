@@ -132,6 +132,11 @@ impl Tls {
         self.is_required.store(mode == Requirement::Required, Ordering::Relaxed);
     }
 
+    /// Returns true if the certificate in use is valid for this host.
+    pub(crate) fn has_name(&self, host: &str) -> bool {
+        self.server.as_ref().is_some_and(|server| server.certificates.has_name(host))
+    }
+
     /// The expiry of the certificate in use, in Unix seconds.
     pub(crate) fn expiry_seconds(&self) -> Option<u64> {
         self.server.as_ref().map(|server| server.certificates.expiry_seconds())

@@ -385,6 +385,22 @@ fn client_file_flags() -> Vec<NodeFlag> {
             "none",
             |it| &mut it.config.tls_client_ca,
         ),
+        NodeFlag::new(
+            Flag {
+                name: "tls-client-ca-dir",
+                value: "DIR",
+                section: Section::Clients,
+                help: "As --tls-client-ca, for a folder that `openssl rehash` has prepared",
+            },
+            Some("none"),
+            Target::Path(|it| &mut it.config.tls_client_ca_dir),
+        ),
+        file(
+            "tls-issuers",
+            "PEM file from which a --tls-cert without a chain gets its intermediate authorities",
+            "none",
+            |it| &mut it.config.tls_issuers,
+        ),
     ]
 }
 

@@ -97,9 +97,13 @@ fn check_start(Settings { config, log_file, .. }: &Settings) -> anyhow::Result<(
     if let Some(cert) = &config.tls_cert {
         scatterhoard_tls::read_identity(cert, config.tls_key.as_ref().unwrap_or(cert))?;
     }
-    if let Some(path) = &config.tls_client_ca {
-        scatterhoard_tls::read_roots(path)?;
+    if let Some(path) = &config.tls_issuers {
+        scatterhoard_tls::read_certificates(path)?;
     }
+    scatterhoard_tls::Trust::read(
+        config.tls_client_ca.as_deref(),
+        config.tls_client_ca_dir.as_deref(),
+    )?;
     if let Some(path) = config.acl_file.as_ref().filter(|_| config.users.is_empty()) {
         let name = format!("--acl-file {}", path.display());
         let text = redis_conf::read(path).with_context(|| format!("cannot read {name}"))?;

@@ -70,6 +70,7 @@ fn join_flags(config: &Config) -> String {
         (config.tls_cert.is_some(), " --tls-cert FILE"),
         (config.tls_key.is_some(), " --tls-key FILE"),
         (config.tls_client_ca.is_some(), " --tls-client-ca FILE"),
+        (config.tls_client_ca_dir.is_some(), " --tls-client-ca-dir DIR"),
         (config.sentinel.is_some(), " --sentinel PORT"),
         (config.sentinel_name != default.sentinel_name, " --sentinel-name NAME"),
         (config.sentinel_password.is_some(), " --sentinel-password PASSWORD"),

@@ -9,14 +9,14 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
 
 use self::identity::Identity;
 pub use self::stream::ClientStream;
 use self::verifier::Verifier;
-use crate::{PemError, provider, read_certificates, read_roots};
+use crate::{PemError, Trust, provider};
 
 /// Certificates of a client. The default trusts the CAs of the system, and has no client certificate.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -92,16 +92,12 @@ impl ClientTls {
         let seeds: Arc<[_]> = seeds.iter().filter_map(|seed| host(seed)).collect();
         let server_name = settings.server_name.clone().map(ServerName::try_from).transpose();
         let server_name = server_name.map_err(|_| TlsConfigError::ServerName(names.server_name))?;
-        let (roots, listed) = match &settings.ca_file {
-            Some(path) => (read_roots(path)?, read_certificates(path)?),
-            None => (system_roots().ok_or(TlsConfigError::NoRoots(names.ca_file))?, Vec::new()),
+        let trust = match &settings.ca_file {
+            Some(path) => Trust::read(Some(path), None)?,
+            None => Trust::of_system().ok_or(TlsConfigError::NoRoots(names.ca_file))?,
         };
-        let verifier = Verifier {
-            roots,
-            listed,
-            seed_names: server_name.clone().map_or_else(|| seeds.to_vec(), |name| vec![name]),
-            algorithms: provider().signature_verification_algorithms,
-        };
+        let seed_names = server_name.clone().map_or_else(|| seeds.to_vec(), |name| vec![name]);
+        let verifier = Verifier { trust, seed_names };
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect("the provider supports TLS 1.2 and 1.3")
@@ -146,11 +142,4 @@ impl ClientTls {
 fn host(address: &str) -> Option<ServerName<'static>> {
     let (host, _port) = address.rsplit_once(':')?;
     host.trim_matches(['[', ']']).to_owned().try_into().ok()
-}
-
-fn system_roots() -> Option<RootCertStore> {
-    let mut roots = RootCertStore::empty();
-    // Stores of systems often have a few unreadable entries.
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    (!roots.is_empty()).then_some(roots)
 }

@@ -1,7 +1,9 @@
-//! Certificates and keys in PEM files, and the TLS settings of clients.
+//! Certificates and keys in PEM files, their verification, and the TLS settings of clients.
 
 mod client;
 mod pem;
+mod trust;
 
 pub use client::*;
 pub use pem::*;
+pub use trust::{ClientVerifier, Trust, is_certificate_for};

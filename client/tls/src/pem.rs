@@ -3,9 +3,10 @@
 mod blocks;
 mod certificate;
 
-use std::io;
+use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
@@ -27,6 +28,8 @@ pub struct PemError {
 enum Cause {
     #[error("cannot read the file: {0}")]
     Unreadable(#[from] io::Error),
+    #[error("cannot read the folder: {0}")]
+    Folder(io::Error),
     #[error("the file is too large for certificates or a key")]
     TooLarge,
     #[error("the file is empty")]
@@ -119,10 +122,53 @@ pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Pe
 /// As [`read_certificates`].
 pub fn read_roots(path: &Path) -> Result<RootCertStore, PemError> {
     let mut roots = RootCertStore::empty();
-    for (certificate, number) in read_certificates(path)?.into_iter().zip(1..) {
-        roots.add(certificate).map_err(|_| Cause::InvalidCertificate(number).in_file(path))?;
-    }
+    roots.add_parsable_certificates(read_valid_certificates(path)?);
     Ok(roots)
+}
+
+pub(crate) fn read_valid_certificates(
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, PemError> {
+    let certificates = read_certificates(path)?;
+    match certificates.iter().position(|it| webpki::anchor_from_trusted_cert(it).is_err()) {
+        Some(at) => Err(Cause::InvalidCertificate(at + 1).in_file(path)),
+        None => Ok(certificates),
+    }
+}
+
+/// Reads the files of a folder that OpenSSL would find: those with the names that `openssl rehash` gives. Like OpenSSL, it
+/// skips those that are unusable, such as links to removed files.
+pub(crate) fn read_hashed_folder(folder: &Path) -> Result<Vec<CertificateDer<'static>>, PemError> {
+    let is_hashed = |path: &PathBuf| {
+        let name = path.file_name().and_then(|name| name.to_str()?.split_once('.'));
+        name.is_some_and(|(hash, number)| {
+            hash.len() == 8
+                && u32::from_str_radix(hash, 16).is_ok()
+                && number.parse::<u32>().is_ok()
+        })
+    };
+    let paths = fs::read_dir(folder).and_then(|all| all.map(|it| Ok(it?.path())).collect());
+    let mut paths: Vec<_> = paths.map_err(|error| Cause::Folder(error).in_file(folder))?;
+    paths.retain(is_hashed);
+    paths.sort_unstable();
+    Ok(paths.iter().filter_map(|path| read_valid_certificates(path).ok()).flatten().collect())
+}
+
+/// Appends the intermediate authorities among `known` to a certificate that has no chain, as OpenSSL does.
+pub fn complete_chain(chain: &mut Vec<CertificateDer<'static>>, known: &[CertificateDer<'static>]) {
+    let [own] = chain.as_slice() else { return };
+    let mut last = Certificate::parse(own);
+    let mut known =
+        Vec::from_iter(known.iter().filter_map(|it| Some((it, Certificate::parse(it)?))));
+    known.retain(|(_, it)| it.is_authority() && !it.is_issued_by(it));
+    // Of an authority that was renewed, the newest certificate.
+    known.sort_by_key(|(_, it)| Reverse(it.expiry()));
+    while let Some(at) = last.and_then(|last| known.iter().position(|it| last.is_issued_by(&it.1)))
+    {
+        let (der, issuer) = known.remove(at);
+        chain.push(der.clone());
+        last = Some(issuer);
+    }
 }
 
 /// Reads a certificate with its chain, and its private key. Both may be in one file.

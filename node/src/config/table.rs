@@ -410,6 +410,10 @@ declare_settings! {
         tls_key: Option<PathBuf> = None,
         /// PEM file with the authorities that issue the certificates of clients.
         tls_client_ca: Option<PathBuf> = None,
+        /// Folder with more such authorities, under the names that `openssl rehash` gives.
+        tls_client_ca_dir: Option<PathBuf> = None,
+        /// PEM file from which a `tls_cert` without a chain gets its intermediate authorities.
+        tls_issuers: Option<PathBuf> = None,
         /// Initial rule for plain clients. `None`: TLS is required if there is a `tls_cert`.
         tls: Option<Requirement> = None => {
             format: RequiredByDefault,
@@ -419,7 +423,7 @@ declare_settings! {
                        refuses them. /health and /ready never need TLS",
             },
             reject: |it| {
-                let is_wanted = it.tls.is_some() || it.tls_key.is_some() || it.tls_client_ca.is_some();
+                let is_wanted = it.tls.is_some() || it.tls_key.is_some() || it.has_client_authorities();
                 (is_wanted && it.tls_cert.is_none())
                     .then(|| "needs --tls-cert, and so do --tls-key and --tls-client-ca".to_owned())
             },
@@ -431,7 +435,7 @@ declare_settings! {
                 name: "tls-auth-clients", value: "optional|required", section: Section::Clients,
                 help: "With --tls-client-ca: optional also accepts TLS clients without a certificate",
             },
-            reject: |it| (it.tls_auth_clients.is_some() && it.tls_client_ca.is_none())
+            reject: |it| (it.tls_auth_clients.is_some() && !it.has_client_authorities())
                 .then(|| "needs --tls-client-ca".to_owned()),
         },
         /// The field of a client certificate that selects a user.
@@ -442,7 +446,7 @@ declare_settings! {
                 help: "With cn, a client is logged in without a password as the user that the common name of \
                        its certificate names",
             },
-            reject: |it| (it.tls_client_user != TlsClientUser::Off && it.tls_client_ca.is_none())
+            reject: |it| (it.tls_client_user != TlsClientUser::Off && !it.has_client_authorities())
                 .then(|| "needs --tls-client-ca".to_owned()),
         },
         /// Maximum number of clients, for both Redis ports together.

@@ -9,11 +9,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::ServerConfig;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::sign::SingleCertAndKey;
-use rustls::{RootCertStore, ServerConfig};
-use scatterhoard_tls::{Certificate, read_identity_at, read_roots, server_provider};
+use scatterhoard_tls::{
+    Certificate, ClientVerifier, Trust, complete_chain, is_certificate_for, read_certificates,
+    read_identity_at, server_provider,
+};
 use tracing::{info, warn};
 
 use crate::clock::WallClock;
@@ -29,8 +33,11 @@ pub(super) struct Certificates {
 struct Files {
     cert: PathBuf,
     key: PathBuf,
+    issuers: Option<PathBuf>,
     client_ca: Option<PathBuf>,
-    auth_clients: Requirement,
+    client_ca_dir: Option<PathBuf>,
+    /// `None` if clients are not asked for a certificate.
+    auth_clients: Option<Requirement>,
     wall: Arc<dyn WallClock>,
 }
 
@@ -38,7 +45,7 @@ struct Loaded {
     config: Arc<ServerConfig>,
     certificate: Certificate,
     chain: Vec<CertificateDer<'static>>,
-    authorities: Vec<TrustAnchor<'static>>,
+    authorities: Vec<CertificateDer<'static>>,
 }
 
 impl Certificates {
@@ -54,8 +61,12 @@ impl Certificates {
         let files = Arc::new(Files {
             key: config.tls_key.clone().unwrap_or_else(|| cert.clone()),
             cert,
+            issuers: config.tls_issuers.clone(),
             client_ca: config.tls_client_ca.clone(),
-            auth_clients: config.tls_auth_clients.unwrap_or(Requirement::Required),
+            client_ca_dir: config.tls_client_ca_dir.clone(),
+            auth_clients: config
+                .has_client_authorities()
+                .then(|| config.tls_auth_clients.unwrap_or(Requirement::Required)),
             wall,
         });
         let loaded = files.read_off_loop().await.map_err(|error| format!("TLS: {error}"))?;
@@ -65,6 +76,10 @@ impl Certificates {
 
     pub(super) fn current(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current.load().config)
+    }
+
+    pub(super) fn has_name(&self, host: &str) -> bool {
+        self.current.load().chain.first().is_some_and(|own| is_certificate_for(own, host))
     }
 
     pub(super) fn expiry_seconds(&self) -> u64 {
@@ -108,15 +123,16 @@ impl Files {
 
     fn read(&self) -> Result<Loaded, Box<dyn std::error::Error>> {
         let now = UnixTime::since_unix_epoch(Duration::from_millis(self.wall.now().millis()));
-        let (identity, certificate) = read_identity_at(&self.cert, &self.key, now)?;
-        let roots = self.client_ca.as_deref().map_or(Ok(RootCertStore::empty()), read_roots)?;
-        let (chain, authorities) = (identity.cert.clone(), roots.roots.clone());
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), server_provider());
-        let verifier = match (&self.client_ca, self.auth_clients) {
-            (None, _) => WebPkiClientVerifier::no_client_auth(),
-            (Some(_), Requirement::Optional) => verifier.allow_unauthenticated().build()?,
-            (Some(_), Requirement::Required) => verifier.build()?,
+        let (mut identity, certificate) = read_identity_at(&self.cert, &self.key, now)?;
+        if let Some(path) = &self.issuers {
+            complete_chain(&mut identity.cert, &read_certificates(path)?);
+        }
+        let trust = Trust::read(self.client_ca.as_deref(), self.client_ca_dir.as_deref())?;
+        let (chain, authorities) = (identity.cert.clone(), trust.certificates().to_vec());
+        let verifier: Arc<dyn ClientCertVerifier> = match self.auth_clients {
+            None => Arc::new(NoClientAuth),
+            Some(Requirement::Optional) => Arc::new(ClientVerifier::optional(trust)),
+            Some(Requirement::Required) => Arc::new(ClientVerifier::mandatory(trust)),
         };
         let mut config = ServerConfig::builder_with_provider(server_provider())
             .with_safe_default_protocol_versions()?

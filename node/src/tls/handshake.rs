@@ -103,8 +103,8 @@ pub(super) fn explain(error: &io::Error) -> String {
         Some(Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         )) => "no authority in --tls-client-ca has issued the client certificate",
-        Some(Error::InvalidCertificate(CertificateError::Other(_))) => {
-            "a client certificate must have X.509 version 3, and must not be a CA"
+        Some(Error::InvalidCertificate(CertificateError::InvalidPurpose)) => {
+            "the key usage of the client certificate does not allow clients"
         }
         Some(Error::AlertReceived(
             Alert::UnknownCA | Alert::BadCertificate | Alert::CertificateUnknown,

@@ -163,8 +163,8 @@ fn the_tls_port_and_the_added_port_need_a_client_certificate() {
     let (machine, authority) = (Machine::new(), Authority::new());
     let (server, client, ca) = (authority.server(), authority.client("app"), authority.ca());
     let _node = machine.start(&format!(
-        "tls-port 40001\ntls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {ca}",
-        server.cert, server.key
+        "tls-port 40001\ntls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {ca}\ntls-ca-cert-dir {}",
+        server.cert, server.key, authority.path("")
     ));
     machine.expect("PING", "PONG");
     for port in [40001, 41000] {

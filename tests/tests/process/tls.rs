@@ -1,6 +1,7 @@
 //! TLS on the ports of a node, with clients of other projects.
 
 mod files;
+mod of_openssl;
 mod under_load;
 
 use std::fs;

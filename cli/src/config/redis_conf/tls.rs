@@ -55,7 +55,8 @@ fn client_certificates(conf: &mut Directives<'_>, port_at: Option<At>, is_on: bo
     let (file, folder) = (conf.path("tls-ca-cert-file"), conf.path("tls-ca-cert-dir"));
     let [file_at, folder_at] =
         [&file, &folder].map(|it| it.as_ref().map_or_else(At::default, |it| it.0));
-    let default = if port_at.is_some() || file.is_some() { "yes" } else { "no" };
+    let default =
+        if port_at.is_some() || file.is_some() || folder.is_some() { "yes" } else { "no" };
     let rules = |args: &[Word]| syntax::one_of(args, &["yes", "no", "optional"]);
     let (rule_at, rule) = conf.last_or("tls-auth-clients", rules, default);
     let fields = |args: &[Word]| syntax::one_of(args, &["cn", "off"]);
@@ -64,6 +65,12 @@ fn client_certificates(conf: &mut Directives<'_>, port_at: Option<At>, is_on: bo
     if !is_on {
         return all.into_iter().for_each(|at| conf.unused(at, NO_PORT));
     }
+    // Redis also completes its own chain from this file.
+    if let Some((_, path)) =
+        file.as_ref().filter(|it| scatterhoard_tls::read_certificates(&it.1).is_ok())
+    {
+        conf.flag(At::default(), "tls-issuers", path);
+    }
     if rule == "no" && !conf.flags.has("tls-auth-clients") {
         return all.into_iter().for_each(|at| conf.applied(at, "clients need no certificate"));
     }
@@ -71,17 +78,21 @@ fn client_certificates(conf: &mut Directives<'_>, port_at: Option<At>, is_on: bo
     conf.flag(user_at, "tls-client-user", user);
     match (file, folder) {
         _ if conf.flags.has("tls-client-ca") => {
-            [file_at, folder_at].into_iter().for_each(|at| conf.applied(at, "overridden by --tls-client-ca"));
+            [file_at, folder_at]
+                .into_iter()
+                .for_each(|at| conf.applied(at, "overridden by --tls-client-ca"));
         }
-        (_, Some((at, _))) => conf.error(
-            at,
-            "not supported: put the authorities of clients into one tls-ca-cert-file, and remove this line",
-        ),
-        (Some((at, path)), None) => conf.flag(at, "tls-client-ca", path),
         (None, None) => conf.error(
             rule_at.or(port_at.unwrap_or_default()),
             "certificates of clients are checked: add tls-ca-cert-file, or `tls-auth-clients no`",
         ),
+        (file, folder) => {
+            for (flag, directive) in [("tls-client-ca", file), ("tls-client-ca-dir", folder)] {
+                if let Some((at, path)) = directive {
+                    conf.flag(at, flag, path);
+                }
+            }
+        }
     }
 }
 

@@ -68,7 +68,7 @@ fn describe_certificate(error: &CertificateError, names: &SettingNames) -> Strin
             "the server's certificate is from an unknown CA: give the certificate of that CA with {ca_file}"
         ),
         CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
-            "the server's certificate has no subjectAltName: issue one with the server's name in it"
+            "the server's certificate names no host: issue one with the server's name as subjectAltName"
                 .to_owned()
         }
         CertificateError::NotValidForNameContext { .. } => {
@@ -78,8 +78,8 @@ fn describe_certificate(error: &CertificateError, names: &SettingNames) -> Strin
             format!("{error}; renew the server's certificate, or correct the clock")
         }
         _ => format!(
-            "the server's certificate is invalid ({error}): it must be one for servers, with a \
-             subjectAltName; if it is self-signed, give it with {ca_file}"
+            "the server's certificate is invalid ({error}): it must be one for servers; \
+             if it is self-signed, give it with {ca_file}"
         ),
     }
 }

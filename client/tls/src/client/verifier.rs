@@ -1,20 +1,19 @@
-//! Verification of servers: the checks of rustls, with more than one acceptable name.
+//! Verification of servers: the checks of [`Trust`], and more than one acceptable name.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{DigitallySignedStruct, Error, SignatureScheme};
+use webpki::KeyUsage;
+
+use crate::trust::{EndEntity, Trust};
 
 #[derive(Debug)]
 pub(super) struct Verifier {
-    pub(super) roots: RootCertStore,
-    /// The certificates in the user's file of CAs.
-    pub(super) listed: Vec<CertificateDer<'static>>,
+    pub(super) trust: Trust,
     /// Names that are valid for every node.
     pub(super) seed_names: Vec<ServerName<'static>>,
-    pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ServerCertVerifier for Verifier {
@@ -26,20 +25,9 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let certificate = ParsedCertificate::try_from(end_entity)?;
-        match verify_server_cert_signed_by_trust_anchor(
-            &certificate,
-            &self.roots,
-            intermediates,
-            now,
-            self.algorithms.all,
-        ) {
-            // `openssl req -x509` marks a self-signed certificate as a CA. webpki rejects that for a server, after it has
-            // checked the dates. The user trusts exactly this certificate.
-            Err(Error::InvalidCertificate(CertificateError::Other(_)))
-                if self.listed.iter().any(|listed| listed == end_entity) => {}
-            result => result?,
-        }
+        let end_entity = EndEntity::of_server(end_entity);
+        self.trust.verify(&end_entity, intermediates, KeyUsage::server_auth(), now)?;
+        let certificate = ParsedCertificate::try_from(end_entity.der())?;
         if !self.seed_names.iter().any(|name| verify_server_name(&certificate, name).is_ok()) {
             verify_server_name(&certificate, server_name)?;
         }
@@ -52,7 +40,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+        EndEntity::new(certificate).verify_tls12(message, signature, &self.trust.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -61,10 +49,10 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+        EndEntity::new(certificate).verify_tls13(message, signature, &self.trust.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
+        self.trust.algorithms.supported_schemes()
     }
 }

@@ -1,9 +1,10 @@
 //! The fields of an X.509 certificate that rustls does not provide. Verifies no signature.
 
 use rustls::pki_types::UnixTime;
-use x509_cert::certificate::{CertificateInner, Raw};
+use x509_cert::certificate::{CertificateInner, Raw, Version};
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
 use x509_cert::der::{Decode as _, Encode as _};
+use x509_cert::ext::pkix::{BasicConstraints, KeyUsage};
 
 use super::Cause;
 
@@ -36,6 +37,37 @@ impl Certificate {
     #[must_use]
     pub fn expiry_text(&self) -> String {
         self.0.tbs_certificate().validity().not_after.to_string()
+    }
+
+    /// Returns true if it may issue certificates, by the rules of OpenSSL.
+    pub(crate) fn is_authority(&self) -> bool {
+        let body = self.0.tbs_certificate();
+        let (Ok(constraints), Ok(usage)) =
+            (body.get_extension::<BasicConstraints>(), body.get_extension::<KeyUsage>())
+        else {
+            return false;
+        };
+        let is_old_root =
+            self.is_issued_by(self) && (body.version() == Version::V1 || usage.is_some());
+        usage.is_none_or(|(_, it)| it.key_cert_sign())
+            && constraints.map_or(is_old_root, |(_, it)| it.ca)
+    }
+
+    /// Returns false if the extension `keyUsage` allows nothing that TLS does with a key.
+    pub(crate) fn is_for_handshakes(&self) -> bool {
+        let allows =
+            |it: KeyUsage| it.digital_signature() || it.key_encipherment() || it.key_agreement();
+        let usage = self.0.tbs_certificate().get_extension::<KeyUsage>();
+        usage.is_ok_and(|usage| usage.is_none_or(|(_, it)| allows(it)))
+    }
+
+    /// Compares only the names.
+    pub(super) fn is_issued_by(&self, issuer: &Self) -> bool {
+        self.0.tbs_certificate().issuer() == issuer.0.tbs_certificate().subject()
+    }
+
+    pub(crate) fn issuer_der(&self) -> Option<Vec<u8>> {
+        self.0.tbs_certificate().issuer().to_der().ok()
     }
 
     pub(super) fn has_public_key(&self, der: &[u8]) -> bool {

@@ -38,7 +38,8 @@ const PROBE_PATHS: [&str; 3] = ["/health", "/ready", "/metrics"];
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Denied {
     #[error(
-        "Host {0:?} is neither an IP address, nor localhost, nor the --advertise name of this node"
+        "Host {0:?} is neither an IP address, nor localhost, nor a name of this node: those of --advertise, \
+         --advertise-hostname and its certificate"
     )]
     Host(String),
     #[error("requests from the web page {0:?} are not allowed")]
@@ -76,7 +77,12 @@ pub(super) async fn check<B>(
     if !caller.is_encrypted && !is_probe && core.shared.tls.is_required() {
         return Err(Denied::Plain);
     }
-    check_source(request, core.shared.config.advertise_name.as_deref())?;
+    let config = &core.shared.config;
+    let names = [config.advertise_name.as_deref().unwrap_or_default(), &config.hostname];
+    // A wildcard can cover names of others, whose pages could send plain requests.
+    check_source(request, |host| {
+        is_listed(host, &names) || (caller.is_encrypted && core.shared.tls.has_name(host))
+    })?;
     if request.method().is_safe() && !operation.is_some_and(Operation::is_private) {
         return Ok(None);
     }
@@ -113,15 +119,15 @@ async fn check_requirepass(
     is_correct.then_some(()).ok_or(Denied::Password)
 }
 
-/// Rejects requests that a web page may have caused. `name` is the advertised host name of the node.
-fn check_source<B>(request: &Request<B>, name: Option<&str>) -> Result<(), Denied> {
+/// Rejects requests that a web page may have caused. `is_name` recognizes the host names of the node.
+fn check_source<B>(request: &Request<B>, is_name: impl Fn(&str) -> bool) -> Result<(), Denied> {
     let headers = request.headers();
     let text =
         |value: &hyper::header::HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
     let hosts = headers.get_all(HOST).iter().map(text);
     let hosts: Vec<_> = hosts.chain(request.uri().authority().map(ToString::to_string)).collect();
     if !PROBE_PATHS.contains(&request.uri().path())
-        && let Some(other) = hosts.iter().find(|host| !is_own_host(host, name))
+        && let Some(other) = hosts.iter().find(|host| !is_own_host(host, &is_name))
     {
         return Err(Denied::Host(other.clone()));
     }
@@ -171,14 +177,17 @@ async fn authenticate(
 }
 
 /// Returns true if no web page can have this `host` or `host:port` as its own.
-fn is_own_host(host: &str, name: Option<&str>) -> bool {
+fn is_own_host(host: &str, is_name: impl Fn(&str) -> bool) -> bool {
     let Ok(authority) = host.parse::<Authority>() else { return false };
     let host = authority.host().trim_start_matches('[').trim_end_matches(']');
     let host = host.strip_suffix('.').unwrap_or(host);
     host.parse::<IpAddr>().is_ok()
         || host.eq_ignore_ascii_case("localhost")
-        || name
-            .is_some_and(|name| host.eq_ignore_ascii_case(name.strip_suffix('.').unwrap_or(name)))
+        || (!host.is_empty() && is_name(host))
+}
+
+fn is_listed(host: &str, names: &[&str]) -> bool {
+    names.iter().any(|name| host.eq_ignore_ascii_case(name.strip_suffix('.').unwrap_or(name)))
 }
 
 /// Returns true if this origin matches this `host` or `host:port`. RFC 6454, "Comparing Origins". The scheme
@@ -222,7 +231,7 @@ mod tests {
         let request = Request::builder().method(method).uri(path);
         let request =
             headers.iter().fold(request, |request, &(name, value)| request.header(name, value));
-        check_source(&request.body(()).unwrap(), Some("cache-1.internal"))
+        check_source(&request.body(()).unwrap(), |host| is_listed(host, &["cache-1.internal"]))
     }
 
     #[test]
