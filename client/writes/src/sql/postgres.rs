@@ -208,7 +208,10 @@ impl Dialect for Postgres {
         pool: &PgPool,
     ) -> Result<Option<Transaction<'static, Self>>, sqlx::Error> {
         // The key is "scatterh" in ASCII.
-        const LOCK: &str = "SELECT pg_try_advisory_xact_lock(x'7363617474657268'::bigint)";
+        // The transaction is idle while a migration without one runs. If it timed out, that would be applied but not recorded.
+        const LOCK: &str = "SELECT pg_try_advisory_xact_lock(x'7363617474657268'::bigint), \
+             (SELECT count(set_config(name, '0', true)) FROM pg_settings \
+              WHERE name IN ('idle_in_transaction_session_timeout', 'transaction_timeout'))";
         let mut transaction = pool.begin_with("BEGIN ISOLATION LEVEL READ COMMITTED").await?;
         let is_locked: bool = transaction.fetch_one(LOCK).await?.try_get(0)?;
         Ok(is_locked.then_some(transaction))

@@ -65,6 +65,16 @@ async fn migrations_continue_those_of_sqlx_behind_a_pooler() {
 }
 
 #[tokio::test]
+async fn a_migration_without_a_transaction_outlasts_the_timeout_for_idle_ones() {
+    let timeout = "ALTER ROLE CURRENT_USER SET idle_in_transaction_session_timeout = '1s'";
+    let app = Application::postgres(timeout).await;
+    let directory = write(&app, &[("1_slow.sql", "-- no-transaction\nSELECT pg_sleep(2)")]);
+    let sink = SqlSink::connect(&app.server().url()).await.expect("started");
+    assert_eq!(sink.migrate(&directory).await.expect("recorded"), [1]);
+    assert_eq!(sink.migrate(&directory).await.expect("recorded"), [0; 0]);
+}
+
+#[tokio::test]
 async fn invalid_files_are_errors_without_an_effect() {
     for app in Application::both("SELECT 1").await {
         app.sink.migrate(write(&app, &FILES[..1])).await.expect("valid");
