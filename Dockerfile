@@ -14,6 +14,10 @@ RUN cargo build --release --locked --package scatterhoard --bin hoard
 
 # The same Debian as above: the binary needs its C library.
 FROM debian:bookworm-slim
+# For `hoard import` from a provider.
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends ca-certificates \
+    && rm -rf /var/lib/apt/lists/*
 COPY --from=build /src/target/release/hoard /usr/local/bin/hoard
 # For the state file, by which a node without exclusive name finds its cluster again: a volume here keeps it.
 RUN install --directory --owner=10001 --group=10001 /var/lib/hoard
