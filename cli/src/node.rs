@@ -87,7 +87,7 @@ async fn serve(
     // With a handler, a write beyond `ulimit -f` fails, and does not end the process.
     let _file_too_large = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()));
     let (config, state_dir) = (settings.config.clone(), settings.state_dir.clone());
-    let (leave_timeout, systemd) = (config.leave_timeout, Systemd::new(settings.notifies_systemd));
+    let (leave_timeout, systemd) = (config.leave_timeout, Systemd::from_environment());
     warn_of_settings(&config, state_dir.as_deref());
     let state_dir = state_dir.map(|dir| Arc::new(SystemStateDir::new(dir)) as Arc<dyn StateDir>);
     let listening =

@@ -85,7 +85,7 @@ fn directive_names() -> Vec<&'static str> {
 fn settings(conf: &mut Directives<'_>) -> Result<Settings, SettingsError> {
     names::mark_unused(conf);
     general::translate(conf);
-    let general::Process { log_file, pid_file, notifies_systemd } = general::process(conf);
+    let general::Process { log_file, pid_file } = general::process(conf);
     let persistence::Files { takeover, allows_truncated_aof } = persistence::translate(conf);
     let (users, disabled_commands) = (users::lines(conf), users::disabled_commands(conf));
     let initial_settings = general::initial_settings(conf);
@@ -100,7 +100,7 @@ fn settings(conf: &mut Directives<'_>) -> Result<Settings, SettingsError> {
     users::remark_on_requirepass(conf, config);
     network.apply(conf, &mut merged);
     let settings = Settings::derive(merged)?;
-    Ok(Settings { log_file, pid_file, notifies_systemd, allows_truncated_aof, ..settings })
+    Ok(Settings { log_file, pid_file, allows_truncated_aof, ..settings })
 }
 
 fn error(directives: &[Directive]) -> Option<SettingsError> {

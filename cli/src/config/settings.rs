@@ -34,8 +34,6 @@ pub(crate) struct Settings {
     /// `None`: stderr.
     pub(crate) log_file: Option<PathBuf>,
     pub(crate) pid_file: Option<PathBuf>,
-    /// True if systemd may wait for a message that the node is up.
-    pub(crate) notifies_systemd: bool,
     /// True if the last command of an imported append-only file may be incomplete.
     pub(crate) allows_truncated_aof: bool,
     /// Remarks on a redis.conf, for the log.
@@ -134,7 +132,6 @@ impl Settings {
             log,
             log_file: None,
             pid_file: None,
-            notifies_systemd: false,
             allows_truncated_aof: true,
             notices: Vec::new(),
         })

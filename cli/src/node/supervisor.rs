@@ -45,16 +45,12 @@ pub(super) fn read_pid(path: &Path) -> Option<u32> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
-/// The socket of `sd_notify(3)`, if there is one and it is to be used.
+/// The socket of `sd_notify(3)`, if the unit waits for messages.
 pub(super) struct Systemd(Option<SocketAddr>);
 
 impl Systemd {
-    pub(super) fn new(is_enabled: bool) -> Self {
-        Self(
-            env::var_os("NOTIFY_SOCKET")
-                .filter(|_| is_enabled)
-                .and_then(|name| address(&name).ok()),
-        )
+    pub(super) fn from_environment() -> Self {
+        Self(env::var_os("NOTIFY_SOCKET").and_then(|name| address(&name).ok()))
     }
 
     pub(super) fn notify(&self, state: &str) {

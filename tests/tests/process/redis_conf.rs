@@ -176,6 +176,20 @@ fn the_tls_port_and_the_added_port_need_a_client_certificate() {
 }
 
 #[test]
+fn a_unit_that_waits_is_notified_without_a_directive() {
+    let machine = Machine::new();
+    let socket = std::os::unix::net::UnixDatagram::bind(machine.path("notify")).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let mut command = Command::new(hoard_path());
+    command.args(["node", "--state-dir", &machine.path("state"), "--config", &machine.write("")]);
+    command.env("NOTIFY_SOCKET", machine.path("notify"));
+    let _node = machine.programs.start_program("first", &mut command);
+    let mut message = [0; 100];
+    while !socket.recv(&mut message).map(|len| message[..len] == *b"READY=1").unwrap() {}
+    machine.expect("SET k value", "OK");
+}
+
+#[test]
 fn a_node_ignores_sighup() {
     let machine = Machine::new();
     let node = machine.start("save 60 1");

@@ -165,7 +165,6 @@ pub(super) fn initial_settings(conf: &mut Directives<'_>) -> Vec<(String, String
 pub(super) struct Process {
     pub(super) log_file: Option<PathBuf>,
     pub(super) pid_file: Option<PathBuf>,
-    pub(super) notifies_systemd: bool,
 }
 
 pub(super) fn process(conf: &mut Directives<'_>) -> Process {
@@ -185,14 +184,13 @@ pub(super) fn process(conf: &mut Directives<'_>) -> Process {
     let supervisors = ["no", "systemd", "auto", "upstart"];
     let (at, by) = conf.last_or("supervised", |args| syntax::one_of(args, &supervisors), "no");
     match by {
-        "no" => conf.applied(at, "none"),
         "upstart" => conf.differs(at, "upstart gets no signal; remove `expect stop` from the job"),
-        _ => conf.applied(at, "tells systemd when the node is up"),
+        _ => conf.applied(at, "tells systemd when the node is up, if its unit waits for that"),
     }
     let [log_file, pid_file] = ["logfile", "pidfile"].map(|name| {
         let (at, path) = conf.path(name)?;
         conf.applied(at, format!("writes {}", path.display()));
         Some(path)
     });
-    Process { log_file, pid_file, notifies_systemd: matches!(by, "systemd" | "auto") }
+    Process { log_file, pid_file }
 }
