@@ -209,6 +209,7 @@ impl Stats {
             | Reply::Double(_)
             | Reply::DoubleText(_)
             | Reply::Degrees(_)
+            | Reply::Decimal(_)
             | Reply::Packed(_)
             | Reply::Map(_)
             | Reply::BulkMap(_)

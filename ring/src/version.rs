@@ -79,6 +79,8 @@ pub enum Feature {
     TimeReset,
     /// Forwarded commands with keys in several slots of one partition or without keys, and the marker `HOARD.DEFER`.
     WholeRuns,
+    /// The steps of `INCREX`, `XDELEX`, `XACKDEL` and `BF.INSERT`, and of trimming with `DELREF` or `ACKED`.
+    LaterWrites,
 }
 
 impl Feature {
@@ -99,7 +101,9 @@ impl Feature {
             | Self::Persistence
             | Self::OneServer
             | Self::KeyMoves => ClusterVersion(2),
-            Self::Retiring | Self::TimeReset | Self::WholeRuns => ClusterVersion(3),
+            Self::Retiring | Self::TimeReset | Self::WholeRuns | Self::LaterWrites => {
+                ClusterVersion(3)
+            }
         }
     }
 
@@ -120,6 +124,7 @@ impl Feature {
             Self::Persistence => "persistence, a backup or an export",
             Self::OneServer => "a command for the clients or keys of all nodes",
             Self::KeyMoves => "MOVE",
+            Self::LaterWrites => "INCREX, XDELEX, XACKDEL, DELREF, ACKED or BF.INSERT",
             Self::Retiring => "a recovery with live replicas",
             Self::WholeRuns => "a forwarded command for a whole partition",
             Self::TimeReset => "a step back of the time",

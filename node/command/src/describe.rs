@@ -263,7 +263,7 @@ fn type_of_value(name: &str) -> &'static str {
         | "count" | "cursor" | "index" | "destination-db" | "timeout" | "numreplicas"
         | "protover" | "client-id" | "slot" | "port" | "cluster-bus-port" | "numkeys" | "bit"
         | "ttl" | "frequency" | "min-match-len" | "stop" | "rank" | "limit" | "numfields"
-        | "start-slot" | "end-slot" => "integer",
+        | "start-slot" | "end-slot" | "numids" => "integer",
         _ => "string",
     }
 }

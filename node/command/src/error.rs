@@ -309,7 +309,7 @@ pub enum CommandError {
     /// The request of `HOARD.PENDING` is malformed, or of a newer version.
     #[error("ERR malformed request: HOARD.PENDING is the protocol of the client library")]
     PendingRequest,
-    /// An invalid argument of `BF.RESERVE` or `BF.INFO`. Texts of RedisBloom in Redis 8.
+    /// An invalid argument of `BF.RESERVE`, `BF.INSERT` or `BF.INFO`. Texts of RedisBloom in Redis 8.
     #[error("{0}")]
     Filter(&'static str),
     /// `ACL CAT` with an unknown category, printable.

@@ -33,6 +33,7 @@ pub(crate) mod hash_expiry;
 pub(crate) mod hashes;
 pub(crate) mod hoard;
 pub(crate) mod hyperloglog;
+mod increment;
 pub(crate) mod latency;
 pub(crate) mod lists;
 pub(crate) mod memory;

@@ -14,6 +14,7 @@ pub fn encode_reply(out: &mut Encoder<'_>, reply: &Reply<'_>) {
         Reply::Double(number) => out.double(*number),
         Reply::DoubleText(number) => out.bulk(Double(*number).to_string().as_bytes()),
         Reply::Degrees(number) => out.fixed_double(*number),
+        Reply::Decimal(digits) => out.formatted_double(digits),
         Reply::Int(number) => out.integer(*number),
         Reply::Bulk(value) => out.bulk(value),
         Reply::Status(word) => out.simple(word),

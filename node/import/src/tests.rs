@@ -40,6 +40,7 @@ const DUMPS: &[(&str, &[u8], &str)] = &[
 /// Commands at the time 5000, and the description of their result.
 const LOGS: &[(&str, &str)] = &[
     ("set a 1 pxat 9|incr a|persist a|setex b 2 v", "0/a=2; 0/b@7000=v"),
+    ("increx a byint 5 ubound 3 saturate px 2000|increx a ubound 3", "0/a@7000=3"),
     ("hsetex h nx pxat 9 fields 1 f 1|hsetex h nx fields 1 g 1|hincrby h f 1", "0/h=f:2@9"),
     ("set a 1|copy a b db 20|move a 1|swapdb 1 2|set c 1|flushdb", "2/a=1; 20/b=1"),
     ("rpush l 1 2|set w1 9 pxat 9|set w2 3|sort l by w* store l|del w1 w2", "0/l=2,1"),

@@ -91,7 +91,8 @@ pub use types::sorted_set::op::{
 pub use types::stream::id::StreamId;
 pub use types::stream::op::{
     Claim, ClaimOptions, Delivery, DeliveryTime, GroupCursor, GroupWrite, NewStreamId,
-    PendingRange, StreamCursor, StreamRead, StreamWrite, Trim, TrimThreshold,
+    PendingRange, References, StreamCursor, StreamRead, StreamWrite, Trim, TrimThreshold,
 };
 pub use types::stream::stored::{StoredDelivery, StoredGroup, StoredStream};
+pub use types::string::increment::{Addend, Increment};
 pub use types::string::lcs::LcsForm;

@@ -159,7 +159,8 @@ impl<'a> Encoder<'a> {
         self.formatted_double(format!("{number:.17}").trim_end_matches('0').trim_end_matches('.'));
     }
 
-    fn formatted_double(&mut self, text: &str) {
+    /// A floating-point number that is already text, without CR or LF. RESP2: a string.
+    pub fn formatted_double(&mut self, text: &str) {
         match self.protocol {
             Protocol::Resp2 => self.bulk(text.as_bytes()),
             Protocol::Resp3 => {

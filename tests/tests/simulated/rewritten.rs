@@ -1,4 +1,4 @@
-//! Writes that a leader changes before it logs them, on every path to the log.
+//! Writes that a leader changes or refuses before it logs them, on every path to the log.
 
 use std::time::Duration;
 
@@ -56,4 +56,32 @@ fn payloads_are_converted_at_once_and_ranges_of_names_are_checked_from_version_2
         .wait_until("it is upgraded", |cluster| (1..=3).all(|it| cluster.versions(it) == (2, 2)));
     assert_eq!(on_every_path(&mut cluster, fill, remove, "ZCARD k"), ["3"; 9]);
     assert!(load(&mut cluster).starts_with("Some(Bulk"));
+}
+
+#[test]
+fn the_writes_of_redis_8_have_no_effect_before_version_3() {
+    let stream = "DEL k\nXADD k 1 f v\nXGROUP CREATE k g 0\nXREADGROUP GROUP g c STREAMS k >";
+    // The last two are the replies to the check in versions 2 and 3.
+    let cases = [
+        ("SET k 1", "INCREX k BYFLOAT 0.5 EX 100", "GET k", ["1", "1.5"]),
+        ("DEL k", "BF.INSERT k CAPACITY 5 ITEMS a", "BF.CARD k", ["0", "1"]),
+        (stream, "XACKDEL k g ACKED IDS 1 1", "XLEN k", ["1", "0"]),
+        (stream, "XDELEX k IDS 1 1", "XLEN k", ["1", "0"]),
+        (stream, "XADD k DELREF MAXLEN 1 2 f v", "XACK k g 1", ["1", "0"]),
+        (stream, "XTRIM k MAXLEN 0 DELREF", "XACK k g 1", ["1", "0"]),
+        (stream, "XTRIM k MAXLEN 0 KEEPREF", "XLEN k", ["0", "0"]),
+    ];
+    for (at, version) in [2, 3].into_iter().enumerate() {
+        let mut cluster = Cluster::builder(3).version_max(ClusterVersion::new(version)).build(2);
+        for (setup, command, check, expected) in cases {
+            let words: Vec<_> = command.split(' ').map(str::as_bytes).collect();
+            let replies = on_every_path(&mut cluster, setup, &words, check);
+            assert_eq!(replies, [expected[at]; 9], "{command} in version {version}");
+        }
+        for node in 1..=3 {
+            let connection = cluster.open_connection(node, Port::AnyKey);
+            let reply = cluster.send_command(&connection, "INCREX n");
+            assert_eq!(reply.starts_with("-UPGRADE INCREX"), version == 2, "{reply}");
+        }
+    }
 }

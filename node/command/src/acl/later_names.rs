@@ -9,8 +9,8 @@ const ARRAY_COMMANDS: &str = "arcount ardel ardelrange arget argetrange argrep a
     armset arnext arop arring arscan arseek arset";
 
 const REDIS_COMMANDS: &str = "cluster|migration cluster|syncslots hotkeys hotkeys|get hotkeys|help hotkeys|reset \
-    hotkeys|start hotkeys|stop increx trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange \
-    vrem vsetattr vsim xackdel xcfgset xdelex xidmprecord xnack";
+    hotkeys|start hotkeys|stop trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange \
+    vrem vsetattr vsim xcfgset xidmprecord xnack";
 
 const VALKEY_COMMANDS: &str = "client|capa client|import-source cluster|cancelslotmigrations cluster|flushslot \
     cluster|getslotmigrations cluster|migrateslots clusterscan commandlog commandlog|get commandlog|help commandlog|len \

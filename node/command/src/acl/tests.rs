@@ -193,6 +193,22 @@ fn a_stored_rule_applies_when_its_command_is_added() {
 }
 
 #[test]
+fn rules_apply_to_the_writes_of_redis_8() {
+    for (rules, request, expected) in [
+        ("+@all ~* -increx", "increx k", "increx"),
+        ("+@all ~* -xackdel", "xackdel k g ids 1 1", "xackdel"),
+        ("+@all ~* -@stream", "xdelex k ids 1 1", "xdelex"),
+        ("+@all ~* -@write", "bf.insert k items a", "bf.insert"),
+        ("+@all %W~k", "increx k", "k"),
+        ("+@all %R~k", "xdelex k ids 1 1", "k"),
+        ("+@stream %W~k", "xackdel k g ids 1 1", "ok"),
+        ("+@read ~a", "bf.card k", "k"),
+    ] {
+        assert_eq!(verdict(rules, request), expected, "{rules}: {request}");
+    }
+}
+
+#[test]
 fn too_many_or_too_long_rules_are_refused() {
     assert_eq!(user(&"~a ".repeat(RULES_COUNT_MAX + 1)), Err(UserError::TooManyRules));
     let (mut table, long) = (UserTable::default(), vec![b'~'; 200_000]);

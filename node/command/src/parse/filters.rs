@@ -16,11 +16,15 @@ table! { Module "bf.";
     madd "key item [item ...]" [Write DenyOom] [RW insert]
         "1.0.0" "Adds items to a Bloom filter; creates the filter if it does not exist"
         complexity PER_ITEM;
+    insert "key [CAPACITY capacity] [ERROR error_rate] [EXPANSION expansion] [NOCREATE] [NONSCALING] ITEMS item [item ...]"
+        [Write DenyOom] [RW insert] "1.0.0" "Adds items to a Bloom filter; optionally creates it with these properties"
+        complexity PER_ITEM;
     exists "key item" [Readonly Fast] [RO access] "1.0.0" "Returns whether a Bloom filter may contain an item"
         complexity PER_ITEM;
     mexists "key item [item ...]" [Readonly Fast] [RO access]
         "1.0.0" "Returns whether a Bloom filter may contain items"
         complexity PER_ITEM;
+    card "key" [Readonly Fast] [RO] "2.4.4" "Returns the number of items that were added to a Bloom filter";
     info "key [CAPACITY|SIZE|FILTERS|ITEMS|EXPANSION]" [Readonly Fast] [RO access]
         "1.0.0" "Returns the properties of a Bloom filter";
 }
@@ -30,10 +34,10 @@ parsers! { request;
     madd => add_items(request, FilterArity::Many);
     exists => check_items(request, FilterArity::One);
     mexists => check_items(request, FilterArity::Many);
+    card => read(Read::FilterCount { key: request.word(1) });
 }
 
 fn reserve(request: Request<'_>) -> Parsed<'_> {
-    const BAD_EXPANSION: CommandError = CommandError::Filter("ERR bad expansion");
     if request.len() > 7 {
         return Err(CommandError::WrongArity(request.spec.name));
     }
@@ -45,9 +49,7 @@ fn reserve(request: Request<'_>) -> Parsed<'_> {
             is_fixed = true;
         } else if is_option(word, "EXPANSION") {
             let word = options.next().ok_or(CommandError::Filter("ERR no expansion"))?;
-            let number = number::integer(word).ok_or(BAD_EXPANSION)?;
-            let number = u16::try_from(number).ok().filter(|&number| number <= EXPANSION_MAX);
-            expansion = Some(number.ok_or(EXPANSION_OUT_OF_RANGE)?);
+            expansion = Some(expansion_factor(word)?);
         } else {
             return Err(CommandError::Syntax);
         }
@@ -63,10 +65,47 @@ fn reserve(request: Request<'_>) -> Parsed<'_> {
     write(Write::ReserveFilter { key: request.word(1), layout })
 }
 
+/// Unlike in `BF.RESERVE`, `NONSCALING` overrides `EXPANSION`, and each option has one error. Same as RedisBloom.
+fn insert(request: Request<'_>) -> Parsed<'_> {
+    let wrong_arity = || CommandError::WrongArity(request.spec.name);
+    let (mut layout, mut creates, mut is_fixed) = (FilterLayout::DEFAULT, true, false);
+    let mut options = request.options_from(2);
+    while let Some(word) = options.next().filter(|word| !is_option(word, "ITEMS")) {
+        let mut value = || options.next().ok_or_else(wrong_arity);
+        if is_option(word, "CAPACITY") {
+            layout.capacity = capacity(value()?).or(Err(CommandError::Filter("Bad capacity")))?;
+        } else if is_option(word, "ERROR") {
+            layout.error_bits =
+                error_bits(value()?).or(Err(CommandError::Filter("Bad error rate")))?;
+        } else if is_option(word, "EXPANSION") {
+            layout.expansion =
+                expansion_factor(value()?).or(Err(CommandError::Filter("Bad expansion")))?;
+        } else if is_option(word, "NOCREATE") {
+            creates = false;
+        } else if is_option(word, "NONSCALING") {
+            is_fixed = true;
+        } else {
+            return Err(CommandError::Filter("Unknown argument received"));
+        }
+    }
+    if options.remaining() == 0 {
+        return Err(wrong_arity());
+    }
+    if is_fixed {
+        layout.expansion = 0;
+    }
+    let (key, items) = (request.word(1), options.collect());
+    write(Write::InsertIntoFilter { layout: creates.then_some(layout), key, items })
+}
+
 /// Limit of Redis 8.
 const EXPANSION_MAX: u16 = 32_768;
-const EXPANSION_OUT_OF_RANGE: CommandError =
-    CommandError::Filter("ERR expansion must be in the range [0, 32768]");
+
+fn expansion_factor(word: &[u8]) -> Result<u16, CommandError> {
+    let number = number::integer(word).ok_or(CommandError::Filter("ERR bad expansion"))?;
+    let number = u16::try_from(number).ok().filter(|&number| number <= EXPANSION_MAX);
+    number.ok_or(CommandError::Filter("ERR expansion must be in the range [0, 32768]"))
+}
 
 /// Converts an error rate to bits: the smallest `n` for which 2^-n does not exceed the requested rate. Does
 /// not use logarithms, because their results differ between machines.

@@ -1,24 +1,24 @@
 //! Commands for the entries of streams. [`super::stream_groups`] has those for consumer groups.
 
 use scatterhoard_store::{
-    CollectionRead, CollectionWrite, End, NewStreamId, Read, StreamId, StreamRead, StreamWrite,
-    Trim, TrimThreshold, Write,
+    CollectionRead, CollectionWrite, End, NewStreamId, Read, References, StreamId, StreamRead,
+    StreamWrite, Trim, TrimThreshold, Write,
 };
 
 use super::{
     Options, Parsed, Request,
     collections::{PER_ARGUMENT, PER_RETURNED},
-    is_option,
+    find_option, is_option,
     stream_reads::xread,
     table,
 };
-use crate::CommandError;
+use crate::{CommandError, number};
 
 const INVALID_ID: CommandError =
     CommandError::Argument("Invalid stream ID specified as stream command argument");
 
 table! { Stream;
-    xadd "key [NOMKSTREAM] [<MAXLEN|MINID> [=|~] threshold [LIMIT count]] <*|id> field value [field value ...]"
+    xadd "key [NOMKSTREAM] [KEEPREF|DELREF|ACKED] [<MAXLEN|MINID> [=|~] threshold [LIMIT count]] <*|id> field value [field value ...]"
         [Write DenyOom Fast] [RW update] "5.0.0" "Appends an entry to a stream and returns its ID"
         complexity "O(log n)" tips nondeterministic_output;
     xlen "key" [Readonly Fast] [RO] "5.0.0" "Returns the number of entries in a stream" complexity "O(log n)";
@@ -29,7 +29,11 @@ table! { Stream;
     xread "[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]" [Readonly Blocking] [RO access]
         "5.0.0" "Returns the entries of streams after the given IDs, or waits for one" complexity PER_RETURNED;
     xdel "key id [id ...]" [Write Fast] [RW delete] "5.0.0" "Removes entries from a stream" complexity PER_ARGUMENT;
-    xtrim "key <MAXLEN|MINID> [=|~] threshold [LIMIT count]" [Write] [RW delete] "5.0.0"
+    xdelex "key [KEEPREF|DELREF|ACKED] IDS numids id [id ...]" [Write Fast] [RW delete] "8.2.0"
+        "Removes entries from a stream, optionally with regard to its groups" complexity PER_ARGUMENT;
+    xackdel "key group [KEEPREF|DELREF|ACKED] IDS numids id [id ...]" [Write Fast] [RW update delete] "8.2.0"
+        "Acknowledges pending entries of a group, and removes them from the stream" complexity PER_ARGUMENT;
+    xtrim "key <MAXLEN|MINID> [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED]" [Write] [RW delete] "5.0.0"
         "Removes the oldest entries of a stream" complexity "O(log n)" tips nondeterministic_output;
     xsetid "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]" [Write DenyOom Fast] [RW update]
         "5.0.0" "Sets the last ID and the counters of a stream" complexity "O(log n)";
@@ -40,6 +44,8 @@ parsers! { request;
     xrange => range(request, (request.word(2), request.word(3)), End::Front);
     xrevrange => range(request, (request.word(3), request.word(2)), End::Back);
     xdel => write(request.word(1), StreamWrite::Delete { ids: ids(request.options_from(2))? });
+    xdelex => delete(request, None, request.options_from(2));
+    xackdel => delete(request, Some(request.word(2)), request.options_from(3));
 }
 
 pub(super) const fn read<'a>(key: &'a [u8], op: StreamRead<'a>) -> Parsed<'a> {
@@ -102,6 +108,45 @@ fn range<'a>(request: Request<'a>, (first, last): (&[u8], &[u8]), from: End) -> 
     read(request.word(1), StreamRead::Range { first, last, from, count })
 }
 
+/// `XDELEX` and `XACKDEL`. As in Redis, only the last list of IDs counts.
+fn delete<'a>(request: Request<'a>, group: Option<&'a [u8]>, mut words: Options<'a>) -> Parsed<'a> {
+    let (mut references, mut listed) = (None, None);
+    while let Some(word) = words.next() {
+        if parse_references(word, &mut references) {
+            continue;
+        }
+        if !is_option(word, "IDS") {
+            return Err(CommandError::Syntax);
+        }
+        let count = number::integer(words.value()?).and_then(|it| usize::try_from(it).ok());
+        let count = count.filter(|&count| count > 0);
+        let count =
+            count.ok_or(CommandError::Argument("Number of IDs must be a positive integer"))?;
+        if count > words.remaining() {
+            let text = "The `numids` parameter must match the number of arguments";
+            return Err(CommandError::Argument(text));
+        }
+        listed = Some((words.next, count));
+        words.next += count;
+    }
+    let (first, count) = listed.ok_or(CommandError::Argument("IDS option is required"))?;
+    let ids = request.options_from(first).take(count).map(id).collect::<Result<_, _>>()?;
+    let references = references.unwrap_or(References::Keep);
+    write(request.word(1), StreamWrite::DeleteWithReferences { group, ids, references })
+}
+
+/// Returns false if the word is no such option, or if one was given before.
+fn parse_references(word: &[u8], given: &mut Option<References>) -> bool {
+    let options = [
+        ("KEEPREF", References::Keep),
+        ("DELREF", References::Delete),
+        ("ACKED", References::Respect),
+    ];
+    let found = find_option(word, &options).filter(|_| given.is_none());
+    *given = given.or(found);
+    found.is_some()
+}
+
 fn xadd(request: Request<'_>) -> Parsed<'_> {
     let (mut trim, mut only_if_exists) = (TrimOptions::default(), false);
     let mut words = request.options_from(2);
@@ -114,14 +159,23 @@ fn xadd(request: Request<'_>) -> Parsed<'_> {
             Some(word) => break new_id(word)?,
         }
     };
-    let trim = trim.finish()?;
+    let (references, trim) = (trim.references, trim.finish()?);
     if words.remaining() == 0 || words.remaining() % 2 == 1 {
         return Err(CommandError::WrongArity(request.spec.name));
     }
     if id == (NewStreamId::Exact { id: StreamId::MIN }) {
         return Err(CommandError::Argument("The ID specified in XADD must be greater than 0-0"));
     }
-    write(request.word(1), StreamWrite::Add { id, fields: words.collect(), trim, only_if_exists })
+    let fields = words.collect();
+    let op = match (trim, references) {
+        (None, _) | (_, None | Some(References::Keep)) => {
+            StreamWrite::Add { id, fields, trim, only_if_exists }
+        }
+        (Some(trim), Some(references)) => {
+            StreamWrite::AddWithReferences { id, fields, trim, references, only_if_exists }
+        }
+    };
+    write(request.word(1), op)
 }
 
 fn new_id(word: &[u8]) -> Result<NewStreamId, CommandError> {
@@ -143,7 +197,12 @@ fn xtrim(request: Request<'_>) -> Parsed<'_> {
     if trim.threshold.is_none() && trim.limit == Some(0) {
         return Err(NO_THRESHOLD);
     }
-    write(request.word(1), StreamWrite::Trim { trim: trim.finish()?.ok_or(NO_THRESHOLD)? })
+    let (references, trim) = (trim.references, trim.finish()?.ok_or(NO_THRESHOLD)?);
+    let op = match references {
+        None | Some(References::Keep) => StreamWrite::Trim { trim },
+        Some(references) => StreamWrite::TrimWithReferences { trim, references },
+    };
+    write(request.word(1), op)
 }
 
 /// The options for trimming, in any order.
@@ -152,11 +211,15 @@ struct TrimOptions {
     threshold: Option<TrimThreshold>,
     is_approximate: bool,
     limit: Option<u64>,
+    references: Option<References>,
 }
 
 impl TrimOptions {
-    /// Parses the values of an option. Returns false if the word is no such option, or is the last word.
+    /// Parses the values of an option. Returns false if the word is no such option, or lacks its value.
     fn parse(&mut self, word: &[u8], words: &mut Options<'_>) -> Result<bool, CommandError> {
+        if parse_references(word, &mut self.references) {
+            return Ok(true);
+        }
         let is_length = is_option(word, "MAXLEN");
         if words.remaining() == 0 {
             return Ok(false);

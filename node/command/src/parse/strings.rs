@@ -3,7 +3,8 @@
 use scatterhoard_store::{Expiry, LongDouble, Read, SetCondition, SetReply, Write};
 
 use super::{
-    Pair, Parsed, Request, compare::comparison, expiry::TimeUnit, is_option, read, table, write,
+    Pair, Parsed, Request, compare::comparison, expiry::TimeUnit, increment::increx, is_option,
+    read, table, write,
 };
 use crate::{Command, CommandError, number};
 
@@ -37,6 +38,8 @@ table! { String;
     decrby "key decrement" [Write DenyOom Fast] [RW access update] "1.0.0" "Subtracts an integer from a number";
     incrbyfloat "key fraction" [Write DenyOom Fast] [RW access update]
         "2.6.0" "Adds a floating-point number to a number";
+    increx "key [BYFLOAT fraction|BYINT increment] [SATURATE] [LBOUND lowerbound] [UBOUND upperbound] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|PERSIST] [ENX]"
+        [Write DenyOom Fast] [RW access update] "8.8.0" "Adds to a number within bounds, and optionally changes its expiry time";
     append "key value" [Write DenyOom Fast] [RW insert] "2.0.0" "Appends to a value"
         complexity "O(n) in the bytes of the value";
     strlen "key" [Readonly Fast] [RO] "2.2.0" "Returns the length of a value in bytes";

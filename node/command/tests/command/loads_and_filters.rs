@@ -171,6 +171,33 @@ fn filters_are_reserved_as_in_redis_8() {
 }
 
 #[test]
+fn an_insertion_has_the_options_and_the_errors_of_redis_8() {
+    let layout =
+        |capacity, error_bits, expansion| Some(FilterLayout { capacity, error_bits, expansion });
+    for (options, layout) in [
+        ("", Some(FilterLayout::DEFAULT)),
+        ("error 0.001 EXPANSION 4 CAPACITY 5 ", layout(5, 10, 4)),
+        ("NONSCALING EXPANSION 4 ", layout(100, 7, 0)),
+        ("NOCREATE CAPACITY 5 ", None),
+    ] {
+        let write = Write::InsertIntoFilter { layout, key: b"f", items: vec![b"a", b"ITEMS"] };
+        check(&format!("BF.INSERT f {options}ITEMS a ITEMS"), Command::Write(write));
+    }
+    let arity = "ERR wrong number of arguments for 'bf.insert' command";
+    for (rest, text) in [
+        ("CAPACITY 0 ITEMS a", "Bad capacity"),
+        ("ERROR 1 ITEMS a", "Bad error rate"),
+        ("EXPANSION x ITEMS a", "Bad expansion"),
+        ("WHATEVER ITEMS a", "Unknown argument received"),
+        ("NOCREATE ERROR", arity),
+        ("NOCREATE ITEMS", arity),
+        ("CAPACITY 5", arity),
+    ] {
+        refused(&format!("BF.INSERT f {rest}"), text);
+    }
+}
+
+#[test]
 fn items_and_what_is_told_of_a_filter() {
     let key = &b"f"[..];
     let (one, many) = (FilterArity::One, FilterArity::Many);

@@ -8,6 +8,7 @@ mod expiry;
 mod geo;
 mod globs;
 mod grammar;
+mod later_writes;
 mod loads_and_filters;
 mod long_commands;
 mod queues;

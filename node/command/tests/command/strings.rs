@@ -147,6 +147,22 @@ fn restore_sets_the_deadline_and_the_access_statistics() {
 }
 
 #[test]
+fn an_insertion_applies_its_options_only_to_a_new_filter() {
+    Server::new(1000).check(
+        "bf.insert f nocreate items a => -ERR not found
+         bf.insert f capacity 100000 items a => -ERR filter would be larger than a value may be (proto-max-bulk-len)
+         bf.card f => :0
+         bf.insert f capacity 2 error 1e-9 nonscaling items a a => *2 #t #f
+         bf.insert f capacity 9 items b c d => *2 #t -ERR non scaling filter is full
+         bf.insert f nocreate items b => *1 #f
+         bf.card f => :2
+         set k v => +OK
+         bf.card k => -WRONGTYPE Operation against a key holding the wrong kind of value
+         bf.insert k nocreate items a => -WRONGTYPE Operation against a key holding the wrong kind of value",
+    );
+}
+
+#[test]
 fn a_filter_is_not_a_string() {
     let mut server = Server::new(1000);
     server.check(

@@ -101,8 +101,10 @@ fn entries_are_those_of_redis() {
         later,
         [
             "bf.add",
+            "bf.card",
             "bf.exists",
             "bf.info",
+            "bf.insert",
             "bf.madd",
             "bf.mexists",
             "bf.reserve",
@@ -256,7 +258,7 @@ fn names_by_filter() {
         "slowlog,slowlog|get,slowlog|help,slowlog|len,slowlog|reset"
     );
     let strings = "append,decr,decrby,delex,delifeq,digest,get,getdel,getex,getrange,getset,incr,\
-        incrby,incrbyfloat,lcs,mget,mset,msetex,msetnx,psetex,set,setex,setnx,setrange,strlen,substr";
+        incrby,incrbyfloat,increx,lcs,mget,mset,msetex,msetnx,psetex,set,setex,setnx,setrange,strlen,substr";
     assert_eq!(list(CommandFilter::Category(b"String")), strings);
     let all = list(CommandFilter::All);
     let subcommands: usize = commands().map(|spec| spec.subcommands.len()).sum();

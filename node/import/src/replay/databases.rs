@@ -220,7 +220,8 @@ pub(super) fn checked(reply: Reply<'static>) -> Outcome {
             | NotAHyperLogLog | BusyKey | FieldNotAnInteger | FieldNotAFloat
             | IndexOutOfRange | ScoreNotANumber | EntryIdTooLow | GroupExists
             | GroupWithoutStream | LastIdBelowDeleted | LastIdBelowEntry | NoGeoMember
-            | SortNotANumber | SameKey),
+            | SortNotANumber | SameKey | DifferenceOverflow | InfiniteDifference
+            | InfiniteValue),
         ) => Err(Failure::Rejected(error.to_string())),
         Reply::Error(error) => Err(Failure::Unsupported(error.to_string())),
         Reply::ErrorText(text) => Err(Failure::Rejected(text)),

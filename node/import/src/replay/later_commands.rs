@@ -2,18 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use scatterhoard_command::Command;
-use scatterhoard_store::dump::replay::{Deliveries, LaterStreamWrite, References};
+use scatterhoard_store::dump::replay::{Deliveries, LaterStreamWrite};
 use scatterhoard_store::float::float;
-use scatterhoard_store::{CollectionWrite, Reply, StreamId, StreamWrite, Write};
+use scatterhoard_store::{Reply, StreamId};
 
 use super::Failure;
 use super::databases::{Databases, Outcome, checked, is, number, strings_of};
 
-/// The options of `XDELEX`, `XACKDEL` and `XNACK`, which may have any order.
+/// The options of `XNACK`, which may have any order.
 struct EntryOptions {
     ids: Vec<StreamId>,
-    references: References,
     deliveries_count: Option<u64>,
     is_forced: bool,
 }
@@ -23,8 +21,6 @@ impl Databases {
     pub(super) fn execute_later(&mut self, name: &[u8], words: &[&[u8]]) -> Option<Outcome> {
         Some(match (name, &words[1..]) {
             (b"xadd" | b"xtrim", [key, rest @ ..]) => self.add_or_trim(name, key, rest),
-            (b"xdelex", [key, rest @ ..]) => self.delete_entries(key, None, rest),
-            (b"xackdel", [key, group, rest @ ..]) => self.delete_entries(key, Some(group), rest),
             (b"xnack", [key, group, mode, rest @ ..]) => self.release(key, group, mode, rest),
             (b"hsetex", [key, rest @ ..]) if self.parse(words).is_err() => {
                 self.set_fields_if(key, rest)
@@ -42,20 +38,17 @@ impl Databases {
     }
 
     fn add_or_trim(&mut self, name: &[u8], key: &[u8], mut rest: &[&[u8]]) -> Outcome {
-        let (mut words, mut references, mut is_idempotent) =
-            (vec![name, key], References::Keep, false);
+        let (mut words, mut is_idempotent) = (vec![name, key], false);
         while let [option, values @ ..] = rest {
             let (count, is_kept) = match (&option.to_ascii_lowercase()[..], values) {
-                (b"nomkstream", _) => (1, true),
+                (b"nomkstream" | b"keepref" | b"delref" | b"acked", _) => (1, true),
                 (b"maxlen" | b"minid", [b"=" | b"~", _, ..]) => (3, true),
                 (b"maxlen" | b"minid", [_, ..]) => (2, true),
                 // A server writes the exact threshold that it has reached, but leaves the limit in the command.
                 (b"limit" | b"idmpauto", [_, ..]) => (2, false),
                 (b"idmp", [_, _, ..]) => (3, false),
-                _ if parse_references(option).is_some() => (1, false),
                 _ => break,
             };
-            references = parse_references(option).unwrap_or(references);
             is_idempotent |= is(option, "idmp") || is(option, "idmpauto");
             words.extend(rest[..count].iter().filter(|_| is_kept));
             rest = &rest[count..];
@@ -65,36 +58,11 @@ impl Databases {
             return Ok(Reply::Ok);
         }
         words.extend(rest);
-        if references == References::Keep {
-            return self.run(&words);
-        }
-        let Command::Write(Write::Collection { op: CollectionWrite::Stream { op }, .. }) =
-            self.parse(&words)?
-        else {
-            return Err(Failure::syntax());
-        };
-        let trim = match op {
-            StreamWrite::Add { id, fields, trim, only_if_exists } => {
-                let op = StreamWrite::Add { id, fields, trim: None, only_if_exists };
-                self.write(Write::Collection { key, op: CollectionWrite::Stream { op } })?;
-                trim
-            }
-            StreamWrite::Trim { trim } => Some(trim),
-            _ => None,
-        };
-        let Some(threshold) = trim.map(|trim| trim.threshold) else { return Ok(Reply::Ok) };
-        checked(self.table().write_stream(key, &LaterStreamWrite::Trim { threshold, references }))
-    }
-
-    fn delete_entries(&mut self, key: &[u8], group: Option<&[u8]>, options: &[&[u8]]) -> Outcome {
-        let EntryOptions { ids, references, .. } = EntryOptions::parse(options)?;
-        checked(
-            self.table().write_stream(key, &LaterStreamWrite::Delete { group, ids, references }),
-        )
+        self.run(&words)
     }
 
     fn release(&mut self, key: &[u8], group: &[u8], mode: &[u8], options: &[&[u8]]) -> Outcome {
-        let EntryOptions { ids, deliveries_count, is_forced, .. } = EntryOptions::parse(options)?;
+        let EntryOptions { ids, deliveries_count, is_forced } = EntryOptions::parse(options)?;
         let deliveries = match (deliveries_count, &mode.to_ascii_lowercase()[..]) {
             (Some(count), _) => Deliveries::Exactly(count),
             (None, b"silent") => Deliveries::OneLess,
@@ -181,12 +149,7 @@ impl Databases {
 
 impl EntryOptions {
     fn parse(mut words: &[&[u8]]) -> Result<Self, Failure> {
-        let mut options = Self {
-            ids: Vec::new(),
-            references: References::Keep,
-            deliveries_count: None,
-            is_forced: false,
-        };
+        let mut options = Self { ids: Vec::new(), deliveries_count: None, is_forced: false };
         loop {
             match words {
                 [] => return Ok(options),
@@ -199,22 +162,10 @@ impl EntryOptions {
                     (options.deliveries_count, words) = (Some(number(count)?), rest);
                 }
                 [word, rest @ ..] if is(word, "force") => (options.is_forced, words) = (true, rest),
-                [word, rest @ ..] => {
-                    (options.references, words) =
-                        (parse_references(word).ok_or_else(Failure::syntax)?, rest);
-                }
+                _ => return Err(Failure::syntax()),
             }
         }
     }
-}
-
-fn parse_references(word: &[u8]) -> Option<References> {
-    let all = [
-        ("keepref", References::Keep),
-        ("delref", References::Delete),
-        ("acked", References::Respect),
-    ];
-    all.into_iter().find_map(|(name, references)| is(word, name).then_some(references))
 }
 
 fn split<T>(words: &[T], count: usize) -> Result<(&[T], &[T]), Failure> {

@@ -8,7 +8,7 @@ use super::*;
 const KEYS: [&str; 3] = ["a", "b", "c"];
 
 /// `1` and `2` stand for keys.
-const WRITES: [&str; 20] = [
+const WRITES: [&str; 22] = [
     "SET 1 7",
     "SET 1 x PX 15",
     "SET 1 y NX GET",
@@ -28,6 +28,8 @@ const WRITES: [&str; 20] = [
     "PFADD 1 y z",
     "PFMERGE 1 2",
     "BF.ADD 1 item",
+    "BF.INSERT 1 CAPACITY 3 ITEMS item",
+    "INCREX 1 BYINT 3 UBOUND 9 PX 15 ENX",
     "HOARD.SET 1 tagged",
 ];
 

@@ -107,6 +107,7 @@ fn keeps_elements(write: &Write<'_>) -> bool {
         } | CollectionWrite::SortedSet { op: SortedSetWrite::Add { .. } }
             | CollectionWrite::Stream {
                 op: StreamWrite::Add { .. }
+                    | StreamWrite::AddWithReferences { .. }
                     | StreamWrite::Group { op: GroupWrite::Acknowledge { .. }, .. }
             }
     )
@@ -123,6 +124,7 @@ fn may_wake(write: &Write<'_>) -> bool {
             }
             | CollectionWrite::Stream {
                 op: StreamWrite::Delete { .. }
+                    | StreamWrite::DeleteWithReferences { .. }
                     | StreamWrite::Group { op: GroupWrite::Acknowledge { .. }, .. }
             }
     )

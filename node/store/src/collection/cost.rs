@@ -65,7 +65,10 @@ impl Cost<'_, '_> {
             Self::Named(count) => Extent::Returned(count as u64),
             Self::PoppedElement => Extent::Returned(1),
             Self::Undelivered { count, .. } => Extent::Returned(count),
-            Self::RemovedRange(_) | Self::Stored { .. } => Extent::Everything,
+            Self::RemovedRange(_)
+            | Self::DeletedEntries(_)
+            | Self::TrimmedEntries(..)
+            | Self::Stored { .. } => Extent::Everything,
             Self::Short
             | Self::Bytes(_)
             | Self::LongNumber
@@ -80,8 +83,8 @@ impl Cost<'_, '_> {
         }
     }
 
-    /// The extent in this item. It is smaller than [`Self::extent`] if a range has few members, or if a group has read
-    /// most of a stream.
+    /// The extent in this item. It is smaller than [`Self::extent`] if a range has few members, if a group has read
+    /// most of a stream, or if few entries are removed.
     pub(crate) fn extent_in(self, item: &Item, seed: u64) -> Extent {
         /// For a lower count, the search would cost more than it saves.
         const SEARCH_COUNT_MIN: u64 = 100;
@@ -95,6 +98,12 @@ impl Cost<'_, '_> {
             {
                 let undelivered = Collection::new(item, seed).count_undelivered(group).unwrap_or(0);
                 Extent::Returned(count.min(undelivered as u64))
+            }
+            (Self::DeletedEntries(count), ValueKind::Stream) => {
+                Extent::Removed(Collection::new(item, seed).count_deletion_work(count) as u64)
+            }
+            (Self::TrimmedEntries(trim, references), ValueKind::Stream) => {
+                Extent::Removed(Collection::new(item, seed).count_trim_work(trim, references) as u64)
             }
             _ => self.extent(),
         }

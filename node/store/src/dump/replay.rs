@@ -10,7 +10,7 @@ use crate::table::item::{Item, ItemParts};
 use crate::table::reader::{Reader, Tables};
 use crate::table::slot_table::SlotTable;
 use crate::table::writer::Writer;
-pub use crate::types::stream::rdb::replay::{Deliveries, LaterStreamWrite, References};
+pub use crate::types::stream::rdb::replay::{Deliveries, LaterStreamWrite};
 use crate::{
     CollectionWrite, EntryVersion, Expiry, HashWrite, MultiKeyWrite, OpError, Read, Reply,
     UnixMillis, ValueType, Write, keys_of_read,
@@ -178,6 +178,7 @@ fn expiry_of<'w>(write: &'w mut Write<'_>) -> Option<&'w mut Expiry> {
         | Write::SetManyWithExpiry { expiry, .. }
         | Write::Restore { expiry, .. }
         | Write::Expire { expiry, .. } => Some(expiry),
+        Write::Increment { increment, .. } => Some(&mut increment.expiry),
         Write::Collection {
             op:
                 CollectionWrite::Hash {

@@ -88,10 +88,12 @@ pub(crate) type Event = (char, &'static str);
 
 pub(crate) const NEW: Event = ('n', "new");
 pub(crate) const DEL: Event = ('g', "del");
-const EXPIRE: Event = ('g', "expire");
-const PERSIST: Event = ('g', "persist");
+pub(crate) const EXPIRE: Event = ('g', "expire");
+pub(crate) const PERSIST: Event = ('g', "persist");
 const RENAME_FROM: Event = ('g', "rename_from");
 pub(crate) const SET: Event = ('$', "set");
+pub(crate) const INCRBY: Event = ('$', "incrby");
+pub(crate) const INCRBYFLOAT: Event = ('$', "incrbyfloat");
 pub(crate) const PFADD: Event = ('$', "pfadd");
 const EXPIRED: Event = ('x', "expired");
 

@@ -16,8 +16,8 @@ use crate::types::bitmap::SOURCES_BYTES_MAX;
 use crate::types::bitmap::bitfield::written_length;
 use crate::types::hyperloglog::{REGISTERS_WORK_BYTES, hyperloglog_add_work_bytes};
 use crate::{
-    BitField, Bounds, FieldOp, Overlay, Read, SetCondition, Store, Write, keys_of_read,
-    keys_of_write,
+    BitField, Bounds, FieldOp, Overlay, Read, References, SetCondition, Store, Trim, Write,
+    keys_of_read, keys_of_write,
 };
 
 /// Cost of a decompressed byte, and of a cell in the table of `LCS`.
@@ -74,6 +74,10 @@ pub(crate) enum Cost<'r, 'a> {
         group: &'a [u8],
         count: u64,
     },
+    /// It looks for this many entries of a stream, which are in its arguments, in each group.
+    DeletedEntries(usize),
+    /// It looks for the entries that it trims in each group.
+    TrimmedEntries(&'r Trim, References),
     /// All entries of its stream may become new for a group.
     OpenedStream,
     /// It computes a collection from others, or from this many elements in its arguments.
@@ -146,6 +150,8 @@ impl Write<'_> {
             | Cost::Part(_)
             | Cost::RemovedRange(_)
             | Cost::Undelivered { .. }
+            | Cost::DeletedEntries(_)
+            | Cost::TrimmedEntries(..)
             | Cost::OpenedStream
             | Cost::Stored { .. } => 0,
         };
@@ -211,6 +217,7 @@ impl Write<'_> {
         match self.describe().cost {
             Cost::Arguments(count)
             | Cost::Named(count)
+            | Cost::DeletedEntries(count)
             | Cost::AddedRegisters { elements_count: count }
             | Cost::Stored { elements_count: count } => count,
             Cost::Short
@@ -225,6 +232,7 @@ impl Write<'_> {
             | Cost::Part(_)
             | Cost::RemovedRange(_)
             | Cost::Undelivered { .. }
+            | Cost::TrimmedEntries(..)
             | Cost::OpenedStream => 0,
         }
     }
@@ -277,6 +285,8 @@ impl Reader<'_> {
             | Cost::PoppedElement
             | Cost::Part(_)
             | Cost::RemovedRange(_)
+            | Cost::DeletedEntries(_)
+            | Cost::TrimmedEntries(..)
             | Cost::Undelivered { .. } => (0, 0),
         };
         let arguments_count = if write.has_many_arguments() { write.arguments_count() } else { 0 };

@@ -125,6 +125,10 @@ pub(crate) enum Changed<'r, 'a> {
     UnlessEmpty,
     /// As `UnlessEmpty`, and 0 is not a count, but means that the condition of the write has failed.
     IfMet,
+    /// A tuple that does not end with 0.
+    UnlessLastIsZero,
+    /// A tuple that contains one of these numbers.
+    IfAnyOf(&'static [i64]),
     /// The reply is the previous value, and has met this condition.
     IfPrevious(&'r SetCondition<'a>),
 }
@@ -147,6 +151,13 @@ impl<'r, 'a> Changed<'r, 'a> {
             Self::UnlessEmpty | Self::IfMet => match reply {
                 Reply::Nil | Reply::NilArray | Reply::Int(0 | -1) | Reply::Bool(false) => false,
                 Reply::Tuple(items) | Reply::Set(items) | Reply::Pairs(items) => !items.is_empty(),
+                _ => true,
+            },
+            Self::UnlessLastIsZero => {
+                !matches!(reply, Reply::Tuple(items) if items.last() == Some(&Reply::Int(0)))
+            }
+            Self::IfAnyOf(numbers) => match reply {
+                Reply::Tuple(items) => numbers.iter().any(|&it| items.contains(&Reply::Int(it))),
                 _ => true,
             },
             Self::IfPrevious(when) => match when {

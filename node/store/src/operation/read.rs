@@ -75,6 +75,8 @@ pub enum Read<'a> {
     /// `BF.EXISTS` and `BF.MEXISTS`: for each item whether it may have been added, as one value or as a
     /// tuple. False for all items if the key does not exist or has another type.
     FilterContains { key: &'a [u8], items: Vec<&'a [u8]>, arity: FilterArity },
+    /// `BF.CARD`: the number of added items, 0 if the key does not exist.
+    FilterCount { key: &'a [u8] },
     /// `BF.INFO`: all fields, or one.
     FilterInfo { key: &'a [u8], field: Option<FilterField> },
     /// `HOARD.PENDING.READ`: the encoded answer of a bucket of a queue.
@@ -101,6 +103,7 @@ impl<'a> Read<'a> {
             | Self::RefCount { key }
             | Self::MemoryUsage { key }
             | Self::FilterContains { key, .. }
+            | Self::FilterCount { key }
             | Self::FilterInfo { key, .. } => (One(key), Short),
             Self::GetMany { keys } => {
                 (Divisible(Listed("MGET", keys, |keys| Self::GetMany { keys })), Short)
@@ -166,6 +169,7 @@ impl<'s> Reader<'s> {
             Read::MultiKey(op) => self.read_multi_key(op).unwrap_or_else(Reply::Error),
             Read::Lookup { key, mode } => self.lookup(key, *mode),
             Read::FilterContains { key, items, arity } => self.filter_contains(key, items, *arity),
+            Read::FilterCount { key } => self.filter_count(key),
             Read::FilterInfo { key, field } => self.filter_info(key, *field),
             Read::Pending { bucket, query } => Reply::Bulk(Cow::Owned(pending::answer(
                 self.table(bucket).pending(),

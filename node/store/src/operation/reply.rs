@@ -25,6 +25,8 @@ pub enum Reply<'a> {
     DoubleText(f64),
     /// A coordinate: a `Double` with 17 decimal places.
     Degrees(f64),
+    /// A `Double` with more precision, as its digits.
+    Decimal(String),
     /// A number.
     Int(i64),
     /// A value.
@@ -73,6 +75,15 @@ pub enum OpError {
     /// The sum would be infinite or not a number.
     #[error("ERR increment would produce NaN or Infinity")]
     NanOrInfinity,
+    /// `INCREX` would move an integer to a bound that is too far away. Text of Redis 8.8.
+    #[error("ERR applied increment would overflow")]
+    DifferenceOverflow,
+    /// The same for a floating-point number.
+    #[error("ERR applied increment would be Infinity")]
+    InfiniteDifference,
+    /// `INCREX` found an infinity. Text of Redis 8.8.
+    #[error("ERR value cannot be Infinity")]
+    InfiniteValue,
     /// The value would exceed the size limit.
     #[error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")]
     TooLong,
@@ -260,6 +271,7 @@ impl Reply<'_> {
             Reply::Packed(list) => Reply::Packed(list),
             Reply::DoubleText(number) => Reply::DoubleText(number),
             Reply::Degrees(number) => Reply::Degrees(number),
+            Reply::Decimal(digits) => Reply::Decimal(digits),
             Reply::NilArray => Reply::NilArray,
             Reply::Double(number) => Reply::Double(number),
             Reply::Map(fields) => {
@@ -303,7 +315,7 @@ pub fn reply_bytes(reply: &Reply<'_>) -> usize {
         | Reply::ByKey(items) => HEADER_BYTES_MAX + items_bytes(items),
         Reply::Packed(list) => list.encoded_bytes(),
         Reply::Error(error) => HEADER_BYTES_MAX + error.to_string().len(),
-        Reply::ErrorText(text) => HEADER_BYTES_MAX + text.len(),
+        Reply::ErrorText(text) | Reply::Decimal(text) => HEADER_BYTES_MAX + text.len(),
     }
 }
 

@@ -4,7 +4,7 @@
 use scatterhoard_ring::Feature;
 
 use crate::log::step_class::logged_steps;
-use crate::observe::events::{PFADD, SET};
+use crate::observe::events::{INCRBY, INCRBYFLOAT, PFADD, SET};
 use crate::offload::work::Cost;
 use crate::operation::description::{Changed, ValueUse, WriteDescription, write_description};
 use crate::operation::op::check_tags;
@@ -12,9 +12,9 @@ use crate::table::writer::Writer;
 use crate::types::bitmap::SOURCES_BYTES_MAX;
 use crate::{
     BitField, BitOperator, CollectionWrite, Content, CorruptEntry, EntryOptions, ExpireCondition,
-    Expiry, FieldOp, FilterArity, FilterLayout, InitialAccess, KeyAttributes, LeaseToken,
-    LongDouble, LookupMode, MoveRecord, MultiKeyWrite, OpError, ReplaceCause, Reply, RestoredValue,
-    SetCondition, SetReply,
+    Expiry, FieldOp, FilterArity, FilterLayout, Increment, InitialAccess, KeyAttributes,
+    LeaseToken, LongDouble, LookupMode, MoveRecord, MultiKeyWrite, OpError, ReplaceCause, Reply,
+    RestoredValue, SetCondition, SetReply,
 };
 
 logged_steps! {
@@ -38,6 +38,8 @@ logged_steps! {
         Add { delta: i64, key: &'a [u8] } = 6 in Short,
         /// `INCRBYFLOAT`: returns the new value as a bulk string. Keeps the deadline.
         AddFloat { delta: LongDouble, key: &'a [u8] } = 7 in Short,
+        /// `INCREX`: returns a tuple of the value afterwards and the number that was added.
+        Increment { increment: Box<Increment>, key: &'a [u8] } = 46 in Short,
         /// `APPEND`: returns the new length. Keeps the deadline.
         Append { key: &'a [u8], value: &'a [u8] } = 8 in Short,
         /// `SETRANGE`: returns the new length. Keeps the deadline.
@@ -105,6 +107,8 @@ logged_steps! {
         /// `BF.ADD` and `BF.MADD`: returns for each item whether it was new, as one value or as a tuple. Creates
         /// a filter of [`FilterLayout::DEFAULT`] if the key does not exist.
         AddToFilter { arity: FilterArity, key: &'a [u8], items: Vec<&'a [u8]> } = 24 in Long,
+        /// `BF.INSERT`: as `BF.MADD`, but a new filter has this layout. Without one, the filter must exist.
+        InsertIntoFilter { layout: Option<FilterLayout>, key: &'a [u8], items: Vec<&'a [u8]> } = 47 in Long,
         /// `HOARD.PENDING`: applies an encoded [`scatterhoard_pending::Request`] to a bucket of a queue, and returns
         /// the encoded reply. Changes no key. The caller has checked the request; it remains encoded, so that it can be
         /// copied to the log.
@@ -148,12 +152,13 @@ impl<'a> Write<'a> {
             },
             Self::Add { key, .. } => write_description! {
                 keys: One(key), value: Examined, memory: Needed,
-                changed: Always, events: Written(('$', "incrby")), cost: Short, version: First,
+                changed: Always, events: Written(INCRBY), cost: Short, version: First,
             },
             Self::AddFloat { key, .. } => write_description! {
                 keys: One(key), value: Returned, memory: Needed,
-                changed: Always, events: Written(('$', "incrbyfloat")), cost: LongNumber, version: First,
+                changed: Always, events: Written(INCRBYFLOAT), cost: LongNumber, version: First,
             },
+            Self::Increment { key, increment } => increment.describe(key),
             Self::Append { key, .. } => write_description! {
                 keys: One(key), value: Edited, memory: Needed,
                 changed: Always, events: Written(('$', "append")), cost: Short, version: First,
@@ -272,6 +277,11 @@ impl<'a> Write<'a> {
                 keys: One(key), value: Edited, memory: Needed,
                 changed: UnlessEmpty, events: Written(('d', "bf.add")), cost: Arguments(items.len()), version: First,
             },
+            Self::InsertIntoFilter { key, items, .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: UnlessEmpty, events: Written(('d', "bf.add")), cost: Arguments(items.len()),
+                version: Needs(Feature::LaterWrites),
+            },
             Self::UpdatePending { bucket, request, .. } => write_description! {
                 keys: Bucket(bucket), value: Ignored, memory: NotNeeded,
                 changed: Never, events: Nothing, cost: Short, version: OfRequest(request),
@@ -299,6 +309,7 @@ impl Writer<'_> {
             Write::GetDelete { key } => self.get_and_delete(key),
             Write::Add { key, delta } => self.add(key, *delta),
             Write::AddFloat { key, delta } => self.add_float(key, *delta),
+            Write::Increment { key, increment } => self.increment(key, increment),
             Write::Append { key, value } => self.append(key, value),
             Write::SetRange { key, offset, value } => self.set_range(key, *offset as usize, value),
             Write::DeleteIfEqual { key, value } => {
@@ -338,7 +349,12 @@ impl Writer<'_> {
                 self.restore_with_attributes(key, *value, attributes)
             }
             Write::ReserveFilter { key, layout } => self.reserve_filter(key, *layout),
-            Write::AddToFilter { key, items, arity } => self.add_to_filter(key, items, *arity),
+            Write::AddToFilter { key, items, arity } => {
+                self.add_to_filter(key, items, *arity, Some(FilterLayout::DEFAULT))
+            }
+            Write::InsertIntoFilter { key, items, layout } => {
+                self.add_to_filter(key, items, FilterArity::Many, *layout)
+            }
             Write::Collection { key, op } => self.write_collection(key, op),
             Write::MultiKey(op) => self.write_multi_key(op),
             Write::Replace { key, image, .. } => {

@@ -4,6 +4,7 @@
 //! compute the same sum.
 
 use std::fmt;
+use std::ops::Neg;
 
 use num_bigint::BigUint;
 use rustc_apfloat::ieee::X87DoubleExtended;
@@ -21,7 +22,7 @@ const FRACTION_DIGITS: usize = 17;
 const ONE: u128 = 10_u128.pow(FRACTION_DIGITS as u32);
 
 /// A number with 64 bits of precision, or an infinity; never a NaN.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, PartialOrd)]
 pub struct LongDouble(X87DoubleExtended);
 
 impl LongDouble {
@@ -40,6 +41,23 @@ impl LongDouble {
             _ => parse_finite(unsigned)?,
         };
         Some(Self(if text.starts_with('-') { -number } else { number }))
+    }
+
+    /// The largest finite number.
+    #[must_use]
+    pub fn largest() -> Self {
+        Self(X87DoubleExtended::largest())
+    }
+
+    /// Returns false for an infinity.
+    #[must_use]
+    pub fn is_finite(self) -> bool {
+        self.0.is_finite()
+    }
+
+    /// The sum, which may be infinite. `None` if this number is infinite.
+    pub(crate) fn add_to_finite(self, other: Self) -> Option<Self> {
+        self.is_finite().then(|| Self((self.0 + other.0).value))
     }
 
     /// The sum. `None` if it is infinite or not a number.
@@ -61,6 +79,14 @@ impl LongDouble {
         let number = X87DoubleExtended::from_bits(bits);
         // Rejects non-canonical and invalid bit patterns; no encoder writes them.
         (!number.is_nan() && number.to_bits() == bits).then_some(Self(number))
+    }
+}
+
+impl Neg for LongDouble {
+    type Output = Self;
+
+    fn neg(self) -> Self {
+        Self(-self.0)
     }
 }
 

@@ -278,9 +278,10 @@ impl Writer<'_> {
         key: &[u8],
         items: &[&[u8]],
         arity: FilterArity,
+        new_layout: Option<FilterLayout>,
     ) -> Outcome {
         if self.find_key(key).value_at.is_none() {
-            self.reserve_filter(key, FilterLayout::DEFAULT)?;
+            self.reserve_filter(key, new_layout.ok_or(OpError::NoFilter)?)?;
         }
         let key_slot = self.find_key(key);
         let at = key_slot.value_at.expect("existed before or was created above");
@@ -354,6 +355,14 @@ impl<'s> Reader<'s> {
         match arity {
             FilterArity::One => results.next().unwrap_or(Reply::Bool(false)),
             FilterArity::Many => Reply::Tuple(results.collect()),
+        }
+    }
+
+    pub(crate) fn filter_count(&self, key: &[u8]) -> Reply<'s> {
+        match self.find_and_touch(key) {
+            None => Reply::Int(0),
+            Some(item) if item.kind() != ValueKind::Filter => Reply::Error(OpError::WrongType),
+            Some(item) => filter_of(item).info_field(FilterField::Items),
         }
     }
 

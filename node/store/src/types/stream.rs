@@ -13,6 +13,7 @@ mod info;
 mod layout;
 pub(crate) mod op;
 pub(crate) mod rdb;
+mod references;
 mod replies;
 pub(crate) mod stored;
 
@@ -34,12 +35,32 @@ const NODE_ENTRIES_COUNT: usize = 100;
 
 pub(crate) fn write(editor: &mut Editor<'_>, key: &[u8], op: &StreamWrite<'_>) -> Outcome {
     match *op {
-        StreamWrite::Add { only_if_exists: true, .. } if !editor.stream().exists() => {
+        StreamWrite::Add { only_if_exists: true, .. }
+        | StreamWrite::AddWithReferences { only_if_exists: true, .. }
+            if !editor.stream().exists() =>
+        {
             Ok(Reply::Nil)
         }
-        StreamWrite::Add { id, ref fields, trim, .. } => entries::add(editor, id, fields, trim),
+        StreamWrite::Add { id, ref fields, trim, .. } => {
+            let reply = entries::add(editor, id, fields)?;
+            if let Some(trim) = trim {
+                entries::trim(editor, trim);
+            }
+            Ok(reply)
+        }
+        StreamWrite::AddWithReferences { id, ref fields, trim, references, .. } => {
+            let reply = entries::add(editor, id, fields)?;
+            references::trim(editor, trim, references);
+            Ok(reply)
+        }
         StreamWrite::Delete { ref ids } => entries::delete(editor, ids).map(integer),
+        StreamWrite::DeleteWithReferences { group, ref ids, references } => {
+            references::delete(editor, group, ids, references)
+        }
         StreamWrite::Trim { trim } => Ok(integer(entries::trim(editor, trim))),
+        StreamWrite::TrimWithReferences { trim, references } => {
+            Ok(integer(references::trim(editor, trim, references)))
+        }
         StreamWrite::SetId { id, entries_added, max_deleted } => {
             editor.count_as_bookkeeping();
             entries::set_id(editor, id, entries_added, max_deleted)

@@ -1,6 +1,7 @@
 //! Strings. The formats of the replies and the order of checks are those of Redis 7.0.
 
 pub(crate) mod conditional;
+pub(crate) mod increment;
 pub(crate) mod lcs;
 
 use std::borrow::Cow;

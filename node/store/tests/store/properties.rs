@@ -172,6 +172,7 @@ impl Model {
             }
             Write::GetExpire { .. }
             | Write::AddFloat { .. }
+            | Write::Increment { .. }
             | Write::DeleteIfEqual { .. }
             | Write::DeleteIf { .. }
             | Write::Replace { .. }
@@ -193,6 +194,7 @@ impl Model {
             | Write::RestoreWithAttributes { .. }
             | Write::ReserveFilter { .. }
             | Write::AddToFilter { .. }
+            | Write::InsertIntoFilter { .. }
             | Write::RecordMove { .. }
             | Write::UpdatePending { .. } => {
                 unreachable!("not among the random changes")

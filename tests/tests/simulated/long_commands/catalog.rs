@@ -79,7 +79,9 @@ const STREAMS: &str = "
     x XREADGROUP GROUP g c STREAMS {t}k 0 > 1 items|x XPENDING {t}k g - + 100000 > 90000 items
     x XPENDING {t}k g IDLE 9999999 - + 1 > 0 items|x XACK {t}k g … > 19999|x XCLAIM {t}k g d 0 … > 19999 items
     x XAUTOCLAIM {t}k g d 0 0 COUNT 90000 > 3 items|x XINFO STREAM {t}k FULL COUNT 0 > 18 items
-    x DUMP {t}k > text|x XGROUP DELCONSUMER {t}k g c > 90000|x XGROUP DESTROY {t}k g > 1";
+    x DUMP {t}k > text|x XGROUP DELCONSUMER {t}k g c > 90000|x XGROUP DESTROY {t}k g > 1
+    x XDELEX {t}k DELREF IDS 20000 … > 20000 items|x XACKDEL {t}k g IDS 20000 … > 20000 items
+    x XTRIM {t}k MAXLEN 5 DELREF > 89995|x XADD {t}k DELREF MINID 80000 * f v > text|x XTRIM {t}k MAXLEN 5 ACKED > 0";
 
 fn lines(catalog: &str) -> impl Iterator<Item = (&str, &str, &str)> {
     catalog.split(['\n', '|']).filter_map(|line| {

@@ -14,12 +14,7 @@ use crate::table::reader::Reader;
 use crate::table::writer::Outcome;
 use crate::{End, LONG_REPLY_BYTES_MAX, OpError, Reply, UnixMillis, ValueType, reply_bytes};
 
-pub(super) fn add(
-    editor: &mut Editor<'_>,
-    id: NewStreamId,
-    fields: &[&[u8]],
-    trimming: Option<Trim>,
-) -> Outcome {
+pub(super) fn add(editor: &mut Editor<'_>, id: NewStreamId, fields: &[&[u8]]) -> Outcome {
     let header = editor.stream().header();
     let id = id.resolve(header.last_id, editor.stamp)?;
     let fields = RecordBuffer::of_elements(fields.iter().copied());
@@ -31,9 +26,6 @@ pub(super) fn add(
     editor.put_header(Header { last_id: id, entries_added, ..header });
     editor.add_entries([entry].into_iter());
     editor.notify("xadd");
-    if let Some(trimming) = trimming {
-        trim(editor, trimming);
-    }
     Ok(id.reply())
 }
 
@@ -52,17 +44,23 @@ impl NewStreamId {
 
 pub(super) fn delete(editor: &mut Editor<'_>, ids: &[StreamId]) -> Result<usize, OpError> {
     editor.limits.check_changed(ids.len())?;
-    let (mut header, mut count) = (editor.stream().header(), 0);
+    let (mut max_deleted, mut count) = (StreamId::MIN, 0);
     for &id in ids {
         if editor.remove_record(&Key::entries().id(id)) {
-            (header.max_deleted, count) = (header.max_deleted.max(id), count + 1);
+            (max_deleted, count) = (max_deleted.max(id), count + 1);
         }
     }
     if count > 0 {
-        editor.put_header(header);
-        editor.notify("xdel");
+        record_deletion(editor, max_deleted);
     }
     Ok(count)
+}
+
+/// Must follow the deletion of entries, of which this is the highest ID.
+pub(super) fn record_deletion(editor: &mut Editor<'_>, id: StreamId) {
+    let header = editor.stream().header();
+    editor.put_header(Header { max_deleted: header.max_deleted.max(id), ..header });
+    editor.notify("xdel");
 }
 
 /// Returns the number of removed entries.
@@ -74,12 +72,9 @@ pub(super) fn trim(editor: &mut Editor<'_>, trim: Trim) -> usize {
         TrimThreshold::From { id } => stream.between(Key::entries(), id..=StreamId::MAX).len(),
     };
     let mut count = all.len().saturating_sub(kept_count);
-    if let Some(count_max) = trim.approximate_limit {
+    if trim.approximate_limit.is_some() {
         // Redis removes whole nodes. Without `XDEL`, a node ends with every block of added entries, and with the last one.
-        count = count.min(limit(match count_max {
-            Trim::LIMIT_DEFAULT => trim.block_entries_count.saturating_mul(100),
-            count_max => count_max,
-        }));
+        count = count.min(trim.count_max());
         if count < all.len() {
             let end = stream.header().entries_added.wrapping_sub((all.len() - count) as u64);
             count = count.saturating_sub(limit(end % trim.block_entries_count.max(1)));

@@ -2,7 +2,11 @@
 //!
 //! Ranges of IDs include both ends. A count of `u64::MAX` is no limit.
 
+use scatterhoard_ring::Feature;
+
 use super::id::StreamId;
+use super::references::{DELETED, REFERENCED};
+use super::replies::limit;
 use crate::End;
 use crate::collection::cost::Extent;
 use crate::log::write_codec::logged;
@@ -24,6 +28,27 @@ logged! {
         SetId { id: StreamId, entries_added: Option<u64>, max_deleted: Option<StreamId> } = 3,
         /// A change to the consumer group with this name.
         Group { group: &'a [u8], op: GroupWrite<'a> } = 4,
+        /// `XADD` that trims with `DELREF` or `ACKED`.
+        AddWithReferences {
+            id: NewStreamId, fields: Vec<&'a [u8]>, trim: Trim, references: References, only_if_exists: bool,
+        } = 5,
+        /// `XDELEX`, and with a group `XACKDEL`.
+        DeleteWithReferences { group: Option<&'a [u8]>, ids: Vec<StreamId>, references: References } = 6,
+        /// `XTRIM` with `DELREF` or `ACKED`.
+        TrimWithReferences { trim: Trim, references: References } = 7,
+    }
+}
+
+logged! {
+    /// The effect of groups on the removal of an entry. Redis 8.2.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub enum References {
+        /// `KEEPREF`: it stays pending.
+        Keep = 0,
+        /// `DELREF`: it is no longer pending.
+        Delete = 1,
+        /// `ACKED`: it is removed only if all groups have read and acknowledged it.
+        Respect = 2,
     }
 }
 
@@ -44,6 +69,28 @@ impl<'a> StreamWrite<'a> {
                 changed: UnlessEmpty, events: Own, cost: Short, version: First,
             },
             Self::Group { op, .. } => op.describe(key),
+            Self::AddWithReferences { trim, references, .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed,
+                changed: UnlessEmpty, events: Own, cost: TrimmedEntries(trim, *references),
+                version: Needs(Feature::LaterWrites),
+            },
+            Self::DeleteWithReferences { group, ids, references } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: match (group, references) {
+                    (Some(_), _) => IfAnyOf(&[DELETED, REFERENCED]),
+                    // An entry that is missing may have been pending.
+                    (None, References::Delete) => Always,
+                    (None, References::Keep | References::Respect) => IfAnyOf(&[DELETED]),
+                },
+                events: Own,
+                cost: if *references == References::Keep { Arguments(ids.len()) } else { DeletedEntries(ids.len()) },
+                version: Needs(Feature::LaterWrites),
+            },
+            Self::TrimWithReferences { trim, references } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded,
+                changed: UnlessEmpty, events: Own, cost: TrimmedEntries(trim, *references),
+                version: Needs(Feature::LaterWrites),
+            },
         }
     }
 }
@@ -226,6 +273,15 @@ impl Trim {
 
     /// The default and the maximum of [`Self::block_entries_count`].
     pub const BLOCK_ENTRIES_COUNT_MAX: u64 = super::NODE_ENTRIES_COUNT as u64;
+
+    /// Maximum number of entries to remove.
+    pub(super) fn count_max(self) -> usize {
+        match self.approximate_limit {
+            None => usize::MAX,
+            Some(Self::LIMIT_DEFAULT) => limit(self.block_entries_count.saturating_mul(100)),
+            Some(count) => limit(count),
+        }
+    }
 }
 
 impl Write<'_> {
@@ -233,7 +289,10 @@ impl Write<'_> {
     #[must_use]
     pub fn with_trim_block(mut self, entries_count: u64) -> Self {
         if let Self::Collection { op: CollectionWrite::Stream { op }, .. } = &mut self
-            && let StreamWrite::Trim { trim } | StreamWrite::Add { trim: Some(trim), .. } = op
+            && let StreamWrite::Trim { trim }
+            | StreamWrite::Add { trim: Some(trim), .. }
+            | StreamWrite::TrimWithReferences { trim, .. }
+            | StreamWrite::AddWithReferences { trim, .. } = op
             && (1..Trim::BLOCK_ENTRIES_COUNT_MAX).contains(&entries_count)
         {
             trim.block_entries_count = entries_count;
