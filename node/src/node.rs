@@ -64,7 +64,7 @@ use crate::server::clients::Clients;
 use crate::server::commands::{key_move, serve_at_once};
 use crate::server::connection::session;
 use crate::server::context::ServerContext;
-use crate::server::{watch_shard_channels, watch_users};
+use crate::server::watch_users;
 use crate::shared::{Shared, VERSION};
 use crate::start_error::StartError;
 use crate::storage::{Disk, FileError, Storage, SystemDisk};
@@ -278,7 +278,6 @@ impl Node {
             core.shared.tasks.spawn(eviction::serve(Arc::clone(&core.partitions)));
             core.shared.tasks.spawn(clock_sync::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(tracking::serve(Arc::clone(&core.invalidation)));
-            core.shared.tasks.spawn(watch_shard_channels(Arc::clone(core)));
             core.shared.tasks.spawn(health::watch_event_loop(Arc::clone(&core.control)));
             core.shared.tasks.spawn(health::watch_round_trips(Arc::clone(&core.control)));
             core.shared.tasks.spawn(key_move::end_abandoned_moves(Arc::clone(core)));

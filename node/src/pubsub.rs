@@ -181,11 +181,6 @@ impl PubSub {
         self.broker.lock().names_after(scope, kind, after)
     }
 
-    /// Makes the sessions with shard channels on the cluster port check their slots.
-    pub(crate) fn leaderships_changed(&self) {
-        self.broker.lock().local.subscribers().for_each(|it| it.request_slots_check());
-    }
-
     pub(crate) fn output_limit(&self) -> OutputLimit {
         self.broker.lock().local.output_limit
     }

@@ -17,4 +17,3 @@ mod recorded;
 mod request;
 
 pub(crate) use clients::login::watch_users;
-pub(crate) use commands::pubsub::watch_shard_channels;

@@ -165,7 +165,7 @@ impl LocalSubscriptions {
         }
     }
 
-    pub(super) fn subscribers(&self) -> impl Iterator<Item = &Arc<Subscriber>> {
+    fn subscribers(&self) -> impl Iterator<Item = &Arc<Subscriber>> {
         self.subscribers.values()
     }
 

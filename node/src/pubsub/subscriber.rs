@@ -253,13 +253,6 @@ impl Subscriber {
         }
     }
 
-    /// Makes the session check that this node leads the slots of its shard channels, if it has to.
-    pub(crate) fn request_slots_check(&self) {
-        if self.scope() == Scope::Node && self.count(TopicKind::Shard) > 0 {
-            self.request_check();
-        }
-    }
-
     /// Makes the session check its subscriptions before it sends more messages.
     pub(crate) fn request_check(&self) {
         self.must_check.store(true, Ordering::Release);

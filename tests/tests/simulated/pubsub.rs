@@ -111,7 +111,7 @@ fn joined_restarted_and_reconnected_nodes_learn_subscriptions_and_settings() {
 }
 
 #[test]
-fn a_shard_subscription_on_the_cluster_port_ends_with_the_leadership() {
+fn a_shard_subscription_on_the_cluster_port_outlives_the_leadership() {
     let mut cluster = Cluster::builder(3).build(1604);
     let leader = cluster.leader_of("c");
     let other = 1 + leader % 3;
@@ -125,10 +125,27 @@ fn a_shard_subscription_on_the_cluster_port_ends_with_the_leadership() {
     }
     assert_eq!(send(&mut cluster, other, "SPUBLISH c 1\nPUBLISH c 0"), "2\n0");
     assert_eq!(payloads(&mut cluster, &by_slot), ["1"]);
-    cluster.isolate(leader);
-    assert_eq!(cluster.receive_push(&by_slot, 10 * SECOND).as_deref(), Some("[sunsubscribe c 0]"));
+    cluster.pause(leader);
+    cluster.wait(2 * SECOND);
     send(&mut cluster, other, "SPUBLISH c 2");
+    cluster.resume(leader);
+    assert_eq!(payloads(&mut cluster, &by_slot), ["2"]);
     assert_eq!(payloads(&mut cluster, &plain), ["1", "2"]);
+}
+
+#[test]
+fn the_leader_of_a_shard_channel_counts_its_subscribers_on_other_nodes() {
+    let mut cluster = Cluster::builder(3).build(1608);
+    let leader = cluster.leader_of("c");
+    let other = 1 + leader % 3;
+    let subscriber = subscribe(&mut cluster, other, Port::AnyKey, "ssubscribe c");
+    let [at_leader, at_other] =
+        [leader, other].map(|it| cluster.open_connection(it, Port::Cluster));
+    let queries = "PUBSUB SHARDNUMSUB c\nPUBSUB SHARDCHANNELS";
+    assert_eq!(cluster.send_command(&at_leader, queries), "[c 1]\n[c]");
+    assert_eq!(cluster.send_command(&at_other, queries), "[c 0]\n[]");
+    assert_eq!(cluster.send_command(&at_leader, "SPUBLISH c m"), "1");
+    assert_eq!(payloads(&mut cluster, &subscriber), ["m"]);
 }
 
 #[test]

@@ -1,4 +1,7 @@
 //! Commands for publish and subscribe, and the subscriptions of one connection.
+//!
+//! A subscription to a shard channel outlives the leadership of its node. Redis ends it when its slot moves, but leaders
+//! change far more often than that, and Redisson and go-redis do not subscribe again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +12,7 @@ use tokio::task::coop::consume_budget;
 
 use super::ConnectionState;
 use crate::pubsub::{Matcher, Name, SLICE_WORK_MAX, Scope, Version};
-use crate::server::context::{Route, ServerContext};
+use crate::server::context::Route;
 use crate::server::dispatch::messages::{check_route, slot_of};
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::execute::reply_size::reply_bytes_max;
@@ -42,8 +45,9 @@ impl Subscriptions {
 impl ConnectionState {
     /// At a limit, an error replaces the remaining confirmations.
     pub(super) async fn subscribe(&mut self, kind: TopicKind, names: &[&[u8]], out: &mut Vec<u8>) {
-        let is_shard = kind == TopicKind::Shard;
-        if is_shard && let Err(error) = self.check_route(names).await {
+        if kind == TopicKind::Shard
+            && let Err(error) = self.check_route(names).await
+        {
             return self.reject(&error, out);
         }
         for &name in names {
@@ -59,10 +63,6 @@ impl ConnectionState {
             self.update_subscribed();
             self.put_confirmation(SUBSCRIBED, kind, Some(&name), out);
             consume_budget().await;
-        }
-        // The leadership may have moved before the subscription was added.
-        if is_shard && names.first().is_some_and(|name| !self.leads(name)) {
-            self.client.subscriber.request_slots_check();
         }
     }
 
@@ -140,7 +140,8 @@ impl ConnectionState {
                 for channel in channels {
                     reply.bulk(channel);
                     let pubsub = &self.core.partitions.pubsub;
-                    reply.integer(pubsub.subscribers_count(self.scope(), kind, channel) as i64);
+                    let count = pubsub.subscribers_count(self.scope_of(kind), kind, channel);
+                    reply.integer(if self.reports(kind, channel) { count as i64 } else { 0 });
                     consume_budget().await;
                 }
             }
@@ -163,14 +164,17 @@ impl ConnectionState {
         const NAME_WORK: usize = 500;
         let (mut names, mut last, mut work) = (Vec::new(), None::<Name>, 0);
         loop {
-            let page = self.core.partitions.pubsub.names_after(self.scope(), kind, last.as_deref());
+            let page =
+                self.core.partitions.pubsub.names_after(self.scope_of(kind), kind, last.as_deref());
             if page.is_empty() {
                 return names;
             }
             last = page.last().cloned();
             for name in page {
                 let mut matcher = Matcher::default();
-                if pattern.is_none_or(|pattern| matcher.matches(pattern.as_bytes(), &name)) {
+                if self.reports(kind, &name)
+                    && pattern.is_none_or(|pattern| matcher.matches(pattern.as_bytes(), &name))
+                {
                     names.push(name);
                 }
                 work += NAME_WORK + matcher.work;
@@ -199,23 +203,13 @@ impl ConnectionState {
         self.subscriptions.unconfirmed.is_some() || self.client.subscriber.must_check()
     }
 
-    /// Waits until the peers know the changes of this connection. Ends the subscriptions to shard channels
-    /// whose slots this node no longer serves, and closes the connection if its user has lost a channel.
-    pub(crate) async fn sync_subscriptions(&mut self, out: &mut Vec<u8>) {
+    /// Waits until the peers know the changes of this connection. Closes the connection if its user has lost a channel.
+    pub(crate) async fn sync_subscriptions(&mut self) {
         if let Some(version) = self.subscriptions.unconfirmed {
             self.core.partitions.pubsub.confirm(version).await;
         }
-        let must_check = self.client.subscriber.take_check();
-        if must_check && self.keep_if_allowed().await && self.scope() == Scope::Node {
-            for name in self.subscriptions.names[TopicKind::Shard as usize].clone() {
-                if !self.leads(&name) {
-                    self.remove_subscription(TopicKind::Shard, &name, out).await;
-                    self.put_confirmation(UNSUBSCRIBED, TopicKind::Shard, Some(&name), out);
-                }
-                consume_budget().await;
-            }
-            // They belong to no command, so they stay in `out`.
-            self.subscriptions.kept_pushes = Vec::new();
+        if self.client.subscriber.take_check() {
+            self.keep_if_allowed().await;
         }
         self.subscriptions.unconfirmed = None;
     }
@@ -250,11 +244,17 @@ impl ConnectionState {
                 consume_budget().await;
             }
         }
-        subscriber.request_slots_check();
     }
 
-    fn leads(&self, channel: &[u8]) -> bool {
-        matches!(self.core.route(slot_of(channel)), Route::Local(_))
+    /// The nodes whose subscribers `PUBSUB` counts. Those of a shard channel may be on its earlier leaders.
+    fn scope_of(&self, kind: TopicKind) -> Scope {
+        if kind == TopicKind::Shard { Scope::Cluster } else { self.scope() }
+    }
+
+    /// On the cluster port, only its leader reports a shard channel, so that a sum over all nodes is right.
+    fn reports(&self, kind: TopicKind, name: &[u8]) -> bool {
+        (kind, self.scope()) != (TopicKind::Shard, Scope::Node)
+            || matches!(self.core.route(slot_of(name)), Route::Local(_))
     }
 
     /// On the cluster port, checks that this node serves these shard channels.
@@ -309,27 +309,4 @@ impl ConnectionState {
 
 fn is_cross_slot(channels: &[&[u8]]) -> bool {
     slot_of_keys(channels.iter().copied()).is_err()
-}
-
-/// Wakes the subscribers of shard channels when the partitions that this node serves change, until shutdown.
-pub(crate) async fn watch_shard_channels(core: Arc<ServerContext>) {
-    let (mut changes, mut known) = (core.partitions.routing.subscribe(), None);
-    loop {
-        let routes = core.partitions.routing.load();
-        let ids = routes.all_local().map(|partition| partition.id);
-        let served: Vec<_> =
-            ids.filter(|&id| routes.server_of(id) == Some(core.shared.node)).collect();
-        drop(routes);
-        // The time shows a leadership that was gained and lost since the last check.
-        let current = Some((served, core.partitions.routing.leadership_lost_at()));
-        if current != known {
-            known = current;
-            core.partitions.pubsub.leaderships_changed();
-        }
-        tokio::select! {
-            biased;
-            () = core.shared.shutdown.cancelled() => return,
-            changed = changes.changed() => if changed.is_err() { return },
-        }
-    }
 }

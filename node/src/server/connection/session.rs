@@ -491,7 +491,7 @@ impl Session {
     async fn flush(&mut self) -> std::io::Result<()> {
         if self.control.must_sync_subscriptions() {
             self.share.resize(self.held_bytes()).map_err(|_| ErrorKind::OutOfMemory)?;
-            Box::pin(self.control.sync_subscriptions(&mut self.out)).await;
+            Box::pin(self.control.sync_subscriptions()).await;
         }
         self.put_pushes();
         let mut left_bytes = self.control.client().subscriber.queued_bytes();

@@ -27,6 +27,8 @@ pub(crate) async fn publish(
     if !pubsub.is_ready() && !pubsub.throttle().await {
         return CommandResult::Failed(ErrorReply::ClusterDown);
     }
+    // Subscribers of a shard channel stay on its earlier leaders.
+    let scope = if kind == ChannelKind::Shard { Scope::Cluster } else { scope };
     let count = match (pubsub.publish(kind, channel, message), scope) {
         (Some(receivers), Scope::Node) => receivers.node_count,
         (Some(receivers), Scope::Cluster) => receivers.cluster_count,

@@ -60,5 +60,6 @@ fn subscriptions_follow_the_selected_database() {
     check(cluster, &writer, &[("SPUBLISH c m", "1")]);
     assert_eq!(cluster.receive_push(&shard, SECOND).unwrap(), "[smessage c m]");
     check(cluster, &shard, &[("SELECT 0", "OK")]);
-    assert_eq!(cluster.receive_push(&shard, SECOND).unwrap(), "[sunsubscribe c 0]");
+    check(cluster, &writer, &[("SPUBLISH c n", "1")]);
+    assert_eq!(cluster.receive_push(&shard, SECOND).unwrap(), "[smessage c n]");
 }
