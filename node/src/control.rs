@@ -15,6 +15,7 @@ pub(crate) mod health;
 pub(crate) mod join_list;
 pub(crate) mod join_requests;
 pub(crate) mod leaving;
+pub(crate) mod liveness;
 pub(crate) mod maintenance;
 pub(crate) mod membership;
 pub(crate) mod memory_usage;

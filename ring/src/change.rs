@@ -153,6 +153,13 @@ pub enum MapChange {
     },
     /// Removes the [mark of an import](crate::Persistence::is_importing). The keys must be synced.
     FinishImport,
+    /// Replaces the [master](ClusterMap::master), if it has not changed since it was read.
+    SetMaster {
+        /// The master that was read.
+        replaces: Option<NodeId>,
+        /// A member.
+        node: NodeId,
+    },
 }
 
 /// Reason why a change was rejected. The map is unchanged, including its epoch. Every controller replica
@@ -295,6 +302,7 @@ impl ClusterMap {
                 }
                 next.users = UserRules { epoch: next.epoch, encoded: encoded.clone() };
             }
+            MapChange::SetMaster { replaces, node } => next.set_master(*replaces, *node)?,
             MapChange::RequireVersion { version } => next.require_version(*version)?,
             MapChange::ActivateVersion { version } => next.activate_version(*version)?,
             MapChange::SetPartitionCount { count } => next.set_partition_count(*count)?,
@@ -307,6 +315,17 @@ impl ClusterMap {
         next.cancel_disturbed_reshapes();
         next.check()?;
         *self = next;
+        Ok(())
+    }
+
+    fn set_master(&mut self, replaces: Option<NodeId>, node: NodeId) -> Result<(), ChangeError> {
+        if replaces != self.master {
+            return Err(ChangeError::Outdated);
+        }
+        if !self.members.contains_key(&node) {
+            return Err(ChangeError::NotMember(node));
+        }
+        self.master = Some(node);
         Ok(())
     }
 

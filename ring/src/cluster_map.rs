@@ -55,6 +55,9 @@ pub struct ClusterMap {
     pub users: UserRules,
     /// The use of data folders.
     pub persistence: Persistence,
+    /// The last node that was chosen as the master for clients that expect one. It may no longer be a member. Placement
+    /// and routing do not depend on it.
+    pub master: Option<NodeId>,
     pub(crate) next_replica: ReplicaId,
     /// First slot and id of each partition of the sharded database, in slot order.
     partition_starts: Vec<(Slot, PartitionId)>,
@@ -367,6 +370,7 @@ impl ClusterMap {
             libraries: Libraries::default(),
             users: UserRules::default(),
             persistence: Persistence::default(),
+            master: None,
             next_replica,
             partition_starts: Vec::new(),
         };
@@ -432,6 +436,7 @@ impl ClusterMap {
             libraries,
             users,
             persistence,
+            master,
             next_replica,
         } = parts;
         Self {
@@ -447,6 +452,7 @@ impl ClusterMap {
             libraries,
             users,
             persistence,
+            master,
             next_replica,
             partition_starts: Vec::new(),
         }
@@ -567,6 +573,7 @@ pub(crate) struct Parts {
     pub(crate) libraries: Libraries,
     pub(crate) users: UserRules,
     pub(crate) persistence: Persistence,
+    pub(crate) master: Option<NodeId>,
     pub(crate) next_replica: ReplicaId,
 }
 
@@ -636,6 +643,7 @@ mod tests {
         let partitions = with_ranges.collect();
         let parts = Parts {
             partitioning: None,
+            master: None,
             cluster,
             epoch,
             versions,

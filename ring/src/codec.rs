@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::cluster_map::Parts;
 use crate::{
-    ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Epoch, Generation, Libraries,
+    ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Epoch, Feature, Generation, Libraries,
     MapChange, Member, NodeId, Partition, PartitionId, Partitioning, Persistence, Placement,
     RemovedMember, ReplicaId, UserRules, Versions,
 };
@@ -112,6 +112,7 @@ impl EncodedMap {
         versions: Versions,
         partitioning: Option<Partitioning>,
         (users, persistence): (UserRules, Persistence),
+        master: Option<NodeId>,
     ) -> Result<ClusterMap, String> {
         let members = self.members.into_iter().map(|member| (member.node, member)).collect();
         let parts = Parts {
@@ -127,6 +128,7 @@ impl EncodedMap {
             libraries: self.libraries,
             users,
             persistence,
+            master,
             next_replica: self.next_replica,
         };
         ClusterMap::from_parts(parts).map_err(|error| format!("invalid cluster map: {error}"))
@@ -149,9 +151,13 @@ impl Serialize for ClusterMap {
         } else {
             let settings = (&self.users, self.persistence);
             let fields = (required, active, &self.partitioning, settings, self.cluster, rest);
-            match self.persistence.is_importing {
-                true => (VERSIONS_FOLLOW, IMPORTING, fields).serialize(serializer),
-                false => (VERSIONS_FOLLOW, fields).serialize(serializer),
+            match (self.persistence.is_importing, self.versions.allows(Feature::OneMaster)) {
+                (true, true) => {
+                    (VERSIONS_FOLLOW, IMPORTING, fields, self.master).serialize(serializer)
+                }
+                (true, false) => (VERSIONS_FOLLOW, IMPORTING, fields).serialize(serializer),
+                (false, true) => (VERSIONS_FOLLOW, fields, self.master).serialize(serializer),
+                (false, false) => (VERSIONS_FOLLOW, fields).serialize(serializer),
             }
         }
     }
@@ -160,7 +166,7 @@ impl Serialize for ClusterMap {
 impl<'de> Deserialize<'de> for ClusterMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // The length of the longest form. bincode does not write it, and reads only the elements that are requested.
-        deserializer.deserialize_tuple(8, MapVisitor)
+        deserializer.deserialize_tuple(9, MapVisitor)
     }
 }
 
@@ -192,7 +198,9 @@ impl<'de> Visitor<'de> for MapVisitor {
             cluster = next_field(&mut fields)?;
         }
         let rest: EncodedMap = next_field(&mut fields)?;
-        rest.into_map(cluster, versions, partitioning, settings).map_err(A::Error::custom)
+        let master =
+            if versions.allows(Feature::OneMaster) { next_field(&mut fields)? } else { None };
+        rest.into_map(cluster, versions, partitioning, settings, master).map_err(A::Error::custom)
     }
 }
 
@@ -256,6 +264,34 @@ mod tests {
         apply_change(&mut marked, MapChange::FinishImport);
         assert_eq!(marked.persistence, plain.persistence);
         assert!(try_apply_change(&mut marked, MapChange::FinishImport).is_err());
+    }
+
+    #[test]
+    fn a_master_needs_version_3_and_replaces_only_the_one_that_was_read() {
+        let set = |replaces: Option<u64>, new| MapChange::SetMaster {
+            replaces: replaces.map(node),
+            node: node(new),
+        };
+        let mut map = single_node_map(1);
+        assert!(try_apply_change(&mut map, set(None, 1)).is_err());
+        map.members.values_mut().for_each(|it| it.version = "0.1.2+v1-3".to_owned());
+        map.versions = Versions::at(ClusterVersion::new(3));
+        for (change, is_accepted) in [
+            (set(None, 2), false),
+            (set(Some(2), 1), false),
+            (set(None, 1), true),
+            (set(None, 1), false),
+        ] {
+            assert_eq!(
+                try_apply_change(&mut map, change.clone()).is_ok(),
+                is_accepted,
+                "{change:?}"
+            );
+        }
+        assert_eq!(map.master, Some(node(1)));
+        for map in [map.clone().with_import().unwrap(), map] {
+            assert_eq!(ClusterMap::decode(&map.encode()), Ok(map));
+        }
     }
 
     #[test]
@@ -348,7 +384,7 @@ mod tests {
 
         let mut unordered = EncodedMap::from(&example());
         unordered.partitions.swap(0, 1);
-        let decoded = unordered.into_map(map.cluster, map.versions, None, Default::default());
+        let decoded = unordered.into_map(map.cluster, map.versions, None, Default::default(), None);
         assert_eq!(decoded, Err("entries are not ascending".to_owned()));
     }
 

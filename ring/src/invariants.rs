@@ -122,6 +122,8 @@ impl ClusterMap {
         let Versions { required, active } = self.versions;
         let ascending = [ClusterVersion::FIRST, active, required, self.supported_version()];
         require(ascending.is_sorted(), || InvariantError::Versions)?;
+        let can_hold_master = self.master.is_none() || self.versions.allows(Feature::OneMaster);
+        require(can_hold_master, || InvariantError::Versions)?;
         let is_past = self.members.values().all(|member| member.admitted <= self.epoch);
         require(is_past, || InvariantError::MemberEpoch)?;
         self.check_removed_members()?;

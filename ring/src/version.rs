@@ -81,6 +81,8 @@ pub enum Feature {
     WholeRuns,
     /// The steps of `INCREX`, `XDELEX`, `XACKDEL` and `BF.INSERT`, and of trimming with `DELREF` or `ACKED`.
     LaterWrites,
+    /// The master in the cluster map.
+    OneMaster,
 }
 
 impl Feature {
@@ -101,9 +103,11 @@ impl Feature {
             | Self::Persistence
             | Self::OneServer
             | Self::KeyMoves => ClusterVersion(2),
-            Self::Retiring | Self::TimeReset | Self::WholeRuns | Self::LaterWrites => {
-                ClusterVersion(3)
-            }
+            Self::Retiring
+            | Self::TimeReset
+            | Self::WholeRuns
+            | Self::LaterWrites
+            | Self::OneMaster => ClusterVersion(3),
         }
     }
 
@@ -127,6 +131,7 @@ impl Feature {
             Self::LaterWrites => "INCREX, XDELEX, XACKDEL, DELREF, ACKED or BF.INSERT",
             Self::Retiring => "a recovery with live replicas",
             Self::WholeRuns => "a forwarded command for a whole partition",
+            Self::OneMaster => "one master",
             Self::TimeReset => "a step back of the time",
         }
     }

@@ -254,6 +254,11 @@ pub(crate) enum MetadataAction {
     },
     /// Sets the mode of persistence. Sent only if the cluster version has it.
     SetPersistence(PersistenceMode),
+    /// Replaces a lost master. Sent only if the cluster version has one.
+    SetMaster {
+        replaces: Option<NodeId>,
+        node: NodeId,
+    },
 }
 
 /// Answer to a [`MetadataRequest`].

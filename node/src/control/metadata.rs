@@ -1,5 +1,5 @@
-//! Metadata that commands of clients depend on: the unsharded databases that exist, function libraries and users. All
-//! are in the cluster map, so the requests go to the controller's leader.
+//! Metadata that commands of clients depend on: the unsharded databases that exist, function libraries, users and the
+//! master. All are in the cluster map, so the requests go to the controller's leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::control::context::ControlContext;
 use crate::control::messages::{MetadataAction, MetadataRequest, MetadataResponse};
-use crate::control::{controller_client, maintenance};
+use crate::control::{controller_client, liveness, maintenance};
 use crate::peer::request::{CallError, Encoded, Request, member_target};
 
 /// Time that the controller's leader waits for a quorum to confirm it, and that members get to receive a map.
@@ -154,6 +154,15 @@ async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(
         }
         MetadataAction::SetUsers { replaces, encoded } => MapChange::SetUsers { replaces, encoded },
         MetadataAction::SetPersistence(mode) => MapChange::SetPersistence { mode },
+        MetadataAction::SetMaster { replaces, node } => {
+            // Otherwise two nodes that do not reach each other would replace each other for ever.
+            let map = core.shared.cluster_map.newest().ok_or(MetadataError::NotDone)?;
+            if replaces.is_some_and(|it| liveness::usable_members(&core.shared, &map).contains(&it))
+            {
+                return Err(MetadataError::Conflict);
+            }
+            MapChange::SetMaster { replaces, node }
+        }
         MetadataAction::RequireVersion(version) => MapChange::RequireVersion { version },
         MetadataAction::SetPartitionCount(count) => MapChange::SetPartitionCount { count },
     };

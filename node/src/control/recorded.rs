@@ -208,4 +208,7 @@ fn check_folders(transcript: &mut Transcript, variants: &mut Variants) {
     transcript.check_serde::<AnswerWithFinals>("folder responses with finals", variants, answers);
     let requests = json!([{"cluster": 7, "replica": 9, "is_stalled": true}]);
     transcript.check_serde::<RetireRequest>("retire", variants, requests);
+    let requests =
+        json!([{"known_epoch": epoch(300), "action": {"SetMaster": {"replaces": 4, "node": 5}}}]);
+    transcript.check_serde::<MetadataRequest>("a new master", variants, requests);
 }

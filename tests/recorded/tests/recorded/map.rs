@@ -1,4 +1,4 @@
-//! The cluster map of version 2 and its changes. The test builds them from values, so it also detects swapped fields.
+//! The cluster map from version 2 on, and its changes. The test builds them from values, so it also detects swapped fields.
 
 use std::net::SocketAddr;
 
@@ -172,6 +172,16 @@ fn changes_have_the_bytes_and_effects_of_0_1_1() {
     controller.reshapes();
     controller.persistence();
     controller.import();
+}
+
+#[test]
+fn changes_have_the_bytes_and_effects_of_0_1_2() {
+    let mut transcript = Transcript::open("0.1.2/map.txt");
+    let map = ClusterMap::decode(&transcript.block("the first map").bytes("map")).unwrap();
+    let (mut controller, node) = (Controller { transcript, map }, NodeId::new(1));
+    controller.apply("the first master", SetMaster { replaces: None, node });
+    let outdated = SetMaster { replaces: Some(NodeId::new(2)), node };
+    controller.apply("a master that replaces another one than the current", outdated);
 }
 
 #[test]
