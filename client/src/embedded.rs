@@ -10,7 +10,7 @@ use scatterhoard_node::{Environment, Node, settings};
 
 pub use scatterhoard_node::{
     AnyKeyOrder, AnyKeyReads, ClientListener, ClusterVersion, EventFilter, NodeConfig, NodeOptions,
-    PersistenceMode, Policy, PreferredEndpoint, Requirement, Secret, SecretError, Sharding,
+    PersistenceMode, Policy, PreferredEndpoint, Requirement, Roles, Secret, SecretError, Sharding,
     StartError, TlsClientUser, UnknownEventClass, UnknownPolicy, Weight,
 };
 

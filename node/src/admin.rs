@@ -19,6 +19,7 @@ mod persistence;
 mod preview;
 pub(crate) mod readiness;
 mod risks;
+pub(crate) mod roles;
 pub(crate) mod scale;
 pub(crate) mod status;
 mod summary;

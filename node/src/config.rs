@@ -193,6 +193,25 @@ impl AnyKeyOrder {
     }
 }
 
+/// The roles that the any-key ports report to clients. Each port serves every command in any role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Roles {
+    /// Each one is a master, as clients with a fixed address expect.
+    AllMasters,
+    /// One is the master, and the others are its replicas, as clients that search for the master expect.
+    OneMaster,
+}
+
+impl Roles {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::AllMasters => "all-masters",
+            Self::OneMaster => "one-master",
+        }
+    }
+}
+
 /// Endpoint type in the replies to cluster clients. Redis, `cluster-preferred-endpoint-type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -34,7 +34,7 @@ pub use clock::{SystemClock, WallClock};
 pub use config::NodeConfig as Config;
 pub use config::{
     AnyKeyOrder, AnyKeyReads, ClientListener, NodeConfig, NodeOptions, PreferredEndpoint,
-    Requirement, TlsClientUser,
+    Requirement, Roles, TlsClientUser,
 };
 #[cfg(any(test, fuzzing))]
 pub use control::messages::fuzz;

@@ -123,6 +123,7 @@ fn the_help_contains_the_defaults() {
     check("--any-key-reads", "leader".to_owned());
     assert_eq!(config.any_key_order, AnyKeyOrder::Partition);
     check("--any-key-order", "partition".to_owned());
+    check("--roles", "all-masters".to_owned());
     check("--max-clients", config.clients_max.to_string());
     check("--script-timeout", seconds(config.script_timeout));
     check("--write-timeout", seconds(config.write_timeout));

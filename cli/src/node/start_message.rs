@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use scatterhoard_node::Node;
 use scatterhoard_node::settings::Config;
+use scatterhoard_node::{Node, Roles};
 
 use crate::config::settings::Settings;
 
@@ -37,7 +37,14 @@ pub(super) fn text(node: &Node, settings: &Settings) -> String {
     if is_local && !config.any_key.ip().is_loopback() {
         text += "for nodes on other machines, restart this one with --secret-file FILE --advertise IP\n";
     }
-    text
+    text + roles_advice(config)
+}
+
+fn roles_advice(config: &Config) -> &'static str {
+    match config.sentinel.is_some() && config.roles != Roles::OneMaster {
+        true => "for Sentinel clients that verify roles, start all nodes with --roles one-master\n",
+        false => "",
+    }
 }
 
 /// The command that adds another node: on this machine if other machines cannot reach this node.
@@ -72,6 +79,7 @@ fn join_flags(config: &Config) -> String {
         (config.tls_client_ca.is_some(), " --tls-client-ca FILE"),
         (config.tls_client_ca_dir.is_some(), " --tls-client-ca-dir DIR"),
         (config.sentinel.is_some(), " --sentinel PORT"),
+        (config.roles == Roles::OneMaster, " --roles one-master"),
         (config.sentinel_name != default.sentinel_name, " --sentinel-name NAME"),
         (config.sentinel_password.is_some(), " --sentinel-password PASSWORD"),
         (
@@ -95,6 +103,16 @@ mod tests {
         assert_eq!(join_flags(&config), " --requirepass PASSWORD --protected-mode no");
         let config = Config { value_bytes_max: 512 << 20, ..Config::default() };
         assert_eq!(join_flags(&config), " --max-value 512mb");
+    }
+
+    #[test]
+    fn a_node_with_a_sentinel_port_suggests_one_master() {
+        assert_eq!(roles_advice(&Config::default()), "");
+        let config = Config { sentinel: "127.0.0.1:26379".parse().ok(), ..Config::default() };
+        assert!(roles_advice(&config).contains("--roles one-master"));
+        let config = Config { roles: Roles::OneMaster, ..config };
+        assert_eq!(roles_advice(&config), "");
+        assert_eq!(join_flags(&config), " --sentinel PORT --roles one-master");
     }
 
     #[test]

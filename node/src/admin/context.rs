@@ -1,6 +1,7 @@
 //! State of the administration layer.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use futures_util::future::BoxFuture;
 use scatterhoard_api as api;
@@ -38,6 +39,8 @@ pub(crate) struct AdminContext {
     pub(crate) denied_log_limiter: LogLimiter,
     pub(crate) events: EventLog,
     pub(crate) history: History,
+    /// With `--roles one-master`: true from the loss of the majority until this node has a current cluster map again.
+    pub(crate) is_master_in_doubt: AtomicBool,
     /// Time from which the members may be asked for their reports again.
     pub(super) next_collection: Mutex<Instant>,
     /// One permit for each value in an HTTP request or response.
@@ -128,6 +131,7 @@ impl AdminContext {
             denied_log_limiter: LogLimiter::default(),
             events: EventLog::default(),
             history: History::default(),
+            is_master_in_doubt: AtomicBool::new(false),
             next_collection: Mutex::new(Instant::now()),
             value_permits: Arc::new(Semaphore::new(VALUES_COUNT_MAX)),
             preview_turn: Arc::default(),

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use crate::admin::cluster_view::hex_of;
 use crate::admin::context::AdminContext;
 use crate::admin::partitioning::visible_generation;
+use crate::admin::roles::{self, Address, Masters, Role};
 use crate::clock::WallClock as _;
 use crate::control::memory_usage::{MemoryUsage, read_proc_bytes};
 use crate::origin::Origin;
@@ -36,7 +37,7 @@ const SECTIONS: [Section; 13] = [
     Section { name: "Memory", by_default: true, write: memory },
     Section { name: "Persistence", by_default: true, write: persistence::write },
     Section { name: "Stats", by_default: true, write: stats },
-    Section { name: "Replication", by_default: true, write: replication },
+    REPLICATION,
     Section { name: "CPU", by_default: true, write: cpu },
     Section { name: "Modules", by_default: true, write: |_, _, _| {} },
     Section { name: "Commandstats", by_default: false, write: commands },
@@ -45,6 +46,8 @@ const SECTIONS: [Section; 13] = [
     Section { name: "Cluster", by_default: true, write: cluster },
     KEYSPACE,
 ];
+
+const REPLICATION: Section = Section { name: "Replication", by_default: true, write: replication };
 
 /// The last section. Its fields may need other nodes, so the caller appends them: [`put_keyspace`].
 const KEYSPACE: Section = Section { name: "Keyspace", by_default: true, write: |_, _, _| {} };
@@ -70,6 +73,11 @@ pub(crate) fn text(core: &AdminContext, origin: Origin, requested: &[&[u8]]) -> 
         (section.write)(core, origin, &mut lines);
     }
     lines.0
+}
+
+/// Returns true if these sections show the role of the node.
+pub(crate) fn has_role(requested: &[&[u8]]) -> bool {
+    is_requested(&REPLICATION, requested)
 }
 
 fn is_requested(section: &Section, requested: &[&[u8]]) -> bool {
@@ -303,13 +311,42 @@ pub(crate) fn replication_offset(core: &AdminContext) -> u64 {
     core.partitions.routing.load().all_local().map(applied).sum()
 }
 
-/// Every node is a master to clients.
-fn replication(core: &AdminContext, _: Origin, lines: &mut Lines) {
-    lines.put("role", "master");
-    lines.put("connected_slaves", 0);
+/// Replicas have no lag: their reads go to the leaders.
+fn replication(core: &AdminContext, origin: Origin, lines: &mut Lines) {
+    let offset = replication_offset(core);
+    match roles::role(core, origin) {
+        Role::Master { replicas } => {
+            lines.put("role", "master");
+            lines.put("connected_slaves", replicas.len());
+            for (index, Address { host, port }) in replicas.iter().enumerate() {
+                lines.put(
+                    format_args!("slave{index}"),
+                    format_args!("ip={host},port={port},state=online,offset={offset},lag=0"),
+                );
+            }
+        }
+        Role::Replica { master, is_connected } => {
+            lines.put("role", "slave");
+            lines.put("master_host", master.host);
+            lines.put("master_port", master.port);
+            lines.put("master_link_status", if is_connected { "up" } else { "down" });
+            lines.put("master_last_io_seconds_ago", if is_connected { 0 } else { -1 });
+            lines.put("master_sync_in_progress", 0);
+            lines.put("slave_read_repl_offset", offset);
+            lines.put("slave_repl_offset", offset);
+            lines.put("slave_priority", 100);
+            lines.put("slave_read_only", 0);
+            lines.put("replica_announced", 1);
+            lines.put("connected_slaves", 0);
+        }
+    }
+    let source = match roles::masters(core, origin) {
+        Masters::One(Some(master)) => master,
+        Masters::One(None) | Masters::All => core.shared.node,
+    };
     lines.put("master_failover_state", "no-failover");
-    lines.put("master_replid", hex_of(core.shared.node));
-    lines.put("master_repl_offset", replication_offset(core));
+    lines.put("master_replid", hex_of(source));
+    lines.put("master_repl_offset", offset);
     lines.put("second_repl_offset", -1);
     lines.put("repl_backlog_active", 0);
     lines.put("repl_backlog_size", 0);

@@ -33,7 +33,7 @@ use super::format::{
 };
 use super::setting::{self, Flag, Parameter, Section, Setter, Setting, declare_settings};
 use super::{
-    AnyKeyOrder, AnyKeyReads, ClientListener, NodeOptions, PreferredEndpoint, Requirement,
+    AnyKeyOrder, AnyKeyReads, ClientListener, NodeOptions, PreferredEndpoint, Requirement, Roles,
     TlsClientUser,
 };
 use crate::runtime_config::Live;
@@ -546,6 +546,17 @@ declare_settings! {
                        another round)",
             },
             config_get: ["any-key-order"],
+        },
+        /// The roles that the any-key ports report to clients.
+        roles: Roles = Roles::AllMasters => {
+            format: OneOf(&[Roles::AllMasters, Roles::OneMaster], Roles::name),
+            flag: Flag {
+                name: "roles", value: "all-masters|one-master", section: Section::Clients,
+                help: "Roles that --any-key reports in ROLE, INFO and HELLO: all-masters (for clients with a \
+                       fixed address) or one-master (the others are its replicas; for Sentinel and other \
+                       clients that search for the master). All serve every command. Use the same on all nodes",
+            },
+            config_get: ["roles"],
         },
     }
 

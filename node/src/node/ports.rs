@@ -10,7 +10,7 @@ use tracing::warn;
 use super::peer_service::PeerService;
 use crate::admin::http;
 use crate::bind;
-use crate::config::{Config, Requirement};
+use crate::config::{Config, Requirement, Roles};
 use crate::origin::Origin;
 use crate::server::connection::internal::InternalExecutor;
 use crate::server::connection::listener::{self, Acceptor, Port, PortKind};
@@ -134,6 +134,9 @@ impl Ports {
                 tasks.spawn(sentinel::watch_cluster(Arc::clone(core), Arc::clone(state)));
             }
             tasks.spawn(listener::serve(Arc::clone(&acceptor), listener, Arc::new(port)));
+        }
+        if core.shared.config.roles == Roles::OneMaster {
+            core.shared.spawn(sentinel::keep_one_master(Arc::clone(core)));
         }
         tasks.spawn(listener::close_idle_clients(Arc::clone(core)));
         let shared = Arc::clone(&core.shared);

@@ -143,6 +143,8 @@ pub(crate) struct ClientInfo {
     pub(crate) library_version: String,
     /// Index of the selected database.
     pub(crate) database: u8,
+    /// The role that `INFO` has last shown to the client: true for the master.
+    pub(crate) saw_master: Option<bool>,
 }
 
 const NO_COMMAND: u16 = u16::MAX;

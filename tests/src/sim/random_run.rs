@@ -349,6 +349,12 @@ impl RandomRun {
                 cluster.execute_on(node, Port::AnyKey, Action::get(KEYS[0])).is_acked()
             });
         }
+        if self.plan.has_one_master() {
+            cluster.wait_until("exactly one node is the master", |cluster| {
+                let roles = (1..=cluster.nodes_count()).map(|node| cluster.send_once(node, "ROLE"));
+                roles.filter(|role| role.starts_with("[master")).count() == 1
+            });
+        }
         if self.plan.load == Load::Expiring {
             let client = cluster.client_for_node(OBSERVERS_HOST, 1, Port::AnyKey);
             cluster.run(OBSERVERS_HOST, load::write_expiring_keys(client));

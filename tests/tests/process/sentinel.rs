@@ -119,6 +119,43 @@ fn subscribers_get_a_switch_when_the_master_is_killed_or_leaves() {
     }
 }
 
+/// The steps of StackExchange.Redis 2.8, rueidis and Predis: each verifies the role of the nodes that Sentinel names.
+#[test]
+fn with_one_master_the_nodes_confirm_what_sentinel_names_before_and_after_a_stall() {
+    let mut nodes = Sentinels::start(3, &["--roles", "one-master"]);
+    nodes.wait_for_write(0);
+    nodes.cluster.wait_ready();
+    let confirmed_master = |nodes: &Sentinels| {
+        let master = nodes.agreed_master(&[0, 1, 2]);
+        let role = |node| call(&mut open(nodes.cluster.ports(node).any_key()), "ROLE");
+        assert!(role(master).starts_with("master"));
+        let listed = nodes.ask(master, "SENTINEL replicas mymaster");
+        for node in others(master) {
+            let port = nodes.cluster.ports(node).any_key().port();
+            assert!(listed.contains(&format!("port {port} runid")), "{listed}");
+            assert!(role(node).starts_with("slave 127.0.0.1"));
+        }
+        master
+    };
+    let old = confirmed_master(&nodes);
+    let mut subscribers = [0, 1, 2].map(|it| open(nodes.addr(it)));
+    for subscriber in &mut subscribers {
+        call(subscriber, "SUBSCRIBE +switch-master");
+    }
+    nodes.cluster.pause(old);
+    let new = nodes.agreed_master(&others(old));
+    // rueidis avoids only the replicas with this field.
+    assert!(nodes.ask(new, "SENTINEL replicas mymaster").contains("s-down-time"));
+    nodes.cluster.resume(old);
+    let switch =
+        format!("message +switch-master mymaster {} {}", nodes.shown(old), nodes.shown(new));
+    for subscriber in &mut subscribers {
+        assert_eq!(text(&subscriber.receive().expect("a switch")), switch);
+    }
+    nodes.cluster.wait_ready();
+    assert_eq!(confirmed_master(&nodes), new);
+}
+
 #[test]
 fn a_node_without_a_majority_names_no_master_and_closes_its_clients() {
     let mut nodes = Sentinels::start(3, &[]);

@@ -31,6 +31,7 @@ mod random;
 mod recovery;
 mod reshapes;
 mod rewritten;
+mod roles;
 mod scans;
 mod slot_stats;
 mod slow;

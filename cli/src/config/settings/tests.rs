@@ -3,7 +3,7 @@ use std::time::Duration;
 use clap::Parser;
 
 use super::*;
-use scatterhoard_node::{AnyKeyOrder, AnyKeyReads, PreferredEndpoint};
+use scatterhoard_node::{AnyKeyOrder, AnyKeyReads, PreferredEndpoint, Roles};
 
 use crate::args::{Cli, Command, one_line};
 
@@ -126,6 +126,7 @@ fn a_flag_wins_over_the_file_and_the_file_over_the_default() {
         near-max-staleness = "100ms"
         any-key-reads = "near"
         any-key-order = "strict"
+        roles = "one-master"
         write-timeout = "200ms"
         requirepass = "from the file"
         protected-mode = false
@@ -147,6 +148,7 @@ fn a_flag_wins_over_the_file_and_the_file_over_the_default() {
     assert_eq!(config.near_staleness_max, Duration::from_millis(100));
     assert_eq!(config.any_key_reads, AnyKeyReads::Near);
     assert_eq!(config.any_key_order, AnyKeyOrder::Strict);
+    assert_eq!(config.roles, Roles::OneMaster);
     assert_eq!(config.write_timeout, Duration::from_millis(200));
     assert_eq!(config.requirepass.as_deref(), Some("from the file"));
     assert!(!config.protected_mode);

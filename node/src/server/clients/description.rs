@@ -47,7 +47,7 @@ impl Client {
     /// Its line in `CLIENT LIST`, without a line break. Redis, `catClientInfoString`. Values that are not
     /// recorded are 0; `fd` is -1, as in Redis for connections without a descriptor.
     pub(crate) fn line(&self, stats: &Stats, now: Instant) -> String {
-        let ClientInfo { name, library, library_version, database } = self.details();
+        let ClientInfo { name, library, library_version, database, .. } = self.details();
         let [multi, watch] =
             [&self.queued_count, &self.watched_count].map(|it| it.load(Ordering::Relaxed));
         let command = self.last_command(stats).unwrap_or("NULL");

@@ -13,6 +13,7 @@ use super::client::uses_near_cache;
 use super::transaction::Transaction;
 use super::{ConnectionState, NextAction, SuppressedReplies};
 use crate::admin::auth_throttle::Attempt;
+use crate::admin::roles;
 use crate::origin::Origin;
 use crate::server::clients::scope_of;
 use crate::server::context::ServerContext;
@@ -121,6 +122,7 @@ impl ConnectionState {
         if let Some(version) = hello.version {
             self.set_protocol(version);
         }
+        roles::settle(&self.core.admin, self.origin).await;
         self.put_greeting(&mut Encoder::new(out, self.protocol));
     }
 
@@ -129,7 +131,8 @@ impl ConnectionState {
         let zone = &self.core.shared.config.zone;
         reply.map(if zone.is_empty() { 7 } else { 8 });
         put_identity(reply, self.client.id, mode);
-        reply.bulks(["role", "master", "modules"]);
+        let is_master = roles::is_master(&self.core.admin, self.origin);
+        reply.bulks(["role", if is_master { "master" } else { "replica" }, "modules"]);
         reply.array(0);
         if !zone.is_empty() {
             reply.bulks(["availability_zone", zone]);

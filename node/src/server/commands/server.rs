@@ -12,6 +12,7 @@ use super::persistence::{disk_wait, saves};
 use super::slowlog::serve_slow_log;
 use super::{ConnectionState, NextAction, functions, keyspace, migrate, scripts};
 use crate::admin::info;
+use crate::admin::roles::{self, Address, Role};
 use crate::clock::WallClock as _;
 use crate::origin::Origin;
 use crate::server::context::ServerContext;
@@ -63,10 +64,8 @@ impl ConnectionState {
             ServerCommand::Memory(command) => serve_memory(&self.core, command, &mut reply),
             ServerCommand::Time => put_time(&mut reply, self.core.shared.wall.now()),
             ServerCommand::Role => {
-                reply.array(3);
-                reply.bulk(b"master");
-                reply.integer(info::replication_offset(&self.core.admin) as i64);
-                reply.array(0);
+                roles::settle(&self.core.admin, self.origin).await;
+                put_role(&self.core, self.origin, &mut reply);
             }
             ServerCommand::LastSave => reply.integer(saves::last_save_secs(&self.core) as i64),
             ServerCommand::Save(command) => {
@@ -95,6 +94,11 @@ impl ConnectionState {
     }
 
     async fn info_text(&self, sections: &[&[u8]]) -> String {
+        if info::has_role(sections) {
+            roles::settle(&self.core.admin, self.origin).await;
+            let is_master = roles::is_master(&self.core.admin, self.origin);
+            self.client.update_details(|details| details.saw_master = Some(is_master));
+        }
         let text = info::text(&self.core.admin, self.origin, sections);
         let text = saves::amend_info(&self.core, text);
         if !info::has_keyspace(sections) {
@@ -128,6 +132,29 @@ pub(crate) fn serve_at_once(
         _ => return false,
     }
     true
+}
+
+/// The reply to `ROLE`.
+fn put_role(core: &ServerContext, origin: Origin, reply: &mut Encoder<'_>) {
+    let offset = info::replication_offset(&core.admin);
+    match roles::role(&core.admin, origin) {
+        Role::Master { replicas } => {
+            reply.array(3);
+            reply.bulk(b"master");
+            reply.integer(offset as i64);
+            reply.array(replicas.len());
+            for Address { host, port } in replicas {
+                reply.bulk_array([host, port.to_string(), offset.to_string()]);
+            }
+        }
+        Role::Replica { master, is_connected } => {
+            reply.array(5);
+            reply.bulks(["slave", &master.host]);
+            reply.integer(master.port.into());
+            reply.bulks([if is_connected { "connected" } else { "connect" }]);
+            reply.integer(if is_connected { offset as i64 } else { -1 });
+        }
+    }
 }
 
 /// Serves `MEMORY` without a key.

@@ -1,10 +1,11 @@
 //! The Sentinel port: names a node to clients that are configured for Redis Sentinel, and tells them when it is lost.
 //!
-//! It decides nothing, and serves no keys. Each node answers from its own view: every any-key port serves every key, so
-//! an old or different answer is only slower.
+//! It serves no keys. Each node answers from its own view: every any-key port serves every key, so an old or different
+//! answer is only slower. With `--roles one-master`, all name the master in the cluster map, which [`election`] maintains.
 
 mod connection;
 mod discovery;
+mod election;
 mod queries;
 mod subscriptions;
 mod topology;
@@ -16,16 +17,18 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_cluster::ConnectionLimit;
-use scatterhoard_ring::{Database, DatabaseSlot, Member, MemberState, Slot};
+use scatterhoard_ring::{Database, DatabaseSlot, Member, Slot};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 pub(crate) use self::connection::serve;
 pub(crate) use self::discovery::handle_request;
+pub(crate) use self::election::keep_one_master;
 use self::topology::{Event, Instance, Observation, Topology};
-use crate::admin::readiness;
-use crate::config::{Config, PreferredEndpoint};
+use crate::admin::{readiness, roles};
+use crate::config::Config;
+use crate::control::liveness;
 use crate::origin::Origin;
 use crate::server::context::{Route, ServerContext};
 use crate::shared::Shared;
@@ -96,7 +99,8 @@ async fn follow(core: &ServerContext, sentinel: &Sentinel) {
     let (mut routes, mut close_at) = (core.partitions.routing.subscribe(), None);
     let mut had_majority = false;
     loop {
-        let (seen, now) = (observe(core, sentinel).unwrap_or_default(), Instant::now());
+        let sentinels = sentinel.others.lock().clone();
+        let (seen, now) = (observe(core, sentinels).unwrap_or_default(), Instant::now());
         if std::mem::replace(&mut had_majority, seen.has_majority) != seen.has_majority {
             close_at = (!seen.has_majority).then(|| now + CUT_OFF_TIMEOUT);
         }
@@ -124,21 +128,15 @@ fn close_clients(core: &ServerContext) {
 }
 
 /// Returns `None` before this node has joined.
-fn observe(core: &ServerContext, sentinel: &Sentinel) -> Option<Observation> {
+fn observe(core: &ServerContext, mut sentinels: Vec<Instance>) -> Option<Observation> {
     let shared = &core.shared;
     let map = shared.cluster_map.newest().filter(|_| shared.is_admitted())?;
-    let is_alive = |it: &Member| {
-        let has_ended =
-            shared.peers.is_refusing(it.endpoints.peer) && !shared.peers.is_connected(it.node);
-        it.node == shared.node || !(has_ended || shared.peers.is_unresponsive(it.node))
-    };
-    let stays = |it: &Member| it.state == MemberState::Active && is_alive(it);
-    let do_all_leave = !map.members.values().any(stays);
+    let is_alive = |it: &Member| liveness::is_alive(shared, it);
+    let usable = liveness::usable_members(shared, &map);
     let members = map.members.values().map(|it| Instance {
-        is_up: if do_all_leave { is_alive(it) } else { stays(it) },
+        is_up: usable.contains(&it.node),
         ..instance_of(shared, it, it.endpoints.any_key)
     });
-    let mut sentinels = sentinel.others.lock().clone();
     for it in &mut sentinels {
         it.is_up = map.members.get(&it.node).is_some_and(is_alive);
     }
@@ -155,12 +153,18 @@ fn observe(core: &ServerContext, sentinel: &Sentinel) -> Option<Observation> {
     let has_majority = leads_all_keys || !readiness::is_cut_off(&core.admin, &map);
     let is_led = leader.and_then(|node| map.members.get(&node)).is_some_and(is_alive);
     let is_unserved = database != Database::ZERO && !is_led;
-    Some(Observation { members: members.collect(), sentinels, leader, has_majority, is_unserved })
+    let masters = roles::masters(&core.admin, Origin::AnyKey);
+    Some(Observation {
+        members: members.collect(),
+        sentinels,
+        leader,
+        masters,
+        has_majority,
+        is_unserved,
+    })
 }
 
 fn instance_of(shared: &Shared, member: &Member, addr: SocketAddr) -> Instance {
-    let uses_name = shared.config.preferred_endpoint == PreferredEndpoint::Hostname
-        && !member.hostname.is_empty();
-    let host = if uses_name { member.hostname.clone() } else { addr.ip().to_string() };
+    let host = roles::host_of(shared, member, addr);
     Instance { node: member.node, host, port: addr.port(), is_up: true }
 }

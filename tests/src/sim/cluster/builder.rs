@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use scatterhoard_node::settings::Config;
-use scatterhoard_node::{AnyKeyOrder, AnyKeyReads, ClusterVersion};
+use scatterhoard_node::{AnyKeyOrder, AnyKeyReads, ClusterVersion, Roles};
 use scatterhoard_ring::PersistenceMode;
 use scatterhoard_store::Policy;
 use turmoil::Sim;
@@ -125,6 +125,13 @@ impl ClusterBuilder {
     #[must_use]
     pub fn any_key_order(mut self, order: AnyKeyOrder) -> Self {
         self.config.any_key_order = order;
+        self
+    }
+
+    /// The roles that the any-key ports report. By default all are masters.
+    #[must_use]
+    pub fn roles(mut self, roles: Roles) -> Self {
+        self.config.roles = roles;
         self
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use scatterhoard_node::AnyKeyOrder;
+use scatterhoard_node::{AnyKeyOrder, Roles};
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::{ClusterVersion, PersistenceMode};
 use scatterhoard_store::Policy;
@@ -231,6 +231,7 @@ pub(super) struct Plan {
     pub(super) pause_point: Option<Failpoint>,
     pub(super) reshapes: Option<Reshapes>,
     pub(super) any_key_order: AnyKeyOrder,
+    roles: Roles,
     /// The only node whose wall clock jumps: the members' median must stay correct.
     pub(super) wrong_clock_node: usize,
     /// If true, the run starts with one node, and the others join while that one renews its leases late.
@@ -280,6 +281,7 @@ impl Plan {
             pause_point,
             reshapes: Reshapes::draw(seed),
             any_key_order: draw_order(seed),
+            roles: if seed % 4 == 3 { Roles::OneMaster } else { Roles::AllMasters },
             wrong_clock_node: rng.random_range(1..=count),
             starts_with_one: grows,
             nodes_count: count,
@@ -326,6 +328,12 @@ impl Plan {
         Self { workloads, persistence, combination, replace_after, ..self }
     }
 
+    /// Returns true if the nodes must agree on one master. Earlier cluster versions have none.
+    pub(super) fn has_one_master(&self) -> bool {
+        self.roles == Roles::OneMaster
+            && self.combination.is_none_or(|it| it.releases == Releases::Latest)
+    }
+
     /// Creates the cluster.
     pub(super) fn create_cluster(
         &self,
@@ -340,6 +348,7 @@ impl Plan {
             .replicas_min(self.replicas_min)
             .replace_after(self.replace_after)
             .any_key_order(self.any_key_order)
+            .roles(self.roles)
             .log_bytes_max(self.log_bytes_max);
         if let Load::Full(policy) = self.load {
             // With `noeviction`, a replica is placed only on a node with enough free memory.

@@ -13,14 +13,17 @@ use scatterhoard_command::{
 };
 use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Sentinel;
 use super::queries::Queries;
 use super::subscriptions::Subscriptions;
-use super::topology::{ELECTION_TIMEOUT, Event, Master};
+use super::topology::{ELECTION_TIMEOUT, Event, Master, Topology};
 use crate::admin::auth_throttle::Attempt;
+use crate::admin::roles;
 use crate::clock::WallClock as _;
+use crate::origin::Origin;
 use crate::runtime_config::constant_time_eq;
 use crate::server::clients::Client;
 use crate::server::commands::handshake::{AuthError, put_identity, put_pong};
@@ -111,6 +114,25 @@ pub(crate) async fn serve(
     core.clients.remove(client.id);
 }
 
+/// Waits for a limited time while the master is being replaced.
+async fn wait_for_master(core: &ServerContext, sentinel: &Sentinel) -> watch::Receiver<Topology> {
+    roles::settle(&core.admin, Origin::AnyKey).await;
+    let (shared, mut changes) = (&core.shared, sentinel.topology.subscribe());
+    let elected = changes.wait_for(|topology| match &topology.master {
+        _ if topology.seen.masters != roles::masters(&core.admin, Origin::AnyKey)
+            && shared.is_admitted() =>
+        {
+            false
+        }
+        Master::Unknown => true,
+        Master::Electing { .. } => false,
+        // The clients of a killed node ask before the next observation, and many try only once.
+        Master::Named(it) => it.node == shared.node || shared.peers.is_connected(it.node),
+    });
+    drop(timeout(2 * ELECTION_TIMEOUT, elected).await);
+    changes
+}
+
 /// Cancel safe.
 async fn take_when_due(next: &mut Option<(Instant, Event)>) -> Option<Event> {
     sleep_until(next.as_ref()?.0).await;
@@ -193,16 +215,7 @@ impl Connection<'_> {
         let mut out = Encoder::new(&mut self.out, self.protocol);
         match name.as_slice() {
             b"sentinel" => {
-                let mut changes = self.sentinel.topology.subscribe();
-                let elected = changes.wait_for(|topology| match &topology.master {
-                    Master::Unknown => true,
-                    Master::Electing { .. } => false,
-                    // The clients of a killed node ask before the next observation, and many try only once.
-                    Master::Named(it) => {
-                        it.node == shared.node || shared.peers.is_connected(it.node)
-                    }
-                });
-                drop(timeout(2 * ELECTION_TIMEOUT, elected).await);
+                let changes = wait_for_master(self.core, self.sentinel).await;
                 Queries { shared, topology: &changes.borrow() }.sentinel(args, &mut out);
             }
             b"info" => {

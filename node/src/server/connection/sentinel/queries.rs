@@ -184,6 +184,9 @@ fn put_replica(out: &mut Encoder<'_>, replica: &Instance, master: &Instance) {
         ("slave-priority", "100"),
         ("slave-repl-offset", "0"),
     ];
+    // rueidis ignores the flags, and avoids the replicas with this field.
+    let down = (!replica.is_up).then_some(("s-down-time", "1000"));
+    let fields: Vec<_> = fields.into_iter().chain(down).collect();
     put_instance(out, (&replica.address(), "slave"), replica, &fields);
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The master follows the leader of database 0 silently, because an event makes clients close their connections. So
 //! clients may still use any earlier master, and some ask again only after an event: the loss of each one is a switch.
+//! With `--roles one-master`, it is the one in the cluster map, and each change is a switch.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,8 +10,13 @@ use std::time::Duration;
 use scatterhoard_ring::NodeId;
 use tokio::time::Instant;
 
+use crate::admin::roles::Masters;
+
 /// Time to wait for a leader after the loss of the master. Any other node would have to forward all commands.
 pub(super) const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Time to wait for a new master in the cluster map: [`ELECTION_TIMEOUT`], and the time for recording it.
+const VACANCY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A port of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +50,7 @@ pub(super) struct Observation {
     /// The Sentinel ports of the other nodes.
     pub(super) sentinels: Vec<Instance>,
     pub(super) leader: Option<NodeId>,
+    pub(super) masters: Masters,
     /// False before this node has joined, and while it is cut off.
     pub(super) has_majority: bool,
     /// True if one partition has all keys, and this node reaches no leader of it. No member could then serve them.
@@ -51,8 +58,14 @@ pub(super) struct Observation {
 }
 
 impl Observation {
-    fn usable(&self, node: NodeId) -> Option<&Instance> {
+    pub(super) fn usable(&self, node: NodeId) -> Option<&Instance> {
         self.members.iter().find(|it| it.node == node && it.is_up)
+    }
+
+    /// Returns true if the cluster should have one master, and this node reaches a majority, but not that master.
+    pub(super) fn is_vacant(&self) -> bool {
+        let Masters::One(master) = self.masters else { return false };
+        self.has_majority && master.and_then(|node| self.usable(node)).is_none()
     }
 }
 
@@ -82,18 +95,24 @@ pub(super) struct Topology {
     /// The masters since the last switch, each once, the latest last.
     in_use: Vec<Instance>,
     unserved_since: Option<Instant>,
+    vacant_since: Option<Instant>,
 }
 
 impl Topology {
     /// Adopts an observation. `name` is the name of the master.
     pub(super) fn update(&mut self, seen: Observation, name: &str, now: Instant) -> Vec<Event> {
         self.unserved_since = seen.is_unserved.then(|| self.unserved_since.unwrap_or(now));
+        self.vacant_since = seen.is_vacant().then(|| self.vacant_since.unwrap_or(now));
         self.master = self.choose(&seen, now);
         let before = std::mem::replace(&mut self.seen, seen);
         let Master::Named(master) = &self.master else { return Vec::new() };
         let mut events = Vec::new();
         let mut add = |channel, text| events.push(Event { channel, text });
-        let lost = self.in_use.iter().rfind(|it| self.seen.usable(it.node).is_none()).cloned();
+        let is_lost = |it: &&Instance| match self.seen.masters {
+            Masters::All => self.seen.usable(it.node).is_none(),
+            Masters::One(_) => it.node != master.node,
+        };
+        let lost = self.in_use.iter().rfind(is_lost).cloned();
         if let Some(lost) = &lost {
             // node-redis asks again after this event, and does not subscribe to the next one.
             add("+sdown", format!("master {name} {lost}"));
@@ -128,6 +147,13 @@ impl Topology {
         {
             return Master::Unknown;
         }
+        if let Masters::One(master) = seen.masters {
+            return match (master.and_then(|node| seen.usable(node)), self.vacant_since) {
+                (Some(master), _) => Master::Named(master.clone()),
+                (None, Some(since)) if now < since + VACANCY_TIMEOUT => Master::Electing { since },
+                (None, _) => Master::Unknown,
+            };
+        }
         let mut candidates = seen.leader.into_iter().chain(self.in_use.last().map(|it| it.node));
         if let Some(master) = candidates.find_map(|node| seen.usable(node)) {
             return Master::Named(master.clone());
@@ -148,7 +174,7 @@ impl Topology {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// Nodes 1 to 3, each with its number as the port.
@@ -163,9 +189,15 @@ mod tests {
             members: (1..=3).map(member).collect(),
             sentinels: Vec::new(),
             leader: Some(NodeId::new(leader)),
+            masters: Masters::All,
             has_majority: down.len() < 2,
             is_unserved: false,
         }
+    }
+
+    /// The same with a master in the cluster map.
+    pub(in super::super) fn seen_with(master: u64, leader: u64, down: &[u16]) -> Observation {
+        Observation { masters: Masters::One(Some(NodeId::new(master))), ..seen(leader, down) }
     }
 
     /// Each step has its second, the observation, the expected port of the master, and the expected switch.
@@ -215,6 +247,21 @@ mod tests {
             (2, seen(3, &[1]), Some(3), "m h 1 h 3"),
             (3, seen(3, &[3]), None, ""),
             (6, seen(3, &[3]), Some(1), "m h 3 h 1"),
+        ]);
+    }
+
+    #[test]
+    fn one_master_changes_only_with_the_cluster_map_and_with_a_switch() {
+        check(&[
+            (0, seen_with(1, 1, &[]), Some(1), ""),
+            (1, seen_with(1, 2, &[]), Some(1), ""),
+            (2, seen_with(1, 2, &[1]), None, ""),
+            (9, seen_with(1, 2, &[1]), None, ""),
+            (10, seen_with(1, 2, &[]), Some(1), ""),
+            (11, seen_with(2, 2, &[1]), Some(2), "m h 1 h 2"),
+            (12, seen_with(2, 1, &[]), Some(2), ""),
+            // This node has missed the failure.
+            (13, seen_with(3, 1, &[]), Some(3), "m h 2 h 3"),
         ]);
     }
 
