@@ -189,6 +189,14 @@ fn the_port_answers_as_sentinel_and_serves_no_keys() {
         ("HELLO 2 SETNAME app", "mode sentinel"),
         ("CLIENT GETNAME", "app"),
         ("CLIENT SETINFO lib-name x", "+OK"),
+        ("CLIENT INFO", " name=app "),
+        ("CLIENT GETREDIR", ":-1"),
+        ("CLIENT TRACKING ON", "+OK"),
+        ("CLIENT TRACKINGINFO", "flags on redirect :0"),
+        ("ACL WHOAMI", "default"),
+        ("ACL LIST", "-ERR unknown command"),
+        ("COMMAND COUNT", ":14"),
+        ("CLIENT LIST", "-ERR unknown command"),
         ("INFO", "redis_mode:sentinel"),
         ("INFO sentinel", "master0:name=jobs,status=ok"),
         ("ROLE", "sentinel jobs"),
@@ -211,6 +219,63 @@ fn the_port_answers_as_sentinel_and_serves_no_keys() {
         replies.starts_with('%') && replies.contains("*1\r\n%") && replies.contains(">3"),
         "{replies}"
     );
+}
+
+/// The first commands of each library, with its options for tracking and names. Redis Sentinel 8.8 accepts them all.
+const HANDSHAKES: [(&str, &str); 9] = [
+    (
+        "rueidis",
+        "HELLO 3 AUTH default data SETNAME app; INFO SERVER; CLIENT TRACKING ON OPTIN; CLIENT NO-EVICT ON; \
+         CLIENT SETINFO LIB-NAME rueidis; UNSUBSCRIBE +sentinel +slave -sdown +sdown +switch-master +reboot; \
+         SUBSCRIBE +sentinel +slave -sdown +sdown +switch-master +reboot; SENTINEL SENTINELS mymaster",
+    ),
+    (
+        "rueidis with broadcasts",
+        "HELLO 3 AUTH default data; CLIENT TRACKING ON PREFIX a BCAST NOLOOP; SENTINEL REPLICAS mymaster",
+    ),
+    (
+        "go-redis",
+        "hello 3 auth default data setname app; client setname app; client tracking on; \
+         client setinfo LIB-VER 9.0.0; sentinel sentinels mymaster; subscribe +switch-master +replica-reconf-done",
+    ),
+    (
+        "Jedis",
+        "AUTH data; CLIENT SETNAME app; CLIENT SETINFO LIB-NAME jedis; SUBSCRIBE +switch-master",
+    ),
+    (
+        "Lettuce",
+        "HELLO 3 AUTH default data; CLIENT SETINFO lib-name Lettuce; SENTINEL MASTER mymaster; PSUBSCRIBE *",
+    ),
+    ("Redisson", "AUTH default data; HELLO 3; CLIENT SETNAME app; PING; SENTINEL SLAVES mymaster"),
+    (
+        "StackExchange.Redis",
+        "AUTH data; SENTINEL MASTERS; INFO replication; INFO server; PING; ROLE",
+    ),
+    ("Predis", "AUTH data; SENTINEL sentinels mymaster; SENTINEL slaves mymaster"),
+    ("redis-cli", "AUTH data; COMMAND DOCS; COMMAND"),
+];
+
+#[test]
+fn the_port_accepts_the_handshakes_of_libraries() {
+    let nodes = Sentinels::start(1, &["--requirepass", "data"]);
+    let replies_to = |commands: &str| {
+        let mut client = open(nodes.addr(0));
+        client.send_raw(format!("{commands}; QUIT; ").replace("; ", "\r\n").as_bytes()).unwrap();
+        String::from_utf8(client.read_until_closed().unwrap()).unwrap()
+    };
+    wait_until("a master", TIMEOUT, || replies_to("AUTH data; INFO").contains("master0"));
+    for (library, handshake) in HANDSHAKES {
+        let replies =
+            replies_to(&format!("{handshake}; SENTINEL get-master-addr-by-name mymaster"));
+        let is_error = |line: &str| line.starts_with('-') && line != "-sdown";
+        assert!(
+            !replies.lines().any(is_error) && replies.contains("127.0.0.1"),
+            "{library}: {replies}"
+        );
+    }
+    let muted =
+        "AUTH data; CLIENT REPLY SKIP; PING a; CLIENT REPLY OFF; PING b; CLIENT REPLY ON; PING";
+    assert_eq!(replies_to(muted), "+OK\r\n+OK\r\n+PONG\r\n+OK\r\n");
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! A connection to the Sentinel port: its requests, one at a time, and its authentication.
 
+mod settings;
+
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
@@ -9,13 +11,15 @@ use std::time::Duration;
 use scatterhoard_cluster::{Admission, BoxStream};
 use scatterhoard_command::acl::{DEFAULT_USER, PasswordHash};
 use scatterhoard_command::{
-    ClientCommand, Command, Credentials, Hello, SessionCommand, encode_error, parse,
+    AclCommand, Command, CommandQuery, Credentials, Hello, ServerCommand, SessionCommand,
+    encode_error, parse, write_query,
 };
 use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use self::settings::Settings;
 use super::Sentinel;
 use super::queries::Queries;
 use super::subscriptions::Subscriptions;
@@ -41,6 +45,24 @@ const LIMITS: Limits = Limits {
     ..Limits::DEFAULT
 };
 
+/// The commands of this port that the Redis ports have, too.
+const COMMANDS: [&[u8]; 14] = [
+    b"acl",
+    b"auth",
+    b"client",
+    b"command",
+    b"echo",
+    b"hello",
+    b"info",
+    b"ping",
+    b"psubscribe",
+    b"punsubscribe",
+    b"quit",
+    b"role",
+    b"subscribe",
+    b"unsubscribe",
+];
+
 const READ_BYTES: usize = 512;
 
 /// Time after which a client that does not read is closed.
@@ -65,8 +87,7 @@ struct Connection<'a> {
     has_failed_auth: bool,
     has_quit: bool,
     protocol: Protocol,
-    /// Not in `CLIENT LIST`, where programs count their workers by name.
-    name: Vec<u8>,
+    settings: Settings,
     subscriptions: Subscriptions,
     out: Vec<u8>,
 }
@@ -95,7 +116,7 @@ pub(crate) async fn serve(
         has_failed_auth: false,
         has_quit: false,
         protocol: Protocol::Resp2,
-        name: Vec::new(),
+        settings: Settings::default(),
         subscriptions: Subscriptions::default(),
         out: Vec::new(),
     };
@@ -133,6 +154,22 @@ async fn wait_for_master(core: &ServerContext, sentinel: &Sentinel) -> watch::Re
     changes
 }
 
+/// `COMMAND …`. Questions about all commands cover those of this port.
+fn put_commands(query: CommandQuery<'_>, out: &mut Encoder<'_>) {
+    let or_own = |names: Vec<_>| if names.is_empty() { COMMANDS.to_vec() } else { names };
+    match query {
+        CommandQuery::Count => out.integer(COMMANDS.len() as i64),
+        CommandQuery::All => write_query(out, &CommandQuery::Info { names: COMMANDS.to_vec() }),
+        CommandQuery::Info { names } => {
+            write_query(out, &CommandQuery::Info { names: or_own(names) })
+        }
+        CommandQuery::Docs { names } => {
+            write_query(out, &CommandQuery::Docs { names: or_own(names) })
+        }
+        other => write_query(out, &other),
+    }
+}
+
 /// Cancel safe.
 async fn take_when_due(next: &mut Option<(Instant, Event)>) -> Option<Event> {
     sleep_until(next.as_ref()?.0).await;
@@ -149,7 +186,13 @@ impl Connection<'_> {
             self.send(stream).await?;
             let (consumed, is_incomplete) = match decoder.decode(&received) {
                 Ok(Decoded::Request(request)) => {
+                    let is_skipped = self.settings.take_skip();
                     self.execute(request.args()).await;
+                    // As in Redis, confirmations of subscriptions are always sent.
+                    let is_push = request.args()[0].to_ascii_lowercase().ends_with(b"subscribe");
+                    if (is_skipped || self.settings.is_muted()) && !is_push {
+                        self.out.clear();
+                    }
                     (request.bytes_consumed(), false)
                 }
                 Ok(Decoded::Incomplete { bytes_consumed, .. }) => (bytes_consumed, true),
@@ -226,14 +269,15 @@ impl Connection<'_> {
                 out.bulk(b"sentinel");
                 out.bulk_array([&shared.config.sentinel_name]);
             }
-            b"auth" | b"hello" | b"quit" | b"ping" | b"echo" | b"client" | b"subscribe"
-            | b"psubscribe" | b"unsubscribe" | b"punsubscribe" => {
-                match parse(args, shared.wall.now()) {
-                    Ok(Command::Session(command)) => self.execute_session(command, args).await,
-                    Ok(_) => self.refuse(args),
-                    Err(error) => encode_error(&mut out, &error),
+            name if COMMANDS.contains(&name) => match parse(args, shared.wall.now()) {
+                Ok(Command::Session(command)) => self.execute_session(command, args).await,
+                Ok(Command::Server(ServerCommand::Acl(AclCommand::WhoAmI))) => {
+                    out.bulk(&self.client.login.user().name);
                 }
-            }
+                Ok(Command::Server(ServerCommand::Command(query))) => put_commands(query, &mut out),
+                Ok(_) => self.refuse(args),
+                Err(error) => encode_error(&mut out, &error),
+            },
             _ => self.refuse(args),
         }
     }
@@ -261,14 +305,11 @@ impl Connection<'_> {
             SessionCommand::Unsubscribe { kind, names } => {
                 self.subscriptions.remove(kind, &names, &mut out)
             }
-            SessionCommand::Client(ClientCommand::Id) => out.integer(self.client.id.cast_signed()),
-            SessionCommand::Client(ClientCommand::GetName) if self.name.is_empty() => out.null(),
-            SessionCommand::Client(ClientCommand::GetName) => out.bulk(&self.name),
-            SessionCommand::Client(ClientCommand::SetName { name }) => {
-                self.name = name.to_vec();
-                out.ok();
+            SessionCommand::Client(command) => {
+                if !self.settings.serve(self.core, self.client, &command, &mut out) {
+                    self.refuse(args);
+                }
             }
-            SessionCommand::Client(ClientCommand::SetInfo { .. }) => out.ok(),
             _ => self.refuse(args),
         }
     }
@@ -305,7 +346,7 @@ impl Connection<'_> {
             return self.demand_password();
         }
         if let Some(name) = hello.name {
-            self.name = name.to_vec();
+            self.settings.name = name.to_vec();
         }
         self.protocol = hello.version.unwrap_or(self.protocol);
         let mut out = Encoder::new(&mut self.out, self.protocol);
