@@ -54,8 +54,8 @@ class Cluster:
         self.directory, self.port, self.first_kill = directory, port, math.inf
         self.ca = str(directory.resolve() / "tls/ca.crt") if has_tls else None
 
-    def control(self, *words):
-        command = [HERE / "../../scripts/cluster", *map(str, words), "--dir", self.directory]
+    def control(self, action, *words):
+        command = [HERE / "../../scripts/cluster", action, "--dir", self.directory, *map(str, words)]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
     def start(self):

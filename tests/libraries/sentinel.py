@@ -25,6 +25,9 @@ LIBRARIES = {
     "ioredis": ["node", HERE / "node/queues.js", "stream"],
     "celery": QUEUES["celery"],
     "sidekiq": QUEUES["sidekiq"],
+    "predis": ["php", HERE / "php/sentinel.php"],
+    # scripts/test builds it from go/sentinel.go, next to the virtual environment.
+    "redigo": [Path(sys.prefix).with_name("redigo")],
 }
 # They remove a job when they fetch it, so it is gone if the reply is lost.
 FETCH_DESTRUCTIVELY = {"celery", "sidekiq"}
@@ -113,11 +116,12 @@ def await_ready(cluster: Cluster) -> None:
     wait_until_empty(lambda: [reason for node in NODES for reason in cluster.status(node)["not_ready"]])
 
 
-def run(cluster: Cluster, names: list[str]) -> None:
+def run(cluster: Cluster, names: list[str], roles: str) -> None:
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(cluster.stop)
         ports = sentinel_ports(cluster)
-        cluster.control("up", len(NODES), "--standalone", "--port", cluster.port, "--sentinel", ports[0])
+        flags = ["--standalone", "--port", cluster.port, "--sentinel", ports[0]]
+        cluster.control("up", len(NODES), *flags, "--", "--roles", roles)
         sentinel = redis.Sentinel([("127.0.0.1", port) for port in ports])
         # The first write creates the database, whose leader is named from then on.
         sentinel.master_for("mymaster").set("first", 1)
@@ -142,11 +146,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--port", type=int, required=True, help="any-key port of the first node")
     parser.add_argument("--out", type=Path, required=True, help="directory for logs")
+    parser.add_argument("--roles", default="one-master", help="the setting of the nodes")
     parser.add_argument("names", nargs="+", choices=LIBRARIES, help="libraries")
     args = parser.parse_args()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     try:
-        run(Cluster(args.out, args.port, has_tls=False), args.names)
+        run(Cluster(args.out, args.port, has_tls=False), args.names, args.roles)
     except checks.Failure as failure:
         sys.exit(f"{failure}\nlogs are in {args.out}")
 
