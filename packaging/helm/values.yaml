@@ -76,6 +76,8 @@ clusterDomain: cluster.local
 sentinel:
   enabled: false
   masterName: mymaster
+  # all-masters if other clients use the Service as a single Redis, and demand a master there.
+  roles: one-master
   # false for clients that send no password to Sentinel.
   auth: true
 

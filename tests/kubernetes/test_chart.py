@@ -123,6 +123,7 @@ class ChartTest(unittest.TestCase):
         variables = self.node_environment(objects)
         self.assertEqual(variables["HOARD_REQUIREPASS"], values["auth"]["password"])
         self.assertEqual(variables["HOARD_SENTINEL_NAME"], "no")
+        self.assertEqual(variables["HOARD_ROLES"], "one-master")
         self.assertEqual(Path(variables["HOARD_ACL_FILE"]).read_text(), values["users"]["acl"])
         self.assertEqual(find_all(objects, "storageClassName"), ["123"])
         self.assertEqual(find_all(objects, "priorityClassName"), ["null"] * 3)

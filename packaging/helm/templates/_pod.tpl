@@ -37,6 +37,7 @@
 {{- if .Values.sentinel.enabled }}
 - {name: HOARD_SENTINEL, value: "26379"}
 - {name: HOARD_SENTINEL_NAME, value: {{ .Values.sentinel.masterName | quote }}}
+- {name: HOARD_ROLES, value: {{ .Values.sentinel.roles | default "one-master" | quote }}}
 {{- if not .Values.sentinel.auth }}
 - {name: HOARD_SENTINEL_PASSWORD, value: none}
 {{- end }}
