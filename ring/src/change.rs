@@ -286,9 +286,7 @@ impl ClusterMap {
                 next.create_database(*partition, *generation, *node)?;
             }
             MapChange::OpenDatabase { partition, generation } => {
-                let created = next.partitions.get_mut(partition);
-                let created = created.filter(|it| !it.is_open && it.generation == *generation);
-                created.ok_or(ChangeError::Outdated)?.is_open = true;
+                next.open_database(*partition, *generation)?;
             }
             MapChange::SetLibraries { replaces, sources } => {
                 if *replaces != next.libraries.epoch {
@@ -315,6 +313,17 @@ impl ClusterMap {
         next.cancel_disturbed_reshapes();
         next.check()?;
         *self = next;
+        Ok(())
+    }
+
+    fn open_database(
+        &mut self,
+        partition: PartitionId,
+        generation: Generation,
+    ) -> Result<(), ChangeError> {
+        let created = self.partitions.get_mut(&partition);
+        let created = created.filter(|it| !it.is_open && it.generation == generation);
+        created.ok_or(ChangeError::Outdated)?.is_open = true;
         Ok(())
     }
 
