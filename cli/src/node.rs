@@ -100,7 +100,7 @@ async fn serve(
         }
         node = listening => node?,
     };
-    node.on_log_level(log.level_setter());
+    add_listeners(&node, settings, log);
     let _pid_file = settings.pid_file.as_deref().and_then(PidFile::create);
     let entered = tokio::select! {
         biased;
@@ -130,6 +130,13 @@ async fn serve(
     }
     systemd.notify("READY=1");
     serve_as_member(&node, leave_timeout, &mut stop).await
+}
+
+fn add_listeners(node: &Node, settings: &Settings, log: &Log) {
+    node.on_log_level(log.level_setter());
+    if let Some(source) = settings.user_source.clone() {
+        node.on_acl_load(move || source.read());
+    }
 }
 
 /// Serves until a signal, a request to leave, or the removal from the cluster.

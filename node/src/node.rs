@@ -29,6 +29,7 @@ use crate::config::{Config, InitialSetting, RuntimeConfig};
 use crate::control::announcer;
 use crate::control::clock_sync;
 use crate::control::cold_start;
+use crate::control::conf_record;
 use crate::control::context::ControlContext;
 use crate::control::controller;
 use crate::control::failed_replicas;
@@ -61,7 +62,7 @@ use crate::pubsub;
 use crate::rng::Rng;
 use crate::runtime_config::log_level::LogLevel;
 use crate::server::clients::Clients;
-use crate::server::commands::{key_move, serve_at_once};
+use crate::server::commands::{conf_edits, key_move, serve_at_once};
 use crate::server::connection::session;
 use crate::server::context::ServerContext;
 use crate::server::watch_users;
@@ -240,7 +241,7 @@ impl Node {
             });
             let core = connect_layers(shared, groups, state_dir);
             apply_initial_settings(&core, initial_settings);
-            start_serving(&core, ports);
+            start_serving(&core, ports).await;
             Ok(Self { core })
         })
     }
@@ -281,6 +282,7 @@ impl Node {
             core.shared.tasks.spawn(health::watch_event_loop(Arc::clone(&core.control)));
             core.shared.tasks.spawn(health::watch_round_trips(Arc::clone(&core.control)));
             core.shared.tasks.spawn(key_move::end_abandoned_moves(Arc::clone(core)));
+            conf_edits::apply(core).await;
             Ok(())
         })
     }
@@ -301,6 +303,15 @@ impl Node {
     /// `verbose`, `notice`, `warning` or `nothing`, and must not block.
     pub fn on_log_level(&self, change: impl Fn(&str) + Send + 'static) {
         self.core.shared.log_level.set_listener(Box::new(change));
+    }
+
+    /// Registers the function with which `ACL LOAD` reads the lines of [`Config::users`] again. It may block.
+    #[doc(hidden)]
+    pub fn on_acl_load(
+        &self,
+        read: impl Fn() -> Result<Vec<String>, String> + Send + Sync + 'static,
+    ) {
+        let _first_stays = self.core.shared.users.line_reader.set(Arc::new(read));
     }
 
     /// An in-process connection to the port for cluster clients, without a socket. It counts as a client;
@@ -420,7 +431,8 @@ impl Node {
 }
 
 /// Starts the tasks that run before the node is a member.
-fn start_serving(core: &Arc<ServerContext>, ports: Ports) {
+async fn start_serving(core: &Arc<ServerContext>, ports: Ports) {
+    conf_record::load(&core.control).await;
     watch_users(core);
     core.shared.tasks.spawn(routing_table::serve(Arc::clone(&core.partitions)));
     core.shared.tasks.spawn(pubsub::tasks::serve(Arc::clone(&core.partitions.pubsub)));

@@ -4,26 +4,32 @@
 //! `--acl-file` cannot stand in for the map.
 //!
 //! The lines of [`Config::users`] stand in for the users with which the cluster was created, until a command changes those.
-//! So an edited redis.conf applies after a restart, as in Redis, although the data folder has the earlier users.
+//! The edits that the [record](record) of a redis.conf shows apply on top of each map, until the cluster has them.
 
+mod default_user;
 mod disabled;
 mod log;
 mod passwords;
+mod record;
 
 use std::io::Read as _;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use scatterhoard_cluster::Secret;
 use scatterhoard_command::acl::{PasswordHash, Passwords, User, UserTable};
 use scatterhoard_replication::ClusterMapWatch;
-use scatterhoard_ring::{Epoch, UserRules};
+use scatterhoard_ring::{ClusterMap, Epoch, UserRules};
+use tokio::sync::Semaphore;
 use tracing::warn;
 
+use self::default_user::{Access, Changed, Decision, Edit, Facts};
 use self::disabled::without_commands;
 pub(crate) use self::log::{Context, DenialLog, Denied};
+use self::record::{ConfFile, Edits};
+pub(crate) use self::record::{Record, RecordedSettings};
 use crate::config::Config;
 
 /// Time that a named user waits for the first map of a node.
@@ -31,6 +37,9 @@ const FIRST_MAP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A file may have comments in addition to its rules.
 const FILE_BYTES_MAX: usize = 4 * UserRules::BYTES_MAX;
+
+/// Returns the present value of [`Config::users`], and blocks meanwhile.
+pub(crate) type LineReader = Arc<dyn Fn() -> Result<Vec<String>, String> + Send + Sync>;
 
 pub(crate) struct Users {
     /// The users of a cluster that this node creates.
@@ -40,15 +49,32 @@ pub(crate) struct Users {
     pub(crate) log: DenialLog,
     /// The password for peers that have a redis.conf and no secret.
     pub(crate) peer_password: Option<Secret>,
+    /// For `ACL LOAD` with a redis.conf.
+    pub(crate) line_reader: OnceLock<LineReader>,
+    /// Permits one task to commit the edits, or to write the record.
+    pub(crate) file_lock: Semaphore,
     /// The default user of a redis.conf.
-    file_default: Option<User>,
-    /// The users of the cluster at the start of this node.
-    first_epoch: OnceLock<Epoch>,
-    /// True if `seed` comes from [`Config::users`].
-    has_lines: bool,
+    file_default: Option<Access>,
+    /// The default user of [`Config::users`], if `seed` comes from there.
+    lines_default: Option<Access>,
+    /// Never locked while `state` is.
+    file: Mutex<FileState>,
     disabled_commands: Vec<String>,
     maps: ClusterMapWatch,
     state: RwLock<State>,
+}
+
+struct FileState {
+    /// As this node has last read it.
+    content: ConfFile,
+    /// Those of earlier processes, the preferred one first. After the first map, only those of its cluster.
+    records: Vec<Record>,
+    /// Those that the cluster may still lack.
+    edits: Option<Edits>,
+    /// The users of the cluster at the start of this node, or with its edits.
+    start_epoch: Option<Epoch>,
+    /// True if the users of the present map must be derived again.
+    is_stale: bool,
 }
 
 struct State {
@@ -77,15 +103,16 @@ impl Users {
         let has_lines = !config.users.is_empty();
         let file = match config.acl_file.as_deref().filter(|_| !has_lines) {
             Some(path) => read_file(path, requirepass)?,
-            None => UserTable::parse_file(config.users.join("\n").as_bytes(), requirepass)
-                .map_err(|error| format!("users:{error}"))?,
+            None => parse_lines(&config.users, requirepass)?,
         };
         let explicit = passwords::with_requirepass(&file, requirepass);
         let disabled_commands = config.disabled_commands.clone();
         disabled::check(&disabled_commands)?;
         // Nodes that join refuse these commands, too. But without ACL, nobody could ever allow them again.
         let shared = disabled_commands.iter().filter(|it| !it.eq_ignore_ascii_case("acl"));
-        let file = without_commands(file, &Vec::from_iter(shared.cloned()));
+        let (disabled, settings) = (Vec::from_iter(shared.cloned()), RecordedSettings::of(config));
+        let content = ConfFile { users: file.clone(), requirepass, disabled, settings };
+        let file = without_commands(file, &content.disabled);
         let seed = UserRules {
             epoch: Epoch::default(),
             encoded: file.encode().map_err(|error| error.to_string())?,
@@ -100,9 +127,17 @@ impl Users {
             is_protected,
             log: DenialLog::default(),
             peer_password: passwords::for_peers(&explicit),
-            file_default: config.replaces_redis.then(|| User::clone(explicit.default_user())),
-            first_epoch: OnceLock::new(),
-            has_lines,
+            line_reader: OnceLock::new(),
+            file_lock: Semaphore::new(1),
+            file_default: config.replaces_redis.then(|| Access::of(explicit.default_user())),
+            lines_default: has_lines.then(|| Access::of(file.default_user())),
+            file: Mutex::new(FileState {
+                content,
+                records: Vec::new(),
+                edits: None,
+                start_epoch: None,
+                is_stale: false,
+            }),
             disabled_commands,
             maps,
             state,
@@ -119,33 +154,121 @@ impl Users {
     }
 
     /// The users of [`Config::users`], if it has any.
-    pub(crate) fn of_lines(&self) -> Option<UserTable> {
-        self.has_lines.then(|| UserTable::decode(&self.seed.encoded))
+    fn of_lines(&self) -> Option<UserTable> {
+        self.lines_default.is_some().then(|| UserTable::decode(&self.seed.encoded))
     }
 
-    /// The users that these rules of a map stand for at this node.
-    pub(crate) fn in_effect(&self, rules: &UserRules) -> UserTable {
-        let own = self.of_lines().filter(|_| rules.epoch == self.seed.epoch);
-        let mut table = own.unwrap_or_else(|| UserTable::decode(&rules.encoded));
-        if self.first_epoch.get() == Some(&rules.epoch) {
-            self.protect_default(&mut table, rules.epoch == self.seed.epoch);
-        }
+    /// The users that a map stands for at this node.
+    pub(crate) fn in_effect(&self, map: &ClusterMap) -> UserTable {
+        let file = self.file.lock();
+        let is_at_start = file.edits.is_some() || file.start_epoch == Some(map.users.epoch);
+        let changed = if is_at_start { Changed::BeforeStart } else { Changed::SinceStart };
+        self.derive(map, changed, file.edits.as_ref())
+    }
+
+    /// The users of a map with the edits, and without the effects that a start has only at this node.
+    pub(crate) fn with_edits(&self, map: &ClusterMap) -> UserTable {
+        self.derive(map, Changed::SinceStart, self.file.lock().edits.as_ref())
+    }
+
+    fn derive(&self, map: &ClusterMap, changed: Changed, edits: Option<&Edits>) -> UserTable {
+        let (stored, is_seed) =
+            (UserTable::decode(&map.users.encoded), map.users.epoch == self.seed.epoch);
+        let cluster = Access::of(stored.default_user());
+        let mut table = self.of_lines().filter(|_| is_seed).unwrap_or(stored);
+        let edit = edits.and_then(|edits| {
+            edits.apply(&mut table);
+            edits.of_default(&cluster.passwords, !is_seed && map.members.len() > 1)
+        });
+        let changed = if is_seed { Changed::Never } else { changed };
+        let decision = self.decide(&cluster, changed, edit, self.requirepass());
+        table.insert(decision.shared.given_to(table.default_user()));
         table
     }
 
-    /// The password of a redis.conf replaces that of an earlier file, and closes a default user that a command has opened.
-    fn protect_default(&self, table: &mut UserTable, is_seed: bool) {
-        let Some(own) = self.file_default.as_ref().filter(|it| !it.is_open()) else { return };
-        let mut default = User::clone(table.default_user());
-        let is_outdated = if default.passwords == Passwords::OF_NODE {
-            self.has_lines && self.requirepass().is_none()
-        } else {
-            is_seed || default.is_open()
-        };
-        if is_outdated && default.is_enabled {
-            (default.is_enabled, default.passwords) = (own.is_enabled, own.passwords.clone());
-            table.insert(default);
+    fn decide(
+        &self,
+        cluster: &Access,
+        changed: Changed,
+        edit: Option<Edit>,
+        requirepass: Option<PasswordHash>,
+    ) -> Decision {
+        default_user::decide(&Facts {
+            cluster,
+            changed,
+            lines: self.lines_default.as_ref(),
+            file: self.file_default.as_ref(),
+            edit,
+            has_requirepass: requirepass.is_some(),
+            is_protected: self.is_protected,
+        })
+    }
+
+    /// Takes the records of earlier processes, the preferred one first. Must precede the first map.
+    pub(crate) fn set_records(&self, records: Vec<Record>) {
+        self.file.lock().records = records;
+    }
+
+    /// The settings of the redis.conf when this node last applied it. `None` without a record. Needs a map.
+    pub(crate) fn earlier_settings(&self) -> Option<RecordedSettings> {
+        self.file.lock().records.first().map(|it| it.settings)
+    }
+
+    /// The record of the file. `None` while the cluster may lack its edits.
+    pub(crate) fn record(&self, map: &ClusterMap) -> Option<Record> {
+        let file = self.file.lock();
+        file.edits.is_none().then(|| Record::of(&file.content, map.settings.hash_seed))
+    }
+
+    pub(crate) fn has_edits(&self) -> bool {
+        self.file.lock().edits.is_some()
+    }
+
+    /// Notes that the cluster has the edits. The present map must be adopted again.
+    pub(crate) fn end_edits(&self) {
+        let mut file = self.file.lock();
+        (file.edits, file.start_epoch, file.is_stale) = (None, self.epoch(), true);
+        if self.file_default.as_ref().is_some_and(Access::is_open) && !self.is_open() {
+            warn!(
+                "the configuration file has no password, but the user default keeps that of the cluster; see ACL LIST"
+            );
         }
+    }
+
+    /// The users of the cluster after `ACL LOAD` of these. `None`: only an absent line would remove the password of this
+    /// node, as if `requirepass` had replaced it, which needs a restart.
+    pub(crate) fn to_load(&self, loaded: &UserTable) -> Option<UserTable> {
+        let loses_password = loaded.default_user().passwords == Passwords::OF_NODE
+            && self.requirepass().is_none()
+            && self.file_default.is_some()
+            && self
+                .lines_default
+                .as_ref()
+                .is_some_and(|it| it.passwords != Passwords::OF_NODE && !it.is_open());
+        (!loses_password)
+            .then(|| without_commands(loaded.clone(), &self.file.lock().content.disabled))
+    }
+
+    /// Notes that `ACL LOAD` has applied these users of the file.
+    pub(crate) fn set_loaded(&self, loaded: UserTable) {
+        self.file.lock().content.users = loaded;
+    }
+
+    /// Compares the file with its record at the first map. Returns true if the users must be derived again.
+    fn begin_adoption(&self, map: &ClusterMap) -> bool {
+        let file = &mut *self.file.lock();
+        if file.start_epoch.is_none() {
+            let (seed, start) = (map.settings.hash_seed, map.users.epoch);
+            file.start_epoch = Some(start);
+            file.records.retain(|it| it.belongs_to(seed));
+            match file.records.first() {
+                Some(earlier) => {
+                    file.edits = Edits::find(&file.content, earlier, seed, seed ^ map.epoch.index)
+                }
+                None => self.warn_if_lines_differ(&map.users),
+            }
+        }
+        std::mem::take(&mut file.is_stale) || self.epoch() != Some(map.users.epoch)
     }
 
     fn warn_if_lines_differ(&self, rules: &UserRules) {
@@ -170,20 +293,17 @@ impl Users {
     }
 
     /// Takes the users of a new map.
-    pub(crate) fn adopt(&self, rules: &UserRules) -> Adoption {
-        if self.epoch() == Some(rules.epoch) {
+    pub(crate) fn adopt(&self, map: &ClusterMap) -> Adoption {
+        if !self.begin_adoption(map) {
             return Adoption::Unchanged;
         }
-        if self.first_epoch.set(rules.epoch).is_ok() {
-            self.warn_if_lines_differ(rules);
-        }
-        let (table, mut adoption) = (self.in_effect(rules), Adoption::Changed);
+        let (table, mut adoption) = (self.in_effect(map), Adoption::Changed);
         self.update(|state| {
             if state.epoch.is_none() && state.shared_default != *table.default_user() {
                 adoption = Adoption::DefaultWasWrong;
             }
             (state.epoch, state.shared_default) =
-                (Some(rules.epoch), Arc::clone(table.default_user()));
+                (Some(map.users.epoch), Arc::clone(table.default_user()));
             state.table = Arc::new(table);
         });
         adoption
@@ -197,19 +317,10 @@ impl Users {
     fn update(&self, change: impl FnOnce(&mut State)) {
         let mut state = self.state.write();
         change(&mut state);
-        let mut default = User::clone(&state.shared_default);
-        if state.requirepass.is_none() {
-            default.passwords = default.passwords.without_requirepass();
-            // Protected mode has accepted the lines instead of `requirepass`.
-            if let Some(own) = self.of_lines().filter(|_| self.is_protected && default.is_open()) {
-                default.is_enabled = own.default_user().is_enabled;
-                default.passwords = own.default_user().passwords.without_requirepass();
-            }
-        } else if self.is_protected && default.is_open() {
-            default.passwords = Passwords::OF_NODE;
-        }
+        let shared = Access::of(&state.shared_default);
+        let decision = self.decide(&shared, Changed::SinceStart, None, state.requirepass);
         let mut table = UserTable::clone(&state.table);
-        table.insert(default);
+        table.insert(decision.local.given_to(&state.shared_default));
         state.table = Arc::new(without_commands(table, &self.disabled_commands));
     }
 
@@ -255,6 +366,15 @@ impl Users {
 
 fn hash_of(requirepass: &[u8]) -> Option<PasswordHash> {
     (!requirepass.is_empty()).then(|| PasswordHash::of(requirepass))
+}
+
+/// Parses a value of [`Config::users`].
+pub(crate) fn parse_lines(
+    lines: &[String],
+    requirepass: Option<PasswordHash>,
+) -> Result<UserTable, String> {
+    UserTable::parse_file(lines.join("\n").as_bytes(), requirepass)
+        .map_err(|error| format!("users:{error}"))
 }
 
 /// Reads the users of a file, and blocks meanwhile. The error names the file and the cause.

@@ -15,6 +15,7 @@ mod folder;
 mod format;
 mod inspection;
 mod node_file;
+mod notes;
 mod open_file;
 mod reader;
 mod snapshot;

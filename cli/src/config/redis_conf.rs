@@ -16,6 +16,7 @@ mod syntax;
 mod tests;
 mod tls;
 mod unavailable;
+mod user_source;
 mod users;
 
 use std::collections::BTreeSet;
@@ -26,6 +27,7 @@ use self::directives::{Directive, Directives, Effect};
 pub(crate) use self::files::read;
 pub(crate) use self::general::VALUE_BYTES_MAX;
 pub(crate) use self::syntax::resembles_toml;
+pub(crate) use self::user_source::UserSource;
 use crate::args::Layer;
 use crate::config::settings::{Settings, SettingsError};
 
@@ -46,21 +48,29 @@ pub(crate) fn translate(
     arguments: &[Argument],
     flags: &Layer,
 ) -> Translation {
+    let mut conf = begin(path, load(path, text, arguments), flags);
+    let settings = settings(&mut conf);
+    unavailable::mark(&mut conf);
+    let directives = conf.finish();
+    let settings = match error(&directives) {
+        Some(error) => Err(error),
+        None => settings.map(|it| Settings {
+            notices: notices(path, &directives),
+            user_source: UserSource::new(path, text, arguments, flags),
+            ..it
+        }),
+    };
+    Translation { directives, settings }
+}
+
+fn load(path: &Path, text: &[u8], arguments: &[Argument]) -> files::Loader {
     let mut loader = files::Loader::default();
     loader.dir = std::env::current_dir().unwrap_or_else(|_| ".".into());
     loader.add(path, text);
     for argument in arguments {
         loader.add_directive(argument.directive());
     }
-    let mut conf = begin(path, loader, flags);
-    let settings = settings(&mut conf);
-    unavailable::mark(&mut conf);
-    let directives = conf.finish();
-    let settings = match error(&directives) {
-        Some(error) => Err(error),
-        None => settings.map(|it| Settings { notices: notices(path, &directives), ..it }),
-    };
-    Translation { directives, settings }
+    loader
 }
 
 fn begin<'a>(path: &Path, loader: files::Loader, flags: &'a Layer) -> Directives<'a> {
@@ -97,6 +107,7 @@ fn settings(conf: &mut Directives<'_>) -> Result<Settings, SettingsError> {
     (config.users, config.disabled_commands) = (users, disabled_commands);
     (config.takeover, config.initial_settings) = (takeover, initial_settings);
     config.replaces_redis = true;
+    config.users_start_with_channels = users::start_with_channels(conf);
     users::remark_on_requirepass(conf, config);
     network.apply(conf, &mut merged);
     let settings = Settings::derive(merged)?;

@@ -38,6 +38,8 @@ pub(crate) struct Settings {
     pub(crate) allows_truncated_aof: bool,
     /// Remarks on a redis.conf, for the log.
     pub(crate) notices: Vec<String>,
+    /// The origin of the users, with a redis.conf.
+    pub(crate) user_source: Option<redis_conf::UserSource>,
 }
 
 /// Reason why the settings are invalid or unreadable. Nothing was started.
@@ -134,6 +136,7 @@ impl Settings {
             pid_file: None,
             allows_truncated_aof: true,
             notices: Vec::new(),
+            user_source: None,
         })
     }
 }

@@ -397,8 +397,8 @@ declare_settings! {
         users: Vec<String> = Vec::new(),
         /// Commands that no user may run at this node, whatever its rules.
         disabled_commands: Vec<String> = Vec::new(),
-        /// True for the settings of a redis.conf. Without a `secret`, peers must know its password. At the start, its password
-        /// and a stronger `fsync` hold against what the cluster has saved.
+        /// True for the settings of a redis.conf. Without a `secret`, peers must know its password. At the start, its edits
+        /// hold against what the cluster has saved.
         #[doc(hidden)]
         replaces_redis: bool = false,
         /// Names and values as for `CONFIG SET`, applied in this order before the first client is served. They override
@@ -558,6 +558,9 @@ declare_settings! {
             },
             config_get: ["roles"],
         },
+        /// True if `ACL SETUSER` gives all channels to a user that is new or reset. Redis, `acl-pubsub-default`.
+        #[doc(hidden)]
+        users_start_with_channels: bool = false,
     }
 
     // Settings of Redis that only `CONFIG SET` changes. The defaults are those of Redis.

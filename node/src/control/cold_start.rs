@@ -70,7 +70,7 @@ pub(crate) async fn start_with_folder(core: &Arc<ControlContext>) -> Result<(), 
         core.shared.cluster_map.newest().map(|map| map.persistence).unwrap_or_default();
     let (mode, path) = (persistence.mode, storage.folder.path(""));
     match core.shared.config.fsync {
-        Some(own) if persistence_mode::raised_by_file(core).is_some() => {
+        Some(own) if persistence_mode::wanted_by_file(core).is_some() => {
             info!(from = %mode, to = %own, "the configuration file changes the mode of persistence")
         }
         Some(own) if own != mode => {
@@ -288,7 +288,7 @@ impl<'a> Restart<'a> {
             warn!(path = %self.path(), members = ?self.remembered, "the data folder may be old: this address last had other members. Starting alone, as a new cluster");
         }
         let first = self.first_map(collection, map, (core.shared.rng.cluster_id(), &self.former));
-        let first = Arc::new(first.map_err(|it| {
+        let first = Arc::new(first.map(|it| self.with_edited_minimum(it)).map_err(|it| {
             StartError::Refused(format!("this node cannot start its cluster: {it}"))
         })?);
         self.storage
@@ -301,6 +301,16 @@ impl<'a> Restart<'a> {
             first.partitions.keys().map(|&id| (GroupId::Partition(id), Duration::ZERO));
         recovery::recover(core, &partitions.collect()).await;
         Ok(Round::Member)
+    }
+
+    /// Applies an edit of `min-replicas-to-write`. Only a new cluster id allows other settings.
+    fn with_edited_minimum(&self, mut map: ClusterMap) -> ClusterMap {
+        let (shared, settings) = (&self.core.shared, &mut map.settings);
+        let own = shared.config.replicas_min;
+        if shared.users.earlier_settings().is_some_and(|it| it.replicas_min != own) {
+            (settings.replicas_min, settings.replicas) = (own, settings.replicas.max(own));
+        }
+        map
     }
 
     /// The first map of the next generation, in which this process replaces one of those that have ended.

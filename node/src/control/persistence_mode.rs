@@ -53,25 +53,25 @@ pub(crate) async fn set_mode(
     result.map_err(|_: MetadataError| ModeError::Unconfirmed)
 }
 
-/// The stronger mode that an edited redis.conf gives a single node at its start. A weaker one could delete data, and the
-/// files of several nodes could disagree.
-pub(super) fn raised_by_file(core: &ControlContext) -> Option<PersistenceMode> {
+/// The other mode that a redis.conf gives the cluster at the start of this node. Never `off`, which deletes data.
+pub(crate) fn wanted_by_file(core: &ControlContext) -> Option<PersistenceMode> {
     let (config, map) = (&core.shared.config, core.shared.cluster_map.newest()?);
-    let applies = config.replaces_redis
-        && map.members.len() == 1
-        && map.versions.allows(Feature::Persistence);
-    config.fsync.filter(|&own| applies && own > map.persistence.mode)
+    let own = config.fsync.filter(|&it| config.replaces_redis && it != PersistenceMode::Off)?;
+    let applies = match core.shared.users.earlier_settings() {
+        Some(earlier) => earlier.fsync != Some(own) && own != map.persistence.mode,
+        // Without a record, the file may be older than a command, or than the files of other nodes.
+        None => {
+            own > map.persistence.mode
+                && map.members.len() == 1
+                && map.versions.allows(Feature::Persistence)
+        }
+    };
+    applies.then_some(own)
 }
 
 /// Takes the steps towards the mode while this node leads the controller, until shutdown.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
-    let mut raised = raised_by_file(&core);
     while core.shared.next_tick(CHECK_INTERVAL).await {
-        if let Some(mode) = raised {
-            let result =
-                core.shared.shutdown.run_until_cancelled(Box::pin(set_mode(&core, mode))).await;
-            raised = matches!(result, Some(Err(ModeError::Unconfirmed))).then_some(mode);
-        }
         let Some(map) = core.shared.cluster_map.newest() else { continue };
         // A removed member may still vote, or lead in the earlier mode.
         let is_pending =

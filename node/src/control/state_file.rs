@@ -124,7 +124,11 @@ impl KnownMembers {
 
 /// The name of a node's file. Nodes on one machine share a folder.
 fn file_name(peer: SocketAddr) -> String {
-    format!("{}_{}.toml", peer.ip().to_string().replace(':', "_"), peer.port())
+    format!("{}.toml", file_stem(peer))
+}
+
+pub(super) fn file_stem(peer: SocketAddr) -> String {
+    format!("{}_{}", peer.ip().to_string().replace(':', "_"), peer.port())
 }
 
 /// The path of this node's file, if it has one.

@@ -11,6 +11,7 @@ mod acl;
 pub(crate) mod blocking;
 mod client;
 mod cluster;
+pub(crate) mod conf_edits;
 mod config;
 pub(crate) mod copy;
 pub(crate) mod export;

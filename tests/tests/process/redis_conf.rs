@@ -84,7 +84,7 @@ fn disabled_commands_stay_disabled_for_all_users_scripts_and_nodes() {
 }
 
 #[test]
-fn edited_users_apply_after_a_restart_until_a_command_changes_them() {
+fn edited_users_apply_after_a_restart_and_keep_those_of_commands() {
     let machine = Machine::new();
     let with = |password| {
         let users = format!("user default off\nuser app on \">{password}\" ~* &* +@all");
@@ -100,8 +100,52 @@ fn edited_users_apply_after_a_restart_until_a_command_changes_them() {
     node.kill();
     let _node = with("third");
     machine.expect("AUTH other p", "OK");
-    machine.expect("--user app --pass second ACL LOAD", "OK");
+    machine.expect("AUTH app second", "WRONGPASS");
     machine.expect("AUTH app third", "OK");
+}
+
+#[test]
+fn an_edited_password_replaces_a_rotated_one_and_an_unchanged_one_does_not() {
+    let machine = Machine::new();
+    let with = |text| machine.start(&format!("appendonly yes\nappendfsync always\n{text}"));
+    let node = with("requirepass one\nrename-command DEL ''\nmin-replicas-to-write 1");
+    machine.expect("-a one ACL SETUSER default resetpass >two", "OK");
+    node.kill();
+    let node = with("requirepass one");
+    machine.expect("AUTH one", "WRONGPASS");
+    machine.expect("-a two MSET k 1", "OK");
+    machine.expect("-a two DEL k", "1");
+    node.kill();
+    // As in a new container.
+    let _maybe_absent = fs::remove_dir_all(machine.path("first"));
+    let node = with("requirepass three");
+    machine.expect("AUTH one", "WRONGPASS");
+    machine.expect("AUTH two", "WRONGPASS");
+    machine.expect("AUTH three", "OK");
+    node.kill();
+    let _node = with("");
+    machine.expect("ACL WHOAMI", "default");
+}
+
+#[test]
+fn acl_load_reads_the_edited_file_and_a_restart_does_not_repeat_it() {
+    let machine = Machine::new();
+    let start = "appendonly yes\nappendfsync always\nacl-pubsub-default allchannels";
+    let node = machine.start(&format!("{start}\nuser default on >a ~* +@all"));
+    machine.write(&format!("{start}\nuser app +nothing"));
+    machine.expect("-a a ACL LOAD", "redis.conf:7: user: ");
+    machine.write(&format!("{start}\nrequirepass b\nuser app"));
+    machine.expect("-a a ACL LOAD", "would lose its password");
+    let edited = format!("{start}\nuser default on >b ~* +@all");
+    machine.write(&edited);
+    machine.expect("-a a ACL LOAD", "OK");
+    machine.expect("-a b ACL SETUSER default resetpass >c", "OK");
+    machine.expect("-a c ACL SETUSER new on >p +publish", "OK");
+    machine.expect("-a c ACL DRYRUN new PUBLISH channel m", "OK");
+    node.kill();
+    let _node = machine.start(&edited);
+    machine.expect("AUTH b", "WRONGPASS");
+    machine.expect("AUTH c", "OK");
 }
 
 #[test]

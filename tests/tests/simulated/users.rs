@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_ring::ClusterVersion;
+use scatterhoard_ring::{ClusterVersion, PersistenceMode};
 use scatterhoard_tests::sim::{Cluster, Connection, Port};
 
 use super::databases::{connect, leader_of, send};
@@ -212,4 +212,59 @@ fn users_wait_for_the_upgrade_of_the_cluster() {
         send(&mut cluster, (1, 0), "ACL SETUSER app on").starts_with("-UPGRADE a change of users")
     );
     assert_eq!(send(&mut cluster, (1, 0), "ACL USERS"), "[default]");
+}
+
+/// The logins that a node accepts, of those in the next test.
+fn logins(cluster: &mut Cluster, node: usize) -> String {
+    let all = ["app one", "app two", "app three", "old p", "kept p", "kept q"].into_iter();
+    let accepted = all.filter(|it| send(cluster, (node, 0), &format!("AUTH {it}")) == "OK");
+    Vec::from_iter(accepted).join(", ")
+}
+
+#[test]
+fn edits_of_files_reach_all_nodes_and_unchanged_lines_undo_nothing() {
+    for builder in [Cluster::builder(3), Cluster::builder(3).persistence(PersistenceMode::Always)] {
+        let mut cluster = builder.build(3810);
+        let restart = |cluster: &mut Cluster, node, lines: &[&str], expected: &str| {
+            let users = Vec::from_iter(lines.iter().map(|it| format!("user {it}")));
+            cluster.restart_with_file(node, |config| config.users = users);
+            cluster.wait_until(expected, |it| (1..=3).all(|node| logins(it, node) == expected));
+            cluster.wait(10 * MOMENT);
+        };
+        let first = ["app on >one", "old on >p", "kept on >p"];
+        let edited = ["app on >three", "kept on >p"];
+        let changes = "ACL SETUSER app on >two\nACL SETUSER old on >p\nACL SETUSER kept on >q";
+        assert_eq!(send(&mut cluster, (1, 0), changes), "OK\nOK\nOK");
+        // The first start only records the file.
+        for node in [1, 2, 3, 1] {
+            restart(&mut cluster, node, &first, "app two, old p, kept q");
+        }
+        restart(&mut cluster, 1, &edited, "app three, kept q");
+        restart(&mut cluster, 2, &first, "app three, kept q");
+        restart(&mut cluster, 2, &edited, "app three, kept q");
+        change(&mut cluster, 3, "resetpass >two");
+        restart(&mut cluster, 1, &edited, "app two, kept q");
+        restart(&mut cluster, 3, &edited, "app three, kept q");
+    }
+}
+
+#[test]
+fn edited_settings_replace_those_of_commands() {
+    let mut cluster = Cluster::builder(3).persistence(PersistenceMode::Always).build(3811);
+    let expect = |cluster: &mut Cluster, values: &str| {
+        let query = "CONFIG GET appendfsync notify-keyspace-events";
+        cluster.wait_until(values, |it| (1..=3).all(|node| send(it, (node, 0), query) == values));
+        cluster.wait(10 * MOMENT);
+    };
+    assert_eq!(send(&mut cluster, (2, 0), "CONFIG SET notify-keyspace-events Eg"), "OK");
+    cluster.restart_with_file(1, |_| {});
+    expect(&mut cluster, "[appendfsync always notify-keyspace-events gE]");
+    cluster.restart_with_file(1, |config| {
+        config.fsync = Some(PersistenceMode::EverySecond);
+        config.keyspace_events = "Ex".parse().unwrap();
+    });
+    expect(&mut cluster, "[appendfsync everysec notify-keyspace-events xE]");
+    cluster.restart_with_file(2, |_| {});
+    cluster.restart_with_file(2, |_| {});
+    expect(&mut cluster, "[appendfsync everysec notify-keyspace-events xE]");
 }

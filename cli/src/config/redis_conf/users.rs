@@ -46,6 +46,12 @@ pub(super) fn lines(conf: &mut Directives<'_>) -> Vec<String> {
     lines
 }
 
+/// The value of [`Config::users_start_with_channels`].
+pub(super) fn start_with_channels(conf: &Directives<'_>) -> bool {
+    let value = conf.peek("acl-pubsub-default").pop().and_then(|(_, args)| args.first());
+    value.is_some_and(|it| it.eq_ignore_ascii_case(b"allchannels"))
+}
+
 fn remark_on_absent_commands(conf: &mut Directives<'_>, lines: &[String]) {
     let Some(table) = table(lines) else { return };
     for user in table.iter().filter(|it| it.is_enabled) {

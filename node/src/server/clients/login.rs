@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use scatterhoard_command::acl::{DEFAULT_USER, Denial, User, UserTable};
 use scatterhoard_command::{CommandError, CommandSpec, resolve};
 use scatterhoard_resp::Args;
+use scatterhoard_ring::ClusterMap;
 use tokio::time::Instant;
 
 use super::Client;
@@ -190,14 +191,28 @@ impl Client {
 pub(crate) fn watch_users(core: &Arc<ServerContext>) {
     let weak = Arc::downgrade(core);
     core.shared.cluster_map.set_listener(move |map| {
-        let Some(core) = weak.upgrade() else { return };
-        let (adoption, table) = (core.shared.users.adopt(&map.users), core.shared.users.table());
-        if adoption == Adoption::Unchanged {
-            return;
-        }
-        for client in core.clients.all().iter().filter(|client| client.follow(&table, adoption)) {
-            client.killed.cancel();
-            core.clients.remove(client.id);
+        if let Some(core) = weak.upgrade() {
+            follow_map(&core, map);
         }
     });
+}
+
+/// Applies the users of the present map again, if they now stand for others at this node.
+pub(crate) fn refresh_users(core: &ServerContext) {
+    let maps = core.shared.cluster_map.subscribe();
+    // The borrow keeps a newer map from overtaking this one.
+    if let Some(map) = maps.borrow().as_deref() {
+        follow_map(core, map);
+    }
+}
+
+fn follow_map(core: &ServerContext, map: &ClusterMap) {
+    let (adoption, table) = (core.shared.users.adopt(map), core.shared.users.table());
+    if adoption == Adoption::Unchanged {
+        return;
+    }
+    for client in core.clients.all().iter().filter(|client| client.follow(&table, adoption)) {
+        client.killed.cancel();
+        core.clients.remove(client.id);
+    }
 }

@@ -10,7 +10,7 @@ use scatterhoard_ring::{ClusterMap, Feature};
 use tracing::info;
 
 use super::metadata_change::{self, ChangeError};
-use super::{ConnectionState, NextAction};
+use super::{ConnectionState, NextAction, conf_edits};
 use crate::clock::WallClock as _;
 use crate::control::messages::MetadataAction;
 use crate::partition::long_work::off_loop;
@@ -21,8 +21,10 @@ use crate::users;
 const NO_FILE: &str = "This Redis instance is not configured to use an ACL file. Start the node with --acl-file, or use ACL SETUSER";
 
 /// A file is empty after a failed write, and would enable the default user.
-const NO_USERS: &str =
-    "the file of --acl-file defines no users; nothing was changed. ACL DELUSER deletes users";
+const NO_USERS: &str = "the file defines no users; nothing was changed. ACL DELUSER deletes users";
+
+const NO_DEFAULT: &str = "the file no longer defines the user default, which would lose its password; nothing was \
+    changed. Add its line, or restart the node";
 
 impl From<UserError> for ChangeError {
     fn from(error: UserError) -> Self {
@@ -65,7 +67,15 @@ impl ConnectionState {
                 None => reply.null(),
             },
             AclCommand::SetUser(name, rules) => {
-                self.change_users(|table| table.set(name, &rules, requirepass)).await?;
+                let has_channels = self.core.shared.config.users_start_with_channels;
+                self.change_users(|table| {
+                    if has_channels {
+                        let rules = with_all_channels(&rules, table.get(name).is_none());
+                        return table.set(name, &rules, requirepass);
+                    }
+                    table.set(name, &rules, requirepass)
+                })
+                .await?;
                 reply.ok();
             }
             AclCommand::DeleteUsers(names) => {
@@ -94,20 +104,27 @@ impl ConnectionState {
     async fn load_users(&self) -> Result<(), ChangeError> {
         let shared = &self.core.shared;
         let requirepass = shared.users.requirepass();
-        let loaded = match shared.config.acl_file.clone() {
-            Some(path) => off_loop(move || users::read_file(&path, requirepass)).await,
-            None => shared.users.of_lines().ok_or_else(|| NO_FILE.to_owned()),
+        let config = &shared.config;
+        let loaded = match (shared.users.line_reader.get().cloned(), config.acl_file.clone()) {
+            (Some(read), _) => off_loop(move || users::parse_lines(&read()?, requirepass)).await,
+            (None, Some(path)) => off_loop(move || users::read_file(&path, requirepass)).await,
+            (None, None) => users::parse_lines(&config.users, requirepass),
         };
         let loaded = loaded.map_err(ChangeError::Invalid)?;
+        let refusal = |text: &str| ChangeError::Invalid(text.to_owned());
         if loaded == UserTable::default() {
-            return Err(ChangeError::Invalid(NO_USERS.to_owned()));
+            let has_file = config.acl_file.is_some() || !config.users.is_empty();
+            return Err(refusal(if has_file { NO_USERS } else { NO_FILE }));
         }
+        let wanted = shared.users.to_load(&loaded).ok_or_else(|| refusal(NO_DEFAULT))?;
         self.change_users(|table| {
             self.client.login.begin_change();
-            table.clone_from(&loaded);
+            table.clone_from(&wanted);
             Ok(())
         })
-        .await
+        .await?;
+        conf_edits::record_loaded(&self.core, loaded).await;
+        Ok(())
     }
 
     /// Makes this the only password of the default user on all nodes. Empty: it needs none.
@@ -122,6 +139,7 @@ impl ConnectionState {
     ) -> Result<(), ChangeError> {
         let shared = &self.core.shared;
         let (by, was_known) = (self.client.login.user(), shared.users.epoch().is_some());
+        conf_edits::commit_users(&self.core).await?;
         let mut plan = |map: Arc<ClusterMap>| {
             // The command was checked with the provisional user.
             if !was_known {
@@ -130,7 +148,7 @@ impl ConnectionState {
             if !map.versions.allows(Feature::Users) {
                 return Err(ErrorReply::NeedsUpgrade(Feature::Users).into());
             }
-            let before = shared.users.in_effect(&map.users);
+            let before = shared.users.in_effect(&map);
             let mut table = before.clone();
             edit(&mut table)?;
             if shared.users.is_protected
@@ -152,6 +170,14 @@ impl ConnectionState {
         info!(client = %self.client.addr, user = %by.name.escape_ascii(), "users changed");
         Ok(())
     }
+}
+
+/// The rules for `acl-pubsub-default allchannels`: a user that is new or reset has all channels.
+fn with_all_channels<'r>(rules: &[&'r [u8]], is_new: bool) -> Vec<&'r [u8]> {
+    let channels_if = |applies: bool| applies.then_some(b"allchannels".as_slice());
+    let rules =
+        rules.iter().flat_map(|&it| [Some(it), channels_if(it.eq_ignore_ascii_case(b"reset"))]);
+    [channels_if(is_new)].into_iter().chain(rules).flatten().collect()
 }
 
 fn dry_run(

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_node::ClusterVersion;
+use scatterhoard_node::settings::Config;
 
 use super::{Cluster, MONITOR_HOST, Task};
 use crate::sim::status;
@@ -21,6 +22,17 @@ impl Cluster {
             config.cluster_version_max = version_max;
             config.auto_upgrade_after = auto_upgrade_after;
         });
+    }
+
+    /// Changes the settings of a node, as an edit of its redis.conf does, and restarts it.
+    pub fn restart_with_file(&mut self, node: usize, edit: impl FnOnce(&mut Config)) {
+        self.host(node).configure(|config| {
+            config.replaces_redis = true;
+            edit(config);
+        });
+        self.kill(node);
+        self.restart(node);
+        self.wait_stable();
     }
 
     /// Installs the latest release on all nodes, also on later ones. The cluster is upgraded when each has been restarted.

@@ -1,0 +1,146 @@
+//! Gives the cluster what was edited in the redis.conf of this node since it last applied the file, and then records the file.
+//!
+//! The record comes last, so a node that ends in between repeats the edits at its next start. Edited users apply at this
+//! node from its first map on, also while the controller has no majority.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use scatterhoard_command::acl::UserTable;
+use scatterhoard_ring::{ClusterMap, Feature, PersistenceMode};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use super::metadata_change::{self, ChangeError};
+use crate::control::conf_record;
+use crate::control::messages::MetadataAction;
+use crate::control::persistence_mode::{self, ModeError};
+use crate::pubsub::Scope;
+use crate::server::clients::login::refresh_users;
+use crate::server::context::ServerContext;
+use crate::server::errors::ErrorReply;
+
+/// Time that a start or `ACL LOAD` waits for the record. A disk or the controller may not respond at all.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Applies the edits of a node that has become a member. After a short wait, this continues in the background.
+pub(crate) async fn apply(core: &Arc<ServerContext>) {
+    if core.shared.config.replaces_redis {
+        warn_of_fixed_settings(core);
+        record_after(core, apply_all(Arc::clone(core))).await;
+    }
+}
+
+/// Records that `ACL LOAD` has applied these users of the file.
+pub(super) async fn record_loaded(core: &Arc<ServerContext>, users: UserTable) {
+    if core.shared.config.replaces_redis {
+        core.shared.users.set_loaded(users);
+        record_after(core, async {}).await;
+    }
+}
+
+async fn record_after(core: &Arc<ServerContext>, work: impl Future<Output = ()> + Send + 'static) {
+    let (own, tried) = (Arc::clone(core), CancellationToken::new());
+    let guard = tried.clone().drop_guard();
+    let task = Box::pin(async move {
+        work.await;
+        let Err(error) = save(&own).await else { return drop(guard) };
+        drop(guard);
+        warn!(
+            error,
+            "cannot record the configuration file; the next start may miss or repeat its edits"
+        );
+        while save(&own).await.is_err() {
+            sleep(10 * RETRY_INTERVAL).await;
+        }
+    });
+    let shutdown = core.shared.shutdown.clone();
+    core.shared.tasks.spawn(async move { shutdown.run_until_cancelled(task).await.unwrap_or(()) });
+    let _continues = timeout(RECORD_TIMEOUT, tried.cancelled()).await;
+}
+
+async fn save(core: &ServerContext) -> Result<(), String> {
+    let _only_writer = core.shared.users.file_lock.acquire().await;
+    match core.shared.cluster_map.newest().and_then(|map| core.shared.users.record(&map)) {
+        Some(record) => conf_record::save(&core.control, &record).await,
+        None => Ok(()),
+    }
+}
+
+async fn apply_all(core: Arc<ServerContext>) {
+    let (events, earlier) =
+        (core.shared.config.keyspace_events, core.shared.users.earlier_settings());
+    if earlier.is_some_and(|it| it.event_bits != events.bits()) {
+        core.partitions.pubsub.set_event_filter(Scope::Cluster, events);
+    }
+    let mut mode = persistence_mode::wanted_by_file(&core.control);
+    loop {
+        let has_users = commit_users(&core).await.is_ok();
+        if let Some(wanted) = mode {
+            mode = retry_of(&core, wanted).await;
+        }
+        if has_users && mode.is_none() {
+            return;
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Sets the mode. Returns it if that must be tried again.
+async fn retry_of(core: &ServerContext, mode: PersistenceMode) -> Option<PersistenceMode> {
+    match Box::pin(persistence_mode::set_mode(&core.control, mode)).await {
+        Ok(()) => {}
+        Err(ModeError::Unconfirmed) => return Some(mode),
+        Err(error @ (ModeError::NeedsUpgrade | ModeError::NoDataDir(_))) => {
+            warn!(%mode, %error, "the mode of persistence of the configuration file does NOT apply yet");
+        }
+    }
+    None
+}
+
+/// Commits the edited users, if there still are any. Must precede a command that changes users: they would undo it.
+pub(super) async fn commit_users(core: &ServerContext) -> Result<(), ChangeError> {
+    let users = &core.shared.users;
+    if !users.has_edits() {
+        return Ok(());
+    }
+    let permit = timeout(core.shared.config.write_timeout, users.file_lock.acquire()).await;
+    let _only_writer = permit.map_err(|_| ErrorReply::ClusterDown)?;
+    if !users.has_edits() {
+        return Ok(());
+    }
+    let plan = |map: Arc<ClusterMap>| {
+        let (table, replaces) = (users.with_edits(&map), map.users.epoch);
+        if table == UserTable::decode(&map.users.encoded) {
+            return Ok(None);
+        } else if !map.versions.allows(Feature::Users) {
+            return Err(ErrorReply::NeedsUpgrade(Feature::Users).into());
+        }
+        Ok(Some(MetadataAction::SetUsers { replaces, encoded: table.encode()? }))
+    };
+    Box::pin(metadata_change::commit(core, |map| std::future::ready(plan(map)))).await?;
+    users.end_edits();
+    refresh_users(core);
+    info!("the edited users and passwords of the configuration file are applied");
+    Ok(())
+}
+
+/// Replicas and their files depend on these settings, so a running cluster cannot change them.
+fn warn_of_fixed_settings(core: &ServerContext) {
+    let Some(map) = core.shared.cluster_map.newest() else { return };
+    let (own, cluster) = (&core.shared.config, map.settings);
+    for (directive, differs) in [
+        ("min-replicas-to-write", own.replicas_min != cluster.replicas_min),
+        ("proto-max-bulk-len", own.value_bytes_max != cluster.value_bytes_max as usize),
+        ("cluster-enabled", own.any_key_database_0 != cluster.any_key_database_0),
+    ] {
+        if differs {
+            warn!(
+                directive,
+                "the cluster keeps another value than the configuration file; to change it, restore a backup into a new cluster"
+            );
+        }
+    }
+}

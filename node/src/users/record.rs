@@ -1,0 +1,234 @@
+//! The record of the redis.conf that a node has last applied, and the edits that a comparison with it shows.
+//!
+//! Users and passwords appear only as fingerprints. Their key is the hash seed of the cluster, which the record lacks. So
+//! the record alone helps no guess, and it is void in another cluster. All releases must derive the same fingerprints: a
+//! difference is an edit, and would bring back the passwords of the file.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use ring::hmac;
+use scatterhoard_command::acl::{DEFAULT_USER, HIDDEN, PasswordHash, Passwords, UserTable};
+use scatterhoard_ring::PersistenceMode;
+use serde::{Deserialize, Serialize};
+
+use super::default_user::{Access, Edit};
+use super::disabled::without_commands;
+use super::passwords::with_requirepass;
+use crate::config::Config;
+
+/// The parts of a redis.conf that the cluster stores, too.
+#[derive(Clone)]
+pub(super) struct ConfFile {
+    /// Without the rules for disabled commands.
+    pub(super) users: UserTable,
+    pub(super) requirepass: Option<PasswordHash>,
+    /// The commands that the users of the cluster lose.
+    pub(super) disabled: Vec<String>,
+    pub(super) settings: RecordedSettings,
+}
+
+/// The settings of a redis.conf that the cluster stores, apart from users.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RecordedSettings {
+    pub(crate) fsync: Option<PersistenceMode>,
+    pub(crate) replicas_min: u8,
+    pub(crate) event_bits: u16,
+}
+
+impl RecordedSettings {
+    pub(super) const fn of(config: &Config) -> Self {
+        let Config { fsync, replicas_min, keyspace_events, .. } = *config;
+        Self { fsync, replicas_min, event_bits: keyspace_events.bits() }
+    }
+}
+
+/// A [`ConfFile`] without its secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Record {
+    cluster: String,
+    /// The fingerprint of each line, by that of its name.
+    users: BTreeMap<String, String>,
+    default_passwords: String,
+    disabled: Vec<String>,
+    pub(super) settings: RecordedSettings,
+}
+
+impl Record {
+    pub(super) fn of(file: &ConfFile, hash_seed: u64) -> Self {
+        let key = Key(hash_seed);
+        let lines = file.users.iter().map(|it| (key.of(&it.name), key.of(&it.line())));
+        let resolved = with_requirepass(&file.users, file.requirepass);
+        Self {
+            cluster: key.of(b""),
+            users: lines.collect(),
+            default_passwords: key.of_passwords(&resolved.default_user().passwords, file),
+            disabled: file.disabled.clone(),
+            settings: file.settings,
+        }
+    }
+
+    pub(super) fn belongs_to(&self, hash_seed: u64) -> bool {
+        self.cluster == Key(hash_seed).of(b"")
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Key(u64);
+
+impl Key {
+    fn of(self, bytes: &[u8]) -> String {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &self.0.to_be_bytes());
+        STANDARD_NO_PAD.encode(&hmac::sign(&key, bytes).as_ref()[..12])
+    }
+
+    fn of_passwords(self, passwords: &Passwords, file: &ConfFile) -> String {
+        let requirepass = file.requirepass.map(|it| it.to_string()).unwrap_or_default();
+        let hashes = passwords.texts().join(" ").replace(HIDDEN, &requirepass);
+        self.of(if *passwords == Passwords::ANY { b"nopass" } else { hashes.as_bytes() })
+    }
+}
+
+/// The differences between the users of a file and those of its record.
+pub(super) struct Edits {
+    file: ConfFile,
+    key: Key,
+    earlier: Record,
+    current: Record,
+    /// The id of added users. It must not change, or their connections would be closed.
+    new_id: u64,
+}
+
+impl Edits {
+    /// `None`: there are no differences.
+    pub(super) fn find(
+        file: &ConfFile,
+        earlier: &Record,
+        hash_seed: u64,
+        new_id: u64,
+    ) -> Option<Self> {
+        let current = Record { settings: earlier.settings, ..Record::of(file, hash_seed) };
+        (current != *earlier).then(|| Self {
+            file: file.clone(),
+            key: Key(hash_seed),
+            earlier: earlier.clone(),
+            current,
+            new_id,
+        })
+    }
+
+    fn has_line_of(&self, name: &[u8]) -> bool {
+        let name = self.key.of(name);
+        self.earlier.users.get(&name) != self.current.users.get(&name)
+    }
+
+    /// The edit of the default user, if any. `may_be_rotated`: the cluster has other nodes, and its users have changed.
+    pub(super) fn of_default(&self, cluster: &Passwords, may_be_rotated: bool) -> Option<Edit> {
+        let (is_of_line, earlier) =
+            (self.has_line_of(DEFAULT_USER), &self.earlier.default_passwords);
+        let may_revive = may_be_rotated && self.key.of_passwords(cluster, &self.file) != *earlier;
+        (is_of_line || self.current.default_passwords != *earlier)
+            .then_some(Edit { is_of_line, may_revive })
+    }
+
+    /// Adds, replaces and deletes the users with edited lines. The others of the file follow an edit of the disabled
+    /// commands, unless a command has changed their permissions.
+    pub(super) fn apply(&self, table: &mut UserTable) {
+        let before = table.clone();
+        let [old, new] = [&self.earlier.disabled, &self.current.disabled]
+            .map(|names| without_commands(self.file.users.clone(), names));
+        for user in new.iter() {
+            if self.has_line_of(&user.name) {
+                table.insert((**user).clone());
+            } else if let Some((old, present)) = old.get(&user.name).zip(before.get(&user.name))
+                && old != user
+                && old.selectors() == present.selectors()
+            {
+                table.insert(Access::of(present).given_to(user));
+            }
+        }
+        let names = before.iter().map(|it| it.name.as_slice());
+        let removed =
+            Vec::from_iter(names.filter(|it| new.get(it).is_none() && self.has_line_of(it)));
+        table.delete(&removed).expect("each file has the default user");
+        table.assign_ids(&before, self.new_id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lines are separated by `;`.
+    fn users(lines: &str) -> UserTable {
+        let lines = lines.split(';').filter(|it| !it.is_empty()).map(|it| format!("user {it}\n"));
+        UserTable::parse_file(String::from_iter(lines).as_bytes(), None).unwrap()
+    }
+
+    /// A disabled command follows a `|`.
+    fn file(text: &str, requirepass: &str) -> ConfFile {
+        let mut parts = text.split('|');
+        ConfFile {
+            users: users(parts.next().unwrap()),
+            requirepass: super::super::hash_of(requirepass.as_bytes()),
+            disabled: parts.map(str::to_owned).collect(),
+            settings: RecordedSettings::of(&Config::default()),
+        }
+    }
+
+    #[test]
+    fn only_edited_lines_change_the_users_of_the_cluster() {
+        // The earlier file, the edited one, the users of the cluster, and the result.
+        for (earlier, edited, cluster, expected) in [
+            ("a >1;b >1", "b  >1;a >1", "a >2", "a >2"),
+            ("a >1;b >1", "a >3;b >1", "a >2 +get;b >2;c", "a >3;b >2;c"),
+            ("a >1;b >1", "a >1 +get;b >1", "", "a >1 +get"),
+            ("a;b", "b;d", "a >2;b >2;c", "b >2;c;d"),
+            ("a", "", "a;c", "c"),
+            (
+                "a +@all;b +@all;default|del",
+                "a +@all;b +@all;default|keys",
+                "a >2 +@all -del;b +@all -del -get;c -del",
+                "a >2 +@all -keys;b +@all -del -get;c -del",
+            ),
+        ] {
+            let (record, mut table) = (Record::of(&file(earlier, ""), 7), users(cluster));
+            if let Some(edits) = Edits::find(&file(edited, ""), &record, 7, 0) {
+                edits.apply(&mut table);
+            }
+            assert_eq!(table, users(expected), "{earlier} to {edited}");
+        }
+    }
+
+    #[test]
+    fn requirepass_is_an_edit_unless_a_line_hides_it() {
+        let rotated = users("default >2").default_user().passwords.clone();
+        for (earlier, edited, expected) in [
+            (("", "1"), ("a", "1"), None),
+            (("default >x", "1"), ("default >x", "3"), None),
+            (("", "1"), ("", "3"), Some((false, true))),
+            (("", "2"), ("", ""), Some((false, false))),
+            (("default >2", ""), ("", "2"), Some((true, false))),
+        ] {
+            let record = Record::of(&file(earlier.0, earlier.1), 7);
+            let edits = Edits::find(&file(edited.0, edited.1), &record, 7, 0);
+            let edit = edits.and_then(|it| it.of_default(&rotated, true));
+            assert_eq!(edit.map(|it| (it.is_of_line, it.may_revive)), expected, "{edited:?}");
+        }
+    }
+
+    #[test]
+    fn a_record_keeps_its_form_and_has_only_fingerprints_for_one_cluster() {
+        let text = r#"{
+            "cluster": "AOCq0Ee5M6sDStLS",
+            "users": {"D2M0ZfihooDgvg7d": "T/JLznj6DeHhTx6e", "sq3SDYT2jjXfeiF2": "9S902KTlqFdGmXWY"},
+            "default_passwords": "jpyaEzuXzWZCtXE+",
+            "disabled": ["del"],
+            "settings": {"fsync": null, "replicas_min": 1, "event_bits": 0}
+        }"#;
+        let record = Record::of(&file("app on >secret ~a +get|del", "hunter2"), 7);
+        assert_eq!(serde_json::from_str::<Record>(text).unwrap(), record);
+        assert!(record.belongs_to(7) && !record.belongs_to(8));
+    }
+}
