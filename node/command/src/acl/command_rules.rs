@@ -54,6 +54,11 @@ impl CommandRules {
         self.rules.iter().rfind(matches).map_or(self.allows_others, |rule| rule.allows)
     }
 
+    /// Returns true if a rule allows the command, or one of its first arguments, other than through a category.
+    pub(super) fn allows_by_name(&self, command: &str) -> bool {
+        self.rules.iter().any(|rule| rule.allows && is_within(&rule.name, command.as_bytes()))
+    }
+
     /// The later commands and subcommands that a rule allows by name, and that the table lacks.
     pub(super) fn absent_commands(&self) -> impl Iterator<Item = &[u8]> {
         let allowed = self.rules.iter().filter(|rule| rule.allows).map(|rule| rule.name.as_slice());

@@ -40,6 +40,8 @@ pub(super) enum Need<'a> {
     ChannelPattern(&'a [u8]),
     /// The request contains other commands, which the node that sends it has checked.
     Everything,
+    /// The request has the effect of `FLUSHDB`. It needs that command, or a rule that allows its own by name.
+    Flush(&'static str),
     /// Its names are too many or too long to compare with the patterns of the user.
     TooMuchWork,
 }
@@ -69,6 +71,7 @@ impl<'a> Denial<'a> {
             None | Some(Need::Everything | Need::TooMuchWork) => {
                 (Reason::Command, self.command.as_bytes())
             }
+            Some(Need::Flush(_)) => (Reason::Command, b"flushdb"),
             Some(Need::Key(key, _)) => (Reason::Key, key),
             Some(Need::AllKeys(_) | Need::SortPattern(_)) => (Reason::Key, b"*"),
             Some(Need::Channel(name) | Need::ChannelPattern(name)) => (Reason::Channel, name),
@@ -109,6 +112,7 @@ impl<'a> Denial<'a> {
     fn error_after(&self, start: &str, user: &[u8]) -> CommandError {
         CommandError::Denied(match self.need {
             None | Some(Need::Everything) => format!("{start} {}", self.explanation(user)),
+            Some(Need::Flush(_)) => format!("{start} {}, which an empty prefix needs", self.explanation(user)),
             Some(Need::TooMuchWork) => "ERR too many or too long names to compare with the patterns of this user; split the request".to_owned(),
             Some(Need::Key(..)) => format!("{start} No permissions to access a key"),
             Some(Need::AllKeys(_)) => format!(
@@ -133,6 +137,11 @@ pub(super) fn needs_of<'a>(spec: &'static CommandSpec, args: Args<'a>) -> Vec<Ne
         "subscribe" | "ssubscribe" => rest.map(Need::Channel).collect(),
         "psubscribe" => rest.map(Need::ChannelPattern).collect(),
         "hoard.exec" | "hoard.route" => vec![Need::Everything],
+        "hoard.invalidate"
+            if args.get(2) == Some(b"") && args[1].eq_ignore_ascii_case(b"prefix") =>
+        {
+            vec![Need::AllKeys(WRITE), Need::Flush(spec.name)]
+        }
         "hoard.invalidate" => vec![Need::AllKeys(WRITE)],
         "hoard.topkeys" | "hoard.queues" | "hoard.export" | "sync" => vec![Need::AllKeys(READ)],
         // A load lease delays other clients, and a change of a bucket returns its rows.

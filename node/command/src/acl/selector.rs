@@ -4,6 +4,7 @@ use super::command_rules::CommandRules;
 use super::needs::{Need, READ, Rights, WRITE};
 use super::{RuleError, Source, is_separator};
 use crate::Glob;
+use crate::lookup::find;
 
 /// The work of a comparison that ends early.
 const COMPARISON_BYTES: usize = 8;
@@ -78,6 +79,10 @@ impl Selector {
             Need::Key(key, rights) => patterns(rights).any(|it| Glob::new(it).matches(key)),
             Need::AllKeys(rights) => patterns(rights).any(|it| it == b"*"),
             Need::TooMuchWork => false,
+            Need::Flush(command) => {
+                self.commands.allows_by_name(command)
+                    || find(b"flushdb").is_some_and(|it| self.commands.allows(it, None))
+            }
             Need::SortPattern(_) => self.has(Need::AllKeys(READ)),
             Need::Channel(name) => self.channels.iter().any(|it| Glob::new(it).matches(name)),
             Need::ChannelPattern(pattern) => {

@@ -51,6 +51,25 @@ fn a_request_needs_one_selector_that_allows_all_of_it() {
 }
 
 #[test]
+fn an_empty_prefix_needs_flushdb_or_a_rule_with_the_name_of_the_command() {
+    let all = "HOARD.INVALIDATE prefix ";
+    for (rules, request, expected) in [
+        ("~* +@all", all, "ok"),
+        ("~* +@all -@dangerous", all, "flushdb"),
+        ("~* +@all -flushdb", all, "flushdb"),
+        ("~* +@all -@dangerous +flushdb", all, "ok"),
+        ("~* +@all +hoard.invalidate -@dangerous", all, "ok"),
+        ("~* +hoard.invalidate|prefix", all, "ok"),
+        ("~a +hoard.invalidate", all, "*"),
+        ("~* +flushdb", all, "hoard.invalidate"),
+        ("~* +@all -@dangerous", "HOARD.INVALIDATE PREFIX a", "ok"),
+        ("~* +@all -@dangerous", "HOARD.INVALIDATE TAG ", "ok"),
+    ] {
+        assert_eq!(verdict(rules, request), expected, "{rules}: {request}");
+    }
+}
+
+#[test]
 fn no_request_reaches_other_keys_indirectly() {
     for (request, expected) in [
         ("GEORADIUS r 0 0 1 m STORE a STORE r", "r"),
