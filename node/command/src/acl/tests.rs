@@ -44,6 +44,9 @@ fn a_request_needs_one_selector_that_allows_all_of_it() {
         ("+select|1", "SELECT 11", "select"),
         ("+@all &a*", "PUBLISH ab b", "ok"),
         ("+@all &a*", "PSUBSCRIBE a* ab*", "ab*"),
+        ("+@all -@blocking", "WAIT 1 0", "wait"),
+        ("+@blocking", "WAITAOF 1 0 0", "ok"),
+        ("+@connection", "WAIT 1 0", "ok"),
         ("", "HELLO 3", "ok"),
     ] {
         assert_eq!(verdict(rules, request), expected, "{rules}: {request}");

@@ -51,10 +51,10 @@ table! { Generic;
         "2.8.0" "Iterates over the keys; returns some keys and the next cursor"
         complexity "O(1) for each call, O(n) for a whole scan" tips nondeterministic_output request_policy:special;
     randomkey [Readonly] "1.0.0" "Returns a random key" tips request_policy:all_shards nondeterministic_output;
-    wait "numreplicas timeout" [@Connection]
+    wait "numreplicas timeout" [@Blocking @Connection]
         "3.0.0" "Waits until replicas have the writes of this connection; the timeout is in milliseconds"
         tips request_policy:all_shards response_policy:agg_min;
-    waitaof "numlocal numreplicas timeout" [@Connection]
+    waitaof "numlocal numreplicas timeout" [@Blocking @Connection]
         "7.2.0" "Waits until nodes have the writes of this connection on disk; the timeout is in milliseconds"
         tips request_policy:all_shards response_policy:agg_min;
 }

@@ -141,7 +141,8 @@ fn entries_are_those_of_redis() {
             "hoard.watch",
             "msetex",
             "script|show",
-            // Allowed in scripts, as in Redis 7.4.
+            // They have the category `@blocking` of Redis 8.8 without its flag, and scripts may call them.
+            "wait",
             "waitaof",
         ]
     );
