@@ -43,6 +43,12 @@ impl Config {
     /// The value of `partitions` with which they split and merge as nodes join and leave.
     pub const PARTITIONS_AUTO: u16 = 0;
 
+    /// The slow log keeps no more entries, whatever `slowlog-max-len` says. Each has up to 4 KiB.
+    pub const SLOW_LOG_COUNT_MAX: u64 = 1_000_000;
+
+    /// `ACL LOG` keeps no more entries, whatever `acllog-max-len` says. A client without a password can add them.
+    pub const ACL_LOG_COUNT_MAX: u64 = 10_000;
+
     /// The meaning of a value of `partitions`.
     pub(crate) const fn partition_count(partitions: u16) -> PartitionCount {
         match partitions {
@@ -140,6 +146,12 @@ impl RuntimeConfig {
     /// The eviction policy for full memory.
     pub(crate) fn policy(&self) -> Policy {
         self.maxmemory_policy()
+    }
+
+    /// Returns true if the reads of a client with this value of `CLIENT NO-TOUCH` are no use of their keys.
+    #[inline]
+    pub(crate) fn is_untouched(&self, no_touch: bool) -> bool {
+        no_touch || self.policy().ignores_reads()
     }
 
     /// Returns true if writes that need memory are rejected when memory is full, because nothing may be

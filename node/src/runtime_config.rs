@@ -78,7 +78,7 @@ pub(crate) enum SettingError {
     OutOfRange { min: i64, max: i64 },
     #[error(
         "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, \
-         volatile-ttl, allkeys-lru, allkeys-lfu, allkeys-random, noeviction"
+         volatile-ttl, volatile-lrm, allkeys-lru, allkeys-lfu, allkeys-random, allkeys-lrm, noeviction"
     )]
     Policy,
     #[error("argument(s) must be one of the following: debug, verbose, notice, warning, nothing")]

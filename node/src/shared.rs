@@ -98,7 +98,8 @@ impl Shared {
 
     /// Adds an entry to `ACL LOG`.
     pub(crate) fn log_denied(&self, denied: &Denied<'_>) {
-        self.users.log.add(denied, self.wall.now(), self.settings.acl_log_count_max() as usize);
+        let count_max = self.settings.acl_log_count_max().min(Config::ACL_LOG_COUNT_MAX);
+        self.users.log.add(denied, self.wall.now(), count_max as usize);
     }
 
     /// Runs a task until it ends or the node stops.

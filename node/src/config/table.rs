@@ -324,8 +324,8 @@ declare_settings! {
             flag: Flag {
                 name: "maxmemory-policy", value: "POLICY", section: Section::Memory,
                 help: "Eviction policy when --maxmemory is used up: noeviction (writes are rejected), \
-                       allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random \
-                       or volatile-ttl",
+                       allkeys-lru, allkeys-lfu, allkeys-lrm, allkeys-random, volatile-lru, volatile-lfu, \
+                       volatile-lrm, volatile-random or volatile-ttl",
             },
             config_set: ["maxmemory-policy"],
         },
@@ -570,14 +570,14 @@ declare_settings! {
             format: Count(-1..=i64::MAX),
             config_set: ["slowlog-log-slower-than"],
         },
-        /// Maximum number of entries in the slow log. More than its bound would only use memory.
+        /// Maximum number of entries in the slow log. See [`Config::SLOW_LOG_COUNT_MAX`].
         slow_count_max: u64 = 128 => {
-            format: Count(0..=100_000),
+            format: Count(0..=u64::MAX),
             config_set: ["slowlog-max-len"],
         },
-        /// Maximum number of entries in `ACL LOG`.
+        /// Maximum number of entries in `ACL LOG`. See [`Config::ACL_LOG_COUNT_MAX`].
         acl_log_count_max: u64 = 128 => {
-            format: Count(0..=10_000),
+            format: Count(0..=u64::MAX),
             config_set: ["acllog-max-len"],
         },
         /// Threshold for latency events in milliseconds; 0: not monitored.

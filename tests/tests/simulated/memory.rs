@@ -198,3 +198,23 @@ fn a_node_leaves_after_its_timeout_even_if_writes_need_its_replicas() {
     assert_eq!(cluster.generation_of("k"), 1, "nothing had to be recovered");
     assert!(cluster.set("k", "x").refused().contains("NOREPLICAS"));
 }
+
+#[test]
+fn only_writes_are_a_use_with_a_policy_for_the_least_recently_modified() {
+    let mut cluster = Cluster::builder(1).build(605);
+    let connection = cluster.open_connection(1, Port::AnyKey);
+    let reads = "GET k\nEVAL return(redis.call('GET','k')) 1 k";
+    for (policy, commands, is_use) in [
+        ("allkeys-lru", reads, true),
+        ("allkeys-lrm", reads, false),
+        ("volatile-lrm", reads, false),
+        ("allkeys-lrm", "APPEND k 1", true),
+    ] {
+        let setup = format!("CONFIG SET maxmemory-policy {policy}\nSET k 1");
+        assert_eq!(cluster.send_command(&connection, &setup), "OK\nOK");
+        cluster.wait(4 * SECOND);
+        cluster.send_command(&connection, commands);
+        let idle: u64 = cluster.send_command(&connection, "OBJECT IDLETIME k").parse().unwrap();
+        assert_eq!(idle < 3, is_use, "{policy}: {commands}");
+    }
+}

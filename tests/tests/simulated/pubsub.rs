@@ -220,3 +220,28 @@ fn messages_that_are_sent_in_slices_arrive_complete() {
     assert_eq!(send(&mut cluster, 1, &format!("PUBLISH c {large}\nPUBLISH c m")), "1\n1");
     assert!(payloads(&mut cluster, &client) == [large.as_str(), "m"]);
 }
+
+#[test]
+fn a_replaced_value_has_the_events_of_redis_8() {
+    let mut cluster = Cluster::builder(1).build(1490);
+    let [subscriber, writer] = [1; 2].map(|node| cluster.open_connection(node, Port::AnyKey));
+    assert_eq!(cluster.send_command(&writer, "CONFIG SET notify-keyspace-events KAnoc"), "OK");
+    cluster.send_without_reply(&subscriber, "SUBSCRIBE __keyspace@0__:k");
+    let moment = Duration::from_millis(300);
+    assert!(cluster.receive_push(&subscriber, moment).is_some());
+    for (commands, expected) in [
+        ("SET k 1\nSET k 2 NX\nAPPEND k 1", "new set append"),
+        ("MSET k 1", "overwritten set"),
+        ("SADD {k}s 1\nSUNIONSTORE k {k}s", "overwritten type_changed sunionstore"),
+        ("COPY {k}s k REPLACE", "new copy_to overwritten"),
+        ("SET k 1 EX 100", "overwritten type_changed set expire"),
+        ("DEL k\nCOPY {k}s k", "del new copy_to"),
+        ("SET {k}s 1\nRENAME {k}s k", "new rename_to overwritten type_changed"),
+    ] {
+        cluster.send_command(&writer, commands);
+        let pushes = std::iter::from_fn(|| cluster.receive_push(&subscriber, moment));
+        let names =
+            pushes.take(9).map(|it| it.replace("[message __keyspace@0__:k ", "").replace(']', ""));
+        assert_eq!(Vec::from_iter(names).join(" "), expected, "{commands}");
+    }
+}

@@ -157,6 +157,15 @@ fn a_file_that_allows_failing_commands_is_marked_and_still_starts() {
 }
 
 #[test]
+fn values_of_redis_8_are_accepted() {
+    let text = "maxmemory-policy allkeys-lrm\nmaxmemory-policy volatile-lrm\nnotify-keyspace-events KEocaSTIV\n\
+                slowlog-max-len 1000000\nacllog-max-len 1000000\nuser app +@all -@array";
+    let config = config(text);
+    assert_eq!(config.maxmemory_policy.name(), "volatile-lrm");
+    assert_eq!(config.keyspace_events.to_string(), "KEoc");
+}
+
+#[test]
 fn the_files_that_redis_would_load_are_imported() {
     let dir = tempfile::tempdir().unwrap();
     fs::create_dir(dir.path().join("logs")).unwrap();

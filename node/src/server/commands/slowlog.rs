@@ -8,6 +8,7 @@ use scatterhoard_resp::{Decoded, Decoder, Encoder};
 
 use super::ConnectionState;
 use crate::clock::WallClock as _;
+use crate::config::Config;
 use crate::server::context::ServerContext;
 use crate::stats::{CommandCount, LatencyEvents, SlowCommand, bucket_usec_max};
 
@@ -30,7 +31,7 @@ impl ConnectionState {
     #[cold]
     fn add_to_slow_log(&mut self, buffer: &[u8]) {
         let count_max =
-            usize::try_from(self.core.shared.settings.slow_count_max()).unwrap_or(usize::MAX);
+            self.core.shared.settings.slow_count_max().min(Config::SLOW_LOG_COUNT_MAX) as usize;
         let (at, addr, client_name) =
             (self.core.shared.wall.now(), self.client.addr, self.client.details().name);
         for SlowRequests { range, duration } in std::mem::take(&mut self.slow_requests) {

@@ -314,7 +314,7 @@ struct Evaluator<'e> {
 
 impl<'e> Evaluator<'e> {
     fn new(job: &'e Evaluation, draft: &'e mut Draft, term: u64, place: Place) -> Self {
-        draft.no_touch = job.caller.requester.no_touch;
+        draft.no_touch = job.core.shared.settings.is_untouched(job.caller.requester.no_touch);
         let deadline = match place {
             Place::Inline { until } => until,
             Place::Background => Instant::now() + job.core.shared.config.script_timeout,

@@ -220,7 +220,8 @@ impl Run {
             None => {
                 let store = self.partition.store.lock();
                 let lookup = || store.lookup(slot, load.key(), time).reply(load.mode()).is_some();
-                let has_reply = store.untouched_if(requester.no_touch, lookup);
+                let no_touch = round.core.shared.settings.is_untouched(requester.no_touch);
+                let has_reply = store.untouched_if(no_touch, lookup);
                 drop(store);
                 if has_reply && let Ok(joined) = self.read_now(round, Some(slot), &read) {
                     return joined;

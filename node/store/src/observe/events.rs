@@ -3,7 +3,7 @@
 //! Events are not part of the replicated state. They are derived from the state of the keys before and after
 //! a write, so writes have no additional work while nothing is recorded. Writes to collections add their own.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::str::FromStr;
 use std::sync::Arc;
@@ -14,11 +14,14 @@ use crate::table::key_hash::KeyHash;
 use crate::table::writer::Writer;
 use crate::{
     CorruptEntry, Expiry, Keys, RemovalCause, ReplaceCause, Reply, SetCondition, Store, UnixMillis,
-    Write, keys_of_write,
+    ValueType, Write, keys_of_write,
 };
 
 /// The letters of `notify-keyspace-events`, in the order of their bits, which are sent to peers.
-const LETTERS: &str = "g$lshzxetdnKEm";
+const LETTERS: &str = "g$lshzxetdnKEmoc";
+
+/// Further letters of Redis 8.8, which select nothing here: the events of arrays, and the channels for fields.
+const IGNORED_LETTERS: &str = "aSTIV";
 
 /// The classes that the letter `A` stands for: the first ten.
 const ALL_CLASSES: u16 = (1 << 10) - 1;
@@ -58,6 +61,7 @@ impl FromStr for EventFilter {
     fn from_str(text: &str) -> Result<Self, UnknownEventClass> {
         text.chars().try_fold(Self(0), |Self(bits), letter| match letter {
             'A' => Ok(Self(bits | ALL_CLASSES)),
+            _ if IGNORED_LETTERS.contains(letter) => Ok(Self(bits)),
             _ => LETTERS.find(letter).map(|at| Self(bits | (1 << at))).ok_or(UnknownEventClass),
         })
     }
@@ -132,6 +136,20 @@ impl RecordedEvents {
         if self.filter.has(class) {
             self.events.push(KeyEvent { name, key: key.into() });
         }
+    }
+
+    /// Adds the event of a key that had a value before, and those for a replacement of it, in the order of Redis.
+    fn add_to_existing(&mut self, event: Event, key: &[u8], has_other_type: bool) {
+        let (class, name) = event;
+        let replaces = matches!(name, "set" | "rename_to" | "copy_to") || name.ends_with("store");
+        let overwritten = replaces.then_some(('o', "overwritten"));
+        let changed = (replaces && has_other_type).then_some(('c', "type_changed"));
+        let all = if class == 'g' {
+            [Some(event), overwritten, changed]
+        } else {
+            [overwritten, changed, Some(event)]
+        };
+        all.into_iter().flatten().for_each(|it| self.add(it, key));
     }
 
     /// Records a key that has lost fields by expiry.
@@ -288,26 +306,37 @@ impl Writer<'_> {
     ) -> Result<Reply<'static>, CorruptEntry> {
         let candidates = self.candidates(write);
         let keys = candidates.iter().map(|&(key, ..)| key);
-        let mut existing: BTreeSet<_> = keys.filter(|key| self.exists(key)).collect();
+        let mut existing: BTreeMap<_, _> =
+            keys.filter_map(|key| Some((key, self.type_of(key)?))).collect();
         let events_count = self.events.events.len();
         let reply = self.write_or_repeat(write, effect)?;
         if reply.is_error() {
             return Ok(reply);
         }
+        let mut is_announced = false;
         for (key, event, when) in candidates {
-            let exists = self.exists(key);
+            let value_type = self.type_of(key);
+            let exists = value_type.is_some();
             let has_happened = match when {
                 When::Never => false,
                 When::Exists => exists,
                 When::Confirmed => exists && reply != Reply::Int(0),
-                When::Removed => !exists && existing.remove(key),
+                When::Removed => !exists && existing.remove(key).is_some(),
                 When::Unreported => exists && self.events.events.len() == events_count,
             };
-            if has_happened {
-                if exists && existing.insert(key) && event != NEW {
+            match value_type {
+                _ if !has_happened => {}
+                // An event of `RENAME` or `COPY` follows, which must still see the earlier value.
+                Some(_) if event == NEW => {
                     self.events.add(NEW, key);
+                    is_announced = true;
                 }
-                self.events.add(event, key);
+                Some(after) => match existing.insert(key, after) {
+                    Some(before) => self.events.add_to_existing(event, key, before != after),
+                    None if is_announced => self.events.add(event, key),
+                    None => [NEW, event].into_iter().for_each(|it| self.events.add(it, key)),
+                },
+                None => self.events.add(event, key),
             }
         }
         Ok(reply)
@@ -371,11 +400,12 @@ impl Writer<'_> {
         replaced(key, cause)
     }
 
-    /// Returns true if the key has a value. Removes it if it is expired, and records that.
-    fn exists(&mut self, key: &[u8]) -> bool {
-        let Some(at) = self.table.locate(KeyHash::new(key, self.seed), key) else { return false };
+    /// The type of the value of the key, if it has one. Removes it if it is expired, and records that.
+    fn type_of(&mut self, key: &[u8]) -> Option<ValueType> {
+        let at = self.table.locate(KeyHash::new(key, self.seed), key)?;
         self.events.add_expiry(self.table.item(at), self.stamp);
-        self.find_key(key).value_at.is_some()
+        let at = self.find_key(key).value_at?;
+        Some(self.table.item(at).kind().value_type())
     }
 
     fn has_deadline(&self, key: &[u8]) -> bool {
@@ -385,7 +415,7 @@ impl Writer<'_> {
 
     fn is_met(&mut self, key: &[u8], when: SetCondition<'_>) -> bool {
         // `find_key` would remove an expired key without an event.
-        self.exists(key);
+        self.type_of(key);
         let key_slot = self.find_key(key);
         self.is_condition_met(key_slot, when) == Ok(true)
     }
@@ -425,7 +455,9 @@ mod tests {
 
     #[test]
     fn filters_are_printed_in_a_fixed_order() {
-        for (text, printed) in [("", ""), ("KEA", "AKE"), ("Exg", "gxE"), ("mg$lshzxetd", "Am")] {
+        for (text, printed) in
+            [("", ""), ("KEA", "AKE"), ("Exg", "gxE"), ("mg$lshzxetd", "Am"), ("coKaSTIV", "Koc")]
+        {
             assert_eq!(text.parse::<EventFilter>().unwrap().to_string(), printed);
         }
         assert_eq!("Kq".parse::<EventFilter>(), Err(UnknownEventClass));

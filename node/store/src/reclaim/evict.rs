@@ -47,6 +47,10 @@ pub enum Policy {
     VolatileRandom,
     /// Evicts the keys with the earliest deadline.
     VolatileTtl,
+    /// Evicts the least recently modified keys.
+    AllKeysLrm,
+    /// Evicts the least recently modified keys among those with a deadline.
+    VolatileLrm,
 }
 
 /// Unknown policy name.
@@ -77,7 +81,7 @@ pub struct Victim {
 impl Policy {
     /// All policies. Not for users of the libraries: its type changes with each new one.
     #[doc(hidden)]
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::NoEviction,
         Self::AllKeysLru,
         Self::AllKeysLfu,
@@ -86,6 +90,8 @@ impl Policy {
         Self::VolatileLfu,
         Self::VolatileRandom,
         Self::VolatileTtl,
+        Self::AllKeysLrm,
+        Self::VolatileLrm,
     ];
 
     /// The name of the policy in Redis.
@@ -100,6 +106,8 @@ impl Policy {
             Self::VolatileLfu => "volatile-lfu",
             Self::VolatileRandom => "volatile-random",
             Self::VolatileTtl => "volatile-ttl",
+            Self::AllKeysLrm => "allkeys-lrm",
+            Self::VolatileLrm => "volatile-lrm",
         }
     }
 
@@ -107,11 +115,23 @@ impl Policy {
     #[must_use]
     pub const fn is_volatile(self) -> bool {
         match self {
-            Self::NoEviction | Self::AllKeysLru | Self::AllKeysLfu | Self::AllKeysRandom => false,
-            Self::VolatileLru | Self::VolatileLfu | Self::VolatileRandom | Self::VolatileTtl => {
-                true
-            }
+            Self::NoEviction
+            | Self::AllKeysLru
+            | Self::AllKeysLfu
+            | Self::AllKeysRandom
+            | Self::AllKeysLrm => false,
+            Self::VolatileLru
+            | Self::VolatileLfu
+            | Self::VolatileRandom
+            | Self::VolatileTtl
+            | Self::VolatileLrm => true,
         }
+    }
+
+    /// Returns true if reads must not count as a use of their keys: see [`Store::untouched_if`].
+    #[must_use]
+    pub const fn ignores_reads(self) -> bool {
+        matches!(self, Self::AllKeysLrm | Self::VolatileLrm)
     }
 
     /// Number of items that the policy may evict.
@@ -135,7 +155,9 @@ impl Policy {
         let rarity = || u64::from(u8::MAX - access.frequency(now));
         match self {
             Self::NoEviction | Self::AllKeysRandom | Self::VolatileRandom => 0,
-            Self::AllKeysLru | Self::VolatileLru => age() << 8 | rarity(),
+            Self::AllKeysLru | Self::VolatileLru | Self::AllKeysLrm | Self::VolatileLrm => {
+                age() << 8 | rarity()
+            }
             Self::AllKeysLfu | Self::VolatileLfu => rarity() << 55 | age(),
             Self::VolatileTtl => {
                 item.deadline().map_or(0, |deadline| u64::MAX - 1 - deadline.millis())

@@ -81,7 +81,8 @@ impl Run {
         };
         let view = View::Store(&store, self.partition.time(round.now));
         let read_once = || self.local_read(round, slot, read).execute(view, room_for);
-        let kind = match store.untouched_if(round.context.requester.no_touch, read_once) {
+        let no_touch = round.core.shared.settings.is_untouched(round.context.requester.no_touch);
+        let kind = match store.untouched_if(no_touch, read_once) {
             Ok(reply) => round.put_reply(&reply),
             Err(NotServed::TooBig) => round.put_error(&ErrorReply::ReplyTooBig),
             Err(NotServed::TooLong) => return Err(Delay::TooLong),
@@ -178,9 +179,9 @@ async fn read_alone(
             }
         }
     };
+    let no_touch = core.shared.settings.is_untouched(context.requester.no_touch);
     let query = |store: &Store, now| {
-        (!store.delays_read(read))
-            .then(|| store.untouched_if(context.requester.no_touch, || read_now(store, now)))
+        (!store.delays_read(read)).then(|| store.untouched_if(no_touch, || read_now(store, now)))
     };
     let keys = match partition.read(deadline, query).await?? {
         Ok(result) => return Some(result),
