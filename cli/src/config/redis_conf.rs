@@ -3,6 +3,7 @@
 //! Each directive is applied, is known to have no meaning here, or is an error. One that restricts access is never ignored.
 
 pub(crate) mod arguments;
+mod differences;
 mod directives;
 mod files;
 #[cfg(any(test, fuzzing))]
@@ -109,6 +110,7 @@ fn settings(conf: &mut Directives<'_>) -> Result<Settings, SettingsError> {
     config.replaces_redis = true;
     config.users_start_with_channels = users::start_with_channels(conf);
     users::remark_on_requirepass(conf, config);
+    differences::mark(conf, config);
     network.apply(conf, &mut merged);
     let settings = Settings::derive(merged)?;
     Ok(Settings { log_file, pid_file, allows_truncated_aof, ..settings })

@@ -153,7 +153,11 @@ pub(super) fn initial_settings(conf: &mut Directives<'_>) -> Vec<(String, String
     }
     normal.into_iter().for_each(|at| conf.unused(at, "normal clients share one memory budget"));
     for (at, name, value) in &given {
+        let class = value.split(' ').next().unwrap_or_default().to_ascii_lowercase();
         match Config::check_initial_setting(name, value).expect("CONFIG SET has these names") {
+            Ok(()) if class == "replica" || class == "slave" => {
+                conf.unused(*at, "nodes replicate with Raft")
+            }
             Ok(()) => conf.applied(*at, format!("CONFIG SET {name} {value:?}")),
             Err(reason) => conf.error(*at, reason),
         }

@@ -157,6 +157,36 @@ fn a_file_that_allows_failing_commands_is_marked_and_still_starts() {
 }
 
 #[test]
+fn a_value_that_a_node_does_not_honor_is_logged() {
+    for (text, expected) in [
+        ("save ''\nshutdown-on-sigterm \"save now\"", Some("saves NOTHING")),
+        ("shutdown-on-sigterm save", None),
+        ("shutdown-on-sigint nosave", Some("always saves")),
+        ("lua-time-limit 60000", Some("--script-timeout")),
+        ("busy-reply-threshold 0", Some("--script-timeout")),
+        ("lua-time-limit 5000", None),
+        ("notify-keyspace-events KEm", Some("missed keys")),
+        ("notify-keyspace-events KEA", None),
+        ("slave-priority 0", Some("become the leader")),
+        ("replica-priority 0\nreplica-priority 100", None),
+        ("locale-collate de_DE.UTF-8", Some("compare bytes")),
+        ("locale-collate ''", None),
+        ("oom-score-adj relative", Some("OOMScoreAdjust")),
+        ("oom-score-adj no", None),
+        ("slowlog-max-len 1000001", Some("at most 1,000,000")),
+        ("slowlog-max-len 1000000", None),
+    ] {
+        let directives = translated(text, &[]).directives;
+        let differing = directives.iter().filter(|it| !it.name.is_empty());
+        let mut differing = differing.filter(|it| matches!(it.effect, Some(Effect::Differs(_))));
+        let found = differing.next().map(ToString::to_string).unwrap_or_default();
+        assert!(expected.map_or(found.is_empty(), |it| found.contains(it)), "{text}: {found}");
+    }
+    let limit = translated("client-output-buffer-limit slave 1mb 1mb 1", &[]).directives;
+    assert!(matches!(limit[0].effect, Some(Effect::Unused(_))));
+}
+
+#[test]
 fn values_of_redis_8_are_accepted() {
     let text = "maxmemory-policy allkeys-lrm\nmaxmemory-policy volatile-lrm\nnotify-keyspace-events KEocaSTIV\n\
                 slowlog-max-len 1000000\nacllog-max-len 1000000\nuser app +@all -@array";
