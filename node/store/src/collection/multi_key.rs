@@ -196,11 +196,13 @@ impl Writer<'_> {
         })?;
         match item {
             Some(item) => {
+                let before = key_slot.value_at.map(|at| self.table.item(at).kind().value_type());
                 self.replace_item(key_slot, item);
-                if key_slot.value_at.is_none() {
-                    self.events.add(NEW, to);
+                let event = source.command().event();
+                match before {
+                    Some(before) => self.events.add_to_existing(event, to, before != value_type),
+                    None => [NEW, event].into_iter().for_each(|it| self.events.add(it, to)),
                 }
-                self.events.add(source.command().event(), to);
             }
             None => self.remove_emptied(key_slot),
         }

@@ -139,7 +139,10 @@ impl RecordedEvents {
     }
 
     /// Adds the event of a key that had a value before, and those for a replacement of it, in the order of Redis.
-    fn add_to_existing(&mut self, event: Event, key: &[u8], has_other_type: bool) {
+    pub(crate) fn add_to_existing(&mut self, event: Event, key: &[u8], has_other_type: bool) {
+        if !self.is_enabled() {
+            return;
+        }
         let (class, name) = event;
         let replaces = matches!(name, "set" | "rename_to" | "copy_to") || name.ends_with("store");
         let overwritten = replaces.then_some(('o', "overwritten"));
