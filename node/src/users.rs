@@ -4,7 +4,7 @@
 //! `--acl-file` cannot stand in for the map.
 //!
 //! The lines of [`Config::users`] stand in for the users with which the cluster was created, until a command changes those.
-//! The edits that the [record](record) of a redis.conf shows apply on top of each map, until the cluster has them.
+//! The edits that the [`record`] of a redis.conf shows apply on top of each map, until the cluster has them.
 
 mod default_user;
 mod disabled;
