@@ -21,6 +21,7 @@ pub(crate) mod readiness;
 mod risks;
 pub(crate) mod roles;
 pub(crate) mod scale;
+pub(crate) mod startup;
 pub(crate) mod status;
 mod summary;
 pub(crate) mod versions;

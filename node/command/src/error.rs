@@ -98,7 +98,7 @@ pub enum CommandError {
     /// Conflicting conditions of `EXPIRE`.
     #[error("ERR GT and LT options at the same time are not compatible")]
     ExpireGtWithLt,
-    /// The node imports its first keys. Returned by the caller.
+    /// The node imports its first keys, or has not served those of its files yet. Returned by the caller.
     #[error("LOADING Redis is loading the dataset in memory")]
     Loading,
     /// `MIGRATE` with a key, and with `KEYS`.

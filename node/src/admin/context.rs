@@ -16,6 +16,7 @@ use crate::admin::availability::AvailabilityLog;
 use crate::admin::events::EventLog;
 use crate::admin::history::History;
 use crate::admin::risks::StalledQueues;
+use crate::admin::startup::Startup;
 use crate::control::context::ControlContext;
 use crate::invalidation::context::InvalidationContext;
 use crate::outcome::ErrorKind;
@@ -34,6 +35,7 @@ pub(crate) struct AdminContext {
     pub(crate) control: Arc<ControlContext>,
     pub(super) availability: AvailabilityLog,
     pub(super) stalled_queues: StalledQueues,
+    pub(super) startup: Startup,
     pub(crate) auth_throttle: AuthThrottle,
     /// Limits the warnings about HTTP requests that were denied.
     pub(crate) denied_log_limiter: LogLimiter,
@@ -124,6 +126,8 @@ impl AdminContext {
             shared: Arc::clone(&control.shared),
             partitions: Arc::clone(&control.partitions),
             invalidation: Arc::clone(&control.invalidation),
+            // So far, only a data folder can have provided a map.
+            startup: Startup::new(control.shared.is_persistent()),
             control,
             availability: AvailabilityLog::default(),
             stalled_queues: StalledQueues::default(),

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use crate::admin::context::AdminContext;
 use crate::admin::events::{MemberStatus, Observation, PartitionStatus};
 use crate::admin::readiness;
+use crate::admin::startup;
 use crate::admin::status;
 use crate::clock::WallClock as _;
 use crate::control::health;
@@ -22,6 +23,7 @@ pub(crate) async fn serve(core: Arc<AdminContext>) {
         let (now, wall) = (Instant::now(), core.shared.wall.now());
         if let Some(map) = core.member_map() {
             readiness::observe(&core, &map);
+            startup::observe(&core);
             core.events.observe(observe(&core, &map), wall);
             core.events.observe_summary(&status::summary(&core, &map), wall);
         }

@@ -124,6 +124,8 @@ impl Stored {
             );
         }
         assert!(text(&connection.call(&[b"INFO"]).expect("it answers")).contains("\nloading:1"));
+        let reply = connection.call(&[b"PING"]).expect("it answers");
+        assert!(matches!(&reply, Value::Error(it) if it.starts_with("LOADING")), "{reply:?}");
     }
 
     #[track_caller]

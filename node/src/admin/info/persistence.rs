@@ -5,6 +5,7 @@ use scatterhoard_ring::GroupId;
 use super::Lines;
 use crate::admin::context::AdminContext;
 use crate::admin::persistence::{has_failed, lag, loaded_bytes};
+use crate::admin::startup;
 use crate::clock::WallClock as _;
 use crate::origin::Origin;
 use crate::partition::persistence;
@@ -23,7 +24,8 @@ pub(super) fn write(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put(
         "loading",
         u8::from(
-            !status.loading.is_empty()
+            startup::is_loading(core)
+                || !status.loading.is_empty()
                 || persistence::is_loading(&core.partitions, |_| true)
                 || core.shared.settings.is_importing(),
         ),

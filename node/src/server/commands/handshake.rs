@@ -14,6 +14,7 @@ use super::transaction::Transaction;
 use super::{ConnectionState, NextAction, SuppressedReplies};
 use crate::admin::auth_throttle::Attempt;
 use crate::admin::roles;
+use crate::admin::startup;
 use crate::origin::Origin;
 use crate::server::clients::scope_of;
 use crate::server::context::ServerContext;
@@ -50,6 +51,12 @@ impl ConnectionState {
         }
         let mut reply = Encoder::new(out, self.protocol);
         match command {
+            // A subscriber needs no keys, and would reconnect after an error.
+            SessionCommand::Ping { .. }
+                if !self.subscribed && startup::is_loading(&self.core.admin) =>
+            {
+                self.put_error(&mut reply, &CommandError::Loading)
+            }
             SessionCommand::Ping { message } => put_pong(&mut reply, message, self.subscribed),
             SessionCommand::Echo { message } => reply.bulk(message),
             SessionCommand::Hello(hello) => self.hello(&hello, out).await,

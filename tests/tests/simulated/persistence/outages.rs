@@ -3,7 +3,7 @@
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
 use scatterhoard_tests::sim::Outage::{self, Kill, PowerCut, Stop};
 
-use super::{ALL, MODES, SECOND, Scenario, builder, sample, seed, send};
+use super::{ALL, MODES, SECOND, Scenario, builder, sample, seed, send, sizes_and_modes};
 
 const OUTAGES: [Outage; 3] = [Stop, Kill, PowerCut];
 
@@ -19,6 +19,44 @@ fn a_single_node_returns_after_each_kind_of_outage() {
         }
         it.cluster.wait_for_old_files_deleted();
     }
+}
+
+#[test]
+fn the_first_pong_after_a_restart_means_that_all_keys_are_served() {
+    for (count, mode) in sizes_and_modes() {
+        let mut it = Scenario::new(count, mode);
+        assert_eq!(send(&mut it.cluster, 1, "SET first 1\nSELECT 1\nSET first 2"), "OK\nOK\nOK");
+        it.make_durable();
+        for outage in OUTAGES {
+            let nodes = it.cluster.nodes();
+            it.end(&nodes, outage);
+            it.start(&nodes);
+            it.cluster.wait(SECOND / 2);
+            it.cluster.wait_until("PONG", |cluster| send(cluster, 1, "PING") == "PONG");
+            assert_eq!(send(&mut it.cluster, 1, "GET first\nSELECT 1\nGET first"), "1\nOK\n2");
+            it.verify();
+            it.make_durable();
+        }
+    }
+}
+
+#[test]
+fn a_node_that_waits_for_its_keys_is_loading_but_serves_operators() {
+    let mut it = Scenario::new(3, Always);
+    it.end(&ALL, Kill);
+    it.start(&[1]);
+    it.cluster.wait(15 * SECOND);
+    assert!(send(&mut it.cluster, 1, "PING").contains("LOADING"));
+    assert!(send(&mut it.cluster, 1, "INFO persistence").contains("loading:1"));
+    assert_eq!(send(&mut it.cluster, 1, "CONFIG SET slowlog-max-len 7\nECHO a"), "OK\na");
+    it.start(&[2, 3]);
+    it.verify();
+
+    // A later outage is no start, even if nobody has asked in between.
+    it.cluster.wait(SECOND);
+    it.cluster.isolate(1);
+    it.cluster.wait(3 * SECOND);
+    assert_eq!(send(&mut it.cluster, 1, "PING"), "PONG");
 }
 
 #[test]
