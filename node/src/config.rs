@@ -7,6 +7,7 @@ mod import;
 mod initial;
 mod listener;
 mod memory_size;
+mod redis_paths;
 mod setting;
 mod table;
 #[cfg(test)]
@@ -24,6 +25,7 @@ pub use self::embedded::NodeOptions;
 pub use self::format::parse_partition_count;
 pub(crate) use self::initial::InitialSetting;
 pub use self::listener::ClientListener;
+pub use self::redis_paths::RedisPaths;
 use self::setting::Parameter;
 pub(crate) use self::setting::Setter;
 pub use self::setting::{Flag, Section, Setting, TextKind};

@@ -48,6 +48,7 @@ pub use start_error::StartError;
 /// All settings, also as text, for programs that read them from flags or files.
 pub mod settings {
     pub use crate::config::{
-        Config, Flag, SETTINGS, Section, Setting, TextKind, parse_partition_count, units,
+        Config, Flag, RedisPaths, SETTINGS, Section, Setting, TextKind, parse_partition_count,
+        units,
     };
 }

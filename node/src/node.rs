@@ -62,6 +62,7 @@ use crate::pubsub;
 use crate::rng::Rng;
 use crate::runtime_config::log_level::LogLevel;
 use crate::server::clients::Clients;
+use crate::server::commands::persistence::redis_files;
 use crate::server::commands::{conf_edits, key_move, serve_at_once};
 use crate::server::connection::session;
 use crate::server::context::ServerContext;
@@ -258,6 +259,9 @@ impl Node {
                 core.shared.tasks.spawn(persistence::serve(Arc::clone(&core.partitions)));
                 core.shared.tasks.spawn(copies::serve(Arc::clone(&core.partitions)));
                 core.shared.tasks.spawn(persistence_mode::serve(Arc::clone(&core.control)));
+                if core.shared.config.redis_paths.is_some() {
+                    core.shared.spawn(redis_files::serve(Arc::clone(core)));
+                }
             } else {
                 membership::join_or_create(&core.control).await?;
             }

@@ -3,6 +3,7 @@
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod load;
+pub(crate) mod redis_folder;
 pub(crate) mod status;
 
 use std::collections::BTreeMap;
@@ -24,6 +25,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::load::{Loader, Parts, loaded_bytes};
 pub use self::load::{read_store, verify};
+#[doc(hidden)]
+pub use self::redis_folder::RedisFolder;
 use self::status::Loading;
 
 /// Time for which an operator's acceptance of damage holds. Later damage needs another decision.

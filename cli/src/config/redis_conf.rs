@@ -97,7 +97,7 @@ fn settings(conf: &mut Directives<'_>) -> Result<Settings, SettingsError> {
     names::mark_unused(conf);
     general::translate(conf);
     let general::Process { log_file, pid_file } = general::process(conf);
-    let persistence::Files { takeover, allows_truncated_aof } = persistence::translate(conf);
+    let persistence::Files { takeover, paths, allows_truncated_aof } = persistence::translate(conf);
     let (users, disabled_commands) = (users::lines(conf), users::disabled_commands(conf));
     let initial_settings = general::initial_settings(conf);
     let network = network::Network::read(conf);
@@ -107,6 +107,7 @@ fn settings(conf: &mut Directives<'_>) -> Result<Settings, SettingsError> {
     let config = &mut merged.config;
     (config.users, config.disabled_commands) = (users, disabled_commands);
     (config.takeover, config.initial_settings) = (takeover, initial_settings);
+    config.redis_paths = Some(paths);
     config.replaces_redis = true;
     config.users_start_with_channels = users::start_with_channels(conf);
     users::remark_on_requirepass(conf, config);

@@ -1,5 +1,5 @@
-//! Decides whether the files of a Redis are new to this node. They are never changed, so they stay where they are, and
-//! every later start finds them again.
+//! Decides whether the files of a Redis are new to this node. They stay where they are until a save replaces them, so
+//! later starts find them again, or the node's own files under their names.
 //!
 //! After a start, a small file records their fingerprint. It prevents a second import where no saved map does: without
 //! persistence, or after `hoard leave`. It also shows that Redis has written to them since.
@@ -8,7 +8,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{bail, ensure};
-use scatterhoard_node::storage::{Inspection, SystemDisk};
+use scatterhoard_node::storage::{Inspection, RedisFolder, SystemDisk};
 use tracing::{info, warn};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -30,6 +30,13 @@ impl RedisFiles {
     /// Removes the files from the settings unless they may be imported. Must precede any write to the data folder.
     pub(super) fn examine(settings: &mut Settings) -> anyhow::Result<Option<Self>> {
         let Some(path) = settings.config.takeover.take() else { return Ok(None) };
+        if RedisFolder::of(&settings.config).is_some_and(|it| it.has_written(&path)) {
+            info!(
+                path = %path.display(),
+                "this node has written the file, and does not import it; to restore it, move the data folder away"
+            );
+            return Ok(None);
+        }
         let folder = settings.config.data_dir.as_ref();
         // The node reports a folder that it cannot read.
         let map = folder

@@ -33,8 +33,8 @@ use super::format::{
 };
 use super::setting::{self, Flag, Parameter, Section, Setter, Setting, declare_settings};
 use super::{
-    AnyKeyOrder, AnyKeyReads, ClientListener, NodeOptions, PreferredEndpoint, Requirement, Roles,
-    TlsClientUser,
+    AnyKeyOrder, AnyKeyReads, ClientListener, NodeOptions, PreferredEndpoint, RedisPaths,
+    Requirement, Roles, TlsClientUser,
 };
 use crate::runtime_config::Live;
 
@@ -536,6 +536,9 @@ declare_settings! {
 
     // The place for new settings. Programs set them with `NodeOptions`.
     later {
+        /// With a `data_dir`: the files of Redis that saves write, too.
+        #[doc(hidden)]
+        redis_paths: Option<RedisPaths> = None,
         /// Order in which the commands of one connection to the any-key port take effect.
         any_key_order: AnyKeyOrder = AnyKeyOrder::Partition => {
             format: OneOf(&[AnyKeyOrder::Partition, AnyKeyOrder::Strict], AnyKeyOrder::name),

@@ -20,6 +20,7 @@ use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
 use crate::server::clients::{Client, Clients, TooMany};
 use crate::server::commands::export::Exports;
+use crate::server::commands::persistence::redis_files::RedisFiles;
 use crate::server::commands::persistence::saves::Saves;
 use crate::server::dispatch::forwarded::ForwardedRequests;
 use crate::server::errors::ErrorReply;
@@ -52,6 +53,7 @@ pub(crate) struct ServerContext {
     pub(super) long_runs: LongRuns,
     pub(super) exports: Exports,
     pub(super) saves: Saves,
+    pub(super) redis_files: Option<RedisFiles>,
     pub(super) node_commands: NodeCommands,
 }
 
@@ -82,6 +84,7 @@ impl ServerContext {
             invalidation: Arc::clone(&admin.invalidation),
             control: Arc::clone(&admin.control),
             scripts: ScriptCache::new(Arc::clone(&admin.shared.stats)),
+            redis_files: RedisFiles::new(&admin.shared),
             admin,
             clients,
             functions: FunctionCache::default(),

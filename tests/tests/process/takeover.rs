@@ -1,5 +1,7 @@
 //! A node with a `redis.conf` imports the files of the stopped Redis, once and completely.
 
+mod saves;
+
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -124,7 +126,7 @@ fn dump(redis: &RedisServer, site: &Site) {
 }
 
 #[test]
-fn a_dump_is_imported_once_and_is_never_changed() {
+fn a_dump_is_imported_once_and_no_start_changes_it() {
     let (redis, mut site) = (RedisServer::start(), Site::new("save 3600 1"));
     let mut source = Server::open(redis.addr(), 15);
     fill(&mut Server::open(redis.addr(), 0));

@@ -1,6 +1,8 @@
-//! Directives about files: they give the data folder, its mode, and the files of Redis to import. Changes no file.
+//! Directives about files: they give the data folder, its mode, and the files of Redis to import and to write. Changes no file.
 
 use std::path::PathBuf;
+
+use scatterhoard_node::settings::RedisPaths;
 
 use super::directives::{At, Directives};
 use super::syntax::{self, Word};
@@ -9,6 +11,7 @@ const DUMP_NAME: &str = "dump.rdb";
 
 pub(super) struct Files {
     pub(super) takeover: Option<PathBuf>,
+    pub(super) paths: RedisPaths,
     pub(super) allows_truncated_aof: bool,
 }
 
@@ -40,7 +43,8 @@ pub(super) fn translate(conf: &mut Directives<'_>) -> Files {
         conf.error(dir_at, text);
     }
     let (_, allows_truncated_aof) = conf.last_or("aof-load-truncated", syntax::yes_no, true);
-    Files { takeover: takeover(conf, appends, (dump_at, &dump)), allows_truncated_aof }
+    let (takeover, paths) = takeover(conf, appends, (dump_at, &dump));
+    Files { takeover, paths, allows_truncated_aof }
 }
 
 /// Sets `--fsync`, and returns its value. `None`: Redis would save nothing.
@@ -63,14 +67,20 @@ fn mode(conf: &mut Directives<'_>, append_at: At, appends: bool) -> Option<&'sta
     mode
 }
 
-/// The file that Redis would load.
+/// The file that Redis would load, and the names of all its files.
 fn takeover(
     conf: &mut Directives<'_>,
     appends: bool,
     (dump_at, dump): (At, &str),
-) -> Option<PathBuf> {
+) -> (Option<PathBuf>, RedisPaths) {
     let (folder_at, folder) = conf.last_or("appenddirname", file_name, "appendonlydir".to_owned());
     let (log_at, log) = conf.last_or("appendfilename", file_name, "appendonly.aof".to_owned());
+    let names = RedisPaths {
+        dir: conf.dir.clone(),
+        dump_name: dump.to_owned(),
+        log_folder_name: folder.clone(),
+        log_name: log.clone(),
+    };
     let (dump, manifest) = (conf.dir.join(dump), format!("{folder}/{log}.manifest"));
     let (used, unused, paths) = if appends {
         // Before Redis 7, there was only one file.
@@ -89,16 +99,15 @@ fn takeover(
         None => format!("nothing to import: there is no {}", paths[0].display()),
     };
     used.into_iter().for_each(|at| conf.applied(at, &text));
-    let setting = if appends { "yes" } else { "no" };
-    unused
-        .into_iter()
-        .for_each(|at| conf.applied(at, format!("not read with appendonly {setting}")));
+    let (setting, command) = if appends { ("yes", "SAVE") } else { ("no", "BGREWRITEAOF") };
+    let text = format!("not read with appendonly {setting}; for the files of {command}");
+    unused.into_iter().for_each(|at| conf.applied(at, &text));
     if appends && found.is_none() && dump.exists() {
         let dump = dump.display();
         let text = format!("as in Redis, appendonly yes does not load {dump}; `hoard import` can");
         conf.differs(dump_at, text);
     }
-    found.cloned()
+    (found.cloned(), names)
 }
 
 fn file_name(args: &[Word]) -> Result<String, String> {

@@ -236,6 +236,7 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, String)>
     let mut all = descriptions(core, origin);
     all.extend(addresses(core, origin));
     all.extend(disk_settings(core));
+    all.extend(redis_file_names(core));
     all.extend(config::parameters().map(|(name, it)| (name, (it.get)(config, live))));
     all.extend(DELEGATED.iter().map(|it| (it.name, (it.get)(core))));
     all.sort_by_key(|&(name, _)| sort_key(name));
@@ -263,12 +264,25 @@ fn disk_settings(core: &ServerContext) -> [(&'static str, String); 4] {
         PersistenceMode::Snapshot => ("no", "no", format!("{} 1", SNAPSHOT_PAUSE_MIN.as_secs())),
         _ => ("no", "no", String::new()),
     };
-    let dir = core.shared.config.data_dir.as_deref().and_then(|it| std::path::absolute(it).ok());
+    let config = &core.shared.config;
+    let dir = config.redis_paths.as_ref().map(|it| &it.dir).or(config.data_dir.as_ref());
+    let dir = dir.and_then(|it| std::path::absolute(it).ok());
     [
         ("appendfsync", fsync.to_owned()),
         ("appendonly", append_only.to_owned()),
         ("dir", dir.unwrap_or_default().display().to_string()),
         ("save", save),
+    ]
+}
+
+/// The names below `dir` of the files of Redis, if saves write them.
+fn redis_file_names(core: &ServerContext) -> Vec<(&'static str, String)> {
+    let paths = core.shared.config.redis_paths.as_ref().filter(|_| core.redis_files.is_some());
+    let Some(paths) = paths else { return Vec::new() };
+    vec![
+        ("appenddirname", paths.log_folder_name.clone()),
+        ("appendfilename", paths.log_name.clone()),
+        ("dbfilename", paths.dump_name.clone()),
     ]
 }
 

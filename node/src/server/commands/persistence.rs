@@ -3,6 +3,7 @@
 pub(crate) mod disk_wait;
 #[cfg(test)]
 mod recorded;
+pub(crate) mod redis_files;
 pub(crate) mod saves;
 
 use std::sync::Arc;

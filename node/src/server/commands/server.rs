@@ -123,7 +123,7 @@ pub(crate) fn serve_at_once(
             disk_wait::put_reply(core, *wait, disk_wait::DiskCounts::default(), reply)
         }
         ServerCommand::Info { sections } => {
-            reply.verbatim(&info::text(&core.admin, origin, sections))
+            reply.verbatim(&saves::amend_info(core, info::text(&core.admin, origin, sections)))
         }
         ServerCommand::Command(query) => write_query(reply, query),
         ServerCommand::Help(topic) => write_help(reply, topic),

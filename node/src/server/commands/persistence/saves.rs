@@ -1,7 +1,7 @@
 //! `SAVE`, `BGSAVE`, `BGREWRITEAOF` and `LASTSAVE`: new data files on this node, or from the any-key port on all nodes.
 //!
 //! The client's node starts a save on each node, and polls them. Until all are done, its `LASTSAVE` and `INFO` report a save in
-//! progress, so these need no messages.
+//! progress, so these need no messages. With a redis.conf, it then writes the [files of Redis](super::redis_files).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,7 @@ use super::{DiskRequest, Response, call, mode};
 use crate::origin::Origin;
 use crate::partition::persistence::{self, SaveError};
 use crate::server::context::ServerContext;
+use crate::storage::redis_folder::FileKind;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -98,6 +99,12 @@ impl RequestedSaves {
 }
 
 impl Saves {
+    /// Returns true during a save that a client of this node has started.
+    pub(super) fn is_requested(&self) -> bool {
+        let requested = self.requested.lock();
+        requested.saves.running_count + requested.rewrites.running_count > 0
+    }
+
     pub(super) fn state_of(&self, number: u64) -> SaveState {
         let local = self.local.lock();
         match &local.error {
@@ -109,9 +116,10 @@ impl Saves {
 }
 
 fn local_save_ms(core: &ServerContext) -> u64 {
-    match mode(core) {
-        PersistenceMode::Off => core.shared.started_at.millis(),
-        _ => persistence::status(&core.partitions).last_save.millis(),
+    match (mode(core), &core.redis_files) {
+        (PersistenceMode::Off, _) => core.shared.started_at.millis(),
+        (_, Some(files)) => files.saved_ms(),
+        (_, None) => persistence::status(&core.partitions).last_save.millis(),
     }
 }
 
@@ -120,7 +128,7 @@ pub(crate) fn last_save_secs(core: &ServerContext) -> u64 {
     core.saves.requested.lock().last_save_secs(local_save_ms(core))
 }
 
-/// Adds the saves that wait, or that run on other nodes, to the text of `INFO` about this node.
+/// Adds the saves that wait or run on other nodes, and the files of Redis, to the text of `INFO` about this node.
 pub(crate) fn amend_info(core: &ServerContext, mut text: String) -> String {
     let mut set = |name: &str, value: &str| {
         if let Some(start) = text.find(&format!("\n{name}:")).map(|at| at + name.len() + 2)
@@ -140,6 +148,18 @@ pub(crate) fn amend_info(core: &ServerContext, mut text: String) -> String {
         }
         if activity.failed_after_ms == Some(local_ms) {
             set(status, "err");
+        }
+    }
+    drop(requested);
+    let Some(files) = &core.redis_files else { return text };
+    if files.is_in_progress(core) {
+        set("rdb_bgsave_in_progress", "1");
+    }
+    if let Some(failure) = files.failure() {
+        let reason = failure.reason.replace(['\r', '\n'], " ");
+        set("rdb_last_bgsave_status", &format!("err\r\nrdb_last_bgsave_error:{reason}"));
+        if failure.kinds.contains(&FileKind::Log) {
+            set("aof_last_bgrewrite_status", "err");
         }
     }
     text
@@ -215,7 +235,11 @@ async fn run(
         let _unread = started.send(text);
     }
     let results = join_all(states.into_iter().map(|(node, state)| finish(core, node, state))).await;
-    let result = results.into_iter().collect::<Result<(), String>>();
+    let mut result = results.into_iter().collect::<Result<(), String>>();
+    if let (Ok(()), Some(files)) = (&result, &core.redis_files) {
+        let kind = if request == SaveRequest::Rewrite { FileKind::Log } else { FileKind::Dump };
+        result = Box::pin(files.write_promised(core, origin, kind)).await;
+    }
     Some(result.inspect_err(|error| warn!(error, "requested save failed")))
 }
 

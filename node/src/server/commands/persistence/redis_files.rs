@@ -1,0 +1,333 @@
+//! The files of Redis that a node with a redis.conf writes after its own: an export, as a dump or as append-only files.
+//!
+//! Backup jobs copy a file when a save has ended, or when `LASTSAVE` has advanced, whatever the cause. So each save, also
+//! an automatic one, replaces the files that exist, and only then advances `LASTSAVE`. Only a command creates a file:
+//! a job that finds none fails, and a node whose files were moved away has no further work.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use scatterhoard_command::{ExportContent, ExportOptions};
+use scatterhoard_ring::{GroupId, Sharding};
+use scatterhoard_store::dump::export::RdbVersion;
+use tokio::time::Instant;
+use tracing::{info, warn};
+
+use super::is_append_only;
+use crate::clock::WallClock as _;
+use crate::origin::Origin;
+use crate::partition::long_work::off_loop;
+use crate::partition::persistence;
+use crate::server::commands::export::{Export, ExportError};
+use crate::server::context::ServerContext;
+use crate::shared::Shared;
+use crate::storage::redis_folder::{FileKind, NewFile};
+use crate::storage::{FileError, RedisFolder};
+
+/// Interval at which a node looks for automatic snapshots.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// As for snapshots: after an automatic export, the next one waits this many times its duration.
+const PAUSE_FACTOR: u32 = 10;
+
+/// Twice the reserve below which a disk is nearly full, because its space is measured only once a second.
+const RESERVE_BYTES_MAX: u64 = 512 << 20;
+const RESERVE_DIVISOR: u64 = 5;
+
+/// The end of the last snapshot of each local replica.
+type Snapshots = BTreeMap<GroupId, Instant>;
+
+pub(crate) struct RedisFiles {
+    folder: Arc<RedisFolder>,
+    /// One export at a time, so that an older one never replaces a newer one.
+    turn: tokio::sync::Semaphore,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// The reply to `LASTSAVE`, in milliseconds.
+    saved_ms: u64,
+    /// The snapshots that need no further export.
+    covered: Snapshots,
+    paused_until: Instant,
+    /// The port of the last command. An automatic export covers the same keys.
+    port: Origin,
+    has_written: bool,
+    failure: Option<Failure>,
+}
+
+/// The last export has failed. The next automatic one tries again.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Failure {
+    pub(super) kinds: Vec<FileKind>,
+    /// Names no key.
+    pub(super) reason: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Command,
+    Snapshot,
+}
+
+/// Except after `Unsupported`, the earlier files stay, as in Redis.
+#[derive(Debug, thiserror::Error)]
+enum WriteError {
+    #[error("a key {0}. No outdated file is kept; `hoard export` names the key")]
+    Unsupported(String),
+    #[error("another program has written {}; SAVE sets that file aside", .0.display())]
+    Foreign(PathBuf),
+    #[error("the data files need the rest of the disk; free some space")]
+    NoRoom,
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error(transparent)]
+    Export(ExportError),
+}
+
+impl From<ExportError> for WriteError {
+    fn from(error: ExportError) -> Self {
+        let ExportError::Unsupported(sentence) = error else { return Self::Export(error) };
+        // The log and `INFO` must not show the key, with which the sentence begins.
+        let rest =
+            sentence.rfind("in database ").map_or("does not fit into RDB", |at| &sentence[at..]);
+        Self::Unsupported(rest.to_owned())
+    }
+}
+
+impl State {
+    /// The first snapshot of a replica does not count: it has the data of the start.
+    fn is_due(&self, snapshots: &Snapshots) -> bool {
+        snapshots.iter().any(|(group, at)| self.covered.get(group).is_some_and(|it| it != at))
+    }
+}
+
+impl RedisFiles {
+    /// `None` without a redis.conf or a data folder.
+    pub(crate) fn new(shared: &Shared) -> Option<Self> {
+        let state = State {
+            saved_ms: shared.started_at.millis(),
+            covered: Snapshots::new(),
+            paused_until: shared.started,
+            port: Origin::Cluster,
+            has_written: false,
+            failure: None,
+        };
+        let folder = Arc::new(RedisFolder::of(&shared.config)?);
+        Some(Self { folder, turn: tokio::sync::Semaphore::new(1), state: Mutex::new(state) })
+    }
+
+    pub(super) fn saved_ms(&self) -> u64 {
+        self.state.lock().saved_ms
+    }
+
+    pub(super) fn failure(&self) -> Option<Failure> {
+        self.state.lock().failure.clone()
+    }
+
+    /// Returns true if an export runs, or is about to follow a snapshot.
+    pub(super) fn is_in_progress(&self, core: &ServerContext) -> bool {
+        let (snapshots, state) = (snapshots(core), self.state.lock());
+        self.turn.available_permits() == 0
+            || state.is_due(&snapshots) && Instant::now() >= state.paused_until
+    }
+
+    /// Writes the file that a command has promised, and the other kind if it exists.
+    pub(super) async fn write_promised(
+        &self,
+        core: &Arc<ServerContext>,
+        port: Origin,
+        kind: FileKind,
+    ) -> Result<(), String> {
+        let _turn = self.turn.acquire().await;
+        self.state.lock().port = port;
+        self.write(core, &[kind], Cause::Command).await.map_err(|error| {
+            format!("the data files are saved, but those of Redis are not: {error}")
+        })
+    }
+
+    /// Replaces the existing files if an automatic snapshot has ended.
+    async fn follow_snapshots(&self, core: &Arc<ServerContext>) {
+        let owed = {
+            let (snapshots, mut state) = (snapshots(core), self.state.lock());
+            if !state.is_due(&snapshots) {
+                state.covered = snapshots;
+                return;
+            }
+            if Instant::now() < state.paused_until {
+                return;
+            }
+            state.failure.as_ref().map(|it| it.kinds.clone()).unwrap_or_default()
+        };
+        // A requested save ends with its own export.
+        if core.saves.is_requested() || persistence::status(&core.partitions).is_saving {
+            return;
+        }
+        let (_turn, start) = (self.turn.acquire().await, Instant::now());
+        let _shown_by_info = self.write(core, &owed, Cause::Snapshot).await;
+        self.state.lock().paused_until = Instant::now() + start.elapsed() * PAUSE_FACTOR;
+    }
+
+    /// Writes these kinds and the existing ones, and records the result. The caller has the turn.
+    async fn write(
+        &self,
+        core: &Arc<ServerContext>,
+        required: &[FileKind],
+        cause: Cause,
+    ) -> Result<(), WriteError> {
+        let covered = snapshots(core);
+        self.state.lock().covered = covered;
+        let mut kinds = Vec::new();
+        for (kind, is_used) in [(FileKind::Dump, true), (FileKind::Log, is_append_only(core))] {
+            // The export reports a folder that cannot be read.
+            if required.contains(&kind)
+                || is_used && self.run(move |it| it.exists(kind)).await != Ok(false)
+            {
+                kinds.push(kind);
+            }
+        }
+        if kinds.is_empty() {
+            let own_ms = persistence::status(&core.partitions).last_save.millis();
+            let mut state = self.state.lock();
+            state.saved_ms = state.saved_ms.max(own_ms);
+            return Ok(());
+        }
+        let result = self.replace(core, &kinds, cause).await;
+        let mut state = self.state.lock();
+        let failure = result.as_ref().err().map(|it| Failure { kinds, reason: it.to_string() });
+        match &failure {
+            None => {
+                (state.saved_ms, state.has_written) = (core.shared.wall.now().millis(), true);
+                info!("the files of Redis are written");
+            }
+            Some(failure)
+                if cause == Cause::Snapshot && state.failure.as_ref() != Some(failure) =>
+            {
+                warn!(reason = failure.reason, "cannot replace the files of Redis")
+            }
+            Some(_) => {}
+        }
+        state.failure = failure;
+        result
+    }
+
+    /// Uses the oldest format that holds all keys.
+    async fn replace(
+        &self,
+        core: &Arc<ServerContext>,
+        kinds: &[FileKind],
+        cause: Cause,
+    ) -> Result<(), WriteError> {
+        // Otherwise two nodes with the same `dir` would fill the disk with each other's files.
+        if cause == Cause::Snapshot && self.state.lock().has_written {
+            for &kind in kinds {
+                if let Some(path) = self.run(move |it| it.find_foreign(kind)).await? {
+                    return Err(WriteError::Foreign(path));
+                }
+            }
+        }
+        let mut result = self.export(core, kinds, cause, None).await;
+        if matches!(result, Err(WriteError::Unsupported(_))) {
+            let versions: &[_] = match self.run(RedisFolder::is_of_valkey).await {
+                true => &[RdbVersion::Valkey9],
+                false => &[RdbVersion::Redis7_4, RdbVersion::Redis8_8],
+            };
+            for &version in versions {
+                result = self.export(core, kinds, cause, Some(version)).await;
+                if !matches!(result, Err(WriteError::Unsupported(_))) {
+                    return result;
+                }
+            }
+            for &kind in kinds {
+                self.run(move |it| it.clear(kind)).await?;
+            }
+        }
+        result
+    }
+
+    async fn export(
+        &self,
+        core: &Arc<ServerContext>,
+        kinds: &[FileKind],
+        cause: Cause,
+        version: Option<RdbVersion>,
+    ) -> Result<(), WriteError> {
+        let mut options = ExportOptions::default();
+        options.version = version;
+        // The cluster port of a standalone node has none of the keys that the files stand for.
+        let map = core.shared.cluster_map.newest();
+        let is_sharded = map.is_some_and(|it| it.settings.any_key_database_0 == Sharding::Sharded);
+        let port = if is_sharded { self.state.lock().port } else { Origin::AnyKey };
+        let mut export = Export::begin(core, port, ExportContent::All, options)?;
+        let mut files = Vec::new();
+        for &kind in kinds {
+            files.push((kind, self.run(move |it| it.create(kind)).await?));
+        }
+        loop {
+            let chunk = match export.next().await {
+                Ok(_) if cause == Cause::Snapshot && !has_room(core) => Err(WriteError::NoRoom),
+                chunk => chunk.map_err(WriteError::from),
+            };
+            let is_last = chunk.as_ref().is_ok_and(|it| it.is_last);
+            // After an error, that thread also removes the files.
+            files = off_loop(move || append(files, &chunk?.bytes)).await?;
+            if is_last {
+                break;
+            }
+        }
+        let install = |folder: &RedisFolder| {
+            files.into_iter().try_for_each(|(kind, file)| folder.install(kind, file))
+        };
+        Ok(self.run(install).await?)
+    }
+
+    /// Runs blocking work on another thread.
+    async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&RedisFolder) -> T + Send + 'static,
+    ) -> T {
+        let folder = Arc::clone(&self.folder);
+        off_loop(move || work(&folder)).await
+    }
+}
+
+/// Runs until the node stops, if this node writes files of Redis.
+pub(crate) async fn serve(core: Arc<ServerContext>) {
+    let Some(files) = &core.redis_files else { return };
+    // The snapshots of the first import have the keys of the files.
+    while core.shared.settings.is_importing() {
+        core.shared.tick(CHECK_INTERVAL).await;
+    }
+    // A node that stops writes last snapshots, but can read no keys.
+    while !core.partitions.groups_closed.is_cancelled() {
+        files.follow_snapshots(&core).await;
+        core.shared.tick(CHECK_INTERVAL).await;
+    }
+}
+
+fn append(
+    mut files: Vec<(FileKind, NewFile)>,
+    bytes: &[u8],
+) -> Result<Vec<(FileKind, NewFile)>, WriteError> {
+    files.iter_mut().try_for_each(|(_, file)| file.append(bytes))?;
+    Ok(files)
+}
+
+fn snapshots(core: &ServerContext) -> Snapshots {
+    let replicas = core.partitions.replicas.all().into_iter().filter(|it| it.partition.is_some());
+    replicas
+        .filter_map(|it| Some((it.group.spec().group, it.group.file_progress().snapshot_at?)))
+        .collect()
+}
+
+/// Returns false if further bytes could make the disk nearly full, which stops writes.
+fn has_room(core: &ServerContext) -> bool {
+    let space = core.shared.storage.as_ref().and_then(|it| it.folder.statistics().space);
+    space.is_none_or(|it| {
+        let reserve_bytes = RESERVE_BYTES_MAX.min(it.total_bytes / RESERVE_DIVISOR);
+        it.free_bytes >= core.partitions.memory.used_bytes() + reserve_bytes
+    })
+}
