@@ -26,7 +26,7 @@ mod unlogged;
 pub(crate) mod wait_queue;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -264,8 +264,8 @@ pub(crate) struct Partition {
     /// Wakes the proposer of a leader that should evict keys although there are no writes.
     pub(crate) over_limit: Notify,
     pub(crate) demands: Demands,
-    /// Minimum number of voters. With fewer, writes are rejected as not done.
-    replicas_min: usize,
+    /// Minimum number of voters. With fewer, writes are rejected as not done. Follows the cluster map.
+    replicas_min: AtomicU8,
     /// Number of writes that have made random choices.
     nonces_count: AtomicU64,
     /// False if the wait queue is empty. Changes only while that is locked.
@@ -281,7 +281,7 @@ impl Partition {
         slots: SlotRange,
         group: Arc<RaftReplica>,
         state_machine: Arc<PartitionStateMachine>,
-        replicas_min: usize,
+        replicas_min: u8,
     ) -> (Arc<Self>, mpsc::Receiver<WriteBatch>) {
         let (queue, receiver) = mpsc::channel(QUEUE_COUNT_MAX);
         let over_limit = Notify::new();
@@ -296,7 +296,7 @@ impl Partition {
             background: Arc::new(BackgroundJob::new(Arc::clone(&state_machine.long_writes))),
             over_limit,
             demands: Demands::default(),
-            replicas_min,
+            replicas_min: replicas_min.into(),
             nonces_count: AtomicU64::new(0),
             may_have_waiters: AtomicBool::new(false),
             moves: key_move::MoveTasks::default(),
@@ -325,7 +325,8 @@ impl Partition {
     /// Returns true if the partition has fewer voters than the cluster requires for writes.
     pub(crate) fn has_too_few_replicas(&self) -> bool {
         // No node can join during the first import.
-        self.group.voters_count() < self.replicas_min && !self.memory.settings().is_importing()
+        self.group.voters_count() < self.replicas_min.load(Ordering::Relaxed).into()
+            && !self.memory.settings().is_importing()
             || self.group.lacks_voters()
     }
 

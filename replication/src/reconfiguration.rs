@@ -56,6 +56,9 @@ struct GroupView {
     draining: BTreeSet<ReplicaId>,
     /// Learners that are not waited for: their disks fail, or another one has long been ready.
     late: BTreeSet<ReplicaId>,
+    /// With fewer voters, this replica accepts writes, but a new one would not: the number of replicas has risen since
+    /// the partition was recovered.
+    successor_voters_min: usize,
 }
 
 /// The next reconfiguration step.
@@ -206,6 +209,7 @@ fn next_step(view: &GroupView, placement: &Placement) -> MembershipStep {
         return MembershipStep::FinishChange(voters.clone());
     }
     let planned = placement.leader.filter(|leader| target.contains(leader));
+    let planned = planned.filter(|_| view.voters.len() >= view.successor_voters_min);
     if let Some(successor) = planned.filter(|&leader| view.can_lead(leader)) {
         if view.epoch == placement.epoch {
             return MembershipStep::TransferLeadership(successor);
@@ -333,6 +337,8 @@ fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Op
     let matched = metrics.replication.as_ref()?.iter();
     let is_active = |node| map.members.get(node).is_some_and(|it| it.state == MemberState::Active);
     let draining = membership.nodes().filter(|(_, it)| !is_active(&it.node));
+    let has_recovered =
+        map.recovering_replica(group.spec().group).is_some() && !group.lacks_voters();
     let mut view = GroupView {
         local_replica: group.spec().replica,
         voters: membership.voter_ids().collect(),
@@ -345,6 +351,7 @@ fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Op
         unfit: BTreeSet::new(),
         draining: draining.map(|(&id, _)| id).collect(),
         late: membership.learner_ids().filter(|&id| group.durability.has_failed(id)).collect(),
+        successor_voters_min: if has_recovered { map.voters_after_recovery_count() } else { 0 },
     };
     view.matched.retain(|id, _| view.voters.contains(id) || group.durability.may_vote(*id));
     let others = view.voters.iter().filter(|&&voter| voter != view.local_replica);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Child, ClusterMap, ClusterVersion, Epoch, Generation, GroupId, InvariantError, Libraries,
     Member, MemberState, NodeId, Partition, PartitionCount, PartitionId, PersistenceMode,
-    Placement, RemovedMember, Replica, ReplicaId, SlotRange, UserRules,
+    Placement, RemovedMember, Replica, ReplicaCounts, ReplicaId, SlotRange, UserRules,
 };
 
 /// One entry of the controller's log.
@@ -153,6 +153,18 @@ pub enum MapChange {
     },
     /// Removes the [mark of an import](crate::Persistence::is_importing). The keys must be synced.
     FinishImport,
+    /// Sets the number of replicas and its minimum, if they have not changed since they were read. Placements follow.
+    SetReplicas {
+        /// The numbers that were read.
+        from: ReplicaCounts,
+        /// The new ones.
+        to: ReplicaCounts,
+    },
+    /// Applies the pending minimum. All partitions must have that many voters.
+    EnforceReplicasMin {
+        /// The pending minimum.
+        replicas_min: u8,
+    },
     /// Replaces the [master](ClusterMap::master), if it has not changed since it was read.
     SetMaster {
         /// The master that was read.
@@ -268,6 +280,10 @@ impl ClusterMap {
             MapChange::SetPersistence { mode } => next.set_persistence(*mode)?,
             MapChange::AdvancePersistence { changed } => next.advance_persistence(*changed)?,
             MapChange::FinishImport => next.finish_import()?,
+            MapChange::SetReplicas { from, to } => next.set_replicas(*from, *to)?,
+            MapChange::EnforceReplicasMin { replicas_min: min } => {
+                next.enforce_replicas_min(*min)?
+            }
             MapChange::MarkLeaving { node } => next.mark_leaving(*node)?,
             MapChange::RemoveMember { node } => next.remove_member(*node)?,
             MapChange::ForgetRemoved { node } => {
@@ -289,15 +305,11 @@ impl ClusterMap {
                 next.open_database(*partition, *generation)?;
             }
             MapChange::SetLibraries { replaces, sources } => {
-                if *replaces != next.libraries.epoch {
-                    return Err(ChangeError::Outdated);
-                }
+                check_current(*replaces, next.libraries.epoch)?;
                 next.libraries = Libraries { epoch: next.epoch, sources: sources.clone() };
             }
             MapChange::SetUsers { replaces, encoded } => {
-                if *replaces != next.users.epoch {
-                    return Err(ChangeError::Outdated);
-                }
+                check_current(*replaces, next.users.epoch)?;
                 next.users = UserRules { epoch: next.epoch, encoded: encoded.clone() };
             }
             MapChange::SetMaster { replaces, node } => next.set_master(*replaces, *node)?,
@@ -480,6 +492,17 @@ impl ClusterMap {
         self.recover_partition(id, generation, node)
     }
 
+    fn open_database(
+        &mut self,
+        id: PartitionId,
+        generation: Generation,
+    ) -> Result<(), ChangeError> {
+        let created = self.partitions.get_mut(&id);
+        let created = created.filter(|it| !it.is_open && it.generation == generation);
+        created.ok_or(ChangeError::Outdated)?.is_open = true;
+        Ok(())
+    }
+
     fn recover_partition(
         &mut self,
         id: PartitionId,
@@ -513,6 +536,11 @@ impl Placement {
         self.replicas.push(new);
         self.leader = self.leader.map(|id| if id == removed { new.id } else { id });
     }
+}
+
+/// Checks that a value has not changed since it was read.
+pub(crate) fn check_current<T: PartialEq>(read: T, current: T) -> Result<(), ChangeError> {
+    if read == current { Ok(()) } else { Err(ChangeError::Outdated) }
 }
 
 pub(crate) fn allocate_replica_id(next: &mut ReplicaId) -> ReplicaId {

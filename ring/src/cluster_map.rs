@@ -36,6 +36,8 @@ pub struct ClusterMap {
     pub versions: Versions,
     /// Settings that all members share.
     pub settings: ClusterSettings,
+    /// A higher [`ClusterSettings::replicas_min`], which applies when all partitions have that many voters.
+    pub pending_replicas_min: Option<u8>,
     /// All nodes that the controller admitted and did not remove.
     pub members: BTreeMap<NodeId, Member>,
     /// Removed members that may still be running, with data or a vote that a group depends on. A former
@@ -132,8 +134,8 @@ impl std::str::FromStr for Sharding {
     }
 }
 
-/// Settings that all members share. Fixed when the cluster is created: safety depends on the timers, and a
-/// peer with different settings is rejected.
+/// Settings that all members share. All but the [numbers of replicas](crate::ReplicaCounts) are fixed when the cluster is
+/// created: safety depends on the timers, and a peer with different ones is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterSettings {
     /// Number of replicas of each partition, if there are enough members: `1..=7`.
@@ -362,6 +364,7 @@ impl ClusterMap {
             epoch,
             versions: Versions::at(bootstrap_node.build().version_max),
             settings,
+            pending_replicas_min: None,
             members: BTreeMap::from([(node, Member { admitted: epoch, ..bootstrap_node })]),
             removed_members: BTreeMap::new(),
             partitioning: Partitioning::fixed(partitions.keys()),
@@ -428,6 +431,7 @@ impl ClusterMap {
             epoch,
             versions,
             settings,
+            pending_replicas_min,
             members,
             removed_members: absent,
             partitions,
@@ -444,6 +448,7 @@ impl ClusterMap {
             epoch,
             versions,
             settings,
+            pending_replicas_min,
             members,
             removed_members: absent,
             partitioning: partitioning.unwrap_or_else(|| Partitioning::fixed(partitions.keys())),
@@ -564,6 +569,7 @@ pub(crate) struct Parts {
     pub(crate) epoch: Epoch,
     pub(crate) versions: Versions,
     pub(crate) settings: ClusterSettings,
+    pub(crate) pending_replicas_min: Option<u8>,
     pub(crate) members: BTreeMap<NodeId, Member>,
     pub(crate) removed_members: BTreeMap<NodeId, RemovedMember>,
     pub(crate) partitions: BTreeMap<PartitionId, Partition>,
@@ -644,6 +650,7 @@ mod tests {
         let parts = Parts {
             partitioning: None,
             master: None,
+            pending_replicas_min: None,
             cluster,
             epoch,
             versions,

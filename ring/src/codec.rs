@@ -7,6 +7,7 @@ pub use scatterhoard_wire::{
     DecodeError, ENCODED_BYTES_MAX, Versioned, decode, decode_up_to, encode, socket_addr,
 };
 use serde::de::{Error as _, SeqAccess, Visitor};
+use serde::ser::SerializeTuple as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::cluster_map::Parts;
@@ -72,6 +73,7 @@ impl MapChange {
 
 /// Start of a map that requires more than the first cluster version. Its versions and later fields follow, then
 /// the first form, which starts with the cluster id. No cluster has this id, so both forms can stand in any message.
+/// While version 3 is active, the pending minimum of replicas comes last.
 const VERSIONS_FOLLOW: ClusterId = ClusterId::new(0);
 
 /// Precedes the versions of a map with [`Persistence::is_importing`]. No cluster has this version.
@@ -112,7 +114,7 @@ impl EncodedMap {
         versions: Versions,
         partitioning: Option<Partitioning>,
         (users, persistence): (UserRules, Persistence),
-        master: Option<NodeId>,
+        (pending_replicas_min, master): (Option<u8>, Option<NodeId>),
     ) -> Result<ClusterMap, String> {
         let members = self.members.into_iter().map(|member| (member.node, member)).collect();
         let parts = Parts {
@@ -120,6 +122,7 @@ impl EncodedMap {
             epoch: self.epoch,
             versions,
             settings: self.settings,
+            pending_replicas_min,
             members: to_ordered_map(members)?,
             removed_members: to_ordered_map(self.removed_members)?,
             partitions: to_ordered_map(self.partitions)?,
@@ -151,14 +154,19 @@ impl Serialize for ClusterMap {
         } else {
             let settings = (&self.users, self.persistence);
             let fields = (required, active, &self.partitioning, settings, self.cluster, rest);
-            match (self.persistence.is_importing, self.versions.allows(Feature::OneMaster)) {
-                (true, true) => {
-                    (VERSIONS_FOLLOW, IMPORTING, fields, self.master).serialize(serializer)
-                }
-                (true, false) => (VERSIONS_FOLLOW, IMPORTING, fields).serialize(serializer),
-                (false, true) => (VERSIONS_FOLLOW, fields, self.master).serialize(serializer),
-                (false, false) => (VERSIONS_FOLLOW, fields).serialize(serializer),
+            let is_importing = self.persistence.is_importing;
+            let has_later_fields = self.versions.allows(Feature::ReplicaChanges);
+            let length = 2 + usize::from(is_importing) + usize::from(has_later_fields);
+            let mut tuple = serializer.serialize_tuple(length)?;
+            tuple.serialize_element(&VERSIONS_FOLLOW)?;
+            if is_importing {
+                tuple.serialize_element(&IMPORTING)?;
             }
+            tuple.serialize_element(&fields)?;
+            if has_later_fields {
+                tuple.serialize_element(&(self.pending_replicas_min, self.master))?;
+            }
+            tuple.end()
         }
     }
 }
@@ -198,9 +206,9 @@ impl<'de> Visitor<'de> for MapVisitor {
             cluster = next_field(&mut fields)?;
         }
         let rest: EncodedMap = next_field(&mut fields)?;
-        let master =
-            if versions.allows(Feature::OneMaster) { next_field(&mut fields)? } else { None };
-        rest.into_map(cluster, versions, partitioning, settings, master).map_err(A::Error::custom)
+        let has_later_fields = versions.allows(Feature::ReplicaChanges);
+        let later = if has_later_fields { next_field(&mut fields)? } else { (None, None) };
+        rest.into_map(cluster, versions, partitioning, settings, later).map_err(A::Error::custom)
     }
 }
 
@@ -384,7 +392,8 @@ mod tests {
 
         let mut unordered = EncodedMap::from(&example());
         unordered.partitions.swap(0, 1);
-        let decoded = unordered.into_map(map.cluster, map.versions, None, Default::default(), None);
+        let decoded =
+            unordered.into_map(map.cluster, map.versions, None, Default::default(), (None, None));
         assert_eq!(decoded, Err("entries are not ascending".to_owned()));
     }
 

@@ -62,6 +62,18 @@ pub(crate) fn upgraded(mut map: ClusterMap) -> ClusterMap {
     map
 }
 
+/// The map, in the latest cluster version. All members have data folders.
+pub(crate) fn latest(mut map: ClusterMap) -> ClusterMap {
+    map.members.values_mut().for_each(|member| member.version = "0.1.2+v1-3.disk".to_owned());
+    map.versions = Versions::at(ClusterVersion::LATEST);
+    map
+}
+
+pub(crate) fn set_replicas(map: &ClusterMap, replicas: u8, replicas_min: u8) -> MapChange {
+    let to = crate::ReplicaCounts { replicas, replicas_min };
+    MapChange::SetReplicas { from: map.replica_counts(), to }
+}
+
 pub(crate) fn try_apply_change(map: &mut ClusterMap, change: MapChange) -> Result<(), ChangeError> {
     map.apply_change(map.epoch.index + 1, &change)
 }

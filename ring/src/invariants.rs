@@ -117,6 +117,7 @@ impl ClusterMap {
     /// The first violated invariant.
     pub fn check(&self) -> Result<(), InvariantError> {
         self.settings.check()?;
+        self.check_pending_minimum()?;
         require(self.cluster.number() != 0, || InvariantError::ClusterId)?;
         check_members(&self.members)?;
         let Versions { required, active } = self.versions;

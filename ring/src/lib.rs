@@ -13,6 +13,7 @@ mod persistence;
 mod plan;
 mod preference;
 mod recovery;
+mod replica_counts;
 mod reshape;
 mod version;
 mod weight;
@@ -35,6 +36,7 @@ pub use recovery::{
     Configuration, CopyInfo, Decision, Evidence, FolderInfo, LogPosition, Reason, ReplicaInfo,
     best_copies, decide,
 };
+pub use replica_counts::ReplicaCounts;
 pub use reshape::{
     Child, Origin, PartitionCount, Partitioning, Reshape, VIRTUAL_NODES_DEFAULT, VIRTUAL_NODES_MAX,
 };

@@ -114,7 +114,8 @@ pub fn known_to_all(map: &ClusterMap, informed: &BTreeMap<NodeId, Epoch>) -> BTr
     map.members.values().filter(known).map(|member| member.node).collect()
 }
 
-/// Returns the controller's next change: a placement, a reshape, or a step in the creation of a database.
+/// Returns the controller's next change: a placement, a reshape, a higher minimum of replicas, or a step in the
+/// creation of a database.
 /// `None`: nothing to do, or nothing until more groups have reported.
 ///
 /// Missing replicas are restored immediately. Moves for zones and balance are limited to a few groups at a
@@ -157,7 +158,8 @@ fn plan_on_ring(
         .or_else(|| replica_count::restore_replicas(&load))
         .or_else(|| databases::open_database(&load))
         .or_else(|| replica_count::remove_surplus_replica(&load))
-        .or_else(|| leaders::assign_leader(&load));
+        .or_else(|| leaders::assign_leader(&load))
+        .or_else(|| replica_count::enforce_minimum(&load));
     // A reshape takes a moment, and a change of a parent would cancel it.
     if repair.is_some() || !map.partitioning.reshapes.is_empty() {
         return repair;

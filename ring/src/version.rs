@@ -83,6 +83,8 @@ pub enum Feature {
     LaterWrites,
     /// The master in the cluster map.
     OneMaster,
+    /// Changes of the number of replicas and of its minimum.
+    ReplicaChanges,
 }
 
 impl Feature {
@@ -107,7 +109,8 @@ impl Feature {
             | Self::TimeReset
             | Self::WholeRuns
             | Self::LaterWrites
-            | Self::OneMaster => ClusterVersion(3),
+            | Self::OneMaster
+            | Self::ReplicaChanges => ClusterVersion(3),
         }
     }
 
@@ -133,6 +136,7 @@ impl Feature {
             Self::WholeRuns => "a forwarded command for a whole partition",
             Self::OneMaster => "one master",
             Self::TimeReset => "a step back of the time",
+            Self::ReplicaChanges => "a change of the number of replicas",
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use scatterhoard_ring::{
     ClusterId, ClusterMap, ClusterVersion, Epoch, GroupId, LABEL_BYTES_MAX, LeaderReport, Member,
-    NodeId, PartitionCount, PartitionId, PersistenceMode, ReplicaId, ReplicaInfo,
+    NodeId, PartitionCount, PartitionId, PersistenceMode, ReplicaCounts, ReplicaId, ReplicaInfo,
 };
 use scatterhoard_wire::{Versioned, socket_addr};
 use serde::de::Error as _;
@@ -254,6 +254,11 @@ pub(crate) enum MetadataAction {
     },
     /// Sets the mode of persistence. Sent only if the cluster version has it.
     SetPersistence(PersistenceMode),
+    /// Replaces these numbers of replicas. Sent only if the cluster version has such changes.
+    SetReplicas {
+        from: ReplicaCounts,
+        to: ReplicaCounts,
+    },
     /// Replaces a lost master. Sent only if the cluster version has one.
     SetMaster {
         replaces: Option<NodeId>,

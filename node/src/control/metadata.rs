@@ -165,9 +165,14 @@ async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(
         }
         MetadataAction::RequireVersion(version) => MapChange::RequireVersion { version },
         MetadataAction::SetPartitionCount(count) => MapChange::SetPartitionCount { count },
+        MetadataAction::SetReplicas { from, to } => MapChange::SetReplicas { from, to },
     };
-    let is_setting =
-        matches!(change, MapChange::SetPartitionCount { .. } | MapChange::SetPersistence { .. });
+    let is_setting = matches!(
+        change,
+        MapChange::SetPartitionCount { .. }
+            | MapChange::SetPersistence { .. }
+            | MapChange::SetReplicas { .. }
+    );
     match controller_client::propose(core, &change).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(ChangeError::Unchanged)) if is_setting => Ok(()),

@@ -208,6 +208,11 @@ fn check_folders(transcript: &mut Transcript, variants: &mut Variants) {
     transcript.check_serde::<AnswerWithFinals>("folder responses with finals", variants, answers);
     let requests = json!([{"cluster": 7, "replica": 9, "is_stalled": true}]);
     transcript.check_serde::<RetireRequest>("retire", variants, requests);
+    let [from, to] =
+        [(3, 1), (5, 2)].map(|(all, min)| json!({"replicas": all, "replicas_min": min}));
+    let action = json!({"SetReplicas": {"from": from, "to": to}});
+    let requests = json!([{"known_epoch": epoch(300), "action": action}]);
+    transcript.check_serde::<MetadataRequest>("metadata requests", variants, requests);
     let requests =
         json!([{"known_epoch": epoch(300), "action": {"SetMaster": {"replaces": 4, "node": 5}}}]);
     transcript.check_serde::<MetadataRequest>("a new master", variants, requests);

@@ -17,7 +17,7 @@ use scatterhoard_replication::{
     ControllerStateMachine, RaftReplica, RaftTimers, ReplicaSpec, ReplicaStart,
 };
 use scatterhoard_ring::{
-    ClusterMap, Generation, GroupId, MemberState, Origin, PartitionId, ReplicaId, SlotRange,
+    ClusterMap, Generation, GroupId, Origin, PartitionId, ReplicaId, SlotRange,
 };
 use scatterhoard_store::{LogSwitch, Store, UnixMillis};
 use tokio::sync::watch;
@@ -398,7 +398,7 @@ pub(crate) async fn open_partition(
     });
     let (maps, start) = (&core.shared.cluster_map, ReplicaStart { slots, origin, file });
     let group = core.groups.open_with(spec, state_machine.clone(), maps, start).await;
-    let replicas_min = usize::from(map.settings.replicas_min);
+    let replicas_min = map.settings.replicas_min;
     let (partition, queue) = Partition::new(slots, Arc::clone(&group), state_machine, replicas_min);
     let proposing = proposer::serve(Arc::clone(core), Arc::clone(&partition), queue);
     group.runtime().spawn(core.shared.tasks.track(proposing));
@@ -527,8 +527,7 @@ async fn has_enough_voters(core: &PartitionContext, map: &ClusterMap, spec: &Rep
 }
 
 pub(super) fn intended_voters_count(map: &ClusterMap) -> usize {
-    let active = map.members.values().filter(|it| it.state == MemberState::Active).count();
-    usize::from(map.settings.replicas).min(active).max(1)
+    usize::from(map.settings.replicas).min(map.active_count()).max(1)
 }
 
 /// Closes a replica that is proven to be obsolete, and frees its data.

@@ -296,6 +296,9 @@ pub(crate) fn rebuild(core: &PartitionContext) {
     let building = routing.building.lock();
     let Some(map) = core.shared.cluster_map.newest() else { return };
     let (replicas, view) = (core.replicas.all(), Arc::clone(&core.views.borrow()));
+    for partition in replicas.iter().filter_map(|it| it.partition.as_ref()) {
+        partition.replicas_min.store(map.settings.replicas_min, Ordering::Relaxed);
+    }
     let previous = routing.load();
     let table =
         RoutingTable::build(&previous, Arc::clone(&map), &replicas, &view, core.shared.node);

@@ -32,6 +32,7 @@ fn view(voters: &[u64], learners: &[u64]) -> GroupView {
         unfit: BTreeSet::new(),
         draining: BTreeSet::new(),
         late: BTreeSet::new(),
+        successor_voters_min: 0,
     }
 }
 
@@ -56,6 +57,16 @@ fn a_group_grows_by_learners_that_have_caught_up() {
     check(&behind(view(&[1], &[2, 3]), 3), &target, &MembershipStep::Wait);
     check(&view(&[1], &[2, 3]), &target, &replace_voters(&[1, 2, 3], &[]));
     check(&view(&[1, 2, 3], &[]), &target, &MembershipStep::Settled);
+}
+
+#[test]
+fn a_planned_leader_that_would_reject_writes_waits_for_more_voters() {
+    let target = placement(&[1, 2, 3, 4], Some(2));
+    let growing = |view| GroupView { successor_voters_min: 3, ..view };
+    check(&growing(behind(view(&[1, 2], &[3, 4]), 4)), &target, &MembershipStep::Wait);
+    check(&growing(view(&[1, 2], &[3, 4])), &target, &replace_voters(&[1, 2, 3, 4], &[]));
+    let transfer = MembershipStep::TransferLeadership(ReplicaId::new(2));
+    check(&growing(view(&[1, 2, 3], &[4])), &target, &transfer);
 }
 
 #[test]

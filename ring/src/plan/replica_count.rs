@@ -1,9 +1,9 @@
-//! Number of replicas: the configured number, on nodes that are not leaving.
+//! Number of replicas: the configured number, on nodes that are not leaving; and the minimum for writes.
 
 use std::collections::BTreeSet;
 
 use super::cluster_load::ClusterLoad;
-use crate::{GroupId, MapChange, NodeId, Placement, REPLICAS_MAX};
+use crate::{GroupId, MapChange, NodeId, Observed, Placement, REPLICAS_MAX};
 
 /// Adds missing replicas, and moves replicas away from leaving nodes.
 pub(super) fn restore_replicas(load: &ClusterLoad<'_>) -> Option<MapChange> {
@@ -19,28 +19,49 @@ pub(super) fn restore_replicas(load: &ClusterLoad<'_>) -> Option<MapChange> {
     })
 }
 
-/// Removes surplus replicas. Not while one of them is on an unresponsive node: the others may then be needed.
-pub(super) fn remove_surplus_replica(cluster_load: &ClusterLoad<'_>) -> Option<MapChange> {
-    cluster_load.groups().find_map(|(group, placement)| {
-        let replicas = usize::from(cluster_load.cluster_map.settings.replicas);
-        if group != GroupId::Controller && placement.replicas.len() <= replicas {
+/// Removes surplus replicas, first those without a working disk or without the data. Not while one of them is on an
+/// unresponsive node: the others may then be needed. Nor from a partition without a leader: it may need a recovery, or
+/// be starting after one.
+pub(super) fn remove_surplus_replica(load: &ClusterLoad<'_>) -> Option<MapChange> {
+    let Observed { disconnected, failed_disks, .. } = load.observed;
+    load.groups().find_map(|(group, placement)| {
+        let may_shrink = group == GroupId::Controller
+            || placement.replicas.len() > load.cluster_map.settings.replicas.into()
+                && load.report(group).is_some()
+                && placement.nodes().all(|node| !disconnected.contains(&node));
+        if !may_shrink {
             return None;
         }
         let mut nodes: Vec<_> = placement.nodes().collect();
-        let all_alive = nodes.iter().all(|node| cluster_load.eligible.contains(node));
-        if !all_alive || nodes.len() <= replicas_wanted(cluster_load, group, &nodes) {
+        let all_alive = nodes.iter().all(|node| load.eligible.contains(node));
+        if !all_alive || nodes.len() <= replicas_wanted(load, group, &nodes) {
             return None;
         }
-        let leader = placement.leader_node().or_else(|| cluster_load.reported_leader(group));
-        let removable = placement.nodes().filter(|&node| !cluster_load.is_starting(group, node));
-        let surplus = removable.max_by_key(|&node| {
-            let zone_count = cluster_load.count_in_zone(&nodes, cluster_load.zone(node));
-            let load = cluster_load.load(group, node);
-            (leader != Some(node), zone_count, load, cluster_load.rank(group, node))
+        let leader = placement.leader_node().or_else(|| load.reported_leader(group));
+        let surplus = placement.nodes().max_by_key(|&node| {
+            let defects = (failed_disks.contains(&node), load.lacks_replica(group, node));
+            let zone_count = load.count_in_zone(&nodes, load.zone(node));
+            let cost = (load.is_slow(node), load.load(group, node), load.rank(group, node));
+            (defects, leader != Some(node), zone_count, cost)
         })?;
         nodes.retain(|&node| node != surplus);
-        Some(cluster_load.set_placement(group, nodes))
+        Some(load.set_placement(group, nodes))
     })
+}
+
+/// Applies a pending minimum when each partition has that many voters that will stay.
+pub(super) fn enforce_minimum(load: &ClusterLoad<'_>) -> Option<MapChange> {
+    let replicas_min = load.cluster_map.pending_replicas_min?;
+    let is_met = load.cluster_map.partitions.iter().all(|(&id, partition)| {
+        let Some(report) = load.report(GroupId::Partition(id)) else { return false };
+        let voters = partition.placement.replicas.iter().filter(|it| {
+            report.voters.contains(&it.id)
+                && load.eligible.contains(&it.node)
+                && !load.observed.disconnected.contains(&it.node)
+        });
+        voters.count() >= replicas_min.into()
+    });
+    is_met.then_some(MapChange::EnforceReplicasMin { replicas_min })
 }
 
 /// Nodes for a complete placement: current nodes that stay, then the best candidates, then leaving nodes

@@ -3,6 +3,7 @@ mod auto;
 mod databases;
 mod driver;
 mod fixed_count;
+mod replica_changes;
 mod ring;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,7 +4,8 @@
 //! step of any quorum. One machine is slow: it joins and gets maps late, loads for long, misses entries, and its answers may be old
 //! or lost.
 //!
-//! Each single fault and some pairs are searched. `MODEL_FAULTS=2` searches all sets of that many faults.
+//! A change of the number of replicas counts as a fault. Each single fault and some pairs are searched.
+//! `MODEL_FAULTS=2` searches all sets of that many faults.
 
 mod world;
 
@@ -120,4 +121,26 @@ fn a_disk_that_is_lost_after_a_recovery_has_no_only_copy() {
     let wrong = Rules { awaits_voters: false, ..Rules::CURRENT };
     let faults = [Fault::RestartTwo, Fault::LoseDisk];
     assert_rule_needed(Always, wrong, &faults, Violation::WriteInNoCopy);
+}
+
+#[test]
+fn a_higher_minimum_of_replicas_rejects_no_write() {
+    let wrong = Rules { defers_minimum: false, ..Rules::CURRENT };
+    assert_rule_needed(Off, wrong, &[Fault::MoreReplicas], Violation::RejectsWrites);
+    assert_safe(Always, Rules::CURRENT, &[Fault::FewerReplicas, Fault::MoreReplicas]);
+}
+
+#[test]
+fn a_recovery_is_safe_while_the_number_of_replicas_changes() {
+    for change in [Fault::MoreReplicas, Fault::FewerReplicas] {
+        for (mode, fault) in [
+            (Always, Fault::Restart),
+            (Always, Fault::Kill),
+            (Always, Fault::LoseDisk),
+            (EverySecond, Fault::RestartTwo),
+            (Off, Fault::Restart),
+        ] {
+            assert_safe(mode, Rules::CURRENT, &[change, fault]);
+        }
+    }
 }

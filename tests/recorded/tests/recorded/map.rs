@@ -1,4 +1,4 @@
-//! The cluster map from version 2 on, and its changes. The test builds them from values, so it also detects swapped fields.
+//! The cluster map of versions 2 and 3, and its changes. The test builds them from values, so it also detects swapped fields.
 
 use std::net::SocketAddr;
 
@@ -8,7 +8,7 @@ use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Off, Snapshot};
 use scatterhoard_ring::{
     Child, ClusterId, ClusterMap, ClusterSettings, ClusterVersion, ColdStart, Endpoints, Epoch,
     Generation, GroupId, MapChange, Member, MemberState, NodeId, PartitionCount, PartitionId,
-    Sharding, SlotRange,
+    ReplicaCounts, Sharding, SlotRange,
 };
 
 const WITH_FOLDER: &str = "0.1.1+v1-2.disk";
@@ -178,7 +178,15 @@ fn changes_have_the_bytes_and_effects_of_0_1_1() {
 fn changes_have_the_bytes_and_effects_of_0_1_2() {
     let mut transcript = Transcript::open("0.1.2/map.txt");
     let map = ClusterMap::decode(&transcript.block("the first map").bytes("map")).unwrap();
-    let (mut controller, node) = (Controller { transcript, map }, NodeId::new(1));
+    let mut controller = Controller { transcript, map };
+    let [first, more, fewer] = [(3, 2), (5, 4), (2, 2)]
+        .map(|(replicas, replicas_min)| ReplicaCounts { replicas, replicas_min });
+    controller.apply("more replicas", SetReplicas { from: first, to: more });
+    controller.apply("fewer replicas, outdated", SetReplicas { from: first, to: fewer });
+    controller.apply("enforce another minimum", EnforceReplicasMin { replicas_min: 3 });
+    controller.apply("enforce the minimum", EnforceReplicasMin { replicas_min: 4 });
+    controller.apply("fewer replicas", SetReplicas { from: more, to: fewer });
+    let node = NodeId::new(1);
     controller.apply("the first master", SetMaster { replaces: None, node });
     let outdated = SetMaster { replaces: Some(NodeId::new(2)), node };
     controller.apply("a master that replaces another one than the current", outdated);

@@ -5,7 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::fixture::{
-    apply_change, cluster_map, member, node, partition, report, set_placement, try_apply_change,
+    apply_change, cluster_map, member, node, partition, report, set_placement, set_replicas,
+    try_apply_change,
 };
 use crate::recovery::*;
 use crate::{
@@ -24,11 +25,17 @@ pub(super) struct Rules {
     /// False: cluster version 2.
     pub(super) retires: bool,
     pub(super) awaits_voters: bool,
+    /// False: a higher minimum of replicas applies at once.
+    pub(super) defers_minimum: bool,
 }
 
 impl Rules {
-    pub(super) const CURRENT: Self =
-        Self { keeps_initial_replica: true, retires: true, awaits_voters: true };
+    pub(super) const CURRENT: Self = Self {
+        keeps_initial_replica: true,
+        retires: true,
+        awaits_voters: true,
+        defers_minimum: true,
+    };
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,10 +52,14 @@ pub(super) enum Fault {
     Leave,
     /// The controller removes a member that it cannot reach, but that runs.
     Remove,
+    /// An operator sets three replicas with a minimum of two. Without `FewerReplicas`, the cluster begins with one.
+    MoreReplicas,
+    /// An operator sets one replica.
+    FewerReplicas,
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::Restart,
         Self::RestartTwo,
         Self::CleanRestart,
@@ -56,7 +67,13 @@ impl Fault {
         Self::LoseDisk,
         Self::Leave,
         Self::Remove,
+        Self::MoreReplicas,
+        Self::FewerReplicas,
     ];
+
+    fn changes_replicas(self) -> bool {
+        matches!(self, Self::MoreReplicas | Self::FewerReplicas)
+    }
 }
 
 /// A step, with the machine that takes it, or the bits of a quorum.
@@ -82,6 +99,8 @@ pub(super) enum Violation {
     LeaderLacksWrite,
     WriteInNoCopy,
     NeverServes,
+    /// Although nothing has failed.
+    RejectsWrites,
 }
 
 /// The index of a value in a list of the [`World`].
@@ -173,6 +192,8 @@ pub(super) struct State {
     /// The slow machine when it answered a collection for this map.
     old_answer: Option<Machine>,
     write: Write,
+    /// True if one voter has acknowledged the write, as the number of replicas allowed, or before it was reached.
+    is_write_unreplicated: bool,
     faults_done_bits: u8,
     /// True if a machine has failed while the partition had fewer than three voters.
     has_failed_early: bool,
@@ -203,13 +224,19 @@ impl World {
         }
     }
 
-    /// Three settled replicas and a spare machine. The slow one is the planned leader, a follower, or the spare one.
+    /// Three settled replicas, or one that is to get more, and spare machines. The slow one is the planned leader, a
+    /// follower, or a spare one.
     pub(super) fn first_states(&mut self) -> Vec<State> {
         let mut map = cluster_map(4, 1);
         map.members.values_mut().for_each(|it| *it = process(it.node));
         map.versions = Versions::at(ClusterVersion::new(if self.rules.retires { 3 } else { 2 }));
         apply_change(&mut map, set_placement(GroupId::Controller, &[1, 2, 3], None));
-        apply_change(&mut map, set_placement(partition(0), &[1, 2, 3], Some(1)));
+        let has = |fault| self.faults.contains(&fault);
+        if has(Fault::MoreReplicas) && !has(Fault::FewerReplicas) {
+            map.settings.replicas = 1;
+        } else {
+            apply_change(&mut map, set_placement(partition(0), &[1, 2, 3], Some(1)));
+        }
         let placement = map.partitions[&ID].placement.clone();
         let membership = self.membership(&placement, |_| true);
         let generation = Generation::new(1);
@@ -228,6 +255,7 @@ impl World {
             slow,
             old_answer: None,
             write: Write::Unsent,
+            is_write_unreplicated: false,
             faults_done_bits: 0,
             has_failed_early: false,
         };
@@ -242,8 +270,12 @@ impl World {
                 return Err(Violation::LeaderLacksWrite);
             }
         }
+        if self.faults.iter().all(|it| it.changes_replicas()) && !self.serves(state) {
+            return Err(Violation::RejectsWrites);
+        }
         let destroyed = state.machines.iter().filter(|it| it.health == Health::Destroyed);
-        let keeps_all = self.mode == PersistenceMode::Always && destroyed.count() <= 1;
+        let keeps_all = self.mode == PersistenceMode::Always
+            && destroyed.count() <= usize::from(!state.is_write_unreplicated);
         if keeps_all && state.write == Write::Gone { Err(Violation::WriteInNoCopy) } else { Ok(()) }
     }
 
@@ -265,6 +297,7 @@ impl World {
                 || down_count == 1
                     && has_final_files
                     && !has(Fault::LoseDisk)
+                    && !has(Fault::FewerReplicas)
                     && !state.has_failed_early)
     }
 
@@ -331,6 +364,8 @@ impl World {
             Fault::CleanRestart => (restarted, vec![synced.file]),
             Fault::Kill => (Machine { health: Health::Down, ..before }, vec![before.file]),
             Fault::LoseDisk => (Machine { health: Health::Destroyed, ..before }, vec![None]),
+            Fault::MoreReplicas => return self.change_replicas(state, 3, 2),
+            Fault::FewerReplicas => return self.change_replicas(state, 1, 1),
             Fault::Remove if !self.has_begun(&state) => return Vec::new(),
             Fault::Leave | Fault::Remove => {
                 let change = match fault {
@@ -354,6 +389,15 @@ impl World {
             state
         };
         files.into_iter().map(with_file).collect()
+    }
+
+    fn change_replicas(&mut self, state: State, replicas: u8, replicas_min: u8) -> Vec<State> {
+        let change = set_replicas(&self.map(state.map), replicas, replicas_min);
+        let Some(mut map) = self.apply(state.map, &change) else { return Vec::new() };
+        if !self.rules.defers_minimum {
+            map = self.apply(map, &MapChange::EnforceReplicasMin { replicas_min }).unwrap_or(map);
+        }
+        vec![State { map, ..state }]
     }
 
     /// Returns true if the controller may have a report of the current generation. It removes no member without one.
@@ -389,7 +433,7 @@ impl World {
         steps.push((Step::Plan, State { map, ..*state }));
     }
 
-    /// The map after the next planned change of the partition.
+    /// The map after the next planned change of the partition, or of the minimum.
     fn plan(&mut self, number: Number, reported: Option<Number>, up_bits: u8) -> Number {
         if let Some(&planned) = self.planned.get(&(number, reported, up_bits)) {
             return planned;
@@ -409,7 +453,9 @@ impl World {
             let settled = report(before.generation, &before.placement);
             (GROUP, LeaderReport { epoch, leader, voters, ..settled })
         }));
-        while map.partitions[&ID] == before {
+        let settings = map.settings;
+        let is_same = |map: &ClusterMap| map.partitions[&ID] == before && map.settings == settings;
+        while is_same(&map) {
             reports.insert(GroupId::Controller, report(map.epoch.generation, &map.controller));
             let mut seen = map.clone();
             if !self.rules.keeps_initial_replica {
@@ -418,7 +464,7 @@ impl World {
             let Some(change) = plan(&seen, &reports, &observed) else { break };
             apply_change(&mut map, change);
         }
-        let planned = if map.partitions[&ID] == before { number } else { self.number_of(map) };
+        let planned = if is_same(&map) { number } else { self.number_of(map) };
         self.planned.insert((number, reported, up_bits), planned);
         planned
     }
@@ -471,7 +517,11 @@ impl World {
             let appended = Data { index: leader.index + 1, ..leader };
             if state.write == Write::Unsent && self.accepts_writes(state, leader) {
                 let next = self.commit(state, bits, Data { has_write: true, ..appended });
-                steps.push((Step::Write(bits), State { write: Write::Acknowledged, ..next }));
+                let is_write_unreplicated = self.voters(leader).len() == 1
+                    && (leader.generation == Generation::new(1)
+                        || self.map(state.map).settings.replicas == 1);
+                let next = State { write: Write::Acknowledged, is_write_unreplicated, ..next };
+                steps.push((Step::Write(bits), next));
             }
             let open = Vec::from_iter(in_set(state, bits).filter_map(Machine::running));
             let is_leader = |it: &Machine| it.running().is_some_and(|it| it.data == Some(leader));
@@ -536,9 +586,11 @@ impl World {
     }
 
     fn accepts_writes(&self, state: &State, leader: Data) -> bool {
-        !self.rules.awaits_voters
-            || leader.generation == Generation::new(1)
-            || self.voters(leader).len() >= self.map(state.map).voters_after_recovery_count()
+        let (map, count) = (self.map(state.map), self.voters(leader).len());
+        count >= map.settings.replicas_min.into()
+            && (!self.rules.awaits_voters
+                || leader.generation == Generation::new(1)
+                || count >= map.voters_after_recovery_count())
     }
 
     fn add_decisions(&mut self, state: &State, steps: &mut Vec<(Step, State)>) {
