@@ -1,9 +1,11 @@
 //! Admin commands: queries and changes over a node's HTTP interface.
 
 pub(crate) mod balancing;
+mod follow;
 pub(crate) mod moves;
 pub(crate) mod persistence;
 pub(crate) mod queues;
+pub(crate) mod replicas;
 pub(crate) mod status;
 pub(crate) mod top;
 
@@ -82,6 +84,11 @@ pub(crate) fn decode<T: DeserializeOwned>(
 /// Requests a change from a node.
 pub(crate) fn post(client: &HttpClient, path: &str) -> anyhow::Result<HttpResponse> {
     client.post(path, CHANGE_TIMEOUT)
+}
+
+/// As [`post`], for a change that is checked with a preview.
+pub(crate) fn post_computed(client: &HttpClient, path: &str) -> anyhow::Result<HttpResponse> {
+    client.post(path, COMPUTATION_TIMEOUT)
 }
 
 /// `hoard ready`.

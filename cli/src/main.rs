@@ -22,7 +22,7 @@ use clap::error::ErrorKind;
 use scatterhoard_node::settings::units;
 use scatterhoard_node::{ClusterVersion, StartError};
 
-use crate::admin::{balancing, persistence, queues, status, top};
+use crate::admin::{balancing, persistence, queues, replicas, status, top};
 use crate::args::{Command, one_line};
 use crate::config::check_config;
 use crate::config::redis_conf::arguments;
@@ -75,6 +75,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Drain(args) => admin::drain(&args),
         Command::Leave(args) => admin::leave(&args),
         Command::Partitions(args) => balancing::partitions(&args),
+        Command::Replicas(args) => replicas::run(&args),
         Command::Rebalance(args) => balancing::rebalance(&args),
         Command::Recover(args) => admin::recover(&args),
         Command::Queues(args) => queues::run(&args),

@@ -3,25 +3,17 @@
 mod preview;
 
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use scatterhoard_api::{ClusterStatus, Level, Partitioning, Preview, Reshape, StepKind};
 use scatterhoard_node::PartitionCount;
-use tokio::time::Instant;
 
+use crate::admin::follow::{Progress, earlier_release, follow};
 use crate::admin::{self, moves};
 use crate::args::{PartitionsArgs, RebalanceArgs};
 use crate::output::{progress, terminal};
 use crate::print_text;
 use crate::remote::http_client::HttpClient;
-use crate::units::HumanDuration;
-
-/// Minimum interval between two queries.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
-
-/// Time without an answer after which a command stops waiting. A restart of the node takes less.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// Below this number of ids, operators are warned: two changes to the maximum number of partitions may use them up.
 const IDS_LOW: usize = 4096;
@@ -45,7 +37,7 @@ pub(crate) fn partitions(args: &PartitionsArgs) -> anyhow::Result<ExitCode> {
         print_text("`hoard rebalance` shows the progress\n");
         return Ok(ExitCode::SUCCESS);
     }
-    follow(client, Goal::Partitions(count), args.wait)
+    follow(args.wait, || query(client, Goal::Partitions(count)))
 }
 
 /// `hoard rebalance`.
@@ -63,7 +55,7 @@ pub(crate) fn rebalance(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
     if !planned.steps.is_empty() {
         print_text(&preview::totals(&planned));
     }
-    follow(client, Goal::Balance, args.wait)
+    follow(args.wait, || query(client, Goal::Balance))
 }
 
 /// The setting, the current number and the reshapes in progress, as lines.
@@ -87,12 +79,6 @@ pub(crate) fn ids_warning(partitioning: &Partitioning) -> Option<String> {
     })
 }
 
-fn earlier_release(client: &HttpClient) -> String {
-    format!(
-        "the node at {client} runs an earlier release: install this one on all nodes, then run `hoard upgrade`"
-    )
-}
-
 fn load_preview(client: &HttpClient, assumed: Option<PartitionCount>) -> anyhow::Result<Preview> {
     let query = assumed.map(|count| format!("?partitions={count}")).unwrap_or_default();
     let response = admin::get_computed(client, &format!("/api/rebalance{query}"))?;
@@ -110,57 +96,6 @@ enum Goal {
     Partitions(PartitionCount),
     /// The controller has nothing left to do.
     Balance,
-}
-
-enum Progress {
-    /// With the text for the user.
-    Reached(String),
-    /// With the remaining work.
-    Pending(String),
-    /// With the reason why it will not be reached.
-    Abandoned(String),
-}
-
-/// Waits for a goal, and shows the progress on a terminal.
-fn follow(
-    client: &HttpClient,
-    goal: Goal,
-    wait: Option<HumanDuration>,
-) -> anyhow::Result<ExitCode> {
-    let deadline = wait.map(|wait| Instant::now() + wait.0);
-    let spinner = progress::bar("{spinner} {elapsed} {wide_msg}");
-    let mut answered_at = Instant::now();
-    let last = loop {
-        let start = Instant::now();
-        let state = query(client, goal);
-        match &state {
-            Ok(Progress::Reached(_) | Progress::Abandoned(_)) => break state,
-            Ok(Progress::Pending(work)) => {
-                answered_at = Instant::now();
-                spinner.set_message(terminal::plain_line(work));
-            }
-            Err(_) if answered_at.elapsed() > SILENCE_MAX => break state,
-            Err(error) => spinner.set_message(terminal::plain_line(&error.to_string())),
-        }
-        if deadline.is_some_and(|deadline| Instant::now() + POLL_INTERVAL > deadline) {
-            break state;
-        }
-        // A preview can take seconds, and must not occupy the node all the time.
-        let left = deadline.map_or(Duration::MAX, |deadline| deadline - Instant::now());
-        progress::pause(start.elapsed().max(POLL_INTERVAL).min(left));
-    };
-    spinner.finish_and_clear();
-    match last? {
-        Progress::Reached(text) => {
-            print_text(&text);
-            Ok(ExitCode::SUCCESS)
-        }
-        Progress::Pending(work) => {
-            print_text(&format!("not finished yet, and the cluster continues: {work}\n"));
-            Ok(ExitCode::FAILURE)
-        }
-        Progress::Abandoned(reason) => bail!(reason),
-    }
 }
 
 fn query(client: &HttpClient, goal: Goal) -> anyhow::Result<Progress> {

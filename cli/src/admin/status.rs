@@ -11,7 +11,7 @@ use scatterhoard_api::{
 };
 
 use crate::admin;
-use crate::admin::{balancing, moves, persistence};
+use crate::admin::{balancing, moves, persistence, replicas};
 use crate::args::StatusArgs;
 use crate::output::numbers::format_share;
 use crate::output::terminal;
@@ -125,6 +125,7 @@ impl Overview {
             format_names(&self.cluster.controller.voters)
         );
         page.extend(self.cluster.partitioning.as_ref().map(balancing::describe));
+        page.extend(self.cluster.replication.as_ref().map(replicas::describe));
         page.extend(self.cluster.persistence.as_ref().map(persistence::describe));
         page.push('\n');
         page += &self.render_members();
@@ -152,6 +153,7 @@ impl Overview {
         if let Some(count) = self.cluster.tolerated_failures {
             let _infallible = writeln!(page, "further node failures tolerated: {count}");
         }
+        page.extend(self.cluster.zone_risk.as_ref().map(|risk| format!("{risk}\n")));
         page += &self.render_problems();
         page
     }

@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use scatterhoard_node::settings::parse_partition_count;
 use scatterhoard_node::{PartitionCount, PersistenceMode};
 
-use super::TlsArgs;
+use super::{BoundedInt, TlsArgs};
 use crate::config::address::RemoteAddr;
 use crate::units::HumanDuration;
 
@@ -100,6 +100,32 @@ pub(crate) struct PartitionsArgs {
     pub(crate) admin: AdminArgs,
 
     /// Maximum time to wait until the partitions are as intended [default: no limit]
+    #[arg(long, value_name = "TIME", requires = "count")]
+    pub(crate) wait: Option<HumanDuration>,
+
+    /// Return as soon as the setting is changed
+    #[arg(long, requires = "count", conflicts_with = "wait")]
+    pub(crate) no_wait: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct ReplicasArgs {
+    /// The new number of replicas of each partition, 1 to 7 [default: show the current one]
+    #[arg(value_name = "N")]
+    pub(crate) count: Option<BoundedInt<1, 7>>,
+
+    /// Minimum number of replicas with which a partition accepts writes [default: the current one, at most N]
+    #[arg(long, value_name = "M", requires = "count")]
+    pub(crate) min: Option<BoundedInt<1, 7>>,
+
+    /// Confirm a lower number, which deletes replicas
+    #[arg(long, requires = "count")]
+    pub(crate) yes: bool,
+
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+
+    /// Maximum time to wait until both numbers hold [default: no limit]
     #[arg(long, value_name = "TIME", requires = "count")]
     pub(crate) wait: Option<HumanDuration>,
 

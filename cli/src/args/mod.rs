@@ -24,7 +24,7 @@ use clap::{Parser, Subcommand};
 
 pub(crate) use self::admin::{
     AdminArgs, CheckArgs, DrainArgs, HttpAddr, LeaveArgs, Pane, PartitionsArgs, PersistenceArgs,
-    ReadyArgs, RebalanceArgs, RecoverArgs, StatusArgs, TopArgs,
+    ReadyArgs, RebalanceArgs, RecoverArgs, ReplicasArgs, StatusArgs, TopArgs,
 };
 pub(crate) use self::backup::{BackupArgs, RestoreArgs};
 pub(crate) use self::bench::{BenchArgs, BenchCommand};
@@ -113,6 +113,14 @@ pub(crate) enum Command {
     ///
     /// Waits until the partitions are as intended, and exits with 1 if they are not within --wait.
     Partitions(PartitionsArgs),
+    /// Show or change the number of replicas, and the minimum that writes need
+    ///
+    /// Writes continue: a higher minimum applies when all partitions have that many replicas. A number that does not
+    /// fit in the memory of the members is refused. A change needs cluster version 3 (`hoard upgrade`).
+    ///
+    /// Waits until both numbers hold, and exits with 1 if they do not within --wait, or if the minimum needs more
+    /// members. The change continues in both cases.
+    Replicas(ReplicasArgs),
     /// Preview or follow the automatic balancing
     ///
     /// The cluster balances itself, so this command changes nothing. It waits until no move, leader change, split or

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use scatterhoard_ring::{
-    Child, ClusterId, ClusterMap, ClusterSettings, Endpoints, Epoch, Generation, MapChange, Member,
-    MemberState, NodeId, PartitionId, SlotRange,
+    Child, ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Endpoints, Epoch, Generation,
+    MapChange, Member, MemberState, NodeId, PartitionId, SlotRange, Versions,
 };
 
 /// A map with the members n1, n2 and so on, with these weights in hundredths. n1 has all replicas.
@@ -27,6 +27,13 @@ pub(super) fn map(weights: &[u16], partitions_count: u16) -> ClusterMap {
     let map = ClusterMap::create(ClusterId::new(1), settings, first, partitions_count, epoch);
     let mut map = map.unwrap();
     members.for_each(|member| apply(&mut map, &MapChange::AddMember { member, replaces: None }));
+    map
+}
+
+/// The map in the latest cluster version, without weights.
+pub(super) fn latest(mut map: ClusterMap) -> ClusterMap {
+    map.members.values_mut().for_each(|it| it.version = "0.1.2+v1-3".to_owned());
+    map.versions = Versions::at(ClusterVersion::LATEST);
     map
 }
 

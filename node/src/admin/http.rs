@@ -10,6 +10,8 @@ mod parameters;
 mod partitions;
 mod permissions;
 mod persistence;
+mod replicas;
+mod settings;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -240,6 +242,7 @@ async fn handle_request(
         Operation::Scale => scale_response(core, query).await,
         Operation::ReleaseLeaderships => release_leaderships(core, query),
         Operation::SetPartitions => partitions::set_count(core, query).await,
+        Operation::SetReplicas => replicas::set_counts(core, query).await,
         Operation::Preview => partitions::preview(core, query).await,
         Operation::SetPersistence => persistence::set_mode(core, query).await,
         Operation::AcceptDamage => persistence::accept_damage(core),

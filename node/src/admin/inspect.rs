@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::admin::context::AdminContext;
+use crate::admin::replication;
 use crate::admin::status::{self, PartitionReport};
 use crate::clock::WallClock as _;
 use crate::control::memory_usage::MemoryUsage;
@@ -91,6 +92,7 @@ pub(crate) async fn complete_status(core: &Arc<AdminContext>) -> Status {
     });
     let mut status = status::with_folders(core, folders.collect());
     add_partition_reports(&mut status, &reports);
+    status.details.iter_mut().for_each(replication::add_progress);
     status
 }
 

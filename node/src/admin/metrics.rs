@@ -96,7 +96,7 @@ fn cluster(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
     page.gauge("hoard_cluster_map_epoch", "Epoch of the cluster map.", map.epoch.index);
     page.gauge(
         "hoard_replicas",
-        "Value of --replicas: replicas of each partition if there are enough nodes.",
+        "Replicas of each partition if there are enough nodes.",
         map.settings.replicas,
     );
     let unavailable_count = if readiness::is_cut_off(core, map) {

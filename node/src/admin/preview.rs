@@ -47,7 +47,7 @@ pub(super) async fn compute(
 }
 
 /// The members as the controller will see them, once all know each other.
-fn observe(core: &AdminContext, map: &ClusterMap) -> Observed {
+pub(super) fn observe(core: &AdminContext, map: &ClusterMap) -> Observed {
     let view = Arc::clone(&core.partitions.views.borrow());
     let is_alive = |node: &NodeId| {
         *node == core.shared.node
@@ -92,7 +92,7 @@ fn describe(
 }
 
 /// A report for each partition with a known size. The preview reads only sizes and voters from them.
-fn reports(map: &ClusterMap, actual: &[api::Partition]) -> LeaderReports {
+pub(super) fn reports(map: &ClusterMap, actual: &[api::Partition]) -> LeaderReports {
     let report = |known: &api::Partition| {
         let id = PartitionId::new(known.id);
         let partition = map.partitions.get(&id)?;
@@ -201,7 +201,7 @@ impl Replay<'_> {
     ) {
         let Some(partition) = self.map.partitions.get(&id) else { return };
         let (after, slots) = (self.roles(&partition.placement), partition.slots);
-        let size = self.bytes(id, slots);
+        let size = bytes_of(self.actual, id, slots);
         let step = |kind, from: Option<&String>, to: Option<&String>, bytes| Step {
             kind,
             slots: ends(slots),
@@ -235,18 +235,16 @@ impl Replay<'_> {
             leader: placement.leader_node().and_then(|node| name_of(&self.map, node)),
         }
     }
+}
 
-    /// Size of a partition that may not exist yet, if the bytes of each current one are spread evenly over its slots.
-    fn bytes(&self, id: PartitionId, slots: SlotRange) -> u64 {
-        let same_database = self.actual.iter().filter(|it| it.database == database_of(id));
-        let parts = same_database.filter_map(|known| {
-            let range = range_of(known)?;
-            Some(
-                known.bytes? * u64::from(range.intersection(slots)?.len()) / u64::from(range.len()),
-            )
-        });
-        parts.sum()
-    }
+/// Size of a partition that may not exist yet, if the bytes of each current one are spread evenly over its slots.
+pub(super) fn bytes_of(actual: &[api::Partition], id: PartitionId, slots: SlotRange) -> u64 {
+    let same_database = actual.iter().filter(|it| it.database == database_of(id));
+    let parts = same_database.filter_map(|known| {
+        let range = range_of(known)?;
+        Some(known.bytes? * u64::from(range.intersection(slots)?.len()) / u64::from(range.len()))
+    });
+    parts.sum()
 }
 
 fn apply(map: &mut ClusterMap, change: &MapChange) -> Result<(), ChangeError> {

@@ -22,9 +22,11 @@ use crate::admin::context::AdminContext;
 use crate::admin::partitioning;
 use crate::admin::persistence;
 use crate::admin::readiness;
+use crate::admin::replication;
 use crate::admin::risks::{self, Tolerance};
 use crate::admin::summary::{Facts, Summary};
 use crate::admin::versions;
+use crate::admin::zones;
 use crate::clock::WallClock as _;
 use crate::control::health;
 use crate::partition::memory;
@@ -91,6 +93,8 @@ fn cluster_status(
         summary: api::Summary { level, text, command, since_ms },
         missing_replicas: Some(facts.missing_replicas),
         tolerated_failures: Some(facts.tolerated_failures),
+        replication: Some(replication::status(map)),
+        zone_risk: zones::risk(map),
         ready: reasons.is_empty(),
         node_ready: readiness::not_ready(core).is_empty(),
         lost_groups: lost_groups
@@ -156,7 +160,7 @@ fn facts(
     let is_full =
         |placement: &Placement| placement.nodes().any(|node| memory::is_full(&view, node));
     let full = map.partitions.values().filter(|partition| is_full(&partition.placement));
-    let active_count = names(&|member| member.state == MemberState::Active).len();
+    let active_count = map.active_count();
     let serving = leaders(core, map, availability).into_iter().filter(|&(id, node)| {
         node != core.shared.node || has_quorum(core, id) || availability.starting.contains(&id)
     });
@@ -331,8 +335,7 @@ fn partition(
         (None, Some(LeaderReport { voters, learners, .. })) => (voters.clone(), learners.clone()),
         (None, None) => Default::default(),
     };
-    let active = map.members.values().filter(|member| member.state == MemberState::Active);
-    let required = usize::from(map.settings.replicas).min(active.count());
+    let required = usize::from(map.settings.replicas).min(map.active_count());
     let required = required.max(map.settings.replicas_min.into());
     let view = core.partitions.views.borrow().clone();
     let bytes =

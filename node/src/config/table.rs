@@ -250,7 +250,7 @@ declare_settings! {
             format: Count(REPLICAS),
             flag: Flag {
                 name: "replicas", value: "N", section: Section::Bootstrap,
-                help: "Number of replicas of every key, {bounds}",
+                help: "Number of replicas of every key, {bounds}. `hoard replicas` changes it later",
             },
         },
         /// For a new cluster: minimum number of voters for writes to a partition.
@@ -259,7 +259,7 @@ declare_settings! {
             flag: Flag {
                 name: "min-replicas", value: "N", section: Section::Bootstrap,
                 help: "Minimum number of replicas with which a partition accepts writes, {bounds} and at most \
-                       --replicas",
+                       --replicas. `hoard replicas` changes it later",
             },
             reject: |it| (it.replicas_min > it.replicas)
                 .then(|| format!("{} is more than --replicas {}", it.replicas_min, it.replicas)),

@@ -32,7 +32,7 @@ pub use reports::{
 };
 pub use status::{
     ClusterStatus, Controller, FailedReplica, LaggingFollower, Level, LostGroup, Member,
-    MemberState, Partition, ReplicaCopy, Scaling, Status, Summary, VersionStatus,
+    MemberState, Partition, ReplicaCopy, Replication, Scaling, Status, Summary, VersionStatus,
 };
 
 /// The fields that a member of a later release has added to an object. The node that answers passes them on.

@@ -76,10 +76,11 @@ fn parameter(parameter: Parameter) -> Value {
     use Parameter as P;
     let text = json!({ "type": "string" });
     let partitions = json!({ "type": "string", "pattern": "^(auto|[1-9][0-9]{0,3})$" });
+    let replicas = json!({ "type": "integer", "minimum": 1, "maximum": 7 });
     let integer = |minimum: u64| json!({ "type": "integer", "minimum": minimum });
     let bounded = |minimum: u64, maximum: u64, default: u64| json!({ "type": "integer", "minimum": minimum, "maximum": maximum, "default": default });
     let mut described = match parameter {
-        P::ClusterReady | P::ClusterStatus | P::DryRun | P::Verbose => {
+        P::ClusterReady | P::ClusterStatus | P::DryRun | P::Verbose | P::Confirm => {
             json!({ "schema": text, "allowEmptyValue": true })
         }
         P::InvalidatedKey | P::Prefix | P::Tag => json!({ "schema": text }),
@@ -98,6 +99,8 @@ fn parameter(parameter: Parameter) -> Value {
         P::Mode => {
             json!({ "schema": { "type": "string", "enum": ["always", "everysec", "snapshot", "off"] }, "required": true })
         }
+        P::ReplicaCount => json!({ "schema": replicas, "required": true }),
+        P::MinReplicas => json!({ "schema": replicas }),
         P::AssumedPartitions => json!({ "schema": partitions }),
     };
     described["name"] = parameter.name().into();

@@ -79,6 +79,9 @@ pub enum Operation {
     SetPersistence,
     /// Lets the recoveries of the next minute use damaged data files. The writes after the damage are lost.
     AcceptDamage,
+    /// Sets the number of replicas, and the minimum that writes need. Writes continue: a higher minimum applies when all
+    /// partitions have that many replicas.
+    SetReplicas,
 }
 
 /// A parameter in the query of a request.
@@ -127,6 +130,12 @@ pub enum Parameter {
     Mode,
     /// Adds a line for each partition, with the further failures of nodes or disks that it survives.
     Verbose,
+    /// Replicas of each partition.
+    ReplicaCount,
+    /// Replicas that writes need, at most `count`. Without it, the minimum stays, or falls to `count`.
+    MinReplicas,
+    /// Confirms a lower `count`, which deletes replicas.
+    Confirm,
 }
 
 impl Parameter {
@@ -140,7 +149,7 @@ impl Parameter {
             Self::Database => "db",
             Self::Key | Self::InvalidatedKey => "key",
             Self::TtlMs => "ttl_ms",
-            Self::Count | Self::PartitionCount => "count",
+            Self::Count | Self::PartitionCount | Self::ReplicaCount => "count",
             Self::Prefix => "prefix",
             Self::Tag => "tag",
             Self::Nodes => "nodes",
@@ -150,12 +159,14 @@ impl Parameter {
             Self::Partition => "partition",
             Self::Mode => "mode",
             Self::Verbose => "verbose",
+            Self::MinReplicas => "min",
+            Self::Confirm => "confirm",
         }
     }
 }
 
 /// Method and path of each operation.
-pub(crate) const OPERATIONS: [(Method, &str, Operation); 33] = [
+pub(crate) const OPERATIONS: [(Method, &str, Operation); 34] = [
     (Method::GET, "/", Operation::Page),
     (Method::GET, "/api/openapi.json", Operation::Document),
     (Method::GET, "/health", Operation::Health),
@@ -189,6 +200,7 @@ pub(crate) const OPERATIONS: [(Method, &str, Operation); 33] = [
     (Method::GET, "/api/backup", Operation::Backup),
     (Method::POST, "/api/persistence", Operation::SetPersistence),
     (Method::POST, "/api/accept-damage", Operation::AcceptDamage),
+    (Method::POST, "/api/replicas", Operation::SetReplicas),
 ];
 
 impl Operation {
@@ -231,6 +243,7 @@ impl Operation {
             Self::Preview => &[P::AssumedPartitions],
             Self::Backup => &[P::Partition],
             Self::SetPersistence => &[P::Mode],
+            Self::SetReplicas => &[P::ReplicaCount, P::MinReplicas, P::Confirm],
             Self::Page
             | Self::Document
             | Self::Health
@@ -293,6 +306,7 @@ impl Operation {
             | Self::SetPartitions
             | Self::Preview
             | Self::SetPersistence
+            | Self::SetReplicas
             | Self::AcceptDamage
             | Self::Ring => false,
         }

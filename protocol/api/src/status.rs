@@ -65,6 +65,15 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "usize"))]
     pub tolerated_failures: Option<usize>,
+    /// Missing in release 0.1.1 and earlier ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "Replication"))]
+    pub replication: Option<Replication>,
+    /// A sentence on why the loss of a zone may leave a partition or the controller without a majority. Missing if it
+    /// cannot, for a single node, and for nodes on one machine without zones. It does not affect `summary`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "String"))]
+    pub zone_risk: Option<String>,
     /// True if the cluster is complete and balanced.
     pub ready: bool,
     /// True if this node can serve clients.
@@ -85,6 +94,22 @@ pub struct ClusterStatus {
     pub failed_replicas_count: u64,
     /// The failed replicas that this node still has.
     pub failed_replicas: Vec<FailedReplica>,
+}
+
+/// The number of replicas, and the progress of its change.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
+pub struct Replication {
+    /// Replicas of each partition, if there are enough members.
+    pub replicas: u8,
+    /// The setting for the replicas that writes need.
+    pub min_replicas: u8,
+    /// The replicas that writes need now. Below `min_replicas` until all partitions have had that many.
+    pub enforced_min_replicas: u8,
+    /// Partitions that have no leader, or not exactly the intended voters. Only with `?cluster`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "usize"))]
+    pub incomplete_partitions: Option<usize>,
 }
 
 /// The cluster version, and the progress of an upgrade.

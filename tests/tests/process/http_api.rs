@@ -315,6 +315,7 @@ fn every_documented_operation_is_protected_and_has_a_documented_response() {
                 "drain" | "node-ended" => "node=nobody",
                 "scale" => "nodes=3",
                 "partitions" => "count=2",
+                "replicas" => "count=4",
                 "persistence" => "mode=off",
                 _ => "",
             };

@@ -75,6 +75,7 @@ mod release;
 #[cfg(feature = "full")]
 mod released_names;
 #[cfg(feature = "full")]
+mod replicas;
 mod reshapes;
 #[cfg(feature = "full")]
 mod security;

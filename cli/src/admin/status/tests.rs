@@ -222,3 +222,12 @@ p0 has no room for another replica: one node needs 3 MiB more memory
 ";
     assert!(status.render().ends_with(expected), "{}", status.render());
 }
+
+#[test]
+fn the_numbers_of_replicas_and_the_risk_of_a_zone_are_shown() {
+    let fields = r#""zone_risk": "No member has a --zone.",
+      "replication": {"replicas": 3, "min_replicas": 2, "enforced_min_replicas": 1}, "ready""#;
+    let page = parse(&RESPONSE.replacen(r#""ready""#, fields, 1)).unwrap().render();
+    let numbers = "\nreplicas: 3, minimum for writes: 1 (2 when all partitions have that many)\n";
+    assert!(page.contains(numbers) && page.contains("\nNo member has a --zone.\n"), "{page}");
+}

@@ -33,9 +33,11 @@ pub(super) fn check_query(operation: Operation, query: &str) -> Result<(), Strin
                     names.join(", ")
                 ));
             }
-            "dry_run" if !["", "true", "yes", "1"].contains(&&*value.to_ascii_lowercase()) => {
+            name @ ("dry_run" | "confirm")
+                if !["", "true", "yes", "1"].contains(&&*value.to_ascii_lowercase()) =>
+            {
                 return Err(format!(
-                    "dry_run={value:?} is ambiguous: write dry_run=true, or omit it"
+                    "{name}={value:?} is ambiguous: write {name}=true, or omit it"
                 ));
             }
             name if !seen.insert(name.to_owned()) => {
@@ -77,6 +79,7 @@ mod tests {
         );
         assert!(error(Operation::Scale, "nodes=3&dry-run=true").ends_with("has nodes, dry_run"));
         assert!(error(Operation::Scale, "nodes=3&dry_run=false").contains("ambiguous"));
+        assert!(error(Operation::SetReplicas, "count=1&confirm=no").contains("ambiguous"));
         assert!(error(Operation::Leave, "node=n2").ends_with("has none"));
         assert_eq!(
             error(Operation::DeleteValue, "key=a&db=1&db=2"),

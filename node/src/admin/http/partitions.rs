@@ -1,31 +1,22 @@
 //! Operations on the distribution of slots: the number of partitions, the preview, and the ring.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use hyper::{Response, StatusCode};
 use scatterhoard_ring::{ClusterMap, Feature, PartitionCount};
-use tokio::time::Instant;
 
-use super::{Body, json_response, query_value, text_response};
+use super::settings::{self, Failure, error_response, known_map};
+use super::{Body, json_response, query_value};
 use crate::admin::context::AdminContext;
 use crate::admin::{partitioning, preview};
 use crate::config::parse_partition_count;
 use crate::control::messages::MetadataAction;
-use crate::control::metadata::{self, MetadataError};
 use crate::partition::long_work::off_loop;
-
-/// Time for which a change waits for the controller. `hoard` waits longer for the response.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// An error response: its status, and the reason.
-type Failure = (StatusCode, String);
 
 /// `POST /api/partitions`.
 pub(super) async fn set_count(core: &Arc<AdminContext>, query: &str) -> Response<Body> {
-    request_count(core, query).await.map_or_else(error_response, |count| {
-        text_response(StatusCode::ACCEPTED, format!("the number of partitions is set to {count}\n"))
-    })
+    let set = request_count(core, query).await;
+    settings::response(set.map(|count| format!("the number of partitions is set to {count}")))
 }
 
 /// `GET /api/rebalance`.
@@ -54,31 +45,15 @@ pub(super) async fn ring(core: &AdminContext) -> Response<Body> {
     json_response(&computed.await)
 }
 
-fn error_response((status, reason): Failure) -> Response<Body> {
-    text_response(status, format!("{reason}\n"))
-}
-
 async fn request_count(core: &Arc<AdminContext>, query: &str) -> Result<PartitionCount, Failure> {
     let missing = || (StatusCode::BAD_REQUEST, "missing parameter: ?count=auto or ?count=N".into());
     let count = count_parameter(query, "count")?.ok_or_else(missing)?;
-    let unavailable = |reason: &str| (StatusCode::SERVICE_UNAVAILABLE, reason.to_owned());
-    let no_leader = || unavailable("the controller has no leader; nothing was changed");
-    known_map(core)?;
-    let deadline = Instant::now() + CHANGE_TIMEOUT;
-    let map = metadata::current_map(&core.control, deadline).await.ok_or_else(no_leader)?;
-    if map.partitioning.count == count {
-        return Ok(count);
+    let map = settings::current_map(core).await?;
+    if map.partitioning.count != count {
+        check_count(&map, count)?;
+        settings::change(core, &MetadataAction::SetPartitionCount(count)).await?;
     }
-    check_count(&map, count)?;
-    let action = MetadataAction::SetPartitionCount(count);
-    match metadata::request(&core.control, &action, deadline).await {
-        Ok(()) => Ok(count),
-        Err(MetadataError::NotDone) => Err(no_leader()),
-        Err(MetadataError::Conflict) => Err(unavailable("the controller rejected the change")),
-        Err(MetadataError::InDoubt) => {
-            Err(unavailable("the controller has not confirmed the change; repeat the request"))
-        }
-    }
+    Ok(count)
 }
 
 fn count_parameter(query: &str, name: &str) -> Result<Option<PartitionCount>, Failure> {
@@ -86,27 +61,17 @@ fn count_parameter(query: &str, name: &str) -> Result<Option<PartitionCount>, Fa
     count.transpose().map_err(|expected| (StatusCode::BAD_REQUEST, format!("{name}: {expected}")))
 }
 
-fn known_map(core: &AdminContext) -> Result<Arc<ClusterMap>, Failure> {
-    let not_member = || (StatusCode::SERVICE_UNAVAILABLE, core.control.bootstrap.not_member_text());
-    core.member_map().ok_or_else(not_member)
-}
-
 /// Checks that the cluster can change to this number of partitions.
 fn check_count(map: &ClusterMap, count: PartitionCount) -> Result<(), Failure> {
-    let (needed, active) = (Feature::Reshapes.version(), map.versions.active);
+    settings::check_feature(map, Feature::Reshapes)?;
     let left = map.partitioning.ids_left();
-    let reason = match count {
-        _ if !map.versions.allows(Feature::Reshapes) => format!(
-            "{} needs cluster version {needed}, and {active} is active: install this release on all nodes, \
-             then run `hoard upgrade`",
-            Feature::Reshapes.name()
-        ),
+    match count {
         PartitionCount::Fixed(count) if usize::from(count) > left => {
-            format!("{count} partitions need new ids, and only {left} are left")
+            let reason = format!("{count} partitions need new ids, and only {left} are left");
+            Err((StatusCode::CONFLICT, reason))
         }
-        PartitionCount::Auto | PartitionCount::Fixed(_) => return Ok(()),
-    };
-    Err((StatusCode::CONFLICT, reason))
+        PartitionCount::Auto | PartitionCount::Fixed(_) => Ok(()),
+    }
 }
 
 #[cfg(test)]

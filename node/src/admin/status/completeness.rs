@@ -13,6 +13,7 @@ use crate::admin::balance;
 use crate::admin::context::AdminContext;
 use crate::admin::persistence;
 use crate::admin::readiness;
+use crate::admin::replication;
 use crate::control::health;
 
 /// Reasons why the cluster is not ready, as seen by this node; empty if it is ready. See
@@ -80,6 +81,7 @@ pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<
     if map.persistence.promised != map.persistence.mode {
         reasons.push(format!("persistence is changing to {}", map.persistence.mode));
     }
+    reasons.extend(replication::minimum_problem(&map));
     reasons.extend(balance::count_problem(&map));
     reasons.extend(balance::leaders_problem(&map, &leaders(core, &map, &availability), &healthy));
     reasons
@@ -213,6 +215,9 @@ fn placement_problems(
     let placed = partition.placement.replicas.len();
     if placed < required {
         reasons.push(format!("partition {id} is placed on {placed} of {required} nodes"));
+    } else if placed > map.settings.replicas.into() {
+        reasons
+            .push(format!("partition {id} is placed on {placed} nodes, and needs only {required}"));
     }
     for name in leaving_members(map, &partition.placement) {
         reasons.push(format!(

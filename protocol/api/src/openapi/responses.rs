@@ -271,6 +271,17 @@ fn table(operation: Operation) -> &'static [(u16, Response)] {
             (409, Text("A member lacks `--data-dir`, or `hoard upgrade` is needed. No effect.")),
             (503, Text("The reason why the request is not confirmed; it can be repeated.")),
         ],
+        Operation::SetReplicas => &[
+            (202, Text("Recorded. `replication` in `/api/status?cluster` shows the progress.")),
+            (400, Text("`count` is missing, or a parameter is invalid.")),
+            (
+                409,
+                Text(
+                    "The replicas do not fit in memory, or `confirm` or `hoard upgrade` is needed. No effect.",
+                ),
+            ),
+            (503, Text("The reason why the request is not confirmed; it can be repeated.")),
+        ],
         Operation::AcceptDamage => &[
             (202, Text("Recorded.")),
             (400, Text("The request has a parameter or a body.")),
