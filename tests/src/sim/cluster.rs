@@ -6,6 +6,7 @@ mod cores;
 mod disks;
 mod pause_points;
 mod pods;
+mod replicas;
 mod reshapes;
 mod upgrades;
 
@@ -816,7 +817,7 @@ impl Cluster {
                 .iter()
                 .filter_map(|(node, status)| Some((*node, status.partition_in(database, first)?)))
                 .collect();
-            let wanted = usize::from(self.config.replicas).min(running.len());
+            let wanted = (statuses[0].1.replica_counts().0 as usize).min(running.len());
             let full = |(_, partition): &(usize, PartitionStatus)| {
                 partition.keys.is_none()
                     || (partition.voters.len() == wanted && partition.learners.is_empty())

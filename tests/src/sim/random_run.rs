@@ -9,6 +9,7 @@ mod combined;
 mod lasting;
 mod load;
 mod pipelines;
+mod replica_changes;
 mod schedule;
 mod transactions;
 mod workload;
@@ -31,6 +32,7 @@ use super::{Coverage, Task};
 use combined::OutageClients;
 pub use combined::run_combined;
 use load::{LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
+use replica_changes::ReplicaChanges;
 use scatterhoard_check::history::{Action, Answer, Operation, Outcome};
 use scatterhoard_check::linear::Rules;
 use schedule::{FREQUENT, Fault, NODES_COUNT_MAX, Plan, Reshapes, Workloads, random_duration};
@@ -89,6 +91,7 @@ struct RandomRun {
     faults_ended_at: Duration,
     /// Exists while faults are injected, if the plan has reshapes.
     reshaper: Option<Reshaper>,
+    replica_changes: Option<ReplicaChanges>,
     outage_clients: OutageClients,
 }
 
@@ -165,6 +168,7 @@ impl RandomRun {
     fn new(cluster: Cluster, rng: StdRng, plan: Plan) -> Self {
         Self {
             shared: WorkloadState::new(&plan),
+            replica_changes: ReplicaChanges::draw(&plan, cluster.seed),
             cluster,
             rng,
             plan,
@@ -384,6 +388,7 @@ impl RandomRun {
 
     /// Executes one fault. Some faults continue afterwards.
     fn inject_fault(&mut self, fault: Fault) {
+        self.change_replicas_before(fault);
         if fault.removes_replica() {
             // Replicas may be in transfer, handovers in progress and links cut: only replicas lost earlier
             // must have been restored.

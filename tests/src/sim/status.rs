@@ -168,6 +168,12 @@ impl Status {
         members.filter(|member| member["state"] == "active").count()
     }
 
+    /// The number of replicas, and the enforced minimum.
+    pub(super) fn replica_counts(&self) -> (u64, u64) {
+        let number = |field: &str| self.0["replication"][field].as_u64().unwrap_or(0);
+        (number("replicas"), number("enforced_min_replicas"))
+    }
+
     /// The sentence that describes the health of the cluster.
     pub(super) fn summary(&self) -> &str {
         self.0["summary"]["text"].as_str().unwrap_or_default()

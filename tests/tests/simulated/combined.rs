@@ -10,7 +10,7 @@ use crate::random::{check_run, run_campaign, seeds};
 const SEEDS_COUNT: u64 = 10;
 
 /// Events that must occur, unless there are fewer runs than the default.
-const PLANNED: [&str; 25] = [
+const PLANNED: [&str; 26] = [
     "pipelines done on the Cluster port",
     "pipelines done on the AnyKey port",
     "runs with transactions",
@@ -21,6 +21,7 @@ const PLANNED: [&str; 25] = [
     "Kill of all nodes",
     "Kill of some nodes",
     "runs with a permitted loss",
+    "an outage during a change of replicas",
     "an outage during a join",
     "an outage during a leave",
     "an outage during a recovery",

@@ -29,6 +29,7 @@ mod pods;
 mod pubsub;
 mod random;
 mod recovery;
+mod replicas;
 mod reshapes;
 mod rewritten;
 mod roles;

@@ -2,7 +2,8 @@
 //! and that all planned faults and events occurred.
 //!
 //! `SEEDS=5000` sets the number of runs, `FROM=1000` the first seed, and `SEED=9021` selects a single run.
-//! With `RESHAPES=1`, partitions split and merge in all runs instead of in every third.
+//! With `RESHAPES=1`, partitions split and merge in all runs instead of in every third. `REPLICA_CHANGES=1` does the same
+//! for the number of replicas, which changes in every fourth.
 //! Each run has its own process: otherwise it would not be reproducible.
 
 use std::ops::Range;
@@ -29,7 +30,7 @@ const EXTRA_SEEDS_COUNT_MAX: u64 = 140;
 
 /// Names of all planned faults and their expected effects in [`Coverage`]. An event that never occurs was not
 /// tested.
-const PLANNED: [&str; 73] = [
+const PLANNED: [&str; 75] = [
     "Crash",
     "CrashLoop",
     "Kill",
@@ -61,6 +62,8 @@ const PLANNED: [&str; 73] = [
     "CoreDies",
     "clocks that drift",
     "clusters that grew from one node",
+    "more replicas",
+    "fewer replicas",
     "datagrams delayed or duplicated",
     "processes stopped",
     "memory lost during a membership change",

@@ -240,7 +240,7 @@ impl Cluster {
         self.run(MONITOR_HOST, status::response(ip, "GET", "/api/lost-groups"))
     }
 
-    fn request(&mut self, node: usize, path: String) -> Task<Result<(), String>> {
+    pub(super) fn request(&mut self, node: usize, path: String) -> Task<Result<(), String>> {
         self.record_event(format!("n{node} gets {path}"));
         let ip = self.ip_of(node);
         self.spawn(MONITOR_HOST, async move {

@@ -87,6 +87,7 @@ impl RandomRun {
         }
         self.reshaper = None;
         self.repair_all();
+        self.restore_replicas();
         self.inject_lasting_fault();
         self.repair_all();
         let OutageClients { appenders, mover } = std::mem::take(&mut self.outage_clients);
@@ -126,10 +127,13 @@ impl RandomRun {
         }
     }
 
-    /// Lets a node join or leave, or neither. Returns the node that leaves, and the changes in progress.
+    /// Lets a node join or leave, or neither, and may change the replicas. Returns the node that leaves, and the changes in progress.
     fn begin_change(&mut self, may_leave: bool) -> (Option<usize>, Vec<&'static str>) {
         let mut changes = Vec::from_iter(self.reshaper.as_ref().map(|_| "reshapes"));
         changes.extend(self.outage_clients.mover.as_ref().map(|_| "moves"));
+        // Without disks, two nodes are about to lose their data.
+        let replicas_min = if self.plan.persistence.is_some() { 1 } else { 3 };
+        changes.extend(self.request_replicas(replicas_min).then_some("a change of replicas"));
         let node = self.random_node();
         let leaving = match self.rng.random_range(0..4) {
             0 if self.cluster.nodes_count() < NODES_COUNT_MAX => {
@@ -153,6 +157,7 @@ impl RandomRun {
 
     /// Without disks, one replica of each partition must remain.
     fn kill_majority_during_change(&mut self) {
+        self.restore_replicas();
         self.pause_clients();
         self.reshaper.iter().for_each(|reshaper| reshaper.set_active(true));
         let (_, changes) = self.begin_change(self.cluster.nodes_count() > 3);

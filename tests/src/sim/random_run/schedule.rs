@@ -243,7 +243,7 @@ pub(super) struct Plan {
     pub(super) combination: Option<Combination>,
     partitions: u16,
     replicas: u8,
-    replicas_min: u8,
+    pub(super) replicas_min: u8,
     replace_after: Duration,
     log_bytes_max: usize,
     clocks_drift: bool,
