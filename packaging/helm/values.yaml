@@ -12,7 +12,7 @@ fullnameOverride: ""
 # The number of nodes.
 replicaCount: 3
 
-# A cluster keeps these settings, and `standalone`, from its creation.
+# For a new cluster. `hoard replicas` changes them in a running one.
 cluster:
   # Copies of each partition.
   replicas: 3
@@ -20,6 +20,7 @@ cluster:
   minReplicas: 2
 
 # Behave as a single Redis: port 6379 serves all keys, and transactions and scripts may use any keys.
+# It cannot change later.
 standalone: false
 
 resources:

@@ -249,7 +249,7 @@ class ChartTest(ClusterTest):
         self.verify("3 nodes")
 
         shell(commands_in(self.refused("persistence.enabled=true", "cannot add volumes")))
-        self.refused("persistence.enabled=true,cluster.replicas=5", "cluster.replicas cannot change")
+        self.refused("persistence.enabled=true,cluster.replicas=5", "hoard replicas 5 --min 1")
         shell(commands_in(self.upgrade("persistence.enabled=true,backup.enabled=true")))
         self.verify("add volumes")
         self.delete_pods(self.pod_names(3))
@@ -267,8 +267,8 @@ class ChartTest(ClusterTest):
         for values, message in {
             "replicaCount=2": "cannot fall below 3",
             "fullnameOverride=other": "Set fullnameOverride=strict-scatterhoard",
-            "cluster.replicas=5": "cluster.replicas cannot change",
-            "cluster.minReplicas=1": "cluster.minReplicas cannot change",
+            "cluster.replicas=5": "hoard replicas 5 --min 2",
+            "cluster.replicas=2": "hoard replicas 2 --min 2 --yes",
             "standalone=true": "standalone cannot change",
             "extraEnv[0].name=HOARD_MAX_VALUE,extraEnv[0].value=1mb": "HOARD_MAX_VALUE in extraEnv cannot change",
             "extraEnv[0].name=HOARD_PARTITIONS,extraEnv[0].value=auto": "hoard partitions auto",
@@ -296,11 +296,14 @@ class ChartTest(ClusterTest):
         self.upgrade("persistence.size=6Gi")
         self.verify("expand the volumes")
 
-        values = "persistence.mode=always,users.acl=user shop on >secret ~* +@all"
+        shell(commands_in(self.refused("cluster.minReplicas=1", "hoard replicas 3 --min 1")))
+        self.assertEqual(self.status()["replication"]["enforced_min_replicas"], 1)
+
+        values = "persistence.mode=always,cluster.minReplicas=1,users.acl=user shop on >secret ~* +@all"
         refusal = self.refused(values, "ACL LOAD")
         shell(commands_in(refusal))
         self.upgrade(f"{values},{confirmation_in(refusal)}")
-        self.verify("change the mode and the users")
+        self.verify("change the mode, the minimum and the users")
         # The confirmation is still among the values, but has expired.
         self.refused("resources.limits.memory=1Gi", "To confirm")
         self.assertEqual(self.status()["persistence"]["mode"], "always")

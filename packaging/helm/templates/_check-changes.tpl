@@ -127,7 +127,7 @@
 {{- define "hoard.checkSettings" -}}
 {{- $values := .root.Values }}
 {{- $hoard := printf "%s exec %s-0 -- hoard" .kubectl .name }}
-{{- $fixed := dict "HOARD_REPLICAS" "cluster.replicas" "HOARD_MIN_REPLICAS" "cluster.minReplicas" "HOARD_STANDALONE" "standalone" }}
+{{- $fixed := dict "HOARD_STANDALONE" "standalone" }}
 {{- range list "HOARD_ANY_KEY_DATABASE_0" "HOARD_VIRTUAL_NODES" "HOARD_REPLACE_AFTER" "HOARD_MAX_VALUE" }}
   {{- $_ := set $fixed . (print . " in extraEnv") }}
 {{- end }}
@@ -142,6 +142,11 @@
 
 {{- if and .oldEnv.HOARD_FSYNC .newEnv.HOARD_FSYNC (ne .oldEnv.HOARD_FSYNC .newEnv.HOARD_FSYNC) }}
   {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores persistence.mode. First run:\n\n  %s persistence %s" $hoard .newEnv.HOARD_FSYNC)) }}
+{{- end }}
+{{- if not (deepEqual (pick .oldEnv "HOARD_REPLICAS" "HOARD_MIN_REPLICAS") (pick .newEnv "HOARD_REPLICAS" "HOARD_MIN_REPLICAS")) }}
+  {{- $isFewer := lt (int .newEnv.HOARD_REPLICAS) (int .oldEnv.HOARD_REPLICAS) }}
+  {{- $command := printf "%s replicas %s --min %s%s" $hoard .newEnv.HOARD_REPLICAS .newEnv.HOARD_MIN_REPLICAS (ternary " --yes" "" $isFewer) }}
+  {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores cluster.replicas and cluster.minReplicas. First run%s:\n\n  %s" (ternary " this command, which deletes replicas" "" $isFewer) $command)) }}
 {{- end }}
 {{- if not (deepEqual .oldEnv.HOARD_PARTITIONS .newEnv.HOARD_PARTITIONS) }}
   {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores HOARD_PARTITIONS. First run:\n\n  %s partitions %v" $hoard (.newEnv.HOARD_PARTITIONS | default "auto"))) }}

@@ -15,7 +15,7 @@
 
 {{- $minimumMax := min $values.replicaCount $values.cluster.replicas }}
 {{- if gt (int $values.cluster.minReplicas) $minimumMax }}
-  {{- $errors = append $errors (printf "cluster.minReplicas is above replicaCount or cluster.replicas, so no write would be accepted. Raise these, or set cluster.minReplicas=%d for a new cluster." $minimumMax) }}
+  {{- $errors = append $errors (printf "cluster.minReplicas is above replicaCount or cluster.replicas, so no write would be accepted. Raise these, or set cluster.minReplicas=%d." $minimumMax) }}
 {{- end }}
 
 {{- $maxmemory := include "hoard.maxmemory" . | int }}
