@@ -10,6 +10,7 @@
 mod data_file;
 mod disk;
 pub(crate) mod durability;
+mod excerpts;
 mod final_marks;
 mod folder;
 mod format;

@@ -473,6 +473,9 @@ async fn install_snapshot(
 }
 
 async fn reply_when_synced(group: Arc<RaftReplica>, entry: Option<LogId>, reply: Responder) {
+    if entry.is_some() {
+        group.durability.keep_appending();
+    }
     if let Some(membership) = reconfiguration::saved_membership(&group, entry).await {
         let mut out = BytesMut::new();
         membership.encode(&mut out);

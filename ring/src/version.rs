@@ -77,6 +77,8 @@ pub enum Feature {
     Retiring,
     /// A recovery sets back the time of a partition, and its fencing tokens stay ahead.
     TimeReset,
+    /// The steps of moves in a data file that lacks the entries around them.
+    Excerpts,
     /// Forwarded commands with keys in several slots of one partition or without keys, and the marker `HOARD.DEFER`.
     WholeRuns,
     /// The steps of `INCREX`, `XDELEX`, `XACKDEL` and `BF.INSERT`, and of trimming with `DELREF` or `ACKED`.
@@ -109,6 +111,7 @@ impl Feature {
             | Self::TimeReset
             | Self::WholeRuns
             | Self::LaterWrites
+            | Self::Excerpts
             | Self::OneMaster
             | Self::ReplicaChanges => ClusterVersion(3),
         }
@@ -132,6 +135,7 @@ impl Feature {
             Self::OneServer => "a command for the clients or keys of all nodes",
             Self::KeyMoves => "MOVE",
             Self::LaterWrites => "INCREX, XDELEX, XACKDEL, DELREF, ACKED or BF.INSERT",
+            Self::Excerpts => "a moved key in a snapshot",
             Self::Retiring => "a recovery with live replicas",
             Self::WholeRuns => "a forwarded command for a whole partition",
             Self::OneMaster => "one master",

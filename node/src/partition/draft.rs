@@ -278,6 +278,11 @@ impl Draft {
         self.is_closed = true;
     }
 
+    /// The encoded steps after the draft had this size.
+    pub(super) fn steps_since(&self, size: DraftSize) -> &[u8] {
+        &self.entry[size.bytes..]
+    }
+
     pub(super) fn add_receipt(&mut self, receipt: &Receipt<'_>) {
         encode_receipt(&mut self.entry, receipt);
         self.steps_count += 1;

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use scatterhoard_replication::RaftReplica;
 use scatterhoard_ring::{Database, Slot, SlotRange};
 use scatterhoard_store::{
-    LoggedStep, MoveDecision, MoveLock, MoveRecord, MovedValue, ReplaceCause, Steps, Write,
-    keys_of_write,
+    EntryVersion, LoggedStep, MoveDecision, MoveLock, MoveRecord, MovedValue, ReplaceCause, Steps,
+    UnixMillis, Write, encode_header_of, keys_of_write,
 };
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::Instant;
@@ -191,7 +192,15 @@ impl Partition {
         deadline: Instant,
     ) -> Option<T> {
         let (sender, mut result) = oneshot::channel();
-        let job = Box::new(MoveJob { evaluate, result: None, sender });
+        let group = Arc::clone(&self.group);
+        let job = Box::new(MoveJob {
+            evaluate,
+            result: None,
+            sender,
+            group,
+            has_steps: false,
+            excerpt: None,
+        });
         self.submit_job(0, job, Source::default()).outcome_by(deadline).await.ok()?;
         result.try_recv().ok()?
     }
@@ -206,15 +215,30 @@ fn replace(draft: &mut Draft, key: &[u8], image: &[u8]) {
     draft.add(&write, usize::MAX).expect("a write to one key is logged as it is");
 }
 
+/// An entry with only these steps. It has no time, so a recovery still sees for how long the writes around it are lost.
+fn excerpt_of(steps: &[u8]) -> Bytes {
+    let mut entry = Vec::new();
+    encode_header_of(EntryVersion::V2, &mut entry, UnixMillis::new(0));
+    entry.extend_from_slice(steps);
+    entry.into()
+}
+
 struct MoveJob<F, T> {
     evaluate: F,
     result: Option<T>,
     sender: oneshot::Sender<Option<T>>,
+    group: Arc<RaftReplica>,
+    has_steps: bool,
+    excerpt: Option<Bytes>,
 }
 
 impl<F: FnMut(&mut Draft, Place) -> Option<T> + Send, T: Send> Job for MoveJob<F, T> {
     fn evaluate(&mut self, draft: &mut Draft, _term: u64, place: Place) -> Progress {
+        let before = draft.size();
         self.result = (self.evaluate)(draft, place);
+        let steps = draft.steps_since(before);
+        self.has_steps = !steps.is_empty();
+        self.excerpt = (self.has_steps && self.group.takes_excerpts()).then(|| excerpt_of(steps));
         if self.result.is_some() { Progress::Done } else { Progress::Interrupted }
     }
 
@@ -231,6 +255,9 @@ impl<F: FnMut(&mut Draft, Place) -> Option<T> + Send, T: Send> Job for MoveJob<F
     }
 
     fn complete(self: Box<Self>) {
+        if self.has_steps {
+            self.group.record_excerpt(self.excerpt);
+        }
         let _nobody_waits = self.sender.send(self.result);
     }
 }

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use super::excerpts::{Excerpts, RestingFile};
 use crate::codec::Parsed;
 use crate::raft::LogId;
 use crate::replica::{RaftReplica, position};
@@ -30,6 +31,9 @@ const LAG_MAX: Duration = Duration::from_millis(1700);
 /// Interval between checks of an acknowledgement that does not count yet, and their number before the append is repeated.
 const HELD_INTERVAL: Duration = Duration::from_millis(5);
 const HELD_COUNT_MAX: usize = 100;
+/// In the mode `snapshot`: the time for which a file gets entries after another group has depended on one. Otherwise the next
+/// such entry might need a new snapshot.
+const APPENDING_TIME: Duration = Duration::from_mins(5);
 
 /// Reason why a leader rejects writes. It concerns so many voters that the others are no majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,6 +115,8 @@ pub(crate) struct Durability {
     pub(crate) applier: Applier,
     pub(super) own: watch::Sender<DiskReport>,
     pub(super) state: Mutex<State>,
+    /// Locked before the file that gets entries.
+    pub(super) resting: tokio::sync::Mutex<Option<RestingFile>>,
     /// Copies of parts of `state`, for the paths of writes.
     is_on: AtomicBool,
     has_problem: AtomicBool,
@@ -141,6 +147,9 @@ pub(super) struct State {
     changed_at: Option<LogPosition>,
     /// Somebody waits until the log is synced up to here.
     pub(super) wanted: Option<LogPosition>,
+    /// See [`Durability::keep_appending`].
+    pub(super) appends_until: Option<Instant>,
+    pub(super) excerpts: Excerpts,
     /// Callers that wait for a new snapshot.
     pub(super) saves: Vec<oneshot::Sender<Result<(), String>>>,
     /// The number of the file that has the whole log of a closed replica.
@@ -161,6 +170,7 @@ impl Durability {
             applier,
             own: watch::Sender::default(),
             state: Mutex::default(),
+            resting: tokio::sync::Mutex::default(),
             is_on: false.into(),
             has_problem: false.into(),
             unlogged_count: 0.into(),
@@ -297,7 +307,12 @@ impl Durability {
         }
     }
 
-    /// As [`Self::wait_synced`], and syncs at once. In the mode `snapshot`, that writes a new file.
+    /// Makes the syncs of the near future cheap: the file gets all entries, in the mode `snapshot`, too.
+    pub(crate) fn keep_appending(&self) {
+        self.state.lock().appends_until = Some(Instant::now() + APPENDING_TIME);
+    }
+
+    /// As [`Self::wait_synced`], and syncs at once. That needs a new file if the log lacks changes since the last one.
     pub(crate) async fn sync(&self, entry: Option<LogId>) {
         {
             let mut state = self.state.lock();

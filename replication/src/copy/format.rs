@@ -10,6 +10,7 @@
 //!        | 5, entry: it replaces all entries from its index on
 //!        | 6, index u64: no later record replaces an entry up to this one
 //!        | 7: all slots are at the same entry from here on
+//!        | 8, index u64, bytes: some steps of a later entry. Only further excerpts follow (cluster version 3)
 //! bytes    length u64, content
 //! ```
 //! Numbers are big-endian. Log ids, memberships and entries are those of Raft messages. Hashes are XXH3 of the preceding
@@ -152,6 +153,7 @@ pub(super) enum Record {
     Entry(LogEntry),
     Applied(u64),
     Complete,
+    Excerpt(u64, Bytes),
 }
 
 impl Record {
@@ -164,6 +166,7 @@ impl Record {
             Self::Entry(_) => (5, None),
             Self::Applied(index) => (6, Some(index)),
             Self::Complete => (7, None),
+            Self::Excerpt(index, _) => (8, Some(index)),
         };
         out.put_u8(kind);
         index.into_iter().for_each(|index| out.put_u64(index));
@@ -173,7 +176,9 @@ impl Record {
         };
         match self {
             Self::Header(header) => put_bytes(&encode(header)),
-            Self::Piece(_, bytes) | Self::SnapshotEntry(_, bytes) => put_bytes(bytes),
+            Self::Piece(_, bytes) | Self::SnapshotEntry(_, bytes) | Self::Excerpt(_, bytes) => {
+                put_bytes(bytes)
+            }
             Self::SnapshotEnd(meta) => codec::encode_snapshot_meta(out, meta),
             Self::Entry(entry) => codec::encode_entry(out, entry),
             Self::Applied(_) | Self::Complete => {}
@@ -193,6 +198,7 @@ impl Record {
             5 => Self::Entry(codec::decode_entry(input).ok()?),
             6 => Self::Applied(input.try_get_u64().ok()?),
             7 => Self::Complete,
+            8 => Self::Excerpt(input.try_get_u64().ok()?, bytes(input)?),
             _ => return None,
         })
     }
@@ -215,7 +221,9 @@ impl BatchEncoder {
     /// The next bytes of the file.
     pub(super) fn encode(&mut self, records: &[Record]) -> BytesMut {
         let size = |record: &Record| match record {
-            Record::Piece(_, bytes) | Record::SnapshotEntry(_, bytes) => bytes.len() + 32,
+            Record::Piece(_, bytes)
+            | Record::SnapshotEntry(_, bytes)
+            | Record::Excerpt(_, bytes) => bytes.len() + 32,
             Record::Entry(entry) => crate::log::entry_bytes(entry),
             _ => 32,
         };

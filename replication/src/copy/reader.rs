@@ -28,7 +28,7 @@ pub enum Content<'a> {
     SnapshotEntry(u64, &'a [u8]),
     /// The snapshot ends at this index. With a base, it has no pieces.
     SnapshotEnd(u64),
-    /// An entry of the log, committed or not.
+    /// An entry of the log, committed or not, or an excerpt of one.
     Entry(u64, &'a [u8]),
 }
 
@@ -73,7 +73,8 @@ impl LogEnd {
             Record::Header(_)
             | Record::SnapshotEntry(..)
             | Record::Applied(_)
-            | Record::Complete => {}
+            | Record::Complete
+            | Record::Excerpt(..) => {}
         }
     }
 
@@ -258,6 +259,14 @@ impl<R: Read> FileReader<R> {
             }
             (Record::Applied(index), Some(_)) => self.apply_up_to(*index, visit)?,
             (Record::Complete, Some(_)) => self.is_complete = true,
+            (Record::Excerpt(index, bytes), Some(_)) if self.is_complete => {
+                self.apply_up_to(u64::MAX, visit)?;
+                if Some(*index) < self.open_index {
+                    return Err(Corrupt("order of excerpts"));
+                }
+                self.open_index = Some(index.saturating_add(1));
+                visit(Content::Entry(*index, bytes))?;
+            }
             _ => return Err(Corrupt("order of records")),
         }
         Ok(())

@@ -2,23 +2,26 @@
 //!
 //! One mechanism covers the first file, a rewrite, a received snapshot, a failed write and a change of the mode: a new
 //! snapshot of the local state. The old file gets entries meanwhile if it can, and stays until the new one has them all.
+//!
+//! In the mode `snapshot`, a complete file *rests*: it gets entries or [excerpts](super::excerpts) only when somebody waits for them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_ring::{ClusterMap, GroupId, PersistenceMode, SlotRange};
+use scatterhoard_ring::{ClusterMap, Feature, GroupId, PersistenceMode, SlotRange};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{error, info, warn};
 
 use super::durability::{CHECK_INTERVAL, DiskReport};
+use super::excerpts::RestingFile;
 use super::format::Record;
 use super::open_file::OpenFile;
 use super::snapshot::LocalSnapshot;
 use super::tap::Tap;
 use super::{Base, BasePart, DataFile, FileError, FileHeader, Folder, Interrupted};
-use crate::raft::SnapshotMeta;
+use crate::raft::{LeaderId, LogId, SnapshotMeta};
 use crate::replica::position;
 use crate::{ClusterMapWatch, RaftReplica};
 
@@ -114,10 +117,14 @@ pub(crate) fn start(
             let (tail, current) = Default::default();
             let writer =
                 Writer { group: &group, folder: &folder, maps: &maps, header, tail, current };
-            tokio::select! {
+            let is_closed = tokio::select! {
                 biased;
-                () = writer.monitor() => {}
-                () = Box::pin(writer.run(first.take())) => return,
+                () = writer.monitor() => false,
+                () = Box::pin(writer.run(first.take())) => true,
+            };
+            *durability.resting.lock().await = None;
+            if is_closed {
+                return;
             }
         }
     }
@@ -132,6 +139,15 @@ impl Writer<'_> {
         self.group.durability.closed.is_cancelled()
     }
 
+    /// Returns true if this file must get the next entries.
+    fn needs_entries(&self, file: &DataFile) -> bool {
+        let end = file.summary.lock().position;
+        let state = self.group.durability.state.lock();
+        state.persistence.mode.has_log()
+            || state.wanted > end
+            || state.appends_until > Some(Instant::now())
+    }
+
     fn update_report(&self, update: impl FnOnce(&mut DiskReport)) {
         self.group.durability.own.send_modify(update);
     }
@@ -143,6 +159,7 @@ impl Writer<'_> {
             let Some(map) = maps.borrow_and_update().clone() else { return };
             self.group.set_persistence(map.persistence);
             let durability = &self.group.durability;
+            durability.state.lock().excerpts.are_allowed = map.versions.allows(Feature::Excerpts);
             // Members may have left, or the mode may be weaker.
             durability
                 .voters_count_min
@@ -248,6 +265,9 @@ impl Writer<'_> {
 
     /// Makes a complete file the current one.
     async fn switch_to(&self, mut new: Tail) -> Result<(), Failure> {
+        // From here on, the new file could lack the entry of a further excerpt in the old one.
+        let mut resting = self.group.durability.resting.lock().await;
+        *resting = None;
         self.write_queued(&mut new, true).await?;
         new.file.commit().await?;
         let mut tail = self.tail.lock().await;
@@ -257,7 +277,10 @@ impl Writer<'_> {
         self.folder.replace_files(self.header.replica, file.number);
         // The tap has prevented unlogged writes since the first piece.
         self.group.durability.unlogged_count.store(0, Ordering::Relaxed);
-        *tail = self.mode().has_log().then_some(new);
+        (*tail, *resting) = match self.needs_entries(&file) {
+            true => (Some(new), None),
+            false => (None, Some(RestingFile { file: new.file, has_excerpts: false })),
+        };
         self.update_report(|it| (it.is_appending, it.has_failed) = (tail.is_some(), false));
         self.publish(&file);
         let (first_bytes, state_bytes) = (file.bytes(), self.group.state_machine().bytes());
@@ -270,7 +293,35 @@ impl Writer<'_> {
         let synced = file.summary.lock().position;
         self.update_report(|it| it.synced = synced);
         self.group.durability.has_unsaved_bootstrap.store(false, Ordering::SeqCst);
+        self.group.durability.state.lock().excerpts.record_synced(synced);
         self.group.log().record_synced(synced);
+    }
+
+    /// Continues the resting file if somebody waits for entries, and the log has all changes since its end.
+    async fn resume(&self) {
+        let durability = &self.group.durability;
+        let report = durability.report();
+        if report.is_appending || durability.state.lock().wanted <= report.synced {
+            return;
+        }
+        let mut resting = durability.resting.lock().await;
+        let listed = resting.as_ref().filter(|it| !it.has_excerpts).map(|it| it.file.listed());
+        let end = listed.and_then(|it| it.summary.lock().position).filter(|it| it.index > 0);
+        let tap = end.and_then(|end| {
+            let after = LogId::new(LeaderId { term: end.term, node_id: end.leader }, end.index);
+            let changed = Arc::clone(&durability.appended);
+            self.group.log().tap(&self.group.transport.taps, Some(after), changed)
+        });
+        // The tap prevents further unlogged writes, and the lock of the state waits for one in progress.
+        let _locks_the_state = self.group.state_machine().bytes();
+        let tap = tap.filter(|_| durability.unlogged_count.load(Ordering::Relaxed) == 0);
+        if let Some(tap) = tap
+            && let Some(RestingFile { file, .. }) = resting.take()
+        {
+            *self.tail.lock().await = Some(Tail { file, tap });
+            self.update_report(|it| it.is_appending = true);
+            durability.appended.notify_one();
+        }
     }
 
     /// Writes the entries that are queued now.
@@ -309,9 +360,10 @@ impl Writer<'_> {
             } else {
                 let _is_due = timeout_at(synced_at + SYNC_INTERVAL, appended).await;
             }
+            self.resume().await;
             let (before, start) = (durability.report().synced, Instant::now());
-            let is_lazy = self.mode() == PersistenceMode::EverySecond
-                && durability.state.lock().wanted <= before;
+            let is_lazy =
+                self.mode() != PersistenceMode::Always && durability.state.lock().wanted <= before;
             is_synced =
                 self.flush(if is_lazy { SYNC_INTERVAL } else { Duration::ZERO }, synced_at).await;
             if durability.report().synced != before {
@@ -329,14 +381,19 @@ impl Writer<'_> {
         let Some(tail) = &mut *guard else { return true };
         let result = self.write_queued(tail, synced_at.elapsed() >= sync_interval).await;
         self.publish(tail.file.listed());
-        if result.is_ok() && (self.mode().has_log() || !tail.file.is_synced()) {
+        if result.is_ok() && (self.needs_entries(tail.file.listed()) || !tail.file.is_synced()) {
             return tail.file.is_synced();
         }
         if matches!(result, Err(Failure::Interrupted(Interrupted::TooSlow))) {
             let path = self.folder.path(&tail.file.listed().name);
             warn!(path = %path.display(), "the disk is too slow for the writes; starting a new file. Use a faster disk, or the mode snapshot");
         }
-        *guard = None;
+        // A new file that is about to replace this one has the lock.
+        if let Some(Tail { file, .. }) = guard.take().filter(|_| result.is_ok())
+            && let Ok(mut resting) = self.group.durability.resting.try_lock()
+        {
+            *resting = Some(RestingFile { file, has_excerpts: false });
+        }
         let has_failed = matches!(result, Err(Failure::Disk(_)));
         self.update_report(|it| {
             (it.is_appending, it.has_failed) = (false, it.has_failed || has_failed)
@@ -353,6 +410,7 @@ impl Writer<'_> {
         while durability.closed.run_until_cancelled(durability.requested.notified()).await.is_some()
         {
             self.forget_deleted_file().await;
+            self.resume().await;
             let is_due = || {
                 let now = Instant::now();
                 let is_periodic =
@@ -408,7 +466,9 @@ impl Writer<'_> {
 
     async fn forget_deleted_file(&self) {
         let Some(deleted) = self.current.lock().take_if(|it| it.file.is_gone()) else { return };
+        let mut resting = self.group.durability.resting.lock().await;
         *self.tail.lock().await = None;
+        *resting = None;
         self.update_report(|it| (it.synced, it.is_appending) = (None, false));
         let problem = "deleted while this node runs; keep other programs out of its folder";
         self.folder.record_error(&FileError::new(&*self.folder.disk, &deleted.file.name, problem));
@@ -422,7 +482,8 @@ impl Writer<'_> {
             false => {
                 report.synced.is_none()
                     || report.has_failed
-                    || self.group.durability.state.lock().wanted > report.synced
+                    || !report.is_appending
+                        && self.group.durability.state.lock().wanted > report.synced
             }
         }
     }

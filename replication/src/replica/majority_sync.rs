@@ -16,13 +16,16 @@ use crate::raft::{LogId, Membership};
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 impl RaftReplica {
-    /// Waits until the committed entries survive a power cut, if persistence is on. In the mode `snapshot`, each voter
-    /// writes a new file. The caller must limit the time.
+    /// Waits until the committed entries, or their [excerpts](Self::record_excerpt), survive a power cut, if persistence is
+    /// on. The caller must limit the time.
     #[must_use]
     pub fn sync_majority(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            if !self.durability.is_on() {
+            if !self.durability.is_on() || self.save_excerpts().await {
                 return;
+            }
+            if !self.takes_excerpts() {
+                self.durability.keep_appending();
             }
             let end = self.log.last_log_id();
             let mut metrics = self.raft.metrics();

@@ -6,6 +6,7 @@ mod every_operation;
 mod faults;
 mod folders;
 mod modes;
+mod moved_keys;
 mod outages;
 mod overlapping;
 

@@ -6,7 +6,8 @@
 //!
 //! A leader that finds a lock without a task continues at step 2, without the value: the target repeats its decision, or
 //! declines for good. With persistence, steps 1 and 2 are synced before the next one. Otherwise a power cut could keep a
-//! later step without an earlier one, because each partition has its own files.
+//! later step without an earlier one, because each partition has its own files. A snapshot can only have steps
+//! whose predecessors are synced, so the order of snapshots does not matter.
 //!
 //! Rejected: a copy and a delete, which lose a write in between, and leave both keys after a crash.
 
@@ -274,5 +275,8 @@ async fn complete(
     let action = Action::Offer { from: source.id.database(), id: lock.id, image };
     let offer = Request { database: lock.to, key: Bytes::copy_from_slice(&lock.key), action };
     let Response::Decided { decision } = call_with_retries(core, &offer).await else { return None };
-    source.end_move(lock, decision, write_deadline(core)).await?.then_some(decision)
+    let has_ended = source.end_move(lock, decision, write_deadline(core)).await?;
+    // Otherwise a file could keep the lock until the next snapshot, and a start would need a working disk to end it.
+    let _ended_again_after_a_crash = source.group.save_excerpts().await;
+    has_ended.then_some(decision)
 }

@@ -87,6 +87,22 @@ fn a_batch_at_another_offset_is_not_read() {
 }
 
 #[test]
+fn excerpts_follow_the_entries_in_their_order_and_leave_the_position() {
+    let with = |indexes: [u64; 2]| {
+        let (mut bytes, _) = file();
+        let mut encoder = BatchEncoder::new(7);
+        encoder.bytes = bytes.len() as u64;
+        bytes.extend(encoder.encode(&indexes.map(|index| Record::Excerpt(index, "e".into()))));
+        bytes
+    };
+    let bytes = with([7, 9]);
+    assert_eq!(read(&bytes, bytes.len()).as_deref(), Some("Sabcdee"));
+    let (summary, _) = FileReader::open(&bytes[..]).unwrap().read(0, &mut |_| Ok(()));
+    assert_eq!(summary.position.map(|it| it.index), Some(3));
+    assert_eq!([[9, 7], [7, 7], [3, 9]].map(|it| read(&with(it), 0)), [None, None, None]);
+}
+
+#[test]
 fn a_later_version_is_not_mistaken_for_damage() {
     let (mut bytes, _) = file();
     bytes[11] = 2;

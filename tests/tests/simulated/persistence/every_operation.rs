@@ -15,7 +15,7 @@ const SINGLE_CUTS_COUNT: u64 = 6;
 const CLUSTER_CUTS_COUNT: u64 = 2;
 
 /// `run` cuts the power after a number of operations or at the end of its activity, and returns the actual number.
-fn for_each_cut(default_count: u64, run: impl Fn(u64) -> u64 + Copy + Send + 'static) {
+pub(super) fn for_each_cut(default_count: u64, run: impl Fn(u64) -> u64 + Copy + Send + 'static) {
     let run = |cut| {
         println!("SEED={} CUT={cut}", seed());
         getrandom::run_seeded(seed(), move || run(cut))
@@ -57,7 +57,7 @@ impl Scenario {
     }
 }
 
-fn cuts_count(nodes_count: usize) -> u64 {
+pub(super) fn cuts_count(nodes_count: usize) -> u64 {
     if nodes_count == 1 { SINGLE_CUTS_COUNT } else { CLUSTER_CUTS_COUNT }
 }
 
