@@ -455,13 +455,18 @@ fn apply_initial_settings(core: &ServerContext, settings: Vec<InitialSetting>) {
                 }
             }
             InitialSetting::OutputLimit(limit) => core.partitions.pubsub.set_output_limit(limit),
+            InitialSetting::SaveRules(rules) => {
+                if let Some(storage) = &core.shared.storage {
+                    *storage.save_rules.lock() = Some(rules);
+                }
+            }
             InitialSetting::TrackedKeysCount(count) => {
                 core.invalidation.tracking.set_keys_count_limit(count)
             }
             InitialSetting::Ignored => {}
         }
     }
-    core.partitions.groups.set_transfer_rate(core.shared.settings.transfer_rate());
+    core.partitions.apply_settings();
 }
 
 /// Creates the state of all layers, from the lowest to the highest. The functions that are passed to a lower

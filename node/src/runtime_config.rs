@@ -3,6 +3,7 @@
 
 pub(crate) mod encoding_limits;
 pub(crate) mod log_level;
+pub(crate) mod save_rules;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,6 +11,9 @@ use std::time::Duration;
 
 pub(crate) use scatterhoard_command::acl::HIDDEN;
 use scatterhoard_store::UnknownEventClass;
+
+/// The reason why `CONFIG SET` cannot change the mode of persistence.
+pub(crate) const PERSISTENCE_ADVICE: &str = "persistence is a setting of the cluster: use `hoard persistence MODE`, on nodes with --data-dir";
 
 /// The current value of a setting, as its format encodes it.
 pub(crate) struct Live {
@@ -99,6 +103,12 @@ pub(crate) enum SettingError {
         "The operating system is not able to handle the specified number of clients, try with {0}"
     )]
     ClientsLimit(usize),
+    #[error("argument must be 'yes' or 'no'")]
+    YesNo,
+    #[error("Invalid save parameters")]
+    SaveRules,
+    #[error("{PERSISTENCE_ADVICE}")]
+    PersistenceOff,
     #[error("{0}")]
     Tls(&'static str),
     #[error("protected mode: other machines can reach this node (--protected-mode no allows it)")]

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_replication::copy::{BasePart, Folder};
+use scatterhoard_replication::copy::{BasePart, Folder, SavePolicy};
 pub use scatterhoard_replication::copy::{
     Disk, DiskFile, DiskSpace, FileError, FileHeader, FileSummary, FormatError, InspectedFile,
     Inspection, SystemDisk, inspect,
@@ -28,6 +28,8 @@ pub use self::load::{read_store, verify};
 #[doc(hidden)]
 pub use self::redis_folder::RedisFolder;
 use self::status::Loading;
+use crate::config::RuntimeConfig;
+use crate::runtime_config::save_rules::SaveRules;
 
 /// Time for which an operator's acceptance of damage holds. Later damage needs another decision.
 const ACCEPTED_FOR: Duration = Duration::from_secs(60);
@@ -47,6 +49,8 @@ pub(crate) struct Storage {
     pub(crate) is_saving: AtomicBool,
     /// The end of the last such save, in Unix milliseconds.
     pub(crate) saved_ms: AtomicU64,
+    /// `None` until the setting `save` gets a value. See [`Self::apply_settings`].
+    pub(crate) save_rules: Mutex<Option<SaveRules>>,
     damage_accepted_at: Mutex<Option<Instant>>,
 }
 
@@ -72,8 +76,19 @@ impl Storage {
             joined: CancellationToken::new(),
             is_saving: false.into(),
             saved_ms: 0.into(),
+            save_rules: Mutex::default(),
             damage_accepted_at: Mutex::default(),
         })
+    }
+
+    /// Passes the current settings to the folder. As in Redis, `save ""` also ends the rejection of writes.
+    pub(crate) fn apply_settings(&self, settings: &RuntimeConfig) {
+        let rules = self.save_rules.lock();
+        self.folder.set_save_policy(SavePolicy {
+            pause_max: rules.as_ref().and_then(SaveRules::pause).unwrap_or(Duration::MAX),
+            stops_writes: settings.stops_writes_on_save_error()
+                && !rules.as_ref().is_some_and(SaveRules::is_empty),
+        });
     }
 
     /// Verifies the data files, and shows the progress.

@@ -97,9 +97,11 @@ fn settings(conf: &mut Directives<'_>) -> Result<Settings, SettingsError> {
     names::mark_unused(conf);
     general::translate(conf);
     let general::Process { log_file, pid_file } = general::process(conf);
-    let persistence::Files { takeover, paths, allows_truncated_aof } = persistence::translate(conf);
+    let persistence::Files { takeover, paths, allows_truncated_aof, save_rules } =
+        persistence::translate(conf);
     let (users, disabled_commands) = (users::lines(conf), users::disabled_commands(conf));
-    let initial_settings = general::initial_settings(conf);
+    let mut initial_settings = general::initial_settings(conf);
+    initial_settings.extend(save_rules.map(|it| ("save".to_owned(), it)));
     let network = network::Network::read(conf);
 
     let layers = conf.flags.clone().with_fallback(conf.layer.clone());

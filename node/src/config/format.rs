@@ -386,6 +386,24 @@ impl Format for YesNo {
     }
 }
 
+impl LiveFormat for YesNo {
+    fn parse_in_redis(&self, text: &[u8]) -> Result<bool, SettingError> {
+        match text.to_ascii_lowercase().as_slice() {
+            b"yes" => Ok(true),
+            b"no" => Ok(false),
+            _ => Err(SettingError::YesNo),
+        }
+    }
+
+    fn encode(&self, is_yes: bool) -> u64 {
+        is_yes.into()
+    }
+
+    fn decode(&self, bits: u64) -> bool {
+        bits != 0
+    }
+}
+
 /// `yes` for this value, `no` for `None`.
 pub(super) struct YesMeans<T>(pub(super) T);
 

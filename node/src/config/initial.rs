@@ -1,6 +1,7 @@
 //! The values of [`Config::initial_settings`], which are checked without a running node.
 
 use super::{Config, Setter, parameters};
+use crate::runtime_config::save_rules::SaveRules;
 use crate::runtime_config::{OutputLimit, encoding_limits, parse_integer, parse_output_limit};
 
 /// A valid initial value.
@@ -8,6 +9,7 @@ pub(crate) enum InitialSetting {
     /// A setting of the table, and its encoded value.
     Declared(Setter, u64),
     OutputLimit(OutputLimit),
+    SaveRules(SaveRules),
     TrackedKeysCount(u64),
     /// `CONFIG SET` accepts it without an effect.
     Ignored,
@@ -20,6 +22,7 @@ impl InitialSetting {
             "client-output-buffer-limit" => {
                 parse_output_limit(value).map(|it| it.map_or(Self::Ignored, Self::OutputLimit))
             }
+            "save" => SaveRules::parse(value).map(Self::SaveRules),
             "tracking-table-max-keys" => parse_integer(value, 0, i64::MAX)
                 .map(|count| Self::TrackedKeysCount(count.unsigned_abs())),
             name => match parameters().find(|it| it.0 == name).and_then(|it| it.1.set) {

@@ -593,6 +593,11 @@ declare_settings! {
             format: Count(0..=u64::MAX),
             config_set: ["busy-reply-threshold", "lua-time-limit"],
         },
+        /// In the mode `snapshot`: false if writes are accepted although the disks fail or are full.
+        stops_writes_on_save_error: bool = true => {
+            format: YesNo,
+            config_set: ["stop-writes-on-bgsave-error"],
+        },
         /// Number of entries that approximate trimming removes together.
         stream_block_entries_count: u64 = Trim::BLOCK_ENTRIES_COUNT_MAX => {
             format: Count(0..=u64::MAX),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_ring::{
-    ChangeError, ClusterId, ClusterMap, ColdStart, GroupId, Member, NodeId, Reason,
+    ChangeError, ClusterId, ClusterMap, ColdStart, GroupId, MapChange, Member, NodeId, Reason,
 };
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
@@ -291,15 +291,10 @@ impl<'a> Restart<'a> {
         let first = Arc::new(first.map(|it| self.with_edited_minimum(it)).map_err(|it| {
             StartError::Refused(format!("this node cannot start its cluster: {it}"))
         })?);
-        self.storage
-            .folder
-            .save_map(Arc::clone(&first))
-            .await
-            .map_err(|it| StartError::Refused(it.to_string()))?;
+        // Until it is saved, nobody can join its cluster, and nothing changes.
+        let _retried = self.storage.folder.save_map(Arc::clone(&first)).await;
         self.start(Arc::clone(&first), &BTreeSet::new()).await?;
-        let partitions =
-            first.partitions.keys().map(|&id| (GroupId::Partition(id), Duration::ZERO));
-        recovery::recover(core, &partitions.collect()).await;
+        self.recover_partitions_alone(&first).await;
         Ok(Round::Member)
     }
 
@@ -311,6 +306,24 @@ impl<'a> Restart<'a> {
             (settings.replicas_min, settings.replicas) = (own, settings.replicas.max(own));
         }
         map
+    }
+
+    /// A full disk must not prevent reads, so these decisions do not wait for it. Writes wait until they are saved.
+    async fn recover_partitions_alone(&self, first: &ClusterMap) {
+        let Some(controller) = self.core.partitions.replicas.controller() else { return };
+        let lost = first.partitions.keys().map(|&id| (GroupId::Partition(id), Duration::ZERO));
+        let lost = lost.collect();
+        let is_recovery = |entry: &[u8]| {
+            matches!(MapChange::decode(entry), Ok(MapChange::RecoverPartition { .. }))
+        };
+        tokio::select! {
+            biased;
+            () = Box::pin(recovery::recover(self.core, &lost)) => {}
+            never = controller.commit_despite_disk(is_recovery) => match never {},
+        }
+        if let Some(map) = self.core.shared.cluster_map.newest() {
+            self.storage.folder.require_map(map.epoch);
+        }
     }
 
     /// The first map of the next generation, in which this process replaces one of those that have ended.

@@ -52,6 +52,13 @@ pub(crate) async fn propose(
     change: &MapChange,
 ) -> Result<ChangeResult, ProposeError> {
     let group = core.partitions.replicas.controller().ok_or(ProposeError::NotLeader)?;
+    // On a full disk, only recoveries are committed, and only if no other entry precedes them.
+    if core.shared.storage.as_ref().is_some_and(|it| !it.folder.is_start_recorded())
+        && group.file_progress().has_failed
+        && !matches!(change, MapChange::RecoverPartition { .. })
+    {
+        return Err(ProposeError::NotLeader);
+    }
     failpoints::failpoint(Failpoint::BeforeMapChange).await;
     let outcome = commit_change(&group, change).await?;
     if let Ok(map) = &outcome {

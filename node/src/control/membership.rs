@@ -484,11 +484,13 @@ pub(super) async fn start_membership(
         secret: core.shared.config.secret.clone(),
     };
     if let Some(storage) = &core.shared.storage {
-        storage
-            .folder
-            .save_map(Arc::clone(map))
-            .await
-            .map_err(|it| StartError::Refused(it.to_string()))?;
+        storage.folder.require_map(map.epoch);
+        // A node with data serves reads, and saves the map later.
+        if let Err(error) = storage.folder.save_map(Arc::clone(map)).await
+            && !storage.folder.has_data()
+        {
+            return Err(StartError::Refused(error.to_string()));
+        }
         storage.joined.cancel();
     }
     core.shared.cluster_map.adopt(Arc::clone(map));

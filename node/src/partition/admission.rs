@@ -73,6 +73,15 @@ impl AdmittedSteps {
     }
 }
 
+#[inline]
+fn check_disks(
+    problem: Option<DiskProblem>,
+    needs_memory: impl Fn() -> bool,
+) -> Result<(), Rejection> {
+    let problem = problem.filter(|&it| it == DiskProblem::Behind || needs_memory());
+    problem.map_or(Ok(()), |it| Err(Rejection::Disk(it)))
+}
+
 impl Partition {
     /// Admits a write for the queue. The result may borrow from `buffer`.
     #[inline]
@@ -84,6 +93,12 @@ impl Partition {
         self.check_queue()?;
         self.check_resources(|| write.needs_memory())?;
         self.admit_in_job(write, buffer)
+    }
+
+    /// Checks a write that will wait for a sync, with its key locked. So no setting lets it ignore the disks.
+    pub(crate) fn admit_synced(&self, write: &Write<'_>) -> Result<(), Rejection> {
+        check_disks(self.group.sync_problem(), || write.needs_memory())?;
+        self.admit(write, &mut Vec::new()).map(drop)
     }
 
     /// Admits a write of a request that has passed [`Self::check_resources`]. As in Redis, such a request continues even
@@ -126,10 +141,7 @@ impl Partition {
         if self.has_too_few_replicas() {
             return Err(Rejection::TooFewReplicas);
         }
-        let problem = self.group.disk_problem();
-        if let Some(problem) = problem.filter(|&it| it == DiskProblem::Behind || needs_memory()) {
-            return Err(Rejection::Disk(problem));
-        }
+        check_disks(self.group.disk_problem(), &needs_memory)?;
         if needs_memory() && self.is_full() { Err(Rejection::OutOfMemory) } else { Ok(()) }
     }
 

@@ -56,4 +56,12 @@ impl PartitionContext {
             slots_listener,
         }
     }
+
+    /// Passes the settings that `CONFIG SET` changes to the Raft groups and their files.
+    pub(crate) fn apply_settings(&self) {
+        self.groups.set_transfer_rate(self.shared.settings.transfer_rate());
+        if let Some(storage) = &self.shared.storage {
+            storage.apply_settings(&self.shared.settings);
+        }
+    }
 }

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use scatterhoard_replication::copy::FileProgress;
 use scatterhoard_ring::{Database, GroupId};
 use scatterhoard_store::UnixMillis;
 use tokio::sync::oneshot;
@@ -172,7 +173,12 @@ pub(crate) fn status(core: &PartitionContext) -> StorageStatus {
     let replicas =
         Vec::from_iter(local.iter().map(|it| (it.group.spec().group, it.group.file_progress())));
     let partitions = replicas.iter().filter(|(group, _)| *group != GroupId::Controller);
-    let oldest = partitions.map(|(_, it)| it.snapshot_at).min().flatten().unwrap_or(shared.started);
+    // In the mode `snapshot`, a partition without changes needs none.
+    let newest = partitions.clone().filter_map(|(_, it)| it.snapshot_at).max();
+    let needs_none =
+        |it: &FileProgress| !persistence.mode.has_log() && it.has_file && it.unsaved_count == 0;
+    let times = partitions.map(|(_, it)| if needs_none(it) { newest } else { it.snapshot_at });
+    let oldest = times.min().flatten().unwrap_or(shared.started);
     let saved_ms = shared.started_at.plus((oldest - shared.started).as_millis() as u64).millis();
     let files = storage.folder.copies(map.as_deref()).unwrap_or_default();
     StorageStatus {

@@ -291,6 +291,7 @@ async fn start_generation(
     decided_at: Instant,
 ) {
     let (generation, epoch) = (map.partitions[&id].generation, map.partitions[&id].placement.epoch);
+    let is_from_files = matches!(file, FileStart::Recovered(_));
     let lost_count = generation.number().saturating_sub(source.number() + 1);
     if start_time::correct(&mut store, map, lost_count, core.shared.wall.now()).await {
         file = FileStart::Snapshot;
@@ -306,6 +307,9 @@ async fn start_generation(
     // and lasts no longer than this. The leader of a single node has ended before this process began.
     let lease = Duration::from_millis(map.settings.election_ms_max.into());
     let is_alone = map.persistence.is_on() && map.members.len() + map.removed_members.len() == 1;
+    if is_alone && is_from_files {
+        partition.group.record_saved_origin();
+    }
     let lease_end = if is_alone { core.shared.started } else { decided_at } + lease;
     // Leaders begin at this time in any case. Waiting for it keeps deadlines exact, unless the clock was set back.
     let ahead_ms = map.persistence.time_ms_min.saturating_sub(core.shared.wall.now().millis());

@@ -35,7 +35,7 @@ pub(crate) struct StorageStatus {
     pub(crate) loading: Vec<LoadProgress>,
     /// True during a save that a client has requested.
     pub(crate) is_saving: bool,
-    /// All local replicas have completed a snapshot since then, or this node has started then.
+    /// All local replicas that needed a snapshot have completed one since then, or this node has started then.
     pub(crate) last_save: UnixMillis,
 }
 

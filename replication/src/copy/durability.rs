@@ -5,8 +5,8 @@
 //! sync, so a follower with a slow or failed disk stays up to date in memory, and answers heartbeats.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+use super::Folder;
 use super::excerpts::{Excerpts, RestingFile};
 use crate::codec::Parsed;
 use crate::raft::LogId;
@@ -115,6 +116,8 @@ pub(crate) struct Durability {
     pub(crate) applier: Applier,
     pub(super) own: watch::Sender<DiskReport>,
     pub(super) state: Mutex<State>,
+    /// Set before the first entry, if the node has one.
+    pub(super) folder: OnceLock<Arc<Folder>>,
     /// Locked before the file that gets entries.
     pub(super) resting: tokio::sync::Mutex<Option<RestingFile>>,
     /// Copies of parts of `state`, for the paths of writes.
@@ -126,6 +129,8 @@ pub(crate) struct Durability {
     is_discarded: AtomicBool,
     /// True from a bootstrap without a file until the first one.
     pub(super) has_unsaved_bootstrap: AtomicBool,
+    /// See [`RaftReplica::record_saved_origin`].
+    pub(super) has_saved_origin: AtomicBool,
     /// The voters that a recovered group needs before its first write; 0 once it has had them.
     pub(super) voters_count_min: AtomicUsize,
     /// Wakes the task that appends entries.
@@ -170,6 +175,7 @@ impl Durability {
             applier,
             own: watch::Sender::default(),
             state: Mutex::default(),
+            folder: OnceLock::new(),
             resting: tokio::sync::Mutex::default(),
             is_on: false.into(),
             has_problem: false.into(),
@@ -177,6 +183,7 @@ impl Durability {
             received_index: 0.into(),
             is_discarded: false.into(),
             has_unsaved_bootstrap: false.into(),
+            has_saved_origin: false.into(),
             voters_count_min: 0.into(),
             appended: Arc::default(),
             requested: Notify::new(),
@@ -196,6 +203,17 @@ impl Durability {
 
     pub(crate) fn report(&self) -> DiskReport {
         *self.own.borrow()
+    }
+
+    fn is_start_recorded(&self) -> bool {
+        self.folder.get().is_none_or(|it| it.is_start_recorded())
+    }
+
+    /// Returns true if the operator prefers writes that no disk takes to errors.
+    fn ignores_problems(&self) -> bool {
+        self.persistence().enforced == PersistenceMode::Snapshot
+            && self.folder.get().is_some_and(|it| !it.save_policy.lock().stops_writes)
+            && self.is_start_recorded()
     }
 
     /// Must precede each change of the state by a received snapshot, with the index of that part.
@@ -219,7 +237,7 @@ impl Durability {
     /// Must precede the commit of the first entry of a generation.
     pub(crate) fn record_bootstrap(&self) {
         self.has_unsaved_bootstrap.store(self.is_on(), Ordering::SeqCst);
-        if self.report().synced.is_some() {
+        if self.report().synced.is_some() || self.has_saved_origin.load(Ordering::SeqCst) {
             self.has_unsaved_bootstrap.store(false, Ordering::SeqCst);
         }
     }
@@ -372,6 +390,8 @@ impl RaftReplica {
         let membership = Arc::clone(&self.raft().metrics().borrow_watched().membership_config);
         let (membership, own) = (membership.membership(), self.durability.report());
         let has_unlogged = self.durability.unlogged_count.load(Ordering::Relaxed) > 0;
+        let (is_recorded, is_ignored) =
+            (self.durability.is_start_recorded(), self.durability.ignores_problems());
         let State { persistence, followers, samples, unsynced, problem, .. } =
             &mut *self.durability.state.lock();
         followers.retain(|id, _| membership.get_node(id).is_some());
@@ -404,10 +424,13 @@ impl RaftReplica {
         } else {
             (!has_majority(&|it| !it.is_low_on_space)).then_some(DiskProblem::LowOnSpace)
         };
-        self.durability.has_problem.store(new.is_some(), Ordering::SeqCst);
+        self.durability.has_problem.store(new.is_some() || !is_recorded, Ordering::SeqCst);
         let group = self.spec().group;
         match (std::mem::replace(problem, new), new) {
             _ if group == GroupId::Controller => {}
+            (None, Some(problem)) if is_ignored => {
+                warn!(%group, ?problem, "too few disks take the writes; accepting them, as configured")
+            }
             (None, Some(problem)) => {
                 warn!(%group, ?problem, "too few disks take the writes; rejecting them")
             }
@@ -420,8 +443,20 @@ impl RaftReplica {
     #[must_use]
     #[inline]
     pub fn disk_problem(&self) -> Option<DiskProblem> {
-        let has_problem = self.durability.has_problem.load(Ordering::Relaxed);
-        if has_problem { self.durability.state.lock().problem } else { None }
+        self.sync_problem().filter(|_| !self.durability.ignores_problems())
+    }
+
+    /// As [`Self::disk_problem`], for a write that needs a sync whatever the [`SavePolicy`](super::SavePolicy) says.
+    #[must_use]
+    #[inline]
+    pub fn sync_problem(&self) -> Option<DiskProblem> {
+        if !self.durability.has_problem.load(Ordering::Relaxed) {
+            None
+        } else if self.durability.is_start_recorded() {
+            self.durability.state.lock().problem
+        } else {
+            self.is_leader().then_some(DiskProblem::Behind)
+        }
     }
 
     /// Returns true while a file or a backup needs all writes as entries. Call it while the state is locked.

@@ -23,8 +23,9 @@ use super::durability::CHECK_INTERVAL;
 use super::inspection::{InspectedFile, Inspection, file_number};
 use super::node_file::{self, FileError, MAP_FILE, NEW_SUFFIX, NODE_FILE, NodeFile, SavedPromises};
 use super::stalls::Changes;
+use super::start_record::StartRecord;
 use super::statistics::Counted;
-use super::{DataFile, Disk, DiskSpace, DiskStatistics};
+use super::{DataFile, Disk, DiskSpace, DiskStatistics, SavePolicy};
 
 /// Number of the latest processes that a folder remembers, in addition to those in its map and its promises.
 const PROCESSES_COUNT: usize = 64;
@@ -43,7 +44,9 @@ pub struct Folder {
     /// The content of the file `node`. Held by the thread that writes a small file.
     pub(super) saved: Mutex<Option<NodeFile>>,
     changes: Changes,
+    pub(super) start: StartRecord,
     pub(super) statistics: Mutex<DiskStatistics>,
+    pub(super) save_policy: Mutex<SavePolicy>,
     /// Permits one rewrite at a time, so that the disk needs room for only one more file.
     pub(super) rewrites: Semaphore,
     previous_time_ceiling_ms: u64,
@@ -134,7 +137,8 @@ impl Folder {
     /// Locks a folder, and records this process in it. [`Self::verify`] must follow.
     ///
     /// # Errors
-    /// It is in use, cannot be written, or its small files are invalid.
+    /// It is in use, cannot be written, or its small files are invalid. A full disk is no error if the folder has data: see
+    /// [`Self::is_start_recorded`].
     pub async fn open(disk: Arc<dyn Disk>, process: NodeId) -> Result<Arc<Self>, FileError> {
         lock(&disk).await?;
         run_on(&*Arc::clone(&disk), move || {
@@ -142,6 +146,7 @@ impl Folder {
             found.check_foreign_files(&*disk)?;
             let imported = found.discard_unfinished_import();
             let (mut node, map) = (found.node.clone(), found.map.take().map(Arc::new));
+            let start = StartRecord::new(process, &found.names, &mut node);
             let recent =
                 node.processes.split_off(node.processes.len().saturating_sub(PROCESSES_COUNT));
             node.processes.retain(|it| {
@@ -170,17 +175,37 @@ impl Folder {
                 }),
                 saved: Mutex::default(),
                 changes: Changes::default(),
+                start,
                 statistics: Mutex::default(),
+                save_policy: Mutex::default(),
                 rewrites: Semaphore::new(1),
             };
             folder.remove_garbage()?;
-            folder.write_node_file()?;
-            if needs_repair {
+            if folder.list_process()? && needs_repair {
                 folder.write_map(None)?;
             }
             Ok(Arc::new(folder))
         })
         .await
+    }
+
+    /// Writes the first file `node` of this process. Returns false if that must wait for space.
+    fn list_process(&self) -> Result<bool, FileError> {
+        let Err(error) = self.replace_node_file() else { return Ok(true) };
+        let is_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+        let error = FileError::io(&*self.disk, NODE_FILE, &error);
+        if !is_full || !self.has_data() {
+            return Err(error);
+        }
+        warn!(%error, "the disk is full; this node acknowledges no writes until it has recorded its start");
+        let mut statistics = self.statistics.lock();
+        (statistics.is_failing, statistics.last_error) = (true, Some(error));
+        Ok(false)
+    }
+
+    /// Returns true if persistence is on in the saved map.
+    pub fn has_data(&self) -> bool {
+        self.map().is_some_and(|map| map.persistence.is_on())
     }
 
     /// Syncs and verifies the data files. Adds their sizes to `read_bytes` meanwhile.
@@ -203,7 +228,7 @@ impl Folder {
             this.read_final_marks(Vec::from_iter(found.files.into_iter().map(add)).iter());
             this.state.lock().unverified = None;
             // Files from before persistence was turned off must be gone before this node has another cluster.
-            while this.remove_obsolete()? {}
+            while this.remove_obsolete().or_else(|it| this.has_data().then_some(false).ok_or(it))? {}
             Ok(())
         })
         .await
@@ -356,7 +381,9 @@ impl Folder {
 
     /// Sets the latest time that partitions may use. It is durable after [`Self::save`] or [`Self::maintain`].
     pub fn set_time_ceiling(&self, unix_ms: u64) {
-        self.state.lock().node.time_ceiling_ms = unix_ms;
+        // Only a saved map keeps the previous one.
+        let min = if self.is_start_recorded() { 0 } else { self.previous_time_ceiling_ms };
+        self.state.lock().node.time_ceiling_ms = unix_ms.max(min);
     }
 
     /// Saves the promises, the time ceiling and the lengths of the files.
@@ -368,10 +395,19 @@ impl Folder {
     }
 
     fn write_node_file(&self) -> Result<(), FileError> {
+        self.named(NODE_FILE, self.replace_node_file())
+    }
+
+    fn replace_node_file(&self) -> io::Result<()> {
         let mut saved = self.saved.lock();
         let node = self.state.lock().node_file();
         if saved.take().as_ref() != Some(&node) {
-            self.named(NODE_FILE, node_file::write(&*self.disk, NODE_FILE, &encode(&node)))?;
+            let written = node_file::write(&*self.disk, NODE_FILE, &encode(&node));
+            if written.is_err() && self.has_data() {
+                self.write_note(node.time_ceiling_ms);
+            }
+            written?;
+            self.discard_notes();
         }
         *saved = Some(node);
         Ok(())

@@ -29,7 +29,8 @@ use crate::{ClusterMapWatch, RaftReplica};
 const WRITE_PAUSE: Duration = Duration::from_millis(10);
 /// In the mode `everysec`: the interval between syncs. The rest of the promised time is for the disk.
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
-/// In the mode `snapshot`: the pause after a snapshot, or ten times its duration if that is longer.
+/// In the mode `snapshot`: the pause after a snapshot, or ten times its duration if that is longer. A
+/// [`SavePolicy`](super::SavePolicy) may shorten it.
 pub const SNAPSHOT_PAUSE_MIN: Duration = Duration::from_secs(60);
 const SNAPSHOT_PAUSE_FACTOR: u32 = 10;
 /// Pause after a failed file, or that multiple of the attempt's duration, up to the pause between snapshots.
@@ -89,6 +90,10 @@ pub(crate) fn start(
 ) -> impl Future<Output = ()> + Send {
     let map = maps.newest();
     group.set_persistence(map.as_ref().map(|map| map.persistence).unwrap_or_default());
+    group.durability.folder.get_or_init(|| Arc::clone(&folder));
+    if !folder.is_start_recorded() && group.durability.is_on() {
+        group.check_disks(Instant::now());
+    }
     let recovered = map.filter(|map| map.recovering_replica(group.spec().group).is_some());
     let voters_count_min = recovered.map_or(0, |map| map.voters_after_recovery_count());
     group.durability.voters_count_min.store(voters_count_min, Ordering::Relaxed);
@@ -192,6 +197,8 @@ impl Writer<'_> {
         if !durability.is_discarded()
             && self.has_changes()
             && let Err(error) = self.write_final_snapshot().await
+            // Otherwise no write was acknowledged.
+            && self.folder.is_start_recorded()
         {
             self.folder.statistics.lock().has_lost_changes |= matches!(error, Failure::Disk(_));
             error!(group = %self.header.group, %error, "the last changes of a replica are not saved on this node");
@@ -405,7 +412,8 @@ impl Writer<'_> {
     /// Writes a new file whenever one is due, until the replica is closed.
     async fn write_snapshots(&self) {
         let durability = &self.group.durability;
-        let (mut periodic_at, mut retry_at) = (Instant::now() + SNAPSHOT_PAUSE_MIN, Instant::now());
+        let (mut saved_at, mut retry_at) = (Instant::now(), Instant::now());
+        let mut usual_pause = SNAPSHOT_PAUSE_MIN;
         durability.requested.notify_one();
         while durability.closed.run_until_cancelled(durability.requested.notified()).await.is_some()
         {
@@ -413,6 +421,8 @@ impl Writer<'_> {
             self.resume().await;
             let is_due = || {
                 let now = Instant::now();
+                let periodic_at =
+                    saved_at + usual_pause.min(self.folder.save_policy.lock().pause_max);
                 let is_periodic =
                     !self.mode().has_log() && now >= periodic_at && self.has_changes();
                 now >= retry_at && (self.is_urgent() || is_periodic || self.is_wasteful())
@@ -438,7 +448,7 @@ impl Writer<'_> {
             let defers = matches!(result, Err(Failure::Interrupted(Interrupted::CrossSlotEntry)));
             self.update_report(|it| it.defers_cross_slot_entries = defers);
             match &result {
-                Ok(()) => periodic_at = now + pause.max(SNAPSHOT_PAUSE_MIN),
+                Ok(()) => (saved_at, usual_pause) = (now, pause.max(SNAPSHOT_PAUSE_MIN)),
                 Err(Failure::Disk(_) | Failure::Interrupted(Interrupted::TooSlow)) => {
                     retry_at = now + (pause / 4).clamp(RETRY_PAUSE_MIN, SNAPSHOT_PAUSE_MIN);
                     self.update_report(|it| it.has_failed = true);

@@ -5,10 +5,12 @@ mod contents;
 mod every_operation;
 mod faults;
 mod folders;
+mod full_disks;
 mod modes;
 mod moved_keys;
 mod outages;
 mod overlapping;
+mod save_rules;
 
 use std::time::Duration;
 

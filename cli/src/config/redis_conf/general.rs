@@ -30,12 +30,13 @@ const FLAGS: [(&str, &str); 9] = [
 ];
 
 /// Directives that only `CONFIG SET` has.
-const RUN_TIME: [&str; 7] = [
+const RUN_TIME: [&str; 8] = [
     "acllog-max-len",
     "busy-reply-threshold",
     "latency-monitor-threshold",
     "slowlog-log-slower-than",
     "slowlog-max-len",
+    "stop-writes-on-bgsave-error",
     "stream-node-max-entries",
     "tracking-table-max-keys",
 ];

@@ -47,7 +47,7 @@ const UNUSED: &[(&str, &str)] = &[
          aof-rewrite-incremental-fsync aof-timestamp-enabled aof-use-rdb-preamble auto-aof-rewrite-min-size \
          auto-aof-rewrite-percentage key-load-delay loading-process-events-interval-bytes \
          no-appendfsync-on-rewrite rdb-del-sync-files rdb-key-save-delay rdb-save-incremental-fsync \
-         rdb-version-check rdbchecksum rdbcompression stop-writes-on-bgsave-error",
+         rdb-version-check rdbchecksum rdbcompression",
     ),
     (
         "the encodings of values are fixed",

@@ -9,17 +9,23 @@ use super::syntax::{self, Word};
 
 const DUMP_NAME: &str = "dump.rdb";
 
+/// The rules of Redis for a file without `save`.
+const DEFAULT_SAVE_RULES: &str = "3600 1 300 100 60 10000";
+
 pub(super) struct Files {
     pub(super) takeover: Option<PathBuf>,
     pub(super) paths: RedisPaths,
     pub(super) allows_truncated_aof: bool,
+    /// The value for `CONFIG SET save`, unless it is empty.
+    pub(super) save_rules: Option<String>,
 }
 
 pub(super) fn translate(conf: &mut Directives<'_>) -> Files {
     let (dir_at, _) = conf.last_or("dir", syntax::word, Word::new());
     let (append_at, appends) = conf.last_or("appendonly", syntax::yes_no, false);
     let (dump_at, dump) = conf.last_or("dbfilename", file_name, DUMP_NAME.to_owned());
-    let mode = mode(conf, append_at, appends);
+    let saves = conf.all("save", save_points);
+    let mode = mode(conf, (append_at, appends), &saves);
     // Servers that share a directory differ in this name. Their ports may change.
     let folder = conf.dir.join(match dump.as_str() {
         DUMP_NAME => "hoard-data".to_owned(),
@@ -44,19 +50,31 @@ pub(super) fn translate(conf: &mut Directives<'_>) -> Files {
     }
     let (_, allows_truncated_aof) = conf.last_or("aof-load-truncated", syntax::yes_no, true);
     let (takeover, paths) = takeover(conf, appends, (dump_at, &dump));
-    Files { takeover, paths, allows_truncated_aof }
+    Files { takeover, paths, allows_truncated_aof, save_rules: save_rules(&saves) }
+}
+
+/// Each line adds its rules, and an empty one removes all earlier ones.
+fn save_rules(saves: &[(At, String)]) -> Option<String> {
+    if saves.is_empty() {
+        return Some(DEFAULT_SAVE_RULES.to_owned());
+    }
+    let lines = saves.rsplit(|(_, rules)| rules.is_empty()).next()?;
+    (!lines.is_empty()).then(|| Vec::from_iter(lines.iter().map(|it| it.1.as_str())).join(" "))
 }
 
 /// Sets `--fsync`, and returns its value. `None`: Redis would save nothing.
-fn mode(conf: &mut Directives<'_>, append_at: At, appends: bool) -> Option<&'static str> {
+fn mode(
+    conf: &mut Directives<'_>,
+    (append_at, appends): (At, bool),
+    saves: &[(At, String)],
+) -> Option<&'static str> {
     let choice = |args: &[Word]| syntax::one_of(args, &["always", "everysec", "no"]);
     let (fsync_at, fsync) = conf.last_or("appendfsync", choice, "everysec");
-    let saves = conf.all("save", has_save_points);
-    let mode = match (appends, saves.last()) {
+    let mode = match (appends, save_rules(saves)) {
         (true, _) if fsync == "always" => Some("always"),
         (true, _) => Some("everysec"),
-        (false, None | Some((_, true))) => Some("snapshot"),
-        (false, Some((_, false))) => None,
+        (false, Some(_)) => Some("snapshot"),
+        (false, None) => None,
     };
     for at in saves.iter().map(|it| it.0).chain([append_at, fsync_at]) {
         match mode {
@@ -115,7 +133,7 @@ fn file_name(args: &[Word]) -> Result<String, String> {
     name.ok_or_else(|| "expected a name without a directory; `dir` sets that".to_owned())
 }
 
-fn has_save_points(args: &[Word]) -> Result<bool, String> {
+fn save_points(args: &[Word]) -> Result<String, String> {
     let words = if args.is_empty() { Vec::new() } else { syntax::list(args)? };
     let is_point = |pair: &[String]| match pair {
         [seconds, changes] => {
@@ -123,6 +141,6 @@ fn has_save_points(args: &[Word]) -> Result<bool, String> {
         }
         _ => false,
     };
-    let has_points = words.chunks(2).all(is_point).then_some(!words.is_empty());
-    has_points.ok_or_else(|| "expected pairs of seconds and changes, or \"\"".to_owned())
+    let points = words.chunks(2).all(is_point).then(|| words.join(" "));
+    points.ok_or_else(|| "expected pairs of seconds and changes, or \"\"".to_owned())
 }

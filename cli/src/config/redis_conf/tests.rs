@@ -222,6 +222,23 @@ fn the_files_that_redis_would_load_are_imported() {
 }
 
 #[test]
+fn the_rules_for_saves_reach_the_node() {
+    let stop = "stop-writes-on-bgsave-error";
+    for (text, name, expected) in [
+        ("", "save", Some("3600 1 300 100 60 10000")),
+        ("save 900 1\nsave 5 10 \nsave \"2 1000\"", "save", Some("900 1 5 10 2 1000")),
+        ("save 1 1\nsave \"\"\nsave 9 9", "save", Some("9 9")),
+        ("save 1 1\nsave \"\"", "save", None),
+        ("stop-writes-on-bgsave-error no", stop, Some("no")),
+    ] {
+        let settings = config(text).initial_settings;
+        let value = settings.iter().find(|it| it.0 == name).map(|it| it.1.as_str());
+        assert_eq!(value, expected, "{text}");
+    }
+    assert!(refusal("stop-writes-on-bgsave-error never").contains("'yes' or 'no'"));
+}
+
+#[test]
 fn included_files_are_read_in_place_and_in_order() {
     let dir = tempfile::tempdir().unwrap();
     for (name, text) in [

@@ -163,6 +163,9 @@ pub(crate) async fn start_generation(core: &Arc<ControlContext>, new_map: Arc<Cl
     );
     let group =
         replicas::open_controller(&core.partitions, &new_map, generation, replica, machine).await;
+    if new_map.members.len() + new_map.removed_members.len() == 1 {
+        group.record_saved_origin();
+    }
     // Adopted only now, because other tasks then open the replicas in the cluster map that are not open yet.
     core.shared.cluster_map.adopt(Arc::clone(&new_map));
     group.bootstrap(epoch).await;

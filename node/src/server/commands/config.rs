@@ -14,7 +14,10 @@ use super::{ConnectionState, persistence};
 use crate::clock::WallClock as _;
 use crate::config::{self, Setter};
 use crate::origin::Origin;
-use crate::runtime_config::{SettingError, encoding_limits, parse_integer, parse_output_limit};
+use crate::runtime_config::save_rules::SaveRules;
+use crate::runtime_config::{
+    PERSISTENCE_ADVICE, SettingError, encoding_limits, parse_integer, parse_output_limit,
+};
 use crate::server::context::ServerContext;
 
 /// Stores a value that has been checked.
@@ -27,7 +30,7 @@ struct Delegated {
     parse: fn(&ServerContext, &[u8]) -> Result<Change, SettingError>,
 }
 
-static DELEGATED: [Delegated; 7] = [
+static DELEGATED: [Delegated; 8] = [
     Delegated {
         name: "client-output-buffer-limit",
         get: |core| core.partitions.pubsub.output_limit().to_string(),
@@ -83,6 +86,21 @@ static DELEGATED: [Delegated; 7] = [
         },
     },
     Delegated {
+        name: "save",
+        get: save_rules,
+        parse: |core, text| {
+            let rules = SaveRules::parse(text)?;
+            if !rules.is_empty() && !core.shared.is_persistent() {
+                return Err(SettingError::PersistenceOff);
+            }
+            Ok(Box::new(move |state| {
+                if let Some(storage) = &state.core.shared.storage {
+                    *storage.save_rules.lock() = Some(rules);
+                }
+            }))
+        },
+    },
+    Delegated {
         name: "tls",
         get: |core| core.shared.tls.mode_name().to_owned(),
         parse: |core, text| {
@@ -127,8 +145,7 @@ impl ConnectionState {
                     }
                     parsed.into_iter().for_each(|change| change(self));
                     self.record_change(&settings);
-                    let rate = self.core.shared.settings.transfer_rate();
-                    self.core.partitions.groups.set_transfer_rate(rate);
+                    self.core.partitions.apply_settings();
                     // Other nodes need the memory limit of this node.
                     self.core.control.publish_meta();
                     reply.ok();
@@ -222,9 +239,7 @@ fn matches_any(name: &str, patterns: &[Glob<'_>]) -> bool {
 /// Reason why a setting cannot be changed. The default text is that of Redis.
 fn immutable_reason(name: &str) -> &'static str {
     match name {
-        "save" | "appendonly" | "appendfsync" => {
-            "persistence is a setting of the cluster: use `hoard persistence MODE`, on nodes with --data-dir"
-        }
+        "appendonly" | "appendfsync" => PERSISTENCE_ADVICE,
         "dir" => "a node gets its folder from --data-dir; see also `hoard persistence`",
         _ => "can't set immutable config",
     }
@@ -257,12 +272,20 @@ fn sort_key(name: &str) -> (&str, bool) {
     (follows, true)
 }
 
+fn save_rules(core: &ServerContext) -> String {
+    let rules = core.shared.storage.as_ref().and_then(|it| it.save_rules.lock().clone());
+    match (persistence::mode(core), rules) {
+        (mode, Some(rules)) if mode != PersistenceMode::Off => rules.to_string(),
+        (PersistenceMode::Snapshot, None) => format!("{} 1", SNAPSHOT_PAUSE_MIN.as_secs()),
+        _ => String::new(),
+    }
+}
+
 /// The mode of persistence in the terms of Redis.
-fn disk_settings(core: &ServerContext) -> [(&'static str, String); 4] {
-    let (append_only, fsync, save) = match persistence::mode(core) {
-        mode if mode.has_log() => ("yes", mode.name(), String::new()),
-        PersistenceMode::Snapshot => ("no", "no", format!("{} 1", SNAPSHOT_PAUSE_MIN.as_secs())),
-        _ => ("no", "no", String::new()),
+fn disk_settings(core: &ServerContext) -> [(&'static str, String); 3] {
+    let (append_only, fsync) = match persistence::mode(core) {
+        mode if mode.has_log() => ("yes", mode.name()),
+        _ => ("no", "no"),
     };
     let config = &core.shared.config;
     let dir = config.redis_paths.as_ref().map(|it| &it.dir).or(config.data_dir.as_ref());
@@ -271,7 +294,6 @@ fn disk_settings(core: &ServerContext) -> [(&'static str, String); 4] {
         ("appendfsync", fsync.to_owned()),
         ("appendonly", append_only.to_owned()),
         ("dir", dir.unwrap_or_default().display().to_string()),
-        ("save", save),
     ]
 }
 

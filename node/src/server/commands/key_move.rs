@@ -191,7 +191,7 @@ fn execute<'a>(
                 Write::Replace { cause: ReplaceCause::Move, key: &key, image: &[] }
             }
         };
-        let rejection = partition.admit(&write, &mut Vec::new()).err();
+        let rejection = partition.admit_synced(&write).err();
         match (action, rejection) {
             _ if !core.shared.allows(Feature::KeyMoves) => Response::Retry,
             (Action::Probe | Action::Move { .. }, Some(error)) => Response::error(&error.into()),

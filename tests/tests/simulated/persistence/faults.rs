@@ -28,7 +28,7 @@ impl Scenario {
     }
 
     #[track_caller]
-    fn assert_writes_rejected(&mut self, cause: &str) {
+    pub(super) fn assert_writes_rejected(&mut self, cause: &str) {
         let reply = send(&mut self.cluster, 1, "SET rejected 1");
         assert!(reply.starts_with("-MISCONF") && reply.contains(cause), "{reply}");
         assert_eq!(send(&mut self.cluster, 1, "GET rejected"), "nil");
@@ -207,17 +207,13 @@ fn a_disk_that_is_suddenly_full_loses_nothing() {
 }
 
 #[test]
-fn a_node_does_not_start_on_a_read_only_or_full_disk() {
+fn a_node_does_not_start_on_a_read_only_disk() {
     let mut it = Scenario::new(1, Always);
     let disk = it.cluster.disk(1);
     it.end(&[1], Stop);
     disk.fail(ReadOnly);
     it.start(&[1]);
     it.assert_refused(1, &["/data/", "mount it writable"]);
-    disk.repair();
-    disk.set_free_bytes(0);
-    it.start(&[1]);
-    it.assert_refused(1, &["/data/", "free some space"]);
     it.verify_after_power_cut();
 }
 

@@ -156,14 +156,14 @@ fn no_recovery_waits_for_a_removed_member_once_the_cluster_has_been_ready() {
 
 #[test]
 fn a_survivor_without_a_file_serves_no_reads_in_the_mode_always() {
-    let mut it = Scenario::new(1, Always);
+    let mut it = Scenario::new(3, Always);
     it.cluster.set("k", "v").acked();
-    it.end(&[1], Stop);
-    it.cluster.disk(1).fail(NewPartitionFiles);
-    it.start(&[1]);
+    it.end(&ALL, PowerCut);
+    ALL.into_iter().for_each(|node| it.cluster.disk(node).fail(NewPartitionFiles));
+    it.start(&ALL);
     it.cluster.wait(10 * SECOND);
     assert!(send(&mut it.cluster, 1, "GET k").starts_with('-'), "{Durability} it is read");
-    it.cluster.disk(1).repair();
+    ALL.into_iter().for_each(|node| it.cluster.disk(node).repair());
     it.verify();
     assert_eq!(it.cluster.get("k").as_deref(), Some("v"));
 }
