@@ -1,5 +1,7 @@
 //! Tests of `DUMP` and `RESTORE` with collections.
 
+mod frozen;
+
 use crc::{CRC_64_REDIS, Crc};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -17,7 +19,7 @@ use crate::partition::{Partition, VALUE_BYTES_MAX};
 const KEY: &[u8] = b"k";
 const VALKEY_HASH: u8 = 22;
 
-/// A valid payload of each type, without its version and checksum.
+/// A valid payload of each type, without its version and checksum. A part of the corpus in [`frozen`].
 const BODIES: [&[u8]; 16] = [
     b"\x01\x02\x01a\xc3\x05\x41\x09\0a\xe0\xff\0",
     b"\x02\x02\x01a\xc0\x07",
