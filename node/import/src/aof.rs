@@ -5,6 +5,8 @@
 
 use std::io::{BufReader, Read};
 
+use scatterhoard_rdb::Source;
+
 use crate::input::{BUFFER_BYTES, Input, STRING_BYTES_MAX};
 use crate::{Problem, ReadError};
 

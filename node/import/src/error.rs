@@ -2,6 +2,7 @@
 
 use std::io;
 
+use scatterhoard_rdb::{Encoding, Malformed};
 use scatterhoard_store::CorruptEntry;
 
 /// A problem, and its place.
@@ -57,6 +58,19 @@ pub enum Problem {
 impl Problem {
     pub(crate) fn at(self, offset: u64) -> ReadError {
         ReadError { offset, key: None, problem: self }
+    }
+
+    pub(crate) const fn unknown_type(Encoding { kind, version }: Encoding) -> Self {
+        Self::UnknownType { kind, version }
+    }
+}
+
+impl From<Malformed> for Problem {
+    fn from(malformed: Malformed) -> Self {
+        match malformed {
+            Malformed::Truncated => Self::Truncated,
+            Malformed::Invalid(fault) => Self::Damaged(fault),
+        }
     }
 }
 

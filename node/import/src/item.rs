@@ -1,7 +1,6 @@
 //! The contents of a file. All times are Unix milliseconds.
 
-use std::fmt;
-use std::str::FromStr;
+use scatterhoard_rdb::StreamId;
 
 use crate::Payload;
 
@@ -57,33 +56,6 @@ pub enum Value {
     Unsupported(String),
 }
 
-/// An element of a collection.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Element<'a> {
-    /// The next element of a list.
-    Listed(&'a [u8]),
-    /// A member of a set.
-    Member(&'a [u8]),
-    /// A member of a sorted set, and its score.
-    Scored(&'a [u8], f64),
-    /// The name, the value and the deadline of a field of a hash.
-    Field(&'a [u8], &'a [u8], Option<u64>),
-    /// The next entry of a stream, with names and values in turn.
-    Entry(StreamId, &'a [&'a [u8]]),
-}
-
-impl Element<'_> {
-    /// The length of its strings.
-    #[must_use]
-    pub fn bytes(self) -> usize {
-        match self {
-            Self::Listed(name) | Self::Member(name) | Self::Scored(name, _) => name.len(),
-            Self::Field(name, value, _) => name.len() + value.len(),
-            Self::Entry(_, fields) => fields.iter().map(|field| field.len()).sum(),
-        }
-    }
-}
-
 /// All of a stream except its entries. Redis 6 does not record the optional numbers.
 #[derive(Clone, Debug)]
 pub struct StreamState {
@@ -123,40 +95,4 @@ pub struct PendingEntry {
     pub delivered_at_ms: u64,
     /// The number of its deliveries.
     pub deliveries_count: u64,
-}
-
-/// The ID of an entry: milliseconds in the upper half, and a sequence number in the lower one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct StreamId(pub(crate) u128);
-
-impl StreamId {
-    /// `0-0`, which no entry has.
-    pub const MIN: Self = Self(0);
-
-    /// The ID `millis-sequence`.
-    #[must_use]
-    pub fn new(millis: u64, sequence: u64) -> Self {
-        Self(u128::from(millis) << 64 | u128::from(sequence))
-    }
-
-    /// The lowest ID above this one.
-    #[must_use]
-    pub fn next(self) -> Option<Self> {
-        self.0.checked_add(1).map(Self)
-    }
-}
-
-impl FromStr for StreamId {
-    type Err = std::num::ParseIntError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (millis, sequence) = text.split_once('-').unwrap_or((text, ""));
-        Ok(Self::new(millis.parse()?, sequence.parse()?))
-    }
-}
-
-impl fmt::Display for StreamId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.0 >> 64, self.0 as u64)
-    }
 }

@@ -10,8 +10,7 @@
 //! * Memory is allocated for bytes that have arrived, never for an announced length or count.
 //! * No input causes a panic.
 //!
-//! The store has its own decoders for `RESTORE`. They are a part of a logged step, so they can learn no encoding, and
-//! keep their limits. Only the readers of compact strings are shared.
+//! [`scatterhoard_rdb`] parses the values; this crate has the records around them.
 
 mod aof;
 mod error;
@@ -27,7 +26,8 @@ mod tests;
 
 pub use aof::CommandReader;
 pub use error::{Problem, ReadError};
-pub use item::{Element, Group, Item, Key, PendingEntry, StreamId, StreamState, Value};
+pub use item::{Group, Item, Key, PendingEntry, StreamState, Value};
 pub use manifest::{ManifestError, parse_manifest};
 pub use rdb::{Payload, RdbReader, is_rdb};
 pub use replay::{Replay, ReplayOptions};
+pub use scatterhoard_rdb::{Element, StreamId};

@@ -6,7 +6,6 @@
 //! ```
 //! Any version is accepted, because a new encoding gets a new type.
 
-mod collection;
 mod payload;
 mod stream;
 pub(crate) mod unsupported;
@@ -14,7 +13,10 @@ pub(crate) mod unsupported;
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Read};
 
-use scatterhoard_store::dump::export::{RdbVersion, Trailer};
+use scatterhoard_rdb::encoding::{TYPE_ARRAY, TYPE_LIBRARY};
+use scatterhoard_rdb::payload::Trailer;
+use scatterhoard_rdb::{Encoding, Family, Source};
+use scatterhoard_store::dump::export::RdbVersion;
 use xxhash_rust::xxh3::xxh3_128;
 
 pub use self::payload::Payload;
@@ -25,7 +27,6 @@ use crate::{CommandReader, Item, Key, Problem, ReadError, Value};
 /// Redis: data of modules about the next key. Valkey: a migration of slots that is in progress.
 const OPCODE_VENDOR: u8 = 0xf3;
 const OPCODE_SLOT_SIZES: u8 = 0xf4;
-const OPCODE_LIBRARY: u8 = 0xf5;
 const OPCODE_MODULE_DATA: u8 = 0xf7;
 const OPCODE_IDLE_TIME: u8 = 0xf8;
 const OPCODE_FREQUENCY: u8 = 0xf9;
@@ -36,10 +37,7 @@ const OPCODE_DEADLINE_SECONDS: u8 = 0xfd;
 const OPCODE_DATABASE: u8 = 0xfe;
 const OPCODE_END: u8 = 0xff;
 
-const TYPE_STRING: u8 = 0;
 const CHECKSUM_VERSION_MIN: u16 = 5;
-/// Valkey numbers its own formats from here. Its types from 22 on are not those of Redis.
-const VALKEY_VERSION_MIN: u16 = 80;
 /// A server that sends a dump without its length ends it with this many hexadecimal digits.
 const END_MARK_BYTES: usize = 40;
 
@@ -47,23 +45,6 @@ const END_MARK_BYTES: usize = 40;
 #[must_use]
 pub const fn is_rdb(first_byte: u8) -> bool {
     matches!(first_byte, b'R' | b'V')
-}
-
-/// The type of a value, and the version of its file.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Encoding {
-    pub(crate) kind: u8,
-    pub(crate) version: u16,
-}
-
-impl Encoding {
-    const fn is_valkey(self) -> bool {
-        self.version >= VALKEY_VERSION_MIN
-    }
-
-    const fn unknown(self) -> Problem {
-        Problem::UnknownType { kind: self.kind, version: self.version }
-    }
 }
 
 /// A reader of a dump. It needs memory for one value, and for a hash of each key.
@@ -215,7 +196,7 @@ impl<R: BufRead> Records<R> {
             }
             OPCODE_VENDOR => return unsupported::key_metadata(input).map(Some),
             OPCODE_MODULE_DATA => return unsupported::module_data(input).map(Some),
-            OPCODE_LIBRARY => return Ok(Some(Item::Library(input.string()?))),
+            TYPE_LIBRARY => return Ok(Some(Item::Library(input.string()?))),
             OPCODE_PROPERTY => {
                 return Ok(Some(Item::Property { name: input.string()?, value: input.string()? }));
             }
@@ -231,8 +212,8 @@ impl<R: BufRead> Records<R> {
                 let number = input.number()?.try_into();
                 self.database = number.map_err(|_| Problem::Damaged("invalid database"))?;
             }
-            ..=unsupported::TYPE_ARRAY => return Ok(self.read_key(encoding)?.map(Item::Key)),
-            _ => return Err(encoding.unknown()),
+            ..=TYPE_ARRAY => return Ok(self.read_key(encoding)?.map(Item::Key)),
+            _ => return Err(Problem::unknown_type(encoding)),
         }
         Ok(None)
     }
@@ -243,7 +224,7 @@ impl<R: BufRead> Records<R> {
         self.name = Some(input.string()?);
         let value = match unsupported::skip_value(input, encoding)? {
             Some(description) => Value::Unsupported(description),
-            None if encoding.kind == TYPE_STRING => Value::String(input.string()?),
+            None if encoding.family() == Some(Family::String) => Value::String(input.string()?),
             None => Value::Collection(Payload::read(input, encoding)?),
         };
         let (name, deadline_ms) = (self.name.take().unwrap_or_default(), self.deadline_ms.take());

@@ -1,6 +1,7 @@
 //! Numbers and patterns in text, with the rules of Redis.
 
-pub mod float;
 pub(crate) mod glob;
 pub(crate) mod long_double;
-pub(crate) mod number;
+
+pub use scatterhoard_rdb::float;
+pub(crate) use scatterhoard_rdb::number;

@@ -2,11 +2,13 @@
 
 use std::io::BufRead;
 
-use scatterhoard_store::dump::{convert, seal};
+use scatterhoard_rdb::payload::{seal, split};
+use scatterhoard_rdb::stream::walk_entries;
+use scatterhoard_rdb::{Encoding, Family, Malformed, Slice, collection};
+use scatterhoard_store::dump::convert;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::stream::{self, StreamEnd};
-use super::{Encoding, collection};
 use crate::error::require;
 use crate::input::Input;
 use crate::{Element, Problem, StreamState};
@@ -24,22 +26,13 @@ pub struct Payload {
     stream: Option<Box<StreamEnd>>,
 }
 
-impl Encoding {
-    /// Splits a reply to `DUMP`, without verifying its checksum.
-    pub(crate) fn of_dump(dump: &[u8]) -> Option<(Self, &[u8])> {
-        let (&kind, rest) = dump.split_first()?;
-        let (body, &[low, high, ..]) = rest.split_last_chunk::<10>()?;
-        Some((Self { kind, version: u16::from_le_bytes([low, high]) }, body))
-    }
-}
-
 impl Payload {
     /// Decodes a reply to `DUMP`, without verifying its checksum.
     ///
     /// # Errors
     /// It is not a valid collection.
     pub fn from_dump(dump: &[u8]) -> Result<Self, Problem> {
-        let (encoding, body) = Encoding::of_dump(dump).ok_or(Problem::Truncated)?;
+        let (encoding, body) = split(dump).ok_or(Problem::Truncated)?;
         let payload = Self::read(&mut Input::new(body), encoding)?;
         require(payload.body.len() == body.len(), "bytes follow a value").map(|()| payload)
     }
@@ -51,7 +44,7 @@ impl Payload {
         let start = input.recorded.get_or_insert_default().len();
         let (mut elements_count, mut content_bytes, mut ends_at_ms) = (0, 0_u64, 0);
         let mut hashes = Vec::new();
-        let stream = walk::<Problem>(input, encoding, &mut |element| {
+        let add = &mut |element: Element<'_>| {
             elements_count += 1;
             content_bytes = content_bytes.saturating_add(element.bytes() as u64);
             let (name, deadline_ms) = match element {
@@ -61,8 +54,13 @@ impl Payload {
             };
             hashes.extend(name.map(xxh3_128));
             ends_at_ms = deadline_ms.unwrap_or(u64::MAX).max(ends_at_ms);
-            Ok(())
-        })?;
+            Ok::<_, Problem>(())
+        };
+        let stream = match encoding.family() {
+            Some(Family::Stream) => Some(stream::read(input, encoding.kind, add)?),
+            Some(Family::Collection) => collection::walk(input, encoding, add).map(|()| None)?,
+            _ => return Err(Problem::unknown_type(encoding)),
+        };
         hashes.sort_unstable();
         require(hashes.is_sorted_by(|a, b| a < b), "a member or field appears twice")?;
         let body = input.recorded.get_or_insert_default()[start..].to_vec();
@@ -107,7 +105,13 @@ impl Payload {
         &self,
         each: &mut dyn FnMut(Element<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        walk(&mut Input::new(&self.body[..]), self.encoding, each).map(drop)
+        let source = &mut Slice(&self.body);
+        let each = &mut |element: Element<'_>| each(element).map_err(Stop);
+        let result = match self.stream {
+            Some(_) => walk_entries(source, self.encoding.kind, each).map(drop),
+            None => collection::walk(source, self.encoding, each),
+        };
+        result.map_err(|Stop(error)| error)
     }
 
     /// The argument for `RESTORE`, in an encoding that all releases decode.
@@ -129,13 +133,11 @@ impl Payload {
     }
 }
 
-fn walk<E: From<Problem>>(
-    input: &mut Input<impl BufRead>,
-    encoding: Encoding,
-    each: &mut dyn FnMut(Element<'_>) -> Result<(), E>,
-) -> Result<Option<StreamEnd>, E> {
-    match stream::is_stream(encoding) {
-        true => stream::walk(input, encoding, each).map(Some),
-        false => collection::walk(input, encoding, each).map(|()| None),
+/// The error of a visitor, which need not know [`Malformed`].
+struct Stop<E>(E);
+
+impl<E: From<Problem>> From<Malformed> for Stop<E> {
+    fn from(malformed: Malformed) -> Self {
+        Self(Problem::from(malformed).into())
     }
 }

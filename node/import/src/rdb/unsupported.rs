@@ -7,14 +7,10 @@
 
 use std::io::BufRead;
 
-use super::Encoding;
+use scatterhoard_rdb::{Encoding, Family, Source};
+
 use crate::input::Input;
 use crate::{Item, Problem};
-
-const TYPE_EARLY_MODULE: u8 = 6;
-const TYPE_MODULE: u8 = 7;
-/// The highest known type.
-pub(super) const TYPE_ARRAY: u8 = 28;
 
 pub(crate) const ARRAY: &str = "the type array of Redis 8.8";
 
@@ -38,10 +34,10 @@ pub(crate) fn skip_value(
     input: &mut Input<impl BufRead>,
     encoding: Encoding,
 ) -> Result<Option<String>, Problem> {
-    match encoding.kind {
-        TYPE_EARLY_MODULE => Err(Problem::EarlyModule(type_name(input.number()?))),
-        TYPE_MODULE => skip_module_value(input).map(Some),
-        TYPE_ARRAY if !encoding.is_valkey() => skip_array(input).map(|()| Some(ARRAY.to_owned())),
+    match encoding.family() {
+        Some(Family::EarlyModule) => Err(Problem::EarlyModule(type_name(input.number()?))),
+        Some(Family::Module) => skip_module_value(input).map(Some),
+        Some(Family::Array) => skip_array(input).map(|()| Some(ARRAY.to_owned())),
         _ => Ok(None),
     }
 }

@@ -1,13 +1,14 @@
 //! Keys of unsupported types during a replay. Each is a marked string with the description of its type, so it is renamed,
 //! moved and deleted like any key, and is reported only if it remains.
 
+use scatterhoard_rdb::payload::split;
 use scatterhoard_store::{Expiry, Reply, SetCondition, Write, keys_of_write};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::databases::{Databases, Outcome};
 use super::{Failure, printable};
 use crate::input::Input;
-use crate::rdb::{Encoding, unsupported};
+use crate::rdb::unsupported;
 use crate::{Item, Value};
 
 pub(super) struct Placeholders {
@@ -23,7 +24,7 @@ impl Placeholders {
 
     /// The type in an argument of `RESTORE`, if it is unsupported.
     pub(super) fn describe_dump(dump: &[u8]) -> Option<String> {
-        let (encoding, body) = Encoding::of_dump(dump)?;
+        let (encoding, body) = split(dump)?;
         unsupported::skip_value(&mut Input::new(body), encoding).ok()?
     }
 

@@ -9,8 +9,11 @@
 //! Only these forms are written. The compact ones of Redis and Valkey are also read. Streams have their own
 //! module, [`crate::types::stream::rdb`].
 
-pub(crate) mod compact;
-pub(crate) mod decode;
+mod decode;
+
+use scatterhoard_rdb::encoding::{
+    TYPE_EXPIRING_HASH, TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET,
+};
 
 pub(crate) use self::decode::Elements;
 use super::Collection;
@@ -23,16 +26,6 @@ use crate::table::reader::Reader;
 use crate::table::writer::Writer;
 use crate::types::{hash, list};
 use crate::{OpError, ValueType};
-
-pub(crate) const TYPE_LIST: u8 = 1;
-pub(crate) const TYPE_SET: u8 = 2;
-pub(crate) const TYPE_HASH: u8 = 4;
-pub(crate) const TYPE_SORTED_SET: u8 = 5;
-pub(crate) const TYPE_EXPIRING_HASH: u8 = 24;
-pub(crate) const TYPE_EXPIRING_LISTPACK: u8 = 25;
-
-/// Valkey numbers its own formats from here. Its types from 22 on are not those of Redis.
-pub(crate) const VALKEY_VERSION_MIN: u16 = 80;
 
 /// The version of Redis 7.4. Older ones do not have deadlines of fields.
 const EXPIRING_HASH_VERSION: u16 = 12;

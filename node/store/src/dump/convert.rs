@@ -1,64 +1,48 @@
 //! Conversion of payloads to the types that a step of `RESTORE` can decode.
 //!
 //! Replicas decode a payload when they apply its step, and all releases must get the same result. So a step never
-//! learns another type: the leader converts the payload before it logs it. The conversion checks only the structure,
-//! and leaves the content to the step.
-//!
-//! ```text
-//! type   content                                                                              becomes
-//!  3     count, (member, length u8, score as text)*                                            5
-//!  9     a string: count u8, (length, name, length, padding u8, value, padding bytes)*, 0xff   4
-//! 22     as 24, with absolute deadlines and without the earliest one                          24
-//! 23     as 25, without the earliest deadline                                                 25
-//! 26     as 21, then the state of idempotent producers                                        21
-//! 27     as 26; each group ends with the raw IDs of pending entries without a consumer        21
-//! ```
+//! learns another type: the leader converts the payload before it logs it. The conversion leaves the entries of
+//! streams and the limits of the cluster to the step.
 
-use super::{RdbString, parse_length, put_length, put_string, seal, verify};
-use crate::collection::rdb::{
-    TYPE_EXPIRING_HASH, TYPE_EXPIRING_LISTPACK, TYPE_HASH, TYPE_SORTED_SET, VALKEY_VERSION_MIN,
+use scatterhoard_rdb::encoding::{
+    TYPE_EARLY_EXPIRING_HASH, TYPE_EARLY_EXPIRING_LISTPACK, TYPE_EXPIRING_HASH,
+    TYPE_EXPIRING_LISTPACK, TYPE_HASH, TYPE_LIBRARY, TYPE_SORTED_SET, TYPE_STREAM_7_2,
+    TYPE_STREAM_8_6, TYPE_STREAM_8_8, TYPE_TEXT_SCORES, TYPE_ZIPMAP,
 };
-use crate::float;
-use crate::log::codec::FieldReader;
-use crate::types::stream::rdb::TYPE_REDIS_7_2;
+use scatterhoard_rdb::payload::{seal, split, verify};
+use scatterhoard_rdb::stream::{self, Consumer, Group, UNKNOWN};
+use scatterhoard_rdb::{Element, Encoding, Source, collection, put_length, put_string};
 
-const TYPE_TEXT_SCORES: u8 = 3;
-const TYPE_MODULE: u8 = 7;
-const TYPE_ZIPMAP: u8 = 9;
-const TYPE_ABSOLUTE_DEADLINES: u8 = 22;
-const TYPE_EARLY_EXPIRING_LISTPACK: u8 = 23;
-const TYPE_STREAM_8_6: u8 = 26;
-const TYPE_STREAM_8_8: u8 = 27;
-const TYPE_ARRAY: u8 = 28;
+use super::limits::{ContentLimits, LimitedSource};
+use super::logged_family;
+use crate::OpError;
+use crate::operation::limits::Limits;
 
 /// A payload grows by at most this much, so that it fits into a log entry. A million scores grow by less.
 const GROWTH_BYTES_MAX: usize = 8 << 20;
-
-const RAW_ID_BYTES: usize = 16;
-const TIME_BYTES: usize = 8;
+/// A payload of this size is converted in a few milliseconds.
+const SHORT_BYTES_MAX: usize = 1 << 20;
+/// An empty group of nine bytes counts as 67.
+const OVERHEAD_FACTOR: usize = 8;
 
 /// The type and the version of an intact payload, if `RESTORE` does not know which kind of value it contains. It may
 /// be a new encoding of a supported one.
 #[must_use]
 pub fn unknown_type(payload: &[u8]) -> Option<(u8, u16)> {
-    let (&kind, (_, &[low, high, ..])) = (payload.first()?, payload.split_last_chunk::<10>()?);
-    let is_valkey = u16::from_le_bytes([low, high]) >= VALKEY_VERSION_MIN;
-    match kind {
-        ..=TYPE_MODULE | TYPE_ZIPMAP..=TYPE_ABSOLUTE_DEADLINES | super::TYPE_LIBRARY => None,
-        TYPE_EARLY_EXPIRING_LISTPACK..=TYPE_ARRAY if !is_valkey => None,
-        _ => verify(payload).filter(|it| !it.0.0.is_empty()).map(|(_, version)| (kind, version)),
-    }
+    let (encoding, _) = split(payload)?;
+    let is_unknown = encoding.family().is_none() && encoding.kind != TYPE_LIBRARY;
+    (is_unknown && verify(payload).is_some()).then_some((encoding.kind, encoding.version))
 }
 
-/// A payload of this size is converted in a few milliseconds.
-const SHORT_BYTES_MAX: usize = 1 << 20;
+type Conversion<'a> = fn(&mut Converter<'a>) -> Result<(), OpError>;
 
-fn conversion_of<'a>(kind: u8) -> Option<fn(&mut Converter<'a>) -> Option<()>> {
+fn conversion_of<'a>(kind: u8) -> Option<Conversion<'a>> {
     Some(match kind {
         TYPE_TEXT_SCORES => Converter::text_scores,
         TYPE_ZIPMAP => Converter::zipmap,
-        TYPE_ABSOLUTE_DEADLINES => Converter::absolute_deadlines,
-        TYPE_EARLY_EXPIRING_LISTPACK => Converter::expiring_listpack,
+        // An offset from 1, plus 1, is an absolute time.
+        TYPE_EARLY_EXPIRING_HASH => |it| it.prepend_deadline(TYPE_EXPIRING_HASH, 1),
+        TYPE_EARLY_EXPIRING_LISTPACK => |it| it.prepend_deadline(TYPE_EXPIRING_LISTPACK, 0),
         TYPE_STREAM_8_6 | TYPE_STREAM_8_8 => Converter::stream,
         _ => return None,
     })
@@ -77,165 +61,112 @@ impl crate::Write<'_> {
 /// The payload to log instead of this one. Returns `None` if it needs no conversion, or has a wrong checksum.
 #[must_use]
 pub fn convert(payload: &[u8]) -> Option<Vec<u8>> {
-    let kind = *payload.first()?;
-    let run = conversion_of(kind)?;
-    let (mut fields, version) = verify(payload)?;
-    if kind >= TYPE_ABSOLUTE_DEADLINES && version >= VALKEY_VERSION_MIN {
+    let (encoding, value) = split(payload)?;
+    let run = conversion_of(encoding.kind)?;
+    if encoding.family().is_none() || logged_family(encoding).is_some() {
         return None;
     }
-    fields.byte().ok()?;
-    let mut converter = Converter { kind, fields, out: Vec::with_capacity(payload.len()) };
-    let is_valid = run(&mut converter).is_some()
-        && converter.fields.0.is_empty()
+    verify(payload)?;
+    let bytes_max = match encoding.kind {
+        TYPE_ZIPMAP => GROWTH_BYTES_MAX,
+        _ => payload.len().saturating_mul(OVERHEAD_FACTOR).saturating_add(GROWTH_BYTES_MAX),
+    };
+    let limits = ContentLimits { limits: Limits::Raised, value_bytes_max: usize::MAX, bytes_max };
+    let source = LimitedSource::new(value, limits);
+    let mut converter = Converter { encoding, source, out: Vec::with_capacity(payload.len()) };
+    let is_valid = run(&mut converter).is_ok()
+        && converter.source.rest().is_empty()
         && converter.out.len() <= payload.len() + GROWTH_BYTES_MAX;
     // The step rejects a hash without a count as malformed, after it has checked the key.
-    Some(seal(if is_valid { converter.out } else { vec![TYPE_HASH] }, version))
+    Some(seal(if is_valid { converter.out } else { vec![TYPE_HASH] }, encoding.version))
 }
 
-/// Each method returns `None` if the payload is malformed. Each turn of a loop consumes input.
 struct Converter<'a> {
-    kind: u8,
-    fields: FieldReader<'a>,
+    encoding: Encoding,
+    source: LimitedSource<'a>,
     out: Vec<u8>,
 }
 
 impl<'a> Converter<'a> {
-    fn text_scores(&mut self) -> Option<()> {
+    /// Members stay compressed.
+    fn text_scores(&mut self) -> Result<(), OpError> {
         self.out.push(TYPE_SORTED_SET);
-        for _ in 0..self.copy(parse_length)? {
-            self.copy(RdbString::parse)?;
-            let score = match self.fields.byte().ok()? {
-                253 => f64::NAN,
-                254 => f64::INFINITY,
-                255 => f64::NEG_INFINITY,
-                length => float::float(self.fields.take(length.into()).ok()?)?,
-            };
+        for _ in 0..self.copy(Source::number)? {
+            self.copy(Source::raw_string)?;
+            let score = collection::text_score(&mut self.source)?.ok_or(OpError::DumpFormat)?;
             self.out.extend(score.to_le_bytes());
         }
-        Some(())
+        Ok(())
     }
 
-    fn zipmap(&mut self) -> Option<()> {
-        const END: [u8; 1] = [0xff];
-        const LONG: u8 = 254;
-        let length = |fields: &mut FieldReader<'_>| match fields.byte().ok()? {
-            length @ ..LONG => Some(usize::from(length)),
-            LONG => Some(u32::from_le_bytes(fields.fixed().ok()?) as usize),
-            _ => None,
-        };
-        let string = RdbString::parse(&mut self.fields).filter(|it| it.len() <= GROWTH_BYTES_MAX);
-        let bytes = string?.into_bytes()?;
-        let (&announced_count, rest) = bytes.split_first()?;
-        let (mut fields, mut pairs, mut count) = (FieldReader(rest), Vec::new(), 0);
-        while fields.0 != END {
-            let name_bytes = length(&mut fields)?;
-            put_string(&mut pairs, fields.take(name_bytes).ok()?);
-            let (value_bytes, padding_bytes) = (length(&mut fields)?, fields.byte().ok()?);
-            put_string(&mut pairs, fields.take(value_bytes).ok()?);
-            fields.take(padding_bytes.into()).ok()?;
+    fn zipmap(&mut self) -> Result<(), OpError> {
+        let (mut pairs, mut count) = (Vec::new(), 0);
+        collection::walk(&mut self.source, self.encoding, &mut |element| {
+            let Element::Field(name, value, _) = element else { return Err(OpError::DumpType) };
+            put_string(&mut pairs, name);
+            put_string(&mut pairs, value);
             count += 1;
-        }
+            Ok(())
+        })?;
         self.out.push(TYPE_HASH);
         put_length(&mut self.out, count);
         self.out.extend(pairs);
-        (announced_count == LONG || u64::from(announced_count) == count).then_some(())
+        Ok(())
     }
 
-    /// An offset from 1, plus 1, is an absolute time.
-    fn absolute_deadlines(&mut self) -> Option<()> {
-        self.prepend_deadline(TYPE_EXPIRING_HASH, 1)
-    }
-
-    fn expiring_listpack(&mut self) -> Option<()> {
-        self.prepend_deadline(TYPE_EXPIRING_LISTPACK, 0)
-    }
-
-    fn prepend_deadline(&mut self, kind: u8, earliest: u64) -> Option<()> {
+    fn prepend_deadline(&mut self, kind: u8, earliest: u64) -> Result<(), OpError> {
         self.out.push(kind);
         self.out.extend(earliest.to_le_bytes());
-        self.copy_bytes(self.fields.0.len()).map(drop)
+        self.copy(|source| source.bytes(source.rest().len() as u64)).map(drop)
     }
 
-    fn stream(&mut self) -> Option<()> {
-        self.out.push(TYPE_REDIS_7_2);
-        for _ in 0..self.copy(parse_length)? {
-            self.copy(RdbString::parse)?;
-            self.copy(RdbString::parse)?;
-        }
-        // The length, three IDs, and the number of added entries.
-        self.copy(|fields| skip_numbers(fields, 8))?;
-        for _ in 0..self.copy(parse_length)? {
-            self.group()?;
-        }
-        skip_producers(&mut self.fields)
-    }
-
-    /// Pending entries without a consumer get the one with an empty name, which is how Redis shows them.
-    fn group(&mut self) -> Option<()> {
-        self.copy(RdbString::parse)?;
-        self.copy(|fields| skip_numbers(fields, 3))?;
-        for _ in 0..self.copy(parse_length)? {
-            self.copy_bytes(RAW_ID_BYTES + TIME_BYTES)?;
-            self.copy(parse_length)?;
-        }
-        let (mut named, mut named_count, mut unnamed) = (Vec::new(), 0, None);
-        for _ in 0..parse_length(&mut self.fields)? {
-            let start = self.fields.0;
-            let name = RdbString::parse(&mut self.fields)?;
-            let (times, ids) = (self.fields.take(2 * TIME_BYTES).ok()?, self.raw_ids()?);
-            if name.len() == 0 && unnamed.is_none() {
-                unnamed = Some((times, ids));
-            } else {
-                named.extend_from_slice(&start[..start.len() - self.fields.0.len()]);
-                named_count += 1;
-            }
-        }
-        let released = if self.kind == TYPE_STREAM_8_8 { self.raw_ids()? } else { &[] };
-        let never_active = [[0; TIME_BYTES], [u8::MAX; TIME_BYTES]];
-        let created = (!released.is_empty()).then_some((never_active.as_flattened(), &[][..]));
-        let unnamed = unnamed.or(created);
-        put_length(&mut self.out, named_count + u64::from(unnamed.is_some()));
-        self.out.extend(named);
-        if let Some((times, ids)) = unnamed {
-            put_string(&mut self.out, b"");
-            self.out.extend(times);
-            put_length(&mut self.out, ((ids.len() + released.len()) / RAW_ID_BYTES) as u64);
-            self.out.extend(ids.iter().chain(released));
-        }
-        Some(())
-    }
-
-    fn raw_ids(&mut self) -> Option<&'a [u8]> {
-        let count = parse_length(&mut self.fields)?;
-        self.fields.take(count.checked_mul(RAW_ID_BYTES)?).ok()
+    fn stream(&mut self) -> Result<(), OpError> {
+        let kind = self.encoding.kind;
+        self.out.push(TYPE_STREAM_7_2);
+        let header = self.copy(|source| stream::skip_entries(source, kind))?;
+        let groups = stream::read_groups(&mut self.source, kind, &header)?;
+        put_length(&mut self.out, groups.len() as u64);
+        groups.into_iter().for_each(|group| put_group(&mut self.out, group));
+        Ok(())
     }
 
     /// Appends the bytes that `read` consumes.
-    fn copy<T>(&mut self, read: impl FnOnce(&mut FieldReader<'a>) -> Option<T>) -> Option<T> {
-        let start = self.fields.0;
-        let result = read(&mut self.fields)?;
-        self.out.extend_from_slice(&start[..start.len() - self.fields.0.len()]);
-        Some(result)
-    }
-
-    fn copy_bytes(&mut self, count: usize) -> Option<&'a [u8]> {
-        self.copy(|fields| fields.take(count).ok())
+    fn copy<T>(
+        &mut self,
+        read: impl FnOnce(&mut LimitedSource<'a>) -> Result<T, OpError>,
+    ) -> Result<T, OpError> {
+        let start = self.source.rest();
+        let result = read(&mut self.source)?;
+        self.out.extend_from_slice(&start[..start.len() - self.source.rest().len()]);
+        Ok(result)
     }
 }
 
-fn skip_numbers(fields: &mut FieldReader<'_>, count: usize) -> Option<()> {
-    (0..count).try_for_each(|_| parse_length(fields).map(drop))
-}
-
-/// Skips `duration, size, count, (producer, count, (message, ID)*)*, added, duplicates`.
-fn skip_producers(fields: &mut FieldReader<'_>) -> Option<()> {
-    skip_numbers(fields, 2)?;
-    for _ in 0..parse_length(fields)? {
-        RdbString::parse(fields)?;
-        for _ in 0..parse_length(fields)? {
-            RdbString::parse(fields)?;
-            skip_numbers(fields, 2)?;
-        }
+/// Pending entries without a consumer get the one with an empty name, which is how Redis shows them.
+fn put_group(out: &mut Vec<u8>, mut group: Group) {
+    let unnamed = group.consumers.extract_if(.., |it| it.name.is_empty()).next();
+    if let Some(mut unnamed) = unnamed.or((!group.released.is_empty()).then(Consumer::default)) {
+        unnamed.pending.extend(group.released);
+        group.consumers.push(unnamed);
     }
-    skip_numbers(fields, 2)
+    put_string(out, &group.name);
+    let (millis, sequence) = group.last_id.parts();
+    for number in
+        [millis, sequence, group.entries_read.unwrap_or(UNKNOWN), group.pending.len() as u64]
+    {
+        put_length(out, number);
+    }
+    for pending in group.pending {
+        out.extend(pending.id.to_raw());
+        out.extend(pending.delivered_at_ms.to_le_bytes());
+        put_length(out, pending.deliveries_count);
+    }
+    put_length(out, group.consumers.len() as u64);
+    for consumer in group.consumers {
+        put_string(out, &consumer.name);
+        out.extend(consumer.seen_at_ms.to_le_bytes());
+        out.extend(consumer.active_at_ms.unwrap_or(UNKNOWN).to_le_bytes());
+        put_length(out, consumer.pending.len() as u64);
+        out.extend(consumer.pending.iter().flat_map(|it| it.id.to_raw()));
+    }
 }

@@ -7,22 +7,23 @@
 //! Keys are copied from a store page by page, and encoded while it is unlocked. Pages follow the order of a scan, so no
 //! key appears twice, even if they come from different replicas. Servers abort on a file with a repeated key.
 
-use crc::{Digest, Table};
+use scatterhoard_rdb::encoding::{
+    TYPE_EXPIRING_HASH, TYPE_HASH, TYPE_LIBRARY, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING,
+    TYPE_VALKEY_EXPIRING_HASH,
+};
+pub use scatterhoard_rdb::payload::Trailer;
 use scatterhoard_ring::Slot;
 
-use super::{CHECKSUM, TYPE_LIBRARY, TYPE_STRING, put_length, put_string};
+use super::{put_length, put_string};
 use crate::collection::Collection;
-use crate::collection::rdb::{TYPE_EXPIRING_HASH, TYPE_HASH, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET};
 use crate::table::item::{Item, ValueKind};
 use crate::table::key_hash::KeyHash;
 use crate::types::hash;
 use crate::{Cursor, End, Store, UnixMillis, ValueType};
 
-const TYPE_VALKEY_EXPIRING_HASH: u8 = 22;
 const OPCODE_PROPERTY: u8 = 0xfa;
 const OPCODE_DEADLINE: u8 = 0xfc;
 const OPCODE_DATABASE: u8 = 0xfe;
-const OPCODE_END: u8 = 0xff;
 
 /// A page is copied in a few hundred microseconds. A larger key has its own page.
 const PAGE_KEYS_COUNT: usize = 2048;
@@ -110,35 +111,6 @@ pub fn database_header(index: u8) -> Vec<u8> {
     let mut out = vec![OPCODE_DATABASE];
     put_length(&mut out, index.into());
     out
-}
-
-/// Computes the last bytes of a file from all others.
-#[derive(Clone)]
-pub struct Trailer(Digest<'static, u64, Table<16>>);
-
-impl Default for Trailer {
-    fn default() -> Self {
-        Self(CHECKSUM.digest())
-    }
-}
-
-impl Trailer {
-    /// Length of the end marker and the checksum.
-    pub const BYTES: usize = 9;
-
-    /// Adds the next bytes of the file.
-    pub fn update(&mut self, bytes: &[u8]) {
-        self.0.update(bytes);
-    }
-
-    /// The end marker and the checksum.
-    #[must_use]
-    pub fn finish(mut self) -> [u8; Self::BYTES] {
-        let mut bytes = [OPCODE_END; Self::BYTES];
-        self.update(&[OPCODE_END]);
-        bytes[1..].copy_from_slice(&self.0.finalize().to_le_bytes());
-        bytes
-    }
 }
 
 /// The purpose of a page.

@@ -1,55 +1,34 @@
-//! Streams in the payloads of `DUMP` and `RESTORE`: see [`crate::dump`].
-//!
-//! ```text
-//! stream     count, (base raw ID as a string, node)*, length, last ID,
-//!            first ID¹, highest deleted ID¹, entries added¹, count, group*
-//! group      name, last delivered ID, entries read¹, count, (raw ID, time of delivery, deliveries)*, count, consumer*
-//! consumer   name, time of the last attempt, time of the last delivery², count, raw ID*
-//! node       a listpack: count of live entries, count of deleted entries, count, name*, 0, entry*
-//! entry      flags, ID minus base ID, (value* | count, (name, value)*), number of the previous elements
-//! ```
-//! ¹ since Redis 7.0, ² since Redis 7.2. An ID is two numbers, and a raw ID is two big-endian `u64`. A time is a
-//! little-endian `u64`. An entry with the same names as its node has only values.
+//! Streams in the payloads of `DUMP` and `RESTORE`. [`scatterhoard_rdb::stream`] describes their format.
 
 mod decode;
 mod export;
 pub(crate) mod replay;
+
+use scatterhoard_rdb::compact::ListpackWriter;
+use scatterhoard_rdb::encoding::TYPE_STREAM_7_2;
+use scatterhoard_rdb::stream::{FLAG_SAME_NAMES, UNKNOWN};
 
 pub(crate) use self::decode::StreamRecords;
 use super::NODE_ENTRIES_COUNT;
 use super::id::StreamId;
 use super::layout::{Entry, Group, Key, Stream};
 use crate::collection::Collection;
-use crate::collection::rdb::compact::ListpackWriter;
-use crate::collection::replies::{ELEMENT_BYTES, stored_bytes_max};
-use crate::dump::{CONTENT_BYTES_MAX, ContentLimits, check_dumped, put_length, put_string, seal};
+use crate::collection::replies::stored_bytes_max;
+use crate::dump::limits::{CONTENT_BYTES_MAX, ContentLimits, Size};
+use crate::dump::{check_dumped, put_length, put_string, seal};
 use crate::offload::detached::BYTES_PER_ELEMENT;
 use crate::operation::limits::Limits;
 use crate::{End, OpError};
 
-const TYPE_REDIS_5: u8 = 15;
-const TYPE_REDIS_7_0: u8 = 19;
-pub(crate) const TYPE_REDIS_7_2: u8 = 21;
 /// The RDB version of Redis 7.2.
 const VERSION: u16 = 11;
 /// The RDB version of Redis 8.8. Servers that would abort on its listpacks reject a payload with this version.
 const VERSION_REDIS_8_8: u16 = 14;
 
-const FLAG_DELETED: u64 = 1;
-const FLAG_SAME_NAMES: u64 = 2;
-
-/// An unknown number of read entries, or the time of a delivery that has not happened.
-const UNKNOWN: u64 = u64::MAX;
-
 /// A node ends at this size. The default `stream-node-max-bytes` of Redis.
 const NODE_BYTES: usize = 4096;
 /// The smallest entry in a node has five elements of two bytes.
 const ENTRY_BYTES_MIN: usize = 10;
-
-/// Returns true if a payload of this type contains a stream.
-pub(crate) const fn is_stream(kind: u8) -> bool {
-    matches!(kind, TYPE_REDIS_5 | TYPE_REDIS_7_0 | TYPE_REDIS_7_2)
-}
 
 /// Estimate of the largest stream in a payload with this many bytes after decompression. At worst, one half is a
 /// name, and the other half are entries that repeat it.
@@ -58,47 +37,9 @@ pub(crate) fn restored_bytes_max(bytes: usize) -> usize {
     bytes.max(repeated.min(stored_bytes_max(0)))
 }
 
-/// The size of a stream so far. `DUMP` and `RESTORE` count alike.
-struct Size {
-    content: ContentLimits,
-    elements_count: usize,
-    bytes: usize,
-}
-
-impl Size {
-    const fn new(content: ContentLimits) -> Self {
-        Self { content, elements_count: 0, bytes: 0 }
-    }
-
-    /// Adds entries, groups, consumers or pending entries.
-    fn add_elements(&mut self, count: usize) -> Result<(), OpError> {
-        self.elements_count = self.elements_count.saturating_add(count);
-        self.content.limits.check_changed(self.elements_count)?;
-        self.add_bytes(count * ELEMENT_BYTES)
-    }
-
-    /// Adds a name or a value.
-    fn add_string(&mut self, string: &[u8]) -> Result<(), OpError> {
-        if string.len() > self.content.value_bytes_max {
-            return Err(OpError::TooLong);
-        }
-        self.add_bytes(string.len() + ELEMENT_BYTES)
-    }
-
-    fn add_bytes(&mut self, bytes: usize) -> Result<(), OpError> {
-        self.bytes += bytes;
-        let fits = self.bytes <= self.content.bytes_max;
-        fits.then_some(()).ok_or(OpError::ResultTooLarge)
-    }
-}
-
 impl StreamId {
     fn to_raw(self) -> [u8; 16] {
         self.number().to_be_bytes()
-    }
-
-    fn from_raw(bytes: [u8; 16]) -> Self {
-        Self::from_number(u128::from_be_bytes(bytes))
     }
 }
 
@@ -119,7 +60,7 @@ impl Collection<'_> {
             }
         };
         let content = ContentLimits { limits, value_bytes_max, bytes_max };
-        let (out, size) = (vec![TYPE_REDIS_7_2], Size::new(content));
+        let (out, size) = (vec![TYPE_STREAM_7_2], Size::new(content));
         let mut encoder = Encoder { stream: self.stream(), out, size, version: VERSION };
         encoder.put_stream().map_err(|_| error)?;
         Ok(seal(encoder.out, encoder.version))
@@ -152,19 +93,19 @@ impl Encoder<'_> {
 
     /// The first entry provides the base ID and the names.
     fn put_node(&mut self, entries: &[Entry<'_>]) -> Result<(), OpError> {
-        let (base, mut node) = (entries[0].id, ListpackWriter::new());
+        let (base, mut node) = (entries[0].id, ListpackWriter::default());
         let names = entries[0].fields.step_by(2);
         for count in [entries.len(), 0, names.len()] {
             node.push_number(count as u64);
         }
         for name in names.clone() {
-            self.size.add_string(&name.text())?;
+            self.size.add_text(name.text_bytes())?;
             node.push_string(&name.text());
         }
         node.push_number(0);
         for &Entry { id, mut fields } in entries {
             let all = fields;
-            fields.try_for_each(|field| self.size.add_string(&field.text()))?;
+            fields.try_for_each(|field| self.size.add_text(field.text_bytes()))?;
             let has_same_names = all.step_by(2).eq(names.clone());
             let start = node.count();
             node.push_number(if has_same_names { FLAG_SAME_NAMES } else { 0 });
@@ -216,7 +157,7 @@ impl Encoder<'_> {
     }
 
     fn put_name(&mut self, name: &[u8]) -> Result<(), OpError> {
-        self.size.add_string(name).map(|()| put_string(&mut self.out, name))
+        self.size.add_text(name.len()).map(|()| put_string(&mut self.out, name))
     }
 
     fn put_id(&mut self, id: StreamId) {

@@ -1,11 +1,13 @@
 //! Streams in RDB files. Unlike a payload of `DUMP`, a file has no size limit, and may have an earlier form.
 
-use super::{Encoder, Size, TYPE_REDIS_5, TYPE_REDIS_7_0, TYPE_REDIS_7_2, UNKNOWN, VERSION, nodes};
+use scatterhoard_rdb::compact::ListpackWriter;
+use scatterhoard_rdb::encoding::{TYPE_STREAM_5, TYPE_STREAM_7_0, TYPE_STREAM_7_2};
+
+use super::{Encoder, UNKNOWN, VERSION, nodes};
 use crate::End;
 use crate::collection::Collection;
-use crate::collection::rdb::compact::ListpackWriter;
-use crate::dump::ContentLimits;
 use crate::dump::export::{Cancelled, Output, RdbVersion};
+use crate::dump::limits::{ContentLimits, Size};
 use crate::operation::limits::Limits;
 use crate::types::stream::id::StreamId;
 use crate::types::stream::layout::{Entry, Group, Key, Stream};
@@ -18,7 +20,7 @@ impl Collection<'_> {
     pub(crate) fn needs_redis_8_8(self) -> bool {
         let strings = entries(self.stream()).flat_map(|entry| entry.fields).map(|it| it.text());
         strings.filter(|it| it.len() >= AMBIGUOUS_BYTES_MIN).any(|string| {
-            let mut listpack = ListpackWriter::new();
+            let mut listpack = ListpackWriter::default();
             listpack.push_string(&string);
             listpack.needs_redis_8_8()
         })
@@ -28,15 +30,15 @@ impl Collection<'_> {
     pub(crate) fn export_stream(self, key: &[u8], out: &mut Output<'_>) -> Result<(), Cancelled> {
         let (stream, header) = (self.stream(), self.stream().header());
         let kind = match out.version {
-            RdbVersion::Redis5 => TYPE_REDIS_5,
-            RdbVersion::Redis7_0 => TYPE_REDIS_7_0,
-            RdbVersion::Redis7_4 | RdbVersion::Redis8_8 | RdbVersion::Valkey9 => TYPE_REDIS_7_2,
+            RdbVersion::Redis5 => TYPE_STREAM_5,
+            RdbVersion::Redis7_0 => TYPE_STREAM_7_0,
+            RdbVersion::Redis7_4 | RdbVersion::Redis8_8 | RdbVersion::Valkey9 => TYPE_STREAM_7_2,
         };
         out.put_key(kind, key)?;
         put_nodes(stream, out)?;
         out.put_number(stream.entries_count() as u64);
         put_id(header.last_id, out);
-        if kind >= TYPE_REDIS_7_0 {
+        if kind >= TYPE_STREAM_7_0 {
             put_id(entries(stream).next().map_or(StreamId::MIN, |entry| entry.id), out);
             put_id(header.max_deleted, out);
             out.put_number(header.entries_added);
@@ -75,7 +77,7 @@ fn put_group(
     out: &mut Output<'_>,
 ) -> Result<(), Cancelled> {
     put_id(group.last_id, out);
-    if kind >= TYPE_REDIS_7_0 {
+    if kind >= TYPE_STREAM_7_0 {
         out.put_number(group.entries_read.unwrap_or(UNKNOWN));
     }
     out.put_number(stream.all(group.pending()).len() as u64);
@@ -89,7 +91,7 @@ fn put_group(
     for (name, consumer) in stream.consumers(group) {
         out.put_string(&name)?;
         out.bytes.extend(consumer.seen_at.to_le_bytes());
-        if kind >= TYPE_REDIS_7_2 {
+        if kind >= TYPE_STREAM_7_2 {
             out.bytes.extend(consumer.active_at.unwrap_or(UNKNOWN).to_le_bytes());
         }
         let owned = group.owned_by(consumer.number);

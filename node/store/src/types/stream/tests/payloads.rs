@@ -2,9 +2,9 @@
 
 use proptest::collection::vec;
 use proptest::sample::Index;
+use scatterhoard_rdb::compact::ListpackWriter;
 
 use super::*;
-use crate::collection::rdb::compact::ListpackWriter;
 use crate::dump::{convert, put_length, put_string, seal};
 
 /// Recorded from Redis 7.2.11: two nodes, of which one is compressed, a deleted entry, and two groups.
@@ -128,7 +128,7 @@ impl Sample {
     }
 
     fn node(&self) -> Vec<u8> {
-        let mut node = ListpackWriter::new();
+        let mut node = ListpackWriter::default();
         [self.live_count, 0, self.names_count].into_iter().for_each(|it| node.push_number(it));
         (0..self.names_count).for_each(|_| node.push_string(&self.name));
         node.push_number(0);
@@ -227,7 +227,7 @@ fn a_length_that_redis_encodes_in_two_ways_is_dumped_only_for_redis_8_8() {
         assert_eq!(payload[payload.len() - 10], expected_version, "{length}");
     }
     for (length, expected) in [(125, false), (2_097_145, false), (2_097_146, true)] {
-        let mut node = ListpackWriter::new();
+        let mut node = ListpackWriter::default();
         node.push_string(&vec![0; length]);
         assert_eq!(node.needs_redis_8_8(), expected, "{length}");
     }

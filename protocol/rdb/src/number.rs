@@ -1,7 +1,9 @@
 //! Integer parsing with the rules of Redis.
 
 /// Parses a 64-bit integer in canonical form: no `+` sign, no leading zeros, no spaces. Redis, `string2ll`.
-pub(crate) fn parse_integer(text: &[u8]) -> Option<i64> {
+#[must_use]
+#[inline]
+pub fn parse_integer(text: &[u8]) -> Option<i64> {
     let digits = text.strip_prefix(b"-").unwrap_or(text);
     let canonical = match digits {
         [] => false,

@@ -10,12 +10,11 @@
 
 use std::borrow::Cow;
 
-use crate::CorruptEntry;
-use crate::log::codec::FieldReader;
+use crate::{Malformed, Slice, Source};
 
 const END: u8 = 0xff;
 const UNKNOWN_COUNT: u16 = u16::MAX;
-const INVALID: CorruptEntry = CorruptEntry("invalid compact encoding");
+const INVALID: Malformed = Malformed::Invalid("invalid ziplist, listpack or intset");
 
 /// A compact encoding.
 #[derive(Clone, Copy)]
@@ -31,7 +30,7 @@ pub enum Format {
 /// The remaining elements of an encoded string. Each method fails if the string is invalid.
 pub struct CompactReader<'a> {
     format: Format,
-    fields: FieldReader<'a>,
+    fields: Slice<'a>,
     /// Size of a number of an intset.
     number_bytes: usize,
     count: Option<u32>,
@@ -39,8 +38,12 @@ pub struct CompactReader<'a> {
 
 impl<'a> CompactReader<'a> {
     /// Reads the header.
-    pub fn new(format: Format, bytes: &'a [u8]) -> Result<Self, CorruptEntry> {
-        let mut fields = FieldReader(bytes);
+    pub fn new(format: Format, bytes: &'a [u8]) -> Result<Self, Malformed> {
+        Self::after_header(format, bytes).map_err(|_| INVALID)
+    }
+
+    fn after_header(format: Format, bytes: &'a [u8]) -> Result<Self, Malformed> {
+        let mut fields = Slice(bytes);
         let size = u32::from_le_bytes(fields.fixed()?) as usize;
         if let Format::Intset = format {
             let count = Some(u32::from_le_bytes(fields.fixed()?));
@@ -53,33 +56,30 @@ impl<'a> CompactReader<'a> {
         let count = Some(u16::from_le_bytes(fields.fixed()?)).filter(|&it| it != UNKNOWN_COUNT);
         let elements =
             fields.0.strip_suffix(&[END]).filter(|_| size == bytes.len()).ok_or(INVALID)?;
-        Ok(Self {
-            format,
-            fields: FieldReader(elements),
-            number_bytes: 0,
-            count: count.map(u32::from),
-        })
+        Ok(Self { format, fields: Slice(elements), number_bytes: 0, count: count.map(u32::from) })
     }
 
     /// The next element, unless all were read. A number is returned as text.
-    pub fn read(&mut self) -> Result<Option<Cow<'a, [u8]>>, CorruptEntry> {
+    pub fn read(&mut self) -> Result<Option<Cow<'a, [u8]>>, Malformed> {
         if self.fields.0.is_empty() {
             return if self.count.unwrap_or(0) == 0 { Ok(None) } else { Err(INVALID) };
         }
         self.count = self.count.map(|count| count.checked_sub(1).ok_or(INVALID)).transpose()?;
-        Ok(Some(match self.format {
-            Format::Intset => self.number(self.number_bytes)?,
-            Format::Ziplist => self.ziplist_entry()?,
-            Format::Listpack => self.listpack_entry()?,
-        }))
+        let element = match self.format {
+            Format::Intset => self.number(self.number_bytes),
+            Format::Ziplist => self.ziplist_entry(),
+            Format::Listpack => self.listpack_entry(),
+        };
+        // The string is complete, so it is not the value that is truncated.
+        element.map(Some).map_err(|_| INVALID)
     }
 
     /// The next element, which must exist.
-    pub fn require(&mut self) -> Result<Cow<'a, [u8]>, CorruptEntry> {
+    pub fn require(&mut self) -> Result<Cow<'a, [u8]>, Malformed> {
         self.read()?.ok_or(INVALID)
     }
 
-    fn ziplist_entry(&mut self) -> Result<Cow<'a, [u8]>, CorruptEntry> {
+    fn ziplist_entry(&mut self) -> Result<Cow<'a, [u8]>, Malformed> {
         match self.fields.byte()? {
             END => return Err(INVALID),
             0xfe => drop(self.fields.take(size_of::<u32>())?),
@@ -100,7 +100,7 @@ impl<'a> CompactReader<'a> {
         self.string(length)
     }
 
-    fn listpack_entry(&mut self) -> Result<Cow<'a, [u8]>, CorruptEntry> {
+    fn listpack_entry(&mut self) -> Result<Cow<'a, [u8]>, Malformed> {
         let before = self.fields.0.len();
         let element = match self.fields.byte()? {
             small @ ..0x80 => text_of(small.into()),
@@ -130,12 +130,12 @@ impl<'a> CompactReader<'a> {
         Ok(element)
     }
 
-    fn string(&mut self, length: usize) -> Result<Cow<'a, [u8]>, CorruptEntry> {
+    fn string(&mut self, length: usize) -> Result<Cow<'a, [u8]>, Malformed> {
         self.fields.take(length).map(Cow::Borrowed)
     }
 
     /// A signed number of 1 to 8 bytes.
-    fn number(&mut self, length: usize) -> Result<Cow<'a, [u8]>, CorruptEntry> {
+    fn number(&mut self, length: usize) -> Result<Cow<'a, [u8]>, Malformed> {
         let mut bytes = [0; 8];
         bytes[8 - length..].copy_from_slice(self.fields.take(length)?);
         Ok(text_of(i64::from_le_bytes(bytes) >> (64 - 8 * length)))
@@ -147,32 +147,34 @@ fn text_of(number: i64) -> Cow<'static, [u8]> {
 }
 
 /// A listpack under construction.
-pub(crate) struct ListpackWriter {
+pub struct ListpackWriter {
     bytes: Vec<u8>,
     count: usize,
     needs_redis_8_8: bool,
 }
 
+impl Default for ListpackWriter {
+    fn default() -> Self {
+        Self { bytes: vec![0; Self::HEADER_BYTES], count: 0, needs_redis_8_8: false }
+    }
+}
+
 impl ListpackWriter {
     const HEADER_BYTES: usize = size_of::<u32>() + size_of::<u16>();
 
-    pub(crate) fn new() -> Self {
-        Self { bytes: vec![0; Self::HEADER_BYTES], count: 0, needs_redis_8_8: false }
-    }
-
     /// The number of elements so far.
-    pub(crate) const fn count(&self) -> usize {
+    pub const fn count(&self) -> usize {
         self.count
     }
 
     /// Returns true if an element has the largest length that two or more bytes can express. Earlier servers expect one
     /// more byte for it. No form is valid for both, and a server aborts when it reads the other one.
-    pub(crate) const fn needs_redis_8_8(&self) -> bool {
+    pub const fn needs_redis_8_8(&self) -> bool {
         self.needs_redis_8_8
     }
 
     /// Numbers above `i64::MAX` become negative.
-    pub(crate) fn push_number(&mut self, number: u64) {
+    pub fn push_number(&mut self, number: u64) {
         let (number, bytes) = (number.cast_signed(), number.to_le_bytes());
         match number {
             0..0x80 => self.push(&[], &bytes[..1]),
@@ -182,7 +184,8 @@ impl ListpackWriter {
         }
     }
 
-    pub(crate) fn push_string(&mut self, string: &[u8]) {
+    /// Appends a string.
+    pub fn push_string(&mut self, string: &[u8]) {
         let [a, b, c, d] = (string.len() as u32).to_le_bytes();
         match string.len() {
             ..0x40 => self.push(&[0x80 | a], string),
@@ -192,7 +195,7 @@ impl ListpackWriter {
     }
 
     /// Returns `None` if the listpack has 4 GiB or more.
-    pub(crate) fn finish(mut self) -> Option<Vec<u8>> {
+    pub fn finish(mut self) -> Option<Vec<u8>> {
         self.bytes.push(END);
         let size = u32::try_from(self.bytes.len()).ok()?.to_le_bytes();
         let count = u16::try_from(self.count).unwrap_or(UNKNOWN_COUNT).to_le_bytes();
