@@ -6,6 +6,7 @@
 mod convert;
 pub mod export;
 pub(crate) mod limits;
+pub(crate) mod output;
 pub mod replay;
 
 use std::borrow::Cow;
@@ -24,7 +25,7 @@ use crate::table::access::Access;
 use crate::table::reader::Reader;
 use crate::table::writer::{NewEntry, Outcome, Writer};
 use crate::types::stream::rdb::{StreamRecords, restored_bytes_max};
-use crate::{CorruptEntry, Expiry, InitialAccess, LONG_REPLY_BYTES_MAX, OpError, Reply};
+use crate::{CorruptEntry, Expiry, InitialAccess, OpError, Reply};
 
 /// The version of Redis 7.0. All versions are read, because a new encoding gets a new type.
 pub(crate) const RDB_VERSION: u16 = 10;
@@ -115,11 +116,6 @@ fn encode(kind: u8, strings: &[&[u8]]) -> Vec<u8> {
         put_string(&mut out, string);
     }
     seal(out, RDB_VERSION)
-}
-
-/// Checks the part of a payload that has been written.
-pub(crate) fn check_dumped(out: &[u8]) -> Result<(), OpError> {
-    (out.len() <= LONG_REPLY_BYTES_MAX).then_some(()).ok_or(OpError::DumpTooLarge)
 }
 
 impl<'s> Reader<'s> {

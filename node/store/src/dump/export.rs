@@ -7,19 +7,17 @@
 //! Keys are copied from a store page by page, and encoded while it is unlocked. Pages follow the order of a scan, so no
 //! key appears twice, even if they come from different replicas. Servers abort on a file with a repeated key.
 
-use scatterhoard_rdb::encoding::{
-    TYPE_EXPIRING_HASH, TYPE_HASH, TYPE_LIBRARY, TYPE_LIST, TYPE_SET, TYPE_SORTED_SET, TYPE_STRING,
-    TYPE_VALKEY_EXPIRING_HASH,
-};
+use scatterhoard_rdb::encoding::TYPE_LIBRARY;
 pub use scatterhoard_rdb::payload::Trailer;
 use scatterhoard_ring::Slot;
 
+use super::output::{Output, Target};
 use super::{put_length, put_string};
 use crate::collection::Collection;
+use crate::collection::rdb::{put_value, type_of};
 use crate::table::item::{Item, ValueKind};
 use crate::table::key_hash::KeyHash;
-use crate::types::hash;
-use crate::{Cursor, End, Store, UnixMillis, ValueType};
+use crate::{Cursor, Store, UnixMillis, ValueType};
 
 const OPCODE_PROPERTY: u8 = 0xfa;
 const OPCODE_DEADLINE: u8 = 0xfc;
@@ -28,9 +26,6 @@ const OPCODE_DATABASE: u8 = 0xfe;
 /// A page is copied in a few hundred microseconds. A larger key has its own page.
 const PAGE_KEYS_COUNT: usize = 2048;
 const PAGE_BYTES_MAX: usize = 512 << 10;
-
-/// A piece is copied and checksummed in less than a millisecond. Most pages fit into one.
-const PIECE_BYTES: usize = 1 << 20;
 
 /// A version of the format, named after the oldest server that loads it. Valkey also loads the first two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -206,38 +201,6 @@ pub struct EncodedPage<'p> {
     pub unsupported: Vec<(&'p [u8], Unsupported)>,
 }
 
-/// Encoded bytes, which are passed on in pieces.
-pub(crate) struct Output<'f> {
-    pub(crate) bytes: Vec<u8>,
-    pub(crate) version: RdbVersion,
-    send: &'f mut dyn FnMut(&[u8]) -> Result<(), Cancelled>,
-}
-
-impl Output<'_> {
-    /// Passes all full pieces on.
-    pub(crate) fn flush(&mut self) -> Result<(), Cancelled> {
-        if self.bytes.len() >= PIECE_BYTES {
-            self.bytes.chunks_exact(PIECE_BYTES).try_for_each(&mut *self.send)?;
-            self.bytes.drain(..self.bytes.len() / PIECE_BYTES * PIECE_BYTES);
-        }
-        Ok(())
-    }
-
-    pub(crate) fn put_key(&mut self, kind: u8, key: &[u8]) -> Result<(), Cancelled> {
-        self.bytes.push(kind);
-        self.put_string(key)
-    }
-
-    pub(crate) fn put_string(&mut self, string: &[u8]) -> Result<(), Cancelled> {
-        put_string(&mut self.bytes, string);
-        self.flush()
-    }
-
-    pub(crate) fn put_number(&mut self, number: u64) {
-        put_length(&mut self.bytes, number);
-    }
-}
-
 impl ExportPage {
     /// Encodes the keys, and passes each piece of 1 MiB to `send`. The time grows with the size of a collection, but the
     /// memory only with that of an element.
@@ -249,12 +212,12 @@ impl ExportPage {
         version: RdbVersion,
         send: &mut dyn FnMut(&[u8]) -> Result<(), Cancelled>,
     ) -> Result<EncodedPage<'_>, Cancelled> {
-        let (mut out, mut unsupported) = (Output { bytes: Vec::new(), version, send }, Vec::new());
+        let (mut out, mut unsupported) = (Output::new(version, Target::File(send)), Vec::new());
         for item in &self.items {
             match (self.check(item, version), self.pass) {
                 (Err(reason), _) => unsupported.push((item.key(), reason)),
                 (Ok(()), Pass::Survey) => {}
-                (Ok(()), Pass::Write) => self.put_item(item, &mut out)?,
+                (Ok(()), Pass::Write) => put_item(item, self.seed, self.now, &mut out)?,
             }
         }
         Ok(EncodedPage { rest: out.bytes, unsupported })
@@ -275,84 +238,32 @@ impl ExportPage {
             _ => Ok(()),
         }
     }
+}
 
-    fn put_item(&self, item: &Item, out: &mut Output<'_>) -> Result<(), Cancelled> {
-        if let Some(deadline) = item.deadline() {
-            out.bytes.push(OPCODE_DEADLINE);
-            out.bytes.extend(deadline.millis().to_le_bytes());
-        }
-        let collection = || Collection::new(item, self.seed);
-        let kind = match item.kind().value_type() {
-            ValueType::String => {
-                out.put_key(TYPE_STRING, item.key())?;
-                return out.put_string(item.value());
-            }
-            ValueType::Hash => return self.put_hash(item, out),
-            ValueType::Stream => return collection().export_stream(item.key(), out),
-            ValueType::List => TYPE_LIST,
-            ValueType::Set => TYPE_SET,
-            ValueType::SortedSet => TYPE_SORTED_SET,
-            ValueType::Filter => unreachable!("the item was checked"),
-        };
-        let all = 0..collection().entries_count();
-        out.put_key(kind, item.key())?;
-        out.put_number(all.len() as u64);
-        if kind != TYPE_SORTED_SET {
-            return collection().names(all).try_for_each(|name| out.put_string(&name));
-        }
-        // Redis inserts fastest at the front.
-        for entry in collection().ranking().iter(all, End::Back) {
-            out.put_string(entry.name)?;
-            out.bytes.extend(entry.score().to_le_bytes());
-        }
-        Ok(())
+fn put_item(
+    item: &Item,
+    seed: u64,
+    now: UnixMillis,
+    out: &mut Output<'_>,
+) -> Result<(), Cancelled> {
+    if let Some(deadline) = item.deadline() {
+        out.bytes.push(OPCODE_DEADLINE);
+        out.bytes.extend(deadline.millis().to_le_bytes());
     }
-
-    fn put_hash(&self, item: &Item, out: &mut Output<'_>) -> Result<(), Cancelled> {
-        let collection = Collection::new(item, self.seed);
-        let fields = || collection.entries().filter(|it| hash::is_live(it, self.now));
-        let (kind, earliest) = match (item.next_field_deadline(self.now), out.version) {
-            (None, _) => (TYPE_HASH, None),
-            (Some(_), RdbVersion::Valkey9) => (TYPE_VALKEY_EXPIRING_HASH, None),
-            (Some(earliest), _) => (TYPE_EXPIRING_HASH, Some(earliest.millis())),
-        };
-        out.put_key(kind, item.key())?;
-        out.bytes.extend(earliest.into_iter().flat_map(u64::to_le_bytes));
-        out.put_number(fields().count() as u64);
-        for field in fields() {
-            if let Some(earliest) = earliest {
-                out.put_number(field.rank.map_or(0, |it| it.saturating_sub(earliest) + 1));
-            }
-            out.put_string(field.name)?;
-            out.put_string(field.value)?;
-            if kind == TYPE_VALKEY_EXPIRING_HASH {
-                out.bytes.extend(field.rank.unwrap_or(u64::MAX).to_le_bytes());
-            }
-        }
-        Ok(())
-    }
+    out.bytes.push(type_of(item, now, out.version).expect("the item was checked"));
+    out.put_string(item.key())?;
+    put_value(item, seed, now, out)
 }
 
 /// One key of a file of Redis 8.8, with its expired fields. It must not be a filter.
 pub(crate) fn encode_key(item: &Item, seed: u64) -> Vec<u8> {
-    let (items, pass, now) = (Vec::new(), Pass::Write, UnixMillis::default());
-    let page = ExportPage {
-        items,
-        pass,
-        seed,
-        now,
-        next: None,
-        keys_count: 1,
-        tagged_count: 0,
-        has_streams: false,
-    };
     let mut bytes = Vec::new();
     let send = &mut |piece: &[u8]| {
         bytes.extend_from_slice(piece);
         Ok(())
     };
-    let mut out = Output { bytes: Vec::new(), version: RdbVersion::Redis8_8, send };
-    page.put_item(item, &mut out).expect("the receiver stays");
+    let mut out = Output::new(RdbVersion::Redis8_8, Target::File(send));
+    put_item(item, seed, UnixMillis::default(), &mut out).expect("the receiver stays");
     let rest = out.bytes;
     bytes.extend(rest);
     bytes

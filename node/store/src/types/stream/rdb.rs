@@ -1,30 +1,25 @@
-//! Streams in the payloads of `DUMP` and `RESTORE`. [`scatterhoard_rdb::stream`] describes their format.
+//! Streams in the payloads of `DUMP` and `RESTORE`, and in RDB files. [`scatterhoard_rdb::stream`] describes their
+//! format.
 
 mod decode;
-mod export;
 pub(crate) mod replay;
 
 use scatterhoard_rdb::compact::ListpackWriter;
-use scatterhoard_rdb::encoding::TYPE_STREAM_7_2;
+use scatterhoard_rdb::encoding::{TYPE_STREAM_7_0, TYPE_STREAM_7_2};
 use scatterhoard_rdb::stream::{FLAG_SAME_NAMES, UNKNOWN};
 
 pub(crate) use self::decode::StreamRecords;
 use super::NODE_ENTRIES_COUNT;
 use super::id::StreamId;
 use super::layout::{Entry, Group, Key, Stream};
+use crate::End;
 use crate::collection::Collection;
 use crate::collection::replies::stored_bytes_max;
-use crate::dump::limits::{CONTENT_BYTES_MAX, ContentLimits, Size};
-use crate::dump::{check_dumped, put_length, put_string, seal};
-use crate::offload::detached::BYTES_PER_ELEMENT;
-use crate::operation::limits::Limits;
-use crate::{End, OpError};
+use crate::dump::export::Cancelled;
+use crate::dump::output::Output;
 
-/// The RDB version of Redis 7.2.
-const VERSION: u16 = 11;
-/// The RDB version of Redis 8.8. Servers that would abort on its listpacks reject a payload with this version.
-const VERSION_REDIS_8_8: u16 = 14;
-
+/// All servers encode shorter strings alike.
+const AMBIGUOUS_BYTES_MIN: usize = 16_000;
 /// A node ends at this size. The default `stream-node-max-bytes` of Redis.
 const NODE_BYTES: usize = 4096;
 /// The smallest entry in a node has five elements of two bytes.
@@ -37,133 +32,122 @@ pub(crate) fn restored_bytes_max(bytes: usize) -> usize {
     bytes.max(repeated.min(stored_bytes_max(0)))
 }
 
-impl StreamId {
-    fn to_raw(self) -> [u8; 16] {
-        self.number().to_be_bytes()
-    }
-}
-
 impl Collection<'_> {
-    /// The payload for a stream.
-    pub(crate) fn dump_stream(
-        self,
-        limits: Limits,
-        value_bytes_max: usize,
-    ) -> Result<Vec<u8>, OpError> {
-        // A small stream can have much content, because its entries share their names.
-        let (limits, bytes_max, error) = match limits {
-            Limits::Attempt { elements_max } => {
-                (limits, elements_max * BYTES_PER_ELEMENT, OpError::Interrupted)
-            }
-            Limits::First | Limits::Raised => {
-                (Limits::Raised, CONTENT_BYTES_MAX, OpError::DumpTooLarge)
-            }
-        };
-        let content = ContentLimits { limits, value_bytes_max, bytes_max };
-        let (out, size) = (vec![TYPE_STREAM_7_2], Size::new(content));
-        let mut encoder = Encoder { stream: self.stream(), out, size, version: VERSION };
-        encoder.put_stream().map_err(|_| error)?;
-        Ok(seal(encoder.out, encoder.version))
-    }
-}
-
-struct Encoder<'s> {
-    stream: Stream<'s>,
-    out: Vec<u8>,
-    size: Size,
-    version: u16,
-}
-
-impl Encoder<'_> {
-    fn put_stream(&mut self) -> Result<(), OpError> {
-        let (stream, header) = (self.stream, self.stream.header());
-        let positions = stream.all(Key::entries());
-        self.size.add_elements(positions.len())?;
-        let entries = || stream.entries_at(positions.clone(), End::Front);
-        put_length(&mut self.out, nodes(entries()).count() as u64);
-        nodes(entries()).try_for_each(|node| self.put_node(&node))?;
-        put_length(&mut self.out, positions.len() as u64);
-        self.put_id(header.last_id);
-        self.put_id(entries().next().map_or(StreamId::MIN, |entry| entry.id));
-        self.put_id(header.max_deleted);
-        put_length(&mut self.out, header.entries_added);
-        self.put_count(Key::groups())?;
-        stream.groups().try_for_each(|(name, group)| self.put_group(&name, group))
+    /// Returns true if a stream has a string that earlier servers cannot read: see [`ListpackWriter::needs_redis_8_8`].
+    pub(crate) fn needs_redis_8_8(self) -> bool {
+        let strings = entries(self.stream()).flat_map(|entry| entry.fields).map(|it| it.text());
+        strings.filter(|it| it.len() >= AMBIGUOUS_BYTES_MIN).any(|string| {
+            let mut listpack = ListpackWriter::default();
+            listpack.push_string(&string);
+            listpack.needs_redis_8_8()
+        })
     }
 
-    /// The first entry provides the base ID and the names.
-    fn put_node(&mut self, entries: &[Entry<'_>]) -> Result<(), OpError> {
-        let (base, mut node) = (entries[0].id, ListpackWriter::default());
-        let names = entries[0].fields.step_by(2);
-        for count in [entries.len(), 0, names.len()] {
-            node.push_number(count as u64);
+    /// Writes a stream in the type `kind`.
+    pub(crate) fn put_stream(self, kind: u8, out: &mut Output<'_>) -> Result<(), Cancelled> {
+        let (stream, header) = (self.stream(), self.stream().header());
+        out.charge(|size| size.add_elements(stream.entries_count()))?;
+        out.put_number(nodes(entries(stream)).count() as u64);
+        nodes(entries(stream)).try_for_each(|node| put_node(&node, out))?;
+        out.put_number(stream.entries_count() as u64);
+        put_id(header.last_id, out);
+        if kind >= TYPE_STREAM_7_0 {
+            put_id(entries(stream).next().map_or(StreamId::MIN, |entry| entry.id), out);
+            put_id(header.max_deleted, out);
+            out.put_number(header.entries_added);
         }
-        for name in names.clone() {
-            self.size.add_text(name.text_bytes())?;
-            node.push_string(&name.text());
-        }
-        node.push_number(0);
-        for &Entry { id, mut fields } in entries {
-            let all = fields;
-            fields.try_for_each(|field| self.size.add_text(field.text_bytes()))?;
-            let has_same_names = all.step_by(2).eq(names.clone());
-            let start = node.count();
-            node.push_number(if has_same_names { FLAG_SAME_NAMES } else { 0 });
-            node.push_number(id.millis.wrapping_sub(base.millis));
-            node.push_number(id.sequence.wrapping_sub(base.sequence));
-            if has_same_names {
-                all.skip(1).step_by(2).for_each(|value| node.push_string(&value.text()));
-            } else {
-                node.push_number(all.len() as u64 / 2);
-                all.for_each(|field| node.push_string(&field.text()));
-            }
-            node.push_number((node.count() - start) as u64);
-        }
-        if node.needs_redis_8_8() {
-            self.version = VERSION_REDIS_8_8;
-        }
-        put_string(&mut self.out, &base.to_raw());
-        put_string(&mut self.out, &node.finish().ok_or(OpError::DumpTooLarge)?);
-        check_dumped(&self.out)
-    }
-
-    fn put_group(&mut self, name: &[u8], group: Group) -> Result<(), OpError> {
-        let stream = self.stream;
-        self.put_name(name)?;
-        self.put_id(group.last_id);
-        put_length(&mut self.out, group.entries_read.unwrap_or(UNKNOWN));
-        self.put_count(group.pending())?;
-        for (id, pending) in stream.pending_from(group, None, StreamId::MIN) {
-            self.out.extend(id.to_raw());
-            self.out.extend(pending.delivered_at.to_le_bytes());
-            put_length(&mut self.out, pending.deliveries_count);
-        }
-        self.put_count(group.consumers())?;
-        for (name, consumer) in stream.consumers(group) {
-            self.put_name(&name)?;
-            self.out.extend(consumer.seen_at.to_le_bytes());
-            self.out.extend(consumer.active_at.unwrap_or(UNKNOWN).to_le_bytes());
-            let owned = group.owned_by(consumer.number);
-            put_length(&mut self.out, stream.all(owned).len() as u64);
-            self.out.extend(stream.scan(owned, StreamId::MIN).flat_map(|(id, _)| id.to_raw()));
+        put_count(stream.all(Key::groups()).len(), out)?;
+        for (name, group) in stream.groups() {
+            put_name(&name, out)?;
+            put_group(stream, group, kind, out)?;
         }
         Ok(())
     }
+}
 
-    /// Writes the number of records with this prefix.
-    fn put_count(&mut self, prefix: Key) -> Result<(), OpError> {
-        let count = self.stream.all(prefix).len();
-        self.size.add_elements(count).map(|()| put_length(&mut self.out, count as u64))
-    }
+fn entries(stream: Stream<'_>) -> impl Iterator<Item = Entry<'_>> {
+    stream.entries_at(stream.all(Key::entries()), End::Front)
+}
 
-    fn put_name(&mut self, name: &[u8]) -> Result<(), OpError> {
-        self.size.add_text(name.len()).map(|()| put_string(&mut self.out, name))
+/// The first entry provides the base ID and the names.
+fn put_node(entries: &[Entry<'_>], out: &mut Output<'_>) -> Result<(), Cancelled> {
+    let (base, mut node) = (entries[0].id, ListpackWriter::default());
+    let names = entries[0].fields.step_by(2);
+    for count in [entries.len(), 0, names.len()] {
+        node.push_number(count as u64);
     }
+    for name in names.clone() {
+        out.charge(|size| size.add_text(name.text_bytes()))?;
+        node.push_string(&name.text());
+    }
+    node.push_number(0);
+    for &Entry { id, mut fields } in entries {
+        let all = fields;
+        out.charge(|size| fields.try_for_each(|field| size.add_text(field.text_bytes())))?;
+        let has_same_names = all.step_by(2).eq(names.clone());
+        let start = node.count();
+        node.push_number(if has_same_names { FLAG_SAME_NAMES } else { 0 });
+        node.push_number(id.millis.wrapping_sub(base.millis));
+        node.push_number(id.sequence.wrapping_sub(base.sequence));
+        if has_same_names {
+            all.skip(1).step_by(2).for_each(|value| node.push_string(&value.text()));
+        } else {
+            node.push_number(all.len() as u64 / 2);
+            all.for_each(|field| node.push_string(&field.text()));
+        }
+        node.push_number((node.count() - start) as u64);
+    }
+    out.needs_redis_8_8 |= node.needs_redis_8_8();
+    out.put_string(&base.number().to_be_bytes())?;
+    // Only an entry that is larger than any reply fails. A file stays incomplete then.
+    out.put_string(&node.finish().ok_or(Cancelled)?)
+}
 
-    fn put_id(&mut self, id: StreamId) {
-        put_length(&mut self.out, id.millis);
-        put_length(&mut self.out, id.sequence);
+fn put_group(
+    stream: Stream<'_>,
+    group: Group,
+    kind: u8,
+    out: &mut Output<'_>,
+) -> Result<(), Cancelled> {
+    put_id(group.last_id, out);
+    if kind >= TYPE_STREAM_7_0 {
+        out.put_number(group.entries_read.unwrap_or(UNKNOWN));
     }
+    put_count(stream.all(group.pending()).len(), out)?;
+    for (id, pending) in stream.pending_from(group, None, StreamId::MIN) {
+        out.bytes.extend(id.number().to_be_bytes());
+        out.bytes.extend(pending.delivered_at.to_le_bytes());
+        out.put_number(pending.deliveries_count);
+        out.flush()?;
+    }
+    put_count(stream.all(group.consumers()).len(), out)?;
+    for (name, consumer) in stream.consumers(group) {
+        put_name(&name, out)?;
+        out.bytes.extend(consumer.seen_at.to_le_bytes());
+        if kind >= TYPE_STREAM_7_2 {
+            out.bytes.extend(consumer.active_at.unwrap_or(UNKNOWN).to_le_bytes());
+        }
+        let owned = group.owned_by(consumer.number);
+        out.put_number(stream.all(owned).len() as u64);
+        for (id, _) in stream.scan(owned, StreamId::MIN) {
+            out.bytes.extend(id.number().to_be_bytes());
+            out.flush()?;
+        }
+    }
+    Ok(())
+}
+
+fn put_count(count: usize, out: &mut Output<'_>) -> Result<(), Cancelled> {
+    out.charge(|size| size.add_elements(count)).map(|()| out.put_number(count as u64))
+}
+
+fn put_name(name: &[u8], out: &mut Output<'_>) -> Result<(), Cancelled> {
+    out.charge(|size| size.add_text(name.len())).and_then(|()| out.put_string(name))
+}
+
+fn put_id(id: StreamId, out: &mut Output<'_>) {
+    out.put_number(id.millis);
+    out.put_number(id.sequence);
 }
 
 /// Divides entries into nodes of about the size that Redis creates. No node is empty.
