@@ -55,6 +55,11 @@ pub(crate) struct ImportArgs {
     #[arg(long)]
     pub(crate) skip_unsupported: bool,
 
+    /// Leave out the data that modules keep in a file outside of keys, such as search indexes, with a warning. Every dump
+    /// of Redis Stack has some. Keys with the types of modules stay unsupported
+    #[arg(long)]
+    pub(crate) skip_module_data: bool,
+
     /// Accept an append-only file that ends within a command or a transaction, and ignore that end
     #[arg(long)]
     pub(crate) allow_truncated: bool,

@@ -27,6 +27,7 @@ pub(crate) struct NodeSettings {
     pub(crate) other_secret_file: Option<PathBuf>,
     pub(crate) admin_token_file: Option<PathBuf>,
     pub(crate) state_dir: Option<PathBuf>,
+    pub(crate) skips_module_data: bool,
     pub(crate) threads: usize,
     pub(crate) log: LogFilter,
 }
@@ -41,6 +42,7 @@ impl Default for NodeSettings {
             other_secret_file: None,
             admin_token_file: None,
             state_dir: None,
+            skips_module_data: false,
             threads: 1,
             log: LogFilter::default(),
         }
@@ -115,6 +117,7 @@ pub(super) static FLAGS: LazyLock<Vec<NodeFlag>> = LazyLock::new(|| {
     insert_before("tls", client_file_flags());
     insert_before("leave-timeout", vec![state_dir_flag()]);
     insert_before("fsync", vec![data_dir_flag()]);
+    all.push(skip_module_data_flag());
     all.extend(process_flags());
     all
 });
@@ -429,6 +432,20 @@ fn data_dir_flag() -> NodeFlag {
         },
         None,
         Target::Path(|it| &mut it.config.data_dir),
+    )
+}
+
+fn skip_module_data_flag() -> NodeFlag {
+    NodeFlag::new(
+        Flag {
+            name: "skip-module-data",
+            value: "yes|no",
+            section: Section::Process,
+            help: "When the node imports the files of a redis.conf, leave out the data that modules keep outside \
+                   of keys, such as search indexes. Every dump of Redis Stack has some",
+        },
+        Some("no"),
+        Target::Switch(|it| &mut it.skips_module_data),
     )
 }
 

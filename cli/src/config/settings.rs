@@ -36,6 +36,8 @@ pub(crate) struct Settings {
     pub(crate) pid_file: Option<PathBuf>,
     /// True if the last command of an imported append-only file may be incomplete.
     pub(crate) allows_truncated_aof: bool,
+    /// True if the import of the files of Redis leaves out auxiliary data of modules.
+    pub(crate) skips_module_data: bool,
     /// Remarks on a redis.conf, for the log.
     pub(crate) notices: Vec<String>,
     /// The origin of the users, with a redis.conf.
@@ -128,6 +130,7 @@ impl Settings {
         let state_dir = state_dir.or_else(|| state_dir_default(is_root, |name| env::var_os(name)));
         Ok(Self {
             is_standalone: settings.is_standalone,
+            skips_module_data: settings.skips_module_data,
             config: config(settings)?,
             state_dir,
             threads,

@@ -34,12 +34,14 @@ pub(super) async fn run(
     let (sender, mut sockets) = mpsc::channel(1);
     let url = node.addresses().endpoints().any_key.to_string().parse()?;
     let target = Endpoint { url, tls: None, dial: Some(Arc::new(move || dial(&sender))) };
-    let (path, allows_truncated, bar) =
-        (files.path.clone(), settings.allows_truncated_aof, progress.clone());
+    let (path, bar) = (files.path.clone(), progress.clone());
+    let tolerance = takeover::Tolerance {
+        allows_truncated: settings.allows_truncated_aof,
+        skips_module_data: settings.skips_module_data,
+    };
     #[expect(clippy::disallowed_methods, reason = "it reads files, and no simulation runs it")]
-    let mut import = tokio::task::spawn_blocking(move || {
-        takeover::import(&path, target, allows_truncated, &bar)
-    });
+    let mut import =
+        tokio::task::spawn_blocking(move || takeover::import(&path, target, tolerance, &bar));
     let counts = loop {
         tokio::select! {
             result = &mut import => break result??,

@@ -3,6 +3,7 @@
 use scatterhoard_rdb::StreamId;
 
 use crate::Payload;
+use crate::rdb::unsupported::MODULE_DATA;
 
 /// A part of a dump, or of the result of a replay.
 #[derive(Debug)]
@@ -20,6 +21,14 @@ pub enum Item {
     },
     /// The description of data outside of keys that was skipped. It has only printable characters.
     Unsupported(String),
+}
+
+impl Item {
+    /// Returns true for auxiliary data of a module, which belongs to no key. Redis Stack writes it into every dump.
+    #[must_use]
+    pub fn is_module_data(&self) -> bool {
+        matches!(self, Self::Unsupported(description) if description.starts_with(MODULE_DATA))
+    }
 }
 
 /// A key with its value.

@@ -150,6 +150,20 @@ fn encodings_of_all_releases_are_read_as_a_dump_and_as_a_preamble() {
 }
 
 #[test]
+fn only_auxiliary_data_counts_as_module_data() {
+    let auxiliary = b"\xf7\x81\xb1\xc7\x6d\xca\x97\xb4\xd0\x02\x02\x02\x02\0\0";
+    let others = DUMPS.iter().map(|&(signature, records, _)| (dump(signature, records), 0));
+    for (bytes, count) in others.chain([(dump("REDIS0009", auxiliary), 1)]) {
+        let mut replay = Replay::new(ReplayOptions::new(UnixMillis::new(5000), 1));
+        replay.load(&bytes[..]).unwrap();
+        for items in [read_dump(&bytes[..]).unwrap(), replay.items().map(Result::unwrap).collect()]
+        {
+            assert_eq!(items.iter().filter(|it| it.is_module_data()).count(), count, "{items:?}");
+        }
+    }
+}
+
+#[test]
 fn every_truncation_and_every_flipped_bit_of_a_dump_is_detected() {
     let mut bytes = b"REDIS0012".to_vec();
     for (database, (_, records, _)) in (0..).zip(&DUMPS[..10]) {

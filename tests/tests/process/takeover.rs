@@ -12,7 +12,7 @@ use scatterhoard_tests::process::differential::RedisServer;
 use scatterhoard_tests::process::resp::{Connection, Value, encode_command};
 use scatterhoard_tests::process::{Cluster, http_request, tool, wait_until};
 
-use crate::import::contents::{Server, assert_same, fill, text};
+use crate::import::contents::{STACK_DUMP, Server, assert_same, fill, text};
 
 /// Timeout for any condition. Long, because tests share a machine.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -245,6 +245,17 @@ fn bad_files_stop_the_start_and_leave_no_keys() {
     site.write(AOF, truncated);
     site.start();
     assert_eq!(site.server().run("KEYS *"), Value::Array(vec![Value::bulk("a")]));
+}
+
+#[test]
+fn a_dump_of_redis_stack_needs_the_flag_that_the_error_names() {
+    let mut site = Site::new("save 3600 1");
+    site.write("dump.rdb", STACK_DUMP);
+    site.assert_refused("with --skip-module-data");
+    site.launch(&["--skip-module-data"]);
+    site.wait_for_log("left out the global data of the module type scdtype00");
+    site.wait_for_log(UP);
+    assert_eq!(site.server().run("GET a"), Value::bulk("1"));
 }
 
 #[test]

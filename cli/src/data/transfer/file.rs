@@ -6,7 +6,7 @@ mod contents;
 mod paths;
 pub(crate) mod takeover;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::ensure;
@@ -33,6 +33,7 @@ struct Selection {
     to_database: Option<u32>,
     /// The time of the target at the start.
     now_ms: u64,
+    skips_module_data: bool,
 }
 
 impl Selection {
@@ -53,6 +54,8 @@ struct Survey {
     libraries: Vec<Library>,
     /// Each kind of unsupported data, with the number of its keys and the name of one.
     unsupported: BTreeMap<String, (u64, Vec<u8>)>,
+    /// The descriptions of auxiliary data of modules. Unless it is skipped, they are also in `unsupported`.
+    module_data: BTreeSet<String>,
 }
 
 pub(super) fn import(path: &Path, to: Vec<Url>, args: &ImportArgs) -> anyhow::Result<()> {
@@ -65,15 +68,18 @@ pub(super) fn import(path: &Path, to: Vec<Url>, args: &ImportArgs) -> anyhow::Re
     };
     // The first pass may take minutes.
     check_empty(&mut target, &[])?;
-    let selection = Selection { from_database, to_database, now_ms: target.sink.time_ms()? };
+    let (now_ms, skips_module_data) = (target.sink.time_ms()?, args.skip_module_data);
+    let selection = Selection { from_database, to_database, now_ms, skips_module_data };
     let options = LoadOptions { allows_truncated: args.allow_truncated, logged: None };
     let (contents, survey) = Contents::load(files, selection, options)?;
     ensure!(
         survey.unsupported.is_empty() || args.skip_unsupported,
-        "{} has unsupported data: {}. Nothing was imported; --skip-unsupported imports the rest",
+        "{} has unsupported data: {}. Nothing was imported; {} imports the rest",
         path.display(),
-        survey.describe_unsupported()
+        survey.describe_unsupported(),
+        if survey.has_only_module_data() { "--skip-module-data" } else { "--skip-unsupported" }
     );
+    survey.warn_of_module_data(selection, options);
     let routes = plan_routes(&survey.keys_counts, from_database, to_database)?;
     check_empty(&mut target, &survey.libraries)?;
 
@@ -95,6 +101,7 @@ pub(super) fn import(path: &Path, to: Vec<Url>, args: &ImportArgs) -> anyhow::Re
 
 impl Survey {
     fn add(&mut self, item: Item, selection: Selection) {
+        let is_module_data = item.is_module_data();
         match item {
             Item::Key(key) if key.is_expired(selection.now_ms) => self.expired_count += 1,
             Item::Key(key) => {
@@ -109,8 +116,24 @@ impl Survey {
                 self.unsupported.entry(kind).or_insert((0, key.name)).0 += 1;
             }
             Item::Library(code) => self.libraries.push(Library { name: library_name(&code), code }),
-            Item::Unsupported(kind) => drop(self.unsupported.insert(kind, (0, Vec::new()))),
+            Item::Unsupported(kind) => {
+                self.module_data.extend(is_module_data.then(|| kind.clone()));
+                if !(is_module_data && selection.skips_module_data) {
+                    self.unsupported.insert(kind, (0, Vec::new()));
+                }
+            }
             Item::Property { .. } => {}
+        }
+    }
+
+    /// Returns true if `--skip-module-data` would leave nothing unsupported.
+    fn has_only_module_data(&self) -> bool {
+        self.unsupported.keys().all(|kind| self.module_data.contains(kind))
+    }
+
+    fn warn_of_module_data(&self, selection: Selection, options: LoadOptions<'_>) {
+        for kind in self.module_data.iter().filter(|_| selection.skips_module_data) {
+            options.warn(&format!("left out the {kind}"));
         }
     }
 
@@ -140,6 +163,7 @@ fn library_name(code: &[u8]) -> Vec<u8> {
 fn write(item: Item, selection: Selection, writer: &mut KeyWriter) -> anyhow::Result<()> {
     let key = match item {
         Item::Key(key) => key,
+        _ if selection.skips_module_data && item.is_module_data() => return Ok(()),
         Item::Unsupported(kind) => {
             writer.report.leave_out(&kind, Omission::Unsupported, "not supported");
             return Ok(());

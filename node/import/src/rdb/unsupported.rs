@@ -12,6 +12,8 @@ use scatterhoard_rdb::{Encoding, Family, Source};
 use crate::input::Input;
 use crate::{Item, Problem};
 
+/// No other description starts with it.
+pub(crate) const MODULE_DATA: &str = "global data of ";
 pub(crate) const ARRAY: &str = "the type array of Redis 8.8";
 
 /// The start of the names of types, and their module. Files have only the former.
@@ -44,7 +46,7 @@ pub(crate) fn skip_value(
 
 /// Data of a module outside of keys, such as the definitions of indexes.
 pub(super) fn module_data(input: &mut Input<impl BufRead>) -> Result<Item, Problem> {
-    Ok(Item::Unsupported(format!("global data of {}", skip_module_value(input)?)))
+    Ok(Item::Unsupported(format!("{MODULE_DATA}{}", skip_module_value(input)?)))
 }
 
 pub(super) fn key_metadata(input: &mut Input<impl BufRead>) -> Result<Item, Problem> {

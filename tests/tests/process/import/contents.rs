@@ -192,3 +192,6 @@ fn fill_stream(server: &mut Server, key: &str, count: usize) {
         server.run(&line.replace("KEY", key));
     }
 }
+
+/// The key `a`, after auxiliary data like that of RediSearch without an index.
+pub(crate) const STACK_DUMP: &[u8] = b"REDIS0009\xf7\x81\xb1\xc7\x6d\xca\x97\xb4\xd0\x02\x02\x02\x02\0\0\0\x01a\x011\xff\0\0\0\0\0\0\0\0";

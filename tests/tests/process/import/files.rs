@@ -8,7 +8,7 @@ use scatterhoard_tests::process::resp::{Value, encode_command};
 use scatterhoard_tests::process::tool::{self, ToolOutput};
 use scatterhoard_tests::process::{Cluster, hoard_path, wait_until};
 
-use super::contents::{Server, assert_same, fill, text};
+use super::contents::{STACK_DUMP, Server, assert_same, fill, text};
 use super::{LIBRARY, TIMEOUT, any_key, assert_fails, import};
 
 /// Starts a `redis-server` with its files in the folder of a cluster.
@@ -102,6 +102,21 @@ fn a_folder_of_append_only_files_gives_what_redis_loads_from_it() {
     fs::remove_file(cluster.dir().join(name)).unwrap();
     let output = import_file(&cluster, "appendonlydir/appendonly.aof.manifest", &["--replace"]);
     assert_fails(&output, 1, name);
+}
+
+#[test]
+fn auxiliary_data_of_modules_has_its_own_flag() {
+    let cluster = Cluster::new(1);
+    write(&cluster, "stack.rdb", STACK_DUMP);
+    write(&cluster, "json.aof", &[STACK_DUMP, &commands("JSON.SET j $ 1")].concat());
+    assert_fails(&import_file(&cluster, "stack.rdb", &[]), 1, "--skip-module-data imports");
+    let flags = ["--skip-module-data"];
+    assert_fails(&import_file(&cluster, "json.aof", &flags), 1, "--skip-unsupported imports");
+
+    let output = import_file(&cluster, "stack.rdb", &flags);
+    assert!(output.stderr.contains("scdtype00 (RediSearch)"), "{output:?}");
+    let _copied = output.expect_success();
+    assert_eq!(Server::open(any_key(&cluster), 0).run("GET a"), Value::bulk("1"));
 }
 
 #[test]

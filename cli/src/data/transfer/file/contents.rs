@@ -51,7 +51,7 @@ impl LoadOptions<'_> {
         bar.with_finish(ProgressFinish::AndClear)
     }
 
-    fn warn(self, text: &str) {
+    pub(super) fn warn(self, text: &str) {
         match self.logged {
             Some(_) => tracing::warn!("import: {text}"),
             None => warn(text),

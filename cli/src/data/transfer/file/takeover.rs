@@ -20,6 +20,8 @@ use crate::data::transfer::sink::Sink;
 const SAMPLE_BYTES: u64 = 4096;
 
 const WAY_OUT: &str = "Remove it in Redis; or move the files away, start the node, and run `hoard import --skip-unsupported`";
+const MODULE_DATA_WAY_OUT: &str =
+    "No key is affected; start the node with --skip-module-data to import the rest";
 
 /// The state of a dump, or of all append-only files.
 pub(crate) struct FileState {
@@ -54,23 +56,35 @@ pub(crate) struct Counts {
     pub(crate) libraries: usize,
 }
 
+/// The losses that the user accepts.
+#[derive(Clone, Copy)]
+pub(crate) struct Tolerance {
+    /// The incomplete end of the last append-only file.
+    pub(crate) allows_truncated: bool,
+    /// Auxiliary data of modules.
+    pub(crate) skips_module_data: bool,
+}
+
 /// Writes all data into an empty node. Blocks. The prefix of `progress` names the current step.
 pub(crate) fn import(
     path: &Path,
     node: Endpoint,
-    allows_truncated: bool,
+    Tolerance { allows_truncated, skips_module_data }: Tolerance,
     progress: &ProgressBar,
 ) -> anyhow::Result<Counts> {
     let connection = Connection::open(&node)?;
     let mut sink = Sink::new(vec![node], connection)?;
-    let selection = Selection { from_database: None, to_database: None, now_ms: sink.time_ms()? };
+    let now_ms = sink.time_ms()?;
+    let selection = Selection { from_database: None, to_database: None, now_ms, skips_module_data };
     let options = LoadOptions { allows_truncated, logged: Some(progress) };
     let (contents, survey) = Contents::load(paths::open(path)?, selection, options)?;
     ensure!(
         survey.unsupported.is_empty(),
-        "it has unsupported data: {}. {WAY_OUT}",
-        survey.describe_unsupported()
+        "it has unsupported data: {}. {}",
+        survey.describe_unsupported(),
+        if survey.has_only_module_data() { MODULE_DATA_WAY_OUT } else { WAY_OUT }
     );
+    survey.warn_of_module_data(selection, options);
 
     let keys = survey.keys_counts.values().sum();
     let mut writer = KeyWriter::new(sink, Report::silent(options.keys_bar("writing", Some(keys))))?;
