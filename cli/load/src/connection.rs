@@ -1,15 +1,16 @@
 //! Blocking connection for single commands: authentication, the slot map, and checks.
 
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use scatterhoard_resp::{Args, Encoder, Protocol, ReplyDecoder, ReplyLimits, Value};
-use scatterhoard_tls::{ClientStream, ClientTls};
+use scatterhoard_connection::{Client, Pipeline, connect_tcp};
+use scatterhoard_resp::{ReplyError, Value};
+use scatterhoard_tls::ClientTls;
 
 use crate::LoadError;
 
-/// Timeout for connecting, and for each reply.
+/// Timeout for each reply.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Settings of every new connection.
@@ -26,7 +27,7 @@ pub struct Session {
 /// A connection with one command in flight.
 pub struct Connection {
     address: SocketAddr,
-    stream: ClientStream<TcpStream>,
+    client: Client,
 }
 
 impl Connection {
@@ -45,10 +46,10 @@ impl Connection {
         session: &Session,
         tls: Option<&ClientTls>,
     ) -> Result<Self, LoadError> {
-        let stream = connect(address)
-            .and_then(|socket| ClientStream::open(socket, name, tls))
+        let client = connect_tcp(address)
+            .and_then(|socket| Client::new(socket, name, tls, Some(TIMEOUT)))
             .map_err(|error| LoadError::Connection(address, error))?;
-        let mut connection = Self { address, stream };
+        let mut connection = Self { address, client };
         if let Some(password) = &session.password {
             let mut words = vec![&b"AUTH"[..]];
             words.extend(session.user.iter().chain([password]).map(String::as_bytes));
@@ -65,9 +66,7 @@ impl Connection {
     /// # Errors
     /// [`LoadError::Rejected`] for an error reply. After any other error, the connection must not be used.
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Value, LoadError> {
-        let written = self.stream.write_all(&encode_command(words));
-        written.and_then(|()| self.stream.flush()).map_err(|error| self.failed(error))?;
-        match self.read_reply()? {
+        match self.client.call(words).map_err(|error| self.failed(error))? {
             Value::Error(reply) => {
                 let command = String::from_utf8_lossy(words[0]).into_owned();
                 Err(LoadError::Rejected { command, reply })
@@ -76,47 +75,18 @@ impl Connection {
         }
     }
 
-    pub(crate) fn into_stream(self) -> ClientStream<TcpStream> {
-        self.stream
-    }
-
-    fn read_reply(&mut self) -> Result<Value, LoadError> {
-        let mut decoder = ReplyDecoder::new(ReplyLimits::DEFAULT);
-        let (mut received, mut chunk) = (Vec::new(), [0; 4096]);
-        loop {
-            match self.stream.read(&mut chunk) {
-                Ok(0) => return Err(LoadError::closed(self.address)),
-                Ok(length) => received.extend_from_slice(&chunk[..length]),
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                Err(error) => return Err(self.failed(error)),
-            }
-            let decoded = decoder.decode(&received);
-            if let Some((reply, _)) = decoded.map_err(|it| LoadError::Protocol(it.to_string()))? {
-                return Ok(reply);
-            }
-        }
+    pub(crate) fn into_client(self) -> Client {
+        self.client
     }
 
     fn failed(&self, error: io::Error) -> LoadError {
-        // A socket reports its timeout as "resource temporarily unavailable".
-        let is_timeout = error.kind() == ErrorKind::WouldBlock;
-        LoadError::Connection(
-            self.address,
-            if is_timeout { ErrorKind::TimedOut.into() } else { error },
-        )
+        match error.downcast::<ReplyError>() {
+            Ok(invalid) => LoadError::Protocol(invalid.to_string()),
+            Err(error) => LoadError::Connection(self.address, error),
+        }
     }
 }
 
-fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    Ok(stream)
-}
-
 pub(crate) fn encode_command(words: &[&[u8]]) -> Vec<u8> {
-    let mut request = Vec::new();
-    Encoder::new(&mut request, Protocol::Resp2).request(Args::from(words));
-    request
+    Pipeline::of(words).into_requests()
 }

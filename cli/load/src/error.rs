@@ -31,9 +31,3 @@ pub enum LoadError {
     #[error("the event loop failed")]
     EventLoop(#[from] io::Error),
 }
-
-impl LoadError {
-    pub(crate) fn closed(address: SocketAddr) -> Self {
-        Self::Connection(address, io::Error::other("closed by the server"))
-    }
-}

@@ -1,12 +1,11 @@
 //! Non-blocking connection of one client to one node: sends requests, and matches replies to them.
 
 use std::collections::VecDeque;
-use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
 
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
-use scatterhoard_tls::ClientStream;
+use scatterhoard_connection::Nonblocking;
 
 use crate::CollectionCommand;
 use crate::reply::{Reply, Scanner};
@@ -15,9 +14,7 @@ use crate::{LoadError, Topology};
 
 pub(crate) struct Link {
     address: SocketAddr,
-    stream: ClientStream<TcpStream>,
-    out: Vec<u8>,
-    out_bytes_sent: usize,
+    stream: Nonblocking<TcpStream>,
     scanner: Scanner,
     in_flight: VecDeque<KeyNumber>,
     /// The result of the `SET` of a `SET` + `WAIT`, until the `WAIT` is answered.
@@ -38,15 +35,12 @@ impl Link {
         registry: &Registry,
         token: Token,
     ) -> Result<Self, LoadError> {
-        let mut stream = topology.connect(address)?.into_stream();
-        stream.socket().set_nonblocking(true)?;
-        let mut stream = stream.map_socket(TcpStream::from_std);
+        let client = topology.connect(address)?.into_client();
+        let mut stream = Nonblocking::new(client, TcpStream::from_std)?;
         registry.register(stream.socket(), token, Interest::READABLE | Interest::WRITABLE)?;
         Ok(Self {
             address,
             stream,
-            out: Vec::new(),
-            out_bytes_sent: 0,
             scanner: Scanner::default(),
             in_flight: VecDeque::new(),
             first_half: None,
@@ -55,26 +49,13 @@ impl Link {
 
     /// Adds a request to the send buffer. The next flush sends it.
     pub(crate) fn push(&mut self, key: KeyNumber, request: &[u8]) {
-        self.out.extend_from_slice(request);
+        self.stream.push(request);
         self.in_flight.push_back(key);
     }
 
     /// Writes until the socket buffer is full. The rest is sent when the socket is writable again.
     pub(crate) fn flush(&mut self) -> Result<(), LoadError> {
-        while self.out_bytes_sent < self.out.len() {
-            match self.stream.write(&self.out[self.out_bytes_sent..]) {
-                Ok(bytes) => self.out_bytes_sent += bytes,
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(LoadError::Connection(self.address, error)),
-            }
-        }
-        self.out.clear();
-        self.out_bytes_sent = 0;
-        match self.stream.flush() {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(()),
-            result => result.map_err(|error| LoadError::Connection(self.address, error)),
-        }
+        self.stream.flush().map_err(|error| LoadError::Connection(self.address, error))
     }
 
     /// Reads the available replies, and calls `answered` for each complete request.
@@ -84,20 +65,15 @@ impl Link {
         workload: &Workload,
         mut answered: impl FnMut(KeyNumber, Verdict),
     ) -> Result<(), LoadError> {
-        loop {
-            let bytes = match self.stream.read(buffer) {
-                Ok(0) => return Err(LoadError::closed(self.address)),
-                Ok(bytes) => bytes,
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
-                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-                Err(error) => return Err(LoadError::Connection(self.address, error)),
-            };
+        while let Some(bytes) =
+            self.stream.read(buffer).map_err(|error| LoadError::Connection(self.address, error))?
+        {
             self.parse(&buffer[..bytes], workload, &mut answered)?;
-            // A short read has emptied the socket; new data triggers another event (edge-triggered).
             if self.stream.is_drained() {
-                return Ok(());
+                break;
             }
         }
+        Ok(())
     }
 
     /// Closes the connection. Returns the keys of the unanswered requests.

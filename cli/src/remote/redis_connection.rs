@@ -1,12 +1,11 @@
 //! Blocking connection to the any-key port of a node, for commands that its HTTP interface does not have.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use scatterhoard_resp::{Args, Encoder, Protocol, ReplyDecoder, ReplyLimits, Value};
-use scatterhoard_tls::ClientStream;
+use scatterhoard_connection::{Client, connect_tcp};
+use scatterhoard_resp::Value;
 
 use crate::admin;
 use crate::args::AdminArgs;
@@ -16,9 +15,7 @@ use crate::remote::http_client::{HttpClient, Login};
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(crate) struct RedisConnection {
-    stream: ClientStream<TcpStream>,
-    received: Vec<u8>,
-    decoder: ReplyDecoder,
+    client: Client,
 }
 
 impl RedisConnection {
@@ -27,12 +24,9 @@ impl RedisConnection {
         let client = HttpClient::new(admin)?;
         let (node, addr) = any_key_addr(&client)?;
         let no_answer = || format!("no answer from the Redis port {addr}");
-        let stream = TcpStream::connect_timeout(&addr, TIMEOUT).with_context(no_answer)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        let stream = ClientStream::open(stream, &addr.to_string(), client.tls.as_ref())
-            .with_context(no_answer)?;
-        let decoder = ReplyDecoder::new(ReplyLimits::DEFAULT);
-        let mut connection = Self { stream, received: Vec::new(), decoder };
+        let socket = connect_tcp(addr).with_context(no_answer)?;
+        let opened = Client::new(socket, &addr.to_string(), client.tls.as_ref(), Some(TIMEOUT));
+        let mut connection = Self { client: opened.with_context(no_answer)? };
         let mut hello: Vec<&[u8]> = vec![b"HELLO", b"3"];
         if let Some(Login { user, password }) = &client.login {
             hello.extend([&b"AUTH"[..], user.as_bytes(), password.as_bytes()]);
@@ -52,23 +46,9 @@ impl RedisConnection {
 
     /// Sends a command and returns its reply. An error reply is an error.
     pub(crate) fn call(&mut self, words: &[&[u8]]) -> anyhow::Result<Value> {
-        let mut request = Vec::new();
-        Encoder::new(&mut request, Protocol::Resp2).request(Args::from(words));
-        self.stream.write_all(&request)?;
-        self.stream.flush()?;
-        let mut chunk = [0; 16 * 1024];
-        loop {
-            if let Some((reply, length)) = self.decoder.decode(&self.received)? {
-                self.received.drain(..length);
-                return match reply {
-                    Value::Error(text) => bail!(text),
-                    reply => Ok(reply),
-                };
-            }
-            match self.stream.read(&mut chunk)? {
-                0 => bail!("the connection was closed"),
-                length => self.received.extend_from_slice(&chunk[..length]),
-            }
+        match self.client.call(words)? {
+            Value::Error(text) => bail!(text),
+            reply => Ok(reply),
         }
     }
 }

@@ -1,12 +1,13 @@
-//! Blocking, pipelined connection to any server with the Redis protocol. It uses RESP2, which all of them have.
+//! The connection of a transfer to any server with the Redis protocol: its login, and its retries. It uses RESP2, which
+//! all servers have.
 
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{Shutdown, TcpStream, ToSocketAddrs};
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use anyhow::anyhow;
-use scatterhoard_resp::{Args, Encoder, Protocol, ReplyDecoder, ReplyLimits, Value};
-use scatterhoard_tls::ClientStream;
+pub(crate) use scatterhoard_connection::Pipeline;
+use scatterhoard_connection::{Client, connect_tcp};
+use scatterhoard_resp::Value;
 use scatterhoard_url::Credentials;
 use tokio::time::Instant;
 
@@ -16,45 +17,10 @@ use super::reply::{self, Replies, error_code, temporary_error};
 use super::server_info::ServerInfo;
 use crate::config::address::RemoteAddr;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time without a byte of a reply. Much longer than a failover, after which a node answers with an error.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Half of the shortest `timeout` of Redis. After this idle time, the server may have closed the connection.
 const IDLE_TIME_MAX: Duration = Duration::from_millis(500);
-/// Requests up to this size fit into the buffers of a socket, so they can be written before anything is read.
-const BUFFERED_BYTES_MAX: usize = 8 << 10;
-pub(super) const READ_BYTES: usize = 64 << 10;
-/// Room for the longest string of Redis, and for some of them in one reply.
-pub(super) const LIMITS: ReplyLimits =
-    ReplyLimits { bulk_bytes_max: 1 << 30, reply_bytes_max: 2 << 30, ..ReplyLimits::DEFAULT };
-
-/// Commands that are sent together.
-#[derive(Default)]
-pub(crate) struct Pipeline {
-    requests: Vec<u8>,
-    commands_count: usize,
-}
-
-impl Pipeline {
-    pub(crate) fn of(words: &[&[u8]]) -> Self {
-        let mut pipeline = Self::default();
-        pipeline.push(words);
-        pipeline
-    }
-
-    pub(crate) fn push(&mut self, words: &[&[u8]]) {
-        Encoder::new(&mut self.requests, Protocol::Resp2).request(Args::from(words));
-        self.commands_count += 1;
-    }
-
-    pub(crate) fn bytes(&self) -> usize {
-        self.requests.len()
-    }
-
-    pub(crate) fn commands_count(&self) -> usize {
-        self.commands_count
-    }
-}
 
 /// A number as an argument.
 pub(crate) fn word(number: impl ToString) -> Vec<u8> {
@@ -64,7 +30,7 @@ pub(crate) fn word(number: impl ToString) -> Vec<u8> {
 /// An authenticated connection. It is unusable after a [`Failure`].
 pub(crate) struct Connection {
     addr: RemoteAddr,
-    stream: ClientStream<TcpStream>,
+    client: Client,
     database: u32,
     used_at: Instant,
     /// `None`: the connection is never replaced.
@@ -81,11 +47,11 @@ impl Connection {
     /// Connects to the server, with database 0 selected.
     pub(crate) fn open(endpoint: &Endpoint) -> Result<Self, Failure> {
         let url = &endpoint.url;
-        let stream = connect(endpoint)
+        let client = connect(endpoint)
             .map_err(|error| Failure::Interrupted(format!("cannot connect to {url}: {error}")))?;
         let mut connection = Self {
             addr: url.addr.clone(),
-            stream,
+            client,
             database: 0,
             used_at: Instant::now(),
             origin: None,
@@ -153,7 +119,7 @@ impl Connection {
         match (self.round_trip(&Pipeline::of(&[b"PING"])), &self.origin) {
             (Err(Failure::Interrupted(reason)), Some(origin)) => {
                 let failed = |failure| Failure::Interrupted(format!("{reason}; {failure}"));
-                self.stream = origin.connect(self.database).map_err(failed)?.stream;
+                self.client = origin.connect(self.database).map_err(failed)?.client;
                 Ok(())
             }
             (result, _) => result.map(drop),
@@ -161,8 +127,8 @@ impl Connection {
     }
 
     /// For a conversation in which the server sends without a request.
-    pub(super) fn into_stream(self) -> ClientStream<TcpStream> {
-        self.stream
+    pub(crate) fn into_client(self) -> Client {
+        self.client
     }
 
     pub(crate) fn select(&mut self, database: u32) -> Result<(), Failure> {
@@ -197,55 +163,14 @@ impl Connection {
     fn round_trip(&mut self, pipeline: &Pipeline) -> Result<Vec<Value>, Failure> {
         // Before the exchange: the timer of the server may run while this process is slow to read.
         self.used_at = Instant::now();
-        self.exchange(pipeline).map_err(|error| match error.kind() {
-            ErrorKind::WouldBlock | ErrorKind::TimedOut => Failure::TimedOut(format!(
+        self.client.exchange(pipeline).map_err(|error| match error.kind() {
+            ErrorKind::TimedOut => Failure::TimedOut(format!(
                 "no answer from {} for {} s",
                 self.addr,
                 REPLY_TIMEOUT.as_secs()
             )),
             _ => Failure::Interrupted(format!("the connection to {} failed: {error}", self.addr)),
         })
-    }
-
-    fn exchange(&mut self, pipeline: &Pipeline) -> io::Result<Vec<Value>> {
-        if pipeline.bytes() <= BUFFERED_BYTES_MAX {
-            self.stream.write_all(&pipeline.requests)?;
-            self.stream.flush()?;
-            return self.receive(pipeline.commands_count);
-        }
-        let mut socket = self.stream.socket().try_clone()?;
-        let encoded = self.stream.encode(&pipeline.requests)?;
-        // A server may stop reading until its replies are read.
-        std::thread::scope(|scope| {
-            // If this fails, replies are missing, which is reported.
-            scope.spawn(move || socket.write_all(&encoded));
-            self.receive(pipeline.commands_count).inspect_err(|_| {
-                let _already_closed = self.stream.socket().shutdown(Shutdown::Both);
-            })
-        })
-    }
-
-    fn receive(&mut self, count: usize) -> io::Result<Vec<Value>> {
-        let (mut replies, mut decoder) = (Vec::with_capacity(count), ReplyDecoder::new(LIMITS));
-        let (mut received, mut start, mut chunk) = (Vec::new(), 0, vec![0; READ_BYTES]);
-        while replies.len() < count {
-            if let Some((reply, length)) =
-                decoder.decode(&received[start..]).map_err(io::Error::other)?
-            {
-                replies.push(reply);
-                start += length;
-                continue;
-            }
-            received.drain(..std::mem::take(&mut start));
-            match self.stream.read(&mut chunk) {
-                Ok(0) => return Err(io::Error::other("closed by the server")),
-                Ok(length) => received.extend_from_slice(&chunk[..length]),
-                // This process was suspended and resumed.
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(replies)
     }
 }
 
@@ -264,20 +189,10 @@ impl Origin {
     }
 }
 
-/// Tries each address of the host.
-fn connect(endpoint: &Endpoint) -> io::Result<ClientStream<TcpStream>> {
+fn connect(endpoint: &Endpoint) -> io::Result<Client> {
     let addr = endpoint.to_string();
-    if let Some(dial) = &endpoint.dial {
-        return ClientStream::open(dial()?, &addr, None);
+    match &endpoint.dial {
+        Some(dial) => Client::new(dial()?, &addr, None, None),
+        None => Client::new(connect_tcp(&addr)?, &addr, endpoint.tls.as_ref(), Some(REPLY_TIMEOUT)),
     }
-    let mut result = Err(io::Error::other("the name has no address"));
-    for resolved in addr.to_socket_addrs()? {
-        result = result.or_else(|_| TcpStream::connect_timeout(&resolved, CONNECT_TIMEOUT));
-    }
-    let stream = result?;
-    stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(CONNECT_TIMEOUT))?;
-    let mut stream = ClientStream::open(stream, &addr, endpoint.tls.as_ref())?;
-    stream.socket().set_read_timeout(Some(REPLY_TIMEOUT))?;
-    Ok(stream)
 }

@@ -6,20 +6,19 @@
 //! The dump is not used, and Redis 7 is asked for an empty one. A scan is needed anyway, after flushes and for tracking,
 //! and takes no disk space here and no memory of a long fork there.
 
-use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read};
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use scatterhoard_import::CommandReader;
-use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_tls::ClientStream;
 use tokio::time::Instant;
 
 use super::command_keys::CommandKeys;
 use super::feed::Inbox;
-use crate::data::transfer::connection::{Connection, word};
+use crate::data::transfer::connection::{Connection, Pipeline, word};
 use crate::data::transfer::endpoint::Endpoint;
 use crate::data::transfer::report::printable;
 
@@ -102,20 +101,13 @@ fn synchronize(
     let reply = connection.query_one(&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"])?;
     crate::data::transfer::reply::success(reply).context("REPLCONF failed")?;
     let _unknown_to_redis_6 = connection.query_one(&[b"REPLCONF", b"rdb-filter-only", b""])?;
-    let mut stream = connection.into_stream();
+    let mut stream = connection.into_client().into_stream();
     stream.socket().set_read_timeout(Some(ACKNOWLEDGMENT_INTERVAL))?;
-    send(&mut stream, &[b"PSYNC", id.as_bytes(), offset])?;
+    Pipeline::of(&[b"PSYNC", id.as_bytes(), offset]).write_to(&mut stream)?;
     let mut link = BufReader::new(Link { stream, acknowledged_at: None, inbox: Arc::clone(inbox) });
     let reply = read_line(&mut link).context("PSYNC failed")?;
     link.get_mut().acknowledged_at = Some(Instant::now());
     Ok((link, reply))
-}
-
-pub(super) fn send(stream: &mut impl Write, words: &[&[u8]]) -> io::Result<()> {
-    let mut request = Vec::new();
-    Encoder::new(&mut request, Protocol::Resp2).request(Args::from(words));
-    stream.write_all(&request)?;
-    stream.flush()
 }
 
 /// Skips the empty lines that a primary sends while it prepares a dump.
@@ -165,7 +157,7 @@ impl Read for Link {
         loop {
             self.inbox.check_open()?;
             if self.acknowledged_at.is_some_and(|at| at.elapsed() >= ACKNOWLEDGMENT_INTERVAL) {
-                send(&mut self.stream, &[b"REPLCONF", b"ACK", b"0"])?;
+                Pipeline::of(&[b"REPLCONF", b"ACK", b"0"]).write_to(&mut self.stream)?;
                 self.acknowledged_at = Some(Instant::now());
             }
             match self.stream.read(buffer) {

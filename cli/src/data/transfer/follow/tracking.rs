@@ -3,18 +3,15 @@
 //! Invalidations name no database. None is sent for `SWAPDB`, or for changes of the groups of a stream: the caller counts
 //! the former, and copies all streams again at the cutover.
 
-use std::io::{ErrorKind, Read as _};
-use std::net::TcpStream;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
-use scatterhoard_resp::{ReplyDecoder, Value};
-use scatterhoard_tls::ClientStream;
+use anyhow::Context as _;
+use scatterhoard_connection::Client;
+use scatterhoard_resp::Value;
 
 use super::changes::Changes;
 use super::feed::Inbox;
-use super::replication::send;
-use crate::data::transfer::connection::{Connection, LIMITS, READ_BYTES};
+use crate::data::transfer::connection::Connection;
 use crate::data::transfer::endpoint::Endpoint;
 use crate::data::transfer::failure::Failure;
 use crate::data::transfer::reply;
@@ -27,19 +24,13 @@ pub(super) const BARRIER_ROUND_TRIPS: u64 = 3;
 const PING_INTERVAL: Duration = Duration::from_millis(3);
 
 pub(super) struct Tracking {
-    stream: ClientStream<TcpStream>,
-    received: Vec<u8>,
-    /// The bytes before this position have been decoded.
-    start: usize,
-    chunk: Vec<u8>,
+    client: Client,
 }
 
 impl Tracking {
     /// `psync_error` is the reason why tracking is needed.
     pub(super) fn start(endpoint: &Endpoint, psync_error: &str) -> Result<Self, Failure> {
-        let stream = Connection::open(endpoint)?.into_stream();
-        let mut tracking =
-            Self { stream, received: Vec::new(), start: 0, chunk: vec![0; READ_BYTES] };
+        let mut tracking = Self { client: Connection::open(endpoint)?.into_client() };
         let commands: [&[&[u8]]; 2] =
             [&[b"HELLO", b"3"], &[b"CLIENT", b"TRACKING", b"ON", b"BCAST"]];
         for words in commands {
@@ -69,23 +60,12 @@ impl Tracking {
     }
 
     fn call(&mut self, words: &[&[u8]], on_push: impl Fn(Vec<Value>)) -> anyhow::Result<Value> {
-        send(&mut self.stream, words)?;
-        let mut decoder = ReplyDecoder::new(LIMITS);
-        loop {
-            while let Some((value, length)) = decoder.decode(&self.received[self.start..])? {
-                self.start += length;
-                match value {
-                    Value::Push(push) => on_push(push),
-                    reply => return Ok(reply),
-                }
-            }
-            self.received.drain(..std::mem::take(&mut self.start));
-            match self.stream.read(&mut self.chunk) {
-                Ok(0) => bail!("closed by the server"),
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                length => self.received.extend_from_slice(&self.chunk[..length?]),
-            }
+        let mut reply = self.client.call(words)?;
+        while let Value::Push(push) = reply {
+            on_push(push);
+            reply = self.client.receive()?;
         }
+        Ok(reply)
     }
 }
 
