@@ -12,10 +12,7 @@ pub(crate) mod top;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
-use scatterhoard_api::Status;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
+use anyhow::bail;
 use tokio::time::Instant;
 
 use crate::args::{AdminArgs, DrainArgs, LeaveArgs, ReadyArgs, RecoverArgs};
@@ -23,10 +20,8 @@ use crate::output::progress::{self, LeaveObserver, Leaving};
 use crate::output::terminal;
 use crate::print_text;
 use crate::remote::http_client::{HttpClient, HttpResponse};
+pub(crate) use crate::remote::queries::{decode, get, get_json, response_error};
 use crate::units::HumanDuration;
-
-/// Timeout for a query.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for a change. Longer, because a leave request needs the controller.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -40,45 +35,9 @@ const RECOVERY_WAIT: Duration = Duration::from_secs(15);
 /// Interval between two checks if a cluster is ready.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Gets a path. Sends no password.
-pub(crate) fn get(client: &HttpClient, path: &str) -> anyhow::Result<HttpResponse> {
-    client.get(path, QUERY_TIMEOUT)
-}
-
 /// As [`get`], for a response that takes long in a large cluster.
 pub(crate) fn get_computed(client: &HttpClient, path: &str) -> anyhow::Result<HttpResponse> {
     client.get(path, COMPUTATION_TIMEOUT)
-}
-
-/// Gets the status at a path. Sends no password.
-pub(crate) fn get_status(client: &HttpClient, path: &str) -> anyhow::Result<Status> {
-    read_json(client, &get(client, path)?)
-}
-
-/// Gets a JSON document. Sends the password, which data of clients needs.
-pub(crate) fn get_json<T: DeserializeOwned>(client: &HttpClient, path: &str) -> anyhow::Result<T> {
-    read_json(client, &client.get_private(path, QUERY_TIMEOUT)?)
-}
-
-fn read_json<T: DeserializeOwned>(
-    client: &HttpClient,
-    response: &HttpResponse,
-) -> anyhow::Result<T> {
-    if response.status != 200 {
-        return response_error(client, response);
-    }
-    decode(&response.text, |_| {})
-}
-
-/// Decodes a JSON document, after `prepare` has changed it.
-pub(crate) fn decode<T: DeserializeOwned>(
-    text: &str,
-    prepare: fn(&mut Value),
-) -> anyhow::Result<T> {
-    let mut document =
-        serde_json::from_str(text).context("not a response of a Scatterhoard node")?;
-    prepare(&mut document);
-    T::deserialize(document).context("unsupported response format: the node has another version")
 }
 
 /// Requests a change from a node.
@@ -236,23 +195,4 @@ fn request_leave(
             Ok(ExitCode::FAILURE)
         }
     }
-}
-
-/// Converts an error response to an error of one line.
-pub(crate) fn response_error<T>(client: &HttpClient, response: &HttpResponse) -> anyhow::Result<T> {
-    if response.status == 426 {
-        bail!("{client} requires TLS: use --tls, or --cacert with the certificate of its CA");
-    }
-    if response.status == 401
-        && let Some(login) = client.login.as_ref().filter(|login| login.user != "default")
-    {
-        bail!("{client} rejected the user {} (--user) or its password (--password)", login.user);
-    }
-    if response.status == 401 {
-        bail!(
-            "{client} requires a password or its admin token (--password or HOARD_REQUIREPASS): it is missing or wrong"
-        );
-    }
-    let reason = response.text.lines().collect::<Vec<_>>().join("; ");
-    bail!("{client} returned {}: {reason}", response.status)
 }

@@ -16,6 +16,7 @@ use scatterhoard_load::{
     Workload,
 };
 use scatterhoard_tls::{ClientTls, SettingNames};
+use scatterhoard_transfer::options::TlsOptions;
 use scatterhoard_url::{RemoteAddr, Url, UrlError};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
@@ -38,7 +39,9 @@ const PROGRESS_STEPS: u64 = 1000;
 pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<ExitCode> {
     let (Url { addr: server, has_tls, .. }, session) =
         parse_server(args).context("invalid server")?;
-    let tls = args.tls.with_scheme(has_tls).load(&[server.to_string()], &SettingNames::FLAGS)?;
+    let tls = TlsOptions::from(&args.tls)
+        .with_scheme(has_tls)
+        .load(&[server.to_string()], &SettingNames::FLAGS)?;
     let load = load(args, Command::Set);
     ensure!(
         args.value_size.0 * load.pipeline * load.clients as u64 <= IN_FLIGHT_MAX.0,

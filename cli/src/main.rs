@@ -11,16 +11,15 @@ mod config;
 mod data;
 mod node;
 mod output;
-mod remote;
 mod shell;
 
 use std::ffi::OsString;
-use std::io::Write;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use scatterhoard_node::settings::units;
 use scatterhoard_node::{ClusterVersion, StartError};
+use scatterhoard_transfer::{EXIT_USAGE, print_text, remote};
 
 use crate::admin::{balancing, persistence, queues, replicas, status, top};
 use crate::args::{Command, one_line};
@@ -30,9 +29,6 @@ use crate::config::settings::SettingsError;
 use crate::data::{backup, check, export, transfer};
 use crate::output::terminal;
 use crate::shell::{deprecated, generated, variables};
-
-/// Exit code for an invalid command line or configuration.
-const EXIT_USAGE: u8 = 2;
 
 fn main() -> ExitCode {
     if let Some(code) = deprecated::run_prove() {
@@ -82,10 +78,10 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Persistence(args) => persistence::run(&args),
         Command::Check(args) => check::run(&args.dir),
         Command::CheckConfig(args) => check_config::run(*args),
-        Command::Backup(args) => backup::create(&args),
-        Command::Restore(args) => backup::restore(&args),
-        Command::Import(args) => transfer::import(&args),
-        Command::Export(args) => export::run(&args),
+        Command::Backup(args) => backup::create(&args.into()),
+        Command::Restore(args) => backup::restore(&args.into()),
+        Command::Import(args) => transfer::import(&args.into()),
+        Command::Export(args) => export::run(&args.into()),
         Command::Bootstrap(args) => admin::create_cluster(&args),
         Command::Upgrade(args) => admin::upgrade(&args),
         Command::Completions(args) => Ok(generated::print_completions(args.shell)),
@@ -99,11 +95,6 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
     }
-}
-
-/// Prints to stdout, without control characters. Errors are ignored, because a closed pipe is not a failure.
-fn print_text(text: &str) {
-    let _unread = std::io::stdout().write_all(terminal::plain_text(text).as_bytes());
 }
 
 fn print_error(message: &str, args: &[OsString]) {

@@ -4,10 +4,7 @@
 //! certificate or user, and no other process can use its permissions.
 
 use std::io;
-use std::net::TcpStream;
-use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
@@ -33,7 +30,7 @@ pub(super) async fn run(
     let (started, progress) = (Instant::now(), ProgressBar::hidden());
     let (sender, mut sockets) = mpsc::channel(1);
     let url = node.addresses().endpoints().any_key.to_string().parse()?;
-    let target = Endpoint { url, tls: None, dial: Some(Arc::new(move || dial(&sender))) };
+    let target = Endpoint::in_process(url, move || dial(&sender));
     let (path, bar) = (files.path.clone(), progress.clone());
     let tolerance = takeover::Tolerance {
         allows_truncated: settings.allows_truncated_aof,
@@ -63,10 +60,9 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// A transfer only reads, writes and closes its `TcpStream`, which works with any stream socket.
-fn dial(node: &mpsc::Sender<UnixStream>) -> io::Result<TcpStream> {
+fn dial(node: &mpsc::Sender<UnixStream>) -> io::Result<UnixStream> {
     let (client, server) = UnixStream::pair()?;
     server.set_nonblocking(true)?;
     node.blocking_send(server).map_err(|_| io::Error::other("the node has stopped"))?;
-    Ok(OwnedFd::from(client).into())
+    Ok(client)
 }

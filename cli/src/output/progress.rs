@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use indicatif::{ProgressBar, ProgressStyle};
-use scatterhoard_api::ClusterStatus;
+pub(crate) use scatterhoard_transfer::output::progress::{bar, pause};
 use tokio::time::Instant;
 
-use crate::admin::get_status;
 use crate::remote::http_client::HttpClient;
+pub(crate) use crate::remote::queries::load_status;
 
 /// Interval between two queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -20,13 +19,6 @@ pub(crate) enum Leaving {
     Done,
     /// Number of replicas that it still has.
     Pending(u64),
-}
-
-/// A bar on standard error; hidden if that is not a terminal.
-pub(crate) fn bar(template: &str) -> ProgressBar {
-    let bar = ProgressBar::new(0);
-    bar.set_style(ProgressStyle::with_template(template).expect("a valid template"));
-    bar
 }
 
 /// Observes a member that leaves.
@@ -86,17 +78,4 @@ impl LeaveObserver {
         let held = status.partitions.iter().filter(|it| it.voters.contains(&self.name));
         Ok(Leaving::Pending(held.count() as u64))
     }
-}
-
-/// The name of a member, and the cluster as it sees it.
-pub(crate) fn load_status(client: &HttpClient) -> anyhow::Result<(String, ClusterStatus)> {
-    let status = get_status(client, "/api/status?cluster")?;
-    let details = status.details.filter(|details| !details.members.is_empty());
-    Ok((status.name, details.with_context(|| format!("{client} is not a member of a cluster"))?))
-}
-
-/// Pauses this thread.
-#[expect(clippy::disallowed_methods, reason = "no async runtime is running here")]
-pub(crate) fn pause(time: Duration) {
-    std::thread::sleep(time);
 }

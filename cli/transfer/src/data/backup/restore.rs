@@ -1,0 +1,202 @@
+//! `hoard restore`: verifies the backup, checks that the target can hold it, and only then writes.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::process::ExitCode;
+
+use anyhow::{Context as _, ensure};
+use indicatif::ProgressBar;
+use scatterhoard_slots::Database;
+use scatterhoard_store::UnixMillis;
+use scatterhoard_url::Url;
+
+use super::contents::{self, Contents};
+use super::destination::Destination;
+use super::manifest::Manifest;
+use super::{folder, keys, users};
+use crate::data::transfer::record::Library;
+use crate::data::transfer::reply::{self, Fields};
+use crate::data::transfer::report::{counted, warn};
+use crate::data::transfer::{CopyPlan, Route, Target, parse_targets};
+use crate::options::RestoreOptions;
+use crate::units::ByteSize;
+use crate::{EXIT_USAGE, print_text};
+
+struct Restore<'a> {
+    args: &'a RestoreOptions,
+    manifest: Manifest,
+    contents: Contents,
+    destination: Destination,
+    /// Settings of the target.
+    value_bytes_max: usize,
+    has_unsharded_database_0: bool,
+}
+
+/// `hoard restore`.
+pub fn run(args: &RestoreOptions) -> anyhow::Result<ExitCode> {
+    let to = match parse_urls(args) {
+        Ok(to) => to,
+        Err(error) => {
+            eprintln!("hoard: {error:#} (try --help)");
+            return Ok(EXIT_USAGE.into());
+        }
+    };
+    let (restore, target) = Restore::prepare(args, to).context("nothing was restored")?;
+    let is_hidden = |database| restore.needs_cluster_ports() && database == Database::ZERO;
+    restore.copy(target, &restore.manifest.libraries()?, |it| !is_hidden(it))?;
+    if restore.needs_cluster_ports() {
+        print_text("the sharded database, through the cluster ports:\n");
+        restore.copy(restore.destination.open_cluster_ports()?, &[], is_hidden)?;
+    }
+    if args.users {
+        let restore_users =
+            || users::restore(&mut restore.destination.reopen()?, restore.manifest.users()?);
+        restore_users().context("the keys are restored, but not all users")?;
+    } else if !restore.manifest.users.is_empty() {
+        print_text("the users are not restored without --users\n");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn parse_urls(args: &RestoreOptions) -> anyhow::Result<Vec<Url>> {
+    if args.to.is_empty() {
+        return Ok(Vec::new());
+    }
+    let urls = parse_targets(&args.to)?;
+    // Many URLs end with `/0` out of habit.
+    ensure!(
+        urls[0].database.unwrap_or(0) == 0,
+        "invalid --to: each database is restored under its own number"
+    );
+    Ok(urls)
+}
+
+impl<'a> Restore<'a> {
+    fn prepare(args: &'a RestoreOptions, to: Vec<Url>) -> anyhow::Result<(Self, Target)> {
+        let manifest = folder::read_manifest(&args.dir)?;
+        let contents = Contents::verify(&args.dir, &manifest)?;
+        contents.print(&args.dir, &manifest);
+        let destination = Destination::find(args, to)?;
+        let mut target = destination.open()?;
+        let value_bytes_max = setting(&mut target, "proto-max-bulk-len")?.parse()?;
+        let has_unsharded_database_0 = setting(&mut target, "any-key-database-0")? == "unsharded";
+        let restore = Self {
+            args,
+            manifest,
+            contents,
+            destination,
+            value_bytes_max,
+            has_unsharded_database_0,
+        };
+        if !args.replace {
+            restore.check_empty(&mut target)?;
+        }
+        restore.check_database_0()?;
+        restore.check_abilities(&mut target)?;
+        Ok((restore, target))
+    }
+
+    fn has_keys(&self, database: Database) -> bool {
+        self.contents.keys_counts.contains_key(&database)
+    }
+
+    /// Returns true if both clusters have two databases 0, and the one that the any-key port lacks has keys.
+    fn needs_cluster_ports(&self) -> bool {
+        self.has_unsharded_database_0
+            && self.manifest.has_unsharded_database_0
+            && self.has_keys(Database::ZERO)
+    }
+
+    fn check_empty(&self, target: &mut Target) -> anyhow::Result<()> {
+        target.check_empty(&self.manifest.libraries()?, None)?;
+        if self.has_unsharded_database_0 {
+            let count = self.destination.sharded_keys_count()?;
+            ensure!(
+                count == 0,
+                "the target has {} in the sharded database; with --replace, keys with the same names are overwritten",
+                counted(count, "key", "keys")
+            );
+        }
+        Ok(())
+    }
+
+    fn check_database_0(&self) -> anyhow::Result<()> {
+        let (has_sharded, has_unsharded) =
+            (self.has_keys(Database::ZERO), self.has_keys(Database::UNSHARDED_ZERO));
+        if self.needs_cluster_ports() {
+            ensure!(
+                self.destination.has_cluster_ports(),
+                "the any-key port of the target does not reach its sharded database; use --http instead of --to"
+            );
+        } else if self.has_unsharded_database_0 && has_sharded {
+            warn(
+                "database 0 was sharded, and becomes unsharded: only the any-key port will have its keys",
+            );
+        } else if !self.has_unsharded_database_0 && has_unsharded {
+            ensure!(
+                !has_sharded,
+                "the backup has a sharded and an unsharded database 0; create the target with --any-key-database-0 unsharded"
+            );
+            warn(
+                "database 0 was unsharded, and becomes sharded: a transaction can use only one slot",
+            );
+        }
+        Ok(())
+    }
+
+    fn check_abilities(&self, target: &mut Target) -> anyhow::Result<()> {
+        let (bytes, limit) = (self.contents.word_bytes_max, ByteSize(self.value_bytes_max as u64));
+        ensure!(
+            bytes <= self.value_bytes_max,
+            "the backup has a value of {bytes} bytes; create the target with a higher --max-value than {limit}"
+        );
+        // Neither command changes anything, because the name does not exist.
+        let unused = format!("hoard-restore-{:016x}", RandomState::new().hash_one(0)).into_bytes();
+        if self.contents.needs_hoard_restore {
+            // A write would create another database.
+            reply::success(target.call(&[b"SELECT", b"0"])?)?;
+            reply::success(target.call(&[b"HOARD.RESTORE", &unused, b"KEEP"])?)
+                .context("the backup has tags, soft deadlines or Bloom filters, but the target rejects HOARD.RESTORE")?;
+        }
+        if self.args.users && !self.manifest.users.is_empty() {
+            reply::success(target.call(&[b"ACL", b"DELUSER", &unused])?)
+                .context("the target rejects changes of users")?;
+        }
+        Ok(())
+    }
+
+    fn copy(
+        &self,
+        mut target: Target,
+        libraries: &[Library],
+        is_wanted: impl Fn(Database) -> bool,
+    ) -> anyhow::Result<()> {
+        let Self { manifest, contents, .. } = self;
+        // A target with a late clock must not get keys that had expired before the backup.
+        let now = UnixMillis::new(reply::time_ms(target.call(&[b"TIME"])?)?.max(manifest.time_ms));
+        let counts = contents.keys_counts.iter().filter(|(database, _)| is_wanted(**database));
+        let keys_count =
+            counts.map(|(_, count)| count).sum::<u64>().saturating_sub(contents.expired_count);
+        target.copy(
+            CopyPlan { operation: "restore", keys_count, skip_unsupported: false },
+            |writer| {
+                libraries.iter().try_for_each(|library| writer.load_library(library))?;
+                for file in manifest.files.iter().filter(|file| is_wanted(file.database())) {
+                    let store =
+                        contents::load(&self.args.dir, manifest, file, &ProgressBar::hidden())?;
+                    let database = file.database().index().into();
+                    writer.select(Route { from: database, to: database })?;
+                    for key in file.slots().flat_map(|slot| store.stored_keys(slot, now)) {
+                        keys::write(writer, &key, self.value_bytes_max)?;
+                    }
+                }
+                Ok(())
+            },
+        )
+    }
+}
+
+fn setting(target: &mut Target, name: &str) -> anyhow::Result<String> {
+    let settings = Fields::new(target.call(&[b"CONFIG", b"GET", name.as_bytes()])?);
+    let value = settings.and_then(|mut it| reply::text(it.take(name)));
+    value.with_context(|| format!("cannot read the setting {name} of the target"))
+}

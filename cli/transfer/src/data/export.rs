@@ -1,0 +1,124 @@
+//! `hoard export`: writes all databases and functions of a cluster into an RDB file, which a node encodes.
+
+mod file;
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use anyhow::{Context as _, bail, ensure};
+use scatterhoard_resp::Value;
+use signal_hook::consts::{SIGINT, SIGTERM};
+
+use self::file::PartialFile;
+use crate::options::ExportOptions;
+use crate::output::numbers::format_bytes;
+use crate::output::{progress, terminal};
+use crate::print_text;
+use crate::remote::redis_connection::RedisConnection;
+
+/// The sums over all replies.
+#[derive(Default)]
+struct Totals {
+    written_count: u64,
+    skipped_count: u64,
+    tagged_count: u64,
+    bytes: u64,
+}
+
+/// `hoard export`.
+pub fn run(args: &ExportOptions) -> anyhow::Result<ExitCode> {
+    let path = args.file.display();
+    let Totals { written_count, skipped_count, tagged_count, bytes } =
+        export(args).with_context(|| format!("{path} was not written"))?;
+    let keys = |count| format!("{count} {}", if count == 1 { "key" } else { "keys" });
+    if tagged_count > 0 {
+        warn(&format!(
+            "the file lacks the tags of {}; `hoard backup` keeps them",
+            keys(tagged_count)
+        ));
+    }
+    let skipped = if skipped_count > 0 {
+        format!("; left out {}", keys(skipped_count))
+    } else {
+        String::new()
+    };
+    let size = format_bytes(bytes as f64);
+    print_text(&format!("exported {} to {path} ({size}){skipped}\n", keys(written_count)));
+    Ok(ExitCode::SUCCESS)
+}
+
+fn export(args: &ExportOptions) -> anyhow::Result<Totals> {
+    let mut node = RedisConnection::open(args.admin.clone())?;
+    // A signal must not leave the temporary file behind.
+    let is_interrupted = Arc::new(AtomicBool::new(false));
+    for signal in [SIGINT, SIGTERM] {
+        signal_hook::flag::register(signal, Arc::clone(&is_interrupted))?;
+    }
+    let mut file = PartialFile::create(&args.file)?;
+    begin(&mut node, args)?;
+    let totals = receive(&mut node, &mut file, &is_interrupted);
+    ensure!(!is_interrupted.load(Ordering::Relaxed), "interrupted");
+    let totals = totals?;
+    file.complete()?;
+    Ok(totals)
+}
+
+fn begin(node: &mut RedisConnection, args: &ExportOptions) -> anyhow::Result<()> {
+    if let Ok(Value::Map(settings)) = node.call(&[b"CONFIG", b"GET", b"any-key-database-0"])
+        && matches!(&settings[..], [(_, Value::Bulk(value))] if value == b"unsharded")
+    {
+        warn(
+            "database 0 of the file is that of the any-key port; `redis-cli --cluster backup` exports that of the cluster port",
+        );
+    }
+    let version = args.version.map(|it| it.to_string());
+    let mut words: Vec<&[u8]> = vec![b"HOARD.EXPORT", b"BEGIN"];
+    words.extend(version.iter().flat_map(|it| [b"VERSION", it.as_bytes()]));
+    words.extend(args.skip_unsupported.then_some(&b"SKIP"[..]));
+    node.call(&words).map(drop).context("the node refused the export")
+}
+
+fn receive(
+    node: &mut RedisConnection,
+    file: &mut PartialFile,
+    is_interrupted: &AtomicBool,
+) -> anyhow::Result<Totals> {
+    let bar = progress::bar("exporting {wide_bar} {pos} of {len} keys, {msg}, {elapsed}");
+    let (mut totals, mut is_last) = (Totals::default(), false);
+    while !is_last && !is_interrupted.load(Ordering::Relaxed) {
+        let Value::Map(fields) = node.call(&[b"HOARD.EXPORT", b"NEXT"])? else {
+            bail!("the node sent an unexpected reply");
+        };
+        for (name, value) in fields {
+            let Value::Bulk(name) = name else { continue };
+            match (&name[..], value) {
+                (b"found", Value::Integer(count)) => bar.inc_length(count.unsigned_abs()),
+                (b"written", Value::Integer(count)) => totals.written_count += count.unsigned_abs(),
+                (b"tagged", Value::Integer(count)) => totals.tagged_count += count.unsigned_abs(),
+                (b"last", Value::Integer(flag)) => is_last = flag != 0,
+                (b"skipped", Value::Array(sentences)) => {
+                    totals.skipped_count += sentences.len() as u64;
+                    for sentence in sentences {
+                        let Value::Bulk(text) = sentence else { continue };
+                        bar.suspend(|| {
+                            warn(&format!("left out: {}", String::from_utf8_lossy(&text)))
+                        });
+                    }
+                }
+                (b"bytes", Value::Bulk(bytes)) => {
+                    totals.bytes += bytes.len() as u64;
+                    file.append(&bytes)?;
+                }
+                _ => {}
+            }
+        }
+        bar.set_position(totals.written_count + totals.skipped_count);
+        bar.set_message(format_bytes(totals.bytes as f64));
+    }
+    Ok(totals)
+}
+
+fn warn(text: &str) {
+    eprintln!("hoard: {}", terminal::plain_line(text));
+}

@@ -1,0 +1,177 @@
+//! The cluster that receives a transfer: the checks before the first key, and those after the last one.
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use scatterhoard_resp::Value;
+use scatterhoard_slots::Database;
+use scatterhoard_url::Url;
+
+use super::connection::Connection;
+use super::endpoint::Endpoint;
+use super::key_writer::KeyWriter;
+use super::record::Library;
+use super::report::{Report, counted, quoted};
+use super::server_info::ServerInfo;
+use super::sink::Sink;
+use super::source::Source;
+use crate::options::TlsOptions;
+use crate::print_text;
+
+pub(super) const DATABASES_COUNT: u32 = Database::COUNT as u32;
+
+pub(crate) struct Target {
+    pub(super) sink: Sink,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct CopyPlan {
+    /// The name of the transfer in messages.
+    pub(crate) operation: &'static str,
+    /// The length of the progress bar.
+    pub(crate) keys_count: u64,
+    pub(crate) skip_unsupported: bool,
+}
+
+/// Parses the values of `--to`. Returns at least one URL.
+pub(crate) fn parse_targets(texts: &[String]) -> anyhow::Result<Vec<Url>> {
+    let to = texts.iter().map(|text| text.parse()).collect::<Result<Vec<Url>, _>>();
+    let to = to.context("invalid --to")?;
+    let database = to.first().context("--to is missing")?.database;
+    ensure!(to.iter().all(|url| url.database == database), "every --to needs the same database");
+    ensure!(database < Some(DATABASES_COUNT), "invalid --to: the databases are 0 to 15");
+    Ok(to)
+}
+
+impl Target {
+    /// Connects, for keys from files.
+    pub(crate) fn open(urls: Vec<Url>, tls: &TlsOptions) -> anyhow::Result<Self> {
+        Ok(Self { sink: open_sink(&Endpoint::targets(urls, tls).context("--to")?, None)? })
+    }
+
+    /// As [`Self::open`], with the settings of TLS loaded.
+    pub(crate) fn open_nodes(nodes: &[Endpoint]) -> anyhow::Result<Self> {
+        Ok(Self { sink: open_sink(nodes, None)? })
+    }
+
+    /// Connects to the sharded database, which the any-key port may not reach. Keys should come in the order of their slots.
+    pub(crate) fn open_cluster_ports(nodes: &[Endpoint]) -> anyhow::Result<Self> {
+        let mut sink = Sink::new(nodes.to_vec(), Connection::open(&nodes[0])?)?;
+        sink.follows_redirects = true;
+        Ok(Self { sink })
+    }
+
+    /// Connects, for keys from a server.
+    pub(super) fn open_for(nodes: &[Endpoint], source: &mut Source) -> anyhow::Result<Self> {
+        Ok(Self { sink: open_sink(nodes, Some(source))? })
+    }
+
+    /// Sends a command that can be repeated, until its outcome is known.
+    pub(crate) fn call(&mut self, words: &[&[u8]]) -> anyhow::Result<Value> {
+        self.sink.call(words)
+    }
+
+    /// Checks all databases, unless a URL names one: a target with any data is probably the wrong one.
+    pub(crate) fn check_empty(
+        &mut self,
+        libraries: &[Library],
+        named: Option<u32>,
+    ) -> anyhow::Result<()> {
+        for database in (0..DATABASES_COUNT).filter(|&it| named.is_none_or(|named| it == named)) {
+            let count = self.sink.keys_count(database)?;
+            ensure!(
+                count == 0,
+                "the target has {} in database {database}; with --replace, keys with the same names \
+                 are overwritten",
+                counted(count, "key", "keys")
+            );
+        }
+        for present in self.sink.libraries()? {
+            let differs = libraries.iter().any(|it| it.name == present.name && *it != present);
+            let name = quoted(&present.name);
+            ensure!(
+                !differs,
+                "the target has another function library {name}; --replace overwrites it"
+            );
+        }
+        Ok(())
+    }
+
+    /// Runs `write` with a progress bar, and prints the counts. Fails unless the target then has all data.
+    pub(crate) fn copy(
+        self,
+        plan: CopyPlan,
+        write: impl FnOnce(&mut KeyWriter) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let mut writer = KeyWriter::new(self.sink, Report::new(plan.keys_count))?;
+        let copied = write(&mut writer).and_then(|()| writer.flush());
+        let KeyWriter { mut sink, report, .. } = writer;
+        report.finish();
+        copied.map_err(|error| {
+            anyhow!("{error:#}; the {} is incomplete, repeat it with --replace", plan.operation)
+        })?;
+        // A cluster port counts only the keys of its node.
+        if sink.follows_redirects {
+            return check_omissions(&report, plan);
+        }
+        if sink.resent_count > 0 {
+            let keys = counted(sink.resent_count, "key was", "keys were");
+            print_text(&format!("{keys} sent again after an interruption of the target\n"));
+        }
+        sink.verify()?;
+        check_omissions(&report, plan)
+    }
+}
+
+/// Checks that all nodes are any-key ports of one cluster, which is not the source. A collection that is copied onto itself
+/// would be deleted before it is read.
+fn open_sink(nodes: &[Endpoint], source: Option<&mut Source>) -> anyhow::Result<Sink> {
+    let connections =
+        nodes.iter().map(|node| connect_to_target(node, source.as_deref()).context("--to"));
+    let mut others = connections.collect::<anyhow::Result<Vec<_>>>()?;
+    let mut sink = Sink::new(nodes.to_vec(), others.remove(0)).context("--to")?;
+    // A proxy does not tell what is behind it.
+    let possible_target =
+        source.filter(|it| it.info.is_scatterhoard() || it.info.run_id().is_none());
+    if others.is_empty() && possible_target.is_none() {
+        return Ok(sink);
+    }
+    sink.with_marker(|key| {
+        if let Some(source) = possible_target {
+            ensure!(!source.has_key(key)?, "--from and --to are nodes of the same cluster");
+        }
+        for (connection, node) in others.iter_mut().zip(&nodes[1..]) {
+            let has_key = connection.query_one(&[b"EXISTS", key])? == Value::Integer(1);
+            ensure!(has_key, "--to: {node} and {} are not in the same cluster", nodes[0]);
+        }
+        Ok(())
+    })?;
+    Ok(sink)
+}
+
+fn connect_to_target(node: &Endpoint, source: Option<&Source>) -> anyhow::Result<Connection> {
+    let mut connection = Connection::open(node)?;
+    let info = ServerInfo::read(&mut connection)?;
+    if info.run_id().is_some() && info.run_id() == source.and_then(|it| it.info.run_id()) {
+        bail!("{node} is the same server as --from");
+    }
+    let hint = source.map_or("", |_| "; are --from and --to swapped?");
+    ensure!(info.is_scatterhoard(), "{node} is not a node of Scatterhoard{hint}");
+    ensure!(
+        !info.is_cluster(),
+        "{node} is a cluster port; use the any-key port of the node, by default 1000 higher, or with --standalone 1000 lower"
+    );
+    Ok(connection)
+}
+
+pub(super) fn check_omissions(report: &Report, plan: CopyPlan) -> anyhow::Result<()> {
+    let count = report.unsupported_count + report.rejected_count;
+    let items = counted(count, "item was", "items were");
+    ensure!(report.rejected_count == 0, "{items} left out");
+    if count > 0 {
+        ensure!(
+            plan.skip_unsupported,
+            "{items} left out as unsupported; --skip-unsupported accepts that"
+        );
+        print_text(&format!("{items} left out as unsupported\n"));
+    }
+    Ok(())
+}

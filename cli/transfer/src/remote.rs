@@ -1,0 +1,6 @@
+//! Connections of the commands to a running node.
+
+pub mod http_client;
+pub mod queries;
+pub mod redis_connection;
+mod tls;
