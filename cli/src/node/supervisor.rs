@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn the_pid_file_of_a_running_node_is_kept() {
-        let path = env::temp_dir().join(format!("hoard-{}.pid", process::id()));
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("hoard.pid");
         let _first = PidFile::create(&path).unwrap();
         assert!(PidFile::create(&path).is_none());
         assert_eq!(read_pid(&path), Some(process::id()));

@@ -3,6 +3,7 @@
 //! `HOARD_BIN` is the path of the binary, `HOARD_PORT` the first port (default 17301; the help of the script
 //! lists the others).
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{env, fs};
@@ -30,7 +31,8 @@ impl Nodes {
         let hoard = env::var_os("HOARD_BIN")?;
         let port = env::var("HOARD_PORT").ok().map_or(PORT, |it| it.parse().expect("a port"));
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/cluster");
-        let dir = env::temp_dir().join(format!("hoard-benches.{}", std::process::id()));
+        let dir =
+            env::temp_dir().join(format!("hoard-benches.{:016x}", RandomState::new().hash_one(0)));
         // Before the call, so that a partial start is cleaned up too.
         let nodes = Self { script, dir, port };
         let mut up = nodes.run(&["up", &COUNT.to_string(), "--port", &port.to_string()]);

@@ -1,6 +1,7 @@
 //! Test of Redis Cluster in the chaos testbed: the cluster is created, loses a master, and becomes fully
 //! replicated again.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 #[test]
 fn a_killed_master_is_replaced_and_returns_as_a_replica() {
     let target = RedisCluster::new(PathBuf::from("redis-server"), 0).unwrap();
-    let dir = std::env::temp_dir().join(format!("redis-cluster-{}", std::process::id()));
+    let dir =
+        std::env::temp_dir().join(format!("redis-cluster-{:016x}", RandomState::new().hash_one(0)));
     let config = TestbedConfig {
         target: &target,
         nodes_count: NODES_COUNT,

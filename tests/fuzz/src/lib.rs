@@ -8,6 +8,7 @@
 //! crash.
 
 use std::fs;
+use std::hash::{BuildHasher as _, RandomState};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 
@@ -77,7 +78,8 @@ pub fn joined<'a>(records: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
 
 fn run_oracle(target: &str, input: &[u8], oracle: &impl Fn(&[u8])) {
     let Err(panic) = catch_unwind(AssertUnwindSafe(|| oracle(input))) else { return };
-    let path = std::env::temp_dir().join(format!("crash-{target}-{}", std::process::id()));
+    let path = std::env::temp_dir()
+        .join(format!("crash-{target}-{:016x}", RandomState::new().hash_one(0)));
     fs::write(&path, input).expect("a temporary file can be written");
     eprintln!("{target} failed for: {}", input.escape_ascii());
     eprintln!("replay: scripts/fuzz --replay {} {target}", path.display());

@@ -1,6 +1,7 @@
 //! Runs `hoard-chaos` as a user would, on loopback, which needs no privileges.
 
 use std::fs;
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
 
 use scatterhoard_chaos::testbed::SmallDisk;
@@ -12,7 +13,10 @@ struct Out(PathBuf);
 
 impl Out {
     fn new(name: &str) -> Self {
-        Self(std::env::temp_dir().join(format!("hoard-proof-{}-{name}", std::process::id())))
+        Self(
+            std::env::temp_dir()
+                .join(format!("hoard-proof-{:016x}-{name}", RandomState::new().hash_one(0))),
+        )
     }
 
     fn run_chaos(&self, words: &str) -> ToolOutput {

@@ -199,9 +199,8 @@ fn a_delayed_statement_is_executed_if_the_file_allows_it() {
 fn the_replay_command_inserts_each_row_once_and_reports_the_others() {
     let (postgres, runtime) = (Postgres::start(), runtime());
     let pool = runtime.block_on(create_posts(&postgres));
-    let directory = format!("{}/replay-{}", env!("CARGO_TARGET_TMPDIR"), std::process::id());
-    fs::create_dir_all(&directory).unwrap();
-    let (file, url) = (format!("{directory}/posts.log"), postgres.url());
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let (file, url) = (format!("{}/posts.log", directory.path().display()), postgres.url());
     let lines = [r#"{"data":[{"id":1},{"id":1}]}"#, "damaged", r#"{"data":{"id":2}}"#];
     fs::write(&file, lines.join("\n")).unwrap();
     let replay = |table| {
@@ -215,7 +214,6 @@ fn the_replay_command_inserts_each_row_once_and_reports_the_others() {
     assert!(first.status == Some(1) && first.stderr.contains("posts.log:2: "), "{first:?}");
     assert!(replay("posts").expect_success().starts_with("0 rows inserted, 0 rows rejected"));
     assert_eq!(runtime.block_on(select(&pool, "SELECT count(*) FROM posts")), 2);
-    fs::remove_dir_all(directory).unwrap();
 }
 
 fn hoard_queues(cluster: &Cluster, args: &[&str]) -> String {
