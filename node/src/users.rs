@@ -106,7 +106,7 @@ impl Users {
             None => parse_lines(&config.users, requirepass)?,
         };
         let explicit = passwords::with_requirepass(&file, requirepass);
-        let disabled_commands = config.disabled_commands.clone();
+        let disabled_commands = disabled::with_substitutes(&config.disabled_commands);
         disabled::check(&disabled_commands)?;
         // Nodes that join refuse these commands, too. But without ACL, nobody could ever allow them again.
         let shared = disabled_commands.iter().filter(|it| !it.eq_ignore_ascii_case("acl"));
@@ -322,6 +322,11 @@ impl Users {
         let mut table = UserTable::clone(&state.table);
         table.insert(decision.local.given_to(&state.shared_default));
         state.table = Arc::new(without_commands(table, &self.disabled_commands));
+    }
+
+    /// The commands that nobody may run at this node, in lower case.
+    pub(crate) fn disabled_commands(&self) -> &[String] {
+        &self.disabled_commands
     }
 
     pub(crate) fn requirepass(&self) -> Option<PasswordHash> {

@@ -2,6 +2,20 @@
 
 use scatterhoard_command::acl::{User, UserTable};
 
+/// Commands of Redis, and the extensions that do all that they do. The author of a redis.conf does not know those.
+const SUBSTITUTES: [(&str, &str); 2] = [("restore", "hoard.restore"), ("sync", "hoard.export")];
+
+/// These names in lower case, and the commands that could replace them.
+pub(super) fn with_substitutes(names: &[String]) -> Vec<String> {
+    let mut names = Vec::from_iter(names.iter().map(|name| name.to_ascii_lowercase()));
+    for (name, substitute) in SUBSTITUTES {
+        if names.iter().any(|it| it == name) {
+            names.push(substitute.to_owned());
+        }
+    }
+    names
+}
+
 /// The same users without these commands, in any of their selectors. The names must have passed [`check`].
 pub(super) fn without_commands(table: UserTable, names: &[String]) -> UserTable {
     if names.is_empty() {

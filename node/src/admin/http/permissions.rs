@@ -59,6 +59,15 @@ impl Permissions<'_> {
         self.check(|user| user.check(spec, words.into()))
     }
 
+    /// The rules of users contain the disabled commands, but the admin token has no rules.
+    fn check_enabled(&self, name: &[u8]) -> Result<(), String> {
+        let mut disabled = self.core.shared.users.disabled_commands().iter();
+        match disabled.find(|it| it.as_bytes().eq_ignore_ascii_case(name)) {
+            Some(name) => Err(format!("NOPERM the '{name}' command is disabled at this node")),
+            None => Ok(()),
+        }
+    }
+
     fn check<'w>(&self, check: impl FnOnce(&User) -> Result<(), Denial<'w>>) -> Result<(), String> {
         let Some(User { name, id, .. }) = self.user.as_deref() else { return Ok(()) };
         // The rules may have changed while the body arrived.
@@ -101,6 +110,10 @@ impl CommandExecutor for Permissions<'_> {
                     .map_err(denied)?;
             }
             self.check_command(words).map_err(denied)?;
+            if let Err(text) = self.check_enabled(words[0]) {
+                self.has_denied.store(true, Ordering::Relaxed);
+                return Err(denied(text));
+            }
             self.commands.execute(database, words).await
         }
         .boxed()
