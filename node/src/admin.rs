@@ -2,6 +2,7 @@
 
 pub(crate) mod auth_throttle;
 mod availability;
+pub(crate) mod backup;
 mod balance;
 pub(crate) mod cluster_view;
 pub(crate) mod context;

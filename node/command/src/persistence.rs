@@ -38,6 +38,10 @@ pub enum ExportCommand {
     Sync,
     /// `HOARD.EXPORT BEGIN`: `+OK`.
     Begin(ExportOptions),
+    /// `HOARD.EXPORT PLAN`: the plan of a backup, as JSON.
+    Plan,
+    /// `HOARD.EXPORT PARTITION id`: begins the data file of a partition, and returns an estimate of its length.
+    Partition(u16),
     /// `HOARD.EXPORT NEXT`: a map with the next bytes of the file.
     Next,
 }

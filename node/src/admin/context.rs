@@ -47,6 +47,8 @@ pub(crate) struct AdminContext {
     pub(super) next_collection: Mutex<Instant>,
     /// One permit for each value in an HTTP request or response.
     pub(super) value_permits: Arc<Semaphore>,
+    /// One permit for each file of a backup that is being sent.
+    pub(super) backup_permits: Arc<Semaphore>,
     /// Held while a preview is computed.
     pub(super) preview_turn: Arc<Mutex<()>>,
     /// Held while the ring is computed.
@@ -138,6 +140,7 @@ impl AdminContext {
             is_master_in_doubt: AtomicBool::new(false),
             next_collection: Mutex::new(Instant::now()),
             value_permits: Arc::new(Semaphore::new(VALUES_COUNT_MAX)),
+            backup_permits: Arc::new(Semaphore::new(super::backup::FILES_COUNT_MAX)),
             preview_turn: Arc::default(),
             ring_turn: Arc::default(),
             client_registry,

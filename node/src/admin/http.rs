@@ -31,11 +31,10 @@ use scatterhoard_api::{DOCUMENT, Operation};
 use scatterhoard_cluster::{BoxStream, ConnectionLimit, Listener};
 use scatterhoard_ring::{MemberState, NodeId};
 use serde::Serialize;
-use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
 use access::{Caller, Denied};
-use limits::{FILES_COUNT_MAX, Limits};
+use limits::Limits;
 use permissions::Permissions;
 
 use crate::admin::context::{AdminContext, CommandExecutor};
@@ -82,7 +81,6 @@ pub(crate) async fn serve(
     mut listener: Box<dyn Listener>,
 ) {
     let limit = ConnectionLimit::new(CONNECTIONS_COUNT_MAX);
-    let file_permits = Arc::new(Semaphore::new(FILES_COUNT_MAX));
     loop {
         let accepted = tokio::select! {
             biased;
@@ -94,7 +92,7 @@ pub(crate) async fn serve(
             continue;
         };
         let admission = limit.admit(from.ip());
-        let limits = Limits::new(Arc::clone(&file_permits));
+        let limits = Limits::new();
         let (core, commands) = (Arc::clone(&core), Arc::clone(&commands));
         core.shared.tasks.clone().spawn(async move {
             let shutdown = core.shared.shutdown.clone();

@@ -181,6 +181,11 @@ fn server(core: &AdminContext, origin: Origin, lines: &mut Lines) {
     lines.put("io_threads_active", 0);
     lines.put("node_name", &core.shared.name);
     lines.put("availability_zone", &core.shared.config.zone);
+    // For `hoard import`, `restore` and `export`, which must work without `CONFIG`.
+    let settings = core.shared.cluster_map.newest().map(|map| map.settings).unwrap_or_default();
+    lines.put("any_key_database_0", settings.any_key_database_0.name());
+    lines.put("proto_max_bulk_len", core.shared.value_bytes_max());
+    lines.put("disabled_commands", core.shared.users.disabled_commands().join(","));
 }
 
 fn clients(core: &AdminContext, _: Origin, lines: &mut Lines) {

@@ -48,7 +48,11 @@ pub(super) fn with_folders(core: &AdminContext, mut folders: Vec<api::DataFolder
         Some(_) => not_ready(core, &BTreeSet::new()),
         None => readiness::not_member(core),
     };
+    let config = &core.shared.config;
+    let socket = config.unixsocket.as_deref().and_then(|path| std::path::absolute(path).ok());
     api::Status {
+        any_key_bound: (!config.unixsocket_only).then(|| core.shared.bound.any_key.to_string()),
+        unix_socket: socket.map(|path| path.display().to_string()),
         cluster: map.as_ref().map(|map| map.cluster.to_string()),
         node: core.shared.node.to_string(),
         name: core.shared.name.clone(),

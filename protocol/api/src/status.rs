@@ -15,6 +15,14 @@ pub struct Status {
     pub name: String,
     /// Id of its process.
     pub node: String,
+    /// Address on which the any-key port of this node listens. Missing if it has no TCP port for clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "String"))]
+    pub any_key_bound: Option<String>,
+    /// Path of the Unix socket of this node. Missing if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "String"))]
+    pub unix_socket: Option<String>,
     /// The reasons against `ready`, or why the node is not a member yet.
     #[serde(default)]
     pub not_ready: Vec<String>,

@@ -37,7 +37,8 @@ table! { Module "hoard.";
     topkeys "[count]" [Readonly @Keyspace @Dangerous]
         "1.0.0" "Returns the largest and the most used keys" complexity "O(n) in the number of all keys"
         tips nondeterministic_output request_policy:all_shards;
-    export "BEGIN [VERSION version] [SKIP]|NEXT" [Admin NoScript NoMulti] "1.0.0" "Returns an RDB file, piece by piece"
+    export "BEGIN [VERSION version] [SKIP]|PLAN|PARTITION id|NEXT" [Admin NoScript NoMulti]
+        "1.0.0" "Returns an RDB file or a backup, piece by piece"
         complexity "O(n) in the number of all keys" tips nondeterministic_output;
     probe [Fast] "1.0.0" "Confirms which partitions this node leads, after all earlier invalidations"
         complexity "O(n) in the number of partitions" tips nondeterministic_output;

@@ -72,6 +72,14 @@ pub(super) fn export(request: Request<'_>) -> Parsed<'_> {
     if request.len() == 2 && is_option(request.word(1), "NEXT") {
         return server(ServerCommand::Export(ExportCommand::Next));
     }
+    if request.len() == 2 && is_option(request.word(1), "PLAN") {
+        return server(ServerCommand::Export(ExportCommand::Plan));
+    }
+    if request.len() == 3 && is_option(request.word(1), "PARTITION") {
+        let id = number::integer(request.word(2)).and_then(|it| u16::try_from(it).ok());
+        let id = id.ok_or(CommandError::NotAnInteger)?;
+        return server(ServerCommand::Export(ExportCommand::Partition(id)));
+    }
     if !is_option(request.word(1), "BEGIN") {
         return Err(CommandError::Syntax);
     }

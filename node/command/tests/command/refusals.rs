@@ -81,6 +81,7 @@ fn texts_of_later_versions() {
     check("replconf capa", "ERR syntax error");
     check("replconf capa eof x 1", "ERR Unrecognized REPLCONF option: x");
     check("hoard.export begin version 9", "ERR the RDB version must be 10, 12, 14 or 80");
+    check("hoard.export partition 65536", "ERR value is not an integer or out of range");
     check("client setinfo lib-foo x", "ERR Unrecognized option 'lib-foo'");
     check(
         "client setinfo lib-name a␠b",

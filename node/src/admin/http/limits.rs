@@ -1,31 +1,21 @@
-//! The limits of one HTTP connection that a response may use or change: its duration, and the files of backups.
+//! The limits of one HTTP connection that a response may change: its duration.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 /// Maximum duration of a connection that reads no backup.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Maximum number of data files that a node sends at a time. Each one takes processor time from clients.
-pub(super) const FILES_COUNT_MAX: usize = 2;
-
 #[derive(Clone)]
 pub(super) struct Limits {
     deadline: watch::Sender<Instant>,
-    /// Shared by all connections.
-    file_permits: Arc<Semaphore>,
 }
 
 impl Limits {
-    pub(super) fn new(file_permits: Arc<Semaphore>) -> Self {
-        Self { deadline: watch::Sender::new(Instant::now() + CONNECTION_TIMEOUT), file_permits }
-    }
-
-    pub(super) fn file_permit(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.file_permits).try_acquire_owned().ok()
+    pub(super) fn new() -> Self {
+        Self { deadline: watch::Sender::new(Instant::now() + CONNECTION_TIMEOUT) }
     }
 
     /// Replaces the deadline of the connection.
@@ -51,7 +41,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_lasts_while_its_deadline_is_renewed() {
-        let (limits, start) = (Limits::new(Arc::new(Semaphore::new(0))), Instant::now());
+        let (limits, start) = (Limits::new(), Instant::now());
         let renew = async {
             for _ in 0..3 {
                 limits.close_after(2 * CONNECTION_TIMEOUT);

@@ -6,6 +6,7 @@
 //!
 //! A survey of all keys comes first: the version is at the start of a file, and `SYNC` has no errors after its first byte.
 
+mod backup;
 mod command;
 mod message;
 mod pages;
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use scatterhoard_command::{ExportContent, ExportOptions};
+use scatterhoard_replication::copy::Interrupted;
 use scatterhoard_ring::{ClusterMap, Database, GroupId, SlotRange};
 use scatterhoard_store::Cursor;
 use scatterhoard_store::dump::export::{RdbVersion, Trailer, database_header, file_header};
@@ -80,6 +82,8 @@ pub(crate) enum ExportError {
     NeedsUpgrade,
     #[error("the export has ended, because it was not read for a minute or the node stops")]
     Abandoned,
+    #[error("the backup was interrupted: {0}")]
+    Backup(Interrupted),
 }
 
 /// The next bytes of a file, and the progress since the previous chunk.

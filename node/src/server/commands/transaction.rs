@@ -152,7 +152,11 @@ impl Transaction {
             | Command::Server(
                 ServerCommand::Save(SaveCommand::Save)
                 | ServerCommand::Export(
-                    ExportCommand::Sync | ExportCommand::Begin(_) | ExportCommand::Next,
+                    ExportCommand::Sync
+                    | ExportCommand::Begin(_)
+                    | ExportCommand::Plan
+                    | ExportCommand::Partition(_)
+                    | ExportCommand::Next,
                 ),
             ) => Err(CommandError::NotInTransaction),
             Command::Keyspace(command) => match check_keyspace_command(command, database) {

@@ -41,6 +41,11 @@ impl ConnectionState {
                 }
                 reply.ok();
             }
+            ExportCommand::Plan => Box::pin(self.serve_backup_plan(reply)).await,
+            ExportCommand::Partition(id) => {
+                self.export.running = None;
+                self.export.running = Box::pin(self.begin_backup_file(id, reply)).await;
+            }
             ExportCommand::Next => {
                 let Some(mut export) = self.export.running.take() else {
                     return self
