@@ -16,6 +16,11 @@ pub(crate) struct BackupArgs {
     #[command(flatten)]
     pub(crate) admin: AdminArgs,
 
+    /// A port for clients, instead of --http: HOST:PORT, or a URL with redis://, rediss:// or unix://. Repeat the flag with
+    /// each node that this machine does not reach at its advertised any-key address
+    #[arg(long, value_name = "URL")]
+    pub(crate) from: Vec<String>,
+
     /// Maximum time to retry while no partition can be saved
     #[arg(long, value_name = "TIME", default_value = "1m")]
     pub(crate) wait: HumanDuration,
@@ -30,8 +35,8 @@ pub(crate) struct RestoreArgs {
     #[command(flatten)]
     pub(crate) admin: AdminArgs,
 
-    /// The any-key port of a node, instead of --http: HOST:PORT, or a URL with redis:// or rediss://. Repeat the flag with
-    /// other nodes of the cluster, to continue with them if this one fails
+    /// The any-key port of a node, instead of --http: HOST:PORT, or a URL with redis://, rediss:// or unix://. Repeat the
+    /// flag with other nodes of the cluster, to continue with them if this one fails
     #[arg(long, value_name = "URL")]
     pub(crate) to: Vec<String>,
 

@@ -12,6 +12,10 @@ pub(crate) struct ExportArgs {
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
 
+    /// The any-key port of a node, instead of --http: HOST:PORT, or a URL with redis://, rediss:// or unix://
+    #[arg(long, value_name = "URL")]
+    pub(crate) from: Option<String>,
+
     /// The servers that must load the file
     #[arg(long, value_enum, default_value_t = ExportFormat::Portable)]
     pub(crate) format: ExportFormat,

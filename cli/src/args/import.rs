@@ -11,7 +11,8 @@ use crate::units::HumanDuration;
 
 #[derive(Args)]
 #[command(
-    after_help = "A URL is redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], HOST:PORT, or a port. \
+    after_help = "A URL is redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], HOST:PORT, a port, or \
+unix://[[USER]:PASSWORD@]/PATH[?db=DATABASE]. \
 For a URL with a password, use the variable: other users of the machine can see flags.
 
 rediss:// enables TLS. --tls, --cacert, --cert, --key and --sni apply only to the target.
@@ -63,6 +64,10 @@ pub(crate) struct ImportArgs {
     /// Accept an append-only file that ends within a command or a transaction, and ignore that end
     #[arg(long)]
     pub(crate) allow_truncated: bool,
+
+    /// Accept a replica whose link to its primary is down. It may lack any number of writes
+    #[arg(long)]
+    pub(crate) allow_stale_replica: bool,
 
     /// Copy keys that have tags, without their tags. HOARD.INVALIDATE TAG does not remove such copies
     #[arg(long)]

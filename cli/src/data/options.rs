@@ -25,7 +25,7 @@ impl From<&AdminArgs> for Contact {
 
 impl From<BackupArgs> for BackupOptions {
     fn from(args: BackupArgs) -> Self {
-        Self { dir: args.dir, admin: (&args.admin).into(), wait: args.wait }
+        Self { dir: args.dir, admin: (&args.admin).into(), from: args.from, wait: args.wait }
     }
 }
 
@@ -51,6 +51,7 @@ impl From<ExportArgs> for ExportOptions {
         };
         Self {
             file: args.file,
+            from: args.from,
             skip_unsupported: args.skip_unsupported,
             admin: (&args.admin).into(),
             version: version.map(RdbVersion::number),
@@ -68,6 +69,7 @@ impl From<ImportArgs> for ImportOptions {
             skip_unsupported: args.skip_unsupported,
             skip_module_data: args.skip_module_data,
             allow_truncated: args.allow_truncated,
+            allow_stale_replica: args.allow_stale_replica,
             drop_tags: args.drop_tags,
             verify: args.verify,
             follow: args.follow,

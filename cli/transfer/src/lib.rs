@@ -7,8 +7,10 @@ pub mod data;
 pub mod options;
 pub mod output;
 pub mod remote;
+mod suspension;
 
 use std::io::Write as _;
+use std::process::ExitCode;
 
 use scatterhoard_node::settings::units;
 
@@ -18,4 +20,10 @@ pub const EXIT_USAGE: u8 = 2;
 /// Prints to stdout, without control characters. Errors are ignored, because a closed pipe is not a failure.
 pub fn print_text(text: &str) {
     let _unread = std::io::stdout().write_all(output::terminal::plain_text(text).as_bytes());
+}
+
+/// Prints an error in the options.
+fn usage_error(error: &anyhow::Error) -> ExitCode {
+    eprintln!("hoard: {error:#} (try --help)");
+    EXIT_USAGE.into()
 }

@@ -30,6 +30,7 @@ pub struct TlsOptions {
 pub struct BackupOptions {
     pub dir: PathBuf,
     pub admin: Contact,
+    pub from: Vec<String>,
     pub wait: HumanDuration,
 }
 
@@ -43,6 +44,7 @@ pub struct RestoreOptions {
 
 pub struct ExportOptions {
     pub file: PathBuf,
+    pub from: Option<String>,
     /// The version of RDB. `None`: the lowest one that the data needs.
     pub version: Option<u8>,
     pub skip_unsupported: bool,
@@ -57,6 +59,7 @@ pub struct ImportOptions {
     pub skip_unsupported: bool,
     pub skip_module_data: bool,
     pub allow_truncated: bool,
+    pub allow_stale_replica: bool,
     pub drop_tags: bool,
     pub verify: bool,
     pub follow: bool,

@@ -1,5 +1,6 @@
 //! Connections of the commands to a running node.
 
+pub(crate) mod any_key;
 pub mod http_client;
 pub mod queries;
 pub mod redis_connection;

@@ -2,6 +2,7 @@
 
 mod failures;
 pub(crate) mod recorded;
+mod restricted;
 
 use std::fs;
 use std::net::SocketAddr;

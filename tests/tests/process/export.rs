@@ -6,12 +6,14 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
+use scatterhoard_launch::{Process, Signal};
 use scatterhoard_tests::process::differential::RedisServer;
 use scatterhoard_tests::process::resp::{Connection, Value};
 use scatterhoard_tests::process::tool::{self, ToolOutput};
-use scatterhoard_tests::process::{Cluster, hoard_path, wait_until};
+use scatterhoard_tests::process::{Cluster, hoard_path, sleep_for, wait_until};
 
 use crate::import::contents::{Server, assert_same, fill, text};
 
@@ -202,6 +204,39 @@ fn another_cluster_at_the_advertised_address_is_not_exported() {
     let other = Cluster::new(1);
     let cluster =
         Cluster::with_flags(1, &["--advertise-any-key", &other.ports(0).any_key().to_string()]);
-    assert_exits(&export(&cluster, &[]), 1, "is not the Redis port of the node");
-    assert!(!dump(&cluster).exists());
+    Server::open(cluster.ports(0).any_key(), 0).run("SET own v");
+    assert!(export(&cluster, &[]).expect_success().starts_with("exported 1 key to"));
+}
+
+#[test]
+fn a_suspended_export_continues_or_starts_again() {
+    let cluster = Cluster::new(1);
+    let mut server = Server::open(cluster.ports(0).any_key(), 0);
+    server.run_each(20_000, |i| format!("SET key{i} v"));
+    let has_partial_file = || {
+        let mut paths = fs::read_dir(cluster.dir()).unwrap().map(|it| it.unwrap().path());
+        paths.any(|path| path.extension().is_some_and(|it| it == "tmp"))
+    };
+    let mut command = Command::new(hoard_path());
+    command
+        .arg("export")
+        .arg(dump(&cluster))
+        .args(["--http", &cluster.ports(0).http().to_string()]);
+    let (mut export, mut has_disconnected) = (Process::spawn(&mut command).unwrap(), false);
+    let status = loop {
+        if let Some(status) = export.exit_status() {
+            break status;
+        }
+        export.signal(Signal::STOP).unwrap();
+        // As the node does after a long suspension.
+        if !has_disconnected && has_partial_file() {
+            server.run("CLIENT KILL TYPE normal");
+            has_disconnected = true;
+        }
+        export.signal(Signal::CONT).unwrap();
+        sleep_for(Duration::from_millis(2));
+    };
+    assert!(status.success() && !has_partial_file());
+    let redis = load(&dump(&cluster));
+    assert_eq!(Server::open(redis.addr(), 0).number("DBSIZE"), 20_000);
 }

@@ -3,6 +3,7 @@
 pub(crate) mod contents;
 mod files;
 mod follow;
+mod sources;
 mod verify;
 
 use std::net::SocketAddr;

@@ -16,6 +16,7 @@ mod destination;
 mod folder;
 mod keys;
 mod manifest;
+mod node;
 mod restore;
 mod users;
 

@@ -6,16 +6,21 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use scatterhoard_resp::Value;
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 use self::file::PartialFile;
+use crate::data::transfer::connection::Connection;
+use crate::data::transfer::endpoint::Endpoint;
+use crate::data::transfer::server_info;
 use crate::options::ExportOptions;
 use crate::output::numbers::format_bytes;
 use crate::output::{progress, terminal};
-use crate::print_text;
-use crate::remote::redis_connection::RedisConnection;
+use crate::remote::any_key;
+use crate::remote::redis_connection::{self, RedisConnection};
+use crate::suspension::repeat_if_suspended;
+use crate::{print_text, usage_error};
 
 /// The sums over all replies.
 #[derive(Default)]
@@ -28,9 +33,13 @@ struct Totals {
 
 /// `hoard export`.
 pub fn run(args: &ExportOptions) -> anyhow::Result<ExitCode> {
+    let from = match any_key::parse(args.from.as_slice(), "--from") {
+        Ok(from) => args.admin.endpoints(from)?.pop(),
+        Err(error) => return Ok(usage_error(&error)),
+    };
     let path = args.file.display();
     let Totals { written_count, skipped_count, tagged_count, bytes } =
-        export(args).with_context(|| format!("{path} was not written"))?;
+        export(args, from.as_ref()).with_context(|| format!("{path} was not written"))?;
     let keys = |count| format!("{count} {}", if count == 1 { "key" } else { "keys" });
     if tagged_count > 0 {
         warn(&format!(
@@ -48,30 +57,52 @@ pub fn run(args: &ExportOptions) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn export(args: &ExportOptions) -> anyhow::Result<Totals> {
-    let mut node = RedisConnection::open(args.admin.clone())?;
+fn export(args: &ExportOptions, from: Option<&Endpoint>) -> anyhow::Result<Totals> {
+    let mut first = Some(connect(args, from)?);
     // A signal must not leave the temporary file behind.
     let is_interrupted = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
         signal_hook::flag::register(signal, Arc::clone(&is_interrupted))?;
     }
-    let mut file = PartialFile::create(&args.file)?;
-    begin(&mut node, args)?;
-    let totals = receive(&mut node, &mut file, &is_interrupted);
-    ensure!(!is_interrupted.load(Ordering::Relaxed), "interrupted");
-    let totals = totals?;
-    file.complete()?;
-    Ok(totals)
+    let check_running = || {
+        ensure!(!is_interrupted.load(Ordering::Relaxed), "interrupted");
+        Ok(())
+    };
+    // A node ends an export that is not read, and may close an idle connection.
+    repeat_if_suspended(|| {
+        check_running()?;
+        let mut node = first.take().map_or_else(
+            || {
+                warn("the export has failed after a suspension of this process; starting again");
+                connect(args, from)
+            },
+            Ok,
+        )?;
+        node.client.cancel_on(Arc::clone(&is_interrupted));
+        let mut file = PartialFile::create(&args.file)?;
+        let totals =
+            begin(&mut node, args).and_then(|()| receive(&mut node, &mut file, &is_interrupted));
+        check_running()?;
+        totals.and_then(|totals| file.complete().map(|()| totals))
+    })
 }
 
-fn begin(node: &mut RedisConnection, args: &ExportOptions) -> anyhow::Result<()> {
-    if let Ok(Value::Map(settings)) = node.call(&[b"CONFIG", b"GET", b"any-key-database-0"])
-        && matches!(&settings[..], [(_, Value::Bulk(value))] if value == b"unsharded")
+fn connect(args: &ExportOptions, from: Option<&Endpoint>) -> anyhow::Result<RedisConnection> {
+    let mut connection = match from {
+        Some(node) => Connection::open(node)?,
+        None => repeat_if_suspended(|| redis_connection::find(&args.admin))
+            .map_err(|error| anyhow!("{error:#}; --from takes any address that clients use"))?,
+    };
+    if server_info::setting(&mut connection, "any-key-database-0").is_ok_and(|it| it == "unsharded")
     {
         warn(
             "database 0 of the file is that of the any-key port; `redis-cli --cluster backup` exports that of the cluster port",
         );
     }
+    RedisConnection::new(connection)
+}
+
+fn begin(node: &mut RedisConnection, args: &ExportOptions) -> anyhow::Result<()> {
     let version = args.version.map(|it| it.to_string());
     let mut words: Vec<&[u8]> = vec![b"HOARD.EXPORT", b"BEGIN"];
     words.extend(version.iter().flat_map(|it| [b"VERSION", it.as_bytes()]));

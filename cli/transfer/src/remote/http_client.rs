@@ -15,6 +15,7 @@ use ureq::typestate::AgentScope;
 use ureq::{Agent, RequestBuilder};
 
 use crate::options::Contact;
+use crate::suspension::repeat_if_suspended;
 
 /// `Host` header that every node accepts. Nodes reject unknown names to protect browsers, and a node may be
 /// reachable under other names than `--advertise`.
@@ -31,7 +32,7 @@ pub struct HttpResponse {
 /// Client of one node. It is displayed as the node's address.
 #[derive(Clone)]
 pub struct HttpClient {
-    addr: RemoteAddr,
+    pub(super) addr: RemoteAddr,
     pub(crate) tls: Option<ClientTls>,
     pub(crate) login: Option<Login>,
 }
@@ -60,12 +61,16 @@ impl HttpClient {
 
     /// Sends no password.
     pub fn get(&self, path: &str, timeout: Duration) -> anyhow::Result<HttpResponse> {
-        self.read(self.agent(timeout).get(self.url(path)).header("Host", HOST).call())
+        repeat_if_suspended(|| {
+            self.read(self.agent(timeout).get(self.url(path)).header("Host", HOST).call())
+        })
     }
 
     /// Sends the password.
     pub fn get_private(&self, path: &str, timeout: Duration) -> anyhow::Result<HttpResponse> {
-        self.read(self.authorize(self.agent(timeout).get(self.url(path))).call())
+        repeat_if_suspended(|| {
+            self.read(self.authorize(self.agent(timeout).get(self.url(path))).call())
+        })
     }
 
     /// Starts a response of any size and duration. The inner error is one with another status than 200.

@@ -95,7 +95,7 @@ fn each_failure_of_tls_names_its_flag() {
 fn source_and_target_of_an_import_have_their_own_settings() {
     let (old, new) = (Authority::new(), Authority::new());
     let users = [
-        "target ~* +@read +@write +@connection +info +time +config|get +function|list",
+        "target ~* +@read +@write +@connection +info +time +function|list",
         "source ~* +@read +@connection +info +time +function|list +cluster|nodes \
          +hoard.get +hoard.inspect +hoard.queues",
     ];

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use indicatif::{HumanBytes, ProgressBar};
-use scatterhoard_api::{BackupPartition, BackupPlan, ESTIMATED_BYTES_HEADER};
+use scatterhoard_api::{BackupPartition, BackupPlan};
 use scatterhoard_node::storage;
 use scatterhoard_slots::{PartitionId, SlotRange};
 use tokio::time::Instant;
@@ -19,32 +19,26 @@ use super::checksum::ChecksumReader;
 use super::contents::check_header;
 use super::folder::NewFolder;
 use super::manifest::{DataFile, Manifest};
+use super::node::{Failure, Node};
 use crate::data::transfer::report::{counted, warn};
 use crate::options::BackupOptions;
 use crate::output::{progress, terminal};
-use crate::print_text;
-use crate::remote::http_client::{HttpClient, HttpResponse};
-use crate::remote::queries::response_error;
+use crate::remote::any_key;
+use crate::remote::http_client::HttpClient;
+use crate::suspension::Suspensions;
+use crate::{print_text, usage_error};
 
-const PATH: &str = "/api/backup";
-
-/// A node that sends nothing for this time counts as failed.
-const SILENCE_MAX: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
+
+const UNREACHABLE_HINT: &str =
+    "if this machine reaches the nodes at other addresses, name each with --from";
 
 /// The part of the progress bar for one partition.
 const PARTITION_STEPS: u64 = 1000;
 
-enum Failure {
-    /// A later attempt may succeed.
-    Temporary(anyhow::Error),
-    Fatal(anyhow::Error),
-}
-
 struct Backup {
-    contacted: HttpClient,
-    /// The address under which the cluster knows the contacted node. This machine may not reach that one.
-    contacted_as: String,
+    /// The nodes in the flags, by their advertised addresses. This machine may not reach those.
+    contacted: Vec<(String, Node)>,
     plan: BackupPlan,
     manifest: Manifest,
     folder: NewFolder,
@@ -53,15 +47,12 @@ struct Backup {
 
 /// `hoard backup`.
 pub fn run(args: &BackupOptions) -> anyhow::Result<ExitCode> {
-    let contacted = HttpClient::new(args.admin.clone())?;
-    let mut retries = Retries::new(args.wait.0);
-    // Only a node that answers is waited for: otherwise the address is probably wrong.
-    let plan = loop {
-        match parse_plan(&contacted, &contacted.get_private(PATH, SILENCE_MAX)?) {
-            Ok(plan) => break plan,
-            Err(failure) => retries.wait(failure, &ProgressBar::hidden())?,
-        }
+    let nodes = match any_key::parse(&args.from, "--from") {
+        Ok(from) if from.is_empty() => vec![Node::Http(HttpClient::new(args.admin.clone())?)],
+        Ok(from) => args.admin.endpoints(from)?.into_iter().map(Node::Redis).collect(),
+        Err(error) => return Ok(usage_error(&error)),
     };
+    let (contacted, plan) = contact(nodes, args.wait.0)?;
     let manifest = Manifest {
         cluster: plan.cluster.clone(),
         time_ms: plan.time_ms,
@@ -73,8 +64,7 @@ pub fn run(args: &BackupOptions) -> anyhow::Result<ExitCode> {
     };
     let folder = NewFolder::create(&args.dir)?;
     let bar = progress::bar("saving {wide_bar} {prefix}, {msg}, {elapsed}");
-    let mut backup =
-        Backup { contacted, contacted_as: plan.http.clone(), plan, manifest, folder, bar };
+    let mut backup = Backup { contacted, plan, manifest, folder, bar };
     let saved = backup.save_all(args.wait.0);
     let Backup { manifest, folder, bar, .. } = backup;
     bar.finish_and_clear();
@@ -87,6 +77,32 @@ pub fn run(args: &BackupOptions) -> anyhow::Result<ExitCode> {
         bar.elapsed().as_secs_f64()
     ));
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the nodes that answer, with their advertised addresses, and a plan.
+fn contact(nodes: Vec<Node>, wait: Duration) -> anyhow::Result<(Vec<(String, Node)>, BackupPlan)> {
+    let (mut contacted, mut newest, mut errors) = (Vec::new(), None::<BackupPlan>, Vec::new());
+    for node in nodes {
+        let mut retries = Retries::new(wait);
+        // Only a node that answers is waited for: otherwise the address is probably wrong.
+        let plan = loop {
+            match node.plan() {
+                Ok(plan) => break Ok(plan),
+                Err(Failure::Unreachable(error)) => break Err(error),
+                Err(failure) => retries.wait(failure, &ProgressBar::hidden())?,
+            }
+        };
+        let Ok(plan) = plan.map_err(|error| errors.push(error)) else { continue };
+        let is_same = newest.as_ref().is_none_or(|it| it.cluster == plan.cluster);
+        ensure!(is_same, "--from: {node} is a node of another cluster");
+        contacted.push((plan.http.clone(), node));
+        newest = Some(plan);
+    }
+    let Some(plan) = newest else {
+        return Err(errors.remove(0).context("no backup was made (see --http and --from)"));
+    };
+    errors.iter().for_each(|error| warn(&terminal::plain_line(&format!("{error:#}"))));
+    Ok((contacted, plan))
 }
 
 impl Backup {
@@ -107,8 +123,7 @@ impl Backup {
     fn renew_plan(&mut self) {
         let mut members = std::iter::once(&self.plan.http).chain(&self.plan.members);
         let plan = members.find_map(|addr| {
-            let client = self.client_of(addr)?;
-            let plan = parse_plan(&client, &client.get_private(PATH, SILENCE_MAX).ok()?).ok()?;
+            let plan = self.client_of(addr)?.plan().ok()?;
             (plan.cluster == self.manifest.cluster).then_some(plan)
         });
         if let Some(plan) = plan {
@@ -117,13 +132,9 @@ impl Backup {
     }
 
     /// `None` also for an invalid address.
-    fn client_of(&self, addr: &str) -> Option<HttpClient> {
-        if addr == self.contacted_as {
-            return Some(self.contacted.clone());
-        }
-        let mut client = self.contacted.for_member(addr)?;
-        client.login.clone_from(&self.contacted.login);
-        Some(client)
+    fn client_of(&self, addr: &str) -> Option<Node> {
+        let given = self.contacted.iter().find(|it| it.0 == addr).map(|it| it.1.clone());
+        given.or_else(|| self.contacted[0].1.member_at(addr))
     }
 
     fn save_missing(&mut self) -> Result<(), Failure> {
@@ -152,14 +163,13 @@ impl Backup {
         };
         let client = leader.and_then(|addr| self.client_of(addr));
         let client = client.context("it has no leader").map_err(temporary)?;
-        let response = client.download(&format!("{PATH}?partition={id}"), SILENCE_MAX);
-        let response = response.map_err(temporary)?.map_err(|it| refusal(&client, &it))?;
-        let estimate = response.headers().get(ESTIMATED_BYTES_HEADER);
-        let estimated_bytes = estimate.and_then(|it| it.to_str().ok()?.parse().ok()).unwrap_or(0);
+        let (body, estimated_bytes) = client.download(id).map_err(|failure| match failure {
+            Failure::Unreachable(error) => temporary(anyhow!("{error:#} ({UNREACHABLE_HINT})")),
+            failure => failure,
+        })?;
         let (copy, path) = self.folder.create_data_file(id).map_err(Failure::Fatal)?;
         let show = self.progress(estimated_bytes);
-        let mut download =
-            Download { body: response.into_body().into_reader(), copy, written: Ok(()), show };
+        let mut download = Download { body, copy, written: Ok(()), show };
         let received = receive(&mut download, &self.manifest, file);
         let written = download.written.and_then(|()| download.copy.sync_all());
         written
@@ -212,42 +222,27 @@ impl<R: Read, F: FnMut(u64)> Read for Download<R, F> {
     }
 }
 
-fn parse_plan(client: &HttpClient, response: &HttpResponse) -> Result<BackupPlan, Failure> {
-    if response.status != 200 {
-        return Err(refusal(client, response));
-    }
-    let plan = serde_json::from_str(&response.text);
-    plan.with_context(|| format!("{client} is not a node of Scatterhoard")).map_err(Failure::Fatal)
-}
-
-fn refusal(client: &HttpClient, response: &HttpResponse) -> Failure {
-    let Err(error) = response_error::<std::convert::Infallible>(client, response);
-    match response.status {
-        404 => Failure::Fatal(anyhow!(
-            "{client} has no {PATH}: upgrade all nodes to a release with backups"
-        )),
-        500.. => Failure::Temporary(error),
-        _ => Failure::Fatal(error),
-    }
-}
-
 /// The failures since the last saved partition.
 struct Retries {
     time_max: Duration,
     first_at: Option<Instant>,
+    suspensions: Suspensions,
 }
 
 impl Retries {
     fn new(time_max: Duration) -> Self {
-        Self { time_max, first_at: None }
+        Self { time_max, first_at: None, suspensions: Suspensions::watch() }
     }
 
     /// Pauses before the next attempt, or returns the failure if there is none.
     fn wait(&mut self, failure: Failure, bar: &ProgressBar) -> anyhow::Result<()> {
         let error = match failure {
-            Failure::Temporary(error) => error,
+            Failure::Unreachable(error) | Failure::Temporary(error) => error,
             Failure::Fatal(error) => bail!(error),
         };
+        if self.suspensions.take() {
+            self.first_at = None;
+        }
         let is_first = self.first_at.is_none();
         let elapsed = self.first_at.get_or_insert_with(Instant::now).elapsed();
         ensure!(

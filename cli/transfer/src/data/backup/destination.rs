@@ -1,74 +1,77 @@
 //! The addresses of the cluster that receives a restore: from `--to`, or from the node at `--http`.
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::Context as _;
 use scatterhoard_api::Member;
-use scatterhoard_url::{Credentials, Url};
 
 use crate::data::transfer::connection::Connection;
 use crate::data::transfer::endpoint::Endpoint;
-use crate::data::transfer::server_info::ServerInfo;
+use crate::data::transfer::location::Location;
 use crate::data::transfer::{Target, reply};
-use crate::options::RestoreOptions;
+use crate::options::Contact;
+use crate::remote::any_key;
 use crate::remote::http_client::HttpClient;
-use crate::remote::queries::load_status;
+use crate::remote::queries::get_status;
 
 /// Any node accepts all keys. The others are for the case that it fails.
 const NODES_COUNT_MAX: usize = 3;
 
 pub(super) struct Destination {
     any_key: Vec<Endpoint>,
-    /// The cluster ports of all live members. Empty with `--to`.
+    /// The cluster ports of all live members. Empty with `--to`, and if the advertised addresses cannot be reached.
     cluster: Vec<Endpoint>,
+    /// True if the nodes are known to be of one cluster.
+    are_members: bool,
 }
 
 impl Destination {
     /// `to` has the parsed values of `--to`.
-    pub(super) fn find(args: &RestoreOptions, mut to: Vec<Url>) -> anyhow::Result<Self> {
-        let admin = &args.admin;
-        let password = admin.password.clone().unwrap_or_default().into_bytes();
-        let user = admin.user.clone().map(String::into_bytes);
-        let credentials =
-            (user.is_some() || !password.is_empty()).then_some(Credentials { user, password });
+    pub(super) fn find(contact: &Contact, to: Vec<Location>) -> anyhow::Result<Self> {
         if !to.is_empty() {
-            for url in to.iter_mut().filter(|url| url.credentials.is_none()) {
-                url.credentials.clone_from(&credentials);
-            }
-            return Ok(Self { any_key: Endpoint::targets(to, &admin.tls)?, cluster: Vec::new() });
+            return Ok(Self {
+                any_key: contact.endpoints(to)?,
+                cluster: Vec::new(),
+                are_members: false,
+            });
         }
-        let client = HttpClient::new(admin.clone())?;
-        let (name, status) = load_status(&client)?;
-        let mut members: Vec<_> = status.members.into_iter().filter(|it| it.alive).collect();
-        members.sort_by_key(|member| member.name != name);
-        let endpoint = |addr: &str| {
-            let (credentials, has_tls) = (credentials.clone(), client.tls.is_some());
-            let url = Url { addr: addr.parse()?, credentials, database: None, has_tls };
-            anyhow::Ok(Endpoint { dial: None, url, tls: client.tls.clone() })
+        let client = HttpClient::new(contact.clone())?;
+        let status = get_status(&client, "/api/status")?;
+        let members =
+            Vec::from_iter(status.details.iter().flat_map(|it| &it.members).filter(|it| it.alive));
+        let endpoint = |addr: &str| anyhow::Ok(contact.endpoint(addr.parse()?, &client));
+        let checked = |member: &&Member| {
+            let node = endpoint(&member.any_key).ok()?;
+            any_key::connect(&node, member).is_ok_and(|(_, is_checked)| is_checked).then_some(node)
         };
-        let cluster = members.iter().map(|it| endpoint(&it.listen)).collect::<Result<_, _>>()?;
-        let (mut any_key, mut first_error) = (Vec::new(), None);
-        for member in members.iter().take(NODES_COUNT_MAX) {
-            let node = endpoint(&member.any_key)?;
-            match check_identity(&node, member) {
-                Ok(()) => any_key.push(node),
-                Err(error) => first_error = first_error.or(Some(error)),
+        let others = members.iter().filter(|it| it.node != status.node).take(NODES_COUNT_MAX - 1);
+        let mut any_key = Vec::from_iter(others.filter_map(checked));
+        match any_key::find(contact, &client, &status) {
+            Ok((own, _)) => any_key.insert(0, own),
+            Err(_) if !any_key.is_empty() => {}
+            Err(error) => {
+                return Err(error)
+                    .context("a restore uses the any-key port (see --to, --user and --password)");
             }
         }
-        if any_key.is_empty() {
-            let error = first_error.context("no member is alive")?;
-            return Err(anyhow!(
-                "{error:#} (a restore uses the any-key port: see --to, --user and --password)"
-            ));
-        }
-        Ok(Self { any_key, cluster })
+        let is_reached =
+            |member: &&Member| any_key.iter().any(|it| it.to_string() == member.any_key);
+        let cluster = match members.iter().any(is_reached) {
+            true => members.iter().map(|it| endpoint(&it.listen)).collect::<Result<_, _>>()?,
+            false => Vec::new(),
+        };
+        Ok(Self { any_key, cluster, are_members: true })
     }
 
     pub(super) fn open(&self) -> anyhow::Result<Target> {
-        Target::open_nodes(&self.any_key)
+        self.open_some(&self.any_key)
+    }
+
+    fn open_some(&self, nodes: &[Endpoint]) -> anyhow::Result<Target> {
+        if self.are_members { Target::open_members(nodes) } else { Target::open_nodes(nodes) }
     }
 
     /// Connects again, although nodes may have failed since [`Self::open`].
     pub(super) fn reopen(&self) -> anyhow::Result<Target> {
-        let open = || Target::open_nodes(&reachable(&self.any_key));
+        let open = || self.open_some(&reachable(&self.any_key));
         // One may also fail right after its check.
         open().or_else(|_| open())
     }
@@ -94,12 +97,4 @@ fn reachable(nodes: &[Endpoint]) -> Vec<Endpoint> {
     let live = nodes.iter().filter(|node| Connection::open(node).is_ok());
     let live: Vec<_> = live.take(NODES_COUNT_MAX).cloned().collect();
     if live.is_empty() { nodes.to_vec() } else { live }
-}
-
-/// Behind a tunnel, the address of a member may belong to another cluster on this machine.
-fn check_identity(node: &Endpoint, member: &Member) -> anyhow::Result<()> {
-    let info = ServerInfo::read(&mut Connection::open(node)?)?;
-    let is_member = info.run_id().is_some_and(|id| id.contains(&member.node));
-    ensure!(is_member, "from this machine, {node} is not the member {}", member.name);
-    Ok(())
 }

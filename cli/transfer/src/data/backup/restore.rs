@@ -5,21 +5,23 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
 use indicatif::ProgressBar;
+use scatterhoard_resp::Value;
 use scatterhoard_slots::Database;
 use scatterhoard_store::UnixMillis;
-use scatterhoard_url::Url;
 
 use super::contents::{self, Contents};
 use super::destination::Destination;
 use super::manifest::Manifest;
 use super::{folder, keys, users};
+use crate::data::transfer::location::Location;
 use crate::data::transfer::record::Library;
-use crate::data::transfer::reply::{self, Fields};
+use crate::data::transfer::reply;
 use crate::data::transfer::report::{counted, warn};
-use crate::data::transfer::{CopyPlan, Route, Target, parse_targets};
+use crate::data::transfer::{CopyPlan, KeyWriter, Route, Target};
 use crate::options::RestoreOptions;
+use crate::remote::any_key;
 use crate::units::ByteSize;
-use crate::{EXIT_USAGE, print_text};
+use crate::{print_text, usage_error};
 
 struct Restore<'a> {
     args: &'a RestoreOptions,
@@ -33,12 +35,9 @@ struct Restore<'a> {
 
 /// `hoard restore`.
 pub fn run(args: &RestoreOptions) -> anyhow::Result<ExitCode> {
-    let to = match parse_urls(args) {
+    let to = match any_key::parse(&args.to, "--to") {
         Ok(to) => to,
-        Err(error) => {
-            eprintln!("hoard: {error:#} (try --help)");
-            return Ok(EXIT_USAGE.into());
-        }
+        Err(error) => return Ok(usage_error(&error)),
     };
     let (restore, target) = Restore::prepare(args, to).context("nothing was restored")?;
     let is_hidden = |database| restore.needs_cluster_ports() && database == Database::ZERO;
@@ -57,28 +56,15 @@ pub fn run(args: &RestoreOptions) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn parse_urls(args: &RestoreOptions) -> anyhow::Result<Vec<Url>> {
-    if args.to.is_empty() {
-        return Ok(Vec::new());
-    }
-    let urls = parse_targets(&args.to)?;
-    // Many URLs end with `/0` out of habit.
-    ensure!(
-        urls[0].database.unwrap_or(0) == 0,
-        "invalid --to: each database is restored under its own number"
-    );
-    Ok(urls)
-}
-
 impl<'a> Restore<'a> {
-    fn prepare(args: &'a RestoreOptions, to: Vec<Url>) -> anyhow::Result<(Self, Target)> {
+    fn prepare(args: &'a RestoreOptions, to: Vec<Location>) -> anyhow::Result<(Self, Target)> {
         let manifest = folder::read_manifest(&args.dir)?;
         let contents = Contents::verify(&args.dir, &manifest)?;
         contents.print(&args.dir, &manifest);
-        let destination = Destination::find(args, to)?;
+        let destination = Destination::find(&args.admin, to)?;
         let mut target = destination.open()?;
-        let value_bytes_max = setting(&mut target, "proto-max-bulk-len")?.parse()?;
-        let has_unsharded_database_0 = setting(&mut target, "any-key-database-0")? == "unsharded";
+        let value_bytes_max = target.value_bytes_max();
+        let has_unsharded_database_0 = target.has_unsharded_database_0()?;
         let restore = Self {
             args,
             manifest,
@@ -92,6 +78,9 @@ impl<'a> Restore<'a> {
         }
         restore.check_database_0()?;
         restore.check_abilities(&mut target)?;
+        let (libraries, now) = (restore.manifest.libraries()?, restore.now(&mut target)?);
+        let target =
+            target.check_commands(|writer| restore.write(writer, &libraries, now, |_| true))?;
         Ok((restore, target))
     }
 
@@ -109,7 +98,9 @@ impl<'a> Restore<'a> {
     fn check_empty(&self, target: &mut Target) -> anyhow::Result<()> {
         target.check_empty(&self.manifest.libraries()?, None)?;
         if self.has_unsharded_database_0 {
-            let count = self.destination.sharded_keys_count()?;
+            // A restore that does not use the cluster ports must not depend on them.
+            let count = self.destination.sharded_keys_count();
+            let count = if self.needs_cluster_ports() { count? } else { count.unwrap_or(0) };
             ensure!(
                 count == 0,
                 "the target has {} in the sharded database; with --replace, keys with the same names are overwritten",
@@ -125,7 +116,7 @@ impl<'a> Restore<'a> {
         if self.needs_cluster_ports() {
             ensure!(
                 self.destination.has_cluster_ports(),
-                "the any-key port of the target does not reach its sharded database; use --http instead of --to"
+                "the any-key port of the target does not reach its sharded database; that needs --http instead of --to, and the advertised addresses"
             );
         } else if self.has_unsharded_database_0 && has_sharded {
             warn(
@@ -153,13 +144,18 @@ impl<'a> Restore<'a> {
         let unused = format!("hoard-restore-{:016x}", RandomState::new().hash_one(0)).into_bytes();
         if self.contents.needs_hoard_restore {
             // A write would create another database.
-            reply::success(target.call(&[b"SELECT", b"0"])?)?;
+            target.select(0)?;
             reply::success(target.call(&[b"HOARD.RESTORE", &unused, b"KEEP"])?)
                 .context("the backup has tags, soft deadlines or Bloom filters, but the target rejects HOARD.RESTORE")?;
         }
         if self.args.users && !self.manifest.users.is_empty() {
             reply::success(target.call(&[b"ACL", b"DELUSER", &unused])?)
                 .context("the target rejects changes of users")?;
+            reply::success(target.call(&[b"ACL", b"WHOAMI"])?).context("ACL WHOAMI failed")?;
+            // The rule is invalid, so it creates no user.
+            if let Value::Error(text) = target.call(&[b"ACL", b"SETUSER", &unused, b"invalid"])? {
+                ensure!(!reply::has_refusal(&text), "the target rejects changes of users: {text}");
+            }
         }
         Ok(())
     }
@@ -170,33 +166,37 @@ impl<'a> Restore<'a> {
         libraries: &[Library],
         is_wanted: impl Fn(Database) -> bool,
     ) -> anyhow::Result<()> {
-        let Self { manifest, contents, .. } = self;
-        // A target with a late clock must not get keys that had expired before the backup.
-        let now = UnixMillis::new(reply::time_ms(target.call(&[b"TIME"])?)?.max(manifest.time_ms));
+        let (contents, now) = (&self.contents, self.now(&mut target)?);
         let counts = contents.keys_counts.iter().filter(|(database, _)| is_wanted(**database));
         let keys_count =
             counts.map(|(_, count)| count).sum::<u64>().saturating_sub(contents.expired_count);
-        target.copy(
-            CopyPlan { operation: "restore", keys_count, skip_unsupported: false },
-            |writer| {
-                libraries.iter().try_for_each(|library| writer.load_library(library))?;
-                for file in manifest.files.iter().filter(|file| is_wanted(file.database())) {
-                    let store =
-                        contents::load(&self.args.dir, manifest, file, &ProgressBar::hidden())?;
-                    let database = file.database().index().into();
-                    writer.select(Route { from: database, to: database })?;
-                    for key in file.slots().flat_map(|slot| store.stored_keys(slot, now)) {
-                        keys::write(writer, &key, self.value_bytes_max)?;
-                    }
-                }
-                Ok(())
-            },
-        )
+        let plan = CopyPlan { operation: "restore", keys_count, skip_unsupported: false };
+        target.copy(plan, |writer| self.write(writer, libraries, now, is_wanted))
     }
-}
 
-fn setting(target: &mut Target, name: &str) -> anyhow::Result<String> {
-    let settings = Fields::new(target.call(&[b"CONFIG", b"GET", name.as_bytes()])?);
-    let value = settings.and_then(|mut it| reply::text(it.take(name)));
-    value.with_context(|| format!("cannot read the setting {name} of the target"))
+    /// A target with a late clock must not get keys that had expired before the backup.
+    fn now(&self, target: &mut Target) -> anyhow::Result<UnixMillis> {
+        let time_ms = reply::time_ms(target.call(&[b"TIME"])?).context("TIME failed")?;
+        Ok(UnixMillis::new(time_ms.max(self.manifest.time_ms)))
+    }
+
+    fn write(
+        &self,
+        writer: &mut KeyWriter,
+        libraries: &[Library],
+        now: UnixMillis,
+        is_wanted: impl Fn(Database) -> bool,
+    ) -> anyhow::Result<()> {
+        libraries.iter().try_for_each(|library| writer.load_library(library))?;
+        for file in self.manifest.files.iter().filter(|file| is_wanted(file.database())) {
+            let store =
+                contents::load(&self.args.dir, &self.manifest, file, &ProgressBar::hidden())?;
+            let database = file.database().index().into();
+            for key in file.slots().flat_map(|slot| store.stored_keys(slot, now)) {
+                writer.select(Route { from: database, to: database })?;
+                keys::write(writer, &key, self.value_bytes_max)?;
+            }
+        }
+        Ok(())
+    }
 }

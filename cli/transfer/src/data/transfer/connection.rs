@@ -1,17 +1,17 @@
 //! The connection of a transfer to any server with the Redis protocol: its login, and its retries. It uses RESP2, which
 //! all servers have.
 
-use std::io::{self, ErrorKind};
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::anyhow;
+use scatterhoard_connection::Client;
 pub(crate) use scatterhoard_connection::Pipeline;
-use scatterhoard_connection::{Client, connect_tcp};
 use scatterhoard_resp::Value;
-use scatterhoard_url::{Credentials, RemoteAddr};
+use scatterhoard_url::Credentials;
 use tokio::time::Instant;
 
-use super::endpoint::Endpoint;
+use super::endpoint::{Endpoint, Hostnames};
 use super::failure::{Failure, Retries};
 use super::reply::{self, Replies, error_code, temporary_error};
 use super::server_info::ServerInfo;
@@ -28,7 +28,9 @@ pub(crate) fn word(number: impl ToString) -> Vec<u8> {
 
 /// An authenticated connection. It is unusable after a [`Failure`].
 pub(crate) struct Connection {
-    addr: RemoteAddr,
+    /// The server, in messages.
+    addr: String,
+    pub(super) hostnames: Hostnames,
     client: Client,
     database: u32,
     used_at: Instant,
@@ -45,11 +47,12 @@ struct Origin {
 impl Connection {
     /// Connects to the server, with database 0 selected.
     pub(crate) fn open(endpoint: &Endpoint) -> Result<Self, Failure> {
-        let url = &endpoint.url;
-        let client = connect(endpoint)
-            .map_err(|error| Failure::Interrupted(format!("cannot connect to {url}: {error}")))?;
+        let client = endpoint.connect(REPLY_TIMEOUT).map_err(|error| {
+            Failure::Interrupted(format!("cannot connect to {endpoint}: {error}"))
+        })?;
         let mut connection = Self {
-            addr: url.addr.clone(),
+            addr: endpoint.to_string(),
+            hostnames: endpoint.hostnames.clone(),
             client,
             database: 0,
             used_at: Instant::now(),
@@ -96,7 +99,7 @@ impl Connection {
             }
         }
         let addr = &self.addr;
-        let scheme = if endpoint.tls.is_some() { "rediss" } else { "redis" };
+        let scheme = endpoint.scheme();
         Err(Failure::Fatal(match credentials {
             Some(_) => anyhow!("{addr} rejected the user or the password"),
             None => anyhow!("{addr} needs a password: write {scheme}://:PASSWORD@{addr}"),
@@ -185,13 +188,5 @@ impl Origin {
             connection.select(database)?;
         }
         Ok(connection)
-    }
-}
-
-fn connect(endpoint: &Endpoint) -> io::Result<Client> {
-    let addr = endpoint.to_string();
-    match &endpoint.dial {
-        Some(dial) => Client::new(dial()?, &addr, None, None),
-        None => Client::new(connect_tcp(&addr)?, &addr, endpoint.tls.as_ref(), Some(REPLY_TIMEOUT)),
     }
 }

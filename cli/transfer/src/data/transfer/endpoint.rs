@@ -1,14 +1,17 @@
 //! The servers of a transfer. Source and target have separate credentials and settings of TLS.
 
-use std::net::TcpStream;
+use std::collections::BTreeMap;
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 use std::{fmt, io};
 
-use scatterhoard_connection::from_unix;
+use scatterhoard_connection::{Client, connect_tcp, connect_unix, from_unix};
 use scatterhoard_tls::{ClientTls, SettingNames, TlsConfigError};
 use scatterhoard_url::{RemoteAddr, Url};
 
+use super::location::Location;
 use crate::options::{ImportOptions, TlsOptions};
 
 const SOURCE_FLAGS: SettingNames =
@@ -19,50 +22,121 @@ const SOURCE_FLAGS: SettingNames =
 pub struct Endpoint {
     pub(crate) url: Url,
     pub(crate) tls: Option<ClientTls>,
-    /// Opens a socket to a node in this process, instead of the address.
-    pub(crate) dial: Option<Arc<dyn Fn() -> io::Result<TcpStream> + Send + Sync>>,
+    socket: Socket,
+    pub(super) hostnames: Hostnames,
+}
+
+#[derive(Clone)]
+enum Socket {
+    Tcp,
+    Unix(PathBuf),
+    InProcess(Arc<dyn Fn() -> io::Result<UnixStream> + Send + Sync>),
+}
+
+/// The `hostname:port` that the nodes of a cluster announce, by their `ip:port`. All endpoints of a cluster share them.
+#[derive(Clone, Default)]
+pub(super) struct Hostnames(Arc<Mutex<BTreeMap<String, String>>>);
+
+impl Hostnames {
+    pub(super) fn insert(&self, addr: &RemoteAddr, named: &RemoteAddr) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.insert(addr.to_string(), named.to_string());
+    }
+
+    fn get(&self, addr: &str) -> Option<String> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(addr).cloned()
+    }
 }
 
 impl Endpoint {
+    pub(crate) fn new(Location { url, path }: Location, tls: Option<ClientTls>) -> Self {
+        let socket = path.map_or(Socket::Tcp, Socket::Unix);
+        Self { url, tls, socket, hostnames: Hostnames::default() }
+    }
+
     /// A node in this process. `url` names it in messages.
     pub fn in_process(
         url: Url,
         dial: impl Fn() -> io::Result<UnixStream> + Send + Sync + 'static,
     ) -> Self {
-        Self { url, tls: None, dial: Some(Arc::new(move || dial().map(from_unix))) }
+        Self {
+            socket: Socket::InProcess(Arc::new(dial)),
+            ..Self::new(Location { url, path: None }, None)
+        }
     }
 
-    pub(crate) fn source(url: Url, args: &ImportOptions) -> Result<Self, TlsConfigError> {
+    pub(crate) fn source(from: Location, args: &ImportOptions) -> Result<Self, TlsConfigError> {
         let flags = TlsOptions {
-            tls: url.has_tls,
+            tls: from.url.has_tls,
             cacert: args.from_cacert.clone(),
             cert: args.from_cert.clone(),
             key: args.from_key.clone(),
             sni: args.from_sni.clone(),
         };
-        Ok(Self { tls: flags.load(&[url.to_string()], &SOURCE_FLAGS)?, url, dial: None })
+        let tls = flags.load(&[from.url.to_string()], &SOURCE_FLAGS)?;
+        Ok(Self::new(from, tls))
     }
 
     /// One URL with TLS enables it for all.
-    pub(crate) fn targets(urls: Vec<Url>, flags: &TlsOptions) -> Result<Vec<Self>, TlsConfigError> {
-        let seeds: Vec<_> = urls.iter().map(Url::to_string).collect();
-        let flags = flags.with_scheme(urls.iter().any(|url| url.has_tls));
+    pub(crate) fn targets(
+        all: Vec<Location>,
+        flags: &TlsOptions,
+    ) -> Result<Vec<Self>, TlsConfigError> {
+        let seeds: Vec<_> = all.iter().map(|it| it.url.to_string()).collect();
+        let flags = flags.with_scheme(all.iter().any(|it| it.url.has_tls));
         let tls = flags.load(&seeds, &SettingNames::FLAGS)?;
-        Ok(urls.into_iter().map(|url| Self { url, tls: tls.clone(), dial: None }).collect())
+        Ok(all.into_iter().map(|location| Self::new(location, tls.clone())).collect())
     }
 
-    /// Another node of the same cluster.
+    /// A node of the same cluster.
     pub(crate) fn at(&self, addr: &RemoteAddr) -> Self {
-        Self {
-            url: Url { addr: addr.clone(), ..self.url.clone() },
-            tls: self.tls.clone(),
-            dial: None,
+        let mut node = self.clone();
+        if *addr != self.url.addr {
+            (node.url.addr, node.socket) = (addr.clone(), Socket::Tcp);
+        }
+        node
+    }
+
+    /// The scheme of its URL.
+    pub(super) fn scheme(&self) -> &'static str {
+        match (&self.socket, &self.tls) {
+            (Socket::Tcp, None) => "redis",
+            (Socket::Tcp, Some(_)) => "rediss",
+            (Socket::Unix(_) | Socket::InProcess(_), _) => "unix",
+        }
+    }
+
+    /// `timeout` is the longest silence of the server.
+    pub(super) fn connect(&self, timeout: Duration) -> io::Result<Client> {
+        match &self.socket {
+            Socket::Tcp => self.connect_tcp(timeout),
+            Socket::Unix(path) => Client::new(connect_unix(path)?, "", None, Some(timeout)),
+            Socket::InProcess(dial) => Client::new(from_unix(dial()?), "", None, None),
+        }
+    }
+
+    /// A node with a hostname may be reachable only by that name or only by its IP address, and its certificate may have
+    /// either.
+    fn connect_tcp(&self, timeout: Duration) -> io::Result<Client> {
+        let addr = self.url.to_string();
+        let start =
+            |socket, name: &str| Client::new(socket, name, self.tls.as_ref(), Some(timeout));
+        let Some(named) = self.hostnames.get(&addr) else {
+            return start(connect_tcp(&addr)?, &addr);
+        };
+        match connect_tcp(&addr) {
+            Ok(socket) => start(socket, &named)
+                .or_else(|error| start(connect_tcp(&addr)?, &addr).map_err(|_| error)),
+            Err(error) => start(connect_tcp(&named).map_err(|_| error)?, &named),
         }
     }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.url.fmt(f)
+        match &self.socket {
+            Socket::Unix(path) => path.display().fmt(f),
+            Socket::Tcp | Socket::InProcess(_) => self.url.fmt(f),
+        }
     }
 }

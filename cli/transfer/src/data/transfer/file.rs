@@ -9,13 +9,13 @@ pub mod takeover;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use scatterhoard_import::{Item, Key, Value};
-use scatterhoard_url::Url;
 
 use self::contents::{Contents, LoadOptions};
 pub(super) use self::paths::names_file;
 use super::key_writer::{KeyWriter, Route};
+use super::location::Location;
 use super::record::{Content, Library};
 use super::report::{Omission, counted, quoted};
 use super::routes::{HIGH_DATABASE_HINT, plan_routes};
@@ -58,8 +58,8 @@ struct Survey {
     module_data: BTreeSet<String>,
 }
 
-pub(super) fn import(path: &Path, to: Vec<Url>, args: &ImportOptions) -> anyhow::Result<()> {
-    let (from_database, to_database) = (args.from_database, to[0].database);
+pub(super) fn import(path: &Path, to: Vec<Location>, args: &ImportOptions) -> anyhow::Result<()> {
+    let (from_database, to_database) = (args.from_database, to[0].url.database);
     let files = paths::open(path)?;
     let mut target = Target::open(to, &args.tls)?;
     let check_empty = |target: &mut Target, libraries: &[Library]| match args.replace {
@@ -86,10 +86,11 @@ pub(super) fn import(path: &Path, to: Vec<Url>, args: &ImportOptions) -> anyhow:
     let keys_count = routes.iter().filter_map(|route| survey.keys_counts.get(&route.from)).sum();
     let plan =
         CopyPlan { operation: "import", keys_count, skip_unsupported: args.skip_unsupported };
-    target.copy(plan, |writer| {
+    let write_all = |writer: &mut KeyWriter| {
         survey.libraries.iter().try_for_each(|library| writer.load_library(library))?;
         contents.visit(&mut |item| write(item, selection, writer))
-    })?;
+    };
+    target.check_commands(write_all).context("nothing was imported")?.copy(plan, write_all)?;
     if survey.expired_count > 0 {
         print_text(&format!(
             "{} expired\n",

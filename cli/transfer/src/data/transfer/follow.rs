@@ -22,7 +22,7 @@ mod write_block;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{anyhow, ensure};
 use tokio::time::Instant;
 
 use self::marker::Marker;
@@ -31,7 +31,7 @@ use self::status::Status;
 pub(super) use self::triggers::Triggers;
 use self::upstream::Upstream;
 use super::scope::Scope;
-use super::source::Source;
+use super::source::{Inventory, Source};
 use super::target::Target;
 use crate::options::ImportOptions;
 use crate::output::progress::pause;
@@ -60,7 +60,8 @@ struct Follower {
 }
 
 pub(super) fn run(
-    mut source: Source,
+    source: Source,
+    inventory: &Inventory,
     mut target: Target,
     scope: Scope,
     triggers: &Triggers,
@@ -78,8 +79,7 @@ pub(super) fn run(
          --replace makes it equal to the source again"
     );
     if !args.replace {
-        let libraries = source.inventory().context("--from")?.libraries;
-        target.check_empty(&libraries, scope.only.map(|route| route.to))?;
+        target.check_empty(&inventory.libraries, scope.only.map(|route| route.to))?;
     }
     if !args.no_pause {
         write_block::check_support(&source.seed)?;
@@ -92,6 +92,8 @@ pub(super) fn run(
     marker.is_present(&mut sink)?;
     marker.claim(&mut sink)?;
     upstream.databases = scope.used_in_target(&mut sink)?;
+    // `INFO` of the source may omit databases.
+    upstream.databases.extend(inventory.keys_counts.keys().chain(&[0]));
     let mirror = Mirror::new(upstream, sink, marker, scope);
     let mut follower = Follower {
         mirror,

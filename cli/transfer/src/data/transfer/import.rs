@@ -7,22 +7,23 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use scatterhoard_url::Url;
 
 use super::endpoint::Endpoint;
 use super::file;
 use super::follow::{self, Triggers};
 use super::key_scan::MARKER_KEY;
 use super::key_writer::{KeyWriter, Route};
+use super::location::{Location, names_socket};
+use super::refusals;
 use super::report::{Omission, Report, quoted, warn};
 use super::routes::{HIGH_DATABASE_HINT, plan_routes};
 use super::scope::Scope;
 use super::sink::Sink;
-use super::source::{Inventory, Source, TaggedKeys};
+use super::source::{Inventory, Source, StaleReplica, TaggedKeys};
 use super::target::{CopyPlan, DATABASES_COUNT, Target, parse_targets};
 use super::verify::{self, Comparison};
-use crate::EXIT_USAGE;
 use crate::options::ImportOptions;
+use crate::usage_error;
 
 /// A larger difference between the clocks of source and target is reported.
 pub(super) const CLOCK_SKEW_MS_MAX: u64 = 2000;
@@ -34,21 +35,23 @@ pub fn run(args: &ImportOptions) -> anyhow::Result<ExitCode> {
     match parse_urls(args) {
         Ok((Some(from), to)) => import_server(from, to, args),
         Ok((None, to)) => file::import(Path::new(&args.from), to, args).map(|()| ExitCode::SUCCESS),
-        Err(error) => {
-            eprintln!("hoard: {error:#} (try --help)");
-            Ok(EXIT_USAGE.into())
-        }
+        Err(error) => Ok(usage_error(&error)),
     }
 }
 
-fn import_server(from: Url, to: Vec<Url>, args: &ImportOptions) -> anyhow::Result<ExitCode> {
+fn import_server(
+    from: Location,
+    to: Vec<Location>,
+    args: &ImportOptions,
+) -> anyhow::Result<ExitCode> {
     let triggers = args.follow.then(|| Triggers::install(args.cutover)).transpose()?;
     let tagged_keys =
         if args.drop_tags { TaggedKeys::CopyWithoutTags } else { TaggedKeys::LeaveOut };
-    let (from_database, to_database) = (from.database, to[0].database);
+    let (from_database, to_database) = (from.url.database, to[0].url.database);
     let from = Endpoint::source(from, args).context("--from")?;
     let to = Endpoint::targets(to, &args.tls).context("--to")?;
-    let mut source = Source::open(from, tagged_keys).context("--from")?;
+    let stale = if args.allow_stale_replica { StaleReplica::Accept } else { StaleReplica::Refuse };
+    let mut source = Source::open(from, tagged_keys, stale).context("--from")?;
     let writes = !args.verify || args.follow || args.replace;
     let target = writes.then(|| Target::open_for(&to, &mut source)).transpose()?;
     let inventory = source.inventory().context("--from")?;
@@ -56,15 +59,21 @@ fn import_server(from: Url, to: Vec<Url>, args: &ImportOptions) -> anyhow::Resul
     let scope = Scope::new(&routes, from_database, to_database);
     if let Some(mut target) = target {
         warn_of_clock_skew(&source, &mut target.sink)?;
+        if triggers.is_none() && !args.replace {
+            target.check_empty(&inventory.libraries, to_database.or(from_database))?;
+        }
+        let write = |source: &mut Source, writer: &mut KeyWriter| {
+            write_all(source, &inventory, &routes, writer)
+        };
+        let checked = check_commands(target, &mut source, scope, args, write);
+        let mut target = checked.context("nothing was imported")?;
         if let Some(triggers) = triggers {
-            return follow::run(source, target, scope, &triggers, args);
+            return follow::run(source, &inventory, target, scope, &triggers, args);
         }
         if args.replace {
             // This completes an unfinished live import, so the target may go live.
             target.sink.select(scope.only.map_or(0, |route| route.to))?;
             target.sink.delete(&[MARKER_KEY.into()])?;
-        } else {
-            target.check_empty(&inventory.libraries, to_database.or(from_database))?;
         }
         source.warn_of_hidden_data(tagged_keys);
         copy_once(&mut source, target, &inventory, &routes, args)?;
@@ -77,6 +86,28 @@ fn import_server(from: Url, to: Vec<Url>, args: &ImportOptions) -> anyhow::Resul
     let mut target =
         to[1..].chunks(1).fold(first, |it, node| it.or_else(|_| Target::open_nodes(node)))?;
     verify::run(&mut source, &mut target.sink, scope, Comparison::new(args.skip_unsupported))
+}
+
+/// Fails if source or target refuse a command that the import needs.
+fn check_commands(
+    mut target: Target,
+    source: &mut Source,
+    scope: Scope,
+    args: &ImportOptions,
+    write: impl Fn(&mut Source, &mut KeyWriter) -> anyhow::Result<()>,
+) -> anyhow::Result<Target> {
+    if args.follow {
+        // The source may get keys of any type. `SELECT` depends on the scope.
+        target.sink.refusals.require(&[&refusals::WRITES[1..], refusals::FOLLOW].concat())?;
+    }
+    if args.verify {
+        target.sink.refusals.require(refusals::COMPARISON)?;
+        scope.used_in_target(&mut target.sink)?;
+    }
+    if source.refuses_reads().context("--from")? {
+        target = target.rehearse(|writer| write(source, writer))?;
+    }
+    target.check_commands(|writer| write(source, writer))
 }
 
 fn copy_once(
@@ -92,35 +123,43 @@ fn copy_once(
         keys_count: counts.sum(),
         skip_unsupported: args.skip_unsupported,
     };
-    target.copy(plan, |KeyWriter { sink, report, .. }| {
-        list_queues(inventory, report);
-        copy_functions(inventory, sink, report)?;
-        copy_keys(routes, source, sink, report)
-    })
+    target.copy(plan, |writer| write_all(source, inventory, routes, writer))
+}
+
+fn write_all(
+    source: &mut Source,
+    inventory: &Inventory,
+    routes: &[Route],
+    KeyWriter { sink, report, .. }: &mut KeyWriter,
+) -> anyhow::Result<()> {
+    list_queues(inventory, report);
+    copy_functions(inventory, sink, report)?;
+    copy_keys(routes, source, sink, report)
 }
 
 /// Returns the source unless it is a file, and at least one node of the target.
-fn parse_urls(args: &ImportOptions) -> anyhow::Result<(Option<Url>, Vec<Url>)> {
+fn parse_urls(args: &ImportOptions) -> anyhow::Result<(Option<Location>, Vec<Location>)> {
     ensure!(args.unexpected.is_empty(), "unexpected argument: each URL needs --from or --to");
     let to = parse_targets(&args.to)?;
     ensure!(
         CUTOVER_TIMEOUTS.contains(&args.cutover_timeout.0),
         "--cutover-timeout must be between 1ms and 1h"
     );
-    if file::names_file(&args.from) {
+    if file::names_file(&args.from) && !names_socket(&args.from) {
         ensure!(
             !args.follow && !args.verify,
             "--follow and --verify need a running server in --from, not a file"
         );
         return Ok((None, to));
     }
-    let from: Url = args.from.parse().context("invalid --from")?;
-    let database = from.database.or(args.from_database);
+    let mut from: Location = args.from.parse().context("invalid --from")?;
+    let database = from.url.database.or(args.from_database);
     ensure!(
         args.from_database.or(database) == database,
         "--from and --from-database name different databases"
     );
-    Ok((Some(Url { database, ..from }), to))
+    from.url.database = database;
+    Ok((Some(from), to))
 }
 
 fn warn_of_clock_skew(source: &Source, sink: &mut Sink) -> anyhow::Result<()> {

@@ -23,6 +23,12 @@ pub(crate) fn is_unknown_command(reply: &Value) -> bool {
     matches!(reply, Value::Error(text) if text.starts_with("ERR unknown command"))
 }
 
+/// Returns true if a text has the error for a command that is missing, renamed, disabled or denied. The code `NOPERM` alone
+/// may be about a key.
+pub(crate) fn has_refusal(text: &str) -> bool {
+    text.contains("ERR unknown command") || text.contains("no permissions to run")
+}
+
 /// The first error of a server that cannot serve a command at present, such as one without a leader.
 pub(crate) fn temporary_error(replies: &[Value]) -> Option<String> {
     const CODES: [&str; 7] =

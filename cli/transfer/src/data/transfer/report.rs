@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use indicatif::ProgressBar;
 
+use super::reply::has_refusal;
 use crate::output::progress;
 use crate::print_text;
 
@@ -33,6 +34,8 @@ pub(crate) struct Report {
     pub(crate) unsupported_count: u64,
     pub(crate) rejected_count: u64,
     pub(crate) first_omission: Option<String>,
+    /// The first key that was left out because a server refuses a command, with the reason.
+    pub(super) first_refusal: Option<String>,
     lists_omissions: bool,
 }
 
@@ -55,6 +58,7 @@ impl Report {
             unsupported_count: 0,
             rejected_count: 0,
             first_omission: None,
+            first_refusal: None,
             lists_omissions: false,
         }
     }
@@ -89,7 +93,11 @@ impl Report {
         kind: Omission,
         reason: &str,
     ) {
-        self.leave_out(&format!("key {} of database {database}", quoted(key)), kind, reason);
+        let what = format!("key {} of database {database}", quoted(key));
+        if self.first_refusal.is_none() && has_refusal(reason) {
+            self.first_refusal = Some(format!("{what}: {reason}"));
+        }
+        self.leave_out(&what, kind, reason);
         self.advance();
     }
 

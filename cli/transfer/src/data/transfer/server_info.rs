@@ -19,7 +19,7 @@ impl ServerInfo {
         Self::parse(connection.query_one(&[b"INFO"])?)
     }
 
-    pub(super) fn parse(info: Value) -> Result<Self, Failure> {
+    pub(crate) fn parse(info: Value) -> Result<Self, Failure> {
         let text = reply::text(info).context("INFO failed")?;
         let fields = text.lines().filter_map(|line| line.split_once(':'));
         Ok(Self(fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()))
@@ -44,12 +44,22 @@ impl ServerInfo {
         self.field("cluster_enabled") == "1"
     }
 
+    /// Returns true for a port that serves all keys. Unlike [`Self::is_cluster`], it needs only the section `server`.
+    pub(crate) fn is_standalone(&self) -> bool {
+        self.field("redis_mode") == "standalone"
+    }
+
     pub(crate) fn is_sentinel(&self) -> bool {
         self.0.contains_key("sentinel_masters")
     }
 
     pub(super) fn is_primary(&self) -> bool {
         self.field("role") == "master"
+    }
+
+    /// Returns true for a replica that does not get the writes of its primary. No node of Scatterhoard serves old data.
+    pub(super) fn is_stale_replica(&self) -> bool {
+        !self.is_scatterhoard() && self.0.get("master_link_status").is_some_and(|it| it != "up")
     }
 
     pub(super) fn replication_id(&self) -> &str {
@@ -92,6 +102,17 @@ impl ServerInfo {
             Some((name.strip_prefix("db")?.parse().ok()?, count.parse().ok()?))
         })
     }
+}
+
+/// A setting of a node. Earlier releases have it only in `CONFIG`, which may be disabled.
+pub(crate) fn setting(connection: &mut Connection, name: &str) -> Result<String, Failure> {
+    let info = ServerInfo::parse(connection.query_one(&[b"INFO", b"server"])?);
+    if let Some(value) = info.ok().and_then(|mut it| it.0.remove(&name.replace('-', "_"))) {
+        return Ok(value);
+    }
+    let settings = Fields::new(connection.query_one(&[b"CONFIG", b"GET", name.as_bytes()])?);
+    let value = settings.and_then(|mut it| reply::text(it.take(name)));
+    Ok(value.with_context(|| format!("cannot read the setting {name}"))?)
 }
 
 /// A value in a field such as `keys=1,expires=0`.

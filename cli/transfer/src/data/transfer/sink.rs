@@ -24,7 +24,8 @@ use super::connection::{Connection, Pipeline, word};
 use super::endpoint::Endpoint;
 use super::failure::{Failure, KeyFailure, Retries};
 use super::record::{Content, Library, Record};
-use super::reply::{self, BadReply, Fields, error_code, temporary_error};
+use super::refusals::{self, Refusals, Rehearsal};
+use super::reply::{self, BadReply, error_code, temporary_error};
 use super::report::quoted;
 use super::server_info::{self, LIST_LIBRARIES};
 use crate::output::progress::pause;
@@ -45,7 +46,10 @@ pub(super) struct Sink {
     connection: Option<Connection>,
     failures_count: u32,
     database: u32,
-    value_bytes_max: usize,
+    pub(super) value_bytes_max: usize,
+    pub(super) refusals: Refusals,
+    /// Gets the commands instead of the nodes. The number is the database of the connection.
+    rehearsal: Option<(Rehearsal, u32)>,
     expected: BTreeMap<u32, ExpectedKeys>,
     /// Number of keys that were sent more than once.
     pub(super) resent_count: u64,
@@ -56,23 +60,40 @@ pub(super) struct Sink {
 impl Sink {
     /// `connection` leads to the first of the nodes.
     pub(super) fn new(nodes: Vec<Endpoint>, mut connection: Connection) -> anyhow::Result<Self> {
-        const SETTING: &str = "proto-max-bulk-len";
-        let settings = connection.query_one(&[b"CONFIG", b"GET", SETTING.as_bytes()])?;
-        let value_bytes_max = reply::text(Fields::new(settings)?.take(SETTING))?.parse()?;
+        let value_bytes_max =
+            server_info::setting(&mut connection, "proto-max-bulk-len")?.parse()?;
         Ok(Self {
             nodes,
             connection: Some(connection),
             failures_count: 0,
             database: 0,
             value_bytes_max,
+            refusals: Refusals::default(),
+            rehearsal: None,
             expected: BTreeMap::new(),
             resent_count: 0,
             follows_redirects: false,
         })
     }
 
-    /// Selects the database for all further keys.
+    /// Sends nothing until [`Self::end_rehearsal`]. No key may have been written yet.
+    pub(super) fn begin_rehearsal(&mut self) {
+        self.rehearsal = Some((Rehearsal::default(), self.database));
+    }
+
+    /// Fails if the target would have refused a command.
+    pub(super) fn end_rehearsal(&mut self) -> anyhow::Result<()> {
+        let Some((rehearsal, database)) = self.rehearsal.take() else { return Ok(()) };
+        self.database = database;
+        self.expected.clear();
+        rehearsal.finish()
+    }
+
+    /// Selects the database for all further keys. Database 0 alone needs no `SELECT`, which may be disabled.
     pub(super) fn select(&mut self, database: u32) -> anyhow::Result<()> {
+        if database == self.database {
+            return Ok(());
+        }
         reply::success(self.call(&[b"SELECT", &word(database)])?)
             .with_context(|| format!("cannot select database {database} of the target"))?;
         self.database = database;
@@ -94,6 +115,7 @@ impl Sink {
         &mut self,
         check: impl FnOnce(&[u8]) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
+        self.refusals.require(refusals::IDENTITY)?;
         let key = format!("hoard-import-{:016x}", RandomState::new().hash_one(0)).into_bytes();
         self.select(0)?;
         reply::success(self.call(&[b"SET", &key, b"", b"EX", b"300"])?)
@@ -274,6 +296,9 @@ impl Sink {
                 push(&[b"HOARD.SET", key, value, b"SOFT", &word(fresh_ms.max(&1))])?;
                 deadline.map_or(Ok(()), |deadline| push(&[b"PEXPIREAT", key, deadline]))
             }
+            (Content::Payload(_), _) if self.refusals.contains(refusals::RESTORE) => {
+                Err("the target refuses RESTORE".to_owned())
+            }
             (Content::Payload(payload), deadline) => {
                 let payload = to_restorable(payload).ok_or("its encoding is unknown")?;
                 push(&[b"RESTORE", key, deadline.unwrap_or(b"0"), &payload, b"REPLACE", b"ABSTTL"])
@@ -347,6 +372,9 @@ impl Sink {
 
     /// Sends commands once.
     fn send(&mut self, pipeline: &Pipeline) -> Result<Vec<Value>, Failure> {
+        if let Some((rehearsal, _)) = &mut self.rehearsal {
+            return Ok(rehearsal.answer(pipeline, &self.refusals));
+        }
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => self.connect_to_next_node()?,
@@ -372,7 +400,9 @@ impl Sink {
         self.nodes.rotate_left(1);
         self.failures_count = 0;
         let mut connection = Connection::open(&self.nodes[0])?;
-        connection.select(self.database)?;
+        if self.database != 0 {
+            connection.select(self.database)?;
+        }
         Ok(connection)
     }
 }

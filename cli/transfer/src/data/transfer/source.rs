@@ -5,6 +5,7 @@
 //! reshardings without following redirects. A single server counts as the owner of all slots.
 
 mod collections;
+mod databases;
 mod keys;
 mod shards;
 mod stream;
@@ -23,6 +24,7 @@ use super::connection::{Connection, Pipeline, word};
 use super::endpoint::Endpoint;
 use super::failure::{Failure, KeyFailure, Retries};
 use super::record::Library;
+use super::refusals;
 use super::reply::{self, BadReply, Fields};
 use super::report::{Omission, Report, quoted, warn};
 use super::server_info::{self, LIST_LIBRARIES, ServerInfo};
@@ -39,12 +41,20 @@ pub(super) enum TaggedKeys {
     CopyWithoutTags,
 }
 
+/// The treatment of a replica whose link to its primary is down. By default, it answers with old data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum StaleReplica {
+    Refuse,
+    Accept,
+}
+
 pub(super) struct Source {
     pub(super) seed: Endpoint,
     pub(super) info: ServerInfo,
     pub(super) dialect: Dialect,
     /// True for the releases of Scatterhoard with `HOARD.INSPECT`. They also have databases and queues.
     has_inspect: bool,
+    stale_replica: StaleReplica,
     /// Nodes that can be asked for the shards.
     pub(super) known_nodes: Vec<RemoteAddr>,
 }
@@ -89,7 +99,11 @@ impl KeySet {
 }
 
 impl Source {
-    pub(super) fn open(seed: Endpoint, tagged_keys: TaggedKeys) -> anyhow::Result<Self> {
+    pub(super) fn open(
+        seed: Endpoint,
+        tagged_keys: TaggedKeys,
+        stale_replica: StaleReplica,
+    ) -> anyhow::Result<Self> {
         let mut connection = Connection::open(&seed)?;
         let info = ServerInfo::read(&mut connection)?;
         if info.is_sentinel() {
@@ -105,7 +119,49 @@ impl Source {
             has_soft_deadlines: info.is_scatterhoard(),
             checks_tags: has_inspect && tagged_keys == TaggedKeys::LeaveOut,
         };
-        Ok(Self { known_nodes: vec![seed.url.addr.clone()], seed, info, dialect, has_inspect })
+        let known_nodes = vec![seed.url.addr.clone()];
+        let source = Self { known_nodes, seed, info, dialect, has_inspect, stale_replica };
+        source.check_link(&mut connection)?;
+        if source.info.is_stale_replica() && !source.info.is_cluster() {
+            warn(&format!("{} is a replica whose link to its primary is down", source.seed));
+        }
+        Ok(source)
+    }
+
+    /// Fails if keys that were just read may be old. A replica that reconnects may also replace all keys during a scan.
+    ///
+    /// Keys of a cluster are read only from nodes that own their slots, so never from a replica.
+    pub(super) fn check_link(&self, connection: &mut Connection) -> Result<(), Failure> {
+        let is_safe = self.info.is_cluster() || self.info.is_scatterhoard();
+        if is_safe || self.stale_replica == StaleReplica::Accept {
+            return Ok(());
+        }
+        let info = ServerInfo::parse(connection.query_one(&[b"INFO", b"replication"])?);
+        match info.is_ok_and(|it| it.is_stale_replica()) {
+            false => Ok(()),
+            true => Err(Failure::Fatal(anyhow!(
+                "{} is a replica whose link to its primary is down, so it may lack writes: use the primary, \
+                 or accept that with --allow-stale-replica",
+                self.seed
+            ))),
+        }
+    }
+
+    /// Returns true if a shard refuses a command that some key may need.
+    pub(super) fn refuses_reads(&mut self) -> anyhow::Result<bool> {
+        let value = if self.dialect.has_soft_deadlines { "HOARD.GET k" } else { "GET k" };
+        let deadline: &[_] =
+            if self.dialect.has_expire_time { &["PEXPIRETIME k"] } else { &["TIME", "PTTL k"] };
+        let tags: &[_] = if self.dialect.checks_tags { &["HOARD.INSPECT k"] } else { &[] };
+        for (addr, _) in self.shards()? {
+            if refusals::refuses_reads(
+                &mut self.connect(&addr)?,
+                &[&[value], deadline, tags].concat(),
+            )? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Warns of data whose existence the source does not reveal.
@@ -165,11 +221,13 @@ impl Source {
     /// `INFO` of Scatterhoard omits the keys of partitions that do not answer in time; `DBSIZE` fails instead.
     fn count_keys(&self, connection: &mut Connection) -> anyhow::Result<Vec<(u32, u64)>> {
         if !self.info.is_scatterhoard() {
-            return Ok(ServerInfo::read(connection)?.keyspace().collect());
+            return Ok(databases::count_keys(connection, self.seed.url.database)?);
         }
         let count = if self.has_inspect && !self.info.is_cluster() { Database::COUNT } else { 1 };
         let count_of = |database| {
-            connection.select(database)?;
+            if database != 0 {
+                connection.select(database)?;
+            }
             Ok((database, reply::number(connection.query_one(&[b"DBSIZE"])?)?))
         };
         (0..count.into()).map(count_of).collect()
@@ -243,6 +301,7 @@ impl Source {
             keys.sort_unstable();
             keys.dedup();
             self.copy_page(&mut connection, &keys, &mut slots, pass)?;
+            self.check_link(&mut connection)?;
             cursor = reply::bytes(next)?;
             if cursor == b"0" {
                 pass.incomplete.subtract(&slots);

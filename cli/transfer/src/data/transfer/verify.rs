@@ -51,9 +51,11 @@ pub(super) fn run(
     let nodes = shards.iter().map(|(addr, _)| Primary::open(&source.seed.at(addr)));
     let mut primaries =
         Primaries { nodes: nodes.collect::<Result<_, _>>()?, dialect: source.dialect };
-    check_stable(&mut primaries)?;
+    check_stable(&mut primaries, source)?;
     let mut databases = scope.used_in_target(sink)?;
     databases.extend(inventory.keys_counts.keys());
+    // No count is trusted to prove that both sides are empty.
+    databases.extend(scope.route(0).map(|route| route.from));
     let bar = progress::bar("comparing {wide_bar} {human_pos} of {human_len} keys, {elapsed}");
     bar.set_length(inventory.keys_counts.values().sum());
     for database in databases {
@@ -70,18 +72,18 @@ pub(super) fn run(
         while let Some(keys) = scan.next_page(&mut primaries, sink)? {
             comparison.keys_count += keys.len() as u64;
             let suspects = comparison.suspects(&mut primaries, sink, route, keys)?;
-            check_stable(&mut primaries)?;
+            check_stable(&mut primaries, source)?;
             bar.suspend(|| comparison.confirm(&mut primaries, sink, route, suspects))?;
             bar.set_position(comparison.keys_count);
         }
     }
     bar.finish_and_clear();
-    check_stable(&mut primaries)?;
+    check_stable(&mut primaries, source)?;
     comparison.compare_libraries(&inventory.libraries, sink, scope)?;
     Ok(comparison.finish())
 }
 
-fn check_stable(primaries: &mut Primaries) -> anyhow::Result<()> {
+fn check_stable(primaries: &mut Primaries, source: &Source) -> anyhow::Result<()> {
     const INCOMPLETE: &str = "the comparison is incomplete, repeat it";
     for node in primaries.nodes.iter_mut().filter(|node| node.info.is_cluster()) {
         ensure!(
@@ -89,6 +91,9 @@ fn check_stable(primaries: &mut Primaries) -> anyhow::Result<()> {
             "the slots of {} have changed; {INCOMPLETE}",
             node.addr
         );
+    }
+    for node in &mut primaries.nodes {
+        node.attempt(None, |connection| source.check_link(connection)).context(INCOMPLETE)?;
     }
     primaries.instability().map_or(Ok(()), |reason| bail!("{reason}; {INCOMPLETE}"))
 }

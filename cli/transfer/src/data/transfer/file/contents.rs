@@ -97,9 +97,12 @@ impl Contents {
         Ok((Self::Replayed(Box::new(replay)), survey))
     }
 
-    pub(super) fn visit(self, each: Each<'_>) -> anyhow::Result<()> {
+    pub(super) fn visit(&self, each: Each<'_>) -> anyhow::Result<()> {
         match self {
-            Self::Dump(file) => read_dump(&file, &file.file, each).map(drop),
+            Self::Dump(file) => {
+                (&file.file).rewind()?;
+                read_dump(file, &file.file, each).map(drop)
+            }
             Self::Replayed(replay) => replay.items().try_for_each(|item| each(item?)),
         }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::Context as _;
 
 use super::changes::Changes;
-use super::replication::Replication;
+use super::replication::{Replication, creates_dump_file};
 use super::tracking::{self, Tracking};
 use crate::data::transfer::endpoint::Endpoint;
 use crate::data::transfer::failure::Failure;
@@ -17,6 +17,9 @@ use crate::data::transfer::server_info::ServerInfo;
 
 /// A feed that stays behind for this long has failed.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
+
+const CREATES_DUMP: &str =
+    "it makes Redis 6 write a dump to its disk, which it loads after a restart";
 
 /// The thread ends when this is dropped.
 pub(super) struct Feed {
@@ -66,9 +69,19 @@ impl Feed {
     /// The feed has all changes after the return of this call.
     pub(super) fn open(endpoint: &Endpoint, info: &ServerInfo) -> Result<Self, Failure> {
         let mut feed = Self { inbox: Arc::default(), replication_id: None };
-        let replication = match info.requires_replicas() {
-            true => Err("the import would count as a replica for min-replicas-to-write".to_owned()),
-            false => Replication::start(endpoint, &feed.inbox).map_err(|it| format!("{it:#}")),
+        let replicate =
+            || Replication::start(endpoint, &feed.inbox).map_err(|it| format!("{it:#}"));
+        let replication = if info.requires_replicas() {
+            Err("the import would count as a replica for min-replicas-to-write".to_owned())
+        } else if !creates_dump_file(endpoint, info)? {
+            replicate()
+        } else if Tracking::start(endpoint, CREATES_DUMP).is_ok() {
+            Err(CREATES_DUMP.to_owned())
+        } else {
+            warn(&format!(
+                "{endpoint} refuses CLIENT TRACKING, so it is followed with PSYNC: {CREATES_DUMP}"
+            ));
+            replicate()
         };
         match replication {
             Ok(replication) => {

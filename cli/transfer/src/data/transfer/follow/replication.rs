@@ -20,7 +20,10 @@ use super::command_keys::CommandKeys;
 use super::feed::Inbox;
 use crate::data::transfer::connection::{Connection, Pipeline, word};
 use crate::data::transfer::endpoint::Endpoint;
+use crate::data::transfer::failure::Failure;
+use crate::data::transfer::reply::{self, Fields};
 use crate::data::transfer::report::printable;
+use crate::data::transfer::server_info::ServerInfo;
 
 /// Acknowledgments keep the link alive, and the first one after a dump starts the stream.
 const ACKNOWLEDGMENT_INTERVAL: Duration = Duration::from_millis(100);
@@ -91,6 +94,25 @@ impl Replication {
     }
 }
 
+/// Returns true if `PSYNC` may leave a dump on the disk of a server that writes none by itself. Redis 7 sends an empty dump
+/// without a file.
+pub(super) fn creates_dump_file(endpoint: &Endpoint, info: &ServerInfo) -> Result<bool, Failure> {
+    if info.is_at_least_version_7() {
+        return Ok(false);
+    }
+    let mut connection = Connection::open(endpoint)?;
+    let mut setting = |name: &str| -> Result<Option<String>, Failure> {
+        let fields = Fields::new(connection.query_one(&[b"CONFIG", b"GET", name.as_bytes()])?);
+        Ok(fields.and_then(|mut it| reply::text(it.take(name))).ok())
+    };
+    Ok(is_new_file(setting("repl-diskless-sync")?.as_deref(), setting("save")?.as_deref()))
+}
+
+/// `None`: the server does not show the setting.
+fn is_new_file(diskless_sync: Option<&str>, save: Option<&str>) -> bool {
+    diskless_sync != Some("yes") && save.is_none_or(str::is_empty)
+}
+
 /// Sends `PSYNC`, and returns the first line of its reply.
 fn synchronize(
     mut connection: Connection,
@@ -99,7 +121,7 @@ fn synchronize(
     inbox: &Arc<Inbox>,
 ) -> anyhow::Result<(BufReader<Link>, String)> {
     let reply = connection.query_one(&[b"REPLCONF", b"capa", b"eof", b"capa", b"psync2"])?;
-    crate::data::transfer::reply::success(reply).context("REPLCONF failed")?;
+    reply::success(reply).context("REPLCONF failed")?;
     let _unknown_to_redis_6 = connection.query_one(&[b"REPLCONF", b"rdb-filter-only", b""])?;
     let mut stream = connection.into_client().into_stream();
     stream.socket().set_read_timeout(Some(ACKNOWLEDGMENT_INTERVAL))?;
@@ -170,7 +192,19 @@ impl Read for Link {
 
 #[cfg(test)]
 mod tests {
-    use super::skip_dump;
+    use super::{is_new_file, skip_dump};
+
+    #[test]
+    fn a_dump_is_new_only_on_a_server_that_may_not_save() {
+        for (diskless_sync, save, is_new) in [
+            (Some("no"), Some(""), true),
+            (None, None, true),
+            (Some("no"), Some("3600 1"), false),
+            (Some("yes"), Some(""), false),
+        ] {
+            assert_eq!(is_new_file(diskless_sync, save), is_new, "{diskless_sync:?} {save:?}");
+        }
+    }
 
     #[test]
     fn a_dump_is_skipped_up_to_the_first_command() {

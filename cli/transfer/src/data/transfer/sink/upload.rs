@@ -7,6 +7,7 @@ use super::stream::StreamWriter;
 use crate::data::transfer::connection::{Pipeline, word};
 use crate::data::transfer::failure::{Failure, KeyFailure};
 use crate::data::transfer::record::{HashField, Part, StreamState};
+use crate::data::transfer::refusals::RESTORE;
 
 /// A command ends after this many elements, or with the element that reaches this size.
 const COMMAND_ELEMENTS_MAX: usize = 1000;
@@ -107,7 +108,10 @@ impl<'a> Upload<'a> {
         groups: &[u8],
     ) -> Result<(), KeyFailure> {
         let key = self.commands.key;
-        if groups.len() <= COMMAND_BYTES.min(self.commands.sink.value_bytes_max) {
+        let sink = &self.commands.sink;
+        if groups.len() <= COMMAND_BYTES.min(sink.value_bytes_max)
+            && !sink.refusals.contains(RESTORE)
+        {
             self.commands.push(&[b"RESTORE", key, b"0", groups, b"REPLACE"])?;
             // For a payload of Redis 5, the target derives this counter from the entries.
             for group in state.groups.drain(..) {
@@ -154,7 +158,7 @@ impl<'a> Upload<'a> {
             let is_whole = matches!(commands.flush()?.last(), Some(&Value::Integer(length))
                 if length == commands.elements_count
                     || self.has_field_deadlines && length > commands.elements_count);
-            if !is_whole {
+            if !is_whole && commands.sink.rehearsal.is_none() {
                 let reason =
                     "a collection in the target was changed or evicted while it was written";
                 return Err(KeyFailure::Target(Failure::Interrupted(reason.to_owned())));

@@ -83,6 +83,8 @@ pub(in crate::data::transfer) struct ShardMap {
     /// All nodes with an address, including replicas.
     pub(in crate::data::transfer) nodes: Vec<RemoteAddr>,
     pub(in crate::data::transfer) shards: Vec<(RemoteAddr, Slots)>,
+    /// The addresses of other nodes, and the same with their announced hostnames.
+    hostnames: Vec<(RemoteAddr, RemoteAddr)>,
     /// The slots of this node.
     pub(in crate::data::transfer) owned: Slots,
     /// The same, except for those that it is migrating.
@@ -92,7 +94,13 @@ pub(in crate::data::transfer) struct ShardMap {
 impl ShardMap {
     /// For a server without a cluster.
     pub(in crate::data::transfer) fn single() -> Self {
-        Self { nodes: Vec::new(), shards: Vec::new(), owned: Slots::all(), stable: Slots::all() }
+        Self {
+            nodes: Vec::new(),
+            shards: Vec::new(),
+            hostnames: Vec::new(),
+            owned: Slots::all(),
+            stable: Slots::all(),
+        }
     }
 
     pub(in crate::data::transfer) fn read(
@@ -101,7 +109,9 @@ impl ShardMap {
     ) -> Result<Self, Failure> {
         let text = reply::text(connection.query_one(&[b"CLUSTER", b"NODES"])?);
         let map = text.and_then(|text| Self::parse(&text, addr).ok_or(reply::BadReply::Unexpected));
-        Ok(map.with_context(|| format!("CLUSTER NODES of {addr} failed"))?)
+        let map = map.with_context(|| format!("CLUSTER NODES of {addr} failed"))?;
+        map.hostnames.iter().for_each(|(addr, named)| connection.hostnames.insert(addr, named));
+        Ok(map)
     }
 
     /// The node itself keeps the address at which it was reached: it may not know its own.
@@ -130,7 +140,9 @@ impl ShardMap {
                 map.stable.subtract(&migrating);
                 Some(own_addr.clone())
             } else {
-                parse_addr(addr)
+                let [by_ip, by_name] = parse_addrs(addr).unwrap_or_default();
+                map.hostnames.extend(by_ip.clone().zip(by_name.clone()));
+                by_ip.or(by_name)
             };
             map.nodes.extend(addr.clone());
             map.shards.extend(addr.filter(|_| !slots.is_empty()).map(|addr| (addr, slots)));
@@ -139,10 +151,10 @@ impl ShardMap {
     }
 }
 
-/// Parses `ip:port@peer-port,hostname`.
-fn parse_addr(field: &str) -> Option<RemoteAddr> {
+/// The address with the IP and that with the hostname, from `ip:port@peer-port[,hostname[,name=value…]]`.
+fn parse_addrs(field: &str) -> Option<[Option<RemoteAddr>; 2]> {
     let (ip, port) = field.split(['@', ',']).next()?.rsplit_once(':')?;
-    join_addr(ip, port)
+    Some([ip, field.split(',').nth(1).unwrap_or_default()].map(|host| join_addr(host, port)))
 }
 
 #[cfg(test)]
@@ -153,7 +165,7 @@ mod tests {
     fn a_migrating_slot_has_an_owner_but_is_not_stable() {
         let text = "a :7000@17000 myself,master - 0 0 1 connected 0-2 9 [1->-b] [5-<-b]\n\
                     b ::1:7001@17001,host master - 0 0 2 connected 5 16383\n\
-                    c 10.0.0.3:7002@17002 slave b 0 0 2 connected\n\
+                    c 10.0.0.3:7002@17002,,tls-port=0 slave b 0 0 2 connected\n\
                     d :0@0 master,fail,noaddr - 0 0 3 disconnected 7\n";
         let map = ShardMap::parse(text, &"seed:1".parse().unwrap()).unwrap();
         assert_eq!(map.stable.iter().collect::<Vec<_>>(), [0, 2, 9]);
@@ -162,6 +174,7 @@ mod tests {
             [("seed:1".to_owned(), vec![0, 1, 2, 9]), ("[::1]:7001".into(), vec![5, 16383])];
         assert_eq!(shards.collect::<Vec<(_, Vec<_>)>>(), expected);
         assert_eq!(map.nodes.len(), 3);
+        assert_eq!(map.hostnames, [(map.nodes[1].clone(), "host:7001".parse().unwrap())]);
         assert!(ShardMap::parse("a b:1 master - 0 0 1 connected 16384", &map.nodes[0]).is_none());
     }
 }
