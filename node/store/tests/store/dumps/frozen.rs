@@ -9,8 +9,8 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use super::*;
 
-const LOGGED_DIGEST: u64 = 0;
-const CONVERTED_DIGEST: u64 = 0;
+const LOGGED_DIGEST: u64 = 8_436_556_915_987_055_694;
+const CONVERTED_DIGEST: u64 = 12_517_139_793_049_432_541;
 
 /// The second limit is below some strings of the corpus, so that a payload can have two faults.
 const LIMITS: [(EntryVersion, usize); 3] = [
