@@ -328,17 +328,6 @@ impl ClusterMap {
         Ok(())
     }
 
-    fn open_database(
-        &mut self,
-        partition: PartitionId,
-        generation: Generation,
-    ) -> Result<(), ChangeError> {
-        let created = self.partitions.get_mut(&partition);
-        let created = created.filter(|it| !it.is_open && it.generation == generation);
-        created.ok_or(ChangeError::Outdated)?.is_open = true;
-        Ok(())
-    }
-
     fn set_master(&mut self, replaces: Option<NodeId>, node: NodeId) -> Result<(), ChangeError> {
         if replaces != self.master {
             return Err(ChangeError::Outdated);

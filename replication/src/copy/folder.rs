@@ -404,7 +404,7 @@ impl Folder {
         if saved.take().as_ref() != Some(&node) {
             let written = node_file::write(&*self.disk, NODE_FILE, &encode(&node));
             if written.is_err() && self.has_data() {
-                self.write_note(node.time_ceiling_ms);
+                self.write_start_note(node.time_ceiling_ms);
             }
             written?;
             self.discard_notes();

@@ -70,7 +70,7 @@ impl Folder {
     }
 
     /// Replaces the note of this process, if the disk permits even that. Blocks.
-    pub(super) fn write_note(&self, ceiling_ms: u64) {
+    pub(super) fn write_start_note(&self, ceiling_ms: u64) {
         let StartRecord { process, notes, .. } = &self.start;
         let name = format!("{NOTE_PREFIX}{}-{ceiling_ms}", process.number());
         let mut notes = notes.lock();
