@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_command::acl::UserTable;
-use scatterhoard_ring::{ClusterMap, Feature, PersistenceMode};
+use scatterhoard_ring::{ClusterMap, Feature, PersistenceMode, ReplicaCounts};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -81,7 +81,7 @@ async fn apply_all(core: Arc<ServerContext>) {
         if let Some(wanted) = mode {
             mode = retry_of(&core, wanted).await;
         }
-        if has_users && mode.is_none() {
+        if has_users && mode.is_none() && commit_minimum(&core).await.is_ok() {
             return;
         }
         sleep(RETRY_INTERVAL).await;
@@ -98,6 +98,23 @@ async fn retry_of(core: &ServerContext, mode: PersistenceMode) -> Option<Persist
         }
     }
     None
+}
+
+/// Commits an edit of `min-replicas-to-write`. Before version 3, [`warn_of_fixed_settings`] reports it.
+async fn commit_minimum(core: &ServerContext) -> Result<(), ChangeError> {
+    let Some(replicas_min) = edited_minimum(core) else { return Ok(()) };
+    let plan = |map: Arc<ClusterMap>| {
+        let from = map.replica_counts();
+        let to = ReplicaCounts { replicas: from.replicas.max(replicas_min), replicas_min };
+        let applies = to != from && map.versions.allows(Feature::ReplicaChanges);
+        std::future::ready(Ok(applies.then_some(MetadataAction::SetReplicas { from, to })))
+    };
+    Box::pin(metadata_change::commit(core, plan)).await.map(drop)
+}
+
+fn edited_minimum(core: &ServerContext) -> Option<u8> {
+    let own = core.shared.config.replicas_min;
+    core.shared.users.earlier_settings().is_some_and(|it| it.replicas_min != own).then_some(own)
 }
 
 /// Commits the edited users, if there still are any. Must precede a command that changes users: they would undo it.
@@ -131,8 +148,13 @@ pub(super) async fn commit_users(core: &ServerContext) -> Result<(), ChangeError
 fn warn_of_fixed_settings(core: &ServerContext) {
     let Some(map) = core.shared.cluster_map.newest() else { return };
     let (own, cluster) = (&core.shared.config, map.settings);
+    let will_apply = edited_minimum(core).is_some() && map.versions.allows(Feature::ReplicaChanges);
+    if own.replicas_min != map.replica_counts().replicas_min && !will_apply {
+        warn!(
+            "the cluster keeps another min-replicas-to-write than the configuration file; `hoard replicas` changes it"
+        );
+    }
     for (directive, differs) in [
-        ("min-replicas-to-write", own.replicas_min != cluster.replicas_min),
         ("proto-max-bulk-len", own.value_bytes_max != cluster.value_bytes_max as usize),
         ("cluster-enabled", own.any_key_database_0 != cluster.any_key_database_0),
     ] {
