@@ -1,25 +1,31 @@
 //! `HOARD.QUEUES`: statistics of the queues of pending writes to databases.
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use scatterhoard_pending::Statistics;
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Database;
 use scatterhoard_store::UnixMillis;
 
 use super::{KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest};
+use crate::origin::Origin;
 use crate::partition::queues::{QueueStatistics, add};
 
 impl KeyspaceClient {
-    /// All queues, or the buckets of one.
+    /// All queues, or the buckets of one. On the any-key port, those of all databases are added up, as in the metrics.
     pub(super) async fn queues(
         &self,
         queue: Option<&[u8]>,
     ) -> Result<QueueStatistics, KeyspaceError> {
         let request = KeyspaceRequest::Queues { queue: queue.map(Bytes::copy_from_slice) };
         let mut all = QueueStatistics::new();
-        // The client library keeps its queues in the sharded database.
-        let client = Self { database: Database::ZERO, ..self.clone() };
-        for (_, reply) in client.replies_to(request).await? {
+        let map = self.core.shared.cluster_map.newest().filter(|_| self.origin == Origin::AnyKey);
+        let has_queues =
+            |&it: &Database| it.is_sharded() || map.as_ref().is_some_and(|map| map.is_open(it));
+        let databases = (0..).map_while(Database::new).filter(has_queues);
+        let clients: Vec<_> = databases.map(|database| Self { database, ..self.clone() }).collect();
+        let replies = try_join_all(clients.iter().map(|it| it.replies_to(request.clone()))).await?;
+        for (_, reply) in replies.into_iter().flatten() {
             let KeyspaceReply::Queues(queues) = reply else { return Err(KeyspaceError::NotDone) };
             queues.into_iter().for_each(|(name, part)| add(&mut all, name, part));
         }
