@@ -39,8 +39,8 @@ pub enum SessionCommand<'a> {
     ReadWrite,
     /// `ASKING`: `+OK`.
     Asking,
-    /// `HOARD.PROBE`: the partitions that this node leads, with their terms. The reply is sent on this
-    /// connection after the invalidations for all earlier writes.
+    /// `HOARD.PROBE`: partitions with the terms of their leaders. The reply is sent on this connection after the
+    /// invalidations for all earlier writes to them.
     Probe,
     /// `WAIT replicas milliseconds`: the number of replicas that have this connection's writes.
     Wait {

@@ -32,7 +32,7 @@ use crate::partition::listener::{AppliedEntry, ProposedEntry};
 use key_waiters::{KeyWaiter, KeyWaiters};
 use outbox::Invalidation;
 pub(crate) use outbox::Outbox;
-use relay::{Feeds, Links};
+use relay::{Feeds, Links, SharedPolls};
 use table::{LeaseState, TrackingTable};
 
 /// Interval between checks of leaderships and expired keys. A client that reads from its cache may see stale
@@ -52,6 +52,7 @@ pub(crate) struct Tracking {
     waiters: KeyWaiters,
     feeds: Feeds,
     links: Links,
+    shared_polls: SharedPolls,
     changed: Notify,
 }
 
@@ -200,6 +201,7 @@ impl Default for Tracking {
             waiters: KeyWaiters::default(),
             feeds: Feeds::default(),
             links: Links::default(),
+            shared_polls: SharedPolls::default(),
             changed: Notify::new(),
         }
     }

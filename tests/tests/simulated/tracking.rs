@@ -1,5 +1,6 @@
 //! `CLIENT TRACKING` on the any-key port, for keys that other nodes lead.
 
+mod probes;
 mod random;
 
 use std::collections::BTreeSet;

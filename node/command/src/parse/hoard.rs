@@ -40,7 +40,7 @@ table! { Module "hoard.";
     export "BEGIN [VERSION version] [SKIP]|PLAN|PARTITION id|NEXT" [Admin NoScript NoMulti]
         "1.0.0" "Returns an RDB file or a backup, piece by piece"
         complexity "O(n) in the number of all keys" tips nondeterministic_output;
-    probe [Fast] "1.0.0" "Confirms which partitions this node leads, after all earlier invalidations"
+    probe [Fast] "1.0.0" "Confirms the leaders of partitions, after all their earlier invalidations"
         complexity "O(n) in the number of partitions" tips nondeterministic_output;
 }
 

@@ -10,7 +10,7 @@
 //! 4. The response to a forwarded write waits until its sender has acknowledged the stream so far.
 //!
 //! For `BCAST`, a node links to all members, and needs a proof for each partition (`coverage.rs`). The node of a
-//! `REDIRECT` target links to the node of the tracking client.
+//! `REDIRECT` target links to the node of the tracking client. `HOARD.PROBE` sends additional polls (`proofs.rs`).
 //!
 //! Rejected: the streams of the near cache. They have hashes instead of keys, and neither deadlines nor writers.
 
@@ -19,6 +19,7 @@ mod feed;
 mod links;
 mod message;
 mod poller;
+mod proofs;
 #[cfg(test)]
 mod recorded;
 mod server;
@@ -30,6 +31,8 @@ pub(super) use self::links::{Links, check_links};
 pub(crate) use self::links::{accept_redirect, mark, subscribe};
 pub(crate) use self::message::Marker;
 pub(crate) use self::poller::catch_up;
+pub(super) use self::proofs::SharedPolls;
+pub(crate) use self::proofs::{ProvenPartition, prove};
 pub(crate) use self::server::{handle_request, redirect_to, requester_for, wait_for_delivery};
 
 /// Maximum age of a proof. It is long enough for the delays of a busy machine, because the alternative empties caches.

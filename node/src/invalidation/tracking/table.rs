@@ -42,7 +42,7 @@ const CLEANUP_KEYS_MAX: usize = 4096;
 const ANNOUNCED_COUNT_MAX: usize = 16;
 
 /// Number of consecutive checks without a lease after which the clients of the any-key port drop everything: about a
-/// second. They cannot probe, so their bound is longer anyway, and a busy leader should not empty their caches.
+/// second. Without probes their bound is longer anyway, and a busy leader should not empty their caches.
 const LAPSED_CHECKS_COUNT_MAX: u32 = 20;
 
 type Key = Arc<[u8]>;

@@ -88,7 +88,7 @@ impl ConnectionState {
                 reply.integer(acked_replicas_min(&self.core, self.origin))
             }
             SessionCommand::WaitForFiles => self.poll_disks(DiskWait::default(), &mut reply).await,
-            SessionCommand::Probe => self.probe(out),
+            SessionCommand::Probe => self.probe(out).await,
             SessionCommand::Subscribe { kind, names } => self.subscribe(kind, &names, out).await,
             SessionCommand::Unsubscribe { kind, names } => {
                 self.unsubscribe(kind, &names, out).await

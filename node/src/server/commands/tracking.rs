@@ -1,15 +1,15 @@
 //! `CLIENT TRACKING` and related commands.
 
+mod probe;
 pub(crate) mod redirect;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use scatterhoard_command::{Command, CommandError, SessionCommand, TrackingOptions};
+use scatterhoard_command::{Command, SessionCommand, TrackingOptions};
 use scatterhoard_resp::{Args, Encoder};
 use scatterhoard_ring::Feature;
-use tokio::time::Instant;
 
 use super::ConnectionState;
 use crate::invalidation::tracking::{
@@ -115,44 +115,6 @@ impl ConnectionState {
         self.close_subscriptions();
         self.close_monitor();
         self.disable_tracking();
-    }
-
-    /// Returns the partitions that this node leads at a moment after the request arrived. All invalidations
-    /// for this client up to that moment come before the reply. They include those of all earlier
-    /// acknowledged writes, as long as no other node leads the partition, because invalidations are queued
-    /// before the acknowledgement.
-    pub(super) fn probe(&mut self, out: &mut Vec<u8>) {
-        if self.origin != Origin::Cluster {
-            let error = CommandError::Unsupported(
-                "HOARD.PROBE is not supported on the any-key port: use database 0 of the cluster port",
-            );
-            return self.put_error(&mut Encoder::new(out, self.protocol), &error);
-        }
-        let now = Instant::now();
-        let routing = self.core.partitions.routing.load();
-        let partitions = routing.led_shards();
-        let confirmed: Vec<_> =
-            partitions.iter().filter_map(|it| Some((it, it.term(now)?))).collect();
-        // If the client wants no replies, everything written here is dropped. Invalidations are not replies,
-        // so they stay in the outbox then.
-        if !self.suppresses_replies() {
-            self.client.outbox.drain(self.protocol, out);
-        }
-        let mut reply = Encoder::new(out, self.protocol);
-        reply.array(confirmed.len());
-        for (partition, term) in confirmed {
-            let generation = partition.group.spec().generation;
-            let follows_recovery = routing
-                .cluster_map()
-                .is_none_or(|map| map.follows_recovery(partition.id, generation));
-            let (generation, term) = probed_leadership(generation.number(), term, follows_recovery);
-            reply.array(5);
-            reply.integer(partition.slots.first().number().into());
-            reply.integer(partition.slots.last().number().into());
-            reply.integer(generation.into());
-            reply.unsigned(term);
-            reply.unsigned(partition.group.applied_index());
-        }
     }
 
     pub(super) async fn enable_tracking(
@@ -369,15 +331,6 @@ fn prefixes_for(
     let prefixes: BTreeSet<Arc<[u8]>> =
         existing.iter().cloned().chain(all.iter().map(|&prefix| prefix.into())).collect();
     Ok(TrackingMode::Broadcast(prefixes.into_iter().collect()))
-}
-
-/// Generation and term in the reply to a probe. Clients take a generation above 1 for a recovery, so the generations
-/// from reshapes are reported in the upper half of the term. For each slot, the pair still grows with each new leader.
-fn probed_leadership(generation: u32, term: u64, follows_recovery: bool) -> (u32, u64) {
-    if follows_recovery {
-        return (generation, term);
-    }
-    (1, (u64::from(generation.saturating_sub(1)) << u32::BITS).saturating_add(term))
 }
 
 #[cfg(test)]

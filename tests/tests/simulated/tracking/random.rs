@@ -12,7 +12,7 @@ use super::{BOUND, MS, connect, earlier_keys, send, track};
 const KEYS_COUNT: u32 = 12;
 
 /// Node 3 has no clients, so that it can be paused and killed.
-const FAULTS: [fn(&mut Cluster, usize); 8] = [
+pub(super) const FAULTS: [fn(&mut Cluster, usize); 8] = [
     |_, _| {},
     Cluster::isolate,
     Cluster::hold,

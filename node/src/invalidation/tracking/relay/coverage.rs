@@ -12,6 +12,9 @@ use super::PROOF_TIMEOUT;
 use crate::partition::routing_table::RoutingTable;
 use crate::peer::fence::LeaderTerm;
 
+/// The partitions for which a node has a lease.
+pub(super) type Leases = Vec<(PartitionId, LeaderTerm)>;
+
 /// The latest proof for each partition.
 #[derive(Default)]
 pub(super) struct Coverage(BTreeMap<PartitionId, Proof>);
@@ -64,7 +67,7 @@ fn open_partitions(routes: &RoutingTable) -> impl Iterator<Item = PartitionId> {
 }
 
 /// The partitions for which this node has a lease. No lock of tracking may be held: a new leader waits for them.
-pub(super) fn local_leases(routes: &RoutingTable, now: Instant) -> Vec<(PartitionId, LeaderTerm)> {
+pub(super) fn local_leases(routes: &RoutingTable, now: Instant) -> Leases {
     let leases = routes.all_local().filter_map(|it| {
         Some((it.id, LeaderTerm { term: it.term(now)?, generation: it.group.spec().generation }))
     });

@@ -12,7 +12,7 @@ use scatterhoard_ring::{Feature, NodeId, PartitionId};
 use tokio::time::Instant;
 
 use super::PROOF_TIMEOUT;
-use super::coverage::{Coverage, local_leases};
+use super::coverage::{Coverage, Leases, local_leases};
 use super::message::{Event, EventBatch, Marker, Poll, Prefixes, Recipient};
 use super::poller::{SentPoll, poll_now, poll_while_needed};
 use crate::invalidation::context::InvalidationContext;
@@ -39,6 +39,8 @@ pub(super) struct Link {
     received: u64,
     /// Send time of the last answered poll, or the start of the stream.
     proven_at: Instant,
+    /// Time of the last poll for a probe.
+    probed_at: Option<Instant>,
     /// The version of the prefixes that the node has confirmed.
     prefixes_version: u64,
     /// Set if `BCAST` clients and targets miss events until the node confirms this version. Then they drop everything.
@@ -108,7 +110,7 @@ pub(crate) async fn accept_redirect(
     (client, outbox): (u64, Arc<Outbox>),
 ) -> bool {
     core.tracking.links.0.lock().link_to(core, node).targets.insert(client, outbox);
-    poll_now(core, node).await
+    poll_now(core, node).await.is_some()
 }
 
 /// Invalidates the values from replaced leaders, which may be unable to report that, and checks the proofs for `BCAST`.
@@ -185,8 +187,16 @@ impl LinkTable {
         }
     }
 
+    /// A client probes before its first read, so it may have no link yet.
+    pub(super) fn keep_for_probes(&mut self, core: &Arc<InvalidationContext>, node: NodeId) {
+        self.link_to(core, node).probed_at = Some(Instant::now());
+    }
+
     pub(super) fn is_needed(&self, node: NodeId) -> bool {
-        let has_clients = |link: &Link| !link.clients.is_empty() || !link.targets.is_empty();
+        let has_clients = |link: &Link| {
+            let is_probed = link.probed_at.is_some_and(|at| at.elapsed() < PROOF_TIMEOUT);
+            is_probed || !link.clients.is_empty() || !link.targets.is_empty()
+        };
         self.has_prefixes() || self.links.get(&node).is_some_and(has_clients)
     }
 
@@ -200,8 +210,9 @@ impl LinkTable {
             table.relay_broadcast(&Invalidation::All, None);
         }
         self.last_stream += 1;
-        let targets = std::mem::take(&mut link.targets);
-        *link = Link { targets, ..Link::new(self.last_stream, Some(self.prefixes.version)) };
+        let new = Link::new(self.last_stream, Some(self.prefixes.version));
+        *link =
+            Link { targets: std::mem::take(&mut link.targets), probed_at: link.probed_at, ..new };
     }
 
     /// Creates the next poll of a link; in a new stream, if its proof is too old.
@@ -229,22 +240,19 @@ impl LinkTable {
         })
     }
 
-    /// Delivers the response to a poll. Returns false if its stream has ended.
+    /// Delivers the response to a poll. Returns the leases that it proves for all clients; `None` if its stream has ended.
     pub(super) fn receive(
         &mut self,
         tracking: &Tracking,
         sent: &SentPoll,
         batch: Option<EventBatch>,
-    ) -> bool {
-        let Some(link) = self.links.get_mut(&sent.node).filter(|it| it.stream == sent.stream)
-        else {
-            return false;
-        };
+    ) -> Option<Leases> {
+        let link = self.links.get_mut(&sent.node).filter(|it| it.stream == sent.stream)?;
         // After a long pause, the node may have forgotten the stream, and started it again.
         let is_in_time = Instant::now() < link.proven_at + PROOF_TIMEOUT;
         let Some(batch) = batch.filter(|it| is_in_time && it.first <= link.received) else {
             self.restart(tracking, sent.node);
-            return false;
+            return None;
         };
         link.confirm(sent);
         let table = tracking.table.lock();
@@ -259,14 +267,15 @@ impl LinkTable {
         if may_have_missed {
             link.invalidate_targets();
         }
-        if link.gap_until.is_none() && self.has_prefixes() {
+        let is_complete = link.gap_until.is_none();
+        if is_complete && self.has_prefixes() {
             may_have_missed |=
                 self.coverage.record(&batch.leases, sent.at, || has_gap(&self.links));
         }
         if may_have_missed {
             table.relay_broadcast(&Invalidation::All, None);
         }
-        true
+        Some(if is_complete { batch.leases } else { Leases::new() })
     }
 }
 
@@ -276,6 +285,7 @@ impl Link {
             stream,
             received: 0,
             proven_at: Instant::now(),
+            probed_at: None,
             prefixes_version: 0,
             gap_until,
             clients: BTreeSet::new(),

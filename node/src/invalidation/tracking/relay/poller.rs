@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use scatterhoard_ring::NodeId;
 use tokio::time::{Instant, sleep};
 
+use super::coverage::Leases;
 use super::message::{Poll, StreamRequest};
 use crate::invalidation::context::InvalidationContext;
 use crate::peer::forward::target_of;
@@ -32,11 +33,9 @@ pub(crate) async fn catch_up(core: &InvalidationContext) {
     join_all(nodes.into_iter().map(|node| poll_now(core, node))).await;
 }
 
-/// Sends an additional poll, which does not wait for events. Returns true if it has succeeded.
-pub(super) async fn poll_now(core: &InvalidationContext, node: NodeId) -> bool {
-    let Some(mut sent) = core.tracking.links.0.lock().next_poll(&core.tracking, node) else {
-        return false;
-    };
+/// Sends an additional poll, which does not wait for events. Returns the leases that it proves, unless it fails.
+pub(super) async fn poll_now(core: &InvalidationContext, node: NodeId) -> Option<Leases> {
+    let mut sent = core.tracking.links.0.lock().next_poll(&core.tracking, node)?;
     sent.poll.may_wait = false;
     exchange(core, &sent).await
 }
@@ -45,7 +44,7 @@ pub(super) async fn poll_now(core: &InvalidationContext, node: NodeId) -> bool {
 pub(super) async fn poll_while_needed(core: Arc<InvalidationContext>, node: NodeId) {
     let polling = async {
         while let Some(sent) = next_poll_or_close(&core, node) {
-            if !exchange(&core, &sent).await {
+            if exchange(&core, &sent).await.is_none() {
                 sleep(RETRY_INTERVAL).await;
             }
         }
@@ -67,9 +66,9 @@ fn next_poll_or_close(core: &InvalidationContext, node: NodeId) -> Option<SentPo
     None
 }
 
-async fn exchange(core: &InvalidationContext, sent: &SentPoll) -> bool {
-    let Some(target) = target_of(&core.shared, sent.node) else { return false };
+async fn exchange(core: &InvalidationContext, sent: &SentPoll) -> Option<Leases> {
+    let target = target_of(&core.shared, sent.node)?;
     let request = StreamRequest { stream: sent.stream, poll: Some(sent.poll.clone()) };
-    let response = request.call(&core.shared.peers, target, sent.deadline).await;
-    response.is_ok_and(|it| core.tracking.links.0.lock().receive(&core.tracking, sent, it.batch))
+    let response = request.call(&core.shared.peers, target, sent.deadline).await.ok()?;
+    core.tracking.links.0.lock().receive(&core.tracking, sent, response.batch)
 }
