@@ -24,11 +24,11 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Connects to a cluster through any node at one of these addresses, each `host:port` of the cluster
-    /// port, or [a URL](Config::addresses). A server that is not a cluster works, too.
+    /// Connects to a cluster through any node at one of these addresses, each `host:port` or
+    /// [a URL](Config::addresses), of the cluster port or the any-key port. A server that is not a cluster works, too.
     ///
     /// # Errors
-    /// [`Error::NotDone`]: no node answered, or TLS failed. [`Error::Refused`]: authentication failed.
+    /// [`Error::NotDone`]: no node answered, or TLS failed. [`Error::Refused`]: authentication or `SELECT` failed.
     /// [`Error::InvalidConfig`]: a URL or a file of TLS cannot be used.
     pub async fn connect(
         addresses: impl IntoIterator<Item = impl Into<String>>,
@@ -57,6 +57,12 @@ impl Cluster {
         let cancel_on_drop = Arc::new(cancelled.clone().drop_guard());
         tokio::spawn(maintain_slot_map(Arc::clone(&router), cancelled));
         Ok(Self { router, _cancel_on_drop: cancel_on_drop })
+    }
+
+    /// The server that gets all requests, such as an any-key port; `None` if they are sent to the leaders of their slots.
+    #[cfg(feature = "cache")]
+    pub(crate) fn single_server(&self) -> Option<crate::NodeAddr> {
+        self.router.single_server()
     }
 
     /// Sends a command and waits for its reply.

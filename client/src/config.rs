@@ -12,12 +12,16 @@ use crate::{Connector, Tcp};
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Config {
-    /// Addresses of any nodes. One reachable node is enough; the others are discovered.
+    /// Addresses of any nodes, all of the same kind of port. On the cluster port, one reachable node is enough; the
+    /// others are discovered. On the any-key port, and in a database above 0, all requests go to one of these
+    /// addresses, and to the next if it fails.
     ///
-    /// Each is `host:port`, or `redis://[[user]:password@]host[:port][/0]`. Credentials in a URL apply to all
-    /// nodes, and must agree with other URLs and with the fields below. One URL with `rediss://` enables TLS for
-    /// all nodes, and needs the feature `tls`.
+    /// Each is `host:port`, or `redis://[[user]:password@]host[:port][/database]`. Credentials and the database in a
+    /// URL apply to all nodes, and must agree with other URLs and with the fields below. One URL with `rediss://`
+    /// enables TLS for all nodes, and needs the feature `tls`.
     pub addresses: Vec<String>,
+    /// The database, as in `SELECT`; `None`: 0.
+    pub database: Option<u32>,
     /// User name; `None`: the server's default user. Ignored without a password, which may be empty.
     pub user: Option<String>,
     /// The password.
@@ -55,6 +59,7 @@ impl Config {
     pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             addresses: addresses.into_iter().map(Into::into).collect(),
+            database: None,
             user: None,
             password: None,
             #[cfg(feature = "tls")]
@@ -81,9 +86,10 @@ impl Config {
 impl fmt::Debug for Config {
     /// Omits the password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { addresses, user, request_timeout, .. } = self;
+        let Self { addresses, database, user, request_timeout, .. } = self;
         f.debug_struct("Config")
             .field("addresses", &addresses.iter().map(|it| urls::redacted(it)).collect::<Vec<_>>())
+            .field("database", database)
             .field("user", user)
             .field("request_timeout", request_timeout)
             .finish_non_exhaustive()

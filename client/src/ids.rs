@@ -46,7 +46,7 @@
 //! **After a partition was recovered** from the loss of its majority, a key may have an older value, which shows a
 //! worker id as free while it is in use. So the first generator that takes a worker id from this partition waits in
 //! the same way. It stores the end of the wait in the key `ids:NAME:recovery:NUMBER`, for all later generators.
-//! Recoveries are visible on the cluster port only, not on the any-key port.
+//! The any-key port of a node of release 0.1.1 or earlier does not report recoveries.
 //!
 //! Redis and Valkey also work as a store; there, a failover that loses an acknowledged write can assign a
 //! range twice.

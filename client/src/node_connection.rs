@@ -125,10 +125,22 @@ impl NodeConnection {
         }
     }
 
-    /// Returns the server's error if it has rejected the credentials in the last attempt to connect.
+    /// Marks the connection as lost. Requests in progress still get their replies.
+    pub(crate) fn close(&self) {
+        if let Some(live) = self.connection.write().take() {
+            self.mark_lost(&live);
+        }
+    }
+
+    /// Returns true if there is a connection that is not known to be lost.
+    pub(crate) fn is_open(&self) -> bool {
+        self.connection.read().as_ref().is_some_and(|live| !live.lost.load(Ordering::Acquire))
+    }
+
+    /// Returns the server's error if it has rejected the credentials or the database in the last attempt to connect.
     pub(crate) fn login_refusal(&self) -> Option<Error> {
         match self.opening.try_lock().ok()?.last_failure.as_ref()?.reason.clone() {
-            OpenError::Credentials { code, text } => Some(Error::Refused { code, text }),
+            OpenError::Refused { code, text } => Some(Error::Refused { code, text }),
             OpenError::Other(_) => None,
         }
     }
@@ -289,8 +301,21 @@ impl NodeConnection {
                 handler.connection_lost(connection_id);
             }
         });
+        self.select_database(&mut live).await?;
         self.enable_tracking(&mut live).await.map_err(OpenError::Other)?;
         Ok(live)
+    }
+
+    /// Not a part of the login of `redis-rs`, whose error would not have the server's code.
+    async fn select_database(&self, live: &mut Live) -> Result<(), OpenError> {
+        let Some(database @ 1..) = self.config.database else { return Ok(()) };
+        let reply = live.connection.send_packed_command(redis::cmd("SELECT").arg(database)).await;
+        let Err(error) = reply.and_then(redis::Value::extract_error) else { return Ok(()) };
+        let text = format!("{} (SELECT {database})", error.detail().unwrap_or_default());
+        Err(match error.code() {
+            Some(code) => OpenError::Refused { code: code.to_owned(), text },
+            None => OpenError::Other(error.to_string()),
+        })
     }
 
     /// Enables tracking on a new connection that is not in use yet.

@@ -155,18 +155,19 @@ impl ClusterRegister {
     }
 
     async fn read_now(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        let dialect = self.dialect(key).await?;
-        let Some(value) = self.cluster.get(key).await? else { return Ok(None) };
-        match dialect {
-            Dialect::Hoard => Ok(Some(value)),
-            Dialect::Script if value.len() >= VERSION_DIGITS => {
-                Ok(Some(value.slice(VERSION_DIGITS..)))
+        if self.dialect(key).await? == Dialect::Hoard {
+            // Not `GET`, which an any-key port may answer from its near cache.
+            return looked_up(self.cluster.run(Command::read("HOARD.GET").key(key)).await?);
+        }
+        match self.cluster.get(key).await? {
+            Some(value) if value.len() < VERSION_DIGITS => {
+                Err(Value::Bytes(value).unexpected("a register"))
             }
-            Dialect::Script => Err(Value::Bytes(value).unexpected("a register")),
+            value => Ok(value.map(|value| value.slice(VERSION_DIGITS..))),
         }
     }
 
-    /// A recovery increments the generation of a partition, which its leader reports in `HOARD.PROBE`.
+    /// A recovery increments the generation of a partition, which `HOARD.PROBE` reports.
     async fn last_recovery_now(&self, key: &[u8]) -> Result<Option<u64>, Error> {
         if self.dialect(key).await? == Dialect::Script {
             return Ok(None);
@@ -177,7 +178,7 @@ impl ClusterRegister {
             let partitions = match self.cluster.run(probe).await {
                 Ok(Value::Array(partitions)) => partitions,
                 Ok(other) => return Err(other.unexpected("partitions")),
-                // The any-key port has no probes.
+                // The any-key port of an earlier release has no probes.
                 Err(Error::Refused { code, .. }) if code == "ERR" => return Ok(None),
                 Err(error) => return Err(error),
             };
@@ -185,8 +186,8 @@ impl ClusterRegister {
                 let recovery = u64::from(generation) * RECOVERY_SLOTS + u64::from(first);
                 return Ok((generation > 1).then_some(recovery));
             }
-            // The node is not the leader any more. A read waits for the new one, and is redirected to it.
-            self.cluster.get(key).await?;
+            // The partition has no proof at this node. A read waits for a new leader, and is redirected to it.
+            self.read_now(key).await?;
         }
         Err(Error::NotDone("the leader of the key keeps changing".to_owned()))
     }
@@ -228,6 +229,17 @@ impl Register for ClusterRegister {
     fn last_recovery<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Result<Option<u64>, Error>> {
         self.last_recovery_now(key).boxed()
     }
+}
+
+/// Returns the value in a reply to `HOARD.GET`.
+fn looked_up(reply: Value) -> Result<Option<Bytes>, Error> {
+    let Value::Array(fields) = &reply else { return Err(reply.unexpected("a HOARD.GET reply")) };
+    Ok(match &fields[..] {
+        [Value::Bytes(kind), Value::Bytes(value), ..] if matches!(&**kind, b"value" | b"stale") => {
+            Some(value.clone())
+        }
+        _ => None,
+    })
 }
 
 /// Returns the first slot and the generation of a partition in the reply to a probe, if it has this slot.

@@ -63,17 +63,25 @@ pub(crate) struct SlotMap {
     nodes: Vec<NodeAddr>,
     /// For each slot, the index of its leader in `nodes`.
     leaders: Box<[u16]>,
+    is_single_server: bool,
 }
 
 impl SlotMap {
     /// A map without leaders.
     pub(crate) fn empty() -> Self {
-        Self { nodes: Vec::new(), leaders: vec![NO_NODE; usize::from(Slot::COUNT)].into() }
+        let leaders = vec![NO_NODE; usize::from(Slot::COUNT)].into();
+        Self { nodes: Vec::new(), leaders, is_single_server: false }
     }
 
-    /// A map for a single server with all slots, which is not a cluster.
+    /// A map for a single server with all slots, which is not a cluster, or is the any-key port of one.
     pub(crate) fn single_node(node: NodeAddr) -> Self {
-        Self { nodes: vec![node], leaders: vec![0; usize::from(Slot::COUNT)].into() }
+        let leaders = vec![0; usize::from(Slot::COUNT)].into();
+        Self { nodes: vec![node], leaders, is_single_server: true }
+    }
+
+    /// The server of a map from [`Self::single_node`], unless it has redirected a request.
+    pub(crate) fn single_server(&self) -> Option<&NodeAddr> {
+        self.nodes.first().filter(|_| self.is_single_server)
     }
 
     /// Parses the answer of a node to `CLUSTER SLOTS`.
@@ -135,6 +143,7 @@ impl SlotMap {
 
     /// Sets the leader of a slot after a redirection.
     pub(crate) fn set_leader(&mut self, slot: Slot, node: NodeAddr) {
+        self.is_single_server = false;
         self.leaders[index(slot)] = self.get_or_add_node(node);
     }
 

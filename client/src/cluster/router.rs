@@ -1,8 +1,11 @@
 //! Request routing: finds the leader of a command's slot, follows redirections, and retries.
+//!
+//! A *single server*, such as an any-key port, serves all slots. The router then uses one of its addresses at a time, because
+//! cached values are tracked over one connection. Only [`Router::refresh`] changes to another.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -32,6 +35,10 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Delay before the slot map is fetched, so that several reasons cause one request.
 const REFRESH_DELAY: Duration = Duration::from_millis(100);
 
+/// Minimum time with a single server that answers, but is unavailable. All others may be so, too, and each change drops the
+/// cached values.
+const FAILOVER_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
 /// Connections to the nodes, and the leader of each slot. Shared by all clones of a client.
 pub(super) struct Router {
     config: Arc<Config>,
@@ -42,6 +49,10 @@ pub(super) struct Router {
     refresh_needed: Notify,
     /// Round-robin counter for requests without a known leader.
     round_robin: AtomicUsize,
+    /// The single server has answered that it is unavailable, since the last refresh.
+    is_unavailable: AtomicBool,
+    /// Time of the last change to another single server.
+    failed_over_at: Mutex<Option<Instant>>,
 }
 
 /// Target node and commands, each with its position in the batch.
@@ -101,6 +112,8 @@ impl Router {
             connections: Mutex::default(),
             refresh_needed: Notify::new(),
             round_robin: AtomicUsize::new(0),
+            is_unavailable: AtomicBool::new(false),
+            failed_over_at: Mutex::default(),
         }
     }
 
@@ -111,6 +124,11 @@ impl Router {
     /// Nodes that lead slots, according to the current slot map.
     pub(super) fn nodes(&self) -> Vec<NodeAddr> {
         self.slot_map.read().nodes().to_vec()
+    }
+
+    /// The server that gets all requests; `None` in a cluster.
+    pub(super) fn single_server(&self) -> Option<NodeAddr> {
+        self.slot_map.read().single_server().cloned()
     }
 
     /// Leader of a slot, according to the current slot map.
@@ -335,6 +353,9 @@ impl Router {
                 (None, _) => Verdict::Final(Error::BadReply(format!("{code} {text}"))),
             },
             "CLUSTERDOWN" | "TRYAGAIN" | "LOADING" | "MASTERDOWN" | "READONLY" => {
+                if self.slot_map.read().single_server() == Some(node) {
+                    self.is_unavailable.store(true, Ordering::Relaxed);
+                }
                 self.refresh_needed.notify_one();
                 Verdict::Retry
             }
@@ -348,7 +369,7 @@ impl Router {
     fn node_for(&self, slot: Option<Slot>, failed: Option<&NodeAddr>) -> Option<NodeAddr> {
         let slot_map = self.slot_map.read();
         let leader = slot.and_then(|slot| slot_map.leader(slot)).filter(|it| Some(*it) != failed);
-        if let Some(leader) = leader {
+        if let Some(leader) = leader.or(slot_map.single_server()) {
             return Some(leader.clone());
         }
         let mut candidates: Vec<_> = slot_map.nodes().to_vec();
@@ -371,28 +392,60 @@ impl Router {
         Arc::clone(links.entry(node.clone()).or_insert_with(new))
     }
 
-    /// Fetches the slot map from the first node that answers, in round-robin order.
+    /// Fetches the slot map from the first node that answers.
     pub(super) async fn refresh(&self) -> Result<(), Error> {
-        let mut candidates = self.slot_map.read().nodes().to_vec();
-        let seeds = self.config.addresses.iter().map(|address| NodeAddr::new(address));
-        candidates.extend(seeds.filter(|seed| !candidates.contains(seed)).collect::<Vec<_>>());
-        let start = self.round_robin.fetch_add(1, Ordering::Relaxed);
-        let count = candidates.len();
         let mut last_error = Error::NotDone("no address was given".to_owned());
-        for position in 0..count {
-            let node = &candidates[(start + position) % count];
-            match self.fetch_slot_map(node).await {
-                Ok(slot_map) => {
-                    self.retain_connections(&slot_map);
-                    *self.slot_map.write() = slot_map;
-                    return Ok(());
-                }
+        for node in self.refresh_order() {
+            match self.fetch_slot_map(&node).await.and_then(|it| self.adopt(&node, it)) {
+                Ok(()) => return Ok(()),
                 // A refusal explains more than a node that is down.
                 Err(_) if matches!(last_error, Error::Refused { .. }) => {}
                 Err(error) => last_error = error,
             }
         }
         Err(last_error)
+    }
+
+    /// The nodes of a cluster in round-robin order. A single server is the first, or the last if it has failed.
+    fn refresh_order(&self) -> Vec<NodeAddr> {
+        let seeds = self.config.addresses.iter().map(|address| NodeAddr::new(address));
+        let (nodes, start): (Vec<_>, _) = if let Some(server) = self.single_server() {
+            let may_leave =
+                self.failed_over_at.lock().is_none_or(|at| at.elapsed() >= FAILOVER_INTERVAL_MIN);
+            let has_failed = self.is_unavailable.swap(false, Ordering::Relaxed) && may_leave
+                || !self.connection(&server).is_open();
+            let position = seeds.clone().position(|seed| seed == server).unwrap_or(0);
+            let others = seeds.clone().skip(position).chain(seeds.take(position));
+            let others: Vec<_> = others.filter(|seed| *seed != server).collect();
+            (std::iter::once(server).chain(others).collect(), usize::from(has_failed))
+        } else {
+            let mut nodes = self.nodes();
+            nodes.extend(seeds.filter(|seed| !nodes.contains(seed)).collect::<Vec<_>>());
+            (nodes, self.round_robin.fetch_add(1, Ordering::Relaxed))
+        };
+        let (last, first) = nodes.split_at(start % nodes.len().max(1));
+        [first, last].concat()
+    }
+
+    /// Replaces the slot map by that of a node.
+    ///
+    /// # Errors
+    /// The node has another kind of port than the earlier ones, so it may have other keys.
+    fn adopt(&self, node: &NodeAddr, slot_map: SlotMap) -> Result<(), Error> {
+        let (old, new) = (self.single_server(), slot_map.single_server().cloned());
+        let known = self.nodes();
+        if old.is_some() != new.is_some() && !known.is_empty() && !known.contains(node) {
+            let reason = "the addresses must be either all cluster ports or all any-key ports";
+            return Err(Error::WrongServer(format!("{node:?}: {reason}")));
+        }
+        self.retain_connections(&slot_map);
+        *self.slot_map.write() = slot_map;
+        if let Some(old) = old.filter(|old| new.is_some_and(|new| new != *old)) {
+            warn!(from = ?old, to = ?node, "server failed; using the next address");
+            *self.failed_over_at.lock() = Some(Instant::now());
+            self.connection(&old).close();
+        }
+        Ok(())
     }
 
     async fn fetch_slot_map(&self, node: &NodeAddr) -> Result<SlotMap, Error> {

@@ -111,7 +111,7 @@ impl LookupTicket {
 #[derive(Clone, Debug)]
 pub struct SentProbe(Vec<Probe>);
 
-/// A Scatterhoard node's claim that it leads this partition, with its log index.
+/// A Scatterhoard node's claim that this partition has a leader in this term. The log index is 0 if another node leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LeaderClaim {
     pub(super) slots: SlotRange,
@@ -283,12 +283,7 @@ impl FreshnessMap {
     /// Stops tracking over a connection: its cached values are invalidated, and new loads over it are not
     /// cached.
     pub fn stop_tracking(&self, connection_id: ConnectionId) {
-        let mut tracked = self.tracked.lock();
-        let was_tracked = tracked.untrack_where(connection_id, |_| true);
-        drop(tracked);
-        if was_tracked {
-            self.notify_all_changed();
-        }
+        self.keep_only_confirmed(connection_id, &[]);
     }
 
     /// The newest connection to a node, if any.
@@ -330,13 +325,51 @@ impl FreshnessMap {
         connection_id: ConnectionId,
         claims: &[LeaderClaim],
     ) {
+        self.apply_claims((probe, connection_id), claims, |region| {
+            region.connection_id == Some(connection_id)
+                && !claims.iter().any(|claim| claim.slots == region.slots)
+        });
+    }
+
+    /// Processes a probe answer of an any-key port, whose connection tracks all partitions from now on. One that is left
+    /// out only has no proof this time: its values are served again if a later answer has the same term.
+    pub(super) fn relay_probe_answered(
+        &self,
+        probe: &SentProbe,
+        connection_id: ConnectionId,
+        claims: &[LeaderClaim],
+    ) {
+        self.apply_claims((probe, connection_id), claims, |region| {
+            let replaces =
+                |it: &LeaderClaim| it.slots != region.slots && it.slots.overlaps(region.slots);
+            region.connection_id != Some(connection_id) || claims.iter().any(replaces)
+        });
+    }
+
+    /// Resets the regions of this connection that a probe answer does not confirm with their term: their invalidations
+    /// may be missing.
+    pub(super) fn keep_only_confirmed(&self, connection_id: ConnectionId, claims: &[LeaderClaim]) {
+        let was_tracked = self.tracked.lock().untrack_where(|region| {
+            let term = region.prover.leader_term();
+            region.connection_id == Some(connection_id)
+                && !claims.iter().any(|it| it.slots == region.slots && Some(it.leader_term) == term)
+        });
+        if was_tracked {
+            self.notify_all_changed();
+        }
+    }
+
+    fn apply_claims(
+        &self,
+        (probe, connection_id): (&SentProbe, ConnectionId),
+        claims: &[LeaderClaim],
+        is_ended: impl Fn(&Region) -> bool,
+    ) {
         let mut tracked = self.tracked.lock();
         if !tracked.connections.contains_key(&connection_id) {
             return;
         }
-        let mut is_invalidated = tracked.untrack_where(connection_id, |region| {
-            !claims.iter().any(|claim| claim.slots == region.slots)
-        });
+        let mut is_invalidated = tracked.untrack_where(is_ended);
         for claim in claims {
             is_invalidated |= self.apply_leader_claim(&mut tracked, probe, connection_id, *claim);
         }
@@ -434,13 +467,9 @@ impl std::fmt::Debug for FreshnessMap {
 }
 
 impl Tracked {
-    /// Stops tracking over this connection for all regions that match. Returns true if there were any.
-    fn untrack_where(
-        &mut self,
-        connection_id: ConnectionId,
-        matches: impl Fn(&Region) -> bool,
-    ) -> bool {
-        let is_tracked = |region: &&mut Region| region.connection_id == Some(connection_id);
+    /// Stops tracking all regions that match. Returns true if there were any.
+    fn untrack_where(&mut self, matches: impl Fn(&Region) -> bool) -> bool {
+        let is_tracked = |region: &&mut Region| region.connection_id.is_some();
         let mut count = 0;
         for region in self.regions.iter_mut().filter(is_tracked).filter(|region| matches(region)) {
             region.prover.reset();

@@ -18,6 +18,9 @@
 //!   cached.
 //! - Probes also find the leaders. They are sent only while cached values are in use.
 //!
+//! On the any-key port, and in a database above 0, one node relays the invalidations and the proofs of all leaders. A
+//! partition without a proof is left out of its answer, and its values are not served until it has one in the same term.
+//!
 //! Answers of Bloom filters are cached in the same way: see [`crate::bloom`].
 
 use std::sync::Arc;
@@ -93,7 +96,7 @@ impl HoardLevel {
     ///
     /// # Errors
     /// As [`Cluster::connect`]; and [`Error::WrongServer`] if the server is not a Scatterhoard node, or if
-    /// this is the any-key port of one.
+    /// this is the any-key port of one that has no probes there yet.
     pub async fn connect(config: impl Into<LevelConfig>) -> Result<Self, Error> {
         let config = config.into();
         let freshness = Arc::new(FreshnessMap::new(config.effective_max_staleness()));
@@ -122,9 +125,10 @@ impl HoardLevel {
 async fn check_server(cluster: &Cluster) -> Result<(), Error> {
     match cluster.run(probe_command()).await {
         Err(Error::Refused { text, .. }) if text.contains("any-key port") => {
-            let reason = "this is the any-key port of a node; a cache needs the cluster port, which \
-                          is 1000 lower by default";
-            Err(Error::WrongServer(reason.to_owned()))
+            let reason = "this node is too old for a cache on its any-key port or in a database above 0; upgrade \
+                          the cluster, or use database 0 of the cluster port: by default 6379, and 7379 with \
+                          --standalone, where it has other keys than the any-key port";
+            Err(Error::WrongServer(format!("{reason} (reply: {text})")))
         }
         Err(Error::Refused { code, text }) if code == "ERR" => {
             let reason = "not a Scatterhoard node; use RedisLevel (crate scatterhoard-client-redis) for Redis and Valkey";
@@ -251,7 +255,8 @@ impl Nodes {
             let loads: Vec<_> =
                 pending.iter().map(|&at| self.freshness.begin_load(&keys[at], now)).collect();
             let commands: Vec<_> = pending.iter().map(|&at| get_command(&keys[at], mode)).collect();
-            let replies = self.cluster.run_many_until(commands, deadline).await;
+            let replies = self.cluster.run_many_until(commands, deadline);
+            let replies = self.freshness.probe_if_cancelled(replies).await;
             let mut retries = Vec::new();
             for ((at, load), reply) in pending.into_iter().zip(loads).zip(replies) {
                 let answer = reply.and_then(|Reply { value, connection_id }| {
@@ -313,17 +318,14 @@ impl Nodes {
             return Err(error);
         }
         // Only the nodes know which cached values have these tags. All their invalidations have arrived once
-        // each node has answered a request that is sent from now on.
+        // a probe that is sent from now on confirms their partition.
         let connections = self.freshness.connections();
         join_all(connections.into_iter().map(|(connection_id, node)| async move {
             let deadline = self.freshness.probe_deadline();
             let sent = self.cluster.run_on_node(&node, &probe_command(), deadline).await;
-            let is_answered = sent.is_ok_and(|reply| {
-                reply.connection_id == connection_id && matches!(reply.value, Value::Array(_))
-            });
-            if !is_answered {
-                self.freshness.stop_tracking(connection_id);
-            }
+            let reply = sent.ok().filter(|reply| reply.connection_id == connection_id);
+            let claims = reply.and_then(|reply| parse_leader_claims(&reply.value));
+            self.freshness.keep_only_confirmed(connection_id, &claims.unwrap_or_default());
         }))
         .await;
         Ok(())
@@ -333,10 +335,14 @@ impl Nodes {
     async fn probe(self: Arc<Self>, node: NodeAddr) {
         let probe_reply = self.freshness.send_probe(&self.cluster, &node, &probe_command()).await;
         let Some(ProbeReply { probe, reply }) = probe_reply else { return };
-        let Value::Array(rows) = reply.value else { return };
-        let claims: Option<Vec<_>> = rows.iter().map(parse_leader_claim).collect();
-        if let Some(claims) = claims {
-            self.freshness.node_probe_answered(&probe, reply.connection_id, &claims);
+        let Some(claims) = parse_leader_claims(&reply.value) else { return };
+        match self.cluster.single_server() {
+            None => self.freshness.node_probe_answered(&probe, reply.connection_id, &claims),
+            Some(server) if server == node => {
+                self.freshness.relay_probe_answered(&probe, reply.connection_id, &claims);
+            }
+            // Requests have failed over to another address.
+            Some(_) => {}
         }
     }
 }
@@ -364,6 +370,11 @@ impl TrackingHandler for PushHandler {
 
 fn probe_command() -> Command {
     Command::read("HOARD.PROBE")
+}
+
+fn parse_leader_claims(reply: &Value) -> Option<Vec<LeaderClaim>> {
+    let Value::Array(rows) = reply else { return None };
+    rows.iter().map(parse_leader_claim).collect()
 }
 
 /// Parses the claim of one partition: first and last slot, generation, term, index.

@@ -19,9 +19,9 @@ const TEXT_BYTES_MAX: usize = 1024;
 /// Reason why a connection was not opened.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum OpenError {
-    /// The credentials are missing or wrong, or the node is starting and does not know the users yet.
+    /// The credentials are missing or wrong, the database cannot be selected, or the node is starting and does not know the users yet.
     #[error("{code} {text}")]
-    Credentials { code: String, text: String },
+    Refused { code: String, text: String },
     #[error("{0}")]
     Other(String),
 }
@@ -47,7 +47,7 @@ impl FirstError {
     }
 
     pub(super) fn explain(&self, error: &RedisError, config: &Config) -> OpenError {
-        let credentials = |code: &str, text: &str| OpenError::Credentials {
+        let credentials = |code: &str, text: &str| OpenError::Refused {
             code: code.to_owned(),
             text: text.to_owned(),
         };

@@ -13,10 +13,13 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::io::{BufReader, DuplexStream, duplex};
 
 /// Two nodes, at `a:1` and `b:1`. Each answers with the key and its own name, except for the keys in `scripted`.
+/// Names that start with `single` are single servers.
 #[derive(Clone, Default)]
 struct Nodes {
     scripted: Arc<Mutex<BTreeMap<String, Behavior>>>,
     asked: Arc<Mutex<Vec<String>>>,
+    /// The error with which a node answers each `GET`.
+    errors: Arc<Mutex<BTreeMap<&'static str, &'static str>>>,
 }
 
 /// Behaviour of `a:1`, which is reported as the leader of all slots, for a key.
@@ -33,11 +36,15 @@ enum Behavior {
 impl Nodes {
     fn scripted(scripted: impl IntoIterator<Item = (&'static str, Behavior)>) -> Self {
         let scripted = scripted.into_iter().map(|(key, does)| (key.to_owned(), does)).collect();
-        Self { scripted: Arc::new(Mutex::new(scripted)), asked: Arc::default() }
+        Self { scripted: Arc::new(Mutex::new(scripted)), ..Self::default() }
     }
 
     async fn connect(&self) -> Cluster {
-        let mut config = Config::new(["a:1"]);
+        self.connect_to(&["a:1"]).await
+    }
+
+    async fn connect_to(&self, addresses: &[&str]) -> Cluster {
+        let mut config = Config::new(addresses.iter().copied());
         config.connector = Arc::new(self.clone());
         Cluster::connect_with(config).await.expect("they answer")
     }
@@ -60,7 +67,13 @@ impl Nodes {
     /// `None`: close the connection.
     fn answer(&self, name: &str, words: &[&str]) -> Option<String> {
         self.asked.lock().push(words.join(" "));
+        if let Some(error) = self.errors.lock().get(name).filter(|_| words[0] == "GET") {
+            return Some(format!("-{error}\r\n"));
+        }
         Some(match words {
+            ["CLUSTER", ..] if name.starts_with("single") => {
+                "-ERR cluster support disabled\r\n".to_owned()
+            }
             ["HELLO", ..] => "%1\r\n$5\r\nproto\r\n:3\r\n".to_owned(),
             ["CLUSTER", ..] => "*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$1\r\na\r\n:1\r\n".to_owned(),
             ["GET" | "SET", key, ..] => {
@@ -157,4 +170,19 @@ async fn a_single_command_has_the_same_result_as_in_a_batch() {
     let cluster = nodes.connect().await;
     assert_eq!(cluster.run_many(vec![get("moved")]).await, [text("moved of b:1")]);
     assert_eq!(cluster.run_many(Vec::new()).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_server_is_kept_until_it_fails_and_then_replaced_by_the_next_of_its_kind() {
+    let nodes = Nodes::default();
+    let cluster = nodes.connect_to(&["redis://single1:1/3", "a:1", "single2:1"]).await;
+    for _ in 0..4 {
+        assert_eq!(cluster.run(get("k")).await, text("k of single1:1"));
+        tokio::time::sleep(Config::new([""; 0]).map_max_age).await;
+    }
+    assert_eq!(nodes.asked_count("SELECT 3"), 1);
+    for (failed, next) in [("single1:1", "k of single2:1"), ("single2:1", "k of single1:1")] {
+        *nodes.errors.lock() = [(failed, "CLUSTERDOWN this node is cut off")].into();
+        assert_eq!(cluster.run(get("k")).await, text(next));
+    }
 }

@@ -62,7 +62,7 @@ pub(crate) struct DatabaseArgs {
 pub(crate) struct WorkArgs {
     #[command(flatten)]
     pub(crate) database: DatabaseArgs,
-    /// Cluster ports of one or more nodes, as HOST:PORT or as a URL like that of redis-cli. The others are discovered
+    /// One or more nodes, as HOST:PORT or as a URL like that of redis-cli, with the port and the database of the application
     #[arg(long, value_name = "ADDRESS", num_args = 1.., required = true, value_delimiter = ',')]
     pub(crate) nodes: Vec<String>,
     /// User of the cluster. It needs the rules +cluster|slots +hoard.pending ~QUEUE:*

@@ -159,7 +159,7 @@ pub struct WritesBuilder {
 }
 
 impl Writes {
-    /// Connects to a cluster through any node at one of these addresses, each `host:port` of the cluster port. The queue
+    /// Connects to a cluster through any node at one of these addresses, each `host:port` or a URL. The queue
     /// is `default`.
     ///
     /// # Errors

@@ -32,7 +32,7 @@ pub struct App(usize);
 /// Context that is passed to an application.
 pub struct AppContext {
     number: u32,
-    nodes: Vec<IpAddr>,
+    addresses: Vec<String>,
     syscalls: mpsc::UnboundedSender<Syscall>,
     recorder: Recorder,
 }
@@ -42,6 +42,8 @@ pub(super) struct AppHost {
     ip: IpAddr,
     seed: u64,
     processes_count: Cell<u64>,
+    /// The port and the database that its applications use.
+    target: Cell<(Port, u8)>,
     /// Channel for system calls to the simulated kernel.
     syscalls: RefCell<Option<mpsc::UnboundedSender<Syscall>>>,
     process: RefCell<Option<Process<()>>>,
@@ -51,8 +53,7 @@ impl AppContext {
     /// Client configuration with the addresses of all nodes that existed when the application was started.
     #[must_use]
     pub fn config(&self) -> Config {
-        let at = |ip: &IpAddr| SocketAddr::new(*ip, Port::Cluster.number()).to_string();
-        let mut config = Config::new(self.nodes.iter().map(at));
+        let mut config = Config::new(&self.addresses);
         config.connector = Arc::new(Sockets(HostNet::new(self.syscalls.clone(), Names::default())));
         config
     }
@@ -98,6 +99,7 @@ impl Cluster {
             ip,
             seed: self.seed.wrapping_mul(2003).wrapping_add(number as u64),
             processes_count: Cell::new(0),
+            target: Cell::new((Port::Cluster, 0)),
             syscalls: RefCell::default(),
             process: RefCell::default(),
         });
@@ -107,6 +109,21 @@ impl Cluster {
         self.app_hosts.push(host);
         self.wait(Duration::from_millis(10));
         App(number - 1)
+    }
+
+    /// Sets the port and the database for the next applications of a host. Unless they are the default, the addresses of
+    /// the first host start with the first node, those of the second with the second, and so on.
+    pub fn set_app_target(&mut self, app: App, port: Port, database: u8) {
+        self.app_hosts[app.0].target.set((port, database));
+    }
+
+    fn addresses_for(&self, app: App) -> Vec<String> {
+        let (target @ (port, database), count) =
+            (self.app_hosts[app.0].target.get(), self.nodes_count());
+        let first = if target == (Port::Cluster, 0) { 0 } else { app.0 };
+        let nodes = (first..first + count)
+            .map(|at| SocketAddr::new(self.ip_of(at % count + 1), port.number()));
+        nodes.map(|addr| format!("redis://{addr}/{database}")).collect()
     }
 
     /// Starts an application, replacing the previous one. It ends when `main` returns; its remaining tasks
@@ -120,12 +137,12 @@ impl Cluster {
         F: Future<Output = T> + Send + 'static,
     {
         self.record_event(format!("launch a{}", app.0 + 1));
-        let nodes = (1..=self.nodes_count()).map(|node| self.ip_of(node)).collect();
+        let addresses = self.addresses_for(app);
         let host = Rc::clone(&self.app_hosts[app.0]);
         let calls = host.syscalls.borrow().clone().expect("the host is running");
         let number = 1000 + u32::try_from(app.0).expect("there are few");
         let context =
-            AppContext { number, nodes, syscalls: calls, recorder: self.recorder.clone() };
+            AppContext { number, addresses, syscalls: calls, recorder: self.recorder.clone() };
         let result = Arc::new(Mutex::new(None));
         let (slot, main) = (Arc::clone(&result), main(context));
         host.processes_count.set(host.processes_count.get() + 1);

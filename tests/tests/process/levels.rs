@@ -6,13 +6,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use scatterhoard_client::bloom::{BloomGuard, suite as filters};
+use scatterhoard_client::ids::{IdGenerator, IdsConfig, WorkerId};
 use scatterhoard_client::level::suite::{self, Pair, plain, served_validator, set};
 use scatterhoard_client::level::{
     ClusterLevel, HoardLevel, LevelConfig, LookupMode, LookupOutcome, SetCondition, Validator,
 };
+use scatterhoard_client::lock::Locks;
 use scatterhoard_client::{Clock, Cluster as Client, Error};
 use scatterhoard_client_redis::RedisLevel;
 use scatterhoard_tests::process::{Cluster, runtime, sleep_for};
+use scatterhoard_writes::{Counter, Writes};
 use tokio::time::{Instant, sleep, sleep_until};
 
 const BOUND: Duration = Duration::from_millis(200);
@@ -28,7 +31,7 @@ fn a_cluster_passes_the_common_level_tests() {
 }
 
 #[test]
-fn levels_reject_a_wrong_server_or_port_with_an_explanation() {
+fn levels_reject_a_wrong_server_or_database_with_an_explanation() {
     let cluster = Cluster::new(1);
     runtime().block_on(async {
         let reason = |error: Error| match error {
@@ -38,11 +41,74 @@ fn levels_reject_a_wrong_server_or_port_with_an_explanation() {
         let level = RedisLevel::connect(cluster.addresses()).await;
         assert!(reason(level.expect_err("it is ours")).contains("HoardLevel"));
         let any_key = cluster.any_key_addrs()[0].to_string();
-        let level = HoardLevel::connect(any_key.as_str()).await;
-        assert!(reason(level.expect_err("nothing is tracked there")).contains("cluster port"));
+        let level = HoardLevel::connect(format!("redis://{any_key}/16")).await;
+        let error = level.expect_err("there are 16 databases").to_string();
+        assert!(error.contains("out of range (SELECT 16)"), "{error}");
         let level = RedisLevel::connect(any_key).await;
         assert!(reason(level.expect_err("it is ours")).contains("HoardLevel"));
     });
+}
+
+#[test]
+fn the_any_key_port_passes_the_common_level_tests() {
+    let cluster = Cluster::new(3);
+    for database in [0, 1] {
+        runtime().block_on(async { suite::all(&any_key_pair(&cluster, database).await).await });
+    }
+}
+
+#[test]
+fn the_library_shares_the_keys_of_a_standalone_port_and_fails_over() {
+    let (mut cluster, runtime) = (Cluster::with_flags(3, &["--standalone"]), runtime());
+    let pair = runtime.block_on(any_key_pair(&cluster, 0));
+    let (validator, plain_client) = runtime.block_on(async {
+        set(&*pair.ours, "user:17", &plain("old")).await;
+        let plain_client = Client::connect([cluster.any_key_addrs()[2].to_string()]).await;
+        (served_validator(&*pair.ours, "user:17").await, plain_client.expect("the cluster is up"))
+    });
+    let cached = runtime.block_on(async {
+        assert_eq!(plain_client.delete("user:17").await, Ok(true));
+        suite::ends_within_the_bound(&pair, &validator).await;
+        cache_all(&*pair.ours).await
+    });
+    cluster.kill(0);
+    runtime.block_on(async {
+        assert_write_invalidates_all(&pair, &cached).await;
+        served_validator(&*pair.ours, &key(0)).await;
+        assert_eq!(suite::value(&*pair.ours, &key(0)).await.as_deref(), Some(&b"new"[..]));
+    });
+}
+
+#[test]
+fn locks_ids_filters_and_queues_use_the_database_of_the_url() {
+    let cluster = Cluster::new(3);
+    runtime().block_on(async {
+        let level = level(&any_key_config(&cluster, 0, 1)).await;
+        let client = level.cluster();
+        let lock =
+            Locks::new(client.clone()).lock("lock", suite::TIMEOUT).await.expect("it is free");
+        let mut config = IdsConfig::new("orders");
+        (config.lease, config.preferred) = (Duration::from_secs(2), WorkerId::new(3));
+        let ids = IdGenerator::lease(client.clone(), config).await.expect("a lease");
+        ids.next().await.expect("an id");
+        let filter = BloomGuard::new(level.clone(), "filter");
+        filter.reserve(1000, 1e-6).await.expect("there is none yet");
+        filter.seal().await.expect("it can be sealed");
+        filters::known_absent(&filter, "nobody").await;
+        let writes = Writes::builder(client.clone()).build();
+        writes.add(Counter::new("posts", "likes").row("id", 17), 1).await.expect("accepted");
+
+        for (database, exists) in [(0, false), (1, true)] {
+            let other = Client::connect([format!("redis://{}/{database}", cluster.addresses()[1])]);
+            let other = other.await.expect("the cluster is up");
+            for key in ["lock", "ids:orders:3", "filter"] {
+                assert_eq!(other.exists(key).await, Ok(exists), "{key} in {database}");
+            }
+        }
+        lock.unlock().await;
+    });
+    let queues = cluster.hoard(0, "queues").expect_success();
+    assert!(queues.contains("default"), "{queues}");
 }
 
 #[test]
@@ -170,6 +236,19 @@ async fn pair(cluster: &Cluster) -> Pair {
 
 fn config(cluster: &Cluster) -> LevelConfig {
     LevelConfig::new(cluster.addresses()).max_staleness(BOUND)
+}
+
+/// Levels at two different nodes.
+async fn any_key_pair(cluster: &Cluster, database: u8) -> Pair {
+    let at = async |node| Arc::new(level(&any_key_config(cluster, node, database)).await);
+    Pair { ours: at(0).await, theirs: at(1).await, bound: BOUND }
+}
+
+fn any_key_config(cluster: &Cluster, first_node: usize, database: u8) -> LevelConfig {
+    let mut addrs = cluster.any_key_addrs();
+    addrs.rotate_left(first_node);
+    let urls = addrs.iter().map(|addr| format!("redis://{addr}/{database}"));
+    LevelConfig::new(urls).max_staleness(BOUND)
 }
 
 async fn level(config: &LevelConfig) -> HoardLevel {

@@ -17,7 +17,7 @@ use scatterhoard_check::staleness::values_read;
 use scatterhoard_client::Error;
 use scatterhoard_client::cache::{Cache, WriteError};
 use scatterhoard_client::level::{HoardLevel, LevelConfig};
-use scatterhoard_tests::sim::{App, AppContext, Cluster, ProcessState, Task};
+use scatterhoard_tests::sim::{App, AppContext, Cluster, Port, ProcessState, Task};
 use tokio::time::{Instant, sleep};
 
 const MS: Duration = Duration::from_millis(1);
@@ -355,6 +355,42 @@ fn leader_changes_cause_no_stale_reads() {
 }
 
 #[test]
+fn a_cache_on_the_any_key_port_fails_over_to_the_next_address() {
+    let faults: [fn(&mut Cluster, usize); 4] =
+        [Cluster::kill, Cluster::crash, Cluster::pause, Cluster::isolate];
+    let targets = [(Port::AnyKey, 0), (Port::AnyKey, 1), (Port::Cluster, 2)];
+    for (fault, (port, database)) in faults.into_iter().zip(targets.into_iter().cycle()) {
+        let (mut cluster, _, reader, writer) = create_cluster(78);
+        [reader, writer].iter().for_each(|&app| cluster.set_app_target(app, port, database));
+        set(&mut cluster, writer, "k", "old");
+        cluster.wait_stable();
+        let reading = cluster.launch(reader, async |context: AppContext| {
+            let cache = cache(&context).await;
+            wait_for_near_hit(&cache, "old").await;
+            wait_for_near_hit(&cache, "new").await;
+        });
+        cluster.wait(SECOND);
+        fault(&mut cluster, 1);
+        cluster.wait(5 * SECOND);
+        assert!(!reading.is_done());
+        set(&mut cluster, writer, "k", "new");
+        cluster.wait_task(&reading);
+        assert_eq!(super::databases::send(&mut cluster, (2, database), "EXISTS c:k"), "1");
+    }
+}
+
+async fn wait_for_near_hit(cache: &Strings, expected: &str) {
+    loop {
+        let hits = cache.stats().counts().near.hits;
+        let found = cache.get("k").await.ok().flatten();
+        if found.is_some_and(|it| *it == expected) && cache.stats().counts().near.hits > hits {
+            return;
+        }
+        sleep(10 * MS).await;
+    }
+}
+
+#[test]
 fn another_application_loads_after_the_lease_holder_is_killed() {
     const CALLERS: usize = 50;
     let (mut cluster, _, lease_holder, one) = create_cluster(77);
@@ -404,7 +440,7 @@ fn another_application_loads_after_the_lease_holder_is_killed() {
 #[test]
 fn random_faults_cause_no_read_beyond_the_staleness_bound() {
     let mut all = Reads::default();
-    for reads in (0..6).map(run_seed) {
+    for reads in [0, 1, 2, 3, 4, 7, 9, 10].map(run_seed) {
         all = Reads { count: all.count + reads.count, near: all.near + reads.near };
     }
     assert!(all.near > 1_000_000, "{all:?}: it was about copies");
@@ -416,7 +452,7 @@ fn the_run_of_one_seed_passes() {
     run_seed(super::random::single_seed());
 }
 
-/// With even seeds, the cluster is authoritative; with odd ones, a source.
+/// With even seeds, the cluster is authoritative; with odd ones, a source. Every four seeds, the port or the database changes.
 fn run_seed(seed: u64) -> Reads {
     const KEYS: &[&str] = &["a", "b", "{a}c", "d"];
     println!(
@@ -426,6 +462,9 @@ fn run_seed(seed: u64) -> Reads {
     let mut cluster =
         Cluster::builder(3).partitions(2).replace_after(60 * SECOND).build(2000 + seed);
     let apps = [cluster.add_app_host(), cluster.add_app_host(), cluster.add_app_host()];
+    let (port, database) =
+        [(Port::Cluster, 0), (Port::AnyKey, 0), (Port::AnyKey, 1)][(seed / 4 % 3) as usize];
+    apps.iter().for_each(|&app| cluster.set_app_target(app, port, database));
     let source: Source = (seed % 2 == 1).then(Arc::default);
     let time = 30 * SECOND;
     let reads =

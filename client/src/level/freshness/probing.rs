@@ -53,6 +53,15 @@ impl Activity {
     }
 }
 
+/// Activates the probes when it is dropped.
+struct ActivateOnDrop<'a>(&'a Activity);
+
+impl Drop for ActivateOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.record_use();
+    }
+}
+
 /// Answer to a probe.
 #[derive(Clone, Debug)]
 pub struct ProbeReply {
@@ -112,6 +121,18 @@ impl FreshnessMap {
             }
             (Err(_), _) => None,
         }
+    }
+
+    /// Runs a request, and activates the probes if its caller stops waiting. Otherwise nothing would close a silent
+    /// connection whose callers all give up before their deadlines.
+    pub(in crate::level) async fn probe_if_cancelled<T>(
+        &self,
+        request: impl Future<Output = T>,
+    ) -> T {
+        let guard = ActivateOnDrop(&self.activity);
+        let result = request.await;
+        std::mem::forget(guard);
+        result
     }
 
     /// Deadline for the answer to a probe that is sent now.

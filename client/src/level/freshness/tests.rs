@@ -212,3 +212,44 @@ fn regions_of_reshaped_partitions_are_reused_without_their_values_and_probes() {
     }
     assert!(freshness.tracked.lock().regions.len() <= 4);
 }
+
+/// Connects to an any-key port that has answered two probes, and loads a key.
+fn relayed(freshness: &FreshnessMap, name: &str) -> (ConnectionId, Validator) {
+    let connection_id = ConnectionId::next();
+    freshness.connection_opened(&node(name), connection_id);
+    for _ in 0..2 {
+        freshness.relay_probe_answered(&freshness.probe_sent(at(0)), connection_id, &[leads(1)]);
+    }
+    (connection_id, load(freshness, connection_id, 1).unwrap())
+}
+
+#[test]
+fn a_partition_that_a_relay_leaves_out_is_served_again_only_with_the_same_slots_and_term() {
+    let slot = Slot::for_key(b"k").number();
+    let child = LeaderClaim { slots: SlotRange::new(slot, slot + 1).unwrap(), ..leads(1) };
+    for (claim, is_served) in [(leads(1), true), (leads(2), false), (child, false)] {
+        let freshness = FreshnessMap::new(BOUND);
+        let (connection_id, validator) = relayed(&freshness, "a");
+        freshness.relay_probe_answered(&freshness.probe_sent(at(150)), connection_id, &[]);
+        assert!(!freshness.may_serve(&validator, at(200)));
+        freshness.relay_probe_answered(&freshness.probe_sent(at(250)), connection_id, &[claim]);
+        assert_eq!(freshness.may_serve(&validator, at(251)), is_served, "{claim:?}");
+    }
+}
+
+#[test]
+fn another_relay_takes_over_in_the_same_term() {
+    let freshness = FreshnessMap::new(BOUND);
+    let [(_, old), (_, new)] = ["a", "b"].map(|name| relayed(&freshness, name));
+    assert!(freshness.is_dead(&old, at(2)) && freshness.may_serve(&new, at(2)));
+}
+
+#[test]
+fn only_a_claim_with_the_same_term_confirms_that_invalidations_have_arrived() {
+    for (claims, is_kept) in [(&[leads(1)][..], true), (&[leads(2)], false), (&[], false)] {
+        let freshness = FreshnessMap::new(BOUND);
+        let (connection_id, validator) = relayed(&freshness, "a");
+        freshness.keep_only_confirmed(connection_id, claims);
+        assert_eq!(freshness.may_serve(&validator, at(2)), is_kept, "{claims:?}");
+    }
+}
