@@ -111,6 +111,9 @@ enum Dialect {
 /// Attempts to find the generation of a partition while its leader changes.
 const PROBES_COUNT_MAX: usize = 5;
 
+/// Pause between them: an any-key port leaves out a slow leader without waiting.
+const PROBE_PAUSE: Duration = Duration::from_millis(200);
+
 /// The number of a recovery has the generation, followed by the first slot of the partition in five decimal digits.
 const RECOVERY_SLOTS: u64 = 100_000;
 
@@ -188,6 +191,7 @@ impl ClusterRegister {
             }
             // The partition has no proof at this node. A read waits for a new leader, and is redirected to it.
             self.read_now(key).await?;
+            tokio::time::sleep(PROBE_PAUSE).await;
         }
         Err(Error::NotDone("the leader of the key keeps changing".to_owned()))
     }

@@ -24,6 +24,11 @@ fn a_generator_detects_each_recovery_of_the_partition_of_its_worker_id() {
             ids.close().await;
             let register = ClusterRegister::new(client.clone());
             let recovery = register.last_recovery(b"ids:orders:3").await.expect("it is ready");
+            for addr in cluster.any_key_addrs() {
+                let any_key = Client::connect([addr.to_string()]).await.expect("it is ready");
+                let found = ClusterRegister::new(any_key).last_recovery(b"ids:orders:3").await;
+                assert_eq!(found, Ok(recovery));
+            }
             if let Some(recovery) = recovery {
                 let end_of_wait = client.get(format!("ids:orders:recovery:{recovery}")).await;
                 assert!(end_of_wait.expect("it is ready").is_some(), "the generator has waited");
