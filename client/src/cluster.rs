@@ -60,7 +60,6 @@ impl Cluster {
     }
 
     /// The server that gets all requests, such as an any-key port; `None` if they are sent to the leaders of their slots.
-    #[cfg(feature = "cache")]
     pub(crate) fn single_server(&self) -> Option<crate::NodeAddr> {
         self.router.single_server()
     }

@@ -158,15 +158,21 @@ impl ClusterRegister {
     }
 
     async fn read_now(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        if self.dialect(key).await? == Dialect::Hoard {
-            // Not `GET`, which an any-key port may answer from its near cache.
-            return looked_up(self.cluster.run(Command::read("HOARD.GET").key(key)).await?);
-        }
-        match self.cluster.get(key).await? {
-            Some(value) if value.len() < VERSION_DIGITS => {
-                Err(Value::Bytes(value).unexpected("a register"))
+        let dialect = self.dialect(key).await?;
+        if dialect == Dialect::Hoard && self.cluster.single_server().is_some() {
+            // An any-key port may answer `GET` from its near cache. The rules of a user may allow only that command.
+            match self.cluster.run(Command::read("HOARD.GET").key(key)).await {
+                Err(error) if error.is_permission_denied() => {}
+                reply => return looked_up(reply?),
             }
-            value => Ok(value.map(|value| value.slice(VERSION_DIGITS..))),
+        }
+        let Some(value) = self.cluster.get(key).await? else { return Ok(None) };
+        match dialect {
+            Dialect::Hoard => Ok(Some(value)),
+            Dialect::Script if value.len() >= VERSION_DIGITS => {
+                Ok(Some(value.slice(VERSION_DIGITS..)))
+            }
+            Dialect::Script => Err(Value::Bytes(value).unexpected("a register")),
         }
     }
 

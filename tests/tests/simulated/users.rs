@@ -262,7 +262,10 @@ fn edited_settings_replace_those_of_commands() {
     cluster.restart_with_file(1, |config| {
         config.fsync = Some(PersistenceMode::EverySecond);
         config.keyspace_events = "Ex".parse().unwrap();
+        config.replicas_min = 2;
     });
+    let minimum = |it: &mut Cluster| send(it, (3, 0), "CONFIG GET min-replicas-to-write");
+    cluster.wait_until("the edited minimum applies", |it| minimum(it).ends_with(" 1]"));
     expect(&mut cluster, "[appendfsync everysec notify-keyspace-events xE]");
     cluster.restart_with_file(2, |_| {});
     cluster.restart_with_file(2, |_| {});
