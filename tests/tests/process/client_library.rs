@@ -154,6 +154,8 @@ fn a_url_provides_the_address_and_the_password() {
         let client = connect(":p%40ss@", "/0").await.expect("the password is right");
         client.set("key", "value").await.expect("the node is up");
         assert!(connect(":wrong@", "").await.is_err());
-        assert!(matches!(connect(":p%40ss@", "/1").await, Err(Error::InvalidConfig(_))));
+        let other = connect(":p%40ss@", "/1").await.expect("the database exists");
+        assert_eq!(other.get("key").await.expect("the node is up"), None);
+        assert!(matches!(connect(":p%40ss@", "/99").await, Err(Error::Refused { .. })));
     });
 }
