@@ -34,6 +34,13 @@ impl ClusterMap {
         self.members.values().filter(|it| it.state == MemberState::Active).count()
     }
 
+    /// Enforces this minimum at once, in place of a pending one, and raises the number to it. Only for a map that no other
+    /// node has, with a new cluster id.
+    pub fn impose_replicas_min(&mut self, replicas_min: u8) {
+        self.settings.replicas = self.settings.replicas.max(replicas_min);
+        (self.settings.replicas_min, self.pending_replicas_min) = (replicas_min, None);
+    }
+
     pub(crate) fn set_replicas(
         &mut self,
         from: ReplicaCounts,
@@ -93,6 +100,19 @@ mod tests {
         let lower = set_replicas(&map, 2, 2);
         apply_change(&mut map, lower);
         assert_eq!((map.settings.replicas_min, map.pending_replicas_min), (2, None));
+    }
+
+    #[test]
+    fn an_imposed_minimum_replaces_a_pending_one_and_leaves_a_map_that_can_be_read() {
+        let mut pending = latest(cluster_map(1, 1));
+        let change = set_replicas(&pending, 3, 2);
+        apply_change(&mut pending, change);
+        for (replicas_min, replicas) in [(1, 3), (2, 3), (3, 3), (5, 5)] {
+            let mut map = pending.clone();
+            map.impose_replicas_min(replicas_min);
+            assert_eq!(map.replica_counts(), ReplicaCounts { replicas, replicas_min });
+            assert_eq!(ClusterMap::decode(&map.encode()).as_ref(), Ok(&map));
+        }
     }
 
     #[test]

@@ -300,10 +300,10 @@ impl<'a> Restart<'a> {
 
     /// Applies an edit of `min-replicas-to-write`. Only a new cluster id allows other settings.
     fn with_edited_minimum(&self, mut map: ClusterMap) -> ClusterMap {
-        let (shared, settings) = (&self.core.shared, &mut map.settings);
+        let shared = &self.core.shared;
         let own = shared.config.replicas_min;
         if shared.users.earlier_settings().is_some_and(|it| it.replicas_min != own) {
-            (settings.replicas_min, settings.replicas) = (own, settings.replicas.max(own));
+            map.impose_replicas_min(own);
         }
         map
     }
