@@ -54,6 +54,12 @@ impl Site {
         last
     }
 
+    fn wait_for_dump_with(&self, value: &str) {
+        wait_until(value, TIMEOUT, || {
+            self.read("dump.rdb").windows(value.len()).any(|it| it == value.as_bytes())
+        });
+    }
+
     fn error_of(&self, line: &str) -> String {
         let mut client = Connection::open(self.addr(), TIMEOUT).expect("the node listens");
         client.send_raw(&commands(line)).expect("the node reads");
@@ -139,6 +145,28 @@ fn a_rewrite_gives_append_only_files_with_which_redis_continues() {
     site.stop();
     assert_eq!(site.saved_value(&[]), "newer");
     assert_eq!(site.saved_value(&["--appendonly", "yes"]), "newer");
+}
+
+#[test]
+fn a_save_rule_replaces_the_dump_after_a_restart_and_in_a_mode_with_a_log() {
+    let mut site = Site::new("save 3600 1");
+    site.start();
+    site.server().run("SAVE");
+    site.server().run("SET k before-stop");
+    site.stop();
+    site.configure("save 1 1");
+    site.start();
+    site.wait_for_dump_with("before-stop");
+
+    let mut site = Site::new("appendonly yes\nsave 1 1");
+    site.start();
+    site.server().run("SET k saved");
+    site.server().run("BGSAVE SCHEDULE");
+    site.wait_for_saves();
+    for value in ["first-write", "second-write"] {
+        site.server().run(&format!("SET k {value}"));
+        site.wait_for_dump_with(value);
+    }
 }
 
 #[test]

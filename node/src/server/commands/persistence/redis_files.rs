@@ -3,6 +3,9 @@
 //! Backup jobs copy a file when a save has ended, or when `LASTSAVE` has advanced, whatever the cause. So each save, also
 //! an automatic one, replaces the files that exist, and only then advances `LASTSAVE`. Only a command creates a file:
 //! a job that finds none fails, and a node whose files were moved away has no further work.
+//!
+//! Other jobs only copy, and rely on the `save` rules. So these also cause an export where no snapshot does: in a mode with
+//! a log, and after a restart, since a node that stops writes only its own files.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,6 +20,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::is_append_only;
+use crate::admin::startup;
 use crate::clock::WallClock as _;
 use crate::origin::Origin;
 use crate::partition::long_work::off_loop;
@@ -40,6 +44,9 @@ const RESERVE_DIVISOR: u64 = 5;
 /// The end of the last snapshot of each local replica.
 type Snapshots = BTreeMap<GroupId, Instant>;
 
+/// The last applied entry of each local replica that has had a write. Empty in the mode `snapshot`.
+type Indexes = BTreeMap<GroupId, u64>;
+
 pub(crate) struct RedisFiles {
     folder: Arc<RedisFolder>,
     /// One export at a time, so that an older one never replaces a newer one.
@@ -52,6 +59,10 @@ struct State {
     saved_ms: u64,
     /// The snapshots that need no further export.
     covered: Snapshots,
+    /// The entries that need no further export. `None` after a restart: the files may lack the last writes before it.
+    covered_indexes: Option<Indexes>,
+    /// The time of a `save` rule counts from here.
+    exported_at: Instant,
     paused_until: Instant,
     /// The port of the last command. An automatic export covers the same keys.
     port: Origin,
@@ -111,6 +122,9 @@ impl RedisFiles {
         let state = State {
             saved_ms: shared.started_at.millis(),
             covered: Snapshots::new(),
+            // So far, only a data folder can have provided a map.
+            covered_indexes: (!shared.is_persistent()).then(Indexes::new),
+            exported_at: shared.started,
             paused_until: shared.started,
             port: Origin::Cluster,
             has_written: false,
@@ -149,11 +163,24 @@ impl RedisFiles {
         })
     }
 
-    /// Replaces the existing files if an automatic snapshot has ended.
+    /// Returns true if the time of a `save` rule has passed, and the files may lack writes that no snapshot will follow.
+    fn is_rule_due(&self, core: &ServerContext) -> bool {
+        let storage = core.shared.storage.as_ref().filter(|_| core.shared.is_persistent());
+        let pause = storage.and_then(|it| it.save_rules.lock().as_ref()?.pause());
+        let elapsed = self.state.lock().exported_at.elapsed();
+        if pause.is_none_or(|pause| elapsed < pause) || startup::is_loading(&core.admin) {
+            return false;
+        }
+        let indexes = Some(indexes(core));
+        self.state.lock().covered_indexes != indexes
+    }
+
+    /// Replaces the existing files if an automatic snapshot has ended, or a `save` rule asks for one.
     async fn follow_snapshots(&self, core: &Arc<ServerContext>) {
         let owed = {
-            let (snapshots, mut state) = (snapshots(core), self.state.lock());
-            if !state.is_due(&snapshots) {
+            let (is_rule_due, snapshots) = (self.is_rule_due(core), snapshots(core));
+            let mut state = self.state.lock();
+            if !is_rule_due && !state.is_due(&snapshots) {
                 state.covered = snapshots;
                 return;
             }
@@ -178,8 +205,12 @@ impl RedisFiles {
         required: &[FileKind],
         cause: Cause,
     ) -> Result<(), WriteError> {
-        let covered = snapshots(core);
-        self.state.lock().covered = covered;
+        {
+            let covered = (snapshots(core), Some(indexes(core)));
+            let state = &mut *self.state.lock();
+            (state.covered, state.covered_indexes) = covered;
+            state.exported_at = Instant::now();
+        }
         let mut kinds = Vec::new();
         for (kind, is_used) in [(FileKind::Dump, true), (FileKind::Log, is_append_only(core))] {
             // The export reports a folder that cannot be read.
@@ -301,6 +332,7 @@ pub(crate) async fn serve(core: Arc<ServerContext>) {
     while core.shared.settings.is_importing() {
         core.shared.tick(CHECK_INTERVAL).await;
     }
+    files.state.lock().exported_at = Instant::now();
     // A node that stops writes last snapshots, but can read no keys.
     while !core.partitions.groups_closed.is_cancelled() {
         files.follow_snapshots(&core).await;
@@ -321,6 +353,16 @@ fn snapshots(core: &ServerContext) -> Snapshots {
     replicas
         .filter_map(|it| Some((it.group.spec().group, it.group.file_progress().snapshot_at?)))
         .collect()
+}
+
+fn indexes(core: &ServerContext) -> Indexes {
+    if !is_append_only(core) {
+        return Indexes::new();
+    }
+    let replicas = core.partitions.replicas.all().into_iter().filter(|it| it.partition.is_some());
+    let applied = replicas.map(|it| (it.group.spec().group, it.group.applied_index()));
+    // A bootstrap ends with entry 1.
+    applied.filter(|&(_, index)| index > 1).collect()
 }
 
 /// Returns false if further bytes could make the disk nearly full, which stops writes.
