@@ -314,15 +314,16 @@ impl Writer<'_> {
         let mut resting = durability.resting.lock().await;
         let listed = resting.as_ref().filter(|it| !it.has_excerpts).map(|it| it.file.listed());
         let end = listed.and_then(|it| it.summary.lock().position).filter(|it| it.index > 0);
-        let tap = end.and_then(|end| {
+        let is_all_logged = || durability.unlogged_count.load(Ordering::Relaxed) == 0;
+        // A new tap wakes the caller. One that is dropped at once would do so for ever, and starve the snapshot that is needed.
+        let tap = end.filter(|_| is_all_logged()).and_then(|end| {
             let after = LogId::new(LeaderId { term: end.term, node_id: end.leader }, end.index);
             let changed = Arc::clone(&durability.appended);
             self.group.log().tap(&self.group.transport.taps, Some(after), changed)
         });
         // The tap prevents further unlogged writes, and the lock of the state waits for one in progress.
         let _locks_the_state = self.group.state_machine().bytes();
-        let tap = tap.filter(|_| durability.unlogged_count.load(Ordering::Relaxed) == 0);
-        if let Some(tap) = tap
+        if let Some(tap) = tap.filter(|_| is_all_logged())
             && let Some(RestingFile { file, .. }) = resting.take()
         {
             *self.tail.lock().await = Some(Tail { file, tap });

@@ -72,6 +72,18 @@ fn moves_between_other_writes_need_no_new_files_and_survive_a_power_cut() {
     }
 }
 
+/// Before version 3, a move needs the whole log, as a reshape or a change of the voters does in any version.
+#[test]
+fn a_sync_after_writes_without_the_log_gets_a_new_file() {
+    let mut cluster = saved_cluster(1, ClusterVersion::new(2));
+    let lines = "SELECT 2\nSET n 2\nSELECT 1\nSET n 1\nMOVE a 2";
+    assert_eq!(send(&mut cluster, 1, lines), "OK\nOK\nOK\nOK\n1");
+    cluster.end_processes(&[1], PowerCut);
+    restart(&mut cluster);
+    assert_eq!(database_of(&mut cluster, "a"), 2);
+    assert_eq!(send(&mut cluster, 1, "SELECT 1\nGET n\nSELECT 2\nGET n"), "OK\n1\nOK\n2");
+}
+
 /// Files are rewritten one after the other, so a cut finds either database with the newer snapshot.
 #[test]
 fn a_key_is_in_one_database_after_a_power_cut_during_moves_and_snapshots() {
