@@ -30,7 +30,8 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let mut overview = parse(&response.text).with_context(|| client.to_string())?;
-    if !overview.data_folders.is_empty() {
+    // The node asks the other members itself: from here, their HTTP ports may be unreachable.
+    if !overview.data_folders.is_empty() || !overview.cluster.partitions.iter().all(is_known) {
         overview = parse(&admin::get(client, "/api/status?cluster")?.text)
             .with_context(|| client.to_string())?;
     }
@@ -71,8 +72,8 @@ struct Overview {
 }
 
 impl Overview {
-    /// Queries the other leaders for lagging followers, for moves, and for partitions without a replica on the first
-    /// node. Also queries the controller leader if a partition has no leader.
+    /// Queries the other leaders for their partitions: a replica on the first node may be missing or incomplete. Also
+    /// queries the controller leader if a partition has no leader.
     fn query_leaders(&mut self, query: impl Fn(&str) -> Option<Self>) {
         let needs_leader = |partition: &&Partition| {
             partition.keys.is_none() || partition.leader.as_ref() != Some(&self.name)
@@ -103,10 +104,9 @@ impl Overview {
                 if reported.transfers.is_some() {
                     partition.transfers.clone_from(&reported.transfers);
                 }
-                if partition.keys.is_none() {
+                let is_from_leader = partition.leader.as_ref() == Some(&response.name);
+                if partition.keys.is_none() || is_from_leader && is_known(&reported) {
                     *partition = reported;
-                } else if reported.lagging.as_ref().is_some_and(|lagging| !lagging.is_empty()) {
-                    partition.lagging = reported.lagging;
                 }
             }
         }
@@ -221,7 +221,11 @@ impl Overview {
         if self.cluster.summary.level != Level::Ok {
             let _infallible = writeln!(lines, "{}", self.cluster.summary.text);
         }
-        if lines.is_empty() { "all is well\n".to_owned() } else { lines }
+        match (lines.is_empty(), &self.cluster.zone_risk) {
+            (true, None) => "all is well\n".to_owned(),
+            (true, Some(_)) => "apart from this risk, all is well\n".to_owned(),
+            (false, _) => lines,
+        }
     }
 }
 

@@ -138,6 +138,9 @@ fn a_slow_move_is_visible_until_its_rate_is_raised() {
         let output = hoard(&cluster, new, line).expect_success();
         assert_contains(&output, &["TIME LEFT", "copying 1 replica: "]);
     }
+    let status = hoard(&cluster, new, "status").expect_success();
+    assert_contains(&status, &["  1000  "]);
+    assert!(!status.contains("state unknown") && !status.contains(" 0 voters"), "{status}");
     let preview = hoard(&cluster, new, "rebalance --dry-run").expect_success();
     assert_contains(&preview, &["add replica", "in progress", "to copy: "]);
     let metrics = http_get(cluster.ports(0).http(), "/metrics").expect("it answers").body;

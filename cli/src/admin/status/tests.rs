@@ -101,6 +101,9 @@ fn a_healthy_cluster_has_no_problems() {
     status.cluster.members.truncate(2);
     status.cluster.lost_groups.clear();
     assert!(status.render().ends_with("\n\nall is well\n"), "{}", status.render());
+    status.cluster.zone_risk = Some("A zone may fail.".to_owned());
+    let page = status.render();
+    assert!(page.ends_with("\nA zone may fail.\napart from this risk, all is well\n"), "{page}");
 }
 
 #[test]
@@ -176,6 +179,19 @@ fn missing_details_are_queried_from_the_leader() {
     assert!(page.contains("p0         0-8191      a       ?"), "{page}");
     assert!(page.contains("\nstate unknown, replicas not reachable: p0\n"), "{page}");
     assert!(page.contains("\nunder-replicated: p1\n"), "{page}");
+}
+
+#[test]
+fn the_report_of_the_leader_replaces_that_of_an_incomplete_replica() {
+    let seen_by_b = || Overview { name: "b".to_owned(), ..parse(RESPONSE).unwrap() };
+    // A new replica knows no voters. One that has fallen behind still does.
+    for voters_count in [0, 3] {
+        let mut status = seen_by_b();
+        status.cluster.partitions[0].voters.truncate(voters_count);
+        status.cluster.partitions[0].keys = Some(2);
+        status.query_leaders(|_| parse(RESPONSE).ok());
+        assert_eq!(status.render(), seen_by_b().render());
+    }
 }
 
 #[test]

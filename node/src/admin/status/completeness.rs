@@ -147,15 +147,21 @@ fn membership_mismatch(
     placement: &Placement,
     ignored: &BTreeSet<NodeId>,
 ) -> Option<String> {
-    let planned: BTreeSet<_> = placement.ids().collect();
     let is_running = |node| node == core.shared.node || core.shared.peers.is_connected(node);
-    (!is_fully_replicated(members, placement, ignored, is_running)).then(|| {
-        let voters = members.voters.intersection(&planned).count();
-        if voters < planned.len() && members.voters.len() >= planned.len() {
-            return "a replica that is moving to another node".to_owned();
+    (!is_fully_replicated(members, placement, ignored, is_running))
+        .then(|| describe_mismatch(&members.voters, &placement.ids().collect()))
+}
+
+fn describe_mismatch(voters: &BTreeSet<ReplicaId>, planned: &BTreeSet<ReplicaId>) -> String {
+    match voters.len() {
+        // Every group has a voter. A new replica learns the membership at the end of its snapshot.
+        0 => "no complete replica on this node yet".to_owned(),
+        count if count >= planned.len() && !planned.is_subset(voters) => {
+            "a replica that is moving to another node".to_owned()
         }
-        format!("{voters} voters of {}", planned.len())
-    })
+        1 => format!("1 voter of {}", planned.len()),
+        count => format!("{count} voters of {}", planned.len()),
+    }
 }
 
 /// Returns true if the group has exactly its planned replicas.
@@ -304,6 +310,20 @@ mod tests {
         let placement = Placement { replicas, leader: None, epoch: Epoch::default() };
         let ignored = ignored.iter().copied().map(NodeId::new).collect();
         is_fully_replicated(&members, &placement, &ignored, |node| node != NodeId::new(4))
+    }
+
+    #[test]
+    fn a_mismatch_never_claims_that_a_group_has_no_voters() {
+        let ids = |numbers: &[u64]| numbers.iter().copied().map(ReplicaId::new).collect();
+        for (voters, expected) in [
+            (&[][..], "no complete replica on this node yet"),
+            (&[1], "1 voter of 2"),
+            (&[3], "1 voter of 2"),
+            (&[1, 3], "a replica that is moving to another node"),
+            (&[1, 2, 3], "3 voters of 2"),
+        ] {
+            assert_eq!(describe_mismatch(&ids(voters), &ids(&[1, 2])), expected);
+        }
     }
 
     #[test]
