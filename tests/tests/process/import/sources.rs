@@ -36,10 +36,15 @@ fn a_replica_whose_link_is_down_or_goes_down_needs_a_flag() {
     assert_fails(&running.join().unwrap(), 1, ERROR);
 
     target.run("FLUSHALL");
-    for flags in [&[][..], &["--verify"], &["--follow", "--cutover"]] {
+    for flags in [&[][..], &["--verify"]] {
         assert_fails(&import(from, to, flags), 1, ERROR);
     }
+    for flags in [&["--follow"][..], &["--follow", "--cutover", ERROR]] {
+        assert_fails(&import(from, to, flags), 1, "--follow needs the primary");
+    }
     assert_eq!(target.number("DBSIZE"), 0);
+    target.run("HSET hoard-import-in-progress owner 1");
+    assert_fails(&import(from, to, &[ERROR]), 1, "the marker of an unfinished --follow");
     assert_fails(
         &import(from, to, &[ERROR, "--replace", "--verify"]),
         0,

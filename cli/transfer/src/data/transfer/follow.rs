@@ -22,9 +22,10 @@ mod write_block;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{anyhow, ensure};
+use anyhow::{anyhow, bail, ensure};
 use tokio::time::Instant;
 
+use self::lineage::Lineage;
 use self::marker::Marker;
 use self::mirror::Mirror;
 use self::status::Status;
@@ -59,6 +60,20 @@ struct Follower {
     scans_count: u64,
 }
 
+/// Fails if the source is a single replica whose primary cannot be followed.
+pub(super) fn check_primary(source: &Source) -> anyhow::Result<()> {
+    let Source { seed, info, .. } = source;
+    if info.primary().is_none() || info.is_cluster() || info.is_scatterhoard() {
+        return Ok(());
+    }
+    let Err(failure) = Lineage::new(seed, info).find_primary(seed) else { return Ok(()) };
+    let flag = if info.is_stale_replica() { " and with --allow-stale-replica" } else { "" };
+    bail!(
+        "{failure}; --follow needs the primary: use its address, or promote the replica with REPLICAOF NO ONE, \
+         or copy once, without --follow{flag}"
+    )
+}
+
 pub(super) fn run(
     source: Source,
     inventory: &Inventory,
@@ -88,6 +103,13 @@ pub(super) fn run(
         (Upstream::new(source), target.sink, Status::default());
     status.announce(&format!("following {} ({scope})", upstream.source.seed));
     upstream.repair()?;
+    // An import that never reaches its source must leave the target empty.
+    if upstream.primaries.unowned_slot().is_some() {
+        status.announce("waiting: a primary of the source is not connected yet");
+    }
+    while upstream.primaries.unowned_slot().is_some() {
+        upstream.repair()?;
+    }
     // Again, because that took seconds, in which an earlier import may have cut over.
     marker.is_present(&mut sink)?;
     marker.claim(&mut sink)?;

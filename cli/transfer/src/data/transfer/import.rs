@@ -52,6 +52,10 @@ fn import_server(
     let to = Endpoint::targets(to, &args.tls).context("--to")?;
     let stale = if args.allow_stale_replica { StaleReplica::Accept } else { StaleReplica::Refuse };
     let mut source = Source::open(from, tagged_keys, stale).context("--from")?;
+    if args.follow {
+        follow::check_primary(&source).context("--from")?;
+    }
+    source.check_first_link().context("--from")?;
     let writes = !args.verify || args.follow || args.replace;
     let target = writes.then(|| Target::open_for(&to, &mut source)).transpose()?;
     let inventory = source.inventory().context("--from")?;

@@ -124,6 +124,9 @@ impl Primaries {
 
     /// The reason why some key may not be readable from exactly one node.
     pub(super) fn instability(&self) -> Option<String> {
+        if self.nodes.is_empty() {
+            return Some("no primary of the source is connected".to_owned());
+        }
         let mut claimed = Slots::none();
         for node in &self.nodes {
             if node.failure.is_some() {

@@ -13,7 +13,7 @@ mod stream;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use scatterhoard_resp::Value;
 use scatterhoard_slots::{Database, Slot};
 use scatterhoard_url::RemoteAddr;
@@ -120,12 +120,24 @@ impl Source {
             checks_tags: has_inspect && tagged_keys == TaggedKeys::LeaveOut,
         };
         let known_nodes = vec![seed.url.addr.clone()];
-        let source = Self { known_nodes, seed, info, dialect, has_inspect, stale_replica };
-        source.check_link(&mut connection)?;
-        if source.info.is_stale_replica() && !source.info.is_cluster() {
-            warn(&format!("{} is a replica whose link to its primary is down", source.seed));
+        Ok(Self { known_nodes, seed, info, dialect, has_inspect, stale_replica })
+    }
+
+    /// Refuses a replica whose link was down at the start, or warns of it.
+    pub(super) fn check_first_link(&self) -> anyhow::Result<()> {
+        if self.info.is_stale_replica() && !self.info.is_cluster() {
+            ensure!(self.stale_replica == StaleReplica::Accept, self.stale_error());
+            warn(&format!("{} is a replica whose link to its primary is down", self.seed));
         }
-        Ok(source)
+        Ok(())
+    }
+
+    fn stale_error(&self) -> anyhow::Error {
+        anyhow!(
+            "{} is a replica whose link to its primary is down, so it may lack writes: use the primary, \
+             or accept that with --allow-stale-replica",
+            self.seed
+        )
     }
 
     /// Fails if keys that were just read may be old. A replica that reconnects may also replace all keys during a scan.
@@ -139,11 +151,7 @@ impl Source {
         let info = ServerInfo::parse(connection.query_one(&[b"INFO", b"replication"])?);
         match info.is_ok_and(|it| it.is_stale_replica()) {
             false => Ok(()),
-            true => Err(Failure::Fatal(anyhow!(
-                "{} is a replica whose link to its primary is down, so it may lack writes: use the primary, \
-                 or accept that with --allow-stale-replica",
-                self.seed
-            ))),
+            true => Err(Failure::Fatal(self.stale_error())),
         }
     }
 

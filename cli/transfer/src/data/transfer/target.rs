@@ -7,6 +7,7 @@ use scatterhoard_slots::Database;
 
 use super::connection::Connection;
 use super::endpoint::Endpoint;
+use super::key_scan::MARKER_KEY;
 use super::key_writer::KeyWriter;
 use super::location::Location;
 use super::record::Library;
@@ -100,10 +101,18 @@ impl Target {
         let named = named.or(self.sink.refusals.contains(refusals::SELECT).then_some(0));
         for database in (0..DATABASES_COUNT).filter(|&it| named.is_none_or(|named| it == named)) {
             let count = self.sink.keys_count(database)?;
-            ensure!(
-                count == 0,
-                "the target has {} in database {database}; with --replace, keys with the same names \
-                 are overwritten",
+            if count == 0 {
+                continue;
+            }
+            let origin = match self.sink.call(&[b"EXISTS", MARKER_KEY.as_bytes()]) {
+                Ok(Value::Integer(1)) => {
+                    format!(", including {MARKER_KEY}, the marker of an unfinished --follow")
+                }
+                _ => String::new(),
+            };
+            bail!(
+                "the target has {} in database {database}{origin}; with --replace, keys with the same \
+                 names are overwritten",
                 counted(count, "key", "keys")
             );
         }
