@@ -14,18 +14,22 @@ use crate::remote::http_client::HttpClient;
 
 pub(crate) fn run(args: &ReplicasArgs) -> anyhow::Result<ExitCode> {
     let client = &HttpClient::new(&args.admin)?;
-    let Some(count) = args.count.map(|it| it.into_number::<u8>()) else {
+    let [count, min] = [args.count, args.min].map(|it| it.map(|it| it.into_number::<u8>()));
+    if count.or(min).is_none() {
         let replication = progress::load_status(client)?.1.replication;
         print_text(&describe(&replication.with_context(|| earlier_release(client))?));
         return Ok(ExitCode::SUCCESS);
-    };
-    let min = args.min.map(|it| it.into_number::<u8>());
-    if let Some(min) = min.filter(|&min| min > count) {
+    }
+    if let Some((min, count)) = min.zip(count).filter(|(min, count)| min > count) {
         bail!("--min {min} is more than the {count} replicas");
     }
-    let mut path = format!("/api/replicas?count={count}");
-    path.extend(min.map(|min| format!("&min={min}")));
-    path.extend(args.yes.then_some("&confirm=true"));
+    let parameters = [
+        count.map(|count| format!("count={count}")),
+        min.map(|min| format!("min={min}")),
+        args.yes.then(|| "confirm=true".to_owned()),
+    ];
+    let path =
+        format!("/api/replicas?{}", Vec::from_iter(parameters.into_iter().flatten()).join("&"));
     let response = admin::post_computed(client, &path)?;
     match response.status {
         200..300 => print_text(&response.text),
@@ -39,7 +43,7 @@ pub(crate) fn run(args: &ReplicasArgs) -> anyhow::Result<ExitCode> {
     follow::follow(args.wait, || {
         let status = progress::load_status(client)?.1;
         let replication = status.replication.as_ref().with_context(|| earlier_release(client))?;
-        Ok(assess(&status, replication, count, min))
+        Ok(assess(&status, replication, count.unwrap_or(replication.replicas), min))
     })
 }
 

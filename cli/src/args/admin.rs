@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use clap::{Args, ValueEnum};
+use clap::{ArgGroup, Args, ValueEnum};
 use scatterhoard_node::settings::parse_partition_count;
 use scatterhoard_node::{PartitionCount, PersistenceMode};
 
@@ -109,28 +109,29 @@ pub(crate) struct PartitionsArgs {
 }
 
 #[derive(Args)]
+#[command(group(ArgGroup::new("change").args(["count", "min"]).multiple(true)))]
 pub(crate) struct ReplicasArgs {
-    /// The new number of replicas of each partition, 1 to 7 [default: show the current one]
+    /// The new number of replicas of each partition, 1 to 7 [default: the current one]
     #[arg(value_name = "N")]
     pub(crate) count: Option<BoundedInt<1, 7>>,
 
     /// Minimum number of replicas with which a partition accepts writes [default: the current one, at most N]
-    #[arg(long, value_name = "M", requires = "count")]
+    #[arg(long, value_name = "M")]
     pub(crate) min: Option<BoundedInt<1, 7>>,
 
     /// Confirm a lower number, which deletes replicas
-    #[arg(long, requires = "count")]
+    #[arg(long, requires = "change")]
     pub(crate) yes: bool,
 
     #[command(flatten)]
     pub(crate) admin: AdminArgs,
 
     /// Maximum time to wait until both numbers hold [default: no limit]
-    #[arg(long, value_name = "TIME", requires = "count")]
+    #[arg(long, value_name = "TIME", requires = "change")]
     pub(crate) wait: Option<HumanDuration>,
 
     /// Return as soon as the setting is changed
-    #[arg(long, requires = "count", conflicts_with = "wait")]
+    #[arg(long, requires = "change", conflicts_with = "wait")]
     pub(crate) no_wait: bool,
 }
 

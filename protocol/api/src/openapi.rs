@@ -99,8 +99,7 @@ fn parameter(parameter: Parameter) -> Value {
         P::Mode => {
             json!({ "schema": { "type": "string", "enum": ["always", "everysec", "snapshot", "off"] }, "required": true })
         }
-        P::ReplicaCount => json!({ "schema": replicas, "required": true }),
-        P::MinReplicas => json!({ "schema": replicas }),
+        P::ReplicaCount | P::MinReplicas => json!({ "schema": replicas }),
         P::AssumedPartitions => json!({ "schema": partitions }),
     };
     described["name"] = parameter.name().into();

@@ -130,7 +130,7 @@ pub enum Parameter {
     Mode,
     /// Adds a line for each partition, with the further failures of nodes or disks that it survives.
     Verbose,
-    /// Replicas of each partition.
+    /// Replicas of each partition. Without it, the number stays.
     ReplicaCount,
     /// Replicas that writes need, at most `count`. Without it, the minimum stays, or falls to `count`.
     MinReplicas,

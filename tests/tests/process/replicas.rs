@@ -37,6 +37,8 @@ fn a_cluster_that_began_with_one_replica_gets_three_and_survives_a_kill() {
     assert!(cluster.status(0)["zone_risk"].is_null(), "all nodes are on one machine");
 
     check(&cluster, 2, "replicas 4 --min 4 --wait 50s", 1, "until the cluster has 4 members");
+    check(&cluster, 2, "replicas --min 3 --wait 50s", 0, "replicas: 4, minimum for writes: 3");
+    check(&cluster, 2, "replicas 3 --wait 50s", 0, "replicas: 3, minimum for writes: 3");
     check(&cluster, 2, "replicas 1", 1, "confirm with --yes");
     check(&cluster, 2, "replicas 1 --yes --wait 50s", 0, "replicas: 1, minimum for writes: 1");
     for key in &keys {

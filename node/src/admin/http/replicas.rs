@@ -15,7 +15,8 @@ use crate::control::messages::MetadataAction;
 /// The parameters of a request.
 #[derive(Debug, PartialEq, Eq)]
 struct Wanted {
-    replicas: u8,
+    /// `None`: it stays.
+    replicas: Option<u8>,
     /// `None`: it stays, unless it is above `replicas`.
     replicas_min: Option<u8>,
     is_confirmed: bool,
@@ -55,29 +56,36 @@ impl Wanted {
             let invalid = || format!("{name}: expected a whole number from 1 to {max}");
             query_value(query, name).map(|text| parse(&text).ok_or_else(invalid)).transpose()
         };
-        let replicas = number("count", REPLICAS_MAX)?.ok_or("missing parameter: ?count=N")?;
-        let is_confirmed = query_value(query, "confirm").is_some();
-        Ok(Self { replicas, replicas_min: number("min", replicas)?, is_confirmed })
+        let replicas = number("count", REPLICAS_MAX)?;
+        let replicas_min = number("min", replicas.unwrap_or(REPLICAS_MAX))?;
+        replicas.or(replicas_min).ok_or("missing parameter: ?count=N or ?min=M")?;
+        Ok(Self { replicas, replicas_min, is_confirmed: query_value(query, "confirm").is_some() })
     }
 
     /// The new numbers, if a cluster with this map may change to them.
     fn check(&self, map: &ClusterMap) -> Result<ReplicaCounts, Failure> {
-        let (from, replicas) = (map.replica_counts(), self.replicas);
+        let from = map.replica_counts();
+        let replicas = self.replicas.unwrap_or(from.replicas);
         let replicas_min = self.replicas_min.unwrap_or(from.replicas_min.min(replicas));
+        if replicas_min > replicas {
+            let reason =
+                format!("a minimum of {replicas_min} is more than the {replicas} replicas");
+            return Err((StatusCode::BAD_REQUEST, reason));
+        }
         let to = ReplicaCounts { replicas, replicas_min };
         if to != from {
             settings::check_feature(map, Feature::ReplicaChanges)?;
         }
-        if replicas < from.replicas && !self.is_confirmed {
+        let copies_count = map.members.len().min(from.replicas.into());
+        if usize::from(replicas) < copies_count && !self.is_confirmed {
             let effect = match (replicas, (replicas - 1) / 2) {
                 (1, _) => "loses its data with one node or its disk".to_owned(),
                 (_, 0) => "stops when one of its nodes fails".to_owned(),
                 (_, count) => format!("stops when {} of its nodes fail", count + 1),
             };
             let reason = format!(
-                "going from {} replicas to {replicas} deletes copies, and a partition then {effect}; confirm with \
-                 --yes, or with confirm=true in the URL",
-                from.replicas
+                "going from {copies_count} replicas to {replicas} deletes copies, and a partition then {effect}; confirm with \
+                 --yes, or with confirm=true in the URL"
             );
             return Err((StatusCode::CONFLICT, reason));
         }
@@ -102,6 +110,7 @@ mod tests {
         for (query, expected) in [
             ("count=5", (5, 2)),
             ("count=3&min=1", (3, 1)),
+            ("min=3", (3, 3)),
             ("count=7&min=7", (7, 7)),
             ("count=1&confirm=true", (1, 1)),
         ] {
@@ -110,12 +119,22 @@ mod tests {
     }
 
     #[test]
+    fn a_lower_number_needs_no_confirmation_if_no_copy_is_deleted() {
+        let mut map = latest(map(&[100; 3], 1));
+        map.settings.replicas = 5;
+        assert_eq!(check(&map, "count=4"), Ok((4, 1)));
+        assert_eq!(check(&map, "count=3"), Ok((3, 1)));
+        assert!(check(&map, "count=2").unwrap_err().starts_with("going from 3 replicas to 2"));
+    }
+
+    #[test]
     fn errors_name_their_cause() {
-        let earlier = map(&[100], 1);
+        let earlier = map(&[100; 3], 1);
         assert!(check(&earlier, "count=5").unwrap_err().ends_with("then run `hoard upgrade`"));
         assert_eq!(check(&earlier, "count=3"), Ok((3, 1)), "nothing changes");
         for (query, part) in [
-            ("min=1", "missing parameter"),
+            ("confirm=true", "missing parameter"),
+            ("min=4", "a minimum of 4 is more than the 3 replicas"),
             ("count=0", "count: expected a whole number from 1 to 7"),
             ("count=8", "count: expected"),
             ("count=", "count: expected"),

@@ -273,7 +273,7 @@ fn table(operation: Operation) -> &'static [(u16, Response)] {
         ],
         Operation::SetReplicas => &[
             (202, Text("Recorded. `replication` in `/api/status?cluster` shows the progress.")),
-            (400, Text("`count` is missing, or a parameter is invalid.")),
+            (400, Text("Both `count` and `min` are missing, or a parameter is invalid.")),
             (
                 409,
                 Text(
