@@ -240,3 +240,13 @@ fn a_suspended_export_continues_or_starts_again() {
     let redis = load(&dump(&cluster));
     assert_eq!(Server::open(redis.addr(), 0).number("DBSIZE"), 20_000);
 }
+
+#[test]
+fn the_database_of_the_cluster_port_is_mentioned_only_if_it_has_keys() {
+    let cluster = Cluster::with_flags(1, &["--any-key-database-0", "unsharded"]);
+    Server::open(cluster.ports(0).any_key(), 0).run("SET unsharded v");
+    let output = export(&cluster, &[]);
+    assert!(output.status == Some(0) && !output.stderr.contains("cluster port"), "{output:?}");
+    assert_eq!(cluster.client().execute_with_retries(&[b"SET", b"sharded", b"v"]), Value::ok());
+    assert_exits(&export(&cluster, &[]), 0, "that of the cluster port");
+}

@@ -29,6 +29,8 @@ struct Totals {
     skipped_count: u64,
     tagged_count: u64,
     bytes: u64,
+    /// Keys of the cluster port that the file lacks, if the node reports them.
+    sharded_count: Option<u64>,
 }
 
 /// `hoard export`.
@@ -38,7 +40,7 @@ pub fn run(args: &ExportOptions) -> anyhow::Result<ExitCode> {
         Err(error) => return Ok(usage_error(&error)),
     };
     let path = args.file.display();
-    let Totals { written_count, skipped_count, tagged_count, bytes } =
+    let Totals { written_count, skipped_count, tagged_count, bytes, .. } =
         export(args, from.as_ref()).with_context(|| format!("{path} was not written"))?;
     let keys = |count| format!("{count} {}", if count == 1 { "key" } else { "keys" });
     if tagged_count > 0 {
@@ -58,7 +60,10 @@ pub fn run(args: &ExportOptions) -> anyhow::Result<ExitCode> {
 }
 
 fn export(args: &ExportOptions, from: Option<&Endpoint>) -> anyhow::Result<Totals> {
-    let mut first = Some(connect(args, from)?);
+    let mut connection = connect(args, from)?;
+    let is_unsharded = server_info::setting(&mut connection, "any-key-database-0")
+        .is_ok_and(|it| it == "unsharded");
+    let mut first = Some(RedisConnection::new(connection)?);
     // A signal must not leave the temporary file behind.
     let is_interrupted = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
@@ -69,12 +74,12 @@ fn export(args: &ExportOptions, from: Option<&Endpoint>) -> anyhow::Result<Total
         Ok(())
     };
     // A node ends an export that is not read, and may close an idle connection.
-    repeat_if_suspended(|| {
+    let totals = repeat_if_suspended(|| {
         check_running()?;
         let mut node = first.take().map_or_else(
             || {
                 warn("the export has failed after a suspension of this process; starting again");
-                connect(args, from)
+                RedisConnection::new(connect(args, from)?)
             },
             Ok,
         )?;
@@ -84,22 +89,21 @@ fn export(args: &ExportOptions, from: Option<&Endpoint>) -> anyhow::Result<Total
             begin(&mut node, args).and_then(|()| receive(&mut node, &mut file, &is_interrupted));
         check_running()?;
         totals.and_then(|totals| file.complete().map(|()| totals))
-    })
-}
-
-fn connect(args: &ExportOptions, from: Option<&Endpoint>) -> anyhow::Result<RedisConnection> {
-    let mut connection = match from {
-        Some(node) => Connection::open(node)?,
-        None => repeat_if_suspended(|| redis_connection::find(&args.admin))
-            .map_err(|error| anyhow!("{error:#}; --from takes any address that clients use"))?,
-    };
-    if server_info::setting(&mut connection, "any-key-database-0").is_ok_and(|it| it == "unsharded")
-    {
+    })?;
+    if is_unsharded && totals.sharded_count != Some(0) {
         warn(
             "database 0 of the file is that of the any-key port; `redis-cli --cluster backup` exports that of the cluster port",
         );
     }
-    RedisConnection::new(connection)
+    Ok(totals)
+}
+
+fn connect(args: &ExportOptions, from: Option<&Endpoint>) -> anyhow::Result<Connection> {
+    match from {
+        Some(node) => Ok(Connection::open(node)?),
+        None => repeat_if_suspended(|| redis_connection::find(&args.admin))
+            .map_err(|error| anyhow!("{error:#}; --from takes any address that clients use")),
+    }
 }
 
 fn begin(node: &mut RedisConnection, args: &ExportOptions) -> anyhow::Result<()> {
@@ -127,6 +131,9 @@ fn receive(
                 (b"found", Value::Integer(count)) => bar.inc_length(count.unsigned_abs()),
                 (b"written", Value::Integer(count)) => totals.written_count += count.unsigned_abs(),
                 (b"tagged", Value::Integer(count)) => totals.tagged_count += count.unsigned_abs(),
+                (b"sharded", Value::Integer(count)) => {
+                    totals.sharded_count = Some(count.unsigned_abs());
+                }
                 (b"last", Value::Integer(flag)) => is_last = flag != 0,
                 (b"skipped", Value::Array(sentences)) => {
                     totals.skipped_count += sentences.len() as u64;

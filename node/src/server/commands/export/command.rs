@@ -2,9 +2,12 @@
 
 use scatterhoard_command::{CommandError, ExportCommand, ExportContent, ExportOptions, SyncOption};
 use scatterhoard_resp::Encoder;
+use scatterhoard_ring::Sharding;
+use tokio::time::Instant;
 
-use super::{Chunk, Export};
-use crate::server::commands::ConnectionState;
+use super::{Chunk, Export, KEEP_ALIVE_INTERVAL};
+use crate::origin::Origin;
+use crate::server::commands::{ConnectionState, keyspace};
 
 /// A replica would replace its data, report its link as up, and never get a write.
 const NO_REPLICAS: &str = "Scatterhoard replicates only between its own nodes; `hoard export` and `redis-cli --rdb` write an RDB file";
@@ -16,6 +19,8 @@ pub(crate) struct ExportState {
     wants_only_file: bool,
     content: ExportContent,
     running: Option<Export>,
+    /// True if the running export is an RDB file, false if it is a part of a backup.
+    is_rdb: bool,
 }
 
 impl ConnectionState {
@@ -35,6 +40,7 @@ impl ConnectionState {
             ExportCommand::Sync => self.put_error(reply, &CommandError::NotInTransaction),
             ExportCommand::Begin(options) => {
                 self.export.running = None;
+                self.export.is_rdb = true;
                 match Export::begin(&self.core, self.client.origin, ExportContent::All, options) {
                     Ok(export) => self.export.running = Some(export),
                     Err(error) => return self.put_error_text(reply, &error.to_string()),
@@ -44,6 +50,7 @@ impl ConnectionState {
             ExportCommand::Plan => Box::pin(self.serve_backup_plan(reply)).await,
             ExportCommand::Partition(id) => {
                 self.export.running = None;
+                self.export.is_rdb = false;
                 self.export.running = Box::pin(self.begin_backup_file(id, reply)).await;
             }
             ExportCommand::Next => {
@@ -53,13 +60,27 @@ impl ConnectionState {
                 };
                 match export.next().await {
                     Ok(chunk) => {
-                        put_chunk(reply, &chunk);
+                        let sharded_count = match chunk.is_last && self.omits_sharded_database() {
+                            true => {
+                                let deadline = Instant::now() + KEEP_ALIVE_INTERVAL;
+                                Box::pin(keyspace::sharded_keys_count(&self.core, deadline)).await
+                            }
+                            false => None,
+                        };
+                        put_chunk(reply, &chunk, sharded_count);
                         self.export.running = (!chunk.is_last).then_some(export);
                     }
                     Err(error) => self.put_error_text(reply, &error.to_string()),
                 }
             }
         }
+    }
+
+    fn omits_sharded_database(&self) -> bool {
+        let map = self.core.shared.cluster_map.newest();
+        self.export.is_rdb
+            && self.client.origin == Origin::AnyKey
+            && map.is_some_and(|it| it.settings.any_key_database_0 == Sharding::Unsharded)
     }
 
     /// Starts the export for `SYNC`, or returns the text of an error.
@@ -72,14 +93,17 @@ impl ConnectionState {
     }
 }
 
-fn put_chunk(reply: &mut Encoder<'_>, chunk: &Chunk) {
+fn put_chunk(reply: &mut Encoder<'_>, chunk: &Chunk, sharded_count: Option<u64>) {
     let numbers = [
         ("found", chunk.found_count),
         ("written", chunk.written_count),
         ("tagged", chunk.tagged_count),
         ("last", chunk.is_last.into()),
     ];
-    reply.map(numbers.len() + 2);
+    reply.map(numbers.len() + 2 + usize::from(sharded_count.is_some()));
+    if let Some(count) = sharded_count {
+        reply.named_numbers(&[("sharded", count)]);
+    }
     reply.named_numbers(&numbers.map(|(name, number)| (name, number.into())));
     reply.bulk(b"skipped");
     reply.bulk_array(&chunk.skipped);

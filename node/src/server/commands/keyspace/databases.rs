@@ -50,6 +50,16 @@ pub(crate) async fn database_sizes(
     join_all(sizes.collect::<Vec<_>>()).await
 }
 
+/// The number of keys in the sharded database; `None` if a partition does not answer by the deadline.
+pub(crate) async fn sharded_keys_count(
+    core: &Arc<ServerContext>,
+    deadline: Instant,
+) -> Option<u64> {
+    let client =
+        KeyspaceClient { core: Arc::clone(core), origin: Origin::AnyKey, database: Database::ZERO };
+    tokio::time::timeout_at(deadline, client.sum(KeyspaceRequest::Count)).await.ok()?
+}
+
 fn size_of<'a>(replicas: impl Iterator<Item = &'a Arc<Partition>>) -> DatabaseSize {
     let mut size = DatabaseSize::default();
     for usage in replicas.map(|replica| replica.store.lock().usage()) {
