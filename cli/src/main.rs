@@ -52,7 +52,8 @@ fn main() -> ExitCode {
 
 fn parse(args: &[OsString]) -> Result<Command, clap::Error> {
     let (flags, directives) = arguments::split(args);
-    let mut command = variables::parse(&flags)?.command;
+    let parsed = variables::parse(&flags);
+    let mut command = parsed.map_err(|error| arguments::suggest_directive(error, args))?.command;
     match &mut command {
         Command::Node(args) => args.directives = directives,
         Command::CheckConfig(args) => args.directives = directives,

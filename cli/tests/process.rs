@@ -133,6 +133,37 @@ fn what_does_not_work_is_one_line_and_exits_with_1() {
 }
 
 #[test]
+fn a_typo_gets_the_nearest_flag_or_directive() {
+    for (line, expected) in [
+        ("check-config /dev/null --apendonly yes", "'--appendonly'"),
+        ("check-config /dev/null --dbfilname=a", "'--dbfilename'"),
+        ("node --svae 60 1", "'--save'"),
+        ("node --replica 3", "'--replicas'"),
+    ] {
+        assert_error(&Vec::from_iter(line.split(' ')), &[], 2, expected);
+    }
+}
+
+#[test]
+fn a_port_without_http_is_recognized() {
+    // A node answers with an error, and Redis closes the connection.
+    for reply in ["-ERR unknown command\r\n", ""] {
+        let site = TcpListener::bind("127.0.0.1:0").unwrap();
+        let status = Command::new(env!("CARGO_BIN_EXE_hoard"))
+            .args(["status", "--http", &site.local_addr().unwrap().to_string()])
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let (mut asked, _) = site.accept().unwrap();
+        BufReader::new(&asked).lines().find(|line| line.as_ref().unwrap().is_empty());
+        asked.write_all(reply.as_bytes()).unwrap();
+        drop(asked);
+        let error = String::from_utf8(status.wait_with_output().unwrap().stderr).unwrap();
+        assert!(error.contains("--http needs the HTTP port"), "{error}");
+    }
+}
+
+#[test]
 fn a_node_is_drained_by_its_name_whatever_that_is() {
     let site = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = site.local_addr().unwrap().to_string();

@@ -127,6 +127,7 @@ fn summary(config: &Config) -> Vec<(&'static str, String)> {
     let addresses = [
         ("redis, any key", has_tcp.then_some(config.any_key)),
         ("redis, cluster", has_tcp.then_some(config.listen)),
+        ("redis, TLS", settings::tls_address(config)),
         ("sentinel", config.sentinel),
         ("http", (has_tcp || config.admin_token.is_some()).then_some(config.http)),
         ("peers", Some(config.peer)),

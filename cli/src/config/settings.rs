@@ -221,6 +221,12 @@ pub(crate) fn parse(text: &str) -> Result<Layer, FileError> {
     })
 }
 
+/// The first address of the `tls-port` of a redis.conf, if the node has it beside its two Redis ports.
+pub(crate) fn tls_address(config: &Config) -> Option<SocketAddr> {
+    let ports = [config.listen.port(), config.any_key.port()];
+    config.listeners.iter().map(|it| it.addr).find(|it| !ports.contains(&it.port()))
+}
+
 /// The node configuration for these settings. Reads the secret file, and resolves the advertised host name.
 pub(crate) fn config(mut settings: NodeSettings) -> Result<Config, SettingsError> {
     let mut config = settings.config;

@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use scatterhoard_node::settings::Config;
 use scatterhoard_node::{Node, Roles};
 
-use crate::config::settings::Settings;
+use crate::args::port_offset;
+use crate::config::address::port_beside;
+use crate::config::settings::{Settings, tls_address};
 
 pub(super) fn text(node: &Node, settings: &Settings) -> String {
     let (at, config) = (node.addresses().endpoints(), &settings.config);
@@ -15,6 +17,7 @@ pub(super) fn text(node: &Node, settings: &Settings) -> String {
     let mut rows = [
         ("redis, cluster", has_ports.then(|| at.listen.to_string())),
         ("redis, any key", has_ports.then(|| at.any_key.to_string())),
+        ("redis, TLS", tls_address(config).map(|it| it.to_string())),
         ("unix socket", config.unixsocket.as_ref().map(|it| it.display().to_string())),
         ("sentinel", config.sentinel.map(|it| format!("{it}, master {}", config.sentinel_name))),
         ("http", has_http.then(|| format!("{scheme}://{}", at.http))),
@@ -31,7 +34,7 @@ pub(super) fn text(node: &Node, settings: &Settings) -> String {
     );
     let is_local = config.peer.ip().is_loopback();
     if has_ports {
-        let command = join_command(main_port, at.peer, is_local);
+        let command = join_command(main_port, at.peer, is_local, &own_ports(config));
         text += &format!("join another node with\n  {command}{}\n", join_flags(config));
     }
     if is_local && !config.any_key.ip().is_loopback() {
@@ -48,16 +51,33 @@ fn roles_advice(config: &Config) -> &'static str {
 }
 
 /// The command that adds another node: on this machine if other machines cannot reach this node.
-fn join_command((flag, addr): (&str, SocketAddr), peer: SocketAddr, is_local: bool) -> String {
+fn join_command(
+    (flag, addr): (&str, SocketAddr),
+    peer: SocketAddr,
+    is_local: bool,
+    taken: &[u16],
+) -> String {
     let port = addr.port();
     if is_local {
-        // The next port. After the last one, the previous port, although neither leaves room for the peer
-        // port.
-        let other = SocketAddr::new(peer.ip(), port.checked_add(1).unwrap_or(u16::MAX - 1));
+        let other = SocketAddr::new(peer.ip(), next_port(port, taken));
         format!("hoard node {flag} {other} --join {peer}")
     } else {
         format!("hoard node {flag} IP:{port} --join {peer}")
     }
+}
+
+fn own_ports(config: &Config) -> Vec<u16> {
+    let main = [config.listen, config.any_key, config.http, config.peer];
+    let further = config.listeners.iter().map(|it| it.addr).chain(config.sentinel);
+    main.into_iter().chain(further).map(|it| it.port()).collect()
+}
+
+/// The next port with which a node needs none of the `taken` ones. After the last port, an earlier one.
+fn next_port(port: u16, taken: &[u16]) -> u16 {
+    let offsets =
+        [0, port_offset(|it| it.any_key), port_offset(|it| it.http), port_offset(|it| it.peer)];
+    let is_free = |&first: &u16| offsets.iter().all(|&it| !taken.contains(&port_beside(first, it)));
+    (port..=u16::MAX).skip(1).chain((1..port).rev()).find(is_free).unwrap_or(port)
 }
 
 /// Additional flags for the next node, so that it is admitted and has the same protection.
@@ -116,14 +136,28 @@ mod tests {
     }
 
     #[test]
+    fn the_next_node_needs_no_port_of_this_one() {
+        for (further, expected) in [(6400, 6380), (6380, 6381), (7380, 6381), (16_380, 6381)] {
+            let addr = SocketAddr::from(([127, 0, 0, 1], further));
+            let listeners = vec![scatterhoard_node::ClientListener::new(addr)];
+            let with_tls = Config { listeners, ..Config::default() };
+            assert_eq!(next_port(6379, &own_ports(&with_tls)), expected, "{further}");
+            assert_eq!(tls_address(&with_tls), Some(addr));
+            let with_sentinel = Config { sentinel: Some(addr), ..Config::default() };
+            assert_eq!(next_port(6379, &own_ports(&with_sentinel)), expected, "{further}");
+        }
+        assert_eq!(next_port(u16::MAX, &[]), u16::MAX - 1);
+    }
+
+    #[test]
     fn the_join_command_uses_a_reachable_address() {
         let addr = |text: &str| text.parse().unwrap();
         assert_eq!(
-            join_command(("--listen", addr("127.0.0.1:6379")), addr("127.0.0.1:16379"), true),
+            join_command(("--listen", addr("127.0.0.1:6379")), addr("127.0.0.1:16379"), true, &[]),
             "hoard node --listen 127.0.0.1:6380 --join 127.0.0.1:16379"
         );
         assert_eq!(
-            join_command(("--listen", addr("10.0.0.5:6379")), addr("10.0.0.5:16379"), false),
+            join_command(("--listen", addr("10.0.0.5:6379")), addr("10.0.0.5:16379"), false, &[]),
             "hoard node --listen IP:6379 --join 10.0.0.5:16379"
         );
     }

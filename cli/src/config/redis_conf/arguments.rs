@@ -1,11 +1,13 @@
 //! Separates the arguments of `redis-server`, such as `--save 60 1`, from the flags of `hoard node`.
 //!
 //! clap cannot parse them: they have aliases, any letter case, and any number of values, which may begin with a hyphen. A name
-//! that is neither a flag nor a directive is left to clap, which suggests a similar flag.
+//! that is neither a flag nor a directive is left to clap, whose error suggests a similar flag or directive.
 
 use std::cell::LazyCell;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::directives::Directive;
 use super::names;
@@ -88,9 +90,7 @@ pub(crate) fn split(args: &[OsString]) -> (Vec<OsString>, Vec<Argument>) {
             let file = if file == "-" { "/dev/stdin".into() } else { file.clone() };
             (vec![program.clone(), command.clone(), "--config".into(), file], rest)
         }
-        [_, command, rest @ ..] if command == "node" || command == "check-config" => {
-            (args[..2].to_vec(), rest)
-        }
+        [_, command, rest @ ..] if has_directives(command) => (args[..2].to_vec(), rest),
         _ => return (args.to_vec(), Vec::new()),
     };
     let known = LazyCell::new(super::directive_names);
@@ -114,6 +114,28 @@ pub(crate) fn split(args: &[OsString]) -> (Vec<OsString>, Vec<Argument>) {
         arguments.push(argument);
     }
     (flags, arguments)
+}
+
+/// Lets the error for an unknown argument suggest a directive, if one is nearer than the flag that clap has found.
+pub(crate) fn suggest_directive(mut error: clap::Error, args: &[OsString]) -> clap::Error {
+    if error.kind() != ErrorKind::UnknownArgument || !args.get(1).is_some_and(has_directives) {
+        return error;
+    }
+    let name_of =
+        |kind| Some(error.get(kind)?.to_string().strip_prefix("--")?.to_ascii_lowercase());
+    let Some(name) = name_of(ContextKind::InvalidArg) else { return error };
+    let to_flag = name_of(ContextKind::SuggestedArg).map(|it| strsim::osa_distance(&name, &it));
+    if let Some((distance, directive)) = names::nearest(&name, &super::directive_names())
+        && to_flag.is_none_or(|to_flag| distance < to_flag)
+    {
+        error.remove(ContextKind::Suggested);
+        error.insert(ContextKind::SuggestedArg, ContextValue::String(format!("--{directive}")));
+    }
+    error
+}
+
+fn has_directives(command: &OsString) -> bool {
+    command == "node" || command == "check-config"
 }
 
 fn is_file(arg: &OsString) -> bool {

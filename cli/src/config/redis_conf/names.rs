@@ -134,15 +134,20 @@ pub(super) fn mark_unused(conf: &mut Directives<'_>) {
     }
 }
 
+/// The number of typos, and the known name that was probably meant.
+pub(super) fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<(usize, &'a str)> {
+    let wanted = current(&name.replace('_', "-"));
+    let nearest = known.iter().map(|&it| (strsim::osa_distance(&wanted, it), it)).min();
+    nearest.filter(|&(distance, _)| distance <= 1 + name.len() / 6)
+}
+
 /// The error for an unknown name. A word that stands alone, or has unusual characters, may be a password, and is not shown.
 pub(super) fn explain_unknown(name: &str, args: &[Word], known: &[&str]) -> String {
     let is_usual = |it: char| it.is_ascii_alphanumeric() || "-_.".contains(it);
     if name.len() > NAME_BYTES_MAX || !name.chars().all(is_usual) {
         return "unknown directive: expected a name, an ordinary space and a value, or # before a comment".to_owned();
     }
-    let wanted = current(&name.replace('_', "-"));
-    let nearest = known.iter().map(|it| (strsim::osa_distance(&wanted, it), it)).min();
-    let advice = match nearest.filter(|&(distance, _)| distance <= 1 + name.len() / 6) {
+    let advice = match nearest(name, known) {
         Some((_, nearest)) => format!("did you mean `{nearest}`?"),
         None if args.is_empty() => return "unknown directive without a value".to_owned(),
         None if Layer::is_flag(name) => {

@@ -82,6 +82,10 @@ fn mode(
             None => conf.applied(at, "no persistence"),
         }
     }
+    if mode == Some("snapshot") && !conf.flags.has("fsync") {
+        conf.applied(append_at, "no log of writes; only snapshots, by the rules of `save`");
+        conf.applied(fsync_at, "not used with appendonly no, as in Redis");
+    }
     mode
 }
 

@@ -222,6 +222,15 @@ fn the_files_that_redis_would_load_are_imported() {
 }
 
 #[test]
+fn only_the_rules_for_saves_are_shown_as_the_cause_of_snapshots() {
+    let directives = translated("save 60 1\nappendonly no\nappendfsync always", &[]).directives;
+    for (line, part) in ["--fsync snapshot", "no log of writes", "not used"].iter().enumerate() {
+        let text = directives[line].to_string();
+        assert!(text.contains(part), "{text}");
+    }
+}
+
+#[test]
 fn the_rules_for_saves_reach_the_node() {
     let stop = "stop-writes-on-bgsave-error";
     for (text, name, expected) in [

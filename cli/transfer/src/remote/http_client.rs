@@ -3,6 +3,7 @@
 mod tls_transport;
 
 use std::fmt;
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -20,6 +21,9 @@ use crate::suspension::repeat_if_suspended;
 /// `Host` header that every node accepts. Nodes reject unknown names to protect browsers, and a node may be
 /// reachable under other names than `--advertise`.
 const HOST: &str = "localhost";
+
+const OTHER_PROTOCOL_HINT: &str =
+    " (is it a Redis port? --http needs the HTTP port of a node, by default 8379)";
 
 /// HTTP response of a node: status and text.
 pub struct HttpResponse {
@@ -128,11 +132,25 @@ impl HttpClient {
         &self,
         result: Result<ureq::http::Response<ureq::Body>, ureq::Error>,
     ) -> anyhow::Result<HttpResponse> {
-        let result = result.map_err(ureq::Error::into_io);
-        let mut response = result.with_context(|| format!("no answer from a node at {self}"))?;
+        let mut response = result.map_err(|error| {
+            let hint = if may_be_other_protocol(&error) { OTHER_PROTOCOL_HINT } else { "" };
+            anyhow::Error::new(error.into_io())
+                .context(format!("no answer from a node at {self}{hint}"))
+        })?;
         let text = response.body_mut().read_to_string();
         let text = text.with_context(|| format!("incomplete response from {self}"))?;
         Ok(HttpResponse { status: response.status().as_u16(), text })
+    }
+}
+
+/// The Redis port of a node answers a request with an error, and Redis closes the connection.
+fn may_be_other_protocol(error: &ureq::Error) -> bool {
+    match error {
+        ureq::Error::Protocol(_) => true,
+        ureq::Error::Io(it) => {
+            matches!(it.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset)
+        }
+        _ => false,
     }
 }
 
