@@ -9,6 +9,7 @@ use scatterhoard_ring::{Feature, Slot};
 use scatterhoard_store::{LoggedStep, Step, Steps, Trim, Write, dump, encode_step};
 
 use super::Partition;
+use super::proposer::ENTRY_BYTES_MAX;
 
 /// Reason why a write has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,12 +117,18 @@ impl Partition {
     }
 
     /// Admits this many encoded flushes or invalidations.
+    ///
+    /// Invalidations of tags get the weight of a whole entry. They affect only values of earlier entries, so a fill
+    /// before them in their own entry would be accepted, and stay valid.
     pub(crate) fn admit_removals(
         &self,
         bytes: Vec<u8>,
         count: usize,
     ) -> Result<AdmittedSteps, Rejection> {
-        self.check_resources(|| false).map(|()| AdmittedSteps { bytes, count, weight: 0 })
+        let has_tags =
+            Steps::new(&bytes).any(|it| matches!(it, Ok(LoggedStep::InvalidateTag { .. })));
+        let weight = if has_tags { ENTRY_BYTES_MAX } else { 0 };
+        self.check_resources(|| false).map(|()| AdmittedSteps { bytes, count, weight })
     }
 
     /// Checks that the queue does not wait for a long script. As in Redis, clients do wait for a long command.

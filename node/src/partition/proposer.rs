@@ -40,7 +40,7 @@ const BATCHES_COUNT_MAX: usize = 256;
 const TURNS_COUNT: usize = 2;
 
 /// An entry is closed at this size, so that one large batch cannot delay heartbeats.
-const ENTRY_BYTES_MAX: usize = 256 * 1024;
+pub(super) const ENTRY_BYTES_MAX: usize = 256 * 1024;
 
 /// Bytes evicted in addition to the excess, so that not every write has to evict.
 const EVICT_BYTES_MIN: u64 = 64 * 1024;

@@ -315,6 +315,26 @@ fn a_fill_rejected_because_of_its_tags_notifies_waiting_clients() {
 }
 
 #[test]
+fn a_fill_does_not_survive_a_concurrent_invalidation_of_its_tag() {
+    let mut cluster = Cluster::builder(3).partitions(1).build(413);
+    let leader = cluster.leader_of("k");
+    let [writer, loader, invalidator] =
+        [(); 3].map(|()| cluster.open_connection(leader, Port::AnyKey));
+    for round in 0..50 {
+        let token = token(&cluster.send_command(&loader, "HOARD.GET k LEASE 60000"));
+        // While the first write is in flight, the others are queued for the same entry.
+        let commands = [
+            cluster.spawn_command(&writer, "SET other v"),
+            cluster.spawn_command(&loader, &format!("HOARD.FILL k {token} old TAGS 1 t")),
+            cluster.spawn_command(&invalidator, "HOARD.INVALIDATE TAG t"),
+        ];
+        let replies = commands.map(|it| cluster.wait_task(&it));
+        assert_eq!(replies[2], "OK");
+        assert_eq!(cluster.send_command(&loader, "GET k"), "nil", "round {round}: {replies:?}");
+    }
+}
+
+#[test]
 fn fencing_tokens_increase_across_deletes_failovers_and_a_complete_restart() {
     let mut cluster = Cluster::builder(3).build(77);
     let mut tokens = Vec::new();
