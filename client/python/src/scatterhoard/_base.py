@@ -1,0 +1,123 @@
+"""The parts of `Cache` and `AsyncCache` that do not wait: settings, names, encoding and statistics."""
+
+import functools
+import os
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Generic, TypeAlias, TypeVar
+
+from ._codec import Codec
+from ._functions import FunctionKeys, FunctionNames, return_type
+from ._keys import Key, encode_key
+from ._loading import Core
+from ._outage import PendingInvalidations
+from ._runtime import Runtime
+from ._settings import Lifetime, Options, Settings, Tags, Ttl
+from ._stats import Stats
+
+K = TypeVar("K", bound=Key)
+V = TypeVar("V")
+
+# Tags, or a function that computes them from the arguments of a call.
+FunctionTags: TypeAlias = Tags | Callable[..., Tags]
+
+
+class Process:
+    """The state of a cache in one process."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.stats = Stats()
+        self.pending = PendingInvalidations(settings.pending_max)
+        self.cores: dict[object, Core] = {}
+        """By event loop; `Cache` has one, under None."""
+
+
+class BaseCache(Generic[V]):
+    def __init__(self, urls: str | Sequence[str], name: str, value_type: Any, options: Options) -> None:
+        self._settings = Settings(urls, name, options)
+        self._prefix = self._settings.prefix
+        self._type = Any if value_type is None else value_type
+        self._codec = Codec(self._settings.codec, self._type)
+        self._functions = FunctionNames()
+        # By process id, which needs no lock that a fork could leave locked, and no hook that a server written in C
+        # could skip. A child keeps the state of its parent untouched: closing it could disturb the parent's sockets.
+        self._processes: dict[int, Process] = {}
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self._settings.name}>"
+
+    def stats(self) -> Stats:
+        """Returns the current counts of this process."""
+        process = self._process()
+        nears = [core.near for core in list(process.cores.values())]
+        return replace(
+            process.stats,
+            near_count=sum(map(len, nears)),
+            near_bytes=sum(near.size for near in nears),
+            pending_invalidations=len(process.pending.numbers),
+        )
+
+    def _process(self) -> Process:
+        pid = os.getpid()
+        return self._processes.get(pid) or self._processes.setdefault(pid, Process(self._settings))
+
+    def _new_core(self, process: Process, runtime: Runtime) -> Core:
+        return Core(self._settings, runtime, process.stats, process.pending)
+
+    def _names(self, keys: Iterable[K]) -> dict[bytes, K]:
+        if isinstance(keys, str | bytes):
+            raise TypeError("keys must be a list of keys, not one key")
+        return {self._prefix + encode_key(key): key for key in keys}
+
+    def _encode_all(self, values: Mapping[K, V | None]) -> dict[bytes, bytes | None]:
+        return {name: encode(self._codec, values[key]) for name, key in self._names(values).items()}
+
+    def _encode_loaded(self, keys: Mapping[bytes, K], values: Mapping[K, V | None]) -> dict[bytes, bytes | None]:
+        if not isinstance(values, Mapping):
+            raise TypeError(f"a loader of many keys must return a mapping, not {type(values).__qualname__}")
+        return {name: encode(self._codec, values.get(key)) for name, key in keys.items()}
+
+
+def encode(codec: Codec, value: Any) -> bytes | None:
+    return None if value is None else codec.encode(value)
+
+
+def by_key(keys: Mapping[bytes, K], values: Mapping[bytes, V | None]) -> dict[K, V]:
+    return {key: value for name, key in keys.items() if (value := values.get(name)) is not None}
+
+
+class Decoration:
+    """The arguments of `cached`, for one function."""
+
+    def __init__(
+        self,
+        cache: BaseCache[Any],
+        function: Callable[..., Any],
+        *,
+        name: str | None,
+        key: Callable[..., object] | None,
+        value_type: Any,
+        ttl: Ttl,
+        soft_ttl: Ttl,
+        tags: FunctionTags,
+    ) -> None:
+        self._cache = cache
+        self._function = function
+        self._type = value_type
+        self._tags = tags if callable(tags) else None
+        self._lifetime = cache._settings.lifetime(ttl, soft_ttl, () if callable(tags) else tags)
+        self.keys = FunctionKeys(cache._prefix + cache._functions.register(function, name), function, key)
+
+    @functools.cached_property
+    def codec(self) -> Codec:
+        """Created at the first call, when the names in annotations are defined."""
+        name = self._cache._settings.codec
+        if name == "pickle":
+            return self._cache._codec
+        return Codec(name, self._type or return_type(self._function, self._cache._type))
+
+    def lifetime(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Lifetime:
+        if self._tags is None:
+            return self._lifetime
+        tags = self.keys.apply(self._tags, args, kwargs)
+        return self._cache._settings.lifetime(self._lifetime.ttl, self._lifetime.soft_ttl, tags)

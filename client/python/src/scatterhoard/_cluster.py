@@ -1,0 +1,332 @@
+"""Commands of a cache: retries, the circuit breaker, and their effects on the near cache.
+
+Two jobs run in the background, and only while they have work: probes, and retries of invalidations.
+"""
+
+import logging
+import math
+import threading
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from time import monotonic
+
+from ._channel import PROBE, Channel, Request
+from ._near import NearCache
+from ._outage import Breaker, PendingInvalidations
+from ._runtime import Command, Reply, Runtime
+from ._settings import Lifetime, Settings, milliseconds
+from ._stats import Stats
+from .errors import Error, InDoubt, NotDone, PermissionDenied, Refused, Unavailable
+
+log = logging.getLogger("scatterhoard")
+
+# Calls that cannot fall back to a loader wait for this many timeouts.
+PATIENT_TIMEOUTS = 5
+# Commands that share a deadline.
+BATCH_COMMANDS_MAX = 500
+# Pauses between the attempts of a call, and between those of a pending invalidation. They are doubled.
+RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 0.01, 0.2
+PENDING_SECONDS_MIN, PENDING_SECONDS_MAX = 0.1, 5.0
+# After this silence, a connection is tested before a write that cannot be repeated. Otherwise the first write after the
+# loss of a node would always be in doubt.
+UNTESTED_SECONDS_MAX = 0.01
+PROBES_PER_BOUND = 4
+# Probes end this long after the last read.
+IDLE_SECONDS = 1.0
+# Time for which a value after its soft deadline is served without asking for the right to reload it.
+STALE_SECONDS = 1.0
+
+PENDING = [b"pending"]
+
+
+def token_of(reply: Reply) -> bytes | None:
+    """Returns the token in a reply to `HOARD.GET`, if it grants a load lease."""
+    match reply:
+        case [b"load", token, _] | [b"stale", _, token, _] if token is not None:
+            return token if isinstance(token, bytes) else b"%d" % token
+    return None
+
+
+def raise_errors(replies: list[Reply]) -> list[Reply]:
+    for reply in replies:
+        if isinstance(reply, Error):
+            raise reply
+    return replies
+
+
+class Cluster:
+    def __init__(self, settings: Settings, runtime: Runtime, stats: Stats, pending: PendingInvalidations) -> None:
+        self.near = NearCache(settings.near_bytes, settings.max_staleness, stats)
+        self._settings = settings
+        self._runtime = runtime
+        self._stats = stats
+        self._pending = pending
+        self._channel = Channel(settings, runtime, self.near)
+        self._breaker = Breaker()
+        self._patience = PATIENT_TIMEOUTS * settings.timeout
+        self._lease_arguments = (b"LEASE", milliseconds(settings.lease), b"STALE")
+        self._probing = threading.Lock()
+        self._retrying = threading.Lock()
+        self._read_at = 0.0
+        self._is_closed = False
+        # The number of the connection on which a report has failed.
+        self._unreported_connection = 0
+        self._has_warned = False
+
+    async def peek(self, names: Sequence[bytes]) -> list[Reply]:
+        """Returns the replies of `HOARD.GET`. Raises the first error."""
+        replies = await self._read([(b"HOARD.GET", name) for name in names], self._patience)
+        for reply in replies:
+            if isinstance(reply, Error):
+                raise NotDone(str(reply)) if isinstance(reply, InDoubt) else reply
+        return replies
+
+    async def lookup(self, names: Sequence[bytes]) -> list[Reply]:
+        """Returns the replies of `HOARD.GET` with a lease, or errors."""
+        commands = [(b"HOARD.GET", name, *self._lease_arguments) for name in names]
+        return await self._read(commands, self._settings.timeout)
+
+    async def fill(
+        self, tokens: Mapping[bytes, bytes], values: Mapping[bytes, bytes | None], lifetime: Lifetime
+    ) -> set[bytes]:
+        """Stores loaded values. Returns the names of those that were accepted."""
+        commands = [(b"HOARD.FILL", name, token, *lifetime.arguments(values[name])) for name, token in tokens.items()]
+        replies = await self._call(commands, self._settings.timeout)
+        # A fill ends the tracking of its key, so only the next read adds the value.
+        self.near.remove(tokens)
+        filled = {name for name, reply in zip(tokens, replies, strict=True) if reply == 1}
+        # A token may still block others: a tag of the value was invalidated, or the request was lost.
+        self.release_later({name: token for name, token in tokens.items() if name not in filled})
+        return filled
+
+    async def release(self, tokens: Mapping[bytes, bytes]) -> None:
+        """If this fails, the leases expire."""
+        await self._call([(b"HOARD.RELEASE", name, token) for name, token in tokens.items()], self._settings.timeout)
+
+    def release_later(self, tokens: Mapping[bytes, bytes]) -> None:
+        if tokens:
+            self._runtime.spawn(self.release(tokens))
+
+    async def write(self, commands: Sequence[Command], names: Sequence[bytes]) -> list[Reply]:
+        """Sends commands that change these keys, and must not be executed twice. Raises the first error."""
+        if commands and monotonic() - self._channel.heard_at > UNTESTED_SECONDS_MAX:
+            (pong,) = await self._call([(b"PING",)], self._patience)
+            if isinstance(pong, Unavailable):
+                raise NotDone(str(pong))
+        try:
+            return raise_errors(await self._call(commands, self._patience, is_repeatable=False))
+        finally:
+            self.near.remove(names)
+
+    async def store(self, values: Mapping[bytes, bytes | None], lifetime: Lifetime) -> None:
+        replaced = [(command, self._pending.numbers.get(command)) for command in [(b"DEL", name) for name in values]]
+        await self.write([(b"HOARD.SET", name, *lifetime.arguments(it)) for name, it in values.items()], list(values))
+        for command, number in replaced:
+            self._pending.confirm(command, number)
+
+    async def invalidate(self, commands: Sequence[Command]) -> list[Reply]:
+        """Sends `DEL` of one key each, or `HOARD.INVALIDATE`. Raises the first error; the commands without a
+        confirmation are then retried in the background."""
+        numbers = [self._pending.numbers.get(command) for command in commands]
+        unconfirmed = commands
+        try:
+            replies = await self._call(commands, self._patience)
+            unconfirmed = self._confirm(commands, numbers, replies)
+        finally:
+            if dropped := self._pending.add(unconfirmed):
+                log.error("cache %s: %d invalidations are lost: too many are pending", self._settings.name, dropped)
+            self._forget(commands)
+            self._start_retries()
+        return raise_errors(replies)
+
+    async def close(self) -> None:
+        """Tries the pending invalidations once more. Raises an error if some remain."""
+        self._is_closed = True
+        try:
+            while self._pending.numbers:
+                if not await self._retry_oldest():
+                    raise InDoubt(f"{len(self._pending.numbers)} invalidations were not confirmed")
+        finally:
+            await self._channel.close()
+
+    async def _read(self, commands: Sequence[Command], timeout: float) -> list[Reply]:
+        """A key whose removal is pending gets the reply `PENDING`."""
+        if self._pending.numbers:
+            self._start_retries()
+            # The cluster may still have a value that is known to be old.
+            sent = [command for command in commands if not self._is_pending(command[1])]
+            replies = dict(zip(sent, await self._call(sent, timeout, is_read=True), strict=True))
+            return [replies.get(command, PENDING) for command in commands]
+        return await self._call(commands, timeout, is_read=True)
+
+    def _is_pending(self, name: bytes) -> bool:
+        return (b"DEL", name) in self._pending.numbers
+
+    async def _call(
+        self, commands: Sequence[Command], timeout: float, *, is_read: bool = False, is_repeatable: bool = True
+    ) -> list[Reply]:
+        """Returns a reply or an error for each command."""
+        replies: list[Reply] = []
+        for start in range(0, len(commands), BATCH_COMMANDS_MAX):
+            batch = commands[start : start + BATCH_COMMANDS_MAX]
+            now = monotonic()
+            if self._breaker.allows_call(now):
+                replies += await self._retry(batch, now + timeout, is_read, is_repeatable)
+            else:
+                replies += [NotDone("not sent: the cluster repeatedly did not respond")] * len(batch)
+        return replies
+
+    async def _retry(
+        self, commands: Sequence[Command], deadline: float, is_read: bool, is_repeatable: bool
+    ) -> list[Reply]:
+        replies = await self._channel.exchange(self._request(commands, is_read), deadline)
+        if not any([isinstance(reply, Error) for reply in replies]):
+            self._record_success()
+            return replies
+        retried = Unavailable if is_repeatable else NotDone
+        pause = RETRY_SECONDS_MIN
+        while failed := [index for index, reply in enumerate(replies) if isinstance(reply, retried)]:
+            if monotonic() + pause >= deadline:
+                break
+            await self._runtime.sleep(pause)
+            pause = min(2 * pause, RETRY_SECONDS_MAX)
+            again = await self._channel.exchange(self._request([commands[it] for it in failed], is_read), deadline)
+            for index, reply in zip(failed, again, strict=True):
+                if not (isinstance(reply, NotDone) and isinstance(replies[index], InDoubt)):
+                    replies[index] = reply
+        self._record_errors(replies)
+        if is_repeatable:
+            self._warn_of_refusal(replies)
+        return replies
+
+    def _request(self, commands: Sequence[Command], is_read: bool) -> Request:
+        if not is_read:
+            return Request(commands)
+        return Request(commands, self._keep if self._settings.near_bytes else None, self._release_late)
+
+    def _record_success(self) -> None:
+        if self._breaker.record_success():
+            log.warning("cache %s: the cluster is available again", self._settings.name)
+
+    def _record_errors(self, replies: list[Reply]) -> None:
+        if not all(isinstance(reply, Unavailable) for reply in replies):
+            self._record_success()
+        elif self._breaker.record_failure(monotonic()):
+            log.warning("cache %s: the cluster is unavailable: %s", self._settings.name, replies[0])
+
+    def _warn_of_refusal(self, replies: list[Reply]) -> None:
+        """Calls with a loader do not raise it."""
+        refusal = next((reply for reply in replies if isinstance(reply, Refused)), None)
+        if refusal and not self._has_warned:
+            self._has_warned = True
+            log.warning("cache %s: the cluster refused a command: %s", self._settings.name, refusal)
+
+    def _keep(self, command: Command, reply: Reply, sent_at: float) -> None:
+        """Adds the reply of `HOARD.GET` to the near cache."""
+        self._read_at = sent_at
+        self._start(self._probing, self._probe_while_used)
+        match reply:
+            case [b"value", stored, fresh_ms, lives_ms]:
+                seconds = min(_seconds(fresh_ms), _seconds(lives_ms))
+            case [b"negative", lives_ms]:
+                stored, seconds = None, _seconds(lives_ms)
+            case [b"stale", stored, _, lives_ms]:
+                seconds = min(STALE_SECONDS, _seconds(lives_ms))
+            case _:
+                self.near.remove([command[1]])
+                return
+        if not self._is_pending(command[1]):
+            self.near.put(command[1], stored, sent_at + seconds)
+
+    def _release_late(self, commands: Sequence[Command], replies: list[Reply]) -> None:
+        tokens = {command[1]: token_of(reply) for command, reply in zip(commands, replies, strict=True)}
+        self.release_later({name: token for name, token in tokens.items() if token})
+
+    def _forget(self, commands: Sequence[Command]) -> None:
+        self.near.remove([command[1] for command in commands if command[0] == b"DEL"])
+        if any(command[0] != b"DEL" for command in commands):
+            self.near.distrust(monotonic())
+
+    def _confirm(
+        self, commands: Sequence[Command], numbers: Sequence[int | None], replies: list[Reply]
+    ) -> list[Command]:
+        """Returns the invalidations that must be retried."""
+        unconfirmed = []
+        for command, number, reply in zip(commands, numbers, replies, strict=True):
+            if isinstance(reply, Unavailable | Refused) and not isinstance(reply, PermissionDenied):
+                unconfirmed.append(command)
+            else:
+                self._pending.confirm(command, number)
+        return unconfirmed
+
+    def _start(self, running: threading.Lock, job: Callable[[], Awaitable[None]]) -> None:
+        if self._is_closed or not running.acquire(blocking=False):
+            return
+        if not self._runtime.spawn(self._run(running, job)):
+            running.release()
+
+    async def _run(self, running: threading.Lock, job: Callable[[], Awaitable[None]]) -> None:
+        try:
+            await job()
+        finally:
+            running.release()
+        # An invalidation may have been added after the last check of the job.
+        self._start_retries()
+
+    def _start_retries(self) -> None:
+        if self._pending.numbers:
+            self._start(self._retrying, self._retry_pending)
+
+    async def _retry_pending(self) -> None:
+        pause = PENDING_SECONDS_MIN
+        while self._pending.numbers:
+            await self._runtime.sleep(pause)
+            if self._is_closed:
+                return
+            pause = min(2 * pause, PENDING_SECONDS_MAX)
+            while self._pending.numbers and await self._retry_oldest():
+                pause = PENDING_SECONDS_MIN
+
+    async def _retry_oldest(self) -> bool:
+        """Returns true if the cluster has confirmed any. The others move to the end, so that an unavailable partition
+        does not delay the rest."""
+        oldest = self._pending.oldest(BATCH_COMMANDS_MAX)
+        commands = list(oldest)
+        replies = await self._retry(commands, monotonic() + self._patience, is_read=False, is_repeatable=True)
+        self._forget(commands)
+        unconfirmed = self._confirm(commands, list(oldest.values()), replies)
+        self._pending.add([command for command in unconfirmed if command in self._pending.numbers])
+        return len(unconfirmed) < len(commands) or not commands
+
+    async def _probe_while_used(self) -> None:
+        interval = self._settings.max_staleness / PROBES_PER_BOUND
+        hits = self._stats.near_hits
+        while not self._is_closed:
+            start = monotonic()
+            if hits != self._stats.near_hits:
+                hits, self._read_at = self._stats.near_hits, start
+            elif start - self._read_at > IDLE_SECONDS:
+                return
+            deadline = start + 2 * self._channel.silence_max
+            (reply,) = await self._channel.exchange(Request([PROBE], self._prove), deadline)
+            served = self.near.take_served(start)
+            # A slow probe indicates load.
+            if served and monotonic() - start < interval:
+                await self._report(served, deadline)
+            pause = max(interval, RETRY_SECONDS_MAX) if isinstance(reply, Error) else start + interval - monotonic()
+            await self._runtime.sleep(max(pause, interval / 4))
+
+    def _prove(self, _command: Command, reply: Reply, sent_at: float) -> None:
+        if not isinstance(reply, Error):
+            self.near.prove(reply, sent_at)
+
+    async def _report(self, names: list[bytes], deadline: float) -> None:
+        """Tells the cluster that keys are in use. It is only a hint for eviction."""
+        connection = self._channel.connections_count
+        if connection != self._unreported_connection and not self._is_closed:
+            (reply,) = await self._channel.exchange(Request([(b"TOUCH", *names)]), deadline)
+            if isinstance(reply, Error):
+                self._unreported_connection = connection
+
+
+def _seconds(milliseconds: int) -> float:
+    return math.inf if milliseconds < 0 else milliseconds / 1000

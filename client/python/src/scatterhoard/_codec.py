@@ -1,0 +1,102 @@
+"""The stored format of values: `docs/use/extensions.md`, "Writing a library"."""
+
+import pickle
+import sys
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Literal, TypeAlias
+
+import lz4.block
+import msgspec
+
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
+CodecName: TypeAlias = Literal["msgpack", "json", "pickle"]
+
+HEADERS = {"msgpack": 0x80, "json": 0x81, "pickle": 0x84}
+ZSTD, LZ4 = 0x10, 0x20
+COMPRESSED_BYTES_MIN = 2048
+# Before compression. It is also the default limit of the nodes.
+VALUE_BYTES_MAX = 64 << 20
+
+ADVICE = "name its type with `type=` or a return annotation, or use codec='pickle'"
+
+
+class Unreadable(Exception):
+    """Stored bytes are not a value of this codec and type. A cache treats them as a miss."""
+
+
+class Codec:
+    """Converts between values of one type and stored bytes."""
+
+    def __init__(self, name: CodecName, value_type: Any = Any) -> None:
+        if name not in HEADERS:
+            raise ValueError(f"codec must be one of {', '.join(HEADERS)}, not {name!r}")
+        self._header = HEADERS[name]
+        self._keeps_types = name == "pickle"
+        self._dump: Callable[[Any], bytes]
+        self._load: Callable[[bytes], Any]
+        if name == "pickle":
+            # Not the highest protocol, which a process with an older Python might not know.
+            self._dump, self._load = partial(pickle.dumps, protocol=5), pickle.loads
+        elif name == "json":
+            self._dump, self._load = msgspec.json.Encoder().encode, msgspec.json.Decoder(value_type).decode
+        else:
+            self._dump, self._load = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(value_type).decode
+
+    def encode(self, value: Any) -> bytes:
+        """Raises an error for a value that readers would not get back."""
+        body = self._dump(value) if self._keeps_types else self._dump_checked(value)
+        if len(body) > VALUE_BYTES_MAX:
+            raise ValueError(f"a value of {len(body)} bytes exceeds the maximum of {VALUE_BYTES_MAX}")
+        if len(body) >= COMPRESSED_BYTES_MIN:
+            compressed = len(body).to_bytes(4, "little") + zstd.compress(body, level=1)
+            if len(compressed) < len(body):
+                return bytes([self._header | ZSTD]) + compressed
+        return bytes([self._header]) + body
+
+    def decode(self, stored: bytes) -> Any:
+        """Returns a new object. Raises `Unreadable`."""
+        try:
+            return self._load(stored[1:] if stored[0] == self._header else self._decompress(stored))
+        # Unpickling and `__post_init__` can raise anything.
+        except Exception as error:
+            raise Unreadable(str(error)) from error
+
+    def _dump_checked(self, value: Any) -> bytes:
+        try:
+            body = self._dump(value)
+            decoded = self._load(body)
+        except (TypeError, OverflowError, msgspec.MsgspecError) as error:
+            raise TypeError(f"cannot cache this {type(value).__qualname__}: {error}; {ADVICE}") from error
+        if decoded != value:
+            _check_types(value, decoded)
+        return body
+
+    def _decompress(self, stored: bytes) -> bytes:
+        length = int.from_bytes(stored[1:5], "little")
+        if stored[0] not in (self._header | ZSTD, self._header | LZ4) or not 0 < length <= VALUE_BYTES_MAX:
+            raise ValueError("unknown format")
+        if stored[0] & ZSTD:
+            body = zstd.ZstdDecompressor().decompress(stored[5:], max_length=length + 1)
+        else:
+            body = lz4.block.decompress(stored[5:], uncompressed_size=length)
+        if len(body) != length:
+            raise ValueError("wrong length")
+        return body
+
+
+def _check_types(value: Any, decoded: Any) -> None:
+    """Rejects a value with a part that has lost its type, such as a dataclass that became a dict. Tuples may become
+    lists, as in JSON."""
+    if type(value) in (list, tuple) and isinstance(decoded, list | tuple):
+        for part, decoded_part in zip(value, decoded, strict=False):
+            _check_types(part, decoded_part)
+    elif isinstance(value, dict) and isinstance(decoded, dict):
+        _check_types(list(value.items()), list(decoded.items()))
+    elif type(value) is not type(decoded) and value != decoded:
+        old, new = type(value).__qualname__, type(decoded).__qualname__
+        raise TypeError(f"cannot cache this {old}: it would be read as {new}; {ADVICE}")

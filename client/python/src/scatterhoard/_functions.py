@@ -1,0 +1,169 @@
+"""Keys for the calls of decorated functions.
+
+A key is the name of the function, and then its arguments in the order of the parameters, with defaults. The text of an
+argument is the same in all processes, and differs between types: 1, "1" and True are three keys.
+"""
+
+import dataclasses
+import inspect
+import sys
+import typing
+from collections.abc import Callable
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from pathlib import PurePath
+from types import SimpleNamespace
+from typing import Any, Concatenate, ParamSpec, Protocol, Self, TypeVar, overload
+from uuid import UUID
+
+from ._keys import encode_key, escape
+
+P = ParamSpec("P")
+Q = ParamSpec("Q")
+S = TypeVar("S")
+R_co = TypeVar("R_co", covariant=True)
+I_co = TypeVar("I_co", covariant=True)
+
+
+class CachedFunction(Protocol[P, R_co, I_co]):
+    """A function whose results are cached."""
+
+    __name__: str
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co: ...
+
+    def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> I_co:
+        """Removes the result for these arguments, like `Cache.delete`. Those of a method include `self`."""
+
+    @overload
+    def __get__(self, instance: None, owner: type, /) -> Self: ...
+
+    @overload
+    def __get__(
+        self: "CachedFunction[Concatenate[S, Q], R_co, I_co]", instance: S, owner: type, /
+    ) -> Callable[Q, R_co]: ...
+
+
+class FunctionKeys:
+    def __init__(self, prefix: bytes, function: Callable[..., Any], key: Callable[..., object] | None) -> None:
+        self._prefix = prefix
+        self._signature = inspect.signature(function)
+        self._key = key
+        parameters = self._signature.parameters.values()
+        is_plain = all(it.kind in (it.POSITIONAL_ONLY, it.POSITIONAL_OR_KEYWORD) for it in parameters)
+        # Binding takes longer than a near hit, so the usual calls avoid it.
+        self._names = tuple(self._signature.parameters) if is_plain else None
+        self._keywords = {it.name for it in parameters if it.kind is it.POSITIONAL_OR_KEYWORD}
+        self._defaults = {it.name: it.default for it in parameters if it.default is not it.empty}
+
+    def name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+        if self._key:
+            text = describe(self.apply(self._key, args, kwargs))
+        else:
+            if kwargs or self._names is None or len(args) != len(self._names):
+                args = self._arguments(args, kwargs)
+            text = describe(args[0]) if len(args) == 1 else ":".join(map(describe, args))
+        return self._prefix + text.encode("utf-8", "surrogatepass")
+
+    def apply(self, other: Callable[..., S], args: tuple[Any, ...], kwargs: dict[str, Any]) -> S:
+        """Calls another function with the same arguments: with defaults, and by position where possible."""
+        bound = self._signature.bind(*args, **kwargs)
+        bound.apply_defaults()
+        return other(*bound.args, **bound.kwargs)
+
+    def _arguments(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Any, ...]:
+        if self._names is not None and len(args) <= len(self._names):
+            rest = self._names[len(args) :]
+            if all([name in rest and name in self._keywords for name in kwargs]):
+                given = self._defaults | kwargs
+                if all([name in given for name in rest]):
+                    return (*args, *[given[name] for name in rest])
+        bound = self._signature.bind(*args, **kwargs)
+        bound.apply_defaults()
+        return tuple(bound.arguments.values())
+
+
+class FunctionNames:
+    """The functions of one cache. Rejects two with the same name."""
+
+    def __init__(self) -> None:
+        self._functions: dict[str, Callable[..., Any]] = {}
+
+    def register(self, function: Callable[..., Any], name: str | None) -> bytes:
+        """Returns the start of the function's keys."""
+        name = name or _name_of(function)
+        if not _is_same(self._functions.setdefault(name, function), function):
+            raise ValueError(f"this cache has another function named {name}; give each its own `name=`")
+        return escape(encode_key(name)) + b":"
+
+
+def _name_of(function: Callable[..., Any]) -> str:
+    name: str = getattr(function, "__qualname__", "<lambda>")
+    if "<lambda>" in name:
+        raise ValueError(f"{function!r} has no name for its keys; pass `name=`")
+    return f"{_module_of(function)}.{name}"
+
+
+def _module_of(definition: Any) -> str:
+    """Names a script as its importers do. Otherwise all scripts would share keys, but not with their own workers."""
+    name: str = definition.__module__
+    if name in ("__main__", "__mp_main__"):
+        module = sys.modules.get(name)
+        if spec := getattr(module, "__spec__", None):
+            return str(spec.name)
+        return PurePath(getattr(module, "__file__", "__main__")).stem
+    return name
+
+
+def _is_same(one: Callable[..., Any], other: Callable[..., Any]) -> bool:
+    """Returns true also for the same definition after a reload of its module."""
+    if inspect.isfunction(one) and inspect.isfunction(other) and not one.__closure__:
+        return one.__code__ == other.__code__ and one.__globals__ is other.__globals__
+    return one == other
+
+
+def return_type(function: Callable[..., Any], default: Any) -> Any:
+    """Evaluates only the return annotation: those of parameters may need imports that only type checkers make."""
+    annotation = inspect.signature(function).return_annotation
+    if annotation is inspect.Signature.empty:
+        return default
+    names = getattr(inspect.unwrap(function), "__globals__", {})
+    holder = SimpleNamespace(__annotations__={"return": annotation})
+    try:
+        return typing.get_type_hints(holder, names, include_extras=True)["return"]
+    except NameError as error:
+        raise TypeError(f"cannot evaluate the return annotation of {function!r}: {error}; pass `type=`") from error
+
+
+def describe(value: Any) -> str:
+    """Returns the text of an argument. Raises `TypeError` if it has none that is stable."""
+    kind = type(value)
+    if kind is int:
+        return str(value)
+    if isinstance(value, Enum):
+        return f"{_module_of(kind)}.{kind.__qualname__}({describe(value.value)})"
+    if isinstance(value, str):
+        return '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'
+    if value is None or kind in (bool, float, bytes, Decimal, UUID, timedelta):
+        return repr(value)
+    if kind in (date, datetime, time):
+        return f"{kind.__name__}({value.isoformat()},{describe(getattr(getattr(value, 'tzinfo', None), 'key', ''))})"
+    if isinstance(value, PurePath):
+        return f"path({describe(str(value))})"
+    if kind in (tuple, list):
+        return f"{kind.__name__}({','.join(map(describe, value))})"
+    if kind in (set, frozenset):
+        return f"set({','.join(sorted(map(describe, value)))})"
+    if kind is dict:
+        return f"dict({','.join(sorted(f'{describe(name)}={describe(part)}' for name, part in value.items()))})"
+    if isinstance(value, tuple) and hasattr(value, "_fields"):
+        parts = list(value)
+    elif dataclasses.is_dataclass(kind):
+        parts = [getattr(value, field.name) for field in dataclasses.fields(kind)]
+    else:
+        raise TypeError(
+            f"an argument of type {kind.__qualname__} has no stable key; pass its id instead, or select the arguments "
+            "with `cached(key=...)`"
+        )
+    return f"{_module_of(kind)}.{kind.__qualname__}({','.join(map(describe, parts))})"

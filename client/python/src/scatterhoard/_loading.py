@@ -1,0 +1,327 @@
+"""Reads, and single-flight loading: concurrent misses of a key share one load, in all processes.
+
+In a process, the first caller of a key owns its *flight*: it looks the key up, and then loads, or waits for the process
+that does. Later callers wait for the flight. They use its result only if they arrived before the data was read: before
+the lookup was sent, or the loader started, or a fill was sent that the cluster accepted. Otherwise they start another
+flight. So no caller gets a value older than a write that was acknowledged before its call.
+
+A caller completes its own flights before it waits for others, so callers with several keys cannot deadlock.
+"""
+
+import itertools
+import threading
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from time import monotonic
+from typing import Any, TypeAlias
+
+from ._cluster import PENDING, STALE_SECONDS, Cluster, log, token_of
+from ._codec import Codec, Unreadable
+from ._outage import PendingInvalidations
+from ._runtime import Reply, Runtime, Signal
+from ._settings import Lifetime, Settings
+from ._stats import Stats
+from .errors import Error, Overloaded, WrongServer
+
+# Returns the encoded value for each name; None if the source has none.
+Loader: TypeAlias = Callable[[list[bytes]], Awaitable[Mapping[bytes, bytes | None]]]
+
+# Pauses between lookups while another process loads. `HOARD.WAIT` would block the shared connection.
+POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.005, 0.05
+# After this many leases a caller loads without one. More than two, so that after a failed loader one caller loads,
+# and not all that have waited for it.
+WAIT_LEASES_MAX = 2.5
+# Further values after their soft deadline are reloaded by later reads.
+REFRESHES_MAX = 16
+
+# True inside a loader that has a permit. Nested loads share it; otherwise they could wait for each other.
+_has_permit = ContextVar("has_permit", default=False)
+
+
+class Flight:
+    __slots__ = ("deadline", "error", "is_hit", "read_at", "signal", "stored")
+
+    def __init__(self, deadline: float) -> None:
+        self.deadline = deadline
+        """Others take over after this time, because a loader cannot be interrupted."""
+        self.signal: Signal | None = None
+        self.stored: bytes | None = None
+        self.error: Exception | None = None
+        self.is_hit = False
+        self.read_at = -1
+        """Callers with a lower tick may use `stored`."""
+
+
+@dataclass(slots=True)
+class Call:
+    loader: Loader
+    codec: Codec
+    lifetime: Lifetime
+    tick: int
+    started_at: float
+    flights: dict[bytes, Flight] = field(default_factory=dict)
+    """Those that it owns and has not completed."""
+    values: dict[bytes, Any] = field(default_factory=dict)
+
+
+class Core:
+    """A cache in one process, and for asyncio in one event loop. Keys are names with their prefix."""
+
+    def __init__(self, settings: Settings, runtime: Runtime, stats: Stats, pending: PendingInvalidations) -> None:
+        self.cluster = Cluster(settings, runtime, stats, pending)
+        self.near = self.cluster.near
+        self.stats = stats
+        self.pending = pending
+        self._settings = settings
+        self.runtime = runtime
+        self._lock = threading.Lock()
+        self._flights: dict[bytes, Flight] = {}
+        # Orders events exactly, unlike a clock.
+        self._ticks = itertools.count()
+        self._permits = runtime.semaphore(settings.degraded_loads_max)
+        self._refreshes = threading.Semaphore(REFRESHES_MAX)
+
+    def get_near(self, name: bytes, codec: Codec) -> Any:
+        """Returns the value, None for a missing value, or `...` if the near cache cannot answer."""
+        entry = self.near.get(name, monotonic())
+        if entry is None:
+            return ...
+        try:
+            value = None if entry.stored is None else codec.decode(entry.stored)
+        except Unreadable:
+            return ...
+        self.stats.near_hits += 1
+        return value
+
+    def get_near_many(self, names: Iterable[bytes], codec: Codec) -> dict[bytes, Any]:
+        return {name: value for name in names if (value := self.get_near(name, codec)) is not ...}
+
+    async def get(self, names: Sequence[bytes], codec: Codec) -> dict[bytes, Any]:
+        """Returns the entries that the cluster has."""
+        values = {}
+        for name, reply in zip(names, await self.cluster.peek(names), strict=True):
+            try:
+                if reply[0] in (b"value", b"stale"):
+                    values[name] = codec.decode(reply[1])
+                elif reply[0] == b"negative":
+                    values[name] = None
+            except Unreadable as error:
+                log.debug("cache %s: a stored value is unreadable: %s", self._settings.name, error)
+        self.stats.cluster_hits += len(values)
+        self.stats.misses += len(names) - len(values)
+        return values
+
+    async def store(self, values: Mapping[bytes, bytes | None], lifetime: Lifetime) -> None:
+        self._detach(values)
+        await self.cluster.store(values, lifetime)
+
+    async def delete(self, names: Sequence[bytes]) -> int:
+        self._detach(names)
+        return sum(await self.cluster.invalidate([(b"DEL", name) for name in names]))
+
+    async def invalidate_tags(self, tags: Iterable[bytes]) -> None:
+        await self.cluster.invalidate([(b"HOARD.INVALIDATE", b"TAG", tag) for tag in tags])
+
+    async def clear(self) -> None:
+        self._detach(self._flights.copy())
+        await self.cluster.invalidate([(b"HOARD.INVALIDATE", b"PREFIX", self._settings.prefix)])
+
+    async def get_or_load(
+        self, names: Sequence[bytes], loader: Loader, codec: Codec, lifetime: Lifetime
+    ) -> dict[bytes, Any]:
+        """Returns a value or None for each of the names, which must differ."""
+        call = Call(loader, codec, lifetime, next(self._ticks), monotonic())
+        while names:
+            try:
+                joined = self._join(call, names)
+                if call.flights:
+                    await self._fly(call)
+            finally:
+                # After an exception. The callers that wait for a flight without an error try again.
+                for name in list(call.flights):
+                    self._land(call, name)
+            names = [name for name, flight in joined.items() if not await self._follow(call, name, flight)]
+        return call.values
+
+    def _detach(self, names: Iterable[bytes]) -> None:
+        """Lets later callers start new flights: after a write, they could not use the results of these."""
+        with self._lock:
+            for name in names:
+                self._flights.pop(name, None)
+
+    def _join(self, call: Call, names: Sequence[bytes]) -> dict[bytes, Flight]:
+        """Starts flights for the names that have none. Returns the flights of other callers."""
+        joined, now = {}, monotonic()
+        # It grows with each takeover. Otherwise the result of a loader that is always slow would reach no other caller.
+        deadline = now + max(self._settings.lease, 2 * (now - call.started_at))
+        with self._lock:
+            for name in names:
+                flight = self._flights.get(name)
+                if flight is None or now >= flight.deadline:
+                    self._flights[name] = call.flights[name] = Flight(deadline)
+                else:
+                    flight.signal = flight.signal or self.runtime.signal()
+                    joined[name] = flight
+        return joined
+
+    def _land(self, call: Call, name: bytes) -> None:
+        flight = call.flights[name]
+        with self._lock:
+            if self._flights.get(name) is flight:
+                del self._flights[name]
+        if flight.signal:
+            flight.signal.set()
+        del call.flights[name]
+
+    async def _follow(self, call: Call, name: bytes, flight: Flight) -> bool:
+        """Waits for the flight of another caller. Returns true if its result may be used."""
+        assert flight.signal
+        if not await flight.signal.wait(flight.deadline - monotonic()):
+            return False
+        if flight.error:
+            raise flight.error
+        return call.tick < flight.read_at and self._accept(call, name, flight.stored, flight.is_hit)
+
+    def _accept(self, call: Call, name: bytes, stored: bytes | None, is_hit: bool) -> bool:
+        """Each caller decodes its own copy. Returns false if that fails."""
+        try:
+            call.values[name] = None if stored is None else call.codec.decode(stored)
+        except Unreadable as error:
+            log.debug("cache %s: a stored value is unreadable: %s", self._settings.name, error)
+            return False
+        if is_hit:
+            self.stats.cluster_hits += 1
+        else:
+            self.stats.misses += 1
+        return True
+
+    async def _fly(self, call: Call) -> None:
+        """Completes the flights of a call."""
+        pause = POLL_SECONDS_MIN
+        while True:
+            names, read_at = list(call.flights), next(self._ticks)
+            replies = await self.cluster.lookup(names)
+            misses = {}
+            stale = {}
+            for name, reply in zip(names, replies, strict=True):
+                if not self._land_hit(call, name, reply, read_at):
+                    misses[name] = reply
+                elif reply[0] == b"stale" and (token := token_of(reply)):
+                    stale[name] = token
+            if stale:
+                self._start_refresh(call, stale)
+            if misses:
+                await self._handle_misses(call, misses)
+            if not call.flights:
+                return
+            await self.runtime.sleep(pause)
+            pause = min(2 * pause, POLL_SECONDS_MAX)
+
+    def _land_hit(self, call: Call, name: bytes, reply: Reply, read_at: int) -> bool:
+        if isinstance(reply, Error) or reply[0] not in (b"value", b"stale", b"negative"):
+            return False
+        stored = None if reply[0] == b"negative" else reply[1]
+        if not self._accept(call, name, stored, is_hit=True):
+            return False
+        flight = call.flights[name]
+        flight.stored, flight.read_at, flight.is_hit = stored, read_at, True
+        self._land(call, name)
+        return True
+
+    async def _handle_misses(self, call: Call, replies: dict[bytes, Reply]) -> None:
+        tokens, unleased, unreadable = {}, [], []
+        has_given_up = monotonic() - call.started_at > WAIT_LEASES_MAX * self._settings.lease
+        for name, reply in replies.items():
+            if isinstance(reply, WrongServer):
+                raise reply
+            if isinstance(reply, Error) or reply is PENDING:
+                unleased.append(name)
+            elif reply[0] == b"load" and (token := token_of(reply)):
+                tokens[name] = token
+            elif has_given_up:
+                unleased.append(name)
+            elif reply[0] in (b"value", b"stale"):
+                unreadable.append(name)
+        if unreadable:
+            # The cluster grants no lease while it has a value.
+            try:
+                await self.cluster.invalidate([(b"DEL", name) for name in unreadable])
+            except Error:
+                unleased += unreadable
+        if unleased:
+            await self._load_degraded(call, tokens, unleased)
+        elif tokens:
+            await self._load(call, tokens, list(tokens))
+
+    async def _load_degraded(self, call: Call, tokens: dict[bytes, bytes], unleased: list[bytes]) -> None:
+        """Loads values that are not cached, because no invalidation would reach them."""
+        needs_permit = not _has_permit.get()
+        if needs_permit and not await self._permits.acquire(self._settings.lease):
+            self.cluster.release_later(tokens)
+            count = self._settings.degraded_loads_max
+            error = Overloaded(f"the cluster is unavailable, and none of the {count} running loaders finished in time")
+            for name in unleased:
+                call.flights[name].error = error
+            raise error
+        restore = _has_permit.set(True)
+        try:
+            self.stats.degraded_loads += 1
+            await self._load(call, tokens, [*tokens, *unleased])
+        finally:
+            if needs_permit:
+                self._permits.release()
+            _has_permit.reset(restore)
+
+    async def _load(self, call: Call, tokens: dict[bytes, bytes], names: list[bytes]) -> None:
+        loaded_at = next(self._ticks)
+        try:
+            values = await self._run_loader(call, names)
+        except GeneratorExit:
+            raise
+        except BaseException as error:
+            self.stats.misses += len(names)
+            for name in names:
+                # An interruption concerns only this caller.
+                call.flights[name].error = error if isinstance(error, Exception) else None
+            # Not in the background, because the exception may end the process.
+            await self.cluster.release(tokens)
+            raise
+        filled_at = next(self._ticks)
+        filled = await self.cluster.fill(tokens, values, call.lifetime)
+        for name in names:
+            if not self._accept(call, name, values[name], is_hit=False):
+                raise TypeError("the result of the loader cannot be decoded after it was encoded")
+            flight = call.flights[name]
+            flight.stored, flight.read_at = values[name], filled_at if name in filled else loaded_at
+            self._land(call, name)
+
+    async def _run_loader(self, call: Call, names: list[bytes]) -> Mapping[bytes, bytes | None]:
+        self.stats.loads += 1
+        start = monotonic()
+        try:
+            values = await call.loader(names)
+        except Exception:
+            self.stats.load_failures += 1
+            raise
+        if (seconds := monotonic() - start) > self._settings.lease:
+            log.warning("cache %s: a load of %.1f s is not cached; raise `lease`", self._settings.name, seconds)
+        return values
+
+    def _start_refresh(self, call: Call, tokens: dict[bytes, bytes]) -> None:
+        if not self._refreshes.acquire(blocking=False):
+            self.cluster.release_later(tokens)
+        elif not self.runtime.spawn(self._refresh(call, tokens)):
+            self._refreshes.release()
+
+    async def _refresh(self, call: Call, tokens: dict[bytes, bytes]) -> None:
+        """Reloads values after their soft deadline."""
+        try:
+            await self.cluster.fill(tokens, await self._run_loader(call, list(tokens)), call.lifetime)
+        except Exception:
+            log.warning("cache %s: a reload failed; the old value is served", self._settings.name, exc_info=True)
+            # Meanwhile the leases keep all processes from calling the source again.
+            await self.runtime.sleep(STALE_SECONDS)
+            await self.cluster.release(tokens)
+        finally:
+            self._refreshes.release()

@@ -1,0 +1,153 @@
+"""The near cache of one connection: stored bytes, and the proofs that they are fresh. Time is an argument.
+
+The owner reports replies and pushes in the order in which they arrive. An entry is bound to the proof that the last
+probe gave for its slot. Only a probe with the same generation and term extends that proof, so an entry is never served
+later than the bound after its read, unless its leader has confirmed that all changes were pushed.
+
+`get` takes no lock, so it is also safe in a forked process. There the inherited proofs simply expire.
+"""
+
+import threading
+from collections import OrderedDict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from ._keys import slot_of
+from ._stats import Stats
+
+# Memory of an entry without its name and value: the object, its numbers, and its place in the dict.
+ENTRY_BYTES = 300
+# Each key that is served is reported to the cluster at most once in this time, so that it is not evicted there.
+REPORT_SECONDS = 1.0
+# Further keys are left out of a report.
+REPORT_KEYS_MAX = 256
+
+
+@dataclass(slots=True)
+class Proof:
+    first_slot: int
+    last_slot: int
+    leadership: tuple[int, int]
+    """Generation and term."""
+    until: float = 0.0
+
+
+@dataclass(slots=True)
+class Entry:
+    stored: bytes | None
+    """None: the source has no value."""
+    proof: Proof
+    expires: float
+    size: int
+    report_at: float = 0.0
+    is_used: bool = False
+
+
+class NearCache:
+    def __init__(self, bytes_max: int, max_staleness: float, stats: Stats) -> None:
+        self.size = 0
+        self._bytes_max = bytes_max
+        self._max_staleness = max_staleness
+        self._stats = stats
+        self._lock = threading.Lock()
+        self._entries: OrderedDict[bytes, Entry] = OrderedDict()
+        self._proofs: list[Proof] = []
+        self._distrusted_at = 0.0
+        self._served: list[bytes] = []
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def get(self, name: bytes, now: float) -> Entry | None:
+        entry = self._entries.get(name)
+        # The proof comes first: another thread may remove the entry and then extend its proof.
+        if entry is None or now >= entry.proof.until or now >= entry.expires:
+            return None
+        entry.is_used = True
+        if now >= entry.report_at and len(self._served) < REPORT_KEYS_MAX:
+            entry.report_at = now + REPORT_SECONDS
+            self._served.append(name)
+        return entry
+
+    def put(self, name: bytes, stored: bytes | None, expires: float) -> None:
+        slot, size = slot_of(name), ENTRY_BYTES + len(name) + len(stored or b"")
+        with self._lock:
+            self._remove(name)
+            for proof in self._proofs:
+                if proof.first_slot <= slot <= proof.last_slot and size <= self._bytes_max:
+                    self._make_room(size)
+                    self._entries[name] = Entry(stored, proof, expires, size)
+                    self.size += size
+                    return
+
+    def remove(self, names: Iterable[bytes]) -> None:
+        with self._lock:
+            for name in names:
+                self._remove(name)
+
+    def clear(self) -> None:
+        """Removes all entries. Later reads still follow the last probe."""
+        with self._lock:
+            self._clear([replace(proof) for proof in self._proofs])
+
+    def reset(self) -> None:
+        """Removes all entries and proofs, because their connection has ended."""
+        with self._lock:
+            self._clear([])
+
+    def distrust(self, now: float) -> None:
+        """Serves nothing until a later probe is answered: keys have changed that only the cluster knows."""
+        with self._lock:
+            self._distrusted_at = max(self._distrusted_at, now)
+            for proof in self._proofs:
+                proof.until = 0.0
+
+    def prove(self, claims: Iterable[Sequence[int]], sent: float) -> None:
+        """Processes the reply to a probe. Partitions that it leaves out keep their proofs, which expire."""
+        with self._lock:
+            known = {(proof.first_slot, proof.last_slot, proof.leadership): proof for proof in self._proofs}
+            for first, last, generation, term, *_ in claims:
+                proof = known.get((first, last, (generation, term))) or self._replace(first, last, (generation, term))
+                if sent > self._distrusted_at:
+                    proof.until = sent + self._max_staleness
+
+    def take_served(self, probe_sent: float) -> list[bytes]:
+        """Returns the keys to report. Only those that this probe has proven: a report to a partition without a leader
+        would delay the connection."""
+        served, self._served = self._served, []
+        until = probe_sent + self._max_staleness
+        return [name for name in served if (entry := self._entries.get(name)) and entry.proof.until >= until]
+
+    def _replace(self, first: int, last: int, leadership: tuple[int, int]) -> Proof:
+        kept = [Proof(first, last, leadership)]
+        for proof in self._proofs:
+            if proof.last_slot < first or last < proof.first_slot:
+                kept.append(proof)
+            else:
+                proof.until = 0.0
+        self._proofs = kept
+        return kept[0]
+
+    def _clear(self, proofs: list[Proof]) -> None:
+        for proof in self._proofs:
+            proof.until = 0.0
+        self._proofs, self._entries, self.size = proofs, OrderedDict(), 0
+
+    def _remove(self, name: bytes) -> None:
+        if entry := self._entries.pop(name, None):
+            entry.expires = 0.0
+            self.size -= entry.size
+
+    def _make_room(self, size: int) -> None:
+        """Second-chance eviction, because a hit cannot reorder entries without the lock."""
+        chances = len(self._entries)
+        while self._entries and self.size + size > self._bytes_max:
+            name = next(iter(self._entries))
+            entry = self._entries[name]
+            if entry.is_used and chances:
+                entry.is_used = False
+                chances -= 1
+                self._entries.move_to_end(name)
+            else:
+                self._remove(name)
+                self._stats.evictions += 1

@@ -1,0 +1,189 @@
+"""Settings of a cache, and the lifetimes of its entries."""
+
+import math
+import random
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+from types import EllipsisType
+from typing import Any, TypeAlias, TypedDict
+from urllib.parse import urlsplit
+
+from redis.connection import parse_url
+
+from ._codec import CodecName
+
+Seconds: TypeAlias = float | timedelta
+# None: no deadline. `...`: the setting of the cache.
+Ttl: TypeAlias = Seconds | EllipsisType | None
+Tags: TypeAlias = Iterable[str | bytes]
+
+# Limits of the server.
+TAGS_COUNT_MAX = 32
+LEASE_SECONDS_MAX = 600
+
+# Other options of redis-py would change the protocol or the timeouts.
+URL_OPTIONS = {"host", "port", "path", "db", "username", "password", "client_name"}
+
+
+class Options(TypedDict, total=False):
+    """Keyword arguments of a cache. Times are seconds, or `timedelta`."""
+
+    ttl: Seconds | None
+    """Time to live of a value; None: unlimited. Default: 600."""
+    soft_ttl: Seconds | None
+    """Age from which a value is reloaded in the background, while it is still returned. Default: None."""
+    not_found_ttl: Seconds
+    """Time to live of the information that a loader returned None. Default: 60."""
+    jitter: float
+    """Each time to live is randomly shorter by up to this fraction. Default: 0.1."""
+    near_bytes: int
+    """Size of the near cache in each process. Default: 0, no near cache."""
+    max_staleness: Seconds
+    """Maximum lag of the near cache. Default: 0.2."""
+    codec: CodecName
+    """Default: "msgpack". With "pickle", whoever can write to the cluster can run code in this process."""
+    lease: Seconds
+    """Time for which others wait for a loader. The result of a slower one is not cached. Default: 12."""
+    timeout: Seconds
+    """Time after which a loader is called without the cluster. Other calls fail after five times as long.
+    Default: 1."""
+    degraded_loads_max: int
+    """Number of loaders that may run at once without the cluster. Default: 16."""
+    pending_invalidations_max: int
+    """Number of unconfirmed invalidations that are retried. Default: 65,536."""
+
+
+@dataclass(frozen=True, repr=False)
+class Address:
+    label: str
+    """For messages: without credentials."""
+    database: int
+    is_tls: bool
+    arguments: dict[str, Any]
+    """For a connection of redis-py."""
+
+    @staticmethod
+    def parse(url: str) -> "Address":
+        url = url if "://" in url else f"redis://{url}"
+        arguments: dict[str, Any] = parse_url(url)  # type: ignore[no-untyped-call]
+        arguments.pop("connection_class", None)
+        is_tls = url.lower().startswith("rediss:")
+        for option in arguments:
+            if option not in URL_OPTIONS and not (is_tls and option.startswith("ssl_")):
+                raise ValueError(
+                    f"the URL option {option} is not supported; only client_name, and ssl_… with rediss://"
+                )
+        if "path" not in arguments and "host" not in arguments:
+            raise ValueError("an address needs a host, as in redis://localhost:6379/1")
+        if "host" in arguments and "db" not in arguments and urlsplit(url).path.strip("/"):
+            raise ValueError("the database in a URL must be a number")
+        label = arguments.get("path") or f"{arguments['host']}:{arguments.get('port', 6379)}"
+        if is_tls:
+            # Not the default before redis-py 6.
+            arguments.setdefault("ssl_check_hostname", True)
+        return Address(label, arguments.pop("db", 0), is_tls, arguments)
+
+
+@dataclass(frozen=True, slots=True)
+class Lifetime:
+    """Deadlines and tags for entries that will be stored."""
+
+    ttl: float | None
+    soft_ttl: float | None
+    not_found_ttl: float
+    jitter: float
+    tags: Sequence[bytes]
+
+    def arguments(self, stored: bytes | None) -> list[bytes]:
+        """Returns the value and the options for `HOARD.SET` and `HOARD.FILL`. None is a missing value."""
+        # One random number for both deadlines keeps their ratio.
+        factor = 1 - self.jitter * random.random()
+        if stored is None:
+            arguments = [b"", b"NEGATIVE", b"PX", milliseconds(self.not_found_ttl * factor)]
+        else:
+            arguments = [stored]
+            if self.ttl is not None:
+                arguments += b"PX", milliseconds(self.ttl * factor)
+            if self.soft_ttl is not None and (self.ttl is None or self.soft_ttl < self.ttl):
+                arguments += b"SOFT", milliseconds(self.soft_ttl * factor)
+        if self.tags:
+            arguments += b"TAGS", b"%d" % len(self.tags), *self.tags
+        return arguments
+
+
+class Settings:
+    def __init__(self, urls: str | Sequence[str], name: str, options: Options) -> None:
+        if unknown := options.keys() - Options.__annotations__.keys():
+            raise TypeError(f"unknown option {min(unknown)}; there are {', '.join(Options.__annotations__)}")
+        if not name or ":" in name:
+            raise ValueError(f"the name of a cache must not be empty or contain ':', but is {name!r}")
+        self.name = name
+        self.prefix = name.encode() + b":"
+        self.addresses = [Address.parse(url) for url in ([urls] if isinstance(urls, str) else urls)]
+        if len({address.database for address in self.addresses}) != 1:
+            raise ValueError("a cache needs at least one address, and the same database in all")
+        self.codec = options.get("codec", "msgpack")
+        self.near_bytes = _count("near_bytes", options.get("near_bytes", 0), 0)
+        self.max_staleness = _seconds("max_staleness", options.get("max_staleness", 0.2))
+        self.lease = _seconds("lease", options.get("lease", 12))
+        self.timeout = _seconds("timeout", options.get("timeout", 1))
+        self.degraded_loads_max = _count("degraded_loads_max", options.get("degraded_loads_max", 16), 1)
+        self.pending_max = _count("pending_invalidations_max", options.get("pending_invalidations_max", 1 << 16), 0)
+        self._default = Lifetime(
+            ttl=_deadline("ttl", options.get("ttl", 600), None),
+            soft_ttl=_deadline("soft_ttl", options.get("soft_ttl"), None),
+            not_found_ttl=_seconds("not_found_ttl", options.get("not_found_ttl", 60)),
+            jitter=options.get("jitter", 0.1),
+            tags=(),
+        )
+        if not 0 <= self._default.jitter <= 1:
+            raise ValueError("jitter must be between 0 and 1")
+        if self.lease > LEASE_SECONDS_MAX:
+            raise ValueError(f"lease must be at most {LEASE_SECONDS_MAX} seconds")
+        if self.max_staleness < 0.004:
+            raise ValueError("max_staleness must be at least 0.004 seconds")
+
+    def lifetime(self, ttl: Ttl, soft_ttl: Ttl, tags: Tags) -> Lifetime:
+        default = self._default
+        if ttl is ... and soft_ttl is ... and tags == ():
+            return default
+        encoded = encode_tags(tags)
+        if len(encoded) > TAGS_COUNT_MAX:
+            raise ValueError(f"a value has at most {TAGS_COUNT_MAX} tags, not {len(encoded)}")
+        hard, soft = _deadline("ttl", ttl, default.ttl), _deadline("soft_ttl", soft_ttl, default.soft_ttl)
+        return Lifetime(hard, soft, default.not_found_ttl, default.jitter, encoded)
+
+
+def encode_tags(tags: Tags) -> list[bytes]:
+    if isinstance(tags, str | bytes):
+        raise TypeError(f"tags must be a list, as in tags=[{tags!r}]")
+    encoded = [tag.encode() if isinstance(tag, str) else tag for tag in tags]
+    if not all(isinstance(tag, bytes) for tag in encoded):
+        raise TypeError("a tag must be a str or bytes")
+    return encoded
+
+
+def milliseconds(seconds: float) -> bytes:
+    return b"%d" % max(1, seconds * 1000)
+
+
+def _seconds(name: str, time: Seconds) -> float:
+    seconds = time.total_seconds() if isinstance(time, timedelta) else time
+    if not isinstance(seconds, int | float):
+        raise TypeError(f"{name} must be seconds or a timedelta, not {time!r}")
+    if not 0 < seconds < math.inf:
+        raise ValueError(f"{name} must be positive and finite, not {time!r}")
+    return seconds
+
+
+def _deadline(name: str, time: Ttl, default: float | None) -> float | None:
+    if isinstance(time, EllipsisType):
+        return default
+    return None if time is None else _seconds(name, time)
+
+
+def _count(name: str, count: int, count_min: int) -> int:
+    if not isinstance(count, int) or count < count_min:
+        raise ValueError(f"{name} must be an integer of at least {count_min}, not {count!r}")
+    return count

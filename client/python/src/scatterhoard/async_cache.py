@@ -1,0 +1,183 @@
+"""The cache for programs with asyncio."""
+
+import asyncio
+import functools
+import inspect
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from typing import Any, ParamSpec, Self, TypeAlias, TypeVar, Unpack, cast, overload
+
+from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, encode
+from ._cluster import PATIENT_TIMEOUTS
+from ._codec import Codec
+from ._functions import CachedFunction
+from ._keys import Key, encode_key
+from ._loading import Core
+from ._settings import Lifetime, Options, Tags, Ttl, encode_tags
+from ._tasks import Tasks
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+Async: TypeAlias = Coroutine[Any, Any, R]
+
+
+class AsyncCache(BaseCache[V]):
+    """Like `Cache`, which documents the methods. Loaders are async.
+
+    A call that is cancelled continues in the background: its load still serves the other callers, and its removal is
+    not lost. Each event loop has its own connection and near cache.
+    """
+
+    @overload
+    def __init__(self, urls: str | Sequence[str], name: str, *, type: type[V], **options: Unpack[Options]) -> None: ...
+
+    @overload
+    def __init__(
+        self: "AsyncCache[Any]", urls: str | Sequence[str], name: str, *, type: Any = None, **options: Unpack[Options]
+    ) -> None: ...
+
+    def __init__(self, urls: str | Sequence[str], name: str, *, type: Any = None, **options: Unpack[Options]) -> None:
+        super().__init__(urls, name, type, options)
+        self._last: tuple[asyncio.AbstractEventLoop, Core] | None = None
+
+    async def get(self, key: Key) -> V | None:
+        name = self._prefix + encode_key(key)
+        value: V | None = self._get_near(name, self._codec)
+        return (await self._run(self._core().get([name], self._codec))).get(name) if value is ... else value
+
+    async def get_many(self, keys: Iterable[K]) -> dict[K, V]:
+        names, core = self._names(keys), self._core()
+        values = core.get_near_many(names, self._codec)
+        if missing := [name for name in names if name not in values]:
+            values |= await self._run(core.get(missing, self._codec))
+        return by_key(names, values)
+
+    async def get_or_load(
+        self, key: Key, loader: Callable[[], Awaitable[R]], *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()
+    ) -> R:
+        name = self._prefix + encode_key(key)
+        value: R = self._get_near(name, self._codec)
+        if value is ...:
+            return await self._load(name, loader, self._codec, self._settings.lifetime(ttl, soft_ttl, tags))
+        return value
+
+    async def get_or_load_many(
+        self,
+        keys: Iterable[K],
+        loader: Callable[[list[K]], Awaitable[Mapping[K, V | None]]],
+        *,
+        ttl: Ttl = ...,
+        soft_ttl: Ttl = ...,
+        tags: Tags = (),
+    ) -> dict[K, V]:
+        names, core = self._names(keys), self._core()
+
+        async def load(missing: list[bytes]) -> dict[bytes, bytes | None]:
+            return self._encode_loaded({it: names[it] for it in missing}, await loader([names[it] for it in missing]))
+
+        lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
+        values = core.get_near_many(names, self._codec)
+        if missing := [name for name in names if name not in values]:
+            values |= await self._run(core.get_or_load(missing, load, self._codec, lifetime))
+        return by_key(names, values)
+
+    async def set(self, key: Key, value: V | None, *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()) -> None:
+        await self.set_many({key: value}, ttl=ttl, soft_ttl=soft_ttl, tags=tags)
+
+    async def set_many(
+        self, values: Mapping[K, V | None], *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()
+    ) -> None:
+        lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
+        await self._run(self._core().store(self._encode_all(values), lifetime))
+
+    async def delete(self, key: Key) -> bool:
+        return await self.delete_many([key]) > 0
+
+    async def delete_many(self, keys: Iterable[Key]) -> int:
+        return await self._run(self._core().delete(list(self._names(keys))))
+
+    async def invalidate_tag(self, *tags: str | bytes) -> None:
+        await self._run(self._core().invalidate_tags(encode_tags(tags)))
+
+    async def clear(self) -> None:
+        await self._run(self._core().clear())
+
+    def cached(
+        self,
+        *,
+        ttl: Ttl = ...,
+        soft_ttl: Ttl = ...,
+        tags: FunctionTags = (),
+        key: Callable[..., object] | None = None,
+        name: str | None = None,
+        type: Any = None,
+    ) -> Callable[[Callable[P, Awaitable[R]]], CachedFunction[P, Async[R], Async[bool]]]:
+        def decorate(function: Callable[P, Awaitable[R]]) -> CachedFunction[P, Async[R], Async[bool]]:
+            if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function)))):
+                raise TypeError(f"{function!r} is not async; use Cache")
+            decoration = Decoration(
+                self, function, name=name, key=key, value_type=type, ttl=ttl, soft_ttl=soft_ttl, tags=tags
+            )
+            name_of = decoration.keys.name
+
+            @functools.wraps(function)
+            async def call(*args: Any, **kwargs: Any) -> Any:
+                name, codec = name_of(args, kwargs), decoration.codec
+                value = self._get_near(name, codec)
+                if value is ...:
+                    lifetime = decoration.lifetime(args, kwargs)
+                    return await self._load(name, lambda: function(*args, **kwargs), codec, lifetime)
+                return value
+
+            async def invalidate(*args: Any, **kwargs: Any) -> bool:
+                return await self._run(self._core().delete([name_of(args, kwargs)])) > 0
+
+            call.__dict__["invalidate"] = invalidate
+            return cast("CachedFunction[P, Async[R], Async[bool]]", call)
+
+        return decorate
+
+    async def aclose(self) -> None:
+        """Like `Cache.close`, for the running event loop. Cancels the work in the background."""
+        self._last = None
+        if core := self._process().cores.pop(asyncio.get_running_loop(), None):
+            # First, because a removal that is cancelled becomes pending.
+            await _tasks(core).cancel_all()
+            await core.cluster.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    def _get_near(self, name: bytes, codec: Codec) -> Any:
+        last = self._last
+        return (last[1] if last and last[0] is asyncio.get_running_loop() else self._core()).get_near(name, codec)
+
+    def _core(self) -> Core:
+        process, loop = self._process(), asyncio.get_running_loop()
+        core = process.cores.get(loop)
+        if core is None:
+            for other, old in list(process.cores.items()):
+                if _tasks(old).loop.is_closed():
+                    process.cores.pop(other, None)
+            core = process.cores[loop] = self._new_core(process, Tasks())
+        self._last = loop, core
+        return core
+
+    def _run(self, work: Async[R]) -> Async[R]:
+        grace = self._settings.lease + PATIENT_TIMEOUTS * self._settings.timeout
+        return _tasks(self._core()).shield(work, grace)
+
+    async def _load(self, name: bytes, loader: Callable[[], Awaitable[R]], codec: Codec, lifetime: Lifetime) -> R:
+        async def load(_: list[bytes]) -> dict[bytes, bytes | None]:
+            return {name: encode(codec, await loader())}
+
+        value: R = (await self._run(self._core().get_or_load([name], load, codec, lifetime)))[name]
+        return value
+
+
+def _tasks(core: Core) -> Tasks:
+    assert isinstance(core.runtime, Tasks)
+    return core.runtime
