@@ -7,6 +7,7 @@ use std::thread;
 use bytes::Bytes;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
+use scatterhoard_client::cache::Key as _;
 use scatterhoard_client::codec::{
     Bincode, Codec, CodecError, CodecId, Compression, Json, MessagePack, Raw, ValueFormat,
 };
@@ -257,4 +258,51 @@ fn a_byte_vector_has_little_overhead() {
     // The earlier format: a list of numbers.
     let list = ValueFormat::<Vec<u16>>::default().encode(&vec![200; 3]).expect("it can be encoded");
     assert_eq!(format.decode(&list).expect("it can be decoded"), [200; 3]);
+}
+
+/// Returns the bytes of a line in the file that the tests of the Python package read, too.
+fn shared(name: &str) -> Bytes {
+    let mut lines = include_str!("../shared_values.txt").lines();
+    let digits = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).expect("a line");
+    let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).expect("hexadecimal digits");
+    (0..digits.len()).step_by(2).map(byte).collect()
+}
+
+#[test]
+fn values_and_keys_equal_those_of_the_python_package() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Offer {
+        title: String,
+        stock: u64,
+        price: f64,
+        tags: Vec<String>,
+        state: State,
+        note: Option<String>,
+    }
+    let offer = Offer {
+        title: "Zoë".to_owned(),
+        stock: u64::MAX,
+        price: -1.5,
+        tags: vec!["a".to_owned(), "b".to_owned()],
+        state: State::Draft,
+        note: None,
+    };
+    for (name, format) in
+        [("offer", ValueFormat::default()), ("offer-json", ValueFormat::new(Json))]
+    {
+        assert_eq!(format.encode(&offer).unwrap(), shared(name));
+        assert_eq!(format.decode(&shared(name)).unwrap(), offer);
+    }
+    let bytes = ValueFormat::<Vec<u8>>::default();
+    assert_eq!(bytes.encode(&vec![0, 255]).unwrap(), shared("bytes"));
+    assert_eq!(bytes.decode(&shared("bytes")).unwrap(), [0, 255]);
+
+    let (text, long) = (ValueFormat::<String>::default(), "la ".repeat(1000));
+    assert_eq!(text.decode(&shared("long-zstd")).unwrap(), long);
+    assert_eq!(text.decode(&shared("long-lz4")).unwrap(), long);
+    // Only the header and the length: the compressed bytes depend on the version of zstd.
+    assert_eq!(text.encode(&long).unwrap()[..5], shared("long-zstd")[..5]);
+    assert!(matches!(text.decode(&shared("pickle")), Err(CodecError::OtherCodec { .. })));
+
+    assert_eq!((-1, true, "a:b\\", ("ü", 7)).name(), shared("key"));
 }

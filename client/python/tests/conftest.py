@@ -1,0 +1,101 @@
+"""Fixtures. A test that uses `connect` runs with `Cache` and with `AsyncCache`."""
+
+import asyncio
+import contextlib
+import uuid
+
+import pytest
+from servers import PATIENCE, PORT, Cluster, Node, Relay, start_thread, until
+
+import scatterhoard
+
+# No test that needs an answer or a lease must lose it because the machine is busy.
+PATIENT = {"timeout": PATIENCE, "lease": 2 * PATIENCE}
+
+
+class Blocking:
+    """An `AsyncCache` with the methods of `Cache`."""
+
+    def __init__(self, cache, loop):
+        self._cache, self._loop = cache, loop
+        self.stats = cache.stats
+
+    def __getattr__(self, name):
+        def call(*args, **kwargs):
+            if name.startswith("get_or_load"):
+                key, loader = args
+                args = key, lambda *keys: asyncio.to_thread(loader, *keys)
+            method = getattr(self._cache, "aclose" if name == "close" else name)
+            return asyncio.run_coroutine_threadsafe(method(*args, **kwargs), self._loop).result()
+
+        return call
+
+
+@pytest.fixture(scope="session")
+def node(tmp_path_factory):
+    node = Node(tmp_path_factory.mktemp("node"), 0, "--partitions", "4")
+    try:
+        until(node.is_ready)
+        yield node
+    finally:
+        node.kill()
+
+
+@pytest.fixture(scope="session")
+def _cluster(tmp_path_factory):
+    with contextlib.closing(Cluster(tmp_path_factory.mktemp("cluster"))) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(_cluster):
+    _cluster.wait_until_ready()
+    return _cluster
+
+
+@pytest.fixture
+def client(node):
+    with node.client() as client:
+        yield client
+
+
+@pytest.fixture
+def relay(node):
+    with contextlib.closing(Relay(("127.0.0.1", PORT + 9), node.port)) as relay:
+        yield relay
+
+
+@pytest.fixture
+def name():
+    return uuid.uuid4().hex[:8]
+
+
+@pytest.fixture(scope="session")
+def loop():
+    loop = asyncio.new_event_loop()
+    start_thread(loop.run_forever)
+    yield loop
+    loop.call_soon_threadsafe(loop.stop)
+
+
+@pytest.fixture(params=["threads", "asyncio"])
+def connect(request, node, name, loop):
+    """Creates caches with the same name. Each stands for a process."""
+    caches = []
+
+    def connect(urls=None, **options):
+        kind = scatterhoard.Cache if request.param == "threads" else scatterhoard.AsyncCache
+        cache = kind(urls or node.url(), name, **PATIENT | options)
+        caches.append(cache if request.param == "threads" else Blocking(cache, loop))
+        return caches[-1]
+
+    yield connect
+    for cache in caches:
+        with contextlib.suppress(scatterhoard.InDoubt):
+            cache.close()
+
+
+@pytest.fixture
+def cache(node, name):
+    with scatterhoard.Cache(node.url(), name, near_bytes=1 << 20, **PATIENT) as cache:
+        yield cache

@@ -1,0 +1,254 @@
+"""Reads, writes and loads against one node."""
+
+import random
+import time
+from dataclasses import dataclass
+
+import pytest
+from loads import HeldLoad, in_thread, near_hit, never
+from servers import PATIENCE, until
+
+NEAR = {"near_bytes": 1 << 20}
+
+
+@dataclass
+class User:
+    name: str
+    roles: list[str]
+
+
+@pytest.mark.parametrize("database", [0, 1])
+def test_values_are_set_read_and_deleted(connect, node, database):
+    cache = connect(node.url(database), **NEAR)
+    assert cache.get(1) is None
+    cache.set(1, {"a": [1, 2]})
+    assert near_hit(cache, lambda: cache.get(1)) == {"a": [1, 2]}
+    assert connect(node.url(2)).get(1) is None
+    cache.set(1, 0)
+    assert cache.get(1) == 0
+    assert (cache.delete(1), cache.delete(1), cache.get(1)) == (True, False, None)
+
+
+def test_many_keys_exceed_one_batch(connect):
+    cache, values = connect(**NEAR), {(number, "x"): number for number in range(600)}
+    cache.set_many(values)
+    assert cache.get_many([*values, (600, "x")]) == values
+    assert cache.delete_many(values) == 600
+    assert (cache.get_many(values), cache.get_many([]), cache.delete_many([])) == ({}, {}, 0)
+
+
+def test_a_loader_of_many_keys_gets_only_the_missing_ones(connect):
+    cache, calls = connect(), []
+    cache.set(1, "cached")
+    values = cache.get_or_load_many([1, 2, 3, 2], lambda keys: calls.append(keys) or {2: "loaded", 9: "unasked"})
+    assert (values, calls) == ({1: "cached", 2: "loaded"}, [[2, 3]])
+    assert cache.get_or_load_many([1, 2, 3], never) == values
+    assert cache.get(9) is None
+
+
+def test_a_loader_of_many_keys_does_not_wait_with_its_own_leases(connect):
+    held, cache = HeldLoad(connect(), 1, "other"), connect()
+    many = in_thread(cache.get_or_load_many, [1, 2], lambda keys: dict.fromkeys(keys, "own"))
+    until(lambda: cache.get(2) == "own")
+    held.finish()
+    assert many.result(PATIENCE) == {1: "other", 2: "own"}
+
+
+def test_a_missing_value_is_cached_for_its_own_time(connect, client, name):
+    cache = connect(not_found_ttl=1000, ttl=9000, **NEAR)
+    assert cache.get_or_load(1, lambda: None) is None
+    assert near_hit(cache, lambda: cache.get_or_load(1, never)) is None
+    kind, lives_ms = client.execute_command("HOARD.GET", f"{name}:1")
+    assert kind == b"negative" and 0 < lives_ms <= 1_000_000
+
+
+def test_a_time_to_live_applies_to_both_levels(connect, client, name):
+    cache = connect(ttl=1000, **NEAR)
+    cache.set("default", 1)
+    cache.set("forever", 1, ttl=None)
+    cache.set("short", 1, ttl=0.2)
+    assert 0 < client.ttl(f"{name}:default") <= 1000
+    assert client.ttl(f"{name}:forever") == -1
+    until(lambda: cache.get("short") is None)
+
+
+@pytest.mark.parametrize(
+    "invalidate", [lambda it: it.delete(1), lambda it: it.invalidate_tag("u", "t"), lambda it: it.clear()]
+)
+def test_a_load_cannot_restore_an_invalidated_value(connect, invalidate):
+    cache = connect(**NEAR)
+    held = HeldLoad(cache, 1, "old", tags=["t"])
+    invalidate(connect())
+    late = in_thread(cache.get_or_load, 1, lambda: "new")
+    assert held.finish() == "old"
+    assert late.result(PATIENCE) == "new"
+    assert connect().get(1) == "new"
+
+
+@pytest.mark.parametrize("write", [lambda it: it.delete(1), lambda it: it.set(1, "new"), lambda it: it.clear()])
+def test_a_caller_after_its_own_write_does_not_wait_for_the_old_load(connect, write):
+    cache = connect()
+    held = HeldLoad(cache, 1, "old")
+    write(cache)
+    assert cache.get_or_load(1, lambda: "new") == "new"
+    assert (held.finish(), cache.get(1)) == ("old", "new")
+
+
+def test_concurrent_callers_share_one_load_but_not_its_object(connect):
+    caches = [connect(), connect()]
+    held = HeldLoad(caches[0], 1, ["value"])
+    waiting = [in_thread(cache.get_or_load, 1, never) for cache in caches * 4]
+    values = [held.finish(), *(it.result(PATIENCE) for it in waiting)]
+    assert values == [["value"]] * 9
+    assert len(set(map(id, values))) == 9
+
+
+def test_a_failed_load_is_not_stored_and_lets_another_process_load(connect):
+    cache = connect()
+    held = HeldLoad(cache, 1, KeyError("source"))
+    other = in_thread(connect().get_or_load, 1, lambda: "second")
+    with pytest.raises(KeyError, match="source"):
+        held.finish()
+    assert other.result(PATIENCE) == "second"
+    assert (cache.stats().loads, cache.stats().load_failures) == (1, 1)
+
+
+def test_a_loader_that_hangs_is_replaced_after_its_lease(connect):
+    cache = connect(lease=0.3)
+    held = HeldLoad(cache, 1, "slow")
+    assert cache.get_or_load(1, lambda: "quick") == "quick"
+    assert held.finish() == "slow"
+    assert cache.get(1) != "slow"
+
+
+def test_callers_share_a_loader_that_is_always_slower_than_its_lease(connect):
+    cache = connect(lease=0.05)
+    calls = [in_thread(cache.get_or_load, 1, lambda: time.sleep(0.2) or "slow") for _ in range(12)]
+    assert [call.result(PATIENCE) for call in calls] == ["slow"] * 12
+
+
+def test_no_read_returns_a_value_from_before_an_invalidation(connect, name):
+    own, other = connect(**NEAR), connect()
+    source, invalidated, is_done = [0, 0], [0, 0], False
+
+    def select(key):
+        value = source[key]
+        time.sleep(random.random() / 500)
+        return value
+
+    def read(cache):
+        while not is_done:
+            key, oldest = random.randrange(2), list(invalidated)
+            assert cache.get_or_load(key, lambda key=key: select(key), tags=[name]) >= oldest[key]
+            values = cache.get_or_load_many([0, 1], lambda keys: {it: select(it) for it in keys}, tags=[name])
+            assert values[0] >= oldest[0] and values[1] >= oldest[1]
+            time.sleep(0.001)
+
+    readers = [in_thread(read, cache) for cache in (own, other) * 3]
+    for _ in range(100):
+        key = random.randrange(2)
+        source[key] += 1
+        own.delete(key) if random.randrange(4) else own.invalidate_tag(name)
+        invalidated[key] = source[key]
+        time.sleep(random.random() / 100)
+    is_done = True
+    assert [reader.result(PATIENCE) for reader in readers] == [None] * 6
+
+
+def test_a_value_after_its_soft_deadline_is_served_while_one_caller_reloads(connect):
+    cache, other = connect(**NEAR), connect()
+    cache.set(1, "old", soft_ttl=0.001)
+    time.sleep(0.01)
+    may_end, calls = [], []
+
+    def load():
+        calls.append(1)
+        return until(lambda: may_end) and "new"
+
+    assert until(lambda: cache.get_or_load(1, load) == "old" and calls)
+    assert (other.get_or_load(1, never), cache.get_or_load(1, never)) == ("old", "old")
+    may_end.append(True)
+    until(lambda: cache.get(1) == "new")
+    assert (len(calls), other.stats().loads, cache.stats().loads) == (1, 0, 1)
+
+
+def test_a_failed_reload_keeps_the_old_value_and_is_repeated(connect):
+    cache = connect()
+    cache.set(1, "old", soft_ttl=0.001)
+    until(lambda: cache.get_or_load(1, lambda: 1 / 0) == "old" and cache.stats().load_failures)
+    until(lambda: cache.get_or_load(1, lambda: "new") == "new")
+
+
+@pytest.mark.parametrize("invalidate", [lambda it: it.delete(1), lambda it: it.invalidate_tag("t")])
+def test_an_invalidation_is_visible_at_once_to_its_cache_and_within_the_bound_to_others(connect, invalidate):
+    own, other = connect(max_staleness=2, **NEAR), connect(**NEAR)
+    own.set(1, "old", tags=["t"])
+    for cache in own, other:
+        assert near_hit(cache, lambda cache=cache: cache.get(1)) == "old"
+    invalidate(own)
+    assert own.get(1) is None
+    time.sleep(0.2)
+    assert other.get(1) is None
+
+
+def test_clear_keeps_other_caches(connect, client, name):
+    cache = connect()
+    client.set(f"{name}s:1", "other")
+    cache.set(1, 1)
+    cache.clear()
+    assert (cache.get(1), client.get(f"{name}s:1")) == (None, b"other")
+
+
+def test_changing_a_result_does_not_change_the_cache(connect):
+    cache, source = connect(type=User, **NEAR), User("Ada", ["admin"])
+    cache.get_or_load(1, lambda: source).roles.clear()
+    assert source.roles == ["admin"]
+    near_hit(cache, lambda: cache.get(1)).roles.clear()
+    assert near_hit(cache, lambda: cache.get(1)) == source
+
+
+@pytest.mark.parametrize("foreign", [b"text", b"", b"\x80\x01", b"\x84\x80\x05N."])
+def test_an_unreadable_value_is_a_miss_and_is_replaced(connect, client, name, foreign):
+    cache = connect(type=User, **NEAR)
+    client.set(f"{name}:1", foreign)
+    assert cache.get(1) is None
+    assert cache.get_or_load(1, lambda: User("Ada", [])) == cache.get(1) == User("Ada", [])
+
+
+def test_a_value_that_cannot_be_stored_is_an_error_and_releases_its_lease(connect):
+    with pytest.raises(TypeError, match="User: it would be read as dict"):
+        connect().get_or_load(1, lambda: User("Ada", []))
+    assert connect().get_or_load(1, lambda: 1) == 1
+
+
+def test_a_large_value_is_read_in_pieces(connect):
+    cache, value = connect(**NEAR), random.randbytes(3 << 20)
+    cache.set(1, value)
+    assert cache.get(1) == value
+    assert cache.stats().near_count == 0
+
+
+def test_statistics_count_each_read_once(connect):
+    cache = connect(max_staleness=PATIENCE, **NEAR)
+    for _ in range(4):
+        cache.get_or_load(1, lambda: "value")
+    stats = cache.stats()
+    assert (stats.misses, stats.loads, stats.near_count) == (1, 1, 1)
+    assert stats.cluster_hits + stats.near_hits == 3 and stats.cluster_hits >= 1
+
+
+def test_near_hits_are_reported_and_keys_stay_tracked(connect, relay, name):
+    cache, writer = connect(relay.url, max_staleness=1, **NEAR), connect()
+    writer.set(1, "old")
+    until(lambda: cache.get(1) and b"TOUCH\r\n$10\r\n%b:1\r\n" % name.encode() in relay.requests)
+    writer.set(1, "new")
+    until(lambda: cache.get(1) == "new")
+
+
+def test_a_closed_cache_connects_again(connect):
+    cache = connect(**NEAR)
+    cache.set(1, "old")
+    near_hit(cache, lambda: cache.get(1))
+    cache.close()
+    connect().set(1, "new")
+    assert near_hit(cache, lambda: cache.get(1)) == "new"

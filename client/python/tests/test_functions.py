@@ -1,0 +1,211 @@
+"""Decorated functions."""
+
+import asyncio
+import enum
+import inspect
+import pickle
+import time
+from dataclasses import dataclass
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from typing import TYPE_CHECKING
+from uuid import UUID
+
+import pytest
+from conftest import PATIENT
+from loads import near_hit
+from servers import PATIENCE, until
+
+from scatterhoard import AsyncCache, Cache
+from scatterhoard._functions import FunctionKeys
+
+if TYPE_CHECKING:
+    from fractions import Fraction
+
+
+class Colour(enum.IntEnum):
+    RED = 1
+
+
+@dataclass
+class Point:
+    x: int
+    y: int = 0
+
+
+@Cache("localhost", "unused").cached()
+def at_the_top(number):
+    """Text."""
+
+
+def test_all_spellings_of_a_call_are_one_key(cache):
+    calls = []
+
+    @cache.cached()
+    def user(id, language="en"):
+        calls.append(id)
+        return id
+
+    assert {user(17), user(id=17), user(17, "en"), user(language="en", id=17)} == {17}
+    assert (user.invalidate(id=17), user(17), calls) == (True, 17, [17, 17])
+    for args, kwargs in [((), {}), ((1, 2, 3), {}), ((17,), {"id": 17}), ((17,), {"other": 1})]:
+        with pytest.raises(TypeError):
+            user(*args, **kwargs)
+
+
+def test_different_arguments_are_different_keys():
+    keys = FunctionKeys(b"", lambda *args, **kwargs: None, None)
+    values = [1, "1", 1.0, True, "True", None, "None", b"1", Decimal(1), Colour.RED, UUID(int=1), Point(1), Point(0, 1)]
+    values += [(1,), [1], {1}, {1: 1}, ("a", "b"), ('a","b',), "a:b", "\\", date(2020, 1, 1), datetime(2020, 1, 1)]
+    values += [datetime(2020, 1, 1, tzinfo=UTC), (), "", "\ud800"]
+    calls = [((one,), {}) for one in values] + [((one, other), {}) for one in values for other in values]
+    calls += [((), {"a": one}) for one in values]
+    assert len({keys.name(*call) for call in calls}) == len(calls)
+    assert keys.name(({"x", "y", 1},), {"a": 1, "b": 2}) == keys.name(({1, "y", "x"},), {"b": 2, "a": 1})
+    assert FunctionKeys(b"f:", lambda a, b: None, None).name((17, "en"), {}) == b'f:17:"en"'
+
+
+@pytest.mark.parametrize("argument", [object(), [len], {"a": iter(())}, Point(object())])
+def test_an_argument_without_a_stable_key_is_an_error(argument):
+    with pytest.raises(TypeError, match="no stable key"):
+        at_the_top(argument)
+
+
+def test_two_functions_never_share_a_key(cache):
+    def times(factor, **options):
+        @cache.cached(**options)
+        def multiply(number):
+            return factor * number
+
+        return multiply
+
+    assert (times(2)(1), times(3, name="triple")(1)) == (2, 3)
+    with pytest.raises(ValueError, match="another function"):
+        times(4)
+    with pytest.raises(ValueError, match="no name"):
+        cache.cached()(lambda: 1)
+
+
+def test_a_method_selects_its_key_and_its_tags(cache):
+    class Shop:
+        stock = 1
+
+        @cache.cached(key=lambda self, id: id, tags=lambda self, id: [f"{cache!r}{id}"])
+        def count(self, id):
+            return self.stock
+
+    shop = Shop()
+    assert (shop.count(1), shop.count(id=2)) == (1, 1)
+    shop.stock = 2
+    cache.invalidate_tag(f"{cache!r}1")
+    assert (shop.count(1), shop.count(2)) == (2, 1)
+    assert (Shop.count.invalidate(shop, 2), shop.count(2)) == (True, 2)
+
+
+def test_the_return_annotation_is_the_type(cache):
+    @cache.cached()
+    def points(count: "int | Fraction") -> "tuple[Point, ...] | None":
+        return (Point(1),) * count or None
+
+    assert points(2) == near_hit(cache, lambda: points(2)) == (Point(1), Point(1))
+    assert points(0) is None
+
+
+def test_a_function_keeps_its_identity():
+    assert pickle.loads(pickle.dumps(at_the_top)) is at_the_top
+    assert (at_the_top.__doc__, str(inspect.signature(at_the_top))) == ("Text.", "(number)")
+
+
+def test_each_cache_rejects_the_other_kind_of_function():
+    with pytest.raises(TypeError, match="use AsyncCache"):
+        Cache("localhost", "unused").cached()(asyncio.sleep)
+    with pytest.raises(TypeError, match="use Cache"):
+        AsyncCache("localhost", "unused").cached()(len)
+
+
+def test_an_async_function_works_in_one_event_loop_after_another(node, name):
+    cache, calls = AsyncCache(node.url(), name, near_bytes=1 << 20, **PATIENT), []
+
+    @cache.cached()
+    async def point(x: int) -> Point:
+        calls.append(x)
+        return Point(x)
+
+    async def use():
+        assert await asyncio.gather(*(point(1) for _ in range(50))) == [Point(1)] * 50
+        assert await point.invalidate(x=1)
+
+    asyncio.run(use())
+    asyncio.run(use())
+    assert calls == [1, 1] and inspect.iscoroutinefunction(point)
+
+
+def test_a_cancelled_caller_does_not_cancel_the_load_of_others(node, name):
+    async def main():
+        started, may_end, calls = asyncio.Event(), asyncio.Event(), []
+
+        async def load():
+            calls.append(started.set())
+            await may_end.wait()
+            return "value"
+
+        async with AsyncCache(node.url(), name, **PATIENT) as cache, asyncio.timeout(PATIENCE):
+            first = asyncio.create_task(cache.get_or_load(1, load))
+            await started.wait()
+            second = asyncio.create_task(cache.get_or_load(1, load))
+            first.cancel()
+            await asyncio.wait([first])
+            may_end.set()
+            assert (first.cancelled(), await second, len(calls)) == (True, "value", 1)
+
+    asyncio.run(main())
+
+
+def test_calls_that_are_cancelled_at_any_point_mix_up_no_replies_and_lose_no_removal(node, name):
+    async def main():
+        async with AsyncCache(node.url(), name, **PATIENT) as cache, asyncio.timeout(PATIENCE):
+            await cache.set_many({number: number for number in range(40)})
+            for number in range(20):
+                calls = [asyncio.create_task(it) for it in (cache.get(number), cache.delete(number))]
+                for _ in range(number + 1):
+                    await asyncio.sleep(0)
+                for call in calls:
+                    call.cancel()
+                assert await cache.get(20 + number) == 20 + number
+            while await cache.get_many(range(20)):
+                await asyncio.sleep(0.01)
+
+    asyncio.run(main())
+
+
+def test_a_blocked_event_loop_is_no_outage(node, name):
+    async def main():
+        async with AsyncCache(node.url(), name, timeout=1) as cache:
+            await cache.clear()
+            calls = asyncio.gather(*(cache.get_or_load(key, lambda: asyncio.sleep(0, "value")) for key in range(9)))
+            with node.paused():
+                for _ in range(5):
+                    await asyncio.sleep(0)
+                time.sleep(1.1)
+            await calls
+            return cache.stats().degraded_loads == 0
+
+    # A busy machine may cause a real timeout.
+    until(lambda: asyncio.run(main()))
+
+
+def test_the_end_of_an_event_loop_releases_its_leases(node, name, cache):
+    async def main():
+        started = asyncio.Event()
+
+        async def load():
+            started.set()
+            await asyncio.Event().wait()
+
+        call = asyncio.create_task(AsyncCache(node.url(), name, **PATIENT).get_or_load(1, load))
+        await started.wait()
+        return call
+
+    assert asyncio.run(main()).cancelled()
+    with node.client() as client:
+        assert client.execute_command("HOARD.GET", f"{name}:1") == [b"miss"]

@@ -1,0 +1,132 @@
+"""A cache whose node does not answer."""
+
+import time
+
+import pytest
+from loads import HeldLoad, in_thread, near_hit, never
+from servers import PATIENCE, PORT, until
+
+from scatterhoard import InDoubt, NotDone, Overloaded, Unavailable
+from scatterhoard._outage import Breaker, PendingInvalidations
+
+CLOSED = f"redis://127.0.0.1:{PORT + 8}"
+
+
+def succeeds(call):
+    try:
+        return call()
+    except Unavailable:
+        return None
+
+
+def test_without_the_cluster_loaders_run_and_nothing_is_cached(connect):
+    cache = connect(CLOSED, timeout=0.02, near_bytes=1 << 20)
+    assert [cache.get_or_load(1, lambda number=number: number) for number in range(7)] == list(range(7))
+    assert cache.get_or_load_many([1, 2], lambda keys: {1: "one"}) == {1: "one"}
+    assert cache.stats().degraded_loads == 8
+    with pytest.raises(NotDone):
+        cache.get(1)
+    with pytest.raises(NotDone):
+        cache.set(1, 1)
+
+
+def test_without_the_cluster_loaders_are_limited_but_may_be_nested(connect):
+    cache = connect(CLOSED, timeout=0.02, lease=0.1, degraded_loads_max=1)
+    held = HeldLoad(cache, 1, "first")
+    with pytest.raises(Overloaded):
+        cache.get_or_load(2, never)
+    assert held.finish() == "first"
+    assert cache.get_or_load(2, lambda: cache.get_or_load(3, lambda: "inner")) == "inner"
+
+
+def test_the_next_address_is_used(connect, relay, node):
+    cache = connect([CLOSED, relay.url, node.url()], timeout=0.2)
+    connect().set(1, "value")
+    until(lambda: succeeds(lambda: cache.get(1)))
+    relay.is_cut = lambda _: True
+    assert until(lambda: succeeds(lambda: cache.get(1))) == "value"
+
+
+@pytest.mark.parametrize("invalidate", [lambda it: it.delete(1), lambda it: it.invalidate_tag("t")])
+def test_a_failed_invalidation_is_retried(connect, relay, invalidate):
+    cache, other = connect(relay.url, timeout=0.1), connect()
+    other.set(1, "old", tags=["t"])
+    relay.close()
+    with pytest.raises(Unavailable):
+        invalidate(cache)
+    assert (cache.stats().pending_invalidations, other.get(1)) == (1, "old")
+    relay.open()
+    until(lambda: cache.stats().pending_invalidations == 0)
+    assert other.get(1) is None
+
+
+def test_a_key_with_a_pending_removal_is_not_served_and_close_reports_it(connect, relay):
+    cache = connect(relay.url, timeout=0.1, near_bytes=1 << 20, max_staleness=PATIENCE)
+    connect().set(1, "old")
+    near_hit(cache, lambda: succeeds(lambda: cache.get(1)))
+    relay.is_cut = lambda _: True
+    with pytest.raises(Unavailable):
+        cache.delete(1)
+    assert (cache.get(1), cache.get_or_load(1, lambda: "new")) == (None, "new")
+    with pytest.raises(InDoubt, match="1 invalidations"):
+        cache.close()
+
+
+def test_a_lease_that_arrives_too_late_is_released(connect, relay, monkeypatch):
+    monkeypatch.setattr("scatterhoard._channel.SILENCE_TIMEOUTS", 10 * PATIENCE)
+    cache = connect(relay.url, timeout=0.3)
+    until(lambda: succeeds(lambda: cache.get_many([1]) == {}))
+    relay.hold_after = b"LEASE"
+    until(lambda: cache.get_or_load(1, lambda: "degraded") == "degraded" and b"LEASE" in relay.requests)
+    relay.hold_after = None
+    until(lambda: b"HOARD.RELEASE" in relay.requests)
+    assert connect().get_or_load(1, lambda: "leased") == "leased"
+
+
+def test_a_lost_connection_empties_the_near_cache(connect, relay):
+    cache = connect(relay.url, near_bytes=1 << 20)
+    cache.set(1, "old")
+    near_hit(cache, lambda: cache.get(1))
+    relay.drop_connections()
+    connect().set(1, "new")
+    until(lambda: cache.get(1) == "new")
+    assert near_hit(cache, lambda: cache.get(1)) == "new"
+
+
+def test_a_connection_that_was_lost_while_idle_fails_no_write(connect, relay):
+    cache = connect(relay.url)
+    cache.get(1)
+    relay.drop_connections()
+    time.sleep(0.02)
+    cache.set(1, "value")
+    assert cache.get(1) == "value"
+
+
+def test_a_write_without_a_reply_is_in_doubt_and_is_not_repeated(connect, relay):
+    cache = connect(relay.url)
+    cache.get(1)
+    relay.hold_after = b"HOARD.SET"
+    write = in_thread(cache.set, 1, "value")
+    until(lambda: b"HOARD.SET" in relay.requests)
+    relay.drop_connections()
+    with pytest.raises(InDoubt):
+        write.result(PATIENCE)
+    assert relay.requests.count(b"HOARD.SET") == 1
+
+
+def test_the_breaker_allows_one_call_per_second_after_five_failures():
+    breaker = Breaker()
+    assert [breaker.allows_call(0) and breaker.record_failure(0) for _ in range(5)] == [True, *[False] * 4]
+    assert [breaker.allows_call(now) for now in (0.5, 1, 1.5, 2)] == [False, True, False, True]
+    assert breaker.record_success() and breaker.allows_call(2)
+
+
+def test_an_invalidation_that_is_added_again_needs_another_confirmation():
+    pending, one, two = PendingInvalidations(1), (b"DEL", b"1"), (b"DEL", b"2")
+    assert pending.add([one, two]) == 1
+    attempt = pending.oldest(9)
+    assert pending.add([one]) == 0
+    pending.confirm(one, attempt[one])
+    assert list(pending.numbers) == [one]
+    pending.confirm(one, pending.oldest(9)[one])
+    assert not pending.numbers

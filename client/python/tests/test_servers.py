@@ -1,0 +1,126 @@
+"""Settings, wrong servers, users and TLS."""
+
+import subprocess
+
+import pytest
+from loads import near_hit, never
+from servers import PORT, Node, is_listening, until
+
+from scatterhoard import Cache, PermissionDenied, WrongServer
+
+# The rules of the manual.
+RULES = "+select +ping +client|tracking +hoard.probe +hoard.get +hoard.set +hoard.fill +hoard.release +del"
+
+
+@pytest.mark.parametrize(
+    ("urls", "name", "options", "message"),
+    [
+        ([], "a", {}, "at least one address"),
+        (["redis://a/1", "redis://b/2"], "a", {}, "same database"),
+        ("http://a", "a", {}, "schemes"),
+        ("redis://a?decode_responses=1", "a", {}, "decode_responses"),
+        ("redis://a?ssl_ca_certs=x", "a", {}, "rediss"),
+        ("redis://a/one", "a", {}, "database"),
+        ("a", "a:b", {}, "':'"),
+        ("a", "a", {"near_byte": 1}, "unknown option near_byte"),
+        ("a", "a", {"near_bytes": -1}, "near_bytes"),
+        ("a", "a", {"ttl": 0}, "ttl must be positive"),
+        ("a", "a", {"ttl": "10m"}, "ttl must be seconds"),
+        ("a", "a", {"lease": 601}, "lease"),
+        ("a", "a", {"jitter": 2}, "jitter"),
+        ("a", "a", {"codec": "yaml"}, "codec"),
+    ],
+)
+def test_invalid_settings_are_named(urls, name, options, message):
+    with pytest.raises((TypeError, ValueError), match=message):
+        Cache(urls, name, **options)
+
+
+@pytest.mark.parametrize(
+    ("call", "message"),
+    [
+        (lambda it: it.get(1.5), "not float"),
+        (lambda it: it.get_many("ab"), "list of keys"),
+        (lambda it: it.set(1, 1, tags="users"), "must be a list"),
+        (lambda it: it.set(1, 1, tags=[1]), "a tag must"),
+        (lambda it: it.set(1, 1, tags=map(str, range(33))), "at most 32"),
+        (lambda it: it.get_or_load_many([1], lambda keys: keys), "mapping"),
+    ],
+)
+def test_invalid_arguments_are_named(cache, call, message):
+    with pytest.raises((TypeError, ValueError), match=message):
+        call(cache)
+
+
+def test_wrong_ports_and_databases_are_errors_also_with_a_loader(connect, node):
+    for url, message in [
+        (f"127.0.0.1:{node.cluster_port}", "cluster port"),
+        (f"127.0.0.1:{node.cluster_port}/1", "cluster port"),
+        (f"127.0.0.1:{node.http_port}", "any-key port"),
+        (node.url(99), "out of range"),
+    ]:
+        with pytest.raises(WrongServer, match=message):
+            connect(url).get_or_load(1, never)
+
+
+def test_redis_is_an_error(connect, tmp_path):
+    command = ["redis-server", "--bind", "127.0.0.1", "--port", str(PORT + 5), "--save", ""]
+    with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.DEVNULL) as server:
+        try:
+            until(lambda: is_listening(PORT + 5))
+            with pytest.raises(WrongServer, match="like Redis"):
+                connect(f"127.0.0.1:{PORT + 5}").get_or_load(1, never)
+        finally:
+            server.kill()
+
+
+def test_a_user_needs_only_the_documented_rules(connect, node, client, name):
+    client.execute_command("ACL", "SETUSER", name, "on", ">p@ss", f"~{name}:*", *RULES.split())
+    cache = connect(f"redis://{name}:p%40ss@127.0.0.1:{node.port}/1", near_bytes=1 << 20, max_staleness=1)
+    cache.set(1, "one")
+    assert cache.get_or_load(2, lambda: "two") == "two"
+
+    def denied_reports():
+        cache.get_many([1, 2])
+        return sum(it["count"] for it in client.acl_log() if (it["username"], it["object"]) == (name, "touch"))
+
+    until(denied_reports)
+    cache.set(3, "three")
+    assert near_hit(cache, lambda: cache.get(3)) == "three"
+    with pytest.raises(PermissionDenied):
+        cache.invalidate_tag("t")
+    assert (cache.stats().pending_invalidations, cache.delete(1), denied_reports()) == (0, True, 1)
+    with pytest.raises(WrongServer, match="password") as error:
+        connect(f"redis://{name}:secret@127.0.0.1:{node.port}").get_or_load(1, never)
+    assert "secret" not in str(error.value)
+
+
+def test_a_user_who_may_not_probe_gets_an_error_also_with_a_loader(connect, node, client, name):
+    client.execute_command("ACL", "SETUSER", name, "on", ">pass", "~*", "+@all", "-hoard.probe")
+    with pytest.raises(WrongServer, match=r"hoard\.probe"):
+        connect(f"redis://{name}:pass@127.0.0.1:{node.port}").get_or_load(1, never)
+
+
+@pytest.fixture(scope="module")
+def secure(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("tls")
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -keyout key -out crt"
+    subprocess.run([*request.split(), "-addext", "subjectAltName=IP:127.0.0.1"], cwd=folder, check=True)
+    node = Node(folder, 4, "--tls-cert", folder / "crt", "--tls-key", folder / "key", "--unixsocket", folder / "socket")
+    try:
+        until(node.is_ready)
+        yield node.port, folder
+    finally:
+        node.kill()
+
+
+def test_tls_and_unix_sockets_work_and_certificates_are_checked(connect, secure):
+    port, folder = secure
+    cache = connect(f"rediss://127.0.0.1:{port}?ssl_ca_certs={folder}/crt", near_bytes=1 << 20)
+    cache.set(1, "value")
+    assert near_hit(cache, lambda: cache.get(1)) == connect(f"unix://{folder}/socket").get(1) == "value"
+    for url in f"rediss://127.0.0.1:{port}", f"rediss://localhost:{port}?ssl_ca_certs={folder}/crt":
+        with pytest.raises(WrongServer, match="certificate"):
+            connect(url).get_or_load(1, never)
+    with pytest.raises(WrongServer, match="TLS"):
+        connect(f"redis://127.0.0.1:{port}").get_or_load(1, never)
