@@ -7,6 +7,7 @@ from conftest import PATIENT
 from django.core.exceptions import ImproperlyConfigured
 from loads import in_thread, near_hit, never
 from servers import PATIENCE, until
+from test_servers import RULES
 
 from scatterhoard.django import ScatterhoardCache
 
@@ -71,6 +72,14 @@ def test_the_backends_of_all_threads_share_one_near_cache(backend):
     near_hit(other, lambda: other.get("key"))
     one.set("key", "new")
     assert other.get("key") == "new"
+
+
+def test_a_user_needs_only_the_documented_rules(node, client, name):
+    rules = f"{RULES} +exists +persist +pexpire +eval +incrby +get (+hoard.invalidate ~*)"
+    client.execute_command("ACL", "SETUSER", name, "on", ">pass", f"~{name}:*", *rules.split())
+    cache = ScatterhoardCache(f"redis://{name}:pass@127.0.0.1:{node.port}", {"OPTIONS": {"name": name, **PATIENT}})
+    assert [cache.add("a", 1), cache.touch("a", None), cache.touch("a"), cache.incr("a")] == [True, True, True, 2]
+    cache.clear()
 
 
 def test_an_unknown_option_is_named(backend):

@@ -16,6 +16,8 @@ FAILURES = (exceptions.RedisError, OSError)
 # redis-py removes the codes for which it has a class, and its versions differ in these.
 TRANSIENT_CLASSES = (exceptions.ClusterDownError, exceptions.TryAgainError)
 TRANSIENT_CODES = ("CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS", "BUSY")
+# The errors of OpenSSL for an answer in plain text.
+NO_TLS_REASONS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
 
 
 def new_connection(module: ModuleType, address: Address, timeout: float | None) -> Any:
@@ -52,6 +54,8 @@ def connect_error(address: Address, error: Exception) -> Error:
         return WrongServer(f"{address.label} does not accept the user and password of the URL: {error}")
     if isinstance(cause, ssl.SSLCertVerificationError):
         return WrongServer(f"the certificate of {address.label} is not accepted: {cause}")
+    if isinstance(cause, ssl.SSLError) and cause.reason in NO_TLS_REASONS:
+        return WrongServer(f"{address.label} does not use TLS: {cause}")
     if isinstance(error, exceptions.ResponseError):
         return WrongServer(f"{address.label} rejects the connection: {error}")
     if isinstance(error, exceptions.InvalidResponse):
