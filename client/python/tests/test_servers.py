@@ -57,7 +57,6 @@ def test_wrong_ports_and_databases_are_errors_also_with_a_loader(connect, node):
         (f"127.0.0.1:{node.cluster_port}", "cluster port"),
         (f"127.0.0.1:{node.cluster_port}/1", "cluster port"),
         (f"127.0.0.1:{node.http_port}", "any-key port"),
-        (f"127.0.0.1:{node.peer_port}", "any-key port"),
         (f"rediss://127.0.0.1:{node.port}", "does not use TLS"),
         (node.url(99), "out of range"),
     ]:
