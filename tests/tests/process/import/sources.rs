@@ -53,6 +53,20 @@ fn a_replica_whose_link_is_down_or_goes_down_needs_a_flag() {
     assert_eq!(target.number("DBSIZE"), 1);
 }
 
+#[test]
+fn a_source_that_refuses_select_is_named_before_any_key_is_copied() {
+    let (redis, cluster) = (RedisServer::start(), Cluster::new(1));
+    let (from, to) = (redis.addr(), any_key(&cluster));
+    let (mut source, mut target) = (Server::open(from, 3), Server::open(to, 0));
+    source.run("SET a v");
+    Server::open(from, 0).run("SET b v");
+    source.run("ACL SETUSER default -select");
+    assert_fails(&import(from, to, &[]), 1, "'select'");
+    assert_eq!(target.number("DBSIZE"), 0);
+    let _copied = import(from, to, &["--from-database", "0"]).expect_success();
+    assert_eq!(target.number("DBSIZE"), 1);
+}
+
 /// Starts a proxy that hides the lines of databases in `INFO`.
 fn without_counts(server: SocketAddr) -> SocketAddr {
     let relay = move |mut client: TcpStream| -> io::Result<()> {

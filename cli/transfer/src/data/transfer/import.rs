@@ -69,7 +69,7 @@ fn import_server(
         let write = |source: &mut Source, writer: &mut KeyWriter| {
             write_all(source, &inventory, &routes, writer)
         };
-        let checked = check_commands(target, &mut source, scope, args, write);
+        let checked = check_commands(target, &mut source, &routes, scope, args, write);
         let mut target = checked.context("nothing was imported")?;
         if let Some(triggers) = triggers {
             return follow::run(source, &inventory, target, scope, &triggers, args);
@@ -96,6 +96,7 @@ fn import_server(
 fn check_commands(
     mut target: Target,
     source: &mut Source,
+    routes: &[Route],
     scope: Scope,
     args: &ImportOptions,
     write: impl Fn(&mut Source, &mut KeyWriter) -> anyhow::Result<()>,
@@ -108,7 +109,7 @@ fn check_commands(
         target.sink.refusals.require(refusals::COMPARISON)?;
         scope.used_in_target(&mut target.sink)?;
     }
-    if source.refuses_reads().context("--from")? {
+    if source.refuses_reads(routes).context("--from")? {
         target = target.rehearse(|writer| write(source, writer))?;
     }
     target.check_commands(|writer| write(source, writer))

@@ -23,6 +23,7 @@ pub(super) use self::shards::{ShardMap, Slots};
 use super::connection::{Connection, Pipeline, word};
 use super::endpoint::Endpoint;
 use super::failure::{Failure, KeyFailure, Retries};
+use super::key_writer::Route;
 use super::record::Library;
 use super::refusals;
 use super::reply::{self, BadReply, Fields};
@@ -155,17 +156,16 @@ impl Source {
         }
     }
 
-    /// Returns true if a shard refuses a command that some key may need.
-    pub(super) fn refuses_reads(&mut self) -> anyhow::Result<bool> {
+    /// Returns true if a shard refuses a command that some key of these routes may need.
+    pub(super) fn refuses_reads(&mut self, routes: &[Route]) -> anyhow::Result<bool> {
         let value = if self.dialect.has_soft_deadlines { "HOARD.GET k" } else { "GET k" };
         let deadline: &[_] =
             if self.dialect.has_expire_time { &["PEXPIRETIME k"] } else { &["TIME", "PTTL k"] };
         let tags: &[_] = if self.dialect.checks_tags { &["HOARD.INSPECT k"] } else { &[] };
+        let mut samples = [&[value], deadline, tags].concat();
+        samples.extend(routes.iter().any(|it| it.from != 0).then_some(refusals::SELECT));
         for (addr, _) in self.shards()? {
-            if refusals::refuses_reads(
-                &mut self.connect(&addr)?,
-                &[&[value], deadline, tags].concat(),
-            )? {
+            if refusals::refuses_reads(&mut self.connect(&addr)?, &samples)? {
                 return Ok(true);
             }
         }
