@@ -365,6 +365,10 @@ fn client_file_flags() -> Vec<NodeFlag> {
         let flag = Flag { name, value: "FILE", section: Section::Clients, help };
         NodeFlag::new(flag, Some(default), Target::Path(field))
     };
+    let folder = |name, help, field| {
+        let flag = Flag { name, value: "DIR", section: Section::Clients, help };
+        NodeFlag::new(flag, Some("none"), Target::Path(field))
+    };
     vec![
         file(
             "acl-file",
@@ -388,21 +392,21 @@ fn client_file_flags() -> Vec<NodeFlag> {
             "none",
             |it| &mut it.config.tls_client_ca,
         ),
-        NodeFlag::new(
-            Flag {
-                name: "tls-client-ca-dir",
-                value: "DIR",
-                section: Section::Clients,
-                help: "As --tls-client-ca, for a folder that `openssl rehash` has prepared",
-            },
-            Some("none"),
-            Target::Path(|it| &mut it.config.tls_client_ca_dir),
+        folder(
+            "tls-client-ca-dir",
+            "As --tls-client-ca, for a folder that `openssl rehash` has prepared",
+            |it| &mut it.config.tls_client_ca_dir,
         ),
         file(
             "tls-issuers",
             "PEM file from which a --tls-cert without a chain gets its intermediate authorities",
             "none",
             |it| &mut it.config.tls_issuers,
+        ),
+        folder(
+            "tls-issuers-dir",
+            "As --tls-issuers, for a folder that `openssl rehash` has prepared",
+            |it| &mut it.config.tls_issuers_dir,
         ),
     ]
 }

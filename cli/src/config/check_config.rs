@@ -97,9 +97,10 @@ fn check_start(Settings { config, log_file, .. }: &Settings) -> anyhow::Result<(
     if let Some(cert) = &config.tls_cert {
         scatterhoard_tls::read_identity(cert, config.tls_key.as_ref().unwrap_or(cert))?;
     }
-    if let Some(path) = &config.tls_issuers {
-        scatterhoard_tls::read_certificates(path)?;
-    }
+    scatterhoard_tls::Trust::read(
+        config.tls_issuers.as_deref(),
+        config.tls_issuers_dir.as_deref(),
+    )?;
     scatterhoard_tls::Trust::read(
         config.tls_client_ca.as_deref(),
         config.tls_client_ca_dir.as_deref(),

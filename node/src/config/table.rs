@@ -414,6 +414,8 @@ declare_settings! {
         tls_client_ca_dir: Option<PathBuf> = None,
         /// PEM file from which a `tls_cert` without a chain gets its intermediate authorities.
         tls_issuers: Option<PathBuf> = None,
+        /// Folder with more such authorities, under the names that `openssl rehash` gives.
+        tls_issuers_dir: Option<PathBuf> = None,
         /// Initial rule for plain clients. `None`: TLS is required if there is a `tls_cert`.
         tls: Option<Requirement> = None => {
             format: RequiredByDefault,

@@ -15,8 +15,8 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoClientAuth, NoServerSessionStorage};
 use rustls::sign::SingleCertAndKey;
 use scatterhoard_tls::{
-    Certificate, ClientVerifier, Trust, complete_chain, is_certificate_for, read_certificates,
-    read_identity_at, server_provider,
+    Certificate, ClientVerifier, Trust, complete_chain, is_certificate_for, read_identity_at,
+    server_provider,
 };
 use tracing::{info, warn};
 
@@ -34,6 +34,7 @@ struct Files {
     cert: PathBuf,
     key: PathBuf,
     issuers: Option<PathBuf>,
+    issuers_dir: Option<PathBuf>,
     client_ca: Option<PathBuf>,
     client_ca_dir: Option<PathBuf>,
     /// `None` if clients are not asked for a certificate.
@@ -62,6 +63,7 @@ impl Certificates {
             key: config.tls_key.clone().unwrap_or_else(|| cert.clone()),
             cert,
             issuers: config.tls_issuers.clone(),
+            issuers_dir: config.tls_issuers_dir.clone(),
             client_ca: config.tls_client_ca.clone(),
             client_ca_dir: config.tls_client_ca_dir.clone(),
             auth_clients: config
@@ -124,9 +126,8 @@ impl Files {
     fn read(&self) -> Result<Loaded, Box<dyn std::error::Error>> {
         let now = UnixTime::since_unix_epoch(Duration::from_millis(self.wall.now().millis()));
         let (mut identity, certificate) = read_identity_at(&self.cert, &self.key, now)?;
-        if let Some(path) = &self.issuers {
-            complete_chain(&mut identity.cert, &read_certificates(path)?);
-        }
+        let issuers = Trust::read(self.issuers.as_deref(), self.issuers_dir.as_deref())?;
+        complete_chain(&mut identity.cert, issuers.certificates());
         let trust = Trust::read(self.client_ca.as_deref(), self.client_ca_dir.as_deref())?;
         let (chain, authorities) = (identity.cert.clone(), trust.certificates().to_vec());
         let verifier: Arc<dyn ClientCertVerifier> = match self.auth_clients {

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
-use scatterhoard_tests::process::certificates::Authority;
+use scatterhoard_tests::process::certificates::{Authority, SERVER_EXTENSIONS};
 use scatterhoard_tests::process::{
     Cluster, PortBlock, Program, hoard_path, http_request, tool, wait_until,
 };
@@ -216,6 +216,31 @@ fn the_tls_port_and_the_added_port_need_a_client_certificate() {
         machine.expect(&format!("-p {port} PING"), "requires TLS");
         machine.expect(&format!("{tls} PING"), "rror");
         machine.expect(&format!("{tls} --cert {} --key {} PING", client.cert, client.key), "PONG");
+    }
+}
+
+#[test]
+fn the_folder_of_authorities_completes_the_chain_and_may_be_missing() {
+    let (machine, authority) = (Machine::new(), Authority::new());
+    fs::create_dir(authority.path("folder")).unwrap();
+    let middle = authority.issue("middle", "");
+    fs::copy(&middle.cert, authority.path("folder/middle.crt")).unwrap();
+    authority.openssl("rehash folder");
+    let args = format!("{SERVER_EXTENSIONS} -CA {} -CAkey {}", middle.cert, middle.key);
+    let (server, ca) = (authority.issue("leaf", &args), authority.ca());
+    let start = |file: &str, folder: &str, rule: &str| {
+        machine.start(&format!(
+            "save ''\ntls-port 40001\ntls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {file}\n\
+             tls-ca-cert-dir {}\ntls-auth-clients {rule}",
+            server.cert,
+            server.key,
+            authority.path(folder)
+        ))
+    };
+    for (file, folder, rule) in [(&ca, "folder", "no"), (&middle.cert, "missing", "optional")] {
+        let node = start(file, folder, rule);
+        machine.expect(&format!("-p 40001 --tls --cacert {ca} PING"), "PONG");
+        node.kill();
     }
 }
 

@@ -1,5 +1,7 @@
 //! The `tls-…` directives. A restriction that a node cannot enforce is an error.
 
+use scatterhoard_tls::Trust;
+
 use super::directives::{At, Directives};
 use super::syntax::{self, Word};
 
@@ -52,7 +54,7 @@ pub(super) fn translate(conf: &mut Directives<'_>, port_at: Option<At>) {
 }
 
 fn client_certificates(conf: &mut Directives<'_>, port_at: Option<At>, is_on: bool) {
-    let (file, folder) = (conf.path("tls-ca-cert-file"), conf.path("tls-ca-cert-dir"));
+    let (file, mut folder) = (conf.path("tls-ca-cert-file"), conf.path("tls-ca-cert-dir"));
     let [file_at, folder_at] =
         [&file, &folder].map(|it| it.as_ref().map_or_else(At::default, |it| it.0));
     let default =
@@ -65,11 +67,16 @@ fn client_certificates(conf: &mut Directives<'_>, port_at: Option<At>, is_on: bo
     if !is_on {
         return all.into_iter().for_each(|at| conf.unused(at, NO_PORT));
     }
-    // Redis also completes its own chain from this file.
-    if let Some((_, path)) =
-        file.as_ref().filter(|it| scatterhoard_tls::read_certificates(&it.1).is_ok())
-    {
+    // Redis also completes its own chain from these.
+    if let Some((_, path)) = file.as_ref().filter(|it| Trust::read(Some(&it.1), None).is_ok()) {
         conf.flag(At::default(), "tls-issuers", path);
+    }
+    if let Some((_, path)) = folder.as_ref().filter(|it| it.1.read_dir().is_ok()) {
+        conf.flag(At::default(), "tls-issuers-dir", path);
+    } else if file.is_some()
+        && let Some((at, _)) = folder.take_if(|it| !it.1.exists())
+    {
+        conf.unused(at, "the folder does not exist");
     }
     if rule == "no" && !conf.flags.has("tls-auth-clients") {
         return all.into_iter().for_each(|at| conf.applied(at, "clients need no certificate"));
