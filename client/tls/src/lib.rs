@@ -1,6 +1,8 @@
 //! Certificates and keys in PEM files, their verification, and the TLS settings of clients.
 
 mod client;
+#[cfg(feature = "ring")]
+mod ecdsa;
 mod pem;
 mod trust;
 

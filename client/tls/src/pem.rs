@@ -57,7 +57,7 @@ enum Cause {
     SeveralKeys,
     #[error(
         "the private key is damaged or not supported; use RSA with 2048, 3072 or 4096 bits, ECDSA with the \
-         named curve P-256 or P-384, or Ed25519"
+         named curve P-256, P-384 or P-521, or Ed25519"
     )]
     UnsupportedKey,
     #[error("certificate {0} of the file is not valid X.509")]
@@ -91,7 +91,11 @@ pub fn provider() -> Arc<CryptoProvider> {
         use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
         // rustls offers P-384 first, which costs more than all the rest of a handshake.
         let kx_groups = vec![X25519, SECP256R1, SECP384R1];
-        Arc::new(CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() })
+        Arc::new(CryptoProvider {
+            kx_groups,
+            signature_verification_algorithms: *crate::ecdsa::ALGORITHMS,
+            ..rustls::crypto::ring::default_provider()
+        })
     }
     #[cfg(not(feature = "ring"))]
     panic!("TLS needs the feature `ring` of scatterhoard-tls")
@@ -207,5 +211,8 @@ pub fn read_identity_at(
 
 fn read_key(path: &Path) -> Result<Arc<dyn SigningKey>, Cause> {
     let key = Blocks::read(path)?.private_key()?;
-    provider().key_provider.load_private_key(key).map_err(|_| Cause::UnsupportedKey)
+    let loaded = provider().key_provider.load_private_key(key.clone_key()).ok();
+    #[cfg(feature = "ring")]
+    let loaded = loaded.or_else(|| crate::ecdsa::load_key(&key));
+    loaded.ok_or(Cause::UnsupportedKey)
 }

@@ -85,11 +85,12 @@ impl Trust {
         });
         match verified {
             // webpki looks for the issuer after it has checked the dates and the usage.
-            Err(webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey)
-                if self.listed.iter().any(|it| it == original) =>
-            {
-                Ok(())
-            }
+            Err(
+                webpki::Error::UnknownIssuer
+                | webpki::Error::InvalidSignatureForPublicKey
+                | webpki::Error::UnsupportedSignatureAlgorithmContext(_)
+                | webpki::Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_),
+            ) if self.listed.iter().any(|it| it == original) => Ok(()),
             result => result.map_err(|error| certificate_error(error).into()),
         }
     }

@@ -22,7 +22,7 @@ use x509_cert::der::oid::AssociatedOid as _;
 use x509_cert::der::{Decode as _, Encode as _, Tag, TagNumber, Tagged as _};
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{BasicConstraints, SubjectAltName};
+use x509_cert::ext::pkix::{BasicConstraints, CertificatePolicies, SubjectAltName};
 
 use crate::Certificate;
 
@@ -110,7 +110,9 @@ fn rewrite(original: &[u8], name: Option<Extension>) -> Option<Rewritten> {
         Some(field) => Vec::<Extension>::from_der(field.value()).ok()?,
         None => Vec::new(),
     };
-    extensions.retain(|it| it.extn_id != BasicConstraints::OID);
+    // OpenSSL ignores policies, too, but webpki refuses those that are marked as critical.
+    extensions
+        .retain(|it| ![BasicConstraints::OID, CertificatePolicies::OID].contains(&it.extn_id));
     if !extensions.iter().any(|it| it.extn_id == SubjectAltName::OID) {
         extensions.extend(name);
     }

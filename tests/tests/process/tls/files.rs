@@ -30,6 +30,8 @@ fn keys_of_the_usual_types_and_formats_work() {
         ("p256-sec1", "ecparam -genkey -name prime256v1"),
         ("p384-sec1", "ecparam -genkey -name secp384r1 -noout"),
         ("p384-pkcs8", "pkey -in p384-sec1 -text"),
+        ("p521-sec1", "ecparam -genkey -name secp521r1"),
+        ("p521-pkcs8", "pkey -in p521-sec1"),
         ("ed25519", "genpkey -algorithm ed25519"),
     ] {
         authority.openssl(&format!("{command} -out {key}"));

@@ -84,6 +84,41 @@ fn clients_may_have_version_1_or_be_an_authority_but_only_authorities_issue() {
 }
 
 #[test]
+fn p_521_sha_512_and_critical_policies_are_accepted() {
+    let it = Authority::new();
+    let create = |name: &str, curve: &str, args: &str| {
+        let key = NEW_KEY.replace("P-256", curve);
+        it.openssl(&format!("req -x509 {key} -keyout {name}.key -out {name}.crt {args}"));
+        it.identity(&format!("{name}.crt"), &format!("{name}.key"))
+    };
+    for curve in ["P-384", "P-521"] {
+        create(curve, curve, &format!("-subj /CN={curve}"));
+    }
+    // Nothing depends on the signature of a certificate that is trusted itself.
+    let pinned = create("pinned", "P-256", "-subj /CN=admin -sha224");
+    it.write(
+        "trusted",
+        ["ca.crt", "P-384.crt", "P-521.crt", "pinned.crt"].map(|name| it.read(name)).concat(),
+    );
+    let cluster = start(&it, &["--tls-client-ca", &it.path("trusted")]);
+    assert_eq!(who_am_i(&cluster, &it, Some(&pinned)), "admin");
+    create("impostor", "P-521", "-subj /CN=P-521");
+    for (issuer, curve, args) in [
+        ("ca", "P-521", "-sha512"),
+        ("ca", "P-256", "-addext certificatePolicies=critical,1.2.3"),
+        ("P-384", "P-256", "-sha512"),
+        ("P-521", "P-256", "-sha256"),
+        ("P-521", "P-256", "-sha384"),
+        ("P-521", "P-521", "-sha512"),
+        ("impostor", "P-521", "-sha512"),
+    ] {
+        let all = format!("-subj /CN=admin -CA {issuer}.crt -CAkey {issuer}.key {args}");
+        let reply = who_am_i(&cluster, &it, Some(&create("client", curve, &all)));
+        assert_eq!(reply == "admin", issuer != "impostor", "{issuer} {curve} {args}: {reply}");
+    }
+}
+
+#[test]
 fn only_the_hashed_files_of_a_folder_are_trusted() {
     let (it, hashed, unhashed) = (Authority::new(), Authority::new(), Authority::new());
     let folder = it.path("folder");
