@@ -1,5 +1,6 @@
 //! The certificates that one side trusts, and the verification of the other side's chain by webpki.
 
+mod authority;
 mod clients;
 mod end_entity;
 
@@ -9,8 +10,9 @@ use std::sync::Arc;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, DistinguishedName, Error, OtherError, RootCertStore};
-use webpki::KeyUsage;
+use webpki::{KeyUsage, VerifiedPath};
 
+use self::authority::{check_root, issuers};
 pub use self::clients::ClientVerifier;
 pub(crate) use self::end_entity::EndEntity;
 use crate::pem::{read_hashed_folder, read_valid_certificates};
@@ -76,11 +78,12 @@ impl Trust {
             return Err(CertificateError::InvalidPurpose.into());
         }
         let intermediates = Vec::from_iter(issuers(intermediates));
+        let check = |path: &VerifiedPath<'_>| check_root(&self.listed, path, usage, now);
         let verified = end_entity.with_algorithms(self.algorithms.all, |algorithms| {
             let certificate = webpki::EndEntityCert::try_from(end_entity.der())?;
             let roots = &self.authorities.roots;
             certificate
-                .verify_for_usage(algorithms, roots, &intermediates, now, usage, None, None)
+                .verify_for_usage(algorithms, roots, &intermediates, now, usage, None, Some(&check))
                 .map(drop)
         });
         match verified {
@@ -104,11 +107,6 @@ pub fn is_certificate_for(certificate: &CertificateDer<'_>, host: &str) -> bool 
     };
     webpki::EndEntityCert::try_from(certificate.der())
         .is_ok_and(|it| it.verify_is_valid_for_subject_name(&name).is_ok())
-}
-
-/// Leaves out what may issue no certificate. webpki accepts every root, and does not read the extension `keyUsage`.
-fn issuers<'a>(all: &[CertificateDer<'a>]) -> impl Iterator<Item = CertificateDer<'a>> {
-    all.iter().filter(|it| Certificate::parse(it).is_none_or(|it| it.is_authority())).cloned()
 }
 
 /// Selects the alert for the other side, and the explanation for this one.

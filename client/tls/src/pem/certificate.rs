@@ -2,8 +2,9 @@
 
 use rustls::pki_types::UnixTime;
 use x509_cert::certificate::{CertificateInner, Raw, Version};
+use x509_cert::der::oid::AssociatedOid;
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
-use x509_cert::der::{Decode as _, Encode as _};
+use x509_cert::der::{Decode, Encode as _};
 use x509_cert::ext::pkix::{BasicConstraints, KeyUsage};
 
 use super::Cause;
@@ -25,6 +26,17 @@ impl Certificate {
         let subject = self.0.tbs_certificate().subject();
         let count = subject.iter().filter(|it| it.oid == COMMON_NAME).count();
         subject.common_name().ok()?.filter(|_| count == 1).map(String::from)
+    }
+
+    pub(crate) fn start(&self) -> UnixTime {
+        UnixTime::since_unix_epoch(
+            self.0.tbs_certificate().validity().not_before.to_unix_duration(),
+        )
+    }
+
+    /// `None` also if it is malformed.
+    pub(crate) fn extension<'a, T: Decode<'a> + AssociatedOid>(&'a self) -> Option<T> {
+        self.0.tbs_certificate().get_extension().ok()?.map(|(_is_critical, it)| it)
     }
 
     /// The last second of its validity.
@@ -78,7 +90,7 @@ impl Certificate {
         let start = self.0.tbs_certificate().validity().not_before;
         if now > self.expiry() {
             Err(Cause::Expired(self.expiry_text()))
-        } else if now.as_secs() < start.to_unix_duration().as_secs() {
+        } else if now < self.start() {
             Err(Cause::NotYetValid(start.to_string()))
         } else {
             Ok(())

@@ -84,6 +84,36 @@ fn clients_may_have_version_1_or_be_an_authority_but_only_authorities_issue() {
 }
 
 #[test]
+fn the_dates_and_limits_of_a_trusted_authority_hold() {
+    let it = Authority::new();
+    for (name, extension) in [
+        ("expired", "keyUsage=keyCertSign"),
+        ("renewed", "keyUsage=keyCertSign"),
+        ("flat", "basicConstraints=CA:TRUE,pathlen:0"),
+        ("for-servers", "extendedKeyUsage=serverAuth"),
+    ] {
+        self_signed(&it, name, &format!("-subj /CN={name} -addext {extension}"));
+    }
+    for name in ["expired", "renewed"] {
+        it.openssl(&format!("x509 -in {name}.crt -signkey {name}.key -days -1 -out {name}.old"));
+    }
+    let trusted = ["expired.old", "renewed.old", "renewed.crt", "flat.crt", "for-servers.crt"];
+    it.write("trusted", trusted.map(|name| it.read(name)).concat());
+    let cluster = start(&it, &["--tls-client-ca", &it.path("trusted")]);
+    signed_by(&it, "flat", "middle", "basicConstraints=CA:TRUE");
+    for (issuer, is_served) in [
+        ("renewed", true),
+        ("flat", true),
+        ("expired", false),
+        ("middle", false),
+        ("for-servers", false),
+    ] {
+        let reply = who_am_i(&cluster, &it, Some(&signed_by(&it, issuer, "client", "")));
+        assert_eq!(reply == "admin", is_served, "{issuer}: {reply}");
+    }
+}
+
+#[test]
 fn p_521_sha_512_and_critical_policies_are_accepted() {
     let it = Authority::new();
     let create = |name: &str, curve: &str, args: &str| {
