@@ -183,7 +183,7 @@ fn an_added_password_and_a_stronger_mode_hold_against_the_data_folder() {
         tool::run("redis-cli", ["-u", &url, "INFO", "persistence"]).stdout.contains("aof_enabled:1")
     });
     machine.expect("-a new ACL SETUSER default nopass", "OK");
-    machine.expect("PING", "PONG");
+    machine.expect("ECHO open", "open");
     node.kill();
     let _node = machine.start(edited);
     machine.expect("PING", "NOAUTH");

@@ -19,7 +19,7 @@ fn check(cluster: &Cluster, node: usize, line: &str, code: i32, part: &str) {
 
 #[test]
 fn a_cluster_that_began_with_one_replica_gets_three_and_survives_a_kill() {
-    let mut cluster = Cluster::with_flags(3, &["--replicas", "1"]);
+    let mut cluster = Cluster::with_flags(3, &["--replicas", "1", "--min-replicas", "1"]);
     let keys = Vec::from_iter((0..100).map(|it| format!("key:{it}")));
     let mut client = cluster.client();
     for key in &keys {

@@ -57,7 +57,8 @@ fn clients_may_have_version_1_or_be_an_authority_but_only_authorities_issue() {
         assert_eq!(who_am_i(&cluster, &it, Some(&identity)), "admin", "{identity:?}");
     }
 
-    it.openssl("x509 -in old.crt -CA ca.crt -CAkey ca.key -days -1 -out expired.crt");
+    it.openssl("req -new -key old.key -subj /CN=admin -out request");
+    it.openssl("x509 -req -in request -CA ca.crt -CAkey ca.key -days -1 -out expired.crt");
     let name = it.path("").trim_end_matches('/').rsplit('/').next().unwrap().to_owned();
     self_signed(&it, "same-name", &format!("-subj /CN=authority{name}"));
     let refused = [
@@ -199,7 +200,7 @@ fn the_chain_is_completed_from_the_file_of_issuers() {
 #[test]
 fn https_serves_the_names_of_the_certificate_and_the_announced_one() {
     let it = Authority::new();
-    let names = "-addext subjectAltName=DNS:a.test,DNS:*.pods.test,IP:127.0.0.1";
+    let names = "-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:a.test,DNS:*.pods.test,IP:127.0.0.1";
     let server = it.issue("server", names);
     let flags =
         [&server.node_flags()[..], &["--advertise-hostname", "b.test", "--tls", "optional"]];
