@@ -63,15 +63,15 @@ impl<'s> Reader<'s> {
         integer(count)
     }
 
-    /// `TOUCH`. It also records uses for a client with `CLIENT NO-TOUCH`.
+    /// `TOUCH`. It also records uses for a client with `CLIENT NO-TOUCH`, and of negative entries, which it does not count.
     #[inline(never)]
     pub(crate) fn touch_existing(&self, keys: &[&[u8]]) -> Reply<'s> {
         let reader = Self { touches: true, ..*self };
         let mut count = 0_usize;
-        self.find_each(keys, |item, hash| {
+        self.find_each_live(keys, |item, hash| {
             if let Some(item) = item {
                 reader.touch(item, hash);
-                count += 1;
+                count += usize::from(!item.is_negative());
             }
         });
         integer(count)
@@ -80,13 +80,19 @@ impl<'s> Reader<'s> {
     /// Passes the result of [`Self::find`] and the hash of each key to `each`, in order.
     #[inline]
     fn find_each(&self, keys: &[&[u8]], mut each: impl FnMut(Option<&'s Item>, KeyHash)) {
+        self.find_each_live(keys, |item, hash| each(item.filter(|it| !it.is_negative()), hash));
+    }
+
+    /// The same, including negative entries.
+    #[inline]
+    fn find_each_live(&self, keys: &[&[u8]], mut each: impl FnMut(Option<&'s Item>, KeyHash)) {
         for keys in keys.chunks(PREFETCH_KEYS_MAX) {
             let mut searches = [None; PREFETCH_KEYS_MAX];
             let searches = &mut searches[..keys.len()];
             self.search(keys, searches);
             for (search, key) in searches.iter().flatten().zip(keys) {
                 let item = search.finish(key);
-                each(item.filter(|item| search.table.is_visible(item, self.now)), search.hash);
+                each(item.filter(|item| search.table.is_live(item, self.now)), search.hash);
             }
         }
     }

@@ -55,7 +55,7 @@ impl Store {
     #[must_use]
     pub fn lookup(&self, slot: Slot, key: &[u8], now: UnixMillis) -> Lookup<'_> {
         let table = self.slot_table(slot);
-        self.reader(Tables::Slot(table), now).find_and_touch(key);
+        self.reader(Tables::Slot(table), now).touch_entry(key);
         let at = table.locate(KeyHash::new(key, self.seed), key);
         table.lookup(at, key, now)
     }
@@ -158,8 +158,16 @@ impl<'s> Reader<'s> {
         }
     }
 
+    /// Records a use of a value or a negative entry.
+    fn touch_entry(&self, key: &[u8]) {
+        let (hash, table) = (KeyHash::new(key, self.seed), self.table(key));
+        if let Some(item) = table.find(hash, key).filter(|item| table.is_live(item, self.now)) {
+            self.touch(item, hash);
+        }
+    }
+
     pub(crate) fn lookup(&self, key: &[u8], mode: LookupMode) -> Reply<'s> {
-        self.find_and_touch(key);
+        self.touch_entry(key);
         let table = self.table(key);
         let at = table.locate(KeyHash::new(key, self.seed), key);
         let reply = |mode| table.lookup(at, key, self.now).reply(mode);
