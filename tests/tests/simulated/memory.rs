@@ -203,7 +203,7 @@ fn a_node_leaves_after_its_timeout_even_if_writes_need_its_replicas() {
 fn only_writes_are_a_use_with_a_policy_for_the_least_recently_modified() {
     let mut cluster = Cluster::builder(1).build(605);
     let connection = cluster.open_connection(1, Port::AnyKey);
-    let reads = "GET k\nEVAL return(redis.call('GET','k')) 1 k";
+    let reads = "GET k\nTOUCH k\nEVAL return(redis.call('GET','k')) 1 k";
     for (policy, commands, is_use) in [
         ("allkeys-lru", reads, true),
         ("allkeys-lrm", reads, false),

@@ -66,14 +66,16 @@ impl LocalRead<'_> {
         view: View<'s>,
         room_for: impl FnOnce(usize) -> Room,
     ) -> Result<Reply<'s>, NotServed> {
+        let exists = ineffective_touch(self.core, self.read);
+        let read = exists.as_ref().unwrap_or(self.read);
         let measured = match view {
             View::Store(store, time) => {
                 self.track(store, time);
-                self.partition.try_read(store, (self.slot, self.read), time)
+                self.partition.try_read(store, (self.slot, read), time)
             }
             View::Draft(store, overlay) => {
                 self.track(store, overlay.stamp());
-                overlay.try_read(store, self.read)
+                overlay.try_read(store, read)
             }
         };
         admit(self.core, self.read, measured.ok_or(NotServed::TooLong)?, room_for)
@@ -86,6 +88,17 @@ impl LocalRead<'_> {
             let ids = (self.partition.replica(), reader);
             self.core.invalidation.tracking.register(ids, store, self.read, time);
         }
+    }
+}
+
+/// The `EXISTS` that replaces a `TOUCH` if the policy ignores reads. Otherwise the reports of near caches would count.
+#[inline]
+pub(crate) fn ineffective_touch<'r>(core: &ServerContext, read: &Read<'r>) -> Option<Read<'r>> {
+    match read {
+        Read::Touch { keys } if core.shared.settings.policy().ignores_reads() => {
+            Some(Read::Exists { keys: keys.clone() })
+        }
+        _ => None,
     }
 }
 

@@ -10,7 +10,7 @@ use super::{Abort, Evaluator};
 use crate::partition::admission::Admitted;
 use crate::partition::draft::{Draft, NotLogged};
 use crate::partition::job::Place;
-use crate::server::execute::local_read::admit;
+use crate::server::execute::local_read::{admit, ineffective_touch};
 
 impl Evaluator<'_> {
     /// Executes a read whose attempt was too long.
@@ -37,6 +37,8 @@ impl Evaluator<'_> {
 
     /// Executes a read of many keys. No entry is applied during a job, so all slices see the same state.
     fn read_in_slices(&self, read: &Read<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
+        let exists = ineffective_touch(self.core, read);
+        let read = exists.as_ref().unwrap_or(read);
         let division = read.division().expect("a read of many keys can be divided");
         let (mut found_count, mut bytes) = (None, 0);
         if let Division::Listed(_, keys, _) = division {
