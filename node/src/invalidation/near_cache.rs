@@ -9,6 +9,7 @@
 //!   loads of one key share one request ([`single_flight`]).
 //! - While the cached values of a partition are in use, its leader is polled for invalidations
 //!   ([`poller`]), and responds under its lease ([`server`]).
+//! - The keys of hits are reported to their leaders, for eviction ([`reporter`]).
 //!
 //! A node without near-cache clients keeps none of this state. A node without subscribers pays one relaxed
 //! load for each applied entry.
@@ -17,6 +18,7 @@ mod message;
 mod poller;
 #[cfg(test)]
 mod recorded;
+mod reporter;
 mod server;
 mod single_flight;
 mod store;
@@ -32,6 +34,7 @@ use scatterhoard_ring::{ClusterMap, PartitionId, Slot};
 use tokio::time::Instant;
 
 use poller::{CachedPartition, PollSchedule};
+use reporter::HitReporter;
 pub(crate) use server::{serve_load, serve_poll};
 use single_flight::InflightLoads;
 pub(crate) use single_flight::{KeyToLoad, load};
@@ -40,6 +43,7 @@ pub(crate) use store::CachedValue;
 pub(crate) use subscribers::{PartitionSubscribers, SubscriberWakers};
 
 use crate::config::Config;
+use crate::invalidation::context::InvalidationContext;
 
 /// The near cache of a node.
 pub(crate) struct NearCache {
@@ -60,6 +64,7 @@ struct NearCacheState {
     values: CacheStore,
     schedule: PollSchedule,
     inflight: InflightLoads,
+    hits: Arc<HitReporter>,
 }
 
 #[derive(Default)]
@@ -123,7 +128,8 @@ impl NearCache {
     /// The cached value of a key, if it is proven fresh. `now` is any moment after the client's request
     /// arrived.
     pub(crate) fn get(&self, key: &[u8], now: Instant) -> Option<Arc<CachedValue>> {
-        let entry = self.state.get()?.values.get(key)?;
+        let state = self.state.get()?;
+        let entry = state.values.get(key)?;
         let now = self.monotonic_nanos(now);
         // A value without proof may be fresh again after the next invalidation batch. Until then, the key is
         // loaded.
@@ -132,6 +138,9 @@ impl NearCache {
             entry.partition.record_lookup(now);
             if *entry.value != CachedValue::Uncacheable {
                 self.counters.hits.fetch_add(1, Ordering::Relaxed);
+            }
+            if let CachedValue::Value(_) = *entry.value {
+                state.hits.record(&entry.validator, key);
             }
             Arc::clone(&entry.value)
         })
@@ -221,12 +230,13 @@ impl NearCache {
         }
     }
 
-    fn state(&self, map: &ClusterMap) -> &Arc<NearCacheState> {
+    fn state(&self, core: &Arc<InvalidationContext>, map: &ClusterMap) -> &Arc<NearCacheState> {
         self.state.get_or_init(|| {
             let values = CacheStore::new(self.bytes_max);
             let schedule = PollSchedule::new(self.bytes_max);
             let (hash_seed, inflight) = (map.settings.hash_seed, InflightLoads::default());
-            Arc::new(NearCacheState { hash_seed, values, schedule, inflight })
+            let hits = HitReporter::start(core);
+            Arc::new(NearCacheState { hash_seed, values, schedule, inflight, hits })
         })
     }
 

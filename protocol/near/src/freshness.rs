@@ -260,6 +260,12 @@ impl Validator {
     pub fn expires(&self) -> MonotonicNanos {
         self.expires
     }
+
+    /// A number that is the same for all values of a key, and seldom for two keys.
+    #[inline]
+    pub(crate) fn fingerprint(&self) -> u64 {
+        u64::from(self.counter_index) << u16::BITS | u64::from(self.slot.number())
+    }
 }
 
 fn pack(slots: SlotRange) -> u32 {

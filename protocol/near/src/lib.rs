@@ -28,8 +28,11 @@
 //! nodes, [`Subscription`] processes the numbered responses of [`Subscribers`]; a client of `CLIENT TRACKING`
 //! uses [`FreshnessProver`], calls [`PartitionFreshness::invalidate_key`] for each push, and sends probes on
 //! the same connection.
+//!
+//! [`HitLog`] is independent of this: it selects the served keys that are reported to their leaders.
 
 mod freshness;
+mod hits;
 mod invalidation;
 mod monotonic;
 mod prover;
@@ -37,6 +40,7 @@ mod subscribers;
 mod subscription;
 
 pub use freshness::{ChangeCounters, KeyHash, LoadTicket, PartitionFreshness, Validator};
+pub use hits::HitLog;
 pub use invalidation::{Invalidated, InvalidationBatch, LeaderTerm, LogIndex, StreamId};
 pub use monotonic::MonotonicNanos;
 pub use prover::{FreshnessProver, Probe};

@@ -28,7 +28,7 @@ layout! {
     /// Requests the values of keys, and registers the sender for their invalidations.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub(crate) struct LoadRequest (version VERSION) {
-        /// Larger values are not sent.
+        /// Larger values are not sent. 0: see [`LoadRequest::report`].
         pub(super) value_bytes_max: u32,
         pub(super) keys: Vec<Bytes> as Rest<Plain, KEYS_COUNT_MAX>,
     }
@@ -112,6 +112,18 @@ encode_as! {
     KeyHash as Foreign => u64, KeyHash::bits, KeyHash::new;
     LogIndex as Foreign => u64, LogIndex::index, LogIndex::new;
     StreamId as Foreign => u64, StreamId::number, StreamId::new;
+}
+
+impl LoadRequest {
+    /// A report of hits: a load of no values, which only counts as a use of the keys. Every release understands it, but
+    /// earlier ones also register the keys, and count them in their statistics.
+    pub(super) fn report(keys: Vec<Bytes>) -> Self {
+        Self { value_bytes_max: 0, keys }
+    }
+
+    pub(super) fn is_report(&self) -> bool {
+        self.value_bytes_max == 0
+    }
 }
 
 impl LoadResponse {

@@ -181,7 +181,10 @@ impl ServedLoad<'_> {
         indexes: &[usize],
         deadline: Instant,
     ) -> Option<Vec<LoadedValue>> {
-        let query = |store: &Store, now| self.read_now(partition, store, indexes, now);
+        let no_touch = self.core.shared.settings.is_untouched(false);
+        let query = |store: &Store, now| {
+            store.untouched_if(no_touch, || self.read_now(partition, store, indexes, now))
+        };
         let (loaded, bytes) = partition.read(deadline, query).await?;
         self.bytes += bytes;
         Some(loaded)
@@ -201,6 +204,11 @@ impl ServedLoad<'_> {
             let key = &self.load.keys[at];
             let slot = Slot::for_key(key);
             if self.bytes + bytes >= REPLIES_BYTES_MAX || store.is_undecided(slot) {
+                loaded.push(LoadedValue::Unavailable);
+                continue;
+            }
+            if self.load.is_report() {
+                let _used = store.read(slot, &Read::Get { key }, time);
                 loaded.push(LoadedValue::Unavailable);
                 continue;
             }

@@ -88,7 +88,7 @@ pub(crate) fn load(
     };
     let near = &core.near;
     near.counters.misses.fetch_add(keys.len() as u64, Ordering::Relaxed);
-    let cache = near.state(&map);
+    let cache = near.state(core, &map);
     // The time has to be read before a request is sent.
     let now = near.monotonic_nanos(Instant::now());
     let mut batches = Vec::new();

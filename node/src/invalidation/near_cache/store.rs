@@ -61,7 +61,7 @@ impl CacheStore {
             u32::try_from(bytes).unwrap_or(u32::MAX)
         };
         let by_key = Cache::builder().max_capacity(bytes_max).weigher(weigh).build();
-        let value_bytes_max = (bytes_max / VALUE_SHARE).min(VALUE_BYTES_MAX);
+        let value_bytes_max = (bytes_max / VALUE_SHARE).clamp(1, VALUE_BYTES_MAX);
         let value_bytes_max = u32::try_from(value_bytes_max).expect("values are limited to 1 MiB");
         Self { by_key, value_bytes_max }
     }

@@ -1,5 +1,6 @@
 //! Guarantees of near caches: single cases, and random histories.
 
+mod hits;
 mod model;
 mod protocol;
 mod random;
