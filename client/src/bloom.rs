@@ -141,6 +141,12 @@ pub trait FilterBackend: Send + Sync + 'static {
     /// Returns true if a cached answer with this validator may be used now. Called after the lookup of the
     /// answer.
     fn may_serve(&self, validator: &Validator, now: MonotonicNanos) -> bool;
+
+    /// Records that a cached answer was used, as [`ClusterLevel::record_hit`](crate::level::ClusterLevel::record_hit)
+    /// does for a value. The default does nothing.
+    fn record_filter_hit(&self, validator: &Validator, filter: &[u8]) {
+        let _ = (validator, filter);
+    }
 }
 
 /// Reply of a filter.
@@ -336,7 +342,8 @@ impl<L: FilterBackend> BloomGuard<L> {
 
     pub(crate) fn is_known_absent(&self, item: &[u8]) -> bool {
         let validator = self.negative_cache.get(item);
-        validator.is_some_and(|validator| self.level.may_serve(&validator, Clock::new().now()))
+        let served = validator.filter(|it| self.level.may_serve(it, Clock::new().now()));
+        served.inspect(|it| self.level.record_filter_hit(it, &self.filter)).is_some()
     }
 
     /// Queries the cluster, including the marker items of the seal, and caches absent items.

@@ -64,6 +64,16 @@ impl Cluster {
         self.router.single_server()
     }
 
+    /// Another connection to a node, without tracking. It is opened by its first request.
+    #[cfg(feature = "cache")]
+    pub(crate) fn untracked_connection(
+        &self,
+        node: &crate::NodeAddr,
+    ) -> crate::node_connection::NodeConnection {
+        let config = Arc::new(self.router.config().clone());
+        crate::node_connection::NodeConnection::new(node.clone(), config, None)
+    }
+
     /// Sends a command and waits for its reply.
     ///
     /// # Errors

@@ -15,6 +15,7 @@ pub use crate::command::SetCondition;
 
 mod config;
 pub mod freshness;
+mod hit_reporter;
 pub mod hoard;
 pub mod near;
 #[cfg(feature = "suite")]
@@ -22,6 +23,7 @@ pub mod suite;
 mod waiters;
 
 pub use config::LevelConfig;
+pub use hit_reporter::HitReporter;
 pub use hoard::HoardLevel;
 pub use near::{Cached, CachedCopy, CachedRef, NearLevel};
 pub use waiters::LoadWaiters;
@@ -125,6 +127,13 @@ pub trait ClusterLevel: Send + Sync + 'static {
     /// Returns true if a cached value with this validator may be served now. Call it after the value was
     /// found.
     fn may_serve(&self, validator: &Validator, now: MonotonicNanos) -> bool;
+
+    /// Records that a cached value with this validator was served, so that the store can count it as a use of the key.
+    /// `write_key` appends the key. It runs on every hit, so it must not block; see [`HitReporter`]. The default does
+    /// nothing.
+    fn record_hit(&self, validator: &Validator, write_key: &dyn Fn(&mut Vec<u8>)) {
+        let _ = (validator, write_key);
+    }
 
     /// Returns true if a cached value with this validator will never be served again.
     fn is_dead(&self, validator: &Validator, now: MonotonicNanos) -> bool;

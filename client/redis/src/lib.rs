@@ -59,7 +59,7 @@
 //! # Cost
 //! A hit: `GET` and `PTTL`. Each tag of an entry: one more `GET` at each lookup, after those of the entry. A
 //! miss with a load lease: a script, and a `GET`. Invalidation of a tag: two scripts, for any number of
-//! entries.
+//! entries. Hits in the near level: at most one `TOUCH` of a key per second, with the keys of its tags.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,8 +69,8 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use scatterhoard_client::level::freshness::ProbeTask;
 use scatterhoard_client::level::{
-    ClusterLevel, Entry, Invalidation, LeaseToken, LevelConfig, LookupMode, LookupResult,
-    MonotonicNanos, SetCondition, Validator,
+    ClusterLevel, Entry, HitReporter, Invalidation, LeaseToken, LevelConfig, LookupMode,
+    LookupResult, MonotonicNanos, SetCondition, Validator,
 };
 use scatterhoard_client::{Cluster, Command, Error};
 use server::Server;
@@ -115,6 +115,7 @@ mod tracking;
 #[derive(Clone)]
 pub struct RedisLevel {
     server: Arc<Server>,
+    hits: Arc<HitReporter>,
     _probe_task: Arc<ProbeTask>,
 }
 
@@ -133,7 +134,10 @@ impl RedisLevel {
         let probed_server = Arc::clone(&server);
         let probe = move |node| Arc::clone(&probed_server).probe(node);
         let probe_task = server.freshness.start_probing(&server.cluster, probe).await;
-        Ok(Self { server, _probe_task: Arc::new(probe_task) })
+        let tagged_entries = Arc::clone(&server.tagged_entries);
+        let add_tag_keys = move |keys: &mut Vec<Bytes>| tagged_entries.add_tag_keys(keys);
+        let hits = Arc::new(HitReporter::start(&server.cluster, add_tag_keys));
+        Ok(Self { server, hits, _probe_task: Arc::new(probe_task) })
     }
 
     /// The underlying server or cluster, over the same connections: for
@@ -229,6 +233,10 @@ impl ClusterLevel for RedisLevel {
 
     fn may_serve(&self, validator: &Validator, now: MonotonicNanos) -> bool {
         self.server.freshness.may_serve(validator, now)
+    }
+
+    fn record_hit(&self, validator: &Validator, write_key: &dyn Fn(&mut Vec<u8>)) {
+        self.hits.record(validator, write_key);
     }
 
     fn is_dead(&self, validator: &Validator, now: MonotonicNanos) -> bool {

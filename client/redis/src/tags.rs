@@ -14,7 +14,7 @@
 //! connection, so the server pushes their next change. [`TaggedEntries`] maps tags to entries; it is updated
 //! before the tags are read.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -28,9 +28,12 @@ use scatterhoard_client::level::LeaseToken;
 use scatterhoard_client::level::freshness::FreshnessMap;
 use scatterhoard_client::{Command, Effect, Error, Value};
 
-/// Maximum number of pairs of a tag and an entry: about 10 MB. Beyond it, all cached values are invalidated,
+/// Maximum number of pairs of a tag and an entry: about 20 MB. Beyond it, all cached values are invalidated,
 /// and the map is cleared.
 const PAIRS_COUNT_MAX: usize = 1 << 16;
+
+/// Maximum number of tags in one report of hits: a few for each of its entries.
+const REPORTED_TAGS_COUNT_MAX: usize = 2048;
 
 /// Minimum number of stored lease times before expired ones are removed.
 const LEASES_COUNT_MIN: usize = 1024;
@@ -44,6 +47,8 @@ pub(crate) struct TaggedEntries {
 #[derive(Default)]
 struct Pairs {
     by_tag: HashMap<Bytes, HashSet<Bytes>>,
+    /// The keys of the last tags of each entry. Only for entries in `by_tag`, which bounds it.
+    by_key: HashMap<Bytes, Vec<Bytes>>,
     count: usize,
 }
 
@@ -59,6 +64,20 @@ impl TaggedEntries {
                 pairs.count += 1;
             }
         }
+        match tags {
+            [] => pairs.by_key.remove(key),
+            _ => pairs
+                .by_key
+                .insert(key.clone(), tags.iter().map(|tag| aux_keys::tag(tag)).collect()),
+        };
+    }
+
+    /// Appends the keys of the tags of these entries. An entry is lost with them, so they are in use as well.
+    pub(crate) fn add_tag_keys(&self, keys: &mut Vec<Bytes>) {
+        let pairs = self.pairs.lock();
+        let tags: BTreeSet<_> =
+            keys.iter().filter_map(|key| pairs.by_key.get(key)).flatten().collect();
+        keys.extend(tags.into_iter().take(REPORTED_TAGS_COUNT_MAX).cloned());
     }
 
     /// Processes the invalidation of a tag: its entries changed.
@@ -68,6 +87,7 @@ impl TaggedEntries {
         pairs.count -= keys.len();
         // Under the lock: an entry that is recorded from now on is covered by the next change.
         for key in keys {
+            pairs.by_key.remove(&key);
             freshness.key_changed(key);
         }
     }

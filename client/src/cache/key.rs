@@ -120,6 +120,12 @@ pub trait LookupBy<Q: ?Sized>: Key {
     /// Hashes a query exactly as its key is hashed.
     fn hash_query(query: &Q, state: &mut dyn Hasher);
 
+    /// Appends the key for a query, as [`Key::write`] does. The default creates the key, which a hit in the near level
+    /// then does about once per second.
+    fn write_query(query: &Q, name: &mut Vec<u8>) {
+        key_for::<Self, Q>(query).write(name);
+    }
+
     /// Returns the query itself if it is already a key.
     fn as_key(query: &Q) -> Option<&Self> {
         let _ = query;
@@ -158,6 +164,10 @@ macro_rules! borrowed_keys {
 
             fn hash_query(query: &$query, mut state: &mut dyn Hasher) {
                 query.hash(&mut state);
+            }
+
+            fn write_query(query: &$query, name: &mut Vec<u8>) {
+                name.extend_from_slice(query.as_ref());
             }
         })*
     };
@@ -306,6 +316,12 @@ impl Prefix {
         name.extend_from_slice(&self.0);
         key.write(&mut name);
         name.into()
+    }
+
+    /// Appends the name of the key for a query.
+    pub(crate) fn write_name<K: LookupBy<Q>, Q: ?Sized>(&self, query: &Q, name: &mut Vec<u8>) {
+        name.extend_from_slice(&self.0);
+        K::write_query(query, name);
     }
 
     /// Removes the prefix from a name; `None` if the name belongs to another cache.

@@ -37,8 +37,8 @@ use tokio::time::Instant;
 use super::freshness::{FreshnessMap, LeaderClaim, ProbeReply, ProbeTask};
 use super::waiters::LoadWaiters;
 use super::{
-    ClusterLevel, Content, Entry, Invalidation, LeaseToken, LevelConfig, LoadLease, LookupMode,
-    LookupOutcome, LookupResult, MonotonicNanos, SetCondition, StoredValue, Validator,
+    ClusterLevel, Content, Entry, HitReporter, Invalidation, LeaseToken, LevelConfig, LoadLease,
+    LookupMode, LookupOutcome, LookupResult, MonotonicNanos, SetCondition, StoredValue, Validator,
 };
 use crate::tracking::{ConnectionId, Reply, TrackingHandler};
 use crate::{Clock, Cluster, Command, Error, NodeAddr, Value};
@@ -67,6 +67,7 @@ mod filters;
 #[derive(Clone)]
 pub struct HoardLevel {
     nodes: Arc<Nodes>,
+    hits: Arc<HitReporter>,
     _probe_task: Arc<ProbeTask>,
 }
 
@@ -109,7 +110,8 @@ impl HoardLevel {
         let probed_nodes = Arc::clone(&nodes);
         let probe = move |node| Arc::clone(&probed_nodes).probe(node);
         let probe_task = nodes.freshness.start_probing(&nodes.cluster, probe).await;
-        Ok(Self { nodes, _probe_task: Arc::new(probe_task) })
+        let hits = Arc::new(HitReporter::start(&nodes.cluster, |_| {}));
+        Ok(Self { nodes, hits, _probe_task: Arc::new(probe_task) })
     }
 
     /// The underlying cluster, over the same connections: for [`Locks`](crate::lock::Locks),
@@ -228,6 +230,10 @@ impl ClusterLevel for HoardLevel {
 
     fn may_serve(&self, validator: &Validator, now: MonotonicNanos) -> bool {
         self.nodes.freshness.may_serve(validator, now)
+    }
+
+    fn record_hit(&self, validator: &Validator, write_key: &dyn Fn(&mut Vec<u8>)) {
+        self.hits.record(validator, write_key);
     }
 
     fn is_dead(&self, validator: &Validator, now: MonotonicNanos) -> bool {

@@ -77,3 +77,21 @@ async fn a_hit_in_moka_allocates_no_more_than_moka_does() {
     let behind_thread_cache = MOKA_ALLOCATIONS_MAX / SHARED_READ_EVERY + 1;
     check(|cache| cache.near_bytes(1 << 20), behind_thread_cache).await;
 }
+
+#[tokio::test]
+async fn a_hit_that_is_reported_allocates_nothing() {
+    let cluster = FakeLevel::new(Duration::from_secs(3600));
+    cluster.answer_probe();
+    let near = Arc::new(ThreadCached::new(Quick::with_bytes_max(1 << 20), 1 << 14));
+    let builder = Cache::<String, u8>::builder("article").near(near).cluster(Arc::clone(&cluster));
+    let cache = builder.forever().build().expect("a level");
+    cache.set("key", 7).await.expect("it is set");
+    for _ in 0..10 {
+        cache.get("key").await.expect("a value");
+    }
+    let round = || std::iter::from_fn(|| cluster.hits.take(<[u8]>::to_vec)).flatten().collect();
+    let _earlier: Vec<_> = round();
+    let hit = || assert!(cache.get("key").now_or_never().is_some());
+    assert_eq!(allocation_counter::measure(hit).count_total, 0);
+    assert_eq!(round(), [b"article:key"]);
+}

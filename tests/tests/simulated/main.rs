@@ -20,6 +20,7 @@ mod loads;
 mod long_commands;
 mod memory;
 mod near;
+mod near_hits;
 mod pauses;
 mod pending;
 mod persistence;

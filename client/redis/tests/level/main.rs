@@ -218,6 +218,28 @@ async fn probes_are_sent_only_while_cached_values_are_used() {
 }
 
 #[tokio::test]
+async fn a_hit_is_a_use_of_the_key_and_its_tags() {
+    let (single, cluster) = (Server::start(), server::cluster());
+    let check = async |server: &Server| {
+        let level = level(server).await;
+        set(&*level, "{a}k", &tagged("v", &["{a}"])).await;
+        let validator = served_validator(&*level, "{a}k").await;
+        let is_idle = async |key| {
+            let secs = server.run(&["OBJECT", "IDLETIME", key]).await;
+            secs.into_integer().expect("the key exists") >= 2
+        };
+        let (key, tag) = ("{a}k", "scatterhoard:tag:{a}");
+        eventually("both are idle", || async { is_idle(key).await && is_idle(tag).await }).await;
+        eventually("both are used", || async {
+            level.record_hit(&validator, &|name| name.extend_from_slice(key.as_bytes()));
+            !is_idle(key).await && !is_idle(tag).await
+        })
+        .await;
+    };
+    tokio::join!(check(&single), check(&cluster[0]));
+}
+
+#[tokio::test]
 async fn a_server_that_becomes_a_replica_is_not_tracked() {
     let server = Server::start();
     let level = level(&server).await;

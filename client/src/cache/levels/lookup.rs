@@ -49,6 +49,12 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         // Read the clock after the lookup: a value found before an invalidation is then validated after it.
         let now = Clock::new().now();
         if self.may_serve(&cached.valid, now) {
+            if let (Validity::Validated(validator), Some(cluster)) = (&cached.valid, &self.cluster)
+            {
+                cluster
+                    .level
+                    .record_hit(validator, &|name| self.prefix.write_name::<K, Q>(key, name));
+            }
             return Some(cached);
         }
         if self.is_dead(&cached.valid, now) {

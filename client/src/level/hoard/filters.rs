@@ -65,4 +65,8 @@ impl FilterBackend for HoardLevel {
     fn may_serve(&self, validator: &Validator, now: MonotonicNanos) -> bool {
         ClusterLevel::may_serve(self, validator, now)
     }
+
+    fn record_filter_hit(&self, validator: &Validator, filter: &[u8]) {
+        self.record_hit(validator, &|key| key.extend_from_slice(filter));
+    }
 }

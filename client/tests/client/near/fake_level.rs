@@ -13,7 +13,7 @@ use scatterhoard_client::level::{
 };
 use scatterhoard_client::{Clock, Error};
 use scatterhoard_near::{
-    ChangeCounters, FreshnessProver, KeyHash, LeaderTerm, LogIndex, PartitionFreshness,
+    ChangeCounters, FreshnessProver, HitLog, KeyHash, LeaderTerm, LogIndex, PartitionFreshness,
 };
 use scatterhoard_slots::{Slot, SlotRange};
 use tokio::sync::broadcast;
@@ -24,6 +24,7 @@ pub(crate) struct FakeLevel {
     freshness: Arc<PartitionFreshness>,
     prover: Mutex<FreshnessProver>,
     changes: broadcast::Sender<Invalidation>,
+    pub(crate) hits: HitLog,
 }
 
 impl FakeLevel {
@@ -34,7 +35,13 @@ impl FakeLevel {
         let mut prover = FreshnessProver::new(Arc::clone(&freshness), staleness_max);
         prover.reached(LeaderTerm::default(), LogIndex::default());
         let (prover, changes) = (Mutex::new(prover), broadcast::Sender::new(1));
-        Arc::new(Self { entries: Mutex::default(), freshness, prover, changes })
+        Arc::new(Self {
+            entries: Mutex::default(),
+            freshness,
+            prover,
+            changes,
+            hits: HitLog::new(8),
+        })
     }
 
     /// Simulates a probe with an immediate answer.
@@ -148,6 +155,10 @@ impl ClusterLevel for FakeLevel {
 
     fn may_serve(&self, validator: &Validator, now: MonotonicNanos) -> bool {
         self.freshness.may_serve(validator, now)
+    }
+
+    fn record_hit(&self, validator: &Validator, write_key: &dyn Fn(&mut Vec<u8>)) {
+        let _is_first = self.hits.record(validator, write_key);
     }
 
     fn is_dead(&self, validator: &Validator, now: MonotonicNanos) -> bool {

@@ -16,7 +16,7 @@ use super::{TIMEOUT, assert_nothing_denied, config, redis_cli, start, start_redi
 
 const USERS: [&str; 3] = [
     "app +cluster|slots +client|tracking +hoard.probe +hoard.get +hoard.set +hoard.fill +hoard.release \
-     +hoard.wait +del ~user:* (+bf.reserve +bf.madd +bf.mexists ~filter)",
+     +hoard.wait +del +touch ~user:* (+bf.reserve +bf.madd +bf.mexists ~filter)",
     "locks +cluster|slots +get +hoard.get +hoard.set ~lock",
     "ids +cluster|slots +get +hoard.get +hoard.set +hoard.probe ~ids:feeds:*",
 ];
@@ -153,7 +153,7 @@ fn a_cache_works_in_redis_with_a_self_signed_certificate_until_that_expires() {
     let own = authority.identity("own.crt", "ca.key");
     let redis = start_redis(&own);
     let user = "ACL SETUSER app on >s3cret +cluster|slots +client|tracking +role +eval +evalsha +get +set \
-                +del +pttl +time ~user:* ~scatterhoard:*";
+                +del +pttl +time +touch ~user:* ~scatterhoard:*";
     redis_cli(&own.cert, redis.addr(), user);
     let (right, trusted) = (url("app", redis.addr()), || Some(own.cert.clone()));
     runtime().block_on(async {
