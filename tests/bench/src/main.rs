@@ -59,6 +59,9 @@ struct Args {
     /// Runs only these parts.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "PARTS")]
     only: Vec<Part>,
+    /// Path of a trace for the part full-cache, with one key per line; may be given several times.
+    #[arg(long)]
+    trace: Vec<PathBuf>,
     /// Number of rounds for each case and system.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
@@ -113,6 +116,7 @@ fn run(args: Args) -> anyhow::Result<()> {
         client_device: Cell::new(client_device),
         rounds: args.rounds,
         divisor: if args.quick { 10 } else { 1 },
+        traces: args.trace,
     };
     let usual = Part::value_variants().iter().filter(|part| !Part::UNUSUAL.contains(part));
     for part in if args.only.is_empty() { usual.copied().collect() } else { args.only } {

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::fs::File;
 use std::io::IsTerminal;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ pub(crate) struct Setup {
     pub(crate) rounds: u32,
     /// Divides all times and amounts.
     pub(crate) divisor: u32,
+    /// The files that the part `full-cache` replays.
+    pub(crate) traces: Vec<PathBuf>,
 }
 
 impl Setup {

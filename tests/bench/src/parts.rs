@@ -4,6 +4,7 @@ mod collections;
 mod cutover;
 mod failover;
 mod footprint;
+mod full_cache;
 mod instructions;
 mod large_value;
 mod libraries;
@@ -45,6 +46,7 @@ pub(crate) enum Part {
     Memory,
     Scripts,
     Collections,
+    FullCache,
     Tls,
     /// All of the following.
     Persistence,
@@ -98,6 +100,7 @@ impl Part {
             Self::Memory => ("Memory", footprint::memory),
             Self::Scripts => ("Scripts", throughput::scripts),
             Self::Collections => ("Collections", collections::run),
+            Self::FullCache => ("Full cache", full_cache::run),
             Self::Tls => ("TLS", tls::run),
             Self::Persistence => {
                 return Self::ON_DISK.map(|part| part.run(setup, sections)).into_iter().collect();
