@@ -43,11 +43,11 @@ const TURNS_COUNT: usize = 2;
 pub(super) const ENTRY_BYTES_MAX: usize = 256 * 1024;
 
 /// Bytes evicted in addition to the excess, so that not every write has to evict.
-const EVICT_BYTES_MIN: u64 = 64 * 1024;
+pub(super) const EVICT_BYTES_MIN: u64 = 64 * 1024;
 
 /// Maximum number of keys that one entry evicts, so that it takes at most a few milliseconds. After
 /// `maxmemory` is lowered, memory shrinks entry by entry, and clients and heartbeats are served in between.
-const EVICT_KEYS_COUNT_MAX: usize = 512;
+pub(super) const EVICT_KEYS_COUNT_MAX: usize = 512;
 
 /// Pause between two entries that only evict, because other tasks share the thread.
 const EVICT_PAUSE: Duration = Duration::from_millis(2);

@@ -6,15 +6,20 @@
 
 use scatterhoard_replication::failpoints::{self, TraceEvent};
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{LogEntry, OpError, Reply, Store};
+use scatterhoard_store::{EvictionSlice, LogEntry, OpError, Reply, Store, Victim, Write};
 use tokio::time::Instant;
 
 use super::admission::Admitted;
+use super::context::PartitionContext;
+use super::proposer::{EVICT_BYTES_MIN, EVICT_KEYS_COUNT_MAX};
 use super::{Partition, WriteError};
 use crate::peer::forward::Fence;
 
 /// Maximum estimated cost of a write to collections that is executed at once.
 const WORK_BYTES_MAX: usize = 64 << 10;
+
+/// A write evicts for an excess up to this size. The proposer removes a larger one, with pauses between its slices.
+const EXCESS_BYTES_MAX: u64 = 1 << 20;
 
 impl Partition {
     /// Returns true if no other replica can get the state of this locked store, or lead.
@@ -25,8 +30,8 @@ impl Partition {
     /// Executes a write at once. `None`: it was not executed, and must be queued.
     pub(crate) fn write_unlogged(
         &self,
-        slot: Slot,
-        admitted: &Admitted<'_, '_>,
+        core: &PartitionContext,
+        (slot, admitted): (Slot, &Admitted<'_, '_>),
         (fence, now): (Option<&Fence>, Instant),
     ) -> Option<Reply<'static>> {
         self.group.sole_after().filter(|_| !self.group.needs_log())?;
@@ -38,12 +43,14 @@ impl Partition {
         }
         let write = admitted.write();
         let mut store = self.store.lock();
-        // The proposer holds the clock while it depends on the state, and only the proposer evicts.
-        let needs_proposer = self.clock.is_held() || self.memory.pressure().excess_bytes > 0;
-        // The proposer also limits the work between two turns of the event loop.
+        // The proposer limits the work between two turns of the event loop.
         let is_long = write.has_many_arguments()
             || write.needs_estimate() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
-        if needs_proposer || is_long || !self.may_skip_log(&store) {
+        // The proposer holds the clock while it depends on the state.
+        if self.clock.is_held() || is_long || !self.may_skip_log(&store) {
+            return None;
+        }
+        if self.memory.pressure().excess_bytes > 0 && !self.make_room(core, &mut store) {
             return None;
         }
         if let Some(fence) = fence {
@@ -52,6 +59,36 @@ impl Partition {
         let time = self.time(now);
         let reply = self.change(&mut store, |store| store.write_unlogged(slot, write, time));
         Some(reply.unwrap_or(Reply::Error(OpError::InDoubt)))
+    }
+
+    /// Evicts one slice at once, as the proposer would. Returns true if this ends the excess. Otherwise the writes of a full
+    /// node would all be queued, and their values copied twice more.
+    #[cold]
+    fn make_room(&self, core: &PartitionContext, store: &mut Store) -> bool {
+        let (policy, excess_bytes) =
+            (core.shared.settings.policy(), self.memory.pressure().excess_bytes);
+        let Some(score_min) = self.demands.score_min(policy) else { return false };
+        if excess_bytes > EXCESS_BYTES_MAX || self.demands.must_wait() {
+            return false;
+        }
+        let bytes = excess_bytes + EVICT_BYTES_MIN;
+        let slice = EvictionSlice { bytes, bytes_min: 0, keys_count_max: EVICT_KEYS_COUNT_MAX };
+        // No use of a key may be later than this time.
+        let time = self.time(Instant::now()).max(store.stamp());
+        let random = &mut || core.shared.rng.next_u64();
+        let victims = store.select_cold_victims((policy, score_min), slice, random, time);
+        if victims.is_empty() {
+            return false;
+        }
+        self.change(store, |store| {
+            for Victim { slot, key } in &victims {
+                let reply = store.write_unlogged(*slot, &Write::Evict { keys: vec![key] }, time);
+                reply.expect("a victim is in a slot of its store");
+            }
+        });
+        failpoints::emit(|| TraceEvent::Evicted { group: self.group.spec().incarnation() });
+        core.shared.stats.evicted(victims.len() as u64);
+        self.memory.pressure().excess_bytes == 0
     }
 
     /// Applies an entry at once, while no other one is in progress. `None`: it must be proposed.

@@ -162,7 +162,9 @@ impl Run {
         // It must not overtake a queued write, or a read that may have to be repeated.
         if self.work.is_none() && self.lease.is_none() && weight(write) == 0 {
             let fence = round.context.peer.as_ref().map(|peer| &peer.fence);
-            if let Some(reply) = self.partition.write_unlogged(slot, &admitted, (fence, round.now))
+            let core = &round.core.partitions;
+            if let Some(reply) =
+                self.partition.write_unlogged(core, (slot, &admitted), (fence, round.now))
             {
                 return Joined::Answered(round.put_reply(&reply));
             }
